@@ -118,7 +118,7 @@ const TIMED = [
   'core/time/*',
   'store/{engine/deadline.unit,postgres/idle-limit.db}',
   'api/{jobs,messages}/attempts.e2e',
-  'workflows/saga/runner/{stopping.db,zombies.fault}',
+  'work/runner/{stopping.db,zombies.fault}',
 ]
 
 const twoWorkers = { maxWorkers: 2, sequence: { groupOrder: 1 } }

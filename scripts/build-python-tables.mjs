@@ -2,6 +2,7 @@
 import { existsSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { migrations } from '../packages/holdfast/src/admin/tables/index.ts'
+import { OUTAGES_BEFORE_HANDLER } from '../packages/holdfast/src/participant/outage.ts'
 import {
   LOSSES_MAX,
   STORE_FAILURES,
@@ -16,7 +17,6 @@ import {
 } from '../packages/holdfast/src/store/postgres/postgres-errors.ts'
 import { SqliteEngine } from '../packages/holdfast/src/store/sqlite/sqlite-engine.ts'
 import { HAS_CITUS, placementProblemSql } from '../packages/holdfast/src/store/transaction/citus-placement.ts'
-import { OUTAGES_BEFORE_HANDLER } from '../packages/holdfast/src/workflows/participant/outage.ts'
 import { root } from './tool.mjs'
 
 /** `versions` has a list of statements for each schema version. Python replaces the schema's name. */

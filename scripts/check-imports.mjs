@@ -10,7 +10,8 @@ const LAYERS = {
     ['store'],
     ['primitives'],
     ['concurrency', 'messaging', 'id'],
-    ['workflows', 'replication'],
+    ['participant', 'two-phase', 'replication'],
+    ['work'],
     ['admin'],
     ['api'],
     ['integrations'],
@@ -27,7 +28,7 @@ const ADAPTER =
 /** The libraries of the production package, each with the place that may import it. The tools may use any. */
 const LIBRARIES = [
   [/^(node:|valibot$)/, ''],
-  [/^croner$/, 'workflows/saga/'],
+  [/^croner$/, 'work/schedules/'],
   [/^(pg|postgres|knex|typeorm)$/, 'integrations/libraries/'], // only types
   [/^@nestjs\//, 'integrations/nestjs/'],
   [/^@opentelemetry\/api$/, 'integrations/opentelemetry/'], // only types; check-packages.mjs verifies that

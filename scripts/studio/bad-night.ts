@@ -19,7 +19,7 @@ import { defineCollection } from '../../packages/holdfast/src/replication/replic
 import { sql } from '../../packages/holdfast/src/store/sql/sql.ts'
 import type { Store } from '../../packages/holdfast/src/store/store.ts'
 import { install } from '../../packages/holdfast/test/integrations/libraries/install.ts'
-import { saga, sagaRunner } from '../../packages/holdfast/test/workflows/saga/engine.ts'
+import { saga, sagaRunner } from '../../packages/holdfast/test/work/engine.ts'
 import { type Fault, openShop, type Shop } from './shop.ts'
 
 export type BadNight = Awaited<ReturnType<typeof startBadNight>>

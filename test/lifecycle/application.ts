@@ -16,7 +16,7 @@ import { holdfast as onPg } from 'holdfast/pg'
 import { CompiledQuery, Kysely, PostgresDialect } from 'kysely'
 import pg from 'pg'
 import * as v from 'valibot'
-import type { Node, Step } from '../../packages/holdfast/test/workflows/saga/program.ts'
+import type { Node, Step } from '../../packages/holdfast/test/work/program.ts'
 import type { Call } from './other-services.ts'
 import { type Application, DAY_MS, type Order, type ServiceName, sellersOf, type Version } from './plan.ts'
 

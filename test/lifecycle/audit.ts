@@ -1,5 +1,5 @@
 /** Judges a ledger by docs/explanation/guarantees.md. It does no I/O, and shares no code with the engines. */
-import { type Node, stepsOf } from '../../packages/holdfast/test/workflows/saga/program.ts'
+import { type Node, stepsOf } from '../../packages/holdfast/test/work/program.ts'
 import { MAX_ATTEMPTS, RECEIPT_STEPS } from './application.ts'
 import {
   type Effect,

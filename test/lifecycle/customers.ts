@@ -1,6 +1,6 @@
 /** The requests and signals that keep work in flight during every event of the timeline. */
 import { setTimeout as sleep } from 'node:timers/promises'
-import { signalsOf } from '../../packages/holdfast/test/workflows/saga/program.ts'
+import { signalsOf } from '../../packages/holdfast/test/work/program.ts'
 import type { Service } from './application.ts'
 import type { Dice } from './dice.ts'
 import type { OrderRecord } from './ledger.ts'

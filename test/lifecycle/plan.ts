@@ -1,5 +1,5 @@
 /** Turns a seed into plain data: an application, a timeline, and the requests of its customers. */
-import { makeProgram, type Program, type Step } from '../../packages/holdfast/test/workflows/saga/program.ts'
+import { makeProgram, type Program, type Step } from '../../packages/holdfast/test/work/program.ts'
 import { type Dice, diceOf } from './dice.ts'
 
 export const HOUR_MS = 3_600_000

@@ -12,7 +12,7 @@ import { until } from '#support/wait'
 import { startSaga } from '../../packages/holdfast/src/primitives/thrift/idl.ts'
 import { holdfast as cli } from '../../packages/holdfast/test/cli/run.ts'
 import { serve } from '../../packages/holdfast/test/cli/serving.ts'
-import { listen } from '../../packages/holdfast/test/workflows/participant/listen.ts'
+import { listen } from '../../packages/holdfast/test/participant/listen.ts'
 import { startPython } from './python.ts'
 
 interface Fault {

@@ -16,12 +16,9 @@ import type { Background } from '../../packages/holdfast/src/primitives/worker/b
 import type { ReplicationOptions } from '../../packages/holdfast/src/replication/replica/replication-options.ts'
 import type { RunningReplica } from '../../packages/holdfast/src/replication/replica/running.ts'
 import type { Store, Transaction } from '../../packages/holdfast/src/store/store.ts'
-import { backgroundRecovery } from '../../packages/holdfast/src/workflows/two-phase/background-recovery.ts'
-import type {
-  CoordinatorOptions,
-  RecoveryOptions,
-} from '../../packages/holdfast/src/workflows/two-phase/options.ts'
-import type { TwoPhase } from '../../packages/holdfast/src/workflows/two-phase/two-phase.ts'
+import { backgroundRecovery } from '../../packages/holdfast/src/two-phase/background-recovery.ts'
+import type { CoordinatorOptions, RecoveryOptions } from '../../packages/holdfast/src/two-phase/options.ts'
+import type { TwoPhase } from '../../packages/holdfast/src/two-phase/two-phase.ts'
 import { instanceOf } from './store-at.ts'
 
 /**

@@ -9,7 +9,6 @@ export type { WorkDefinition } from './api/internals.ts'
 export type { JobDefinition, JobOptions, JobStartOptions } from './api/job.ts'
 export type { OnceRequest } from './api/once.ts'
 export { holdfast } from './api/open-url.ts'
-export type { SagaDefinition, SagaOptions, ScheduleOptions } from './api/saga.ts'
 export { defineSagaReplies, replyToSaga, type SagaCommandContext, sagaHandler } from './api/saga-messages.ts'
 export type {
   BatchConsumerOptions,
@@ -24,6 +23,7 @@ export type {
   TopicDefinition,
 } from './api/topic.ts'
 export type { DecodedEvent, EncodedRecord } from './api/topic-format.ts'
+export type { SagaDefinition, SagaOptions, ScheduleOptions } from './api/work-definition.ts'
 export type { Worker } from './api/worker.ts'
 export type { WorkerDrainOptions, WorkerOptions } from './api/worker-options.ts'
 export type { ContextCarrier } from './core/context/carrier.ts'
@@ -42,15 +42,15 @@ export type { Health, HealthState } from './primitives/worker/health.ts'
 export type { Isolation } from './store/sql/dialect.ts'
 export { type Sql, type SqlValue, sql } from './store/sql/sql.ts'
 export type { OwnTransaction } from './store/store.ts'
-export type { RetryPolicy } from './workflows/saga/attempts/retry-policy.ts'
-export type { AttemptContext } from './workflows/saga/attempts/single-attempt.ts'
+export type { RetryPolicy } from './work/attempts/retry-policy.ts'
+export type { AttemptContext } from './work/attempts/single-attempt.ts'
 export type {
   CompensationContext,
   ForwardContext,
   SagaContext,
   StartOptions,
   StepOptions,
-} from './workflows/saga/definition.ts'
-export type { SagaHandle, StartedHandle } from './workflows/saga/handle.ts'
-export type { JobContext } from './workflows/saga/job-context.ts'
-export type { SagaState } from './workflows/saga/journal/states.ts'
+} from './work/definition/definition.ts'
+export type { JobContext } from './work/definition/job-context.ts'
+export type { SagaState } from './work/rows/states.ts'
+export type { SagaHandle, StartedHandle } from './work/start/handle.ts'

@@ -1,7 +1,7 @@
 import { randomUUID } from 'node:crypto'
 import { parseJsonOr } from '../../../packages/holdfast/src/core/validation/json.ts'
-import { STEP_HEADERS } from '../../../packages/holdfast/src/workflows/participant/http/wire.ts'
-import type { StepPhase } from '../../../packages/holdfast/src/workflows/participant/step.ts'
+import { STEP_HEADERS } from '../../../packages/holdfast/src/participant/http/wire.ts'
+import type { StepPhase } from '../../../packages/holdfast/src/participant/step.ts'
 
 const TIMEOUT_MS = 120_000
 

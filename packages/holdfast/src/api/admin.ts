@@ -8,8 +8,8 @@ import { type StudioOptions, StudioSchema } from '../admin/studio/options.ts'
 import { type StudioHandler, studioHandler } from '../admin/studio/studio.ts'
 import { checkArguments, isList } from '../core/validation/arguments.ts'
 import { resolveOptions } from '../core/validation/option-schemas.ts'
-import { checkUpgrade as checkSagas, type UpgradeReport } from '../workflows/saga/admin/check-upgrade.ts'
-import type { AnySaga } from '../workflows/saga/definition.ts'
+import type { AnySaga } from '../work/definition/definition.ts'
+import { checkUpgrade as checkSagas, type UpgradeReport } from '../work/operator/check-upgrade.ts'
 import {
   type AnyHoldfast,
   type AnyShards,

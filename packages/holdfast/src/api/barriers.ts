@@ -1,7 +1,7 @@
 /** The barriers of `sagaStep` and `sagaHandler`. */
 import * as v from 'valibot'
 import { lifetimeMs } from '../core/validation/option-schemas.ts'
-import { createParticipant, type Participant } from '../workflows/participant/participant.ts'
+import { createParticipant, type Participant } from '../participant/participant.ts'
 import type { Internals } from './internals.ts'
 
 export const stepRetentionMs = v.optional(

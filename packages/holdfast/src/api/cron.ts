@@ -1,11 +1,11 @@
 import * as v from 'valibot'
 import { checkArguments, isName } from '../core/validation/arguments.ts'
 import { durationMs, type EntriesOf, resolveOptions, storedName } from '../core/validation/option-schemas.ts'
-import { CallSchema } from '../workflows/saga/calls/perform.ts'
-import type { AnySaga, StepOptions } from '../workflows/saga/definition.ts'
-import { isCron } from '../workflows/saga/journal/ticks.ts'
+import type { AnySaga, StepOptions } from '../work/definition/definition.ts'
+import { CallSchema } from '../work/replay/perform.ts'
+import { isCron } from '../work/schedules/ticks.ts'
 import { type Internals, WORK, type WorkDefinition } from './internals.ts'
-import { mayBeScheduled, type SagaDefinition, type SagaOptions, SagaSchema } from './saga.ts'
+import { mayBeScheduled, type SagaDefinition, type SagaOptions, SagaSchema } from './work-definition.ts'
 
 export interface CronOptions
   extends Pick<StepOptions<undefined, void>, 'retry' | 'timeoutMs'>,

@@ -1,7 +1,7 @@
 import { type CallOptions, callIn, isHoldfast, stepsIn } from '../store/orm/call-in.ts'
 import type { AnyTransaction, Transaction } from '../store/store.ts'
 import { runSteps, type Steps } from '../store/transaction/steps.ts'
-import { reportToAttempt } from '../workflows/saga/attempts/application-function.ts'
+import { reportToAttempt } from '../work/attempts/application-function.ts'
 import { type AnyHoldfast, internalsOf } from './internals.ts'
 
 type Options = Pick<CallOptions, 'hasCallback' | 'mayLackTables' | 'mayRunAlone'>

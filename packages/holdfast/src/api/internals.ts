@@ -9,8 +9,8 @@ import type { Outbox } from '../messaging/outbox/outbox.ts'
 import type { Background } from '../primitives/worker/background.ts'
 import type { StopLimits } from '../primitives/worker/drain.ts'
 import type { NamedStores, Store } from '../store/store.ts'
-import type { AnySaga } from '../workflows/saga/definition.ts'
-import type { DeclaredSchedule } from '../workflows/saga/runner/declared-schedules.ts'
+import type { AnySaga } from '../work/definition/definition.ts'
+import type { DeclaredSchedule } from '../work/schedules/declared-schedules.ts'
 
 export { INTERNALS, WORK }
 

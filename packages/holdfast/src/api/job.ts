@@ -12,11 +12,17 @@ import {
 } from '../core/validation/option-schemas.ts'
 import { CONSUMER_RETRY } from '../messaging/inbox/retry-policy.ts'
 import type { OwnTransaction } from '../store/store.ts'
-import { type RetryPolicy, retryPolicy } from '../workflows/saga/attempts/retry-policy.ts'
-import type { StartOptions } from '../workflows/saga/definition.ts'
-import type { JobContext, JobWork } from '../workflows/saga/job-context.ts'
+import { type RetryPolicy, retryPolicy } from '../work/attempts/retry-policy.ts'
+import type { StartOptions } from '../work/definition/definition.ts'
+import type { JobContext, JobWork } from '../work/definition/job-context.ts'
 import type { Internals } from './internals.ts'
-import { createDefinition, type SagaDefinition, type SagaOptions, SagaSchema, StartSchema } from './saga.ts'
+import {
+  createDefinition,
+  type SagaDefinition,
+  type SagaOptions,
+  SagaSchema,
+  StartSchema,
+} from './work-definition.ts'
 
 export interface JobOptions<Input, Tx = OwnTransaction, Given = Input>
   extends Omit<SagaOptions<Input, Given>, 'timeoutMs' | 'signals'> {

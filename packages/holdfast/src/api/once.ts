@@ -24,7 +24,7 @@ import { applicationTx, callApplication, refuseNesting } from '../store/orm/appl
 import { sql } from '../store/sql/sql.ts'
 import type { BegunTransaction, TransactionOptions } from '../store/store.ts'
 import { transactionEntries } from '../store/transaction/transaction-options.ts'
-import { runningStep } from '../workflows/saga/attempts/single-attempt.ts'
+import { runningStep } from '../work/attempts/single-attempt.ts'
 import type { Internals } from './internals.ts'
 
 export interface OnceRequest {

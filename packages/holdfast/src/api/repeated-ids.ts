@@ -3,7 +3,7 @@ import { isDeepStrictEqual } from 'node:util'
 import { checkArguments } from '../core/validation/arguments.ts'
 import type { OutboundMessage } from '../messaging/outbox/message.ts'
 import type { Transaction } from '../store/store.ts'
-import { runningStep } from '../workflows/saga/attempts/single-attempt.ts'
+import { runningStep } from '../work/attempts/single-attempt.ts'
 
 /** The payloads by topic and id, for each transaction, or for each attempt that uses its own key as the id. */
 const published = new WeakMap<object, Map<string, unknown>>()

@@ -15,7 +15,7 @@ import {
 import { checkAlone, isHoldfast, splitTx } from '../store/orm/call-in.ts'
 import type { RowOf, RowOptions, RowSchema } from '../store/row-schema.ts'
 import type { LockRowsOptions, Where } from '../store/store.ts'
-import { reportToAttempt } from '../workflows/saga/attempts/application-function.ts'
+import { reportToAttempt } from '../work/attempts/application-function.ts'
 import type { Holdfast } from './holdfast.ts'
 import { inTransactionOf, stepsOf } from './in-transaction.ts'
 import { type AnyHoldfast, internalsOf } from './internals.ts'

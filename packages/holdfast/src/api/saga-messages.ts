@@ -5,21 +5,16 @@ import { isHoldfastError } from '../core/errors/errors.ts'
 import { checkArguments, isFunction, isName } from '../core/validation/arguments.ts'
 import { defaultsOf, resolveOptions } from '../core/validation/option-schemas.ts'
 import { ConsumerOptions } from '../messaging/inbox/consumer-options.ts'
+import { checkStepCall } from '../participant/call-options.ts'
+import type { StepCall } from '../participant/step.ts'
 import { IDEMPOTENCY_RECORD_KEY_MAX } from '../primitives/idempotency/record-key.ts'
 import { checkHasRun } from '../store/orm/application-tx.ts'
 import { callIn } from '../store/orm/call-in.ts'
 import type { AnyTransaction } from '../store/store.ts'
-import { checkStepCall } from '../workflows/participant/call-options.ts'
-import type { StepCall } from '../workflows/participant/step.ts'
-import type { ReplyTopic } from '../workflows/saga/definition.ts'
-import { parseIdentity } from '../workflows/saga/journal/rows.ts'
-import {
-  deliverReply,
-  MESSAGE_HEADERS,
-  replyAddressOf,
-  replyMessage,
-} from '../workflows/saga/message-step.ts'
-import { createReplyCollector } from '../workflows/saga/replies-in-transit.ts'
+import type { ReplyTopic } from '../work/definition/definition.ts'
+import { parseIdentity } from '../work/rows/rows.ts'
+import { deliverReply, MESSAGE_HEADERS, replyAddressOf, replyMessage } from '../work/saga/message-step.ts'
+import { createReplyCollector } from '../work/saga/replies-in-transit.ts'
 import { barrierOf, stepRetentionMs } from './barriers.ts'
 import type { Holdfast } from './holdfast.ts'
 import { inTransactionOf } from './in-transaction.ts'

@@ -3,8 +3,8 @@ import { resolveOptions } from '../core/validation/option-schemas.ts'
 import { runApplicationCode } from '../primitives/callback/run-application-code.ts'
 import { applicationTx, refuseNesting } from '../store/orm/application-tx.ts'
 import type { BegunTransaction, Store } from '../store/store.ts'
-import { backgroundRecovery } from '../workflows/two-phase/background-recovery.ts'
-import type { DecisionFilter, DecisionRow } from '../workflows/two-phase/decision-log.ts'
+import { backgroundRecovery } from '../two-phase/background-recovery.ts'
+import type { DecisionFilter, DecisionRow } from '../two-phase/decision-log.ts'
 import {
   type CoordinatorOptions,
   CoordinatorSchema,
@@ -16,9 +16,9 @@ import {
   RecoverSchema,
   type RunOptions,
   RunSchema,
-} from '../workflows/two-phase/options.ts'
-import type { RecoveryReport } from '../workflows/two-phase/recover.ts'
-import { type PreparedBranches, TwoPhase } from '../workflows/two-phase/two-phase.ts'
+} from '../two-phase/options.ts'
+import type { RecoveryReport } from '../two-phase/recover.ts'
+import { type PreparedBranches, TwoPhase } from '../two-phase/two-phase.ts'
 import type { TxOf } from './holdfast.ts'
 import { type AnyHoldfast, INTERNALS, internalsOf, WORK, type WorkDefinition } from './internals.ts'
 

@@ -10,7 +10,7 @@ import { RelayOptions } from '../messaging/outbox/relay/relay-options.ts'
 import { StoreQueueOptions } from '../messaging/queue/store-queue.ts'
 import { leaseTtlMs } from '../primitives/lease/acquire.ts'
 import { OWNER_LABEL_MAX } from '../primitives/lease/owner.ts'
-import { type SagaRunnerOptions, SagaRunnerSchema } from '../workflows/saga/runner/runner-options.ts'
+import { type SagaRunnerOptions, SagaRunnerSchema } from '../work/runner/runner-options.ts'
 import type { DefinedWork } from './internals.ts'
 
 export interface WorkerOptions {

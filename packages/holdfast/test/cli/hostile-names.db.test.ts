@@ -8,7 +8,7 @@ import type { Command } from '../../src/cli/command.ts'
 import { runCli } from '../../src/cli/run-cli.ts'
 import { putDeadLetter } from '../../src/messaging/dead-letters/insert-dead-letter.ts'
 import { acquireLease } from '../../src/primitives/lease/acquire.ts'
-import { saga } from '../workflows/saga/engine.ts'
+import { saga } from '../work/engine.ts'
 import { holdfast } from './run.ts'
 
 const BAD = 'x\u001b[2J\u001b]0;title\u0007\r\nall is well\t\u009b1m\u202ey\u2028z'

@@ -6,7 +6,7 @@ import { expect, it } from 'vitest'
 import { freshHoldfast } from '#support/fresh-holdfast'
 import { until } from '#support/wait'
 import { authenticate, readSaga, startSaga } from '../../src/primitives/thrift/idl.ts'
-import { listen } from '../workflows/participant/listen.ts'
+import { listen } from '../participant/listen.ts'
 import { serve } from './serving.ts'
 
 const start = (id: string, service: string, more = {}) => ({

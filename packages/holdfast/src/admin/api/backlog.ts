@@ -6,7 +6,7 @@
  */
 import { type Sql, sql } from '../../store/sql/sql.ts'
 import type { Store } from '../../store/store.ts'
-import { IS_TIMED, inIndex } from '../../workflows/saga/journal/tables.ts'
+import { IS_TIMED, inIndex } from '../../work/rows/tables.ts'
 import type { Backlog } from './model.ts'
 import { capped } from './paging/reader.ts'
 

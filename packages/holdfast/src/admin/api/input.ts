@@ -12,9 +12,9 @@ import {
   storedName,
   valueThat,
 } from '../../core/validation/option-schemas.ts'
-import { SAGA_STATES, SAGA_WAITS } from '../../workflows/saga/journal/states.ts'
-import { encodeSagaValue } from '../../workflows/saga/journal/value.ts'
-import { isReply } from '../../workflows/saga/message-step.ts'
+import { SAGA_STATES, SAGA_WAITS } from '../../work/rows/states.ts'
+import { encodeSagaValue } from '../../work/rows/value.ts'
+import { isReply } from '../../work/saga/message-step.ts'
 import type {
   ActionName,
   ActionRequest,

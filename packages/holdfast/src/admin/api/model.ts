@@ -5,7 +5,6 @@ import type { LocksAndLeases } from './model/locks.ts'
 import type { DeliveryOverview, MessageDetails, MessageQuery, WaitingMessage } from './model/messages.ts'
 import type { FoundItems, Now } from './model/overview.ts'
 import type { ConflictDetails, ConflictSelection, ConflictSummary, ReplicaView } from './model/replicas.ts'
-import type { ListedSaga, SagaDetailsView, SagaGroup, SagaSelection } from './model/sagas.ts'
 import type { TwoPhaseView } from './model/two-phase.ts'
 import type {
   BlockingSession,
@@ -20,6 +19,7 @@ import type {
   ScheduleView,
   WorkerView,
 } from './model/work.ts'
+import type { ListedSaga, SagaDetailsView, SagaGroup, SagaSelection } from './model/work-items.ts'
 
 export type * from './model/actions.ts'
 export type { Content, ContentOrigin, ErrorView, Redact } from './model/content.ts'
@@ -30,9 +30,9 @@ export type * from './model/locks.ts'
 export type * from './model/messages.ts'
 export type * from './model/overview.ts'
 export type * from './model/replicas.ts'
-export type * from './model/sagas.ts'
 export type * from './model/two-phase.ts'
 export type * from './model/work.ts'
+export type * from './model/work-items.ts'
 
 /**
  * The operators' reads and actions. The studio and the command line use them too. All values are JSON-serializable, and `model/` imports no

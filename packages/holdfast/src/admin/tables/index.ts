@@ -15,9 +15,9 @@ import { replicaTables } from '../../replication/replica/tables.ts'
 import { auditTables } from '../../store/migrations/audit-tables.ts'
 import type { Migration } from '../../store/migrations/migration-sql.ts'
 import { placementTables } from '../../store/migrations/placement-tables.ts'
-import { startRequestTable } from '../../workflows/saga/journal/start-request-table.ts'
-import { sagaTables } from '../../workflows/saga/journal/tables.ts'
-import { twoPhaseTables } from '../../workflows/two-phase/tables.ts'
+import { twoPhaseTables } from '../../two-phase/tables.ts'
+import { startRequestTable } from '../../work/rows/start-request-table.ts'
+import { sagaTables } from '../../work/rows/tables.ts'
 
 /** The tables of version 1, in creation order. Each part defines them in its own `tables.ts`. */
 const FIRST_TABLES = [

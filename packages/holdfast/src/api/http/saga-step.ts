@@ -8,10 +8,10 @@ import {
   resolveOptions,
   storedName,
 } from '../../core/validation/option-schemas.ts'
+import { standardSchemaOption } from '../../participant/call-options.ts'
+import { type HttpStep, stepRoute } from '../../participant/http/answer-step.ts'
+import { STEP_MAX, STEP_PHASES } from '../../participant/step.ts'
 import { turnsOfRequests } from '../../primitives/callback/run-application-code.ts'
-import { standardSchemaOption } from '../../workflows/participant/call-options.ts'
-import { type HttpStep, stepRoute } from '../../workflows/participant/http/answer-step.ts'
-import { STEP_MAX, STEP_PHASES } from '../../workflows/participant/step.ts'
 import { barrierOf, stepRetentionMs } from '../barriers.ts'
 import type { Holdfast } from '../holdfast.ts'
 import { internalsOf } from '../internals.ts'

@@ -1,9 +1,9 @@
 // holdfast/internal/testing: fault injection for Holdfast's own tests, demo and benchmarks. Not public API.
 export { failpoint } from '../../core/diagnostics/failpoint.ts'
 export { failpointNames } from '../../core/diagnostics/failpoint-names.ts'
+export { stepRoute } from '../../participant/http/answer-step.ts'
+export type { Participant } from '../../participant/participant.ts'
 export type { OwnScope } from '../../store/transaction/own-scope.ts'
-export { stepRoute } from '../../workflows/participant/http/answer-step.ts'
-export type { Participant } from '../../workflows/participant/participant.ts'
 export { barrierOf } from '../barriers.ts'
 export { internalsOf } from '../internals.ts'
 export {

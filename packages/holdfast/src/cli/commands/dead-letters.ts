@@ -15,11 +15,11 @@ import { CliError, usageError } from '../cli-error.ts'
 import { type Command, EXIT, hasFlag, type Invocation, type OptionSpec, textValue } from '../command.ts'
 import { printCauses } from '../error-text.ts'
 import { STORE_OPTIONS, withStore } from '../open-store.ts'
-import { truncateToLine } from '../sagas/one-line.ts'
 import { indentStoredText } from '../terminal-text.ts'
 import { alignColumns } from '../text-table.ts'
 import { readLimit } from '../whole-number.ts'
 import { describeChange, runAs, withAdmin } from '../with-admin.ts'
+import { truncateToLine } from '../work/one-line.ts'
 
 const FILTERS: Readonly<Record<string, OptionSpec>> = {
   source: {

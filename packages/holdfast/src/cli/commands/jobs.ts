@@ -2,9 +2,9 @@ import { isHoldfastError } from '../../core/errors/errors.ts'
 import { CliError } from '../cli-error.ts'
 import { type Command, EXIT, listValue } from '../command.ts'
 import { STORE_OPTIONS } from '../open-store.ts'
-import { bulkOptions } from '../sagas/filters.ts'
-import { actOnOneSaga, bulkCommand, listCommand, purgeSagas, showSaga } from '../sagas/shared-commands.ts'
 import { DRY_RUN } from '../with-admin.ts'
+import { bulkOptions } from '../work/filters.ts'
+import { actOnOneSaga, bulkCommand, listCommand, purgeSagas, showSaga } from '../work/shared-commands.ts'
 
 const commands: readonly Command[] = [
   listCommand('job', [

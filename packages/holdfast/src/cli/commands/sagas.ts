@@ -1,14 +1,14 @@
-import { findSagas } from '../../admin/api/actions/named-sagas.ts'
+import { findSagas } from '../../admin/api/actions/named-work.ts'
 import { hasUnsafeInteger } from '../../core/text/large-integers.ts'
-import { checkUpgrade } from '../../workflows/saga/admin/check-upgrade.ts'
+import { checkUpgrade } from '../../work/operator/check-upgrade.ts'
 import { usageError } from '../cli-error.ts'
 import { type Command, EXIT, listValue, textValue } from '../command.ts'
 import { STORE_OPTIONS, withStore } from '../open-store.ts'
-import { bulkOptions } from '../sagas/filters.ts'
-import { loadSagas } from '../sagas/load-module.ts'
-import { actOnOneSaga, bulkCommand, listCommand, purgeSagas, showSaga } from '../sagas/shared-commands.ts'
 import { indentStoredText } from '../terminal-text.ts'
 import { runAs, withAdmin } from '../with-admin.ts'
+import { bulkOptions } from '../work/filters.ts'
+import { loadSagas } from '../work/load-module.ts'
+import { actOnOneSaga, bulkCommand, listCommand, purgeSagas, showSaga } from '../work/shared-commands.ts'
 
 const list = listCommand('saga', [
   { line: 'holdfast sagas list --store sqlite:shop.db', does: 'list the first 50 sagas' },

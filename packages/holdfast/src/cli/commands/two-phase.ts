@@ -15,10 +15,10 @@ import {
   type DecisionRow,
   listDecisions,
   markFinished,
-} from '../../workflows/two-phase/decision-log.ts'
-import { checkParticipants, IN_DOUBT_MS } from '../../workflows/two-phase/options.ts'
-import type { RecoveryReport } from '../../workflows/two-phase/recover.ts'
-import { operatorsTwoPhase, type TwoPhase } from '../../workflows/two-phase/two-phase.ts'
+} from '../../two-phase/decision-log.ts'
+import { checkParticipants, IN_DOUBT_MS } from '../../two-phase/options.ts'
+import type { RecoveryReport } from '../../two-phase/recover.ts'
+import { operatorsTwoPhase, type TwoPhase } from '../../two-phase/two-phase.ts'
 import { actorOf } from '../actor.ts'
 import { parseAge } from '../age.ts'
 import { CliError } from '../cli-error.ts'

@@ -13,8 +13,8 @@ import {
   valueThat,
 } from '../../core/validation/option-schemas.ts'
 import { retryOption } from '../../core/validation/retry-option.ts'
+import { THRIFT_QUERY } from '../../participant/thrift/target.ts'
 import { acceptedTokens, token } from '../../primitives/thrift/secret-options.ts'
-import { THRIFT_QUERY } from '../../workflows/participant/thrift/target.ts'
 import { usageError } from '../cli-error.ts'
 
 /** The message does not show the value, which may contain a password. */

@@ -6,9 +6,9 @@ import { decodeResult } from '../../core/validation/codec.ts'
 import { parseJsonOr } from '../../core/validation/json.ts'
 import { firstLine } from '../../integrations/thrift-server/exceptions.ts'
 import { EncodedPayload, type OutboundMessage } from '../../messaging/outbox/message.ts'
-import { readRefusedStart } from '../../workflows/saga/journal/refused-start.ts'
-import { type SagaEnd, type SagaRow, sagaIdentity } from '../../workflows/saga/journal/rows.ts'
-import { MESSAGE_HEADERS, replyKey } from '../../workflows/saga/message-step.ts'
+import { readRefusedStart } from '../../work/rows/refused-start.ts'
+import { type SagaEnd, type SagaRow, sagaIdentity } from '../../work/rows/rows.ts'
+import { MESSAGE_HEADERS, replyKey } from '../../work/saga/message-step.ts'
 
 /** Larger results are left out, because consumers would refuse the event. */
 const MAX_RESULTS_BYTES = 900_000

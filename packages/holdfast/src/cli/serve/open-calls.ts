@@ -11,9 +11,9 @@ import { anySignal } from '../../core/time/abort.ts'
 import { systemClock } from '../../core/time/clock.ts'
 import { after } from '../../core/time/timer.ts'
 import { TIMER_MAX_MS } from '../../core/validation/option-schemas.ts'
+import { notCalled } from '../../participant/unanswered.ts'
 import { expiryOf } from '../../store/engine/deadline.ts'
 import { PrioritySemaphore } from '../../store/priority-semaphore.ts'
-import { notCalled } from '../../workflows/participant/unanswered.ts'
 
 export interface CallLimits {
   readonly signal: AbortSignal

@@ -1,6 +1,6 @@
 /** A step that a bulkhead turns away is part of a backlog. It retries like any step, but is not worth a warning. */
 import { consoleLog, withExpectedAsDebug } from '../../core/diagnostics/log.ts'
-import { notCalled } from '../../workflows/participant/unanswered.ts'
+import { notCalled } from '../../participant/unanswered.ts'
 
 const expected = new WeakSet<object>()
 

@@ -2,7 +2,7 @@ import stringWidth from 'string-width'
 import { describeLimits, describeTrend, lagsOf } from '../../admin/api/model/kinds.ts'
 import type { Count, KindView, Lag } from '../../admin/api/model.ts'
 import { printAge } from '../../core/text/print-age.ts'
-import { SAGA_STATES } from '../../workflows/saga/journal/states.ts'
+import { SAGA_STATES } from '../../work/rows/states.ts'
 import { alignColumns } from '../text-table.ts'
 
 const WIDTH = 80

@@ -3,6 +3,6 @@
 export {
   type CallThriftStepOptions,
   callThriftStep,
-} from '../../workflows/participant/thrift/call-thrift-step.ts'
+} from '../../participant/thrift/call-thrift-step.ts'
 export type { ServeThriftOptions } from './options.ts'
 export { serveThrift, type ThriftServer } from './serve-thrift.ts'

@@ -1,4 +1,4 @@
-import { findSagas } from '../../admin/api/actions/named-sagas.ts'
+import { findSagas } from '../../admin/api/actions/named-work.ts'
 import { sagasIn } from '../../api/admin.ts'
 import { createIdGenerator } from '../../api/ids.ts'
 import { type AnyHoldfast, internalsOf } from '../../api/internals.ts'
@@ -22,7 +22,7 @@ import { handler } from './handler.ts'
 import { listenOnSocket } from './listener.ts'
 import { resolveSettings, type ServeThriftOptions } from './options.ts'
 import { RemoteLocks } from './remote-locks.ts'
-import { sagaHandlers } from './saga-handlers.ts'
+import { sagaHandlers } from './work-handlers.ts'
 
 /** A running server. `stop` does not release locks, because clients may still be using them. */
 export interface ThriftServer extends Background {

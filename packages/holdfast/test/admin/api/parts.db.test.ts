@@ -7,7 +7,7 @@ import { freshStore, inThisRun, storeKinds } from '#support/stores'
 import { createReplica } from '../../../src/api/replica.ts'
 import { failpoints } from '../../../src/api/testing/index.ts'
 import { defineCollection } from '../../../src/replication/replica/collection.ts'
-import { move, moved, openWorld } from '../../workflows/two-phase/world.ts'
+import { move, moved, openWorld } from '../../two-phase/world.ts'
 import { adminOf } from '../on-store.ts'
 import { ANN, exactly, fill, finish, hideCard, run } from './scene.ts'
 

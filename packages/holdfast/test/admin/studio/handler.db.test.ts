@@ -11,7 +11,7 @@ import { freshStore } from '#support/stores'
 import type { StudioOptions } from '../../../src/admin/studio/options.ts'
 import { ACTIONS, READS } from '../../../src/admin/studio/protocol.ts'
 import type { Store } from '../../../src/store/store.ts'
-import { saga } from '../../workflows/saga/engine.ts'
+import { saga } from '../../work/engine.ts'
 import { type OnStores, studio } from '../on-store.ts'
 import { type HeaderValues, listen, proxyTo, readUrl, send } from './http.ts'
 

@@ -6,7 +6,7 @@ import { storeKinds } from '#support/stores'
 import { until } from '#support/wait'
 import { aborted } from '../../../src/core/time/abort.ts'
 import { deferred } from '../../../src/core/time/deferred.ts'
-import { SAGA_STATES } from '../../../src/workflows/saga/journal/states.ts'
+import { SAGA_STATES } from '../../../src/work/rows/states.ts'
 import { holdfast } from '../../cli/run.ts'
 import { freshShop, openShop } from '../messages/shop.ts'
 

@@ -4,8 +4,8 @@ import type { AddressInfo } from 'node:net'
 import { setFlagsFromString } from 'node:v8'
 import { runInNewContext } from 'node:vm'
 import { expect, it, onTestFinished } from 'vitest'
+import { callStep } from '../../../src/participant/http/call-step.ts'
 import { httpPeer } from '../../../src/replication/replica/http/http-peer.ts'
-import { callStep } from '../../../src/workflows/participant/http/call-step.ts'
 
 setFlagsFromString('--expose-gc')
 const collectGarbage = runInNewContext('gc') as () => void

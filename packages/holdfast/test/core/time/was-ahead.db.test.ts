@@ -15,13 +15,13 @@ import { directBroker } from '../../../src/messaging/broker/direct/direct-broker
 import { sweep } from '../../../src/messaging/queue/retention.ts'
 import { acquireLease } from '../../../src/primitives/lease/acquire.ts'
 import type { Store } from '../../../src/store/store.ts'
-import type { SagaContext } from '../../../src/workflows/saga/definition.ts'
+import type { SagaContext } from '../../../src/work/definition/definition.ts'
 import { holdfast } from '../../cli/run.ts'
 import { relayAll } from '../../messaging/idle.ts'
 import { openSite, pulledBy, siteOf } from '../../replication/replica/world.ts'
-import { saga } from '../../workflows/saga/engine.ts'
-import { startRunner } from '../../workflows/saga/stores.ts'
-import { move, openWorld } from '../../workflows/two-phase/world.ts'
+import { move, openWorld } from '../../two-phase/world.ts'
+import { saga } from '../../work/engine.ts'
+import { startRunner } from '../../work/stores.ts'
 
 const HOUR_MS = 3_600_000
 

@@ -7,7 +7,7 @@ import { describe, expect, it, onTestFinished } from 'vitest'
 import { z } from 'zod'
 import type { Foreign } from '#support/foreign'
 import { until } from '#support/wait'
-import { stepHeaders } from '../../../src/workflows/participant/http/wire.ts'
+import { stepHeaders } from '../../../src/participant/http/wire.ts'
 import { loader, poolOf } from './libraries.ts'
 import { connect, createTables, freshPlace, hasServer, setups } from './setups.ts'
 

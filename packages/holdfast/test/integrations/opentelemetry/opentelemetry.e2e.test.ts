@@ -27,7 +27,7 @@ import { backgroundGroup } from '../../../src/primitives/worker/group.ts'
 import type { Store } from '../../../src/store/store.ts'
 
 import { freshShop } from '../../api/messages/shop.ts'
-import { saga, sagaRunner } from '../../workflows/saga/engine.ts'
+import { saga, sagaRunner } from '../../work/engine.ts'
 
 class Reader extends MetricReader {
   protected async onShutdown() {}

@@ -6,7 +6,7 @@ import { freshStore, storeKinds } from '#support/stores'
 import { tcpProxy } from '#support/tcp-proxy'
 import { silentLog } from '../../../src/core/diagnostics/log.ts'
 import { createMetrics } from '../../../src/integrations/prometheus/index.ts'
-import { saga, sagaRunner } from '../../workflows/saga/engine.ts'
+import { saga, sagaRunner } from '../../work/engine.ts'
 
 const FRESH = { refreshIntervalMs: 0, timeoutMs: 120_000 }
 

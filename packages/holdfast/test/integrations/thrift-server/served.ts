@@ -9,7 +9,7 @@ import { encodeThriftMessage, KIND } from '../../../src/primitives/thrift/binary
 import { ClientConnection } from '../../../src/primitives/thrift/client-connection.ts'
 import { authenticate, type Method } from '../../../src/primitives/thrift/idl.ts'
 import type { Store } from '../../../src/store/store.ts'
-import type { AnySaga } from '../../../src/workflows/saga/definition.ts'
+import type { AnySaga } from '../../../src/work/definition/definition.ts'
 
 export const TOKEN = 'a token for the tests'
 export const LOGIN = frameOf(authenticate, { token: TOKEN })

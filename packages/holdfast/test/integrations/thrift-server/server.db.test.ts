@@ -17,8 +17,8 @@ import {
   startSaga,
 } from '../../../src/primitives/thrift/idl.ts'
 import { migrate } from '../../../src/store/migrations/migration-runner.ts'
-import { sagaOperations } from '../../workflows/saga/admin/operations.ts'
-import { saga, sagaRunner } from '../../workflows/saga/engine.ts'
+import { saga, sagaRunner } from '../../work/engine.ts'
+import { sagaOperations } from '../../work/operator/operations.ts'
 import { clientOf, frameOf, LOGIN, rawSocket, serve } from './served.ts'
 
 const sagas = [saga('offered', async () => {})]

@@ -22,7 +22,7 @@ import { migrate } from '../../../src/store/migrations/migration-runner.ts'
 import type { Store } from '../../../src/store/store.ts'
 
 import { COLLECTIONS, MEMBERS } from '../../replication/replica/world.ts'
-import { saga, sagaRunner } from '../../workflows/saga/engine.ts'
+import { saga, sagaRunner } from '../../work/engine.ts'
 
 interface Shared {
   readonly log: Logger

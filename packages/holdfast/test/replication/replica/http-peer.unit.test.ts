@@ -1,7 +1,7 @@
 import { createServer } from 'node:http'
 import { httpPeer } from 'holdfast/replica'
 import { expect, it } from 'vitest'
-import { listen } from '../../workflows/participant/listen.ts'
+import { listen } from '../../participant/listen.ts'
 
 it.each(['destroy', 'resetAndDestroy'] as const)(
   'repeats a request once if the peer ends the connection with %s',

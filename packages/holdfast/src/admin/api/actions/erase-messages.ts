@@ -3,8 +3,8 @@ import { parseJsonOr } from '../../../core/validation/json.ts'
 import { lockTopic } from '../../../messaging/queue/log.ts'
 import { type Sql, sql } from '../../../store/sql/sql.ts'
 import type { Store, Transaction } from '../../../store/store.ts'
-import { parseIdentity } from '../../../workflows/saga/journal/rows.ts'
-import { MESSAGE_HEADERS } from '../../../workflows/saga/message-step.ts'
+import { parseIdentity } from '../../../work/rows/rows.ts'
+import { MESSAGE_HEADERS } from '../../../work/saga/message-step.ts'
 import type { ItemResult } from '../model.ts'
 
 export interface StoredMessage {

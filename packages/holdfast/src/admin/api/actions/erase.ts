@@ -11,7 +11,7 @@ import type { Store, Transaction } from '../../../store/store.ts'
 import type { EraseFilter } from '../model/actions.ts'
 import type { ItemResult } from '../model.ts'
 import { eraseMessages, findMessages, refusalsOf } from './erase-messages.ts'
-import { eraseSagas, selectSagas } from './erase-sagas.ts'
+import { eraseSagas, selectSagas } from './erase-work.ts'
 import { type Item, resultsOf, type Selected, type Targets } from './items.ts'
 
 const LIMITS = { isolation: 'read-committed', timeoutMs: 600_000 } as const

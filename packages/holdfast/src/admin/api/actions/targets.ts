@@ -10,17 +10,12 @@ import { wakeAfter } from '../../../store/orm/call-in.ts'
 import { unindexed } from '../../../store/sql/planner.ts'
 import { type Sql, sql } from '../../../store/sql/sql.ts'
 import type { BegunTransaction } from '../../../store/store.ts'
-import { actOnSaga, type OperatorRequest } from '../../../workflows/saga/admin/operator-actions.ts'
-import { reopenRun } from '../../../workflows/saga/journal/schedule-rows.ts'
-import { cancelIfPossible } from '../../../workflows/saga/journal/signals.ts'
-import {
-  ENDED_STATES,
-  FORWARD_STATES,
-  hasEnded,
-  SAGA_STATES,
-} from '../../../workflows/saga/journal/states.ts'
-import { wakeRunner } from '../../../workflows/saga/journal/wake-runners.ts'
-import { hasAncestor, removeWithChildren } from '../../../workflows/saga/runner/retention.ts'
+import { actOnSaga, type OperatorRequest } from '../../../work/operator/operator-actions.ts'
+import { cancelIfPossible } from '../../../work/rows/signals.ts'
+import { ENDED_STATES, FORWARD_STATES, hasEnded, SAGA_STATES } from '../../../work/rows/states.ts'
+import { wakeRunner } from '../../../work/rows/wake-runners.ts'
+import { hasAncestor, removeWithChildren } from '../../../work/runner/retention.ts'
+import { reopenRun } from '../../../work/schedules/schedule-rows.ts'
 import type {
   ActionRequest,
   ActionTarget,
@@ -35,8 +30,8 @@ import { type PageRequest, type PositionedRow, readRows, type Scan } from '../pa
 import { applySearch } from '../paging/search.ts'
 import { labelDeadLetters, scanDeadLetters } from '../queries/dead-letters.ts'
 import { selectHolders } from '../queries/locks.ts'
-import { isSelected, scanSagas } from '../queries/sagas.ts'
 import { readTransactions, recoverTransaction } from '../queries/two-phase.ts'
+import { isSelected, scanSagas } from '../queries/work-list.ts'
 import { erasure } from './erase.ts'
 import { type Item, resultsOf, type Targets } from './items.ts'
 import {
@@ -47,9 +42,9 @@ import {
   schedulesToRetire,
   schedulesToRun,
 } from './life-cycles.ts'
-import { sendSignal } from './named-sagas.ts'
-import { previewSagas, previewSignal } from './saga-previews.ts'
+import { sendSignal } from './named-work.ts'
 import { failingMessages, fences, openDecisions, sessions, workers } from './waits.ts'
+import { previewSagas, previewSignal } from './work-previews.ts'
 
 export function targetsOf(context: Context, request: ActionRequest, actor: string): Targets {
   switch (request.action) {

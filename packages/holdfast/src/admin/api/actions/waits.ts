@@ -7,7 +7,7 @@ import { deleteFence, findFence } from '../../../primitives/fence/stored-fences.
 import { pauseScope, resumeScope } from '../../../primitives/lease/pause.ts'
 import { sql } from '../../../store/sql/sql.ts'
 import type { Store } from '../../../store/store.ts'
-import { findLogId, markFinished } from '../../../workflows/two-phase/decision-log.ts'
+import { findLogId, markFinished } from '../../../two-phase/decision-log.ts'
 import { type MessageAddress, parseAddress } from '../input.ts'
 import type { FailingMessageFilter, WaitingMessage } from '../model.ts'
 import { COUNT_MAX, type Context } from '../paging/reader.ts'

@@ -3,7 +3,7 @@ import type { DeadLetterViewFilter } from './dead-letters.ts'
 import type { Count } from './lists.ts'
 import type { LockFilter } from './locks.ts'
 import type { FailingMessageFilter } from './messages.ts'
-import type { SagaSelection } from './sagas.ts'
+import type { SagaSelection } from './work-items.ts'
 
 /** A filter needs at least one field. Only `{ all: true }` selects everything. */
 export type ActionTarget<Filter> = Filter | { readonly all: true }

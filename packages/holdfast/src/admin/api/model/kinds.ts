@@ -1,8 +1,8 @@
 /** The words and the figures of a kind, which the studio and the command line share. */
 import type { AuditEntry } from './actions.ts'
 import type { Lag } from './lag.ts'
-import type { WorkType } from './sagas.ts'
 import type { Backlog, WorkerView } from './work.ts'
+import type { WorkType } from './work-items.ts'
 
 /** What one item of each type is called. */
 export const NOUNS: Readonly<Record<WorkType, string>> = { job: 'job', saga: 'saga', schedule: 'run' }

@@ -3,9 +3,8 @@ import type { Lag } from './lag.ts'
 import type { Count, Groups } from './lists.ts'
 import type { HeldLockView } from './locks.ts'
 import type { DeliveryOverview, WaitingMessage } from './messages.ts'
-import type { ListedSaga } from './sagas.ts'
-
 import type { BlockingSession, DatabaseView, FailureGroup, WorkerView } from './work.ts'
+import type { ListedSaga } from './work-items.ts'
 
 export interface Now extends DeliveryOverview {
   readonly database: DatabaseView

@@ -1,5 +1,5 @@
 import type { Count } from './lists.ts'
-import type { SagaState, WorkType } from './sagas.ts'
+import type { SagaState, WorkType } from './work-items.ts'
 
 /**
  * Work that gave up with the same innermost cause: dead letters of one topic, or stuck and failed sagas of one

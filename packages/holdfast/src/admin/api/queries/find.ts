@@ -1,12 +1,12 @@
 import { errorText } from '../../../core/errors/error-text.ts'
 import { isHoldfastError } from '../../../core/errors/errors.ts'
-import { ENDED_STATES, isInFlight, SAGA_STATES } from '../../../workflows/saga/journal/states.ts'
+import { ENDED_STATES, isInFlight, SAGA_STATES } from '../../../work/rows/states.ts'
 import type { FoundItems, Page, WaitingMessage } from '../model.ts'
 import { type BoundedReader, type Context, exactReader } from '../paging/reader.ts'
 import { listDeadLetters } from './dead-letters.ts'
 import { listLocks } from './locks.ts'
 import { listMessages } from './messages.ts'
-import { findSagaIds, listSagasById, searchNewest, TROUBLED } from './sagas.ts'
+import { findSagaIds, listSagasById, searchNewest, TROUBLED } from './work-list.ts'
 
 const PAGE = { limit: 20 }
 /** The row limit of a text search, except for work in trouble. It is low because `find` runs many searches in one request. */

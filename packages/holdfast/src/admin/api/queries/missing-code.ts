@@ -3,11 +3,11 @@ import { chainOf, parseError } from '../../../core/error-record.ts'
 import { plural } from '../../../core/text/plural.ts'
 import { readDrainedScopes } from '../../../primitives/lease/drained.ts'
 import { sql } from '../../../store/sql/sql.ts'
-import { liveRunnersFrom } from '../../../workflows/saga/journal/holders.ts'
+import { liveRunnersFrom } from '../../../work/rows/holders.ts'
 import type { Warning } from '../model.ts'
 import { countGroups, findKeys, type Grouping, keyRows } from '../paging/groups.ts'
 import { type BoundedReader, COUNT_MAX } from '../paging/reader.ts'
-import { sagasChecked, UNFINISHED } from './saga-counts.ts'
+import { sagasChecked, UNFINISHED } from './work-counts.ts'
 import { readTypes } from './work-types.ts'
 
 type Wait = Warning & { readonly oldestAgeMs: number }

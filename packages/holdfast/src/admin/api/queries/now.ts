@@ -10,11 +10,11 @@ import { readGaveUp } from './gave-up.ts'
 import { readLags } from './lag.ts'
 import { listLocks } from './locks.ts'
 import { countConflictsSince } from './replicas.ts'
-import { countFailing } from './saga-counts.ts'
-import { withoutRunner } from './sagas.ts'
 import { readPrepared, readTwoPhase } from './two-phase.ts'
 import { FINDERS, findOldTwoPhase } from './unattended.ts'
 import { readUses, usesOrAll } from './uses.ts'
+import { countFailing } from './work-counts.ts'
+import { withoutRunner } from './work-list.ts'
 import { readWorkers } from './workers.ts'
 
 const DAY_MS = 86_400_000

@@ -1,6 +1,6 @@
 import { parseJsonOr } from '../../../core/validation/json.ts'
 import { sql } from '../../../store/sql/sql.ts'
-import { MESSAGE_HEADERS, replyKey } from '../../../workflows/saga/message-step.ts'
+import { MESSAGE_HEADERS, replyKey } from '../../../work/saga/message-step.ts'
 import type { SagaDeadLetter } from '../model.ts'
 import { limited } from '../paging/content.ts'
 import type { BoundedReader } from '../paging/reader.ts'

@@ -1,11 +1,7 @@
 import { sql } from '../../../store/sql/sql.ts'
-import {
-  parseRunId,
-  type ScheduleRow,
-  selectSchedules,
-} from '../../../workflows/saga/journal/schedule-rows.ts'
-import { IS_ARMED } from '../../../workflows/saga/journal/tables.ts'
-import { nextTick } from '../../../workflows/saga/journal/ticks.ts'
+import { IS_ARMED } from '../../../work/rows/tables.ts'
+import { parseRunId, type ScheduleRow, selectSchedules } from '../../../work/schedules/schedule-rows.ts'
+import { nextTick } from '../../../work/schedules/ticks.ts'
 import type { ScheduleQuery, ScheduleView } from '../model.ts'
 import { findKeys, keyRows } from '../paging/groups.ts'
 import { allOf, type BoundedReader } from '../paging/reader.ts'

@@ -19,11 +19,11 @@ import { readOutboxes, readParkedGroups } from './delivery.ts'
 import { groupFailures } from './gave-up.ts'
 import { readKinds } from './kinds.ts'
 import { readLags } from './lag.ts'
-import { readInFlight, type SagasInFlight } from './sagas-in-flight.ts'
 import { type PreparedStatus, readPrepared, readTwoPhase, type TwoPhaseStatus } from './two-phase.ts'
 import { readUnattended, type Unattended } from './unattended.ts'
 import { unlessDropped } from './unless-dropped.ts'
 import { readUses, usesOrAll } from './uses.ts'
+import { readInFlight, type SagasInFlight } from './work-in-flight.ts'
 import { readWorkers } from './workers.ts'
 
 interface RetriedGroup {

@@ -1,14 +1,10 @@
 import { sql } from '../../../store/sql/sql.ts'
 import type { Store } from '../../../store/store.ts'
-import {
-  type Decision,
-  type DecisionFilter,
-  listDecisions,
-} from '../../../workflows/two-phase/decision-log.ts'
-import { parseGid } from '../../../workflows/two-phase/gid.ts'
-import { checkParticipants, IN_DOUBT_MS } from '../../../workflows/two-phase/options.ts'
-import { mayStillDecide, type PreparedBranch } from '../../../workflows/two-phase/recover.ts'
-import { operatorsTwoPhase, type TwoPhase } from '../../../workflows/two-phase/two-phase.ts'
+import { type Decision, type DecisionFilter, listDecisions } from '../../../two-phase/decision-log.ts'
+import { parseGid } from '../../../two-phase/gid.ts'
+import { checkParticipants, IN_DOUBT_MS } from '../../../two-phase/options.ts'
+import { mayStillDecide, type PreparedBranch } from '../../../two-phase/recover.ts'
+import { operatorsTwoPhase, type TwoPhase } from '../../../two-phase/two-phase.ts'
 import type { ItemResult, TwoPhaseView, UnfinishedTwoPhase } from '../model.ts'
 import type { BoundedReader, Context } from '../paging/reader.ts'
 

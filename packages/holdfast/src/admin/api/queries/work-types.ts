@@ -1,6 +1,6 @@
 /** Tells jobs, sagas and the runs of schedules apart. */
 import { sql } from '../../../store/sql/sql.ts'
-import { SAGA_STATES } from '../../../workflows/saga/journal/states.ts'
+import { SAGA_STATES } from '../../../work/rows/states.ts'
 import type { WorkType } from '../model.ts'
 import { keyRows } from '../paging/groups.ts'
 import type { BoundedReader } from '../paging/reader.ts'

@@ -21,12 +21,12 @@ import { LocksScreen } from './views/locks.tsx'
 import { Overview } from './views/now.tsx'
 import { MessageScreen, OutboxScreen } from './views/outbox.tsx'
 import { ConflictScreen, ReplicasScreen } from './views/replicas.tsx'
-import { SagaScreen } from './views/saga.tsx'
-import { SagasScreen } from './views/sagas.tsx'
 import { SchedulesScreen } from './views/schedules.tsx'
 import { SearchScreen } from './views/search.tsx'
 import { StoresPanel } from './views/stores.tsx'
 import { TwoPhaseScreen } from './views/two-phase.tsx'
+import { SagaScreen } from './views/work-item.tsx'
+import { SagasScreen } from './views/work-list.tsx'
 
 export function App() {
   const route = useRoute()

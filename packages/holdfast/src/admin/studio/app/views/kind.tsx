@@ -11,8 +11,8 @@ import { FailureGroups } from './gave-up.tsx'
 import { HistoryPanel } from './history.tsx'
 import { describeType, hrefOfState, sourceOf, Workers } from './kinds.tsx'
 import { MessageTable } from './outbox.tsx'
-import { SagaList } from './sagas.tsx'
 import { ScheduleTable } from './schedules.tsx'
+import { SagaList } from './work-list.tsx'
 
 /** The page of one kind of job, saga or consumer. Only a consumer has a topic. */
 export function KindScreen({ params, now }: { params: Params; now: Now | undefined }) {

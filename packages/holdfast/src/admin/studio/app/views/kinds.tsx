@@ -1,4 +1,4 @@
-import { SAGA_STATES } from '../../../../workflows/saga/journal/states.ts'
+import { SAGA_STATES } from '../../../../work/rows/states.ts'
 import { describeLimits, lagsOf } from '../../../api/model/kinds.ts'
 import { isNoteworthy } from '../../../api/model/lag.ts'
 import type { KindView, Lag, SagaState } from '../../../api/model.ts'
@@ -10,7 +10,7 @@ import { type Column, Table } from '../parts/table.tsx'
 import { href } from '../route.ts'
 import { useRead } from '../use-read.ts'
 import { BacklogTrend } from './backlog.tsx'
-import { STATES, USUAL_STATES } from './saga-states.tsx'
+import { STATES, USUAL_STATES } from './work-states.tsx'
 
 /** The table with a row for each kind of job, saga and consumer. */
 export function KindsPanel({ lags }: { lags: readonly Lag[] }) {

@@ -10,7 +10,7 @@ import { SEARCH_POLL_MS, useRead } from '../use-read.ts'
 import { DeadLetterTable } from './dead-letters.tsx'
 import { LockSummary } from './locks.tsx'
 import { MessageTable } from './outbox.tsx'
-import { SagaTable } from './sagas.tsx'
+import { SagaTable } from './work-list.tsx'
 
 export function SearchScreen({ text }: { text: string }) {
   // An index answers these two at once, so their rows do not wait for the search of the inputs.

@@ -1,0 +1,112 @@
+import { findSagas } from '../../admin/api/actions/named-work.ts'
+import { STATES_OF_ACTION } from '../../admin/api/actions/targets.ts'
+import type { ActionRequest } from '../../admin/api/model/actions.ts'
+import type { SagaAction, SagaSelection } from '../../admin/api/model/work-items.ts'
+import type { Admin } from '../../admin/api/model.ts'
+import { HoldfastError } from '../../core/errors/errors.ts'
+import type { Store } from '../../store/store.ts'
+import { SAGA_STATES, type SagaState } from '../../work/rows/states.ts'
+import { parseAge } from '../age.ts'
+import { usageError } from '../cli-error.ts'
+import { hasFlag, type Invocation, type OptionSpec, textValue } from '../command.ts'
+import { STORE_OPTIONS } from '../open-store.ts'
+import { runAs } from '../with-admin.ts'
+
+/** The group of a command. `holdfast jobs` covers jobs and the runs of schedules, and `holdfast sagas` covers all. */
+export type Noun = 'job' | 'saga'
+
+export function filterOptions(noun: Noun): Readonly<Record<string, OptionSpec>> {
+  return {
+    name: { type: 'string', value: 'NAME', summary: `filter by ${noun} name` },
+    key: { type: 'string', value: 'KEY', summary: 'filter by the key, unique key or debounce key' },
+    state: { type: 'string', value: 'STATE', summary: `filter by state: ${SAGA_STATES.join(', ')}` },
+    cause: {
+      type: 'string',
+      value: 'ID',
+      summary: `only ${noun}s that gave up with this cause, as "holdfast status" prints it`,
+    },
+    'older-than': {
+      type: 'string',
+      value: 'AGE',
+      summary: `only ${noun}s that started more than AGE ago, such as 90s, 15m, 36h or 7d`,
+    },
+  }
+}
+
+export function bulkOptions(noun: Noun): Readonly<Record<string, OptionSpec>> {
+  return {
+    ...STORE_OPTIONS,
+    ...filterOptions(noun),
+    all: { type: 'boolean', summary: `select all eligible ${noun}s; required if you pass no id or filter` },
+    'dry-run': { type: 'boolean', summary: 'report the selection, and change nothing' },
+  }
+}
+
+/** Applies the action to the selected sagas. */
+export function changeSagas(
+  invocation: Invocation,
+  admin: Admin,
+  request: SagaCommand,
+  filter: SagaSelection,
+) {
+  const selected = Object.keys(filter).length === 0 ? { all: true } : filter
+  return runAs(invocation, admin, { ...request, filter: selected } as ActionRequest)
+}
+
+/** A request without its filter. */
+export interface SagaCommand {
+  readonly action: SagaAction
+  readonly [value: string]: unknown
+}
+
+/**
+ * Checks the sagas that the user selected by id.
+ * @throws SAGA_NOT_FOUND if a saga does not exist
+ * @throws SAGA_STATE if a saga's state does not allow the action
+ */
+export async function checkSelectedIds(
+  store: Store,
+  action: SagaAction,
+  { ids }: SagaSelection,
+  noun: Noun,
+): Promise<void> {
+  if (ids === undefined) return
+  const states = STATES_OF_ACTION[action]
+  for (const { id, state } of await findSagas(store, ids)) {
+    if (!states.includes(state))
+      throw new HoldfastError('SAGA_STATE', {
+        reason: `${noun} "${id}" is ${state}, not ${states.join(' or ')}`,
+      })
+  }
+}
+
+/** Reads the filter of a bulk command. Requires either a filter or --all, to prevent accidents. */
+export function readBulkFilter(invocation: Invocation, noun: Noun): SagaSelection {
+  const filter = readSagaFilter(invocation, noun)
+  const isEmpty = Object.keys(filter).every((field) => field === 'types')
+  const all = hasFlag(invocation, 'all')
+  if (isEmpty && !all)
+    throw usageError(`no ${noun}s are selected: pass an id, --name, --state, --older-than or --all`)
+  if (!isEmpty && all) throw usageError('--all cannot be combined with ids or filters')
+  return filter
+}
+
+export function readSagaFilter(invocation: Invocation, noun: Noun): SagaSelection {
+  const name = textValue(invocation, 'name')
+  const key = textValue(invocation, 'key')
+  const state = textValue(invocation, 'state')
+  const cause = textValue(invocation, 'cause')
+  const olderThan = textValue(invocation, 'older-than')
+  if (state !== undefined && !SAGA_STATES.includes(state as SagaState))
+    throw usageError(`--state must be one of ${SAGA_STATES.join(', ')}, got "${state}"`)
+  return {
+    ...(invocation.positionals.length > 0
+      ? { ids: invocation.positionals }
+      : noun === 'job' && { types: ['job', 'schedule'] as const }),
+    ...(name !== undefined && { name }),
+    ...(key !== undefined && { key }),
+    ...(cause !== undefined && { cause }),
+    ...(state !== undefined && { state: state as SagaState }),
+    ...(olderThan !== undefined && { olderThanMs: parseAge('older-than', olderThan) }),
+  }
+}

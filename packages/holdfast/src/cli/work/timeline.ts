@@ -1,0 +1,104 @@
+import type { AttemptView, SagaDetailsView, TimelineEntry } from '../../admin/api/model/work-items.ts'
+import { plural } from '../../core/text/plural.ts'
+import { printAge } from '../../core/text/print-age.ts'
+import { alignColumns } from '../text-table.ts'
+import { truncateToLine } from './one-line.ts'
+
+const MARKS: Readonly<Record<string, string>> = {
+  pivot: '▲',
+  sleep: '⏲',
+  receive: '✉',
+  message: '→',
+  child: '⤷',
+  all: '⚑',
+  race: '⚑',
+  patch: '✎',
+  compensate: '↩',
+}
+
+/** Formats a saga as a summary followed by one line per call. Times are relative to the saga's start. */
+export function printSagaTimeline(saga: SagaDetailsView): string[] {
+  const { state } = saga
+  const head = alignColumns([
+    [saga.type, saga.name],
+    ['id', saga.id],
+    ...(saga.key === null ? [] : [['key', saga.key]]),
+    ['state', `${state}${saga.cancelRequested && saga.endedAtMs === null ? ' (cancel requested)' : ''}`],
+    [saga.type === 'saga' ? 'started' : 'created', new Date(saga.startedAtMs).toISOString()],
+    ...(saga.endedAtMs === null ? [] : [['ended', `${new Date(saga.endedAtMs).toISOString()}`]]),
+    ...(saga.parentId === null ? [] : [['child of', saga.parentId]]),
+    ['input', truncateToLine(saga.input?.text ?? '-', 70)],
+    ...(saga.output === null ? [] : [['output', truncateToLine(saga.output.text ?? '-', 70)]]),
+    ['why', saga.why],
+  ])
+  const isSaga = saga.type === 'saga'
+  // The attempts of a job are its only call.
+  const entries = saga.timeline.filter(
+    ({ kind }) => isSaga || kind === 'job-transaction' || kind === 'compensate',
+  )
+  const lines = entries.map((row) => [
+    `+${printAge(Math.max(0, row.beganAtMs - saga.startedAtMs))}`,
+    markOf(row),
+    `${'  '.repeat(Math.max(0, row.step.split('/').length - 1))}${describeCall(row, isSaga)}`,
+  ])
+  const unread = saga.endedAtMs === null ? 'not received yet' : 'never received'
+  const waiting = saga.signals
+    .filter((s) => !s.received)
+    .map((s) => (s.refusal ? `set aside: signal "${s.name}": ${s.refusal}` : `${unread}: signal "${s.name}"`))
+  const story = [
+    ...saga.latestAttempts.flatMap((attempt) => printAttempt(attempt, saga.nowMs)),
+    ...alignColumns(lines, [0]),
+  ]
+  return [
+    ...head,
+    '',
+    ...(story.length === 0 ? [isSaga ? 'no calls yet' : 'no attempt is recorded'] : story),
+    ...waiting,
+  ]
+}
+
+function printAttempt(
+  { number, outcome, beganAtMs, endedAtMs, worker, error }: AttemptView,
+  nowMs: number,
+): string[] {
+  return [
+    `attempt ${number}: ${outcome}, ${new Date(beganAtMs).toISOString()}, ${printAge(Math.max(0, (endedAtMs ?? nowMs) - beganAtMs))}`,
+    `  on ${worker}`,
+    ...(error === null ? [] : [`  ${truncateToLine(error, 300)}`]),
+  ]
+}
+
+function markOf({ kind, status }: TimelineEntry): string {
+  if (['refused', 'failed', 'failing', 'not-run'].includes(status)) return '✗'
+  return MARKS[kind] ?? (status === 'done' ? '✓' : '·')
+}
+
+function describeCall(call: TimelineEntry, isSaga: boolean): string {
+  const { kind, step, status, result, attempts, dueAtMs } = call
+  const error = call.error ?? 'no reason is recorded'
+  if (status === 'decided')
+    return kind === 'compensate' ? `compensates: ${error}` : 'confirms its reservations'
+  if (status === 'not-run') return `${step.slice(step.lastIndexOf('/') + 1)} did not run: ${error}`
+  const name = isSaga ? nameOf(call) : step
+  const value = result?.text ? ` → ${truncateToLine(result.text)}` : ''
+  switch (status) {
+    case 'skipped':
+      return `${name} was skipped by an operator${value}`
+    case 'refused':
+      return `${name} failed without an effect: ${truncateToLine(error)}`
+    case 'failed':
+      return `${name} failed, and may have had its effect: ${truncateToLine(error)}`
+    case 'failing': {
+      const count = attempts === 0 ? '' : `${plural(attempts, 'failed attempt')}, the last: `
+      return `${name}: started; ${count}${truncateToLine(error, 300)}`
+    }
+  }
+  if (kind === 'sleep') return `${name} until ${new Date(dueAtMs ?? 0).toISOString()}`
+  return status === 'done' ? `${name}${value}` : `${name}: started`
+}
+
+function nameOf({ step, kind }: TimelineEntry): string {
+  const name = step.slice(step.lastIndexOf('/') + 1)
+  if (kind === 'compensate' || kind === 'confirm') return `${kind} ${name}`
+  return kind === 'step' ? name : `${name} (${kind})`
+}

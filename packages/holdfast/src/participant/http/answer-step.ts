@@ -1,0 +1,176 @@
+import { type Logger, toLog } from '../../core/diagnostics/log.ts'
+import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
+import type { Stored } from '../../core/validation/codec.ts'
+import { encodeResult, TAGGED } from '../../core/validation/codec.ts'
+import { isUnread, readBody } from '../../core/validation/read-body.ts'
+import { checkSchema, type StandardSchemaV1 } from '../../core/validation/standard-schema.ts'
+import { type Evidence, LostConnections } from '../../primitives/callback/blame.ts'
+import { runForRequest } from '../../primitives/callback/run-application-code.ts'
+import { applicationTx } from '../../store/orm/application-tx.ts'
+import type { BegunTransaction } from '../../store/store.ts'
+import { isAnswer } from '../errors.ts'
+import { isOutage } from '../outage.ts'
+import type { Participant, StepContext } from '../participant.ts'
+import { isForward, type StepPhase } from '../step.ts'
+import { answerOfError, invalidCall, readStepHeaders, STEP_HEADERS } from './wire.ts'
+
+/** Runs one phase of a step. The handler must make all its changes through `tx`. */
+export type StepHandler<Input, Tx = BegunTransaction, Result = unknown, Forward = undefined> = (
+  tx: Tx,
+  input: Input,
+  context: StepContext<Forward>,
+) => Result | PromiseLike<Result>
+
+/**
+ * One step as an HTTP endpoint. Define `do` with an optional `compensate`, or `try`, `confirm` and `cancel`.
+ *
+ * The input of `compensate`, `confirm` and `cancel` is not validated, because these calls must eventually
+ * succeed.
+ */
+export interface HttpStep<Input = unknown, Tx = BegunTransaction, Result = unknown> {
+  /** If set, calls with any other step name wait for a deploy that serves them. Default: any name. */
+  readonly step?: string
+  /** Validates the input of `do` and `try`. Invalid input is rejected with STEP_INVALID. Default: none. */
+  readonly schema?: StandardSchemaV1<unknown, Input>
+  /** Performs the step. Required, unless you define `try`. */
+  readonly do?: StepHandler<Input, Tx, Result>
+  /** Undoes `do`. Default: none. */
+  readonly compensate?: StepHandler<unknown, Tx, unknown, Stored<NoInfer<Result>>>
+  /** Makes a reservation, in place of `do`. */
+  readonly try?: StepHandler<Input, Tx, Result>
+  /** Makes the reservation final. Define it together with `try`. */
+  readonly confirm?: StepHandler<unknown, Tx, unknown, Stored<NoInfer<Result>>>
+  /** Releases the reservation. Define it together with `try`. */
+  readonly cancel?: StepHandler<unknown, Tx, unknown, Stored<NoInfer<Result>>>
+  /** The maximum size of a request body. Default 1,000,000. */
+  readonly maxPayloadBytes?: number
+  /**
+   * How long a call is remembered. After that, a duplicate runs again and a compensation has no effect. Set it
+   * above the duration of the longest saga that calls this step. Default: 30 days.
+   */
+  readonly retentionMs?: number
+  /** The time limit for the transaction. Default 10,000. */
+  readonly timeoutMs?: number
+}
+
+/**
+ * Returns a route that reads the headers, runs the phase through the barrier, and responds. It never rejects.
+ * `log` receives the errors that cause 5xx responses, which do not reveal these errors to the caller.
+ */
+export function stepRoute<Input, Tx = BegunTransaction, Result = unknown>(
+  participant: Participant,
+  given: HttpStep<Input, Tx, Result>,
+  log?: Logger,
+): (request: Request) => Promise<Response> {
+  const step = given as HttpStep
+  const losses = new LostConnections()
+  return async (request) => {
+    const evidence: Evidence = { hasBegun: false }
+    try {
+      const { kind, result = null } = await performRequest(participant, step, request, evidence)
+      const body = `{"result":${encodeResult('the result', result, Number.POSITIVE_INFINITY)}}`
+      return respond(200, body, {
+        [TAGGED.header]: TAGGED.value,
+        ...(kind !== 'done' && { [STEP_HEADERS.repeated]: 'true' }),
+      })
+    } catch (error) {
+      const key = [STEP_HEADERS.saga, STEP_HEADERS.step, STEP_HEADERS.phase]
+        .map((name) => request.headers.get(name))
+        .join(' ')
+      return answerError(error, isOutage(error, evidence, losses, key), log)
+    }
+  }
+}
+
+/** Returns the HTTP response for an error. Logs the error if the status is 5xx. */
+function answerError(error: unknown, mustWait: boolean, log?: Logger): Response {
+  const { status, body, retryAfterS } = answerOfError(error, mustWait)
+  if (status >= 500) toLog(log).error('a step failed', { error })
+  const headers: Record<string, string> = retryAfterS === undefined ? {} : { 'retry-after': `${retryAfterS}` }
+  if (status === 405) headers.allow = 'POST'
+  return respond(status, JSON.stringify(body), headers)
+}
+
+async function performRequest(
+  participant: Participant,
+  step: HttpStep,
+  request: Request,
+  evidence: Evidence,
+) {
+  if (request.method !== 'POST') throw invalidCall('the method must be POST', { status: 405 })
+  const call = readStepHeaders((name) => request.headers.get(name) ?? undefined)
+  if (step.step !== undefined && step.step !== call.step) {
+    throw new HoldfastError('HANDLER_MISSING', {
+      reason: `this endpoint serves only the step "${step.step}"`,
+    })
+  }
+  const handler = step[call.phase]
+  if (handler === undefined) {
+    throw new HoldfastError('HANDLER_MISSING', {
+      reason: `this step does not have the phase "${call.phase}"`,
+    })
+  }
+  const input = await readInput(step, call.phase, request)
+  return runForRequest(
+    participant.store,
+    step.timeoutMs ?? 10_000,
+    (supervisor) =>
+      participant.transaction(
+        call,
+        (tx, context) =>
+          supervisor
+            .call([tx], () => handler(applicationTx(tx), input, context as StepContext<never>))
+            .catch(disownAnswer),
+        supervisor.limits,
+      ),
+    evidence,
+  )
+}
+
+/** The refusal that `callStep` has received does not say that this step had no effect. */
+function disownAnswer(error: unknown): never {
+  if (!isHoldfastError(error, 'STEP_REFUSED') || !isAnswer(error)) throw error
+  throw new Error('another step was refused; to refuse this one, throw your own STEP_REFUSED', {
+    cause: error,
+  })
+}
+
+async function readInput(
+  { schema, maxPayloadBytes = 1_000_000 }: HttpStep,
+  phase: StepPhase,
+  request: Request,
+): Promise<unknown> {
+  const unread = isUnread(request)
+  if (unread !== true) throw invalidCall(unread)
+  const body = await readBody(request, maxPayloadBytes).catch((cause: unknown) => {
+    throw invalidCall('cannot read the body', { cause })
+  })
+  if (body === undefined)
+    throw invalidCall(`the body has more than ${maxPayloadBytes} bytes`, { status: 413 })
+  const value = parseBodyText(Buffer.from(body).toString('utf8'), request.headers.get('content-type'))
+  if (schema === undefined || !isForward(phase)) return value
+  try {
+    return await checkSchema('input of the step', schema, value)
+  } catch (error) {
+    if (!isHoldfastError(error, 'PAYLOAD_INVALID')) throw error
+    throw invalidCall('the body does not match the schema', { issues: error.details.issues, cause: error })
+  }
+}
+
+function parseBodyText(text: string, contentType: string | null): unknown {
+  if (text === '') return null
+  if (contentType !== null && !/^application\/(?:[\w.-]+\+)?json\b/i.test(contentType.trim()))
+    throw invalidCall('the content type must be application/json', { status: 415 })
+  try {
+    return JSON.parse(text)
+  } catch (cause) {
+    throw invalidCall('the body is not valid JSON', { cause })
+  }
+}
+
+function respond(status: number, body: string, headers: Readonly<Record<string, string>>): Response {
+  return new Response(body, {
+    status,
+    headers: { 'content-type': 'application/json; charset=utf-8', 'cache-control': 'no-store', ...headers },
+  })
+}

@@ -1,0 +1,124 @@
+import * as v from 'valibot'
+import { HoldfastError } from '../../core/errors/errors.ts'
+import { parseHttpAddress } from '../../core/text/secrets.ts'
+import { throwIfAborted } from '../../core/time/abort.ts'
+import { checkArguments, isObject, isUrl } from '../../core/validation/arguments.ts'
+import { TAGGED } from '../../core/validation/codec.ts'
+import { encodeJson, memberText } from '../../core/validation/json.ts'
+import {
+  type EntriesOf,
+  functionOf,
+  resolveOptions,
+  valueThat,
+} from '../../core/validation/option-schemas.ts'
+import type { StandardSchemaV1 } from '../../core/validation/standard-schema.ts'
+import { type HttpAnswer, type NoAnswerError, postJson } from '../../primitives/http/post-json.ts'
+import { remoteCallEntries } from '../call-options.ts'
+import { isOutOfOrderCode } from '../errors.ts'
+import type { StepOutcome } from '../participant.ts'
+import { sendDistinct } from '../repeated-calls.ts'
+import { describeStepCall, type StepCall } from '../step.ts'
+import { decodeAnswer, refusalFrom, type StepAnswer } from '../step-answer.ts'
+import { errorIn, httpFailure, noHttpAnswer } from '../unanswered.ts'
+import { invalidCall, STEP_HEADERS, stepHeaders } from './wire.ts'
+
+export interface CallStepOptions<Result> extends StepCall {
+  /** Sent as JSON. Default null. */
+  readonly input?: unknown
+  /** Validates the result of `do` or `try`, and determines its type. Default: no validation. */
+  readonly schema?: StandardSchemaV1<unknown, Result>
+  /** Aborts the call. Default: none. */
+  readonly signal?: AbortSignal
+  /** The time limit for the whole call. Default 30,000. */
+  readonly timeoutMs?: number
+  /** Additional request headers, for example for authorization or tracing. Default: none. */
+  readonly headers?: Readonly<Record<string, string>>
+  /** Sends the request. Default: the global `fetch`. */
+  readonly fetch?: typeof fetch
+  /** The maximum size of the response body. Default 2,000,000. */
+  readonly maxPayloadBytes?: number
+}
+
+const Options = v.object({
+  ...remoteCallEntries,
+  headers: v.optional(
+    valueThat<Record<string, string>>('an object', (value) => isObject('', value) === true),
+  ),
+  fetch: v.optional(functionOf<typeof fetch>()),
+} satisfies EntriesOf<CallStepOptions<unknown>>)
+
+/**
+ * Calls one phase of a step over HTTP. Makes one attempt; it is safe to retry with the same options.
+ *
+ * @throws STEP_REFUSED, STEP_COMPENSATED, STEP_CONFIRMED, STEP_NOT_TRIED, STALE_EPOCH or STEP_INVALID if the
+ * participant responds with that code
+ * @throws STEP_UNANSWERED if no response arrives, or if it has another error or no result
+ * @throws STEP_ANSWER_INVALID (outcome `applied`) if the result does not match `schema`, or would be rounded
+ * @throws the reason of `signal` if it was aborted before the request was sent
+ * @example
+ * ```ts
+ * await s.step('charge', ({ caller, step, epoch, signal }) =>
+ *   callStep(url, { saga: caller, step, phase: 'do', epoch, signal, input: order }),
+ * )
+ * ```
+ */
+export async function callStep<Result = unknown>(
+  url: string | URL,
+  options: CallStepOptions<Result>,
+): Promise<StepOutcome<Result>> {
+  checkArguments('callStep', isUrl('url', url), isObject('options', options))
+  const call = resolveOptions('callStep', Options, options)
+  const inputJson = encodeJson(`input of ${describeStepCall(call)}`, call.input, 100_000_000)
+  const answer = await sendDistinct('callStep', { url, call, inputJson }, () =>
+    sendHttpStep(url, inputJson, call),
+  )
+  return decodeAnswer(call, answer, options.schema)
+}
+
+/** Like `callStep`, with the input and the result as JSON text. */
+export async function sendHttpStep(
+  url: string | URL,
+  body: string,
+  call: Omit<v.InferOutput<typeof Options>, 'input'>,
+): Promise<StepAnswer> {
+  const { signal, timeoutMs, headers, maxPayloadBytes, fetch } = call
+  const address = parseHttpAddress(url)
+  const subject = describeStepCall(call)
+  throwIfAborted(signal)
+  const response = await postJson(address, {
+    body,
+    headers: { ...headers, ...stepHeaders(call) },
+    timeoutMs,
+    maxAnswerBytes: maxPayloadBytes,
+    signal,
+    fetch,
+  }).catch((error: NoAnswerError) => {
+    throw noHttpAnswer(subject, error)
+  })
+  const resultJson = response.status === 200 ? memberText(response.text, 'result') : undefined
+  if (resultJson === undefined) throw errorOf(subject, address.shown, call, response)
+  return {
+    resultJson,
+    repeated: response.headers.get(STEP_HEADERS.repeated) === 'true',
+    isTagged: response.headers.get(TAGGED.header) === TAGGED.value,
+  }
+}
+
+/** Converts a response to an error. Ignores the body's error code if it does not match the HTTP status. */
+function errorOf(subject: string, shown: string, call: StepCall, response: HttpAnswer): Error {
+  const { status } = response
+  const error = errorIn(response)
+  if (status === 409 && error.code === 'STEP_REFUSED') return refusalFrom(subject, error)
+  if (status === 410 && isOutOfOrderCode(error.code))
+    return new HoldfastError(error.code, { subject: subject })
+  if (status === 412 && error.code === 'STALE_EPOCH') {
+    const { currentEpoch } = error
+    const current = /^\d{1,19}$/.test(String(currentEpoch)) ? BigInt(currentEpoch as string) : undefined
+    return new HoldfastError('STALE_EPOCH', { subject: subject, presented: call.epoch, current })
+  }
+  const isRejection = status >= 400 && status < 500 && ![404, 408, 429].includes(status)
+  // Other 4xx responses can be retried, because they might come from a proxy during a deployment.
+  if (isRejection && error.code === 'STEP_INVALID')
+    return invalidCall(`${subject}: ${error.message ?? `the participant answered ${status}`}`, { status })
+  return httpFailure(subject, shown, response, 'the field "result"')
+}

@@ -1,0 +1,34 @@
+import { isHoldfastError } from '../core/errors/errors.ts'
+import {
+  blame,
+  type Evidence,
+  isTooSlow,
+  type LostConnections,
+  STORE_FAILURES,
+} from '../primitives/callback/blame.ts'
+
+/**
+ * Before the handler has begun, these errors mean that the database is busy, read-only or not yet migrated.
+ * Afterwards, they are the handler's own.
+ * @public The build copies this list into the Python package.
+ */
+export const OUTAGES_BEFORE_HANDLER: readonly string[] = [
+  'SERIALIZATION_FAILURE',
+  'DEADLOCK',
+  'LOCK_TIMEOUT',
+  'TRANSACTION_TIMEOUT',
+  'SCHEMA_VERSION_MISMATCH',
+  'STATEMENT_FAILED',
+]
+
+/** Decides whether a participant asks its caller to retry the call `key` without counting the attempt. */
+export function isOutage(error: unknown, evidence: Evidence, losses: LostConnections, key: string): boolean {
+  const code = isHoldfastError(error) ? error.code : ''
+  if (code === 'TRANSACTION_ENDED') return false // a retry could report its partial commit as a success
+  // A time limit closes the connection too, and a busy SQLite file does not.
+  const cause = code === 'TRANSACTION_TIMEOUT' && evidence.hasBegun ? 'callback' : blame(error, evidence)
+  const losesOften = losses.record(key, cause === 'connection' && code !== 'STORE_BUSY')
+  if (cause === 'connection') return !losesOften
+  if (cause === 'store') return STORE_FAILURES.has(code) || OUTAGES_BEFORE_HANDLER.includes(code)
+  return STORE_FAILURES.has(code) && !isTooSlow(error) && !isTooSlow(evidence.connection?.lost)
+}

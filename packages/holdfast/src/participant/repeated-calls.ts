@@ -1,0 +1,40 @@
+import { AsyncLocalStorage } from 'node:async_hooks'
+import { checkArguments } from '../core/validation/arguments.ts'
+import { sharedByCopies } from '../store/engine/shared-by-copies.ts'
+import type { StepCall } from './step.ts'
+
+/** The running attempt of a job or a step. `saga/attempts/single-attempt.ts` sets it. */
+export const runningAttempt = sharedByCopies('attempts', () => new AsyncLocalStorage<object>())
+
+/** The path and input of each call that an attempt has sent and that has not failed. */
+const sentBy = sharedByCopies('attempts.sent', () => new WeakMap<object, Map<string, string>>())
+
+/**
+ * A barrier knows a call by its saga, step and phase. It would take a different call under the same names for a duplicate, and skip it.
+ * @throws CONFIG_INVALID if this attempt has sent another path or input to the same host under these names
+ */
+export async function sendDistinct<T>(
+  subject: string,
+  { url, call, inputJson }: { url: string | URL; call: StepCall; inputJson: string },
+  send: () => Promise<T>,
+): Promise<T> {
+  const attempt = runningAttempt.getStore()
+  if (attempt === undefined || !URL.canParse(String(url))) return send()
+  const { host, pathname } = new URL(url)
+  const [name, content] = [[host, call.saga, call.step, call.phase].join('\0'), `${pathname} ${inputJson}`]
+  const sent = sentBy.get(attempt) ?? new Map<string, string>()
+  sentBy.set(attempt, sent)
+  checkArguments(
+    subject,
+    (sent.get(name) ?? content) === content ||
+      `this attempt has already sent another call as step "${call.step}", so the participant would skip this one; give each call its own step name`,
+  )
+  if (sent.has(name)) return send()
+  sent.set(name, content)
+  try {
+    return await send()
+  } catch (error) {
+    sent.delete(name)
+    throw error
+  }
+}

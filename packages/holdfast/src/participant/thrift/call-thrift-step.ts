@@ -1,0 +1,99 @@
+import * as v from 'valibot'
+import { HoldfastError } from '../../core/errors/errors.ts'
+import { encodeJson, parseJsonOr } from '../../core/validation/json.ts'
+import { type EntriesOf, resolveOptions, storedName } from '../../core/validation/option-schemas.ts'
+import type { ThriftClientTls } from '../../primitives/thrift/client-connection.ts'
+import { type Exceptions, holdfastStep } from '../../primitives/thrift/idl.ts'
+import { pem, token } from '../../primitives/thrift/secret-options.ts'
+import { remoteCallEntries } from '../call-options.ts'
+import { isOutOfOrderCode } from '../errors.ts'
+import type { CallStepOptions } from '../http/call-step.ts'
+import { invalidCall } from '../http/wire.ts'
+import type { StepOutcome } from '../participant.ts'
+import { sendDistinct } from '../repeated-calls.ts'
+import { describeStepCall } from '../step.ts'
+import { decodeAnswer, refusalFrom, type StepAnswer } from '../step-answer.ts'
+import { thriftFailure } from '../unanswered.ts'
+import { sendThriftCall } from './send.ts'
+import { type ParsedThriftTarget, parseThriftTarget } from './target.ts'
+
+export interface CallThriftStepOptions<Result> extends Omit<CallStepOptions<Result>, 'headers' | 'fetch'> {
+  /** The secret token that the participant requires. Default: none. */
+  readonly token?: string | undefined
+  /** TLS settings. Allowed only with a `thrifts://` URL. Default: the settings of Node. */
+  readonly tls?: ThriftClientTls | undefined
+}
+
+const Options = v.object({
+  ...remoteCallEntries,
+  token: v.optional(token(1)),
+  tls: v.optional(
+    v.object(
+      {
+        ca: v.optional(pem),
+        cert: v.optional(pem),
+        key: v.optional(pem),
+        servername: v.optional(storedName(253)),
+      },
+      'must be an object',
+    ),
+  ),
+} satisfies EntriesOf<CallThriftStepOptions<unknown>>)
+export const TlsOption = v.pick(Options, ['tls'])
+
+/**
+ * Calls one phase of a step at `thrift://HOST:PORT/ACTION`, or with TLS at `thrifts://`. Makes one attempt.
+ * It uses ThriftPy's default transport (buffered), unless the URL ends with `?transport=framed`.
+ * For a multiplexed server, add `service=NAME` to the query.
+ * @throws the same errors as `callStep`. If the connection is lost or `timeoutMs` passes after the request
+ * was sent, STEP_UNANSWERED has the outcome `unknown`.
+ * @example
+ * ```ts
+ * await s.step('charge', ({ caller, step, epoch, signal }) =>
+ *   callThriftStep('thrift://accounts:9091/pay', { saga: caller, step, phase: 'do', epoch, signal }),
+ * )
+ * ```
+ */
+export async function callThriftStep<Result = unknown>(
+  url: string | URL,
+  options: CallThriftStepOptions<Result>,
+): Promise<StepOutcome<Result>> {
+  const resolved = resolveOptions('callThriftStep', Options, options)
+  const inputJson = encodeJson(`input of ${describeStepCall(resolved)}`, resolved.input, 100_000_000)
+  const answer = await sendDistinct('callThriftStep', { url, call: resolved, inputJson }, () =>
+    sendThriftStep(url, inputJson, resolved),
+  )
+  return decodeAnswer(resolved, answer, options.schema)
+}
+
+/** Like `callThriftStep`, with the input and the result as JSON text. */
+export async function sendThriftStep(
+  url: string | URL,
+  inputJson: string,
+  resolved: Omit<v.InferOutput<typeof Options>, 'input'>,
+): Promise<StepAnswer> {
+  const target = parseThriftTarget(url, resolved.tls)
+  const subject = describeStepCall(resolved)
+  const { saga, step, phase, epoch, token } = resolved
+  const applied = resolved.applied || undefined
+  const call = { action: target.action, saga, step, phase, epoch, inputJson, applied }
+  const reply = await sendThriftCall(target, holdfastStep, { call, token }, { ...resolved, subject })
+  if (reply.success === undefined || parseJsonOr(reply.success.resultJson, undefined) === undefined)
+    throw errorOf(subject, target, resolved.epoch, reply)
+  return { ...reply.success, isTagged: false }
+}
+
+function errorOf(subject: string, { label }: ParsedThriftTarget, epoch: bigint, reply: Exceptions): Error {
+  const { refused, stale, conflict, invalid } = reply
+  if (refused)
+    return refusalFrom(subject, { ...refused, details: parseJsonOr(refused.detailsJson ?? '', null) })
+  if (stale)
+    return new HoldfastError('STALE_EPOCH', {
+      subject: subject,
+      presented: epoch,
+      current: stale.currentEpoch,
+    })
+  if (isOutOfOrderCode(conflict?.code)) return new HoldfastError(conflict.code, { subject: subject })
+  if (invalid) return invalidCall(`${subject}: ${invalid.message}`)
+  return thriftFailure(subject, label, reply)
+}

@@ -1,0 +1,99 @@
+import { errorText } from '../../core/errors/error-text.ts'
+import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
+import { orAbort, throwIfAborted } from '../../core/time/abort.ts'
+import { systemClock } from '../../core/time/clock.ts'
+import { within } from '../../core/time/timer.ts'
+import { ClientConnection } from '../../primitives/thrift/client-connection.ts'
+import type { Method, Reply } from '../../primitives/thrift/idl.ts'
+import { returnConnection, takeConnection } from '../../primitives/thrift/pool.ts'
+import { missingHandler } from '../unanswered.ts'
+import { needsServiceName, serviceNameMissing } from './multiplexed.ts'
+import type { ParsedThriftTarget } from './target.ts'
+
+interface SendOptions {
+  /** Names the call in error messages. */
+  readonly subject: string
+  readonly signal?: AbortSignal | undefined
+  readonly timeoutMs: number
+  readonly maxPayloadBytes?: number | undefined
+}
+
+/**
+ * Makes one call on a pooled connection. A server may close an idle connection just as the request leaves, which
+ * is not the handler's failure. The call is then sent once more on a new connection, and the barrier detects a
+ * duplicate.
+ * @throws STEP_UNANSWERED if no reply arrives
+ */
+export async function sendThriftCall<Args, Result>(
+  target: ParsedThriftTarget,
+  method: Method<Args, Result>,
+  args: NoInfer<Args>,
+  { subject, signal, timeoutMs, maxPayloadBytes }: SendOptions,
+): Promise<Reply<Result>> {
+  throwIfAborted(signal)
+  let connection: ClientConnection | undefined
+  let isSent = false
+  let isGivenUp = false
+  async function callOn(taken: ClientConnection): Promise<Reply<Result>> {
+    connection = taken
+    const isReused = taken.hasReceived
+    await taken.opened
+    isSent = true
+    return taken.call(method, args, maxPayloadBytes, target.service).catch((error: unknown) => {
+      if (!isReused || isGivenUp || !taken.isClosedByServer) throw error
+      return callOn(new ClientConnection(target))
+    })
+  }
+  try {
+    const reply = await orAbort(within(systemClock, timeoutMs, callOn(takeConnection(target))), signal)
+    returnConnection(target, connection as ClientConnection)
+    return reply
+  } catch (cause) {
+    isGivenUp = true
+    // A Thrift server does not explain a request that it cannot read. It closes the connection, or waits.
+    const isSilent = isSent && connection?.socket.bytesWritten !== 0 && connection?.hasReceived === false
+    const remedies = [
+      isSent && connection?.isClosedByServer ? CUT_REMEDY : '',
+      isSilent ? remedyFor(target) : '',
+    ]
+    connection?.close()
+    if (isHoldfastError(cause, 'HANDLER_MISSING'))
+      throw missingHandler(subject, `${target.label}: ${errorText(cause)}`)
+    if (!isSent) throwIfAborted(signal)
+    if (isSilent && connection?.isClosedByServer && (await needsServiceName(target, signal)))
+      throw serviceNameMissing(subject, target)
+    const { code, message } = (cause ?? {}) as { code?: string; message?: string }
+    const reason = `no answer from ${target.label}: ${message || code || 'aborted'}${remedies.join('')}`
+    // Report the participant as unavailable only if waiting can help. Waiting cannot fix a wrong certificate,
+    // for example. A missing error code means a timeout.
+    const isUnavailable = !isSent && (code === undefined || UNREACHABLE_CODES.has(code))
+    throw new HoldfastError(
+      'STEP_UNANSWERED',
+      { subject, reason, isUnavailable },
+      { cause, outcome: isSent ? 'unknown' : 'not-applied' },
+    )
+  }
+}
+
+const CUT_REMEDY =
+  ". ThriftPy's make_aio_server cuts calls after its client_timeout; pass client_timeout=None"
+
+function remedyFor({ transport }: ParsedThriftTarget): string {
+  const change =
+    transport === 'framed'
+      ? 'remove ?transport=framed from the address if the server uses the buffered transport'
+      : 'add ?transport=framed to the address if the server uses the framed transport'
+  return (
+    `. If every call fails like this, ${change}. The server must use the binary protocol. With TLS it needs thrifts://, ` +
+    'and with a multiplexed processor ?service=NAME'
+  )
+}
+
+const UNREACHABLE_CODES: ReadonlySet<string> = new Set([
+  'ECONNREFUSED',
+  'ENOTFOUND',
+  'EAI_AGAIN',
+  'EHOSTUNREACH',
+  'ENETUNREACH',
+  'ETIMEDOUT',
+])

@@ -1,0 +1,28 @@
+/** Deletes old commits and receipts. Nothing is deleted before it was compared once more (verify.ts). */
+import type { Store } from '../store/store.ts'
+import { deleteCommits, type LogRequestLimits, readFirstKept, readOldest } from './decision-log.ts'
+import { RETENTION_MS } from './options.ts'
+import { pruneReceipts } from './receipts.ts'
+import { verifyFinished, type Witness } from './verify.ts'
+
+/** One step deletes the transactions of this much time, so that a backlog never needs a long statement. */
+const STEP_MS = 60_000
+
+/** `witnesses` must cover all participants. `keepFromMs` protects the decisions of prepared branches. */
+export async function prune(
+  context: LogRequestLimits & { logStore: Store; logId: string },
+  witnesses: readonly Witness[],
+  keepFromMs: number,
+): Promise<void> {
+  const { logStore, logId } = context
+  for (;;) {
+    const { nowMs, finishedMs, openMs } = await readOldest(logStore, logId, context)
+    // An open decision still needs its receipts.
+    const untilMs = Math.floor(Math.min(nowMs - RETENTION_MS, keepFromMs, openMs, finishedMs + STEP_MS))
+    const beforeMs = finishedMs < untilMs ? await readFirstKept(logStore, logId, untilMs, context) : untilMs
+    if (finishedMs >= beforeMs) return
+    for (const witness of witnesses) await verifyFinished(witness, beforeMs)
+    for (const witness of witnesses) await pruneReceipts(witness, beforeMs, context)
+    await deleteCommits(logStore, logId, beforeMs, context)
+  }
+}

@@ -1,0 +1,95 @@
+/**
+ * An attempt can outlive the wait for it: it ignores its abort signal after a time-out, a lost lease or a stop. This
+ * file remembers such *late* attempts for the whole process, because a `SagaRun` is discarded when its saga leaves memory.
+ *
+ * The retry loop uses them for two rules:
+ * - No attempt begins while an earlier one of the same call is running within its time limit.
+ * - A late success counts (see `judgeReturn`). If the call's compensation has begun, it is compensated again instead.
+ */
+
+import type { Clock } from '../../core/time/clock.ts'
+import { deferred } from '../../core/time/deferred.ts'
+import { unref } from '../../core/time/host-timers.ts'
+import { after } from '../../core/time/timer.ts'
+import type { CallRow } from '../rows/rows.ts'
+
+export interface Attempt {
+  /** See `attemptKey`. */
+  readonly key: string
+  readonly call: CallRow
+  /** The epoch of the saga when the attempt began. */
+  readonly epoch: bigint
+  /** The end of its time limit, on the monotonic clock. */
+  readonly limitAtMs: number
+  readonly running: Promise<unknown>
+  /** Set when the attempt has succeeded. */
+  success?: { readonly value: unknown } | undefined
+}
+
+/**
+ * Identifies one phase of a call across runs. The position cannot be used: after the store has lost commits,
+ * concurrent calls may be made in another order.
+ */
+export function attemptKey(idempotencyKey: string, { kind, inputHash }: CallRow): string {
+  return `${idempotencyKey}/${kind}/${inputHash}`
+}
+
+/** A late attempt, or its result, is forgotten after this time. */
+const REMEMBERED_MS = 86_400_000
+
+const late = new Map<string, Set<Attempt>>()
+
+/** Remembers the attempt until it fails, or until `forgetAttempt`. */
+export function rememberAttempt(attempt: Attempt): void {
+  late.set(attempt.key, (late.get(attempt.key) ?? new Set<Attempt>()).add(attempt))
+  const timer = unref(setTimeout(() => forgetAttempt(attempt), REMEMBERED_MS))
+  attempt.running.then(
+    (value) => {
+      attempt.success = { value }
+    },
+    () => {
+      clearTimeout(timer)
+      forgetAttempt(attempt)
+    },
+  )
+}
+
+export function forgetAttempt(attempt: Attempt): void {
+  const attempts = late.get(attempt.key)
+  if (attempts?.delete(attempt) && attempts.size === 0) late.delete(attempt.key)
+}
+
+export function hasLateAttempts(): boolean {
+  return late.size > 0
+}
+
+/** Returns the late attempts that are still running or have succeeded. */
+export function lateAttempts(key: string): Attempt[] {
+  return [...(late.get(key) ?? [])]
+}
+
+/** The latest attempt of each call of one run, by position, until its outcome is durable. */
+export class OpenAttempts extends Map<string, Attempt> {
+  track(attempt: Attempt): void {
+    const { position } = attempt.call
+    this.set(position, attempt)
+    attempt.running.catch(() => {
+      if (this.get(position) === attempt) this.delete(position)
+    })
+  }
+
+  /** Leaves the attempts to the saga's next run in this process. */
+  handOver(): void {
+    for (const attempt of this.values()) rememberAttempt(attempt)
+  }
+}
+
+/** Resolves when each attempt has ended or reached its time limit. It does not keep the process alive. */
+export async function untilEnded(attempts: readonly Attempt[], clock: Clock): Promise<void> {
+  for (const { running, limitAtMs } of attempts) {
+    const atLimit = deferred<void>()
+    const alarm = after(clock, Math.max(0, limitAtMs - clock.monotonic()), atLimit.resolve, { idle: true })
+    await Promise.race([running.catch(() => {}), atLimit.promise])
+    alarm.cancel()
+  }
+}

@@ -1,0 +1,248 @@
+import type { AsyncLocalStorage } from 'node:async_hooks'
+import { channels } from '../../core/diagnostics/channels.ts'
+import { failpoint } from '../../core/diagnostics/failpoint.ts'
+import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
+import { runningAttempt } from '../../participant/repeated-calls.ts'
+import { forwardOf, idempotencyKey } from '../../participant/step.ts'
+import type { Store } from '../../store/store.ts'
+import type { Attempt } from './late-attempts.ts'
+import { isNotApplied } from './retry-policy.ts'
+
+export interface AttemptContext {
+  /** The saga's id. */
+  readonly saga: string
+  /**
+   * Identifies the saga to participants, for example `order-7~k3f9`. A later saga that reuses the id has a
+   * different suffix.
+   */
+  readonly caller: string
+  readonly step: string
+  /** A UUID for services that detect duplicates. All attempts of a call share it. Its compensation has a different one. */
+  readonly idempotencyKey: string
+  /** The epoch of the saga. It rises each time that a worker claims the saga, also after a crash. */
+  readonly epoch: bigint
+  /** The number of this attempt, starting at 1. */
+  readonly attempt: number
+  /**
+   * Aborts when the attempt times out, its saga or branch is aborted, or the worker stops or loses its lease. If your function has
+   * read `signal` and returns after the abort, the attempt has failed with an unknown outcome.
+   */
+  readonly signal: AbortSignal
+}
+
+export type AttemptPhase = 'do' | 'compensate' | 'try' | 'confirm' | 'cancel'
+
+/** Builds the context of a compensation, a confirmation or a cancellation. */
+export function laterContext<Input>(context: AttemptContext, input: Input, result: unknown) {
+  return { ...context, stepIdempotencyKey: idempotencyKey(context.caller, context.step, 'do'), input, result }
+}
+
+/** The async context of an attempt. It lets Holdfast refuse calls inside the attempt, and keeps what `judgeReturn` needs. */
+export class RunningStep {
+  /** The run of its saga. */
+  readonly run: AttemptLimits['run']
+  /** The number of ids and random numbers that the step has generated. */
+  drawn = 0
+  /** The code of this attempt's calls of `hf.once` that have not failed, by store, and by scope and key. */
+  onceCalls: Map<object, Map<string, string>> | undefined
+  /** The error of a refused call. It fails the attempt even if the code has caught it, because work was skipped. */
+  misuse: Error | undefined
+  hasFailedTransaction = false
+  /** The errors of the transactions that have failed because the store was away, unless they have committed since. */
+  outages: Map<unknown, unknown> | undefined
+  hasSucceeded = false
+  readonly #subject: AttemptSubject
+
+  constructor(run: AttemptLimits['run'], subject: AttemptSubject) {
+    this.run = run
+    this.#subject = subject
+  }
+
+  /** `transaction` identifies it among those of the attempt. */
+  transactionFailed(
+    transaction: unknown,
+    error: unknown,
+    { isOutage }: { readonly isOutage: boolean },
+  ): void {
+    this.hasFailedTransaction = true
+    if (isOutage) this.outages = (this.outages ?? new Map()).set(transaction, error)
+    else this.outages?.delete(transaction)
+  }
+
+  isOwnStore(store: Store): boolean {
+    return store === this.run.env.store
+  }
+
+  get sagaId(): string {
+    return this.#subject.saga
+  }
+
+  get key(): string {
+    return this.#subject.idempotencyKey
+  }
+
+  /** In a compensation, a confirmation or a cancellation, the key of its step. */
+  get stepKey(): string | undefined {
+    const { caller, step, phase } = this.#subject
+    return forwardOf(phase) === phase ? undefined : idempotencyKey(caller, step, 'do')
+  }
+
+  /** How long after its end an operator can still retry the saga. */
+  get retryMs(): number {
+    return this.run.retryMs
+  }
+}
+
+export const runningStep = runningAttempt as AsyncLocalStorage<RunningStep>
+
+interface AttemptLimits {
+  readonly timeoutMs: number
+  /** How long to wait for the work after its signal has fired. */
+  readonly abandonTimeoutMs: number
+  readonly run: {
+    /** Provides the async context of the attempt. */
+    inContext<T>(run: () => Promise<T>): Promise<T>
+    describe(phase: AttemptPhase, step: string): string
+    readonly retryMs: number
+    readonly isJob: boolean
+    readonly env: { readonly store: Store }
+  }
+}
+
+/** Describes an attempt. `idempotencyKey` is read only if it is needed, because it costs a hash. */
+export type AttemptSubject = Omit<AttemptContext, 'signal'> & {
+  readonly phase: AttemptPhase
+  readonly sagaName: string
+}
+
+/**
+ * Runs one attempt. If it times out or `signal` aborts, the attempt is aborted and has another
+ * `abandonTimeoutMs` to finish. A result that arrives within that time is still returned, unless `judgeReturn` rejects it.
+ * @throws the error of `work`, or AbortedError
+ */
+export async function attemptOnce<T>(
+  subject: AttemptSubject,
+  limits: AttemptLimits & { readonly signal: AbortSignal },
+  work: (context: AttemptContext) => T | Promise<T>,
+): Promise<T> {
+  const { signal } = limits
+  signal.throwIfAborted()
+  const { phase: _phase, sagaName: _sagaName, ...identity } = subject
+  const attempt = new SingleAttempt<T>(subject, limits, async (own) =>
+    work({ ...identity, signal: own.signal }),
+  )
+  const onAbort = (): void => attempt.abort(signal.reason)
+  signal.addEventListener('abort', onAbort, { once: true })
+  try {
+    return await attempt.ended
+  } finally {
+    signal.removeEventListener('abort', onAbort)
+  }
+}
+
+/** An attempt that has begun before its retry loop. See job/first-attempt.ts. */
+export interface BegunAttempt extends Attempt, Pick<AttemptContext, 'step'> {
+  /** Settles like `attemptOnce`. */
+  readonly ended: Promise<unknown>
+  abort(reason: unknown): void
+}
+
+/** An attempt with its time limit. See `attemptOnce`. */
+export class SingleAttempt<T> {
+  readonly ended: Promise<T>
+  readonly #subject: AttemptSubject
+  readonly #limits: AttemptLimits
+  /** Node creates its signal at the first use, and that is slow. */
+  readonly #controller = new AbortController()
+  #state: 'running' | 'aborted' | 'abandoned' | 'ended' = 'running'
+  #timer: NodeJS.Timeout
+  #stopWaiting: (() => void) | undefined
+
+  /** `work` begins in a later microtask. */
+  constructor(
+    subject: AttemptSubject,
+    limits: AttemptLimits,
+    work: (attempt: SingleAttempt<T>) => Promise<T>,
+  ) {
+    const { run, timeoutMs } = limits
+    this.#subject = subject
+    this.#limits = limits
+    this.#timer = setTimeout(
+      () =>
+        this.abort(
+          new HoldfastError('STEP_TIMEOUT', {
+            subject: run.describe(subject.phase, subject.step),
+            timeoutMs,
+          }),
+        ),
+      timeoutMs,
+    )
+    this.ended = this.#run(work)
+  }
+
+  get signal(): AbortSignal {
+    return this.#controller.signal
+  }
+
+  abort(reason: unknown): void {
+    if (this.#state !== 'running') return
+    this.#state = 'aborted'
+    clearTimeout(this.#timer)
+    this.#timer = setTimeout(() => {
+      this.#state = 'abandoned'
+      this.#stopWaiting?.()
+    }, this.#limits.abandonTimeoutMs)
+    this.#controller.abort(reason)
+  }
+
+  async #run(work: (attempt: SingleAttempt<T>) => Promise<T>): Promise<T> {
+    const { sagaName, saga, step, phase, attempt } = this.#subject
+    try {
+      await failpoint('saga.step.before')
+      const call = { saga: sagaName, id: saga, step, phase, attempt }
+      const value = await this.#limits.run.inContext(() =>
+        channels.sagaStep.trace(call, () => this.#begin(work)),
+      )
+      await failpoint('saga.step.after')
+      return value
+    } catch (error) {
+      if (
+        this.#state === 'running' ||
+        error instanceof AbortedError ||
+        isHoldfastError(error, 'TRANSACTION_ENDED')
+      )
+        throw error
+      const { reason } = this.signal
+      // Prefer an error with the outcome `not-applied`: it proves that the aborted attempt had no effect.
+      throw error !== reason && isNotApplied(error) ? error : new AbortedError(reason, false)
+    } finally {
+      this.#state = 'ended'
+      clearTimeout(this.#timer)
+    }
+  }
+
+  #begin(work: (attempt: SingleAttempt<T>) => Promise<T>): Promise<T> {
+    return new Promise((resolve, reject) => {
+      const running = new RunningStep(this.#limits.run, this.#subject)
+      runningStep.run(running, work, this).then((value) => {
+        running.hasSucceeded = true
+        resolve(value)
+      }, reject)
+      this.#stopWaiting = () => reject(new AbortedError(this.signal.reason, true))
+      if (this.#state === 'abandoned') this.#stopWaiting()
+    })
+  }
+}
+
+/** The attempt was aborted, so its outcome is unknown. */
+export class AbortedError extends Error {
+  override readonly cause: unknown
+  /** True if the attempt ignores its abort signal and is still running. */
+  readonly isRunning: boolean
+
+  constructor(cause: unknown, isRunning: boolean) {
+    super('the attempt was aborted')
+    this.cause = cause
+    this.isRunning = isRunning
+  }
+}

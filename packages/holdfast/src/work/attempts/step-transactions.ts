@@ -1,0 +1,63 @@
+import { isHoldfastError } from '../../core/errors/errors.ts'
+import { blame, type Evidence, isTooSlow, LostConnections } from '../../primitives/callback/blame.ts'
+import { PoolTurns, poolOf } from '../../primitives/callback/pool-turns.ts'
+import type { Life } from '../../primitives/worker/background.ts'
+import type { Store } from '../../store/store.ts'
+import { isUnavailable } from './retry-policy.ts'
+
+/** Orders the pools, so that two steps never hold one turn each and wait for the other's. */
+const ranks = new WeakMap<object, number>()
+let lastRank = 0
+
+/** The turns of one runner's kinds of sagas, and the connections that their steps have lost. */
+export class StepTransactions {
+  readonly #turns = new Map<object, Map<string, PoolTurns>>()
+  /** By idempotency key. A `SagaRun` cannot keep them, because the saga may be parked between its attempts. */
+  readonly #losses = new LostConnections()
+  #life: Life | undefined
+
+  /** Keeps turns free for the first steps of these kinds. */
+  open(life: Life, store: Store, names: Iterable<string>): void {
+    this.#life = life
+    for (const name of names) this.#holder(name, store)
+  }
+
+  close(): void {
+    for (const holders of this.#turns.values()) for (const turns of holders.values()) turns.close()
+    this.#turns.clear()
+  }
+
+  turnsOf(name: string, stores: readonly Store[]): PoolTurns[] {
+    return [
+      ...new Set(stores.toSorted((a, b) => rankOf(a) - rankOf(b)).map((store) => this.#holder(name, store))),
+    ]
+  }
+
+  /** Returns whether a failed attempt counts towards `maxAttempts`. */
+  counts(key: string, error: unknown, evidence: Evidence): boolean {
+    const cause = blame(error, evidence)
+    const losesOften = this.#losses.record(key, cause === 'connection')
+    if (cause === 'store') return !isUnavailable(error) && !isHoldfastError(error, 'STEP_TIMEOUT')
+    if (cause === 'callback')
+      return !isUnavailable(error) || isTooSlow(error) || isTooSlow(evidence.connection?.lost)
+    return losesOften
+  }
+
+  #holder(name: string, store: Store): PoolTurns {
+    const holders = this.#turns.get(poolOf(store)) ?? new Map<string, PoolTurns>()
+    const turns =
+      holders.get(name) ??
+      new PoolTurns(
+        store,
+        this.#life?.activity(`get a connection for a step of "${name}"`, {}, { delaysReady: false }),
+      )
+    this.#turns.set(poolOf(store), holders.set(name, turns))
+    return turns
+  }
+}
+
+function rankOf(store: Store): number {
+  const pool = poolOf(store)
+  if (!ranks.has(pool)) ranks.set(pool, ++lastRank)
+  return ranks.get(pool) as number
+}

@@ -1,0 +1,252 @@
+/**
+ * Decides when a runner polls, what it claims, and which of the two claims takes each kind. Uses no clock and no I/O: loader.ts
+ * passes the time, executes each plan, and reports what it has got.
+ *
+ * The runner is in one of two states:
+ * - *polling*: each claim follows a poll, which has counted the due sagas of each kind.
+ * - *backlog*: the latest poll has found more sagas than it counts. Claims then follow each other without a poll. The state ends when a
+ *   claim gets less than it has asked for, a notice arrives, or `BACKLOG_POLL_MS` have passed.
+ *
+ * Each kind is in one of three states:
+ * - *heads*: the quota claim takes its first sagas, in the statement that ends others.
+ * - *scheduled*: the scheduler chooses its sagas, in a transaction. That is needed for rates and suspects, and after the limits of a
+ *   kind have left slots free, because only the scheduler looks behind a blocked key.
+ * - *resting*: the scheduler has found less than it had slots for. The kind is left out until one of its sagas leaves its slot, a
+ *   notice names it, or `BACKLOG_POLL_MS` have passed. Otherwise one job that waits for its rate would add a transaction to each claim of
+ *   the other kinds.
+ *
+ * Invariant: nothing here hides work for longer than `BACKLOG_POLL_MS`, or the poll interval if that is shorter.
+ */
+import type { AnySaga } from '../definition/definition.ts'
+import { FairShare } from './fair-share.ts'
+import { COUNT_MAX, type DueKind } from './poll.ts'
+import { CLAIMED_MAX, type Quota } from './quota-claim.ts'
+import { hasRate } from './rates.ts'
+import { divideSlots, SUSPECT_CRASHES } from './scheduler.ts'
+import type { SlotShares } from './slot-shares.ts'
+
+const BACKLOG_POLL_MS = 200
+
+interface PlannerOptions {
+  readonly known: ReadonlyMap<string, AnySaga>
+  /** The kinds that declared schedules start. Their runs need no free slot. */
+  readonly ticking: ReadonlySet<string>
+  readonly shares: SlotShares
+  /** False on SQLite. */
+  readonly hasQuotaClaim: boolean
+  readonly pollIntervalMs: number
+}
+
+interface Situation {
+  readonly nowMs: number
+  /** The number of other runners that have one of the kinds. */
+  readonly peers: number
+  /** How many sagas may begin now. See slow-start.ts. */
+  readonly room: number
+}
+
+type PlannedKind = DueKind & Quota
+
+export interface ClaimPlan {
+  /** The kinds of the quota claim. */
+  readonly heads: readonly PlannedKind[]
+  /** The kinds of the scheduler. */
+  readonly scheduled: readonly PlannedKind[]
+  /** True if the kinds compete for the runner's slots, so that their priorities decide. */
+  readonly isContested: boolean
+  /** The most sagas that both claims together may take. */
+  readonly maxCount: number
+  /** The runner's share of the due sagas. */
+  readonly share: number
+}
+
+/** The number of sagas that were claimed, by kind. */
+export type Claimed = ReadonlyMap<string, number>
+
+export class ClaimPlanner {
+  readonly #options: PlannerOptions
+  readonly #share = new FairShare()
+  /** The due sagas of the latest poll that no claim has taken yet. A count above `countLimit` is Infinity. */
+  #due: readonly DueKind[] = []
+  /** True once a claim has used the latest poll. */
+  #isRepeated = false
+  /** The end of the state *backlog*. */
+  #backlogUntilMs = 0
+  /** True if a notice has arrived since the latest poll began. */
+  #hasNotice = false
+  /** The kinds whose latest claim has got all that it asked for, although limits or priorities might have held sagas back. */
+  readonly #unhindered = new Set<string>()
+  readonly #restsUntilMs = new Map<string, number>()
+
+  constructor(options: PlannerOptions) {
+    this.#options = options
+  }
+
+  /** True if the next claim needs no poll. */
+  hasBacklog(nowMs: number): boolean {
+    return nowMs < this.#backlogUntilMs
+  }
+
+  /** True if the store may have due sagas that a free slot would let the runner claim. */
+  isBehind(nowMs: number): boolean {
+    return this.#claimable(nowMs).length > 0
+  }
+
+  // --- events ----------------------------------------------------------------------------------------------
+
+  /** The store has work that the latest poll may not have seen. Pass `concerns` if its kinds are known. */
+  noticed(concerns: (name: string) => boolean = () => false): void {
+    this.#backlogUntilMs = 0
+    this.#hasNotice = true
+    for (const name of this.#restsUntilMs.keys()) if (concerns(name)) this.#restsUntilMs.delete(name)
+  }
+
+  /** The runner has room again. If a saga has left its slot or has ended, pass its kind. Returns true if that has ended the kind's rest. */
+  slotFreed(name: string | undefined): boolean {
+    this.#share.slotFreed()
+    return name !== undefined && this.#restsUntilMs.delete(name)
+  }
+
+  /** Call it before a poll. Returns the number up to which the poll must count the due sagas of a kind. */
+  beginPoll(peers: number): number {
+    this.#backlogUntilMs = 0
+    this.#hasNotice = false
+    return Math.min(COUNT_MAX, this.#options.shares.free * (1 + peers) + 1)
+  }
+
+  polled(due: readonly DueKind[], countLimit: number, nowMs: number): void {
+    this.#isRepeated = false
+    this.#due = due.map((kind) => ({
+      ...kind,
+      count: kind.count < countLimit ? kind.count : Infinity,
+      // A start can commit after this poll with an earlier due time. A later start of its key must not overtake it.
+      sinceMs: this.#sagaOf(kind).options.concurrencyPerKey === undefined ? kind.sinceMs : 0,
+    }))
+    if (!this.#hasNotice && this.#due.some(({ count }) => count === Infinity))
+      this.#backlogUntilMs = nowMs + this.#pauseMs
+  }
+
+  // --- decisions -------------------------------------------------------------------------------------------
+
+  /** Returns the next claim, or else the time after which one may be possible. That can be Infinity. */
+  next({ nowMs, peers, room }: Situation): ClaimPlan | number {
+    const due = this.#claimable(nowMs)
+    const wanted = due.filter((kind) => this.#isWanted(kind, nowMs))
+    if (due.length === 0) this.#share.leftNone()
+    if (wanted.length === 0) return this.#restMs(nowMs)
+    const pauseMs = this.#share.pauseMs(nowMs)
+    if (pauseMs > 0) return pauseMs
+    if (room === 0) return Infinity
+    const share = this.#share.of(sumOf(due), 1 + peers)
+    return { ...this.#divide(wanted, Math.min(share, room)), share }
+  }
+
+  /** Returns the kinds for the scheduler, once the quota claim has run. Limits or priorities may have kept that one from taking any. */
+  forScheduler({ heads, scheduled, isContested }: ClaimPlan, claimed: Claimed): PlannedKind[] {
+    const gotNone = ({ name, saga }: PlannedKind): boolean =>
+      isContested ? claimed.size === 0 : saga.isLimited && !claimed.has(name)
+    return [...scheduled, ...heads.filter(gotNone)]
+  }
+
+  /** Takes the result of a plan. Returns the time after which the runner must look again. That can be Infinity. */
+  claimed(plan: ClaimPlan, scheduled: readonly PlannedKind[], claimed: Claimed, nowMs: number): number {
+    const planned = [...plan.heads, ...plan.scheduled]
+    const count = [...claimed.values()].reduce((sum, one) => sum + one, 0)
+    const isShort = count < sumOf(planned)
+    for (const kind of planned) {
+      const isHindered = isShort && (plan.isContested || (claimed.get(kind.name) ?? 0) < kind.count)
+      if (isHindered) this.#unhindered.delete(kind.name)
+      else if (kind.count > 0) this.#unhindered.add(kind.name)
+      const mayRest = kind.saga.isLimited || this.#options.ticking.has(kind.name)
+      const isExhausted = isHindered || (kind.count === 0 && !claimed.has(kind.name))
+      if (mayRest && isExhausted && scheduled.includes(kind))
+        this.#restsUntilMs.set(kind.name, nowMs + this.#pauseMs)
+    }
+    const wasRepeated = this.#isRepeated
+    this.#isRepeated = true
+    this.#due = this.#due
+      .map((kind) => ({ ...kind, count: kind.count - (claimed.get(kind.name) ?? 0) }))
+      .filter((kind) => kind.count > 0)
+    const hasRoom = this.#claimable(nowMs).some((kind) => this.#roomFor(kind) > 0)
+    if (hasRoom && count === plan.share) {
+      this.#share.leftSome(nowMs)
+      return this.#share.pauseMs(nowMs)
+    }
+    this.#share.leftNone()
+    // If the claim has got all that it asked for, the free slots are those of sagas that have ended meanwhile.
+    const hasRunDry = planned.some(
+      (kind) => !this.#isResting(kind, nowMs) && (claimed.get(kind.name) ?? 0) < kind.count,
+    )
+    if (isShort && hasRunDry) this.#backlogUntilMs = 0
+    return hasRoom && (count > 0 || wasRepeated) ? 0 : this.#restMs(nowMs)
+  }
+
+  /** Divides the free slots among the kinds, and chooses the claim for each. */
+  #divide(wanted: readonly DueKind[], maxCount: number): Omit<ClaimPlan, 'share'> {
+    const { shares, hasQuotaClaim } = this.#options
+    const asked = new Map(wanted.map((kind) => [kind.name, Math.min(kind.count, this.#roomFor(kind))]))
+    const counts = divideSlots(asked, { shares, maxCount: Math.min(maxCount, CLAIMED_MAX) })
+    const kinds = wanted.map((kind) => ({
+      ...kind,
+      saga: this.#sagaOf(kind),
+      count: counts.get(kind.name) as number,
+    }))
+    const competing = kinds.filter(({ name }) => (asked.get(name) as number) > 0)
+    const isContested =
+      competing.length > 1 && competing.some(({ name, count }) => count < (asked.get(name) as number))
+    const needsScheduler = ({ name, saga, crashes }: PlannedKind): boolean =>
+      !hasQuotaClaim ||
+      hasRate(saga) ||
+      crashes >= SUSPECT_CRASHES ||
+      ((saga.isLimited || isContested) && !this.#unhindered.has(name))
+    // One claim must decide between the priorities of kinds that compete.
+    const heads =
+      isContested && competing.some(needsScheduler) ? [] : competing.filter((kind) => !needsScheduler(kind))
+    return { heads, scheduled: kinds.filter((kind) => !heads.includes(kind)), isContested, maxCount }
+  }
+
+  /** A cancelled saga bypasses the limits of its kind, and the run of a schedule needs no slot. The first claim after a poll looks for those. */
+  #isWanted(kind: DueKind, nowMs: number): boolean {
+    if (this.#roomFor(kind) > 0) return true
+    const { shares, ticking } = this.#options
+    return (
+      !this.#isRepeated &&
+      !this.#isResting(kind, nowMs) &&
+      (shares.roomFor(kind.name) > 0 || ticking.has(kind.name))
+    )
+  }
+
+  /** A kind without limits rests only from looking for the runs of its schedules. */
+  #claimable(nowMs: number): DueKind[] {
+    return this.#due.filter((kind) => !(this.#sagaOf(kind).isLimited && this.#isResting(kind, nowMs)))
+  }
+
+  /** Returns the runner's free slots for a kind, as far as its own sagas have not used up the kind's `concurrency`. */
+  #roomFor(kind: DueKind): number {
+    const { shares } = this.#options
+    const { concurrency = Infinity } = this.#sagaOf(kind).options
+    return Math.max(0, Math.min(shares.roomFor(kind.name), concurrency - shares.activeOf(kind.name)))
+  }
+
+  #isResting({ name }: DueKind, nowMs: number): boolean {
+    return nowMs < (this.#restsUntilMs.get(name) ?? 0)
+  }
+
+  /** Returns the time until the rest of a due kind ends, or Infinity. */
+  #restMs(nowMs: number): number {
+    const resting = this.#due.filter((kind) => this.#isResting(kind, nowMs))
+    return Math.min(...resting.map(({ name }) => Math.ceil((this.#restsUntilMs.get(name) as number) - nowMs)))
+  }
+
+  get #pauseMs(): number {
+    return Math.min(BACKLOG_POLL_MS, this.#options.pollIntervalMs)
+  }
+
+  #sagaOf({ name }: DueKind): AnySaga {
+    return this.#options.known.get(name) as AnySaga
+  }
+}
+
+function sumOf(kinds: readonly DueKind[]): number {
+  return kinds.reduce((sum, { count }) => sum + count, 0)
+}

@@ -1,0 +1,252 @@
+/**
+ * Claims due sagas: marks them as held by this runner, raises their epochs, and reads their journals.
+ *
+ * `claimScheduled` lets the scheduler choose among all candidates, in a transaction. It is the only claim on SQLite, and for
+ * rates, suspects and the keys behind a blocked head. quota-claim.ts takes the heads of a backlog with one statement.
+ */
+import { createHash } from 'node:crypto'
+import { failpoint } from '../../core/diagnostics/failpoint.ts'
+import { PLAN_BY_INDEX, unindexed } from '../../store/sql/planner.ts'
+import { type Sql, sql } from '../../store/sql/sql.ts'
+import type { Store, Transaction } from '../../store/store.ts'
+import type { AnySaga } from '../definition/definition.ts'
+import { markUnknown, readCalls } from '../rows/call-statements.ts'
+import { AWAITS_ITS_TURN } from '../rows/debounce.ts'
+import { type Holder, isCurrent } from '../rows/holders.ts'
+import type { CallRow, SagaRow } from '../rows/rows.ts'
+import { readSignals, type Signal } from '../rows/signals.ts'
+import { SAGA_COLUMNS, type StoredSaga, toSagaRow } from '../rows/work-columns.ts'
+import { DEEP_HEAD, markReady, readHeads, readHeadsOfKeys, readUsage, type Search } from './candidates.ts'
+import type { DueKind } from './poll.ts'
+import { countClaims } from './rates.ts'
+import {
+  type Candidate,
+  type Capacity,
+  crashesRefused,
+  freeSlots,
+  schedule,
+  type Usage,
+} from './scheduler.ts'
+
+export interface ClaimedSaga {
+  readonly row: SagaRow
+  readonly calls: readonly CallRow[]
+  readonly signals: readonly Signal[]
+  /** True if the runner has taken the saga back without asking its limits. */
+  readonly isUncounted?: boolean
+}
+
+interface ClaimOptions extends Capacity {
+  readonly holder: Holder
+  readonly due: readonly DueKind[]
+  /** For each kind, the key at which the next walk begins. Each claim moves it on, so that all keys get their turn. */
+  readonly walks: Map<string, string>
+  readonly known: ReadonlyMap<string, AnySaga>
+  /** Keeps this many of the runner's slots for the claim. */
+  reserve(count: number): void
+}
+
+/** Claims the sagas that the scheduler picks, the most urgent first. */
+export function claimScheduled(store: Store, options: ClaimOptions): Promise<ClaimedSaga[]> {
+  return store.transaction(
+    async (tx) => {
+      await prepare(tx, limitedOf(options))
+      const { picked, rows } = await pickUnlocked(tx, options)
+      if (rows.length === 0) return []
+      const ids = new Set(rows.map(({ id }) => id))
+      const rated = picked.filter(({ id, isRated }) => isRated && ids.has(id))
+      for (const saga of limitedOf(options))
+        await countClaims(
+          tx,
+          saga,
+          rated.flatMap(({ name, key }) => (name === saga.name ? key : [])),
+        )
+      return withJournals(tx, rows)
+    },
+    { isolation: 'read-committed', urgent: true },
+  )
+}
+
+/** Claims sagas that this runner held under a former lease, unless another runner has released them. Skips locked rows. */
+export function claimOwn(store: Store, holder: Holder, ids: readonly string[]): Promise<ClaimedSaga[]> {
+  const { dialect, table } = store
+  const isFormer = sql`holder = ${holder.owner} and held_epoch < ${holder.leaseEpoch} and ended_at_ms is null`
+  const isOwn = sql`id in (select id from ${table('saga')} where ${dialect.isOneOf(sql`id`, 'text', ids)} and ${unindexed(isFormer)}
+    ${dialect.forUpdate({ skipLocked: dialect.skipLocked })})`
+  return store.transaction(
+    async (tx) => {
+      const rows = await tx.query<HeldRow>(hold(store, holder, isOwn))
+      await markUnknown(tx, rows)
+      const claimed = await withJournals(
+        tx,
+        rows.map((row) => ({ ...row, had_begun: 1 })),
+      )
+      return claimed.map((saga) => ({ ...saga, isUncounted: true }))
+    },
+    { isolation: 'read-committed', urgent: true },
+  )
+}
+
+const PICKS_MAX = 20
+
+/** Picks again if other runners or the application have locked all picked sagas, so that they do not hide those behind them. */
+async function pickUnlocked(tx: Transaction, options: ClaimOptions) {
+  const locked: Candidate[] = []
+  for (let picks = 1; ; picks++) {
+    options.reserve(0)
+    const picked = await pick(tx, options, locked)
+    options.reserve(picked.length)
+    if (picked.length === 0) return { picked, rows: [] }
+    await failpoint('saga.picked')
+    const rows = await markHeld(tx, picked, options)
+    if (rows.length > 0 || picks === PICKS_MAX) return { picked, rows }
+    locked.push(...picked)
+  }
+}
+
+/** Reads as few candidates as possible. Only a kind whose head is blocked by a key needs more. */
+async function pick(
+  tx: Transaction,
+  options: ClaimOptions,
+  locked: readonly Candidate[],
+): Promise<readonly Candidate[]> {
+  const { due, known, suspects, holder, shares, maxCount, walks } = options
+  const room = Math.max(1, Math.min(shares.free, maxCount)) // the run of a schedule needs no free slot
+  const search = {
+    room,
+    crashesRefused: crashesRefused(suspects),
+    locked: locked.map(({ id }) => id),
+    owner: holder.owner,
+  }
+  const sagaOf = ({ name }: DueKind) => known.get(name) as AnySaga
+  const unlimited = due.filter((kind) => !sagaOf(kind).isLimited)
+  const candidates = new Map<string, Candidate>()
+  const usages = new Map<string, Usage>()
+  const add = (found: readonly Candidate[]): number => {
+    for (const saga of found) candidates.set(saga.id, saga)
+    return found.length
+  }
+  const choose = () => schedule([...candidates.values()], usages, options)
+  /** True if a key has kept the kind from filling its slots. */
+  const isBlocked = ({ name }: DueKind): boolean => {
+    const { picked, blockedByKey } = choose()
+    const wanted = Math.min(room, shares.roomFor(name), freeSlots(usages.get(name) as Usage))
+    return blockedByKey.has(name) && picked.filter((saga) => saga.name === name).length < wanted
+  }
+  if (unlimited.length > 0) add(await readHeads(tx, unlimited, { ...search, locksHeads: locked.length > 0 }))
+  for (const kind of due.filter((one) => sagaOf(one).isLimited)) {
+    const saga = sagaOf(kind)
+    const begun = locked.filter(({ name, hasBegun }) => name === saga.name && hasBegun)
+    const usage = withPlacesOf(begun, await readUsage(tx, saga))
+    usages.set(saga.name, usage)
+    // Read the heads even if no slot is free, because cancelled sagas need none.
+    add(await readHeads(tx, [kind], { ...search, room: Math.max(1, Math.min(room, freeSlots(usage))) }, saga))
+    if (!isBlocked(kind)) continue
+    await markReady(tx, saga.name)
+    const isComplete = add(await readHeads(tx, [kind], { ...search, room: DEEP_HEAD }, saga)) < DEEP_HEAD
+    if (!isComplete && isBlocked(kind)) add(await walkKeys(tx, saga, usage, search, walks))
+  }
+  return choose().picked
+}
+
+/** A locked saga that has begun keeps its place in its key, but takes no slot of its kind. */
+function withPlacesOf(begun: readonly Candidate[], usage: Usage): Usage {
+  const held = new Map(usage.held)
+  for (const { key } of begun) held.set(key, (held.get(key) ?? 0) + 1)
+  return { ...usage, held, concurrency: usage.concurrency && usage.concurrency + begun.length }
+}
+
+/** Continues the kind's walk. If it reaches the last key, it begins again at the first. */
+async function walkKeys(
+  tx: Transaction,
+  saga: AnySaga,
+  usage: Usage,
+  search: Search,
+  walks: Map<string, string>,
+): Promise<Candidate[]> {
+  const firstKey = walks.get(saga.name) ?? ''
+  const { heads, lastKey } = await readHeadsOfKeys(tx, saga, usage, search, firstKey)
+  walks.set(saga.name, lastKey ?? '')
+  return lastKey !== undefined || firstKey === ''
+    ? heads
+    : [...heads, ...(await walkKeys(tx, saga, usage, search, walks))]
+}
+
+function limitedOf({ due, known }: ClaimOptions): AnySaga[] {
+  return due.map(({ name }) => known.get(name) as AnySaga).filter((saga) => saga.isLimited)
+}
+
+/**
+ * Locks the limits, so that two runners cannot take the last slot. An advisory lock costs no write if nothing is picked.
+ * Also sets the planner, which would otherwise plan and compile the reads in candidates.ts each time.
+ */
+async function prepare(tx: Transaction, limited: readonly AnySaga[]): Promise<void> {
+  const { dialect } = tx.store
+  if (dialect.lockIds === undefined) return
+  await tx.query(
+    sql`select ${sql.raw(PLAN_BY_INDEX)} as settings, count(*) as locks from (${dialect.lockIds(limited.map(lockIdOf))}) as locked`,
+  )
+}
+
+const lockIds = new WeakMap<AnySaga, bigint>()
+
+/** Returns the id of the advisory lock of a definition's limits. */
+export function lockIdOf(saga: AnySaga): bigint {
+  const id =
+    lockIds.get(saga) ?? createHash('sha256').update(`holdfast saga\n${saga.name}`).digest().readBigInt64BE()
+  lockIds.set(saga, id)
+  return id
+}
+
+/**
+ * Marks the sagas as held, and returns them in the given order. Skips locked rows, and sagas that a debounced
+ * start has postponed or another runner has loaded since they were picked.
+ */
+async function markHeld(
+  tx: Transaction,
+  picked: readonly Candidate[],
+  { holder }: ClaimOptions,
+): Promise<HeldRow[]> {
+  const { dialect, table } = tx.store
+  const ids = picked.map(({ id }) => id)
+  const begun = picked.filter(({ hasBegun }) => hasBegun).map(({ id }) => id)
+  const isUnchanged = sql`poll_at_ms <= ${dialect.nowMs} and (begun = 0 or ${dialect.isOneOf(sql`id`, 'text', begun)})`
+  const isPicked = sql`id in (select id from ${table('saga')} where ${dialect.isOneOf(sql`id`, 'text', ids)} and ${unindexed(isUnchanged)}
+    ${dialect.forUpdate({ skipLocked: dialect.skipLocked })})`
+  const rows = await tx.query<HeldRow>(hold(tx.store, holder, isPicked))
+  const byId = new Map(rows.map((row) => [row.id, row]))
+  return picked.flatMap(({ id, hasBegun }) =>
+    byId.has(id) ? [{ ...(byId.get(id) as HeldRow), had_begun: hasBegun }] : [],
+  )
+}
+
+export interface HeldRow extends StoredSaga, Record<'had_begun' | 'has_journal', unknown> {}
+
+/** `isPicked` must lock its rows FOR UPDATE, which conflicts with the writes of a former holder. */
+export function hold(store: Store, holder: Holder, isPicked: Sql): Sql {
+  const { table, dialect } = store
+  const hasJournal = dialect.singleWriter
+    ? sql`1`
+    : sql`(epoch > 1 or (select 1 from ${table('saga_signal')} as e where e.incarnation = s.incarnation limit 1) is not null)::integer`
+  return sql`update ${table('saga')} as s set begun = 1, events = 0, claimed_at_ms = ${dialect.nowMs},
+      parked_at_ms = null, waits_for = null, waits = null,
+      deadline_at_ms = deadline_at_ms + case when ${AWAITS_ITS_TURN} then ${dialect.nowMs} - due_at_ms else 0 end,
+      epoch = epoch + 1, holder = ${holder.owner}, held_epoch = ${holder.leaseEpoch}
+    where ${isPicked} and ${isCurrent(store, holder)} returning ${SAGA_COLUMNS}, ${hasJournal} as has_journal`
+}
+
+/** Needs a snapshot from after the claim, which has all writes of the former holder. New sagas cost no read. */
+export async function withJournals(
+  tx: Pick<Transaction, 'store' | 'query'>,
+  rows: readonly HeldRow[],
+): Promise<ClaimedSaga[]> {
+  const incarnations = rows
+    .filter((row) => Number(row.has_journal) === 1)
+    .map((row) => Number(row.incarnation))
+  const calls = await readCalls(tx, incarnations)
+  const signals = await readSignals(tx, incarnations)
+  return rows.map((stored) => {
+    const row = { ...toSagaRow(stored), hasBegun: Number(stored.had_begun) === 1 }
+    return { row, calls: calls.get(row.incarnation) ?? [], signals: signals.get(row.incarnation) ?? [] }
+  })
+}

@@ -1,0 +1,122 @@
+/** The statements with which a runner collects the events of its kinds. */
+
+import type { Log } from '../../core/diagnostics/log.ts'
+import { hiddenLimit, unindexed } from '../../store/sql/planner.ts'
+import { type Sql, sql } from '../../store/sql/sql.ts'
+import type { Store } from '../../store/store.ts'
+import { logUnread } from '../replay/leave-memory.ts'
+import { kindsAs } from '../rows/columns.ts'
+import type { Holder } from '../rows/holders.ts'
+import {
+  CANCEL,
+  isForReceive,
+  readReceived,
+  type Signal,
+  type SignalRow,
+  selectSignals,
+  toSignal,
+} from '../rows/signals.ts'
+
+/**
+ * Returns the SQL after WHERE for the unread events of the kind `g.kind`, oldest first. An event is for the holder of
+ * its saga, or for any runner if the saga is parked. With `=` instead of BETWEEN, the planner could drop `unread_in` from the
+ * order, and choose another index.
+ */
+export function unreadFor({ table }: Store, owner: string): Sql {
+  return sql`unread_in between g.kind and g.kind
+    and (select s.held_epoch is not null and s.holder <> ${owner} from ${table('saga')} as s where s.id = saga_id) is not true
+    order by unread_in, number`
+}
+
+export const EVENTS_MAX = 200
+
+/** Reads the oldest unread events of these kinds. They stay unread until `markRead`. */
+export async function readEvents(store: Store, kinds: readonly string[], owner: string): Promise<Signal[]> {
+  const { dialect, table } = store
+  const given = kindsAs(dialect, kinds)
+  const oldest = sql`${unreadFor(store, owner)} ${hiddenLimit(EVENTS_MAX)}`
+  const heads = dialect.lateral
+    ? sql`${given} cross join lateral (${selectSignals(store, oldest)}) as e`
+    : sql`${given} cross join ${table('saga_signal')} as e on e.number in (select number from ${table('saga_signal')} where ${oldest})`
+  return (
+    await store.read<SignalRow>(
+      sql`select e.number, e.saga_id, e.incarnation, e.name, e.id, e.payload, e.sent_at_ms from ${heads} order by e.number limit ${EVENTS_MAX}`,
+    )
+  ).map(toSignal)
+}
+
+/**
+ * Marks events as read. Returns their number, and the `others` that have woken no saga. `delivered` are those that sagas in memory have received.
+ * The sagas of the `others` are woken. An event stays unread if its saga is locked or is still marked as held,
+ * for example while it is being parked.
+ */
+export async function markRead(
+  store: Store,
+  { owner, leaseEpoch }: Holder,
+  { delivered, others }: { readonly delivered: readonly Signal[]; readonly others: readonly Signal[] },
+): Promise<{ count: number; missed: readonly Signal[] }> {
+  const { dialect, table } = store
+  const all = [...delivered, ...others]
+  const among = (column: string, signals: readonly Signal[], field: 'number' | 'incarnation' | 'sagaId') =>
+    dialect.isOneOf(
+      sql.ident(column),
+      field === 'sagaId' ? 'text' : 'bigint',
+      signals.map((signal) => signal[field]),
+    )
+  // Numbers can repeat, so the whole key must match.
+  const isRead = dialect.isOneOf(
+    sql`(incarnation || '/' || number || '/' || name || '/' || id)`,
+    'text',
+    all.map(({ incarnation, number, name, id }) => `${incarnation}/${number}/${name}/${id}`),
+  )
+  // A restored store may have lost that a saga is held.
+  const mark = (woken: readonly Signal[]) =>
+    sql`update ${table('saga_signal')} as e set unread_in = null
+      where ${among('number', all, 'number')} and ${among('incarnation', all, 'incarnation')} and ${isRead} 
+      and ${unindexed(sql`unread_in is not null`)}
+      and (${among('incarnation', woken, 'incarnation')} or (select s.incarnation = e.incarnation and s.ended_at_ms is null
+        and (s.held_epoch is null or s.holder <> ${owner} or s.held_epoch <> ${leaseEpoch} or not (${among('incarnation', delivered, 'incarnation')}))
+        from ${table('saga')} as s where s.id = e.saga_id) is not true)`
+  if (others.length === 0)
+    return { count: await store.autocommitExecute(mark([]), { urgent: true }), missed: [] }
+  const isCancelled = among(
+    'incarnation',
+    others.filter(({ name }) => name === CANCEL),
+    'incarnation',
+  )
+  const isWoken = sql`begun = 1 or ${isCancelled}`
+  // An epoch above 0 makes the first claim read the events, although its snapshot may be too old to see them.
+  return store.transaction(
+    async (tx) => {
+      const woken = await tx.query<{ incarnation: unknown }>(
+        sql`update ${table('saga')} set events = case when ${isWoken} then 1 else events end,
+            due_at_ms = case when (${isWoken}) and coalesce(due_at_ms > ${dialect.nowMs}, true) then ${dialect.nowMs} else due_at_ms end,
+            epoch = ${dialect.greatest}(epoch, 1),
+            cancel = case when ${isCancelled} then 1 else cancel end
+          where id in (select id from ${table('saga')} where ${among('id', others, 'sagaId')} and ${unindexed(sql`held_epoch is null and ended_at_ms is null`)}
+            ${dialect.forUpdate({ skipLocked: dialect.skipLocked })})
+          returning incarnation`,
+      )
+      const reached = new Set(woken.map((row) => Number(row.incarnation)))
+      const count = await tx.execute(mark(others.filter(({ incarnation }) => reached.has(incarnation))))
+      return { count, missed: others.filter(({ incarnation }) => !reached.has(incarnation)) }
+    },
+    { isolation: 'read-committed', urgent: true },
+  )
+}
+
+/** Logs the signals that were committed while their saga was ending, so that its run has never seen them. */
+export async function logTooLate(store: Store, log: Log, missed: readonly Signal[]): Promise<void> {
+  const signals = missed.filter(isForReceive)
+  if (signals.length === 0) return
+  const ids = signals.map(({ sagaId }) => sagaId)
+  const ended = await store.read<{ name: string; incarnation: unknown }>(
+    sql`select name, incarnation from ${store.table('saga')}
+      where ${store.dialect.isOneOf(sql`id`, 'text', ids)} and ${unindexed(sql`ended_at_ms is not null`)}`,
+  )
+  for (const { name, incarnation } of ended) {
+    const isReceived = await readReceived({ store, query: store.read }, Number(incarnation))
+    for (const signal of signals)
+      if (signal.incarnation === Number(incarnation) && !isReceived(signal)) logUnread(log, name, signal)
+  }
+}

@@ -1,0 +1,87 @@
+/**
+ * The windows of rate limits. `saga_rate_window` has one row for each kind with a `rate`, and one for each key with a `ratePerKey`.
+ *
+ * Only a claim counts. So that every attempt of a job counts, such a job is parked before each retry, and claimed again.
+ */
+import { CLOCK_TOLERANCE_MS } from '../../core/time/clock-tolerance.ts'
+import type { Expiry } from '../../primitives/worker/expiry.ts'
+import { type Sql, sql } from '../../store/sql/sql.ts'
+import type { Store, Transaction } from '../../store/store.ts'
+import type { AnySaga, ResolvedSagaOptions } from '../definition/definition.ts'
+
+type Rate = NonNullable<ResolvedSagaOptions['rate']>
+
+export function hasRate({ options }: AnySaga): boolean {
+  return (options.rate ?? options.ratePerKey) !== undefined
+}
+
+/**
+ * Returns the SQL condition that a claim counts towards the rates, for a value of the column `urgency`. From 10,000 on, the work only
+ * has to end. An odd value means that it has begun, which frees a saga, but not a job.
+ */
+export function isRatedUrgency({ kind }: AnySaga, urgency: Sql): Sql {
+  return kind === 'job' ? sql`${urgency} < 10000` : sql`(${urgency} < 10000 and ${urgency} % 2 = 0)`
+}
+
+/** Returns the SQL for what the current window has counted: that of a key, or without `key` that of the whole kind. */
+export function usedInWindow(store: Store, name: string, rate: Rate | undefined, key?: Sql): Sql {
+  if (rate === undefined) return sql`0`
+  const rateKey = key === undefined ? sql`${name}` : sql`${`${name}\n`} || coalesce(${key}, '')`
+  return sql`coalesce((select f.used from ${store.table('saga_rate_window')} as f
+    where f.rate_key = ${rateKey} and ${isCurrent(store, rate)}), 0)`
+}
+
+/** Returns the SQL condition that the current window has room. */
+export function hasRoomInWindow(store: Store, name: string, rate: Rate | undefined, key?: Sql): Sql {
+  return rate === undefined ? sql`true` : sql`${usedInWindow(store, name, rate, key)} < ${rate.limit}`
+}
+
+/** Counts claims towards the rates of their kind. `keys` has one entry per claim. */
+export async function countClaims(
+  tx: Transaction,
+  { name, options }: AnySaga,
+  keys: readonly string[],
+): Promise<void> {
+  if (keys.length === 0) return
+  if (options.rate)
+    await addToWindows(
+      tx,
+      options.rate,
+      keys.map(() => name),
+    )
+  if (options.ratePerKey)
+    await addToWindows(
+      tx,
+      options.ratePerKey,
+      keys.map((key) => `${name}\n${key}`),
+    )
+}
+
+async function addToWindows(tx: Transaction, rate: Rate, rateKeys: readonly string[]): Promise<void> {
+  const { dialect, table } = tx.store
+  const rows = dialect.rowsAs(
+    'g',
+    [{ name: 'rate_key', type: 'text' }],
+    rateKeys.map((key) => [key]),
+  )
+  const current = isCurrent(tx.store, rate)
+  await tx.execute(
+    sql`insert into ${table('saga_rate_window')} as f (rate_key, window_at_ms, window_ms, used)
+      select g.rate_key, ${dialect.nowMs}, cast(${Math.ceil(rate.perMs)} as bigint), count(*) from ${rows} where 1 = 1 group by g.rate_key
+      on conflict (rate_key) do update set window_ms = excluded.window_ms, (window_at_ms, used) = (select
+        case when is_current then f.window_at_ms else excluded.window_at_ms end,
+        case when is_current then f.used else 0 end + excluded.used from (select ${current} as is_current) as w)`,
+  )
+}
+
+/** A window that begins far in the future was written with a wrong clock, and is ignored. */
+function isCurrent({ dialect }: Store, { perMs }: Rate): Sql {
+  return sql`f.window_at_ms - (select ${dialect.nowMs}) between ${1 - Math.ceil(perMs)} and ${CLOCK_TOLERANCE_MS}`
+}
+
+export const windowExpiry: Expiry = {
+  table: 'saga_rate_window',
+  key: 'rate_key',
+  order: 'window_at_ms + window_ms',
+  afterMs: 0,
+}

@@ -1,0 +1,152 @@
+/** Finds and releases sagas that are marked as held, although no runner has them in memory. */
+import { fromHeartbeat, isLeased, unlockedHeartbeats } from '../../primitives/lease/heartbeat.ts'
+import { unindexed } from '../../store/sql/planner.ts'
+import { type Sql, sql } from '../../store/sql/sql.ts'
+import type { Store } from '../../store/store.ts'
+import { markUnknown } from '../rows/call-statements.ts'
+import { columns } from '../rows/columns.ts'
+import { recordInterruptions } from '../rows/failed-attempts.ts'
+import { type Holder, leaseOf, RUNNERS, selectHeldSagas } from '../rows/holders.ts'
+import { setWoken, wakeRunner } from '../rows/wake-runners.ts'
+
+interface Sweep {
+  readonly hasExpiredRunner: boolean
+  /** If true, the sagas of other runners stay held, because those may be alive. */
+  readonly isAfterOutage: boolean
+  /** If false, the runner itself is to blame for the loss of its former lease. */
+  readonly wasLostInOutage: boolean
+  isInMemory(id: string): boolean
+}
+
+/**
+ * Releases the sagas of dead runners, and those that this runner has dropped from memory. Returns their number, and the sagas
+ * that an outage has taken from this runner. It must claim those again, because their attempts may still run in its process.
+ *
+ * Reads the store before checking memory. In the opposite order, a newly started saga could be released by mistake.
+ */
+export async function sweep(
+  store: Store,
+  holder: Holder,
+  seen: Sweep,
+): Promise<{ released: number; own: string[] }> {
+  const held = await readHeld(store, holder)
+  const dropped = held.filter((row) => row.holder === holder.owner && !seen.isInMemory(row.id))
+  const own = dropped.filter((row) => seen.wasLostInOutage && Number(row.is_former) === 1).map(({ id }) => id)
+  const ids = dropped.map(({ id }) => id).filter((id) => !own.includes(id))
+  let released = await release(store, holder, ids, seen.isAfterOutage ? 'outage' : 'crash', seen.isInMemory)
+  if (seen.isAfterOutage) return { released, own }
+  const orphans = held.filter((row) => row.holder !== holder.owner)
+  if (seen.hasExpiredRunner || orphans.length > 0)
+    await revoke(
+      store,
+      orphans.map((row) => row.holder),
+    )
+  released += await release(
+    store,
+    undefined,
+    orphans.map(({ id }) => id),
+    'crash',
+  )
+  return { released, own }
+}
+
+/** Returns the sagas that the store lists for this runner, or for a runner without a live lease. */
+function readHeld(store: Store, { owner, leaseEpoch }: Holder) {
+  const live = sql`select name from ${store.table('lease')} where scope = ${RUNNERS} and ${isLeased(store)}`
+  return store.read<{ id: string; holder: string; is_former: unknown }>(
+    selectHeldSagas(
+      store,
+      sql`id, holder, case when held_epoch <> ${leaseEpoch} and ended_at_ms is null then 1 else 0 end as is_former`,
+      sql`(holder = ${owner} or holder not in (${live}))`,
+    ),
+  )
+}
+
+/**
+ * Raises the epoch of expired leases, and of the released ones of `owners`, so that no write under them can commit.
+ * As in a takeover (see `lockExpired`), the heartbeat is deleted first, and a lease with a write in flight is skipped.
+ */
+async function revoke(store: Store, owners: readonly string[]): Promise<void> {
+  const { dialect, table } = store
+  const expired = unlockedHeartbeats(store, sql`until_ms <= ${dialect.nowMs}`)
+  for (const statement of [
+    sql`delete from ${table('heartbeat')} where ${expired}`,
+    sql`update ${table('lease')} set epoch = epoch + 1, until_ms = 0, heartbeat = null where scope = ${RUNNERS} and name in (select name from ${table('lease')}
+      where scope = ${RUNNERS} and until_ms <= ${dialect.nowMs} and case when until_ms = 0 then ${dialect.isOneOf(sql`name`, 'text', owners)}
+        else (select 1 ${fromHeartbeat(store, sql`heartbeat`)}) is null end${dialect.forUpdate({ skipLocked: dialect.skipLocked })})`,
+    sql`delete from ${table('saga_runner')} as r where r.owner > '' and not exists (select 1 from ${leaseOf(store, sql`r.owner`)} and until_ms > 0)`,
+  ])
+    await store.autocommitExecute(statement, { urgent: true })
+}
+
+/** An orderly stop, with the step that it has aborted in each saga. */
+interface Stop {
+  readonly steps: ReadonlyMap<string, string | null>
+  readonly signal: AbortSignal
+}
+
+/**
+ * Makes sagas available for loading again after their runner has crashed or dropped them. Marks the outcome
+ * of their unfinished calls as unknown. Without `own`, releases only sagas whose lease was revoked. A saga that has
+ * ended only stops counting towards its limits.
+ */
+export async function release(
+  store: Store,
+  own: Holder | undefined,
+  ids: readonly string[],
+  after: 'crash' | 'outage' | Stop,
+  isInMemory: Sweep['isInMemory'] = () => false,
+): Promise<number> {
+  if (ids.length === 0) return 0
+  const { dialect, table } = store
+  const among = (rows: readonly { id: string }[]) =>
+    dialect.isOneOf(
+      sql`id`,
+      'text',
+      rows.map(({ id }) => id),
+    )
+  // A holder that has a lease again takes its sagas back itself.
+  const isLost = own
+    ? sql`holder = ${own.owner} and held_epoch <= ${own.leaseEpoch}`
+    : sql`(select l.epoch > s.held_epoch and not ${isLeased(store)} from ${leaseOf(store, sql`s.holder`)}) is not false`
+  return store.transaction(
+    async (tx) => {
+      // Lock first. In one statement, the lease of a newer holder could be missing from the snapshot.
+      const locked = await tx.query<{ id: string }>(
+        sql`select id from ${table('saga')} where ${dialect.isOneOf(sql`id`, 'text', ids)}${dialect.forUpdate({ skipLocked: dialect.skipLocked })}`,
+      )
+      // A saga that was started in this process can reach its runner after the sweep has read its row.
+      const absent = locked.filter(({ id }) => !isInMemory(id))
+      const rows = await tx.query<{ id: string; name: string; incarnation: unknown; ended_at_ms: unknown }>(
+        sql`select id, name, incarnation, ended_at_ms from ${table('saga')} as s
+          where ${among(absent)} and ${unindexed(sql`held_epoch is not null`)} and ${isLost}`,
+      )
+      for (const name of new Set(rows.map((row) => row.name))) tx.afterCommit(() => wakeRunner(store, name))
+      const [ended, open] = [
+        rows.filter((row) => row.ended_at_ms !== null),
+        rows.filter((row) => row.ended_at_ms === null),
+      ]
+      if (ended.length > 0)
+        await tx.execute(sql`update ${table('saga')} set held_epoch = null where ${among(ended)}`)
+      if (open.length === 0) return ended.length
+      await markUnknown(tx, open)
+      await recordInterruptions(
+        tx,
+        open.map(({ id }) => id),
+      )
+      await tx.execute(
+        sql`update ${table('saga')} as s set held_epoch = null, epoch = epoch + 1, ${setWoken(store)}, mismatched_at_ms = null${countOf(store, after)}
+          where ${among(open)}`,
+      )
+      return rows.length
+    },
+    { isolation: 'read-committed', urgent: true, ...(typeof after === 'object' && { signal: after.signal }) },
+  )
+}
+
+/** Returns the assignments that count the interruption. An outage of the store says nothing about the saga. */
+function countOf({ dialect }: Store, after: 'crash' | 'outage' | Stop): Sql {
+  if (typeof after === 'string') return after === 'crash' ? sql`, crashes = crashes + 1` : sql``
+  return sql`, interruptions = interruptions + 1,
+    interrupted_step = (select g.step from ${dialect.rowsAs('g', columns('saga_id step'), [...after.steps])} where g.saga_id = s.id)`
+}

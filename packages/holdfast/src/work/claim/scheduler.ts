@@ -1,0 +1,164 @@
+/**
+ * Decides which due sagas run next. Uses no clock and no I/O. See docs/design/work-scheduling.md.
+ *
+ * A saga occupies a slot of its concurrency limits only while a runner has it in memory. It counts towards a
+ * rate when it begins, and a job does so with each attempt. Cancelled sagas bypass all limits, so that they can end without delay.
+ *
+ * Within one priority, the kinds of sagas take turns (slot-shares.ts). The run of a schedule comes first, and
+ * needs no free slot of the runner.
+ */
+import type { ResolvedSagaOptions } from '../definition/definition.ts'
+import { TICK_PRIORITY } from '../rows/rows.ts'
+import type { SlotShares } from './slot-shares.ts'
+
+export interface Candidate {
+  readonly id: string
+  readonly name: string
+  readonly key: string
+  readonly urgency: number
+  readonly dueAtMs: number
+  readonly place: number
+  readonly hasBegun: boolean
+  readonly isCancelled: boolean
+  readonly crashes: number
+  /** True if its claim counts towards the rates of its kind. */
+  readonly isRated: boolean
+  /** What the current window of `ratePerKey` has counted for its key. */
+  readonly usedByKey: number
+}
+
+/** The limits of one definition, and the number of its sagas that all runners have in memory, by key. */
+export interface Usage extends Pick<ResolvedSagaOptions, 'concurrency' | 'concurrencyPerKey' | 'ratePerKey'> {
+  readonly held: ReadonlyMap<string, number>
+  /** How many more claims the current window of `rate` allows. */
+  readonly leftInWindow: number
+}
+
+export interface Capacity {
+  readonly shares: SlotShares
+  /** The crash counts of the active sagas that are suspected of causing crashes. */
+  readonly suspects: readonly number[]
+  /** The most sagas to pick. See fair-share.ts. */
+  readonly maxCount: number
+}
+
+export interface Schedule {
+  readonly picked: readonly Candidate[]
+  /** The definitions that have a free slot, but also a candidate whose key is at its limit. */
+  readonly blockedByKey: ReadonlySet<string>
+}
+
+/** After this many runner crashes in a row, a saga is suspected of causing them. */
+export const SUSPECT_CRASHES = 2
+/** How many suspects may run together. The groups shrink with each crash, until the cause runs alone. */
+const SUSPECTS_TOGETHER = [Infinity, Infinity, 50, 7]
+
+/** Returns the lowest crash count with which no saga can join these suspects. */
+export function crashesRefused(suspects: readonly number[]): number {
+  if (suspects.length === 0) return 2 ** 31 - 1
+  const fits = (crashes: number): boolean => suspects.length < (SUSPECTS_TOGETHER[crashes] ?? 1)
+  if (!suspects.every(fits)) return SUSPECT_CRASHES
+  return [SUSPECT_CRASHES, SUSPECT_CRASHES + 1].find((crashes) => !fits(crashes)) ?? SUSPECTS_TOGETHER.length
+}
+
+export function freeSlots({ concurrency = Infinity, held }: Usage): number {
+  return [...held.values()].reduce((free, count) => free - count, concurrency)
+}
+
+export function schedule(
+  candidates: readonly Candidate[],
+  usages: ReadonlyMap<string, Usage>,
+  capacity: Capacity,
+): Schedule {
+  const slots = new Map([...usages].map(([name, usage]) => [name, new Slots(usage)]))
+  const suspects = [...capacity.suspects]
+  const picked: Candidate[] = []
+  const shares = capacity.shares.copy()
+  const sorted = candidates.toSorted(
+    (a, b) => b.urgency - a.urgency || a.dueAtMs - b.dueAtMs || a.place - b.place,
+  )
+  for (const saga of inTurns(sorted, shares)) {
+    if (picked.length >= capacity.maxCount) break
+    if (shares.roomFor(saga.name) === 0 && rankOf(saga) !== TICK_PRIORITY) continue
+    if (saga.crashes >= crashesRefused(suspects)) continue
+    if (!saga.isCancelled && slots.get(saga.name)?.take(saga) === false) continue
+    picked.push(saga)
+    shares.change(saga.name, 1)
+    if (saga.crashes >= SUSPECT_CRASHES) suspects.push(saga.crashes)
+  }
+  const blocked = [...slots].filter(([, { isBlockedByKey }]) => isBlockedByKey)
+  return { picked, blockedByKey: new Set(blocked.map(([name]) => name)) }
+}
+
+/**
+ * Divides the free slots among kinds, in the turns that `schedule` gives to sagas of one priority. `wanted` has the most sagas
+ * that each kind can take.
+ */
+export function divideSlots(
+  wanted: ReadonlyMap<string, number>,
+  capacity: Pick<Capacity, 'shares' | 'maxCount'>,
+): Map<string, number> {
+  const shares = capacity.shares.copy()
+  const counts = new Map([...wanted.keys()].map((name) => [name, 0]))
+  for (let total = 0; total < capacity.maxCount; total++) {
+    let next: string | undefined
+    for (const [name, count] of counts) {
+      if (count >= (wanted.get(name) as number) || shares.roomFor(name) === 0) continue
+      if (next === undefined || shares.compare(name, next) < 0) next = name
+    }
+    if (next === undefined) break
+    counts.set(next, (counts.get(next) as number) + 1)
+    shares.change(next, 1)
+  }
+  return counts
+}
+
+/** Returns the saga's priority, or a higher number if it is cancelled. See the column `urgency`. */
+function rankOf({ urgency }: Candidate): number {
+  return Math.floor(urgency / 2)
+}
+
+/** Interleaves the kinds, and keeps the order within each kind. The caller changes `shares` as it picks. */
+function* inTurns(sorted: readonly Candidate[], shares: SlotShares): Generator<Candidate> {
+  const names = [...new Set(sorted.map(({ name }) => name))]
+  const stacks = new Map(names.map((name) => [name, sorted.filter((saga) => saga.name === name).reverse()]))
+  for (;;) {
+    const heads = [...stacks.values()].flatMap((stack) => stack.at(-1) ?? [])
+    const [next] = heads.sort((a, b) => rankOf(b) - rankOf(a) || shares.compare(a.name, b.name))
+    if (next === undefined) return
+    stacks.get(next.name)?.pop()
+    yield next
+  }
+}
+
+class Slots {
+  isBlockedByKey = false
+  readonly #usage: Usage
+  readonly #held: Map<string, number>
+  readonly #usedByKey = new Map<string, number>()
+  #free: number
+  #leftInWindow: number
+
+  constructor(usage: Usage) {
+    this.#usage = usage
+    this.#held = new Map(usage.held)
+    this.#free = freeSlots(usage)
+    this.#leftInWindow = usage.leftInWindow
+  }
+
+  take({ key, isRated, usedByKey }: Candidate): boolean {
+    if (this.#free <= 0 || (isRated && this.#leftInWindow <= 0)) return false
+    const { concurrencyPerKey = Infinity, ratePerKey } = this.#usage
+    const [held, used] = [this.#held.get(key) ?? 0, this.#usedByKey.get(key) ?? usedByKey]
+    if (held >= concurrencyPerKey || (isRated && used >= (ratePerKey?.limit ?? Infinity))) {
+      this.isBlockedByKey = true
+      return false
+    }
+    this.#free -= 1
+    this.#held.set(key, held + 1)
+    if (!isRated) return true
+    this.#leftInWindow -= 1
+    this.#usedByKey.set(key, used + 1)
+    return true
+  }
+}

@@ -1,0 +1,109 @@
+import type { AnySaga, ResolvedSagaOptions } from '../definition/definition.ts'
+
+/**
+ * Shares the slots of one runner among the kinds of sagas.
+ *
+ * The kind with the fewest active sagas is next, and among those the kind whose last turn is longest ago. Turns
+ * do not help while long jobs fill every slot, so one slot stays free for each kind without an active saga, up
+ * to a tenth of all slots.
+ */
+export class SlotShares {
+  /** The slots that a claim in flight may fill. */
+  claimed = 0
+  readonly #slots: number
+  readonly #limits: ReadonlyMap<string, number>
+  readonly #kinds = new Map<string, { readonly active: number; readonly turn: number }>()
+  #active = 0
+  #idleKinds: number
+  #turns = 0
+
+  /** `limits` has the most slots that each kind may take. */
+  constructor(slots: number, limits: ReadonlyMap<string, number>) {
+    this.#slots = slots
+    this.#limits = limits
+    this.#idleKinds = limits.size
+  }
+
+  get slots(): number {
+    return this.#slots
+  }
+
+  get active(): number {
+    return this.#active
+  }
+
+  get free(): number {
+    return Math.max(0, this.#slots - this.#active - this.claimed)
+  }
+
+  activeOf(name: string): number {
+    return this.#of(name).active
+  }
+
+  /** Returns the number of further sagas of this kind that may become active. */
+  roomFor(name: string): number {
+    const { active } = this.#of(name)
+    const own = active === 0 ? 1 : 0
+    const reserved = Math.min(this.#idleKinds - own, Math.floor(this.#slots / 10))
+    // A claim in flight may be for this kind.
+    const belowLimit = Math.max(0, (this.#limits.get(name) ?? Infinity) - active - this.claimed)
+    return Math.min(belowLimit, Math.max(this.free - reserved, Math.min(own, this.free)))
+  }
+
+  /** Returns a negative number if the turn of `a` comes before that of `b`. */
+  compare(a: string, b: string): number {
+    const [first, second] = [this.#of(a), this.#of(b)]
+    return first.active - second.active || first.turn - second.turn
+  }
+
+  /** Records that a saga has taken a slot (1), or has given it up (-1). */
+  change(name: string, by: 1 | -1): void {
+    const { active, turn } = this.#of(name)
+    this.#kinds.set(name, { active: active + by, turn: by === 1 ? ++this.#turns : turn })
+    this.#active += by
+    this.#idleKinds += Number(active + by === 0) - Number(active === 0)
+  }
+
+  copy(): SlotShares {
+    const copy = new SlotShares(this.#slots, this.#limits)
+    for (const [name, kind] of this.#kinds) copy.#kinds.set(name, kind)
+    copy.#active = this.#active
+    copy.#idleKinds = this.#idleKinds
+    copy.#turns = this.#turns
+    return copy
+  }
+
+  #of(name: string) {
+    return this.#kinds.get(name) ?? IDLE
+  }
+}
+
+/** A job often computes. A saga mostly waits for other services, and ten slow calls must not stop the rest of its kind. */
+const SLOTS_PER_KIND = { job: 10, saga: 100 }
+
+/** The limits of one kind in one worker. Operators read them from `saga_runner`. */
+export interface Limits
+  extends Pick<ResolvedSagaOptions, 'concurrency' | 'concurrencyPerKey' | 'rate' | 'ratePerKey'> {
+  readonly concurrencyPerWorker: number
+}
+
+/** A kind has the default number of slots, unless the application has set a larger limit for it or for the worker. */
+export function limitsOf({ kind, options }: AnySaga, ofWorker: number | undefined): Limits {
+  const { concurrency, concurrencyPerKey, rate, ratePerKey } = options
+  const {
+    concurrencyPerWorker = Math.max(
+      SLOTS_PER_KIND[kind],
+      concurrency ?? 0,
+      concurrencyPerKey ?? 0,
+      ofWorker ?? 0,
+    ),
+  } = options
+  return { concurrency, concurrencyPerKey, concurrencyPerWorker, rate, ratePerKey }
+}
+
+export function sharesOf(sagas: readonly AnySaga[], ofWorker: number | undefined): SlotShares {
+  const limits = new Map(sagas.map((saga) => [saga.name, limitsOf(saga, ofWorker).concurrencyPerWorker]))
+  return new SlotShares(ofWorker ?? [...limits.values()].reduce((sum, limit) => sum + limit, 0), limits)
+}
+
+const IDLE = { active: 0, turn: 0 }

@@ -1,0 +1,602 @@
+/**
+ * The types and guarantees of a saga definition, and of `s`, the first argument of its code. They share a
+ * file because each refers to the other. It has no code, and most of its length is the documentation that
+ * editors show. api/work-definition.ts builds the definition, and saga/ implements `s`.
+ */
+
+import type { Stored } from '../../core/validation/codec.ts'
+import type { INTERNALS, WORK } from '../../core/validation/private-keys.ts'
+import type { SchemaInput, SchemaOutput, StandardSchemaV1 } from '../../core/validation/standard-schema.ts'
+import type { OutboundMessage } from '../../messaging/outbox/message.ts'
+import type { Outbox } from '../../messaging/outbox/outbox.ts'
+import type { ThriftClientTls } from '../../primitives/thrift/client-connection.ts'
+import type { BegunTransaction, OwnTransaction, Store } from '../../store/store.ts'
+import type { RunOptions } from '../../two-phase/options.ts'
+import type { TwoPhase } from '../../two-phase/two-phase.ts'
+import type { RetryPolicy } from '../attempts/retry-policy.ts'
+import type { AttemptContext } from '../attempts/single-attempt.ts'
+import type { Guard } from '../journal/journal-statements.ts'
+import type { SagaHooks } from './hooks.ts'
+import type { JobWork } from './job-context.ts'
+
+/** A saga definition, as the engine needs it: a named durable function and its checked options. */
+export interface AnySaga {
+  readonly name: string
+  /** What operators call it. */
+  readonly kind: 'saga' | 'job'
+  /** Set if it only runs the function of `hf.cron`. */
+  readonly isSchedule?: true
+  readonly options: ResolvedSagaOptions
+  /** True if the definition has a concurrency or rate limit. */
+  readonly isLimited: boolean
+  readonly hooks?: SagaHooks
+  /** A job has one function instead of code that makes calls. */
+  readonly code: SagaCode | JobWork
+}
+
+// biome-ignore lint/suspicious/noExplicitAny: sagas of any input
+export type SagaCode = (s: SagaContext, input: any) => Promise<unknown>
+
+export interface ResolvedSagaOptions {
+  readonly retentionMs?: number | undefined
+  readonly failureRetentionMs?: number | undefined
+  readonly timeoutMs?: number | undefined
+  readonly schema?: StandardSchemaV1<unknown, unknown> | undefined
+  readonly signals?: SignalSchemas | undefined
+  readonly concurrency?: number | undefined
+  readonly concurrencyPerWorker?: number | undefined
+  readonly key?: ((input: never) => string) | undefined
+  readonly uniqueKey?: ((input: never) => string) | undefined
+  readonly concurrencyPerKey?: number | undefined
+  readonly rate?: Rate | undefined
+  readonly ratePerKey?: Rate | undefined
+  readonly debounce?:
+    | {
+        readonly key?: ((input: never) => string) | undefined
+        readonly periodMs: number
+        readonly timeoutMs?: number | undefined
+      }
+    | undefined
+}
+
+interface Rate {
+  readonly limit: number
+  readonly perMs: number
+}
+
+/** The schemas of a saga's signals, by name. */
+export type SignalSchemas = Readonly<Record<string, StandardSchemaV1>>
+
+export interface StartOptions {
+  /**
+   * Names the saga and makes its start idempotent, until the saga is deleted or is cancelled before it has begun.
+   * At most 380 characters. Default: a random id.
+   */
+  readonly id?: string
+  /** Sagas with a higher priority begin first if several wait. From 0 (the default) to 1,000. */
+  readonly priority?: number
+  /**
+   * Delays the start by this time or until this instant, on the database's clock. The past means now. Signals do not
+   * shorten the delay. Default 0.
+   */
+  readonly delayMs?: number | Date
+  /** Overrides the `timeoutMs` of the saga's definition. Default: that of the definition. */
+  readonly timeoutMs?: number
+}
+
+export interface CompensationContext<Input, Result> extends AttemptContext {
+  /** The `idempotencyKey` that the step itself received. Use it to find the step's effect if `result` is undefined. */
+  readonly stepIdempotencyKey: string
+  /** The step's declared input, or undefined if it has none. */
+  readonly input: Input
+  /** The step's stored result. Undefined if neither the journal nor a barrier knows the step's outcome. */
+  readonly result: Stored<Result> | undefined
+}
+
+export interface StepOptions<Input, Result> {
+  /**
+   * Compensates the step. Runs only if the step succeeded or its outcome is unknown. It can run more than
+   * once, always with the same idempotency key. Default: the step keeps its effect.
+   */
+  readonly compensate?: (context: CompensationContext<Input, Result>) => unknown
+  /**
+   * If a step fails with an unknown outcome, it is normally compensated before it throws. The next step can
+   * then safely use the same resource, such as a seat. Set this option to throw immediately and compensate in
+   * the background. Default false.
+   */
+  readonly compensateLater?: boolean
+  /**
+   * How a failed attempt is retried. Default: delays from 200 ms to 30 s. A plain step or a pivot has 12 attempts, which
+   * outlast a minute. A transaction has 5.
+   */
+  readonly retry?: RetryPolicy
+  /** How a failed compensation is retried. Default: 1,000 attempts, with delays from 200 ms to 30 s. */
+  readonly compensateRetry?: RetryPolicy
+  /**
+   * The time limit per attempt. A timeout has an unknown outcome and causes a retry. Default: 900,000 (15 minutes) for
+   * a plain step or a pivot, and 60,000 for a transaction.
+   */
+  readonly timeoutMs?: number
+}
+
+/** Options of a step after the pivot. Such steps are never compensated. */
+export type ForwardOptions<Options = StepOptions<unknown, unknown>> = Omit<
+  Options,
+  'compensate' | 'compensateLater' | 'compensateRetry'
+>
+
+/** A result of `holdfast(db)`, as far as a step needs it. */
+export interface StepDatabase<Tx> {
+  readonly [INTERNALS]: { readonly store: Store }
+  transaction(work: (tx: Tx) => never): unknown
+}
+
+export interface TransactionStepOptions<Tx, Result>
+  extends Omit<StepOptions<undefined, Result>, 'compensate'> {
+  /** Runs the step on another database, which needs Holdfast's tables. Default: the saga's own database. */
+  readonly on?: StepDatabase<Tx>
+  /**
+   * Runs exactly once if the saga compensates, and only if the step's transaction has committed. Default: the
+   * step keeps its effect.
+   */
+  readonly compensate?: (tx: NoInfer<Tx>, context: CompensationContext<undefined, Result>) => unknown
+}
+
+/** A result of `createTwoPhase`, as far as a step needs it. */
+export interface StepCoordinator<Txs> {
+  readonly [INTERNALS]: {
+    readonly engine: TwoPhase
+    select(names: readonly string[] | undefined): {
+      readonly stores: readonly Store[]
+      named(open: readonly BegunTransaction[]): never
+    }
+  }
+  transaction(work: (transactions: Txs) => never): unknown
+}
+
+export interface TwoPhaseStepOptions<Txs, Result, Name extends string = string>
+  extends Omit<StepOptions<undefined, Result>, 'compensate'>,
+    Pick<RunOptions, 'isolation'> {
+  /** The names of the databases that take part. Default: all. */
+  readonly only?: readonly Name[]
+  /**
+   * Compensates the step in a transaction over the same databases. Takes effect exactly once. Default: the
+   * step keeps its effect.
+   */
+  readonly compensate?: (transactions: Txs, context: CompensationContext<undefined, Result>) => unknown
+}
+
+/** A result of `hf.saga`, as far as its parent needs it. */
+export interface ChildSaga<Input, Output> {
+  readonly [WORK]?: { readonly owner: { readonly store: Store }; readonly saga?: AnySaga }
+  start(tx: never, input: Input): Promise<{ result(): Promise<Output> }>
+}
+
+export interface ChildOptions<Input, Output>
+  extends Pick<StepOptions<Input, Output>, 'compensateRetry' | 'compensateLater'> {
+  /**
+   * What happens to a completed child if the parent compensates. By default, the child runs its own
+   * compensations. A function runs instead of them. With `false`, the child keeps its effects. A job has no
+   * compensations, so the function also runs for a job that has failed, without a `result`.
+   */
+  readonly compensate?: boolean | ((context: CompensationContext<Input, Output>) => unknown)
+}
+
+export interface Tcc<Tried> {
+  /** Makes a reservation. */
+  readonly try: (context: AttemptContext) => Tried | Promise<Tried>
+  /**
+   * Makes the reservation final. Runs after the pivot. In a saga without a pivot, runs when the saga's
+   * function returns. The option `compensateRetry` controls the retries.
+   */
+  readonly confirm: (context: CompensationContext<undefined, Tried>) => unknown
+  /** Releases the reservation. */
+  readonly cancel: (context: CompensationContext<undefined, Tried>) => unknown
+  /** As for `s.step`. Default false. */
+  readonly compensateLater?: boolean
+  /** How a failed `try` is retried. Default: 12 attempts. */
+  readonly retry?: RetryPolicy
+  /** How a failed `confirm` or `cancel` is retried. Default: 1,000 attempts. */
+  readonly compensateRetry?: RetryPolicy
+  /** The time limit per attempt. Default 900,000. */
+  readonly timeoutMs?: number
+}
+
+export interface HttpCall<Result> {
+  /** The address of the participant's step. */
+  readonly url: string | URL
+  /**
+   * Sent as plain JSON, so a Date arrives as a string. A replay checks that the input has not changed.
+   * Default: none.
+   */
+  readonly input?: unknown
+  /** Additional request headers, for example for authorization. Default: none. */
+  readonly headers?: Readonly<Record<string, string>>
+  /** Validates the result. An invalid result fails the step. Default: none. */
+  readonly schema?: StandardSchemaV1<unknown, Result>
+  /** If true, the step is compensated by calling the same URL with the phase `compensate`. Default false. */
+  readonly compensate?: boolean
+  /** As for `s.step`. Default false. */
+  readonly compensateLater?: boolean
+  /** How a failed attempt is retried. Default: 5 attempts. */
+  readonly retry?: RetryPolicy
+  /** How a failed compensation is retried. Default: 1,000 attempts. */
+  readonly compensateRetry?: RetryPolicy
+  /** The time limit per attempt. Default 60,000. */
+  readonly timeoutMs?: number
+  /** Sends the request. Default: the global `fetch`. */
+  readonly fetch?: typeof fetch
+}
+
+/**
+ * The options of `s.thrift`. `url` has the form `thrift://HOST:PORT/ACTION`, or `thrifts://…` for TLS. Append
+ * `?transport=framed` for a server with the framed transport.
+ */
+export interface ThriftCall<Result> extends Omit<HttpCall<Result>, 'headers' | 'fetch'> {
+  /** The secret token that the participant requires. The journal does not store the token. Default: none. */
+  readonly token?: string | undefined
+  /** The certificates of a TLS connection. Default: see `ThriftClientTls`. */
+  readonly tls?: ThriftClientTls | undefined
+}
+
+export type Schemas = Readonly<Record<string, StandardSchemaV1>>
+
+/** A result of `hf.topic`, as far as a step needs it. */
+export interface CommandTopic<Events extends Schemas> {
+  readonly [INTERNALS]: {
+    readonly outbox: Outbox
+    readonly events: Events
+    /** Validates an event and returns its message. */
+    toMessage(type: string, data: unknown): OutboundMessage | Promise<OutboundMessage>
+  }
+}
+
+/** A result of `defineSagaReplies`. */
+export interface ReplyTopic {
+  readonly [INTERNALS]: {
+    readonly replyTopic: string
+    /** See replies-in-transit.ts. */
+    collect?(caller: string, guard: Guard, lateMs: number): Promise<void>
+  }
+}
+
+type EventOf<Events extends Schemas> = {
+  [Type in keyof Events & string]: { readonly type: Type; readonly data: SchemaInput<Events[Type]> }
+}[keyof Events & string]
+
+export interface MessageOptions<Reply, Events extends Schemas> {
+  /**
+   * If set, the call waits for a reply. After `timeoutMs`, it is compensated and fails with WAIT_TIMEOUT. By
+   * default, the call does not wait.
+   */
+  readonly reply?: ReceiveOptions<Reply> & { readonly on: ReplyTopic }
+  /**
+   * The event that compensates the step, by default on the same topic. The saga does not wait for a reply.
+   */
+  readonly compensate?: { readonly topic?: CommandTopic<Events> } & NoInfer<EventOf<Events>>
+}
+
+export interface ReceiveOptions<Payload> {
+  /** The wait fails with WAIT_TIMEOUT after this time, or at this instant. The past means now. Default: no limit. */
+  readonly timeoutMs?: number | Date
+  /** Validates the payload, and determines its type. Default: the schema in the saga's option `signals`, or none. */
+  readonly schema?: StandardSchemaV1<unknown, Payload>
+}
+
+type BranchResults<B> = { [K in keyof B]: B[K] extends (s: never) => Promise<infer R> ? R : never }
+
+/** The methods that are available both before and after the pivot. */
+interface Common<Self, Signals extends SignalSchemas> {
+  readonly sagaId: string
+  /**
+   * Returns the end time of the latest call, in milliseconds since 1970. Replays see the same time.
+   * @example
+   * ```ts
+   * const deadline = new Date(s.now() + 60_000)
+   * ```
+   */
+  now(): number
+  /**
+   * Returns a random number in [0, 1). Replays see the same number. After an operator's retry it is new, unless a later
+   * call was kept.
+   * @example
+   * ```ts
+   * const isSampled = s.random() < 0.01
+   * ```
+   */
+  random(): number
+  /**
+   * Returns a UUID. Replays see the same UUID. After an operator's retry it is new, unless a kept call may have used it.
+   * So draw an id directly before the call that needs it.
+   * @example
+   * ```ts
+   * const invoiceId = s.id()
+   * ```
+   */
+  id(): string
+  /**
+   * Sleeps for this many milliseconds or until this instant, up to 100 years. The past means now. A long sleep parks
+   * the saga.
+   * @example
+   * ```ts
+   * await s.sleep('cool off', 15 * 60_000)
+   * ```
+   */
+  sleep(name: string, delay: number | Date): Promise<void>
+  /**
+   * Waits for `handle.signal(name, payload)`; each signal is received once, in order. A signal that does not
+   * fit its schema is set aside for an operator to see, and the wait continues. Without a schema, the payload is `unknown`.
+   * @throws WAIT_TIMEOUT after `timeoutMs`
+   * @throws CONFIG_INVALID if the saga declares its `signals`, and `name` is not among them
+   * @example
+   * ```ts
+   * const approval = await s.receive('approved', { timeoutMs: 86_400_000 })
+   * ```
+   */
+  receive<Name extends keyof Signals & string, Payload = SchemaOutput<Signals[Name]>>(
+    name: Name,
+    options?: ReceiveOptions<Payload>,
+  ): Promise<NoInfer<Payload>>
+  /**
+   * Lets you change the code of running sagas: `if (s.patched('v2')) newCode(); else oldCode()`. Returns
+   * false only if the saga has already passed this point with the old code. Keep the old code until
+   * `check-upgrade` shows that no saga needs it.
+   * @example
+   * ```ts
+   * if (s.patched('send receipt')) await s.step('receipt', () => mail(order))
+   * ```
+   */
+  patched(id: string): boolean
+  /**
+   * Runs the branches concurrently. If a branch fails, aborts and awaits the others, then throws its error.
+   * @example
+   * ```ts
+   * const { card, receipt } = await s.all('finish', {
+   *   card: (branch) => branch.step('charge', ({ idempotencyKey }) => charge(order, idempotencyKey)),
+   *   receipt: (branch) => branch.step('mail', () => mail(order)),
+   * })
+   * ```
+   */
+  all<const B extends Readonly<Record<string, (s: Self) => Promise<unknown>>>>(
+    name: string,
+    branches: B,
+  ): Promise<BranchResults<B>>
+  /**
+   * Runs the branches concurrently. When the first branch finishes, aborts and compensates the other
+   * branches. Then returns the result of that first branch, or throws its error.
+   * @example
+   * ```ts
+   * await s.race('approval', {
+   *   approved: (branch) => branch.receive('approved'),
+   *   expired: (branch) => branch.sleep('deadline', 86_400_000),
+   * })
+   * ```
+   */
+  race<const B extends Readonly<Record<string, (s: Self) => Promise<unknown>>>>(
+    name: string,
+    branches: B,
+  ): Promise<BranchResults<B>[keyof B]>
+}
+
+/** The context before the pivot, while the saga can still compensate. */
+export interface SagaContext<Tx = OwnTransaction, Signals extends SignalSchemas = SignalSchemas>
+  extends Common<SagaContext<Tx, Signals>, Signals> {
+  /**
+   * Runs a function that has a side effect, at least once. Every attempt receives the same `idempotencyKey`, so that the
+   * called service can detect duplicates. Returns the stored result, on the first run as on a replay.
+   * @throws SAGA_STEP_FAILED if the step fails permanently
+   * @example
+   * ```ts
+   * await s.step('charge', ({ idempotencyKey }) => charge(order, idempotencyKey), { compensate: () => refund(order) })
+   * ```
+   */
+  step<Result>(
+    name: string,
+    work: (context: AttemptContext) => Result | PromiseLike<Result>,
+    options?: StepOptions<undefined, Result>,
+  ): Promise<Stored<Result>>
+  /** Runs a step with a declared input. A replay checks that the input has not changed. */
+  step<const Input, Result>(
+    name: string,
+    input: Input,
+    work: (context: AttemptContext & { readonly input: Input }) => Result | PromiseLike<Result>,
+    options?: StepOptions<Input, Result>,
+  ): Promise<Stored<Result>>
+  /**
+   * Runs a transaction that takes effect exactly once. It commits together with its journal entry, so a
+   * step that rolls back is never compensated. On another database (`on`), a barrier detects duplicates.
+   * @throws SAGA_STEP_FAILED if the step fails permanently
+   * @example
+   * ```ts
+   * await s.transaction('reserve', (tx) => reserve(tx, order), { compensate: (tx) => release(tx, order) })
+   * ```
+   */
+  transaction<Result, On = Tx>(
+    name: string,
+    work: (tx: NoInfer<On>, context: AttemptContext) => Result | PromiseLike<Result>,
+    options?: TransactionStepOptions<On, Result>,
+  ): Promise<Stored<Result>>
+  /**
+   * Runs a transaction over several databases with two-phase commit. It takes effect exactly once, because
+   * the step is marked as done together with the commit decision.
+   *
+   * After a crash, the next attempt resolves the transactions that were left prepared. You must still run
+   * the coordinator's `recovery`, because there may be no further attempt, or a participant may be down. An
+   * attempt must reach its decision within `timeoutMs`.
+   * @throws SAGA_STEP_FAILED if the step fails permanently
+   * @example
+   * ```ts
+   * await s.twoPhase('pay', both, async (tx) => {
+   *   await reserve(tx.shop, order)
+   *   await debit(tx.bank, order)
+   * })
+   * ```
+   */
+  twoPhase<Txs, Result, Name extends keyof Txs & string = keyof Txs & string>(
+    name: string,
+    coordinator: StepCoordinator<Txs>,
+    work: (transactions: NoInfer<Pick<Txs, Name>>, context: AttemptContext) => Result | PromiseLike<Result>,
+    options?: TwoPhaseStepOptions<NoInfer<Pick<Txs, Name>>, Result, Name>,
+  ): Promise<Stored<Result>>
+  /**
+   * Try-confirm-cancel: makes a reservation now, and later either confirms or cancels it.
+   * @throws SAGA_STEP_FAILED if `try` fails permanently
+   * @see Pardon and Pautasso, "Towards distributed atomic transactions over RESTful services" (2011)
+   * @example
+   * ```ts
+   * await s.tcc('card', {
+   *   try: ({ idempotencyKey }) => card.hold(order, idempotencyKey),
+   *   confirm: () => card.capture(order),
+   *   cancel: () => card.release(order),
+   * })
+   * ```
+   */
+  tcc<Tried>(name: string, phases: Tcc<Tried>): Promise<Stored<Tried>>
+  /**
+   * Calls a participant over HTTP. The participant's barrier makes the step take effect once.
+   * @throws SAGA_STEP_FAILED if the step is refused or fails permanently
+   * @example
+   * ```ts
+   * await s.http('charge', { url: 'https://payments.internal/charge', input: order, compensate: true })
+   * ```
+   */
+  http<Result = unknown>(name: string, call: HttpCall<Result>): Promise<Result>
+  /**
+   * Calls a participant over Thrift. The participant's barrier makes the step take effect once.
+   * @throws SAGA_STEP_FAILED if the step is refused or fails permanently
+   * @example
+   * ```ts
+   * await s.thrift('reserve', { url: 'thrift://stock:9091/reserve', input: order, compensate: true })
+   * ```
+   */
+  thrift<Result = unknown>(name: string, call: ThriftCall<Result>): Promise<Result>
+  /**
+   * Publishes an event together with the journal entry, and can wait for a reply. See `sagaHandler`.
+   * @example
+   * ```ts
+   * await s.message('announce', orders, 'paid', order, { compensate: { type: 'cancelled', data: order } })
+   * ```
+   */
+  message<
+    Events extends Schemas,
+    Type extends keyof Events & string,
+    Reply = unknown,
+    Reversals extends Schemas = Events,
+  >(
+    name: string,
+    topic: CommandTopic<Events>,
+    type: Type,
+    data: SchemaInput<Events[Type]>,
+    options?: MessageOptions<Reply, Reversals>,
+  ): Promise<Reply>
+  /**
+   * Runs a child saga and waits for its result. If the parent compensates, it cancels the child. A child that
+   * has already completed is compensated too. If that child has passed its pivot, the parent becomes stuck.
+   * @example
+   * ```ts
+   * await s.child('checkout', checkout, order)
+   * ```
+   */
+  child<Input, Output>(
+    name: string,
+    saga: ChildSaga<Input, Output>,
+    input: NoInfer<Input>,
+    options?: ChildOptions<Input, Output>,
+  ): Promise<Output>
+  /**
+   * Runs the pivot step. Once it succeeds, the saga no longer compensates. Use the returned context for all
+   * later calls. If the pivot's outcome is still unknown after the last retry, the saga becomes stuck.
+   * @example
+   * ```ts
+   * const after = await s.pivot('charge', ({ idempotencyKey }) => charge(order, idempotencyKey))
+   * await after.step('receipt', () => mail(order))
+   * ```
+   */
+  pivot<Result>(
+    name: string,
+    work: (context: AttemptContext) => Result | PromiseLike<Result>,
+    options?: ForwardOptions,
+  ): Promise<ForwardContext<Tx, Signals> & { readonly result: Stored<Result> }>
+}
+
+/** The context after the pivot. If a step fails permanently here, the saga becomes stuck. */
+export interface ForwardContext<Tx = OwnTransaction, Signals extends SignalSchemas = SignalSchemas>
+  extends Common<ForwardContext<Tx, Signals>, Signals> {
+  /**
+   * Like `s.step`, without a compensation. Runs `work` at least once, always with the same `idempotencyKey`, and returns its stored result.
+   * @see Garcia-Molina and Salem, "Sagas" (1987), on forward recovery
+   * @example
+   * ```ts
+   * const after = await s.pivot('charge', ({ idempotencyKey }) => charge(order, idempotencyKey))
+   * await after.step('receipt', () => mail(order))
+   * ```
+   */
+  step<Result>(
+    name: string,
+    work: (context: AttemptContext) => Result | PromiseLike<Result>,
+    options?: ForwardOptions,
+  ): Promise<Stored<Result>>
+  /**
+   * Like the other form, and passes `input` to `work`. The journal stores a hash of it, so that a replay detects a
+   * different input.
+   */
+  step<const Input, Result>(
+    name: string,
+    input: Input,
+    work: (context: AttemptContext & { readonly input: Input }) => Result | PromiseLike<Result>,
+    options?: ForwardOptions,
+  ): Promise<Stored<Result>>
+  /**
+   * Like `s.transaction`, without a compensation. The writes of `work` commit exactly once.
+   * @example
+   * ```ts
+   * const after = await s.pivot('charge', ({ idempotencyKey }) => charge(order, idempotencyKey))
+   * await after.transaction('mark paid', (tx) => tx.execute(sql`update orders set paid = true where id = ${order.id}`))
+   * ```
+   */
+  transaction<Result, On = Tx>(
+    name: string,
+    work: (tx: NoInfer<On>, context: AttemptContext) => Result | PromiseLike<Result>,
+    options?: ForwardOptions<TransactionStepOptions<On, Result>>,
+  ): Promise<Stored<Result>>
+  /**
+   * Like `s.twoPhase`, without a compensation. The writes of `work` commit exactly once, in all databases of
+   * `coordinator` together.
+   */
+  twoPhase<Txs, Result, Name extends keyof Txs & string = keyof Txs & string>(
+    name: string,
+    coordinator: StepCoordinator<Txs>,
+    work: (transactions: NoInfer<Pick<Txs, Name>>, context: AttemptContext) => Result | PromiseLike<Result>,
+    options?: ForwardOptions<TwoPhaseStepOptions<NoInfer<Pick<Txs, Name>>, Result, Name>>,
+  ): Promise<Stored<Result>>
+  /**
+   * Like `s.http`, without a compensation. Calls the service at least once, always with the same idempotency key, and
+   * returns its result.
+   */
+  http<Result = unknown>(name: string, call: ForwardOptions<HttpCall<Result>>): Promise<Result>
+  /**
+   * Like `s.thrift`, without a compensation. Calls the service at least once, always with the same idempotency key, and
+   * returns its result.
+   */
+  thrift<Result = unknown>(name: string, call: ForwardOptions<ThriftCall<Result>>): Promise<Result>
+  /**
+   * Like `s.message`, without a compensation. Publishes the command through the outbox. With the option `reply`, waits for
+   * the reply and returns it.
+   */
+  message<
+    Events extends Schemas,
+    Type extends keyof Events & string,
+    Reply = unknown,
+    Reversals extends Schemas = Events,
+  >(
+    name: string,
+    topic: CommandTopic<Events>,
+    type: Type,
+    data: SchemaInput<Events[Type]>,
+    options?: ForwardOptions<MessageOptions<Reply, Reversals>>,
+  ): Promise<Reply>
+  /**
+   * Like `s.child`, without a compensation. Starts another saga once, waits for it, and returns its output.
+   */
+  child<Input, Output>(name: string, saga: ChildSaga<Input, Output>, input: NoInfer<Input>): Promise<Output>
+}

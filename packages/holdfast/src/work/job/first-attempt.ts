@@ -1,0 +1,133 @@
+/**
+ * Runs the first attempt of a job without the machinery of a replay, which costs more than all else that a short job needs.
+ *
+ * It knows one outcome: a success that no cancellation has overtaken. After any other, the job's code is executed as usual, and
+ * its retry loop takes the ended attempt as its first. Until then the run is active and tracks the attempt, so a stop, a
+ * cancellation and a lost lease treat it like any other. The model first-attempt.ts in the tests shows why each rule is needed.
+ */
+
+import { failpoint } from '../../core/diagnostics/failpoint.ts'
+import { decodeResult } from '../../core/validation/codec.ts'
+import { idempotencyKey } from '../../participant/step.ts'
+import { attemptKey, hasLateAttempts, lateAttempts } from '../attempts/late-attempts.ts'
+import {
+  type AttemptContext,
+  type AttemptSubject,
+  type BegunAttempt,
+  SingleAttempt,
+} from '../attempts/single-attempt.ts'
+import type { JobWork } from '../definition/job-context.ts'
+import type { SagaRun } from '../replay/work-run.ts'
+import { encodeJobResult } from '../rows/job-result.ts'
+import { begunJobRow, type CallRow, JOB_CALL, STAGE } from '../rows/rows.ts'
+import { runJobAttempt } from './job-attempt.ts'
+
+/** True if a job has nothing to replay, and no time limit besides that of its attempt. On Citus, an attempt may have to wait. */
+export function isFreshJob(run: SagaRun): boolean {
+  const { row, env } = run
+  return (
+    run.isJob &&
+    run.calls.size === 0 &&
+    row.deadlineAtMs === null &&
+    !env.alwaysReplay &&
+    !env.store.schemaCheck.hasCitus
+  )
+}
+
+/** Completes a fresh job, or else calls `execute`. Never rejects. */
+export async function runFirstAttempt(run: SagaRun, job: JobWork, execute: () => void): Promise<void> {
+  run.enter()
+  if (!run.writer.isDurable) await run.durable()
+  const first = new FirstAttempt(run)
+  // An attempt can be left from a claim that a failover has lost.
+  const hasEarlier = hasLateAttempts() && lateAttempts(first.key).length > 0
+  if (!run.isYielding && !run.idle && !run.isCancelRequested && !hasEarlier) {
+    try {
+      const result = await first.begin(job)
+      await failpoint('saga.step.recorded')
+      if (!run.over && !run.isCancelRequested) return void first.complete(result)
+    } catch {
+      // The retry loop gets the error from `ended`.
+    }
+  }
+  if (run.over) return
+  // After an attempt, the run stays active until `takeFirstAttempt`. Otherwise a stop could park the job without that outcome.
+  if (run.firstAttempt === undefined) run.leave()
+  execute()
+}
+
+/** Computes its key and its signal only if the job, or the retry loop, asks for them. */
+class FirstAttempt implements AttemptSubject, AttemptContext, BegunAttempt {
+  readonly step = JOB_CALL.step
+  readonly phase = 'do'
+  readonly attempt = 1
+  readonly saga: string
+  readonly sagaName: string
+  readonly caller: string
+  readonly epoch: bigint
+  readonly call: CallRow
+  limitAtMs = 0
+  /** The job's function and its encoded result. Unlike `ended`, it stays pending if the attempt is abandoned. */
+  running!: Promise<string | null>
+  readonly #run: SagaRun
+  #single!: SingleAttempt<string | null>
+  #idempotencyKey: string | undefined
+
+  constructor(run: SagaRun) {
+    this.#run = run
+    this.saga = run.id
+    this.sagaName = run.row.name
+    this.caller = run.identity
+    this.epoch = run.env.guard.epoch
+    this.call = begunJobRow(run.env.nowMs(), null)
+  }
+
+  get idempotencyKey(): string {
+    this.#idempotencyKey ??= idempotencyKey(this.caller, this.step, this.phase)
+    return this.#idempotencyKey
+  }
+
+  get key(): string {
+    return attemptKey(this.idempotencyKey, this.call)
+  }
+
+  get signal(): AbortSignal {
+    return this.#single.signal
+  }
+
+  get ended(): Promise<string | null> {
+    return this.#single.ended
+  }
+
+  begin({ work, timeoutMs }: JobWork): Promise<string | null> {
+    const run = this.#run
+    const { abandonTimeoutMs, store } = run.env
+    run.keepUnwritten(this.call)
+    run.firstAttempt = this
+    this.#single = new SingleAttempt(this, { timeoutMs, abandonTimeoutMs, run }, () => {
+      this.limitAtMs = store.clock.monotonic() + timeoutMs
+      this.running = runJobAttempt(run, this.call, this, (context) =>
+        work(decodeResult(run.row.input), context),
+      ).then((value) => encodeJobResult(run.env, value))
+      run.attempts.track(this)
+      return this.running
+    })
+    return this.ended
+  }
+
+  abort(reason: unknown): void {
+    this.#single.abort(reason)
+  }
+
+  complete(result: string | null): Promise<void> {
+    const run = this.#run
+    run.calls.set({
+      ...this.call,
+      stage: STAGE.settled,
+      outcome: 'done',
+      result,
+      settledAtMs: run.env.nowMs(),
+    })
+    return run.end({ state: 'completed', output: result, reason: null })
+  }
+}

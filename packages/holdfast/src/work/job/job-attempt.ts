@@ -1,0 +1,196 @@
+/**
+ * The context of one attempt of a job or of its `onFailure`, with its named transactions.
+ *
+ * A job's code need not be deterministic, so a transaction is identified by its name, and never by its order. Its row is
+ * below that of the attempt's call, as in `0/save invoice`. Replays do not load these rows, so a job can have any number.
+ *
+ * Invariants:
+ * - An attempt uses a name for one transaction only. A second use would get the stored result, and silently skip its writes.
+ * - An attempt ends after its transactions. Otherwise the job could complete, and its end would refuse their commits.
+ * - If an attempt has failed, its other branches can still record what they have done. The store refuses their transactions once
+ *   the job was claimed again, has begun its `onFailure`, or has ended. See journal/job-transactions.ts.
+ */
+
+import { setMaxListeners } from 'node:events'
+import { setImmediate as nextTurn } from 'node:timers/promises'
+import * as v from 'valibot'
+import { HoldfastError } from '../../core/errors/errors.ts'
+import { checkArguments, isFunction, isName } from '../../core/validation/arguments.ts'
+import { decodeResult } from '../../core/validation/codec.ts'
+import { durationMs, type EntriesOf, resolveOptions } from '../../core/validation/option-schemas.ts'
+import { blame, type Evidence } from '../../primitives/callback/blame.ts'
+import { runApplicationCode } from '../../primitives/callback/run-application-code.ts'
+import { applicationTx, refuseNesting } from '../../store/orm/application-tx.ts'
+import { isolation } from '../../store/transaction/transaction-options.ts'
+import { judgeReturn } from '../attempts/application-function.ts'
+import { type AttemptContext, type RunningStep, runningStep } from '../attempts/single-attempt.ts'
+import type { JobContext, JobTransactionOptions } from '../definition/job-context.ts'
+import { commitWithRow } from '../replay/commit-with-row.ts'
+import { type Begin, withSimulatedCrashes } from '../replay/simulated-crashes.ts'
+import type { SagaRun } from '../replay/work-run.ts'
+import { type CallRow, markerRow, STAGE } from '../rows/rows.ts'
+import { encodeSagaResult } from '../rows/value.ts'
+
+const NAME_MAX = 400
+
+const Options = v.object({
+  isolation: v.optional(isolation),
+  timeoutMs: v.optional(durationMs(), 60_000),
+} satisfies EntriesOf<JobTransactionOptions>)
+
+/** The open transactions of attempts that have failed, by the identity of their job. */
+const leftOpen = new Map<string, Set<Promise<unknown>>>()
+
+/** Calls `work` with its context, and waits for the transactions that it has left open. `call` is the row of the attempt. */
+export function runJobAttempt(
+  run: SagaRun,
+  call: CallRow,
+  attempt: AttemptContext,
+  work: (context: JobContext<unknown>) => unknown,
+): Promise<unknown> {
+  const transactions = new JobTransactions(run, call, attempt)
+  const begin: Begin = (name, inner, options) => transactions.begin(name, inner, options)
+  return judgeReturn(attempt, async (readSignal) => {
+    const callWith = (transaction: Begin) =>
+      work({
+        id: run.id,
+        get idempotencyKey() {
+          return attempt.idempotencyKey
+        },
+        attempt: attempt.attempt,
+        startedAt: new Date(run.row.startedAtMs),
+        get signal() {
+          return readSignal()
+        },
+        transaction: transaction as JobContext<unknown>['transaction'],
+      })
+    // This attempt may read which items those transactions have marked as done.
+    if (leftOpen.has(run.identity)) await Promise.allSettled(leftOpen.get(run.identity) ?? [])
+    try {
+      const result = await (run.env.alwaysReplay
+        ? withSimulatedCrashes(run, call, begin, callWith)
+        : callWith(begin))
+      await transactions.end('returned')
+      return result
+    } catch (error) {
+      await transactions.end('threw')?.catch(() => {})
+      throw error
+    }
+  })
+}
+
+class JobTransactions {
+  readonly #run: SagaRun
+  readonly #call: CallRow
+  readonly #attempt: AttemptContext
+  readonly #running = runningStep.getStore() as RunningStep
+  /** The names of the transactions that are open or have committed. */
+  readonly #names = new Set<string>()
+  readonly #open = new Set<Promise<unknown>>()
+  #end: 'returned' | 'threw' | undefined
+
+  constructor(run: SagaRun, call: CallRow, attempt: AttemptContext) {
+    this.#run = run
+    this.#call = call
+    this.#attempt = attempt
+  }
+
+  begin(name: string, work: (tx: unknown) => unknown, options: unknown): Promise<unknown> {
+    const { identity } = this.#run
+    const open = this.#end === 'threw' ? (leftOpen.get(identity) ?? new Set()) : this.#open
+    if (open !== this.#open) leftOpen.set(identity, open)
+    // The caller gets the last promise of the chain, so that Node reports a failure that nobody handles.
+    const ended: Promise<unknown> = this.#commit(name, work, options).finally(() => {
+      open.delete(ended)
+      if (open !== this.#open && open.size === 0) leftOpen.delete(identity)
+    })
+    open.add(ended)
+    return ended
+  }
+
+  /** Ends the attempt once its open transactions have ended. Rejects if one of those has failed. */
+  end(how: 'returned' | 'threw'): Promise<void> | undefined {
+    if (this.#open.size > 0) return this.#awaitOpen(how)
+    this.#end = how
+    return undefined
+  }
+
+  async #awaitOpen(how: 'returned' | 'threw'): Promise<void> {
+    const outcomes = await Promise.allSettled(this.#open)
+    await nextTurn() // the code that awaits them may begin its next transaction
+    await this.end(how)
+    for (const outcome of outcomes) if (outcome.status === 'rejected') throw outcome.reason
+  }
+
+  async #commit(name: string, work: (tx: unknown) => unknown, given: unknown): Promise<unknown> {
+    const subject = `transaction of job "${this.#run.row.name}"`
+    checkArguments(subject, isName('the name', name, NAME_MAX), isFunction('the work', work))
+    const options = resolveOptions(subject, Options, given)
+    refuseNesting(subject, this.#run.env.store)
+    checkArguments(
+      subject,
+      this.#end !== 'returned' || `the attempt has ended before "${name}" began; await each transaction`,
+    )
+    if (this.#names.has(name)) {
+      const problem =
+        `this attempt has already used the name "${name}", and a name commits only once per job; ` +
+        "put the item's id into each name, and not its position in a list"
+      this.#running.misuse = new HoldfastError('CONFIG_INVALID', { subject, problems: [problem] })
+      throw this.#running.misuse
+    }
+    this.#names.add(name)
+    const evidence: Evidence = { hasBegun: false }
+    try {
+      this.#attempt.signal.throwIfAborted()
+      const { result } = await this.#write(name, work, options, evidence)
+      this.#running.outages?.delete(name)
+      return decodeResult(result)
+    } catch (error) {
+      this.#names.delete(name)
+      this.#running.transactionFailed(name, error, { isOutage: blame(error, evidence) !== 'callback' })
+      // Nobody awaits the other branches of a `Promise.all` that has failed.
+      if (this.#end === 'threw')
+        this.#run.env.log.warn(
+          'a transaction that began after its attempt had failed did not commit; use Promise.allSettled',
+          {
+            ...this.#run.logFields,
+            transaction: name,
+            error,
+          },
+        )
+      throw error
+    }
+  }
+
+  #write(
+    name: string,
+    work: (tx: unknown) => unknown,
+    options: v.InferOutput<typeof Options>,
+    evidence: Evidence,
+  ): Promise<CallRow> {
+    const run = this.#run
+    const { env } = run
+    const { signal, attempt } = this.#attempt
+    setMaxListeners(0, signal) // each open transaction listens
+    const row: CallRow = {
+      ...markerRow('job-transaction', null, this.#call.beginOrder, env.nowMs()),
+      position: `${this.#call.position}/${name}`,
+      step: name,
+    }
+    const turns = env.transactions.turnsOf(run.row.name, [env.store])
+    return runApplicationCode({ turns, signal, timeoutMs: options.timeoutMs, evidence }, (supervisor) => {
+      const recorded = {
+        position: row.position,
+        stage: STAGE.settled,
+        mayExist: attempt > 1 || env.guard.epoch > 1n || env.alwaysReplay,
+        hasAttemptEnded: () => this.#end !== undefined || signal.aborted,
+        options: { ...options, ...supervisor.limits, signal },
+      }
+      return commitWithRow(run, recorded, async (tx) => {
+        const value = await supervisor.call([tx], () => work(applicationTx(tx)))
+        const result = encodeSagaResult(`result of transaction "${name}"`, value)
+        return { ...row, result, settledAtMs: env.nowMs() }
+      })
+    })
+  }
+}

@@ -1,0 +1,432 @@
+/** The writes of a runner. They take effect only while it holds its lease and the saga. */
+
+import { isHoldfastError } from '../../core/errors/errors.ts'
+import { byIndex } from '../../store/sql/planner.ts'
+import { type Sql, type SqlValue, sql } from '../../store/sql/sql.ts'
+import type { Store, Transaction } from '../../store/store.ts'
+import { shortenIdleLimit } from '../../store/transaction/idle-limit.ts'
+import { CALL, callValues, insertCallsFrom, upsertCallsFrom } from '../rows/call-statements.ts'
+import { type Column, columns, columnsOf, rowsOf } from '../rows/columns.ts'
+import { type Holder, leaseOf } from '../rows/holders.ts'
+import type { CallRow, NewSaga, SagaChange } from '../rows/rows.ts'
+import { CANCEL } from '../rows/signals.ts'
+import { insertStartsFrom, START, startValues } from '../rows/start-statements.ts'
+import { SAGA_WAITS } from '../rows/states.ts'
+import { REFUSED_CALL } from '../rows/tables.ts'
+
+/**
+ * Identifies the claim under which a runner writes. Each write checks all three parts, and the model in the tests
+ * shows why:
+ * - the lease, so that nothing commits after the runner was declared dead;
+ * - the saga's epoch, so that a late copy of a write cannot change a later claim of the same runner;
+ * - the holder, because a store that has lost a claim can give the same epoch to another runner.
+ */
+export interface Guard extends Holder {
+  /** The epoch of the saga. */
+  readonly epoch: bigint
+}
+
+/**
+ * Describes an earlier write of a saga. The next write is rejected if the store has lost this earlier write,
+ * for example in a failover. The value is a version of a call's row, or `held` for the write that assigned
+ * the saga to its runner.
+ */
+export type Premise = Pick<CallRow, 'position' | 'stage' | 'attempts' | 'deliveryOrder'> | 'held'
+
+/** The writes of one saga within a batch. */
+export interface SagaWrites {
+  readonly guard: Guard
+  readonly id: string
+  readonly name: string
+  readonly incarnation: number
+  readonly premises: readonly Premise[]
+  /** If true, the writes are refused if the saga was asked to cancel. See `cancelIfPossible`. */
+  readonly isDecisive?: boolean
+  readonly start: NewSaga | undefined
+  readonly calls: readonly CallRow[]
+  /** The positions of the calls that are not expected to have a row yet. */
+  readonly newCalls: ReadonlySet<string>
+  readonly change: SagaChange | undefined
+}
+
+export interface BatchResult {
+  /** True if the lease was still valid. The batch skips all writes under a lost lease. */
+  holds(guard: Guard): boolean
+  /** The sagas that this batch has started, identified by their `incarnation` numbers. */
+  readonly started: ReadonlySet<number>
+  /** The sagas (by `incarnation`) that were skipped, because they have another claim, have lost earlier writes, or were cancelled. */
+  readonly ahead: ReadonlySet<number>
+  /** The rows that the batch's `claim` has returned. */
+  readonly claimed: readonly object[]
+}
+
+/** A claim that can run inside the statement of a batch. */
+export interface CarriedClaim {
+  /** Returns common table expressions, of which the last is `claimed`. They evaluate `afterWrites` before anything else. */
+  expressions(afterWrites: Sql): Sql
+  /** The columns of `claimed`. They include `id`. */
+  readonly columns: Sql
+}
+
+export interface BatchMode {
+  readonly urgent: boolean
+  readonly lockTimeoutMs: number
+  readonly claim?: CarriedClaim | undefined
+}
+
+export const SHARED_BATCH: BatchMode = { urgent: true, lockTimeoutMs: 100 }
+
+const GUARD = columns('guard guard_epoch')
+const CHANGE = columns(
+  'id incarnation name epoch holder phase held_epoch due_at_ms ended_at_ms output reason cause parked_at_ms waits_for waits started_at_ms',
+)
+const CHANGE_NAMES = columnsOf(CHANGE, '')
+const CHANGE_COLUMNS = columnsOf(CHANGE)
+/** This column contains the saga's id if the same batch also starts the saga. Otherwise it is null. */
+const STARTS = columns('starts')
+const COMPLETION = columns('id incarnation epoch ended_at_ms output position stage')
+const COMPLETION_COLUMNS = columnsOf(COMPLETION)
+const PREMISE = columns('id incarnation epoch holder is_decisive position stage attempts delivery_order')
+
+function changeValues({ id, incarnation, name, guard, change }: SagaWrites): SqlValue[] {
+  const { phase, held, dueAtMs, endedAtMs, output, reason, cause, parked } = change as SagaChange
+  const waitsFor = parked && SAGA_WAITS.find((wait) => parked.waits.some((one) => one.for === wait))
+  const heldEpoch = held ? guard.leaseEpoch : null
+  return [
+    id,
+    incarnation,
+    name,
+    guard.epoch,
+    guard.owner,
+    phase,
+    heldEpoch,
+    dueAtMs,
+    endedAtMs,
+    output,
+    reason,
+    cause ?? null,
+    parked?.atMs ?? null,
+    waitsFor ?? null,
+    waitsFor === undefined ? null : JSON.stringify(parked?.waits),
+    0,
+  ]
+}
+
+// --- the batch ---------------------------------------------------------------------------------------------
+
+/**
+ * Writes everything in one statement, which is also one commit and one round trip.
+ *
+ * The lease and the sagas are read FOR KEY SHARE, so no revocation, release or claim overlaps the batch. If one of
+ * them came first, the batch finds a different epoch and writes nothing. The next holder of a saga therefore
+ * sees every write of the previous epoch.
+ *
+ * The statement is idempotent, so a batch that got no reply can be resent: a call's row never returns to an
+ * earlier stage, and a saga's row changes only while it is marked as held by a runner. Except in `complete`,
+ * updates use INSERT … ON CONFLICT, which always uses the primary key, even if the planner's statistics are out of date.
+ * The rows of `newCalls` use a plain INSERT, which is cheaper but fails if they exist. A resent batch has none.
+ *
+ * A claim runs after the writes, so it gets the places of the sagas that end. Both commit together. A place that was
+ * freed earlier would let a crash run the jobs of one key in the order 1, 2, 1.
+ */
+function batchStatement(
+  store: Store,
+  all: readonly SagaWrites[],
+  completions: readonly SagaWrites[],
+  { lockTimeoutMs, claim }: BatchMode,
+): Sql {
+  const parts: Sql[] = [
+    sql`held as (${selectHeld(store, all)}${limitLockWaits(lockTimeoutMs)}${store.dialect.forKeyShare})`,
+  ]
+  const batch = completions.length > 0 ? all.filter((written) => !isOnlyCompletion(written)) : all
+  const starts = batch.filter(({ start }) => start !== undefined)
+  const changes = batch.filter(({ change }) => change !== undefined)
+  const ahead = selectAhead(store, batch)
+  if (ahead !== undefined) parts.push(sql`ahead as (${ahead})`)
+  const isValid = ahead === undefined ? HELD : HELD_AND_NOT_AHEAD
+  if (starts.length > 0) parts.push(sql`started as (${insertStarts(store, starts, HELD)})`)
+  const isStarted =
+    starts.length > 0
+      ? sql` and (g.starts is null or g.incarnation in (select incarnation from started))`
+      : NOTHING
+  const filter = sql`${isValid} where 1 = 1${isStarted}`
+  const inserted = callRows(store, batch, ({ newCalls }, { position }) => newCalls.has(position))
+  const updated = callRows(store, batch, ({ newCalls }, { position }) => !newCalls.has(position))
+  if (inserted !== undefined) parts.push(sql`begun as (${insertCallsFrom(store, sql`${inserted}${filter}`)})`)
+  if (updated !== undefined) parts.push(sql`called as (${upsertCallsFrom(store, sql`${updated}${filter}`)})`)
+  if (changes.length > 0) parts.push(sql`changed as (${upsertChanges(store, changes, isValid)} returning 1)`)
+  if (completions.length > 0) parts.push(complete(store, completions))
+  const results = sql`(select epoch from held) as lease_epoch, ${listOf('started', starts.length > 0)},
+    ${listOf('ahead', ahead !== undefined)}, ${listOf('missed', completions.length > 0)}`
+  if (claim === undefined) return sql`with ${sql.join(parts)} select ${results}`
+  const writes = [
+    'held',
+    ...(changes.length > 0 ? ['changed'] : []),
+    ...(completions.length > 0 ? ['completed'] : []),
+  ]
+  const afterWrites = sql.raw(`${writes.map((name) => `(select count(*) from ${name})`).join(' + ')} >= 0`)
+  return sql`with ${sql.join(parts)}, ${claim.expressions(afterWrites)}
+    select ${results}, ${claim.columns} from (select 1) as batch left join claimed on true`
+}
+
+/** Returns a column with the `incarnation` numbers of a common table expression, separated by commas. */
+function listOf(name: 'started' | 'ahead' | 'missed', exists: boolean): Sql {
+  return sql.raw(`${exists ? `(select string_agg(incarnation::text, ',') from ${name})` : 'null'} as ${name}`)
+}
+
+/** True if the saga only completes, and one lookup at most shows that its earlier writes are still there. That is how most jobs end. */
+function isOnlyCompletion({ start, calls, change, premises, isDecisive }: SagaWrites): boolean {
+  const [premise] = premises
+  const isPlain = premise === 'held' || (premise?.attempts === 0 && premise.deliveryOrder === 0)
+  const isOnlyChange = start === undefined && calls.length === 0 && premises.length === 1 && isPlain
+  return isOnlyChange && isDecisive === true && change?.phase === 'completed' && !change.held
+}
+
+/**
+ * Defines `completed` and `missed`. One UPDATE checks what `selectAhead` checks, and so saves a lookup and a row lock. It
+ * finds its rows with `id = any(…)`, because a join on the id would let the planner scan the whole index.
+ */
+function complete(store: Store, completions: readonly SagaWrites[]): Sql {
+  const saga = store.table('saga')
+  const rows = guarded(
+    store,
+    COMPLETION,
+    completions,
+    ({ id, incarnation, guard, change, premises: [premise] }) => {
+      const written = typeof premise === 'object' ? [premise.position, premise.stage] : [null, 0]
+      return [[id, incarnation, guard.epoch, change?.endedAtMs ?? null, change?.output ?? null, ...written]]
+    },
+  )
+  return sql`completions as materialized (select ${COMPLETION_COLUMNS}, g.guard from ${rows}${HELD}),
+    completed as (update ${saga} as s set phase = 'completed', held_epoch = null, ended_at_ms = g.ended_at_ms, output = g.output,
+        due_at_ms = null, is_ready = 0, crashes = 0, interruptions = 0, mismatched_at_ms = null, mismatched_by = null
+      from completions as g where s.id = any(array(select id from completions)) and ${IS_SAME_CLAIM}
+        and s.held_epoch is not null and ${isNotCancelled(store)}
+        and (g.position is null or (select c.stage >= g.stage from ${store.table('saga_call')} as c
+          where c.incarnation = g.incarnation and c.position = g.position)) returning s.incarnation),
+    missed as (select incarnation from completions as g where incarnation <> all (array(select incarnation from completed))
+      and (select s.held_epoch is null from ${saga} as s where s.id = g.id and ${IS_SAME_CLAIM}) is not true)`
+}
+
+const IS_SAME_CLAIM = sql.raw('s.incarnation = g.incarnation and s.epoch = g.epoch and s.holder = g.guard')
+
+/**
+ * Builds a query that finds sagas with another claim, with lost writes, or with a cancellation that
+ * forbids their writes. A saga that is no longer held was ended by an earlier copy of the batch.
+ *
+ * Each entry of `premises` costs two primary key lookups. Returns undefined if there is nothing to check.
+ */
+function selectAhead(
+  store: Store,
+  batch: readonly Pick<SagaWrites, 'guard' | 'id' | 'incarnation' | 'premises' | 'isDecisive'>[],
+  further = NOTHING,
+): Sql | undefined {
+  const { dialect, table } = store
+  const rows = batch.flatMap(({ guard: { epoch, owner }, id, incarnation, premises, isDecisive = false }) =>
+    premises.map((p) =>
+      p === 'held'
+        ? [id, incarnation, epoch, owner, Number(isDecisive), null, 0, 0, 0]
+        : [
+            id,
+            incarnation,
+            epoch,
+            owner,
+            Number(isDecisive),
+            p.position,
+            p.stage,
+            p.attempts,
+            p.deliveryOrder,
+          ],
+    ),
+  )
+  if (rows.length === 0) return undefined
+  return sql`select p.incarnation from ${rowsOf(dialect, 'p', PREMISE, rows)} where (select
+      s.incarnation = p.incarnation and s.epoch = p.epoch and s.holder = p.holder${further}
+      and (p.position is null or (select (c.stage, c.attempts, c.delivery_order) >= (p.stage, p.attempts, p.delivery_order)
+        from ${table('saga_call')} as c where c.incarnation = p.incarnation and c.position = p.position))
+      and (p.is_decisive = 0 or s.held_epoch is null or ${isNotCancelled(store)})
+    from ${table('saga')} as s where s.id = p.id${dialect.forKeyShare}) is not true`
+}
+
+/** A condition on the held saga `s`. See `cancelIfPossible`. */
+function isNotCancelled({ table }: Store): Sql {
+  return sql`(s.events = 0 and (select 1 from ${table('saga_signal')} as e where e.incarnation = s.incarnation and e.name = ${CANCEL} limit 1) is null)`
+}
+
+async function readIncarnations(tx: Transaction, statement: Sql | undefined): Promise<Set<number>> {
+  const rows = statement === undefined ? [] : await tx.query<{ incarnation: unknown }>(statement)
+  return new Set(rows.map((row) => Number(row.incarnation)))
+}
+
+const HELD = sql.raw(' join held on held.name = g.guard and held.epoch = g.guard_epoch')
+const HELD_AND_NOT_AHEAD = sql`${HELD} and g.incarnation <> all (array(select incarnation from ahead))`
+const IS_MISMATCH = sql.raw("excluded.waits_for = 'code'")
+const NOTHING = sql.raw('')
+/** Sets a time limit for the row locks of this statement and of the rest of its transaction. */
+const limitLockWaits = (ms: number) =>
+  sql.raw(` and (select set_config('lock_timeout', '${ms}ms', true)) is not null`)
+
+/** Selects the lease of the runner, with its current epoch. */
+function selectHeld(store: Store, batch: readonly { readonly guard: Guard }[]): Sql {
+  return sql`select name, epoch from ${leaseOf(store, ownerOf(batch))}`
+}
+
+function ownerOf(batch: readonly { readonly guard: Guard }[]): string {
+  return batch.at(-1)?.guard.owner ?? ''
+}
+
+function insertStarts(store: Store, starts: readonly SagaWrites[], join: Sql): Sql {
+  const rows = guarded(store, START, starts, ({ start }) => [startValues(start as NewSaga)])
+  return insertStartsFrom(store, sql`${rows}${join}`)
+}
+
+/** Returns the table expression of the calls that match, or undefined if there are none. */
+function callRows(
+  store: Store,
+  batch: readonly SagaWrites[],
+  matches: (written: SagaWrites, row: CallRow) => boolean,
+): Sql | undefined {
+  if (!batch.some((written) => written.calls.some((row) => matches(written, row)))) return undefined
+  return guarded(store, [...STARTS, ...CALL], batch, (written) =>
+    written.calls
+      .filter((row) => matches(written, row))
+      .map((row) => [written.start?.id ?? null, ...callValues(written.incarnation, row)]),
+  )
+}
+
+/**
+ * Updates a saga's row only while a runner holds the saga. For example, once a batch has parked a saga, a
+ * duplicate of that batch cannot change the row.
+ */
+function upsertChanges(store: Store, changes: readonly SagaWrites[], join: Sql): Sql {
+  const rows = guarded(store, CHANGE, changes, (written) => [changeValues(written)])
+  return sql`insert into ${store.table('saga')} as current (${CHANGE_NAMES})
+    select ${CHANGE_COLUMNS} from ${rows}${join} where 1 = 1 on conflict (id) do update set phase = excluded.phase,
+    cause = excluded.cause, parked_at_ms = excluded.parked_at_ms, waits_for = excluded.waits_for, waits = excluded.waits, is_ready = 0,
+    held_epoch = excluded.held_epoch, ended_at_ms = excluded.ended_at_ms,
+    due_at_ms = excluded.due_at_ms, mismatched_by = case when ${IS_MISMATCH} then current.mismatched_by end,
+    output = excluded.output, reason = excluded.reason, crashes = 0, interruptions = 0,
+    cancel = case when excluded.phase = 'compensating' and current.kind = 'job' and current.cancel = 0 then 2 else current.cancel end,
+    mismatched_at_ms = case when ${IS_MISMATCH} then coalesce(current.mismatched_at_ms, ${store.dialect.nowMs}) end
+    where current.incarnation = excluded.incarnation and current.epoch = excluded.epoch and current.held_epoch is not null`
+}
+
+function guarded(
+  store: Store,
+  list: readonly Column[],
+  batch: readonly SagaWrites[],
+  valuesOf: (written: SagaWrites) => readonly SqlValue[][],
+): Sql {
+  const rows = batch.flatMap((written) =>
+    valuesOf(written).map((values) => [written.guard.owner, written.guard.leaseEpoch, ...values]),
+  )
+  return rowsOf(store.dialect, 'g', [...GUARD, ...list], rows)
+}
+
+type StoredEpoch = string | number | bigint
+
+/** A batch returns one row, or one for each saga that it has claimed. */
+interface ResultRow extends Record<'started' | 'ahead' | 'missed', string | null> {
+  readonly lease_epoch: StoredEpoch | null
+  readonly id?: string | null
+}
+
+function toResult(batch: readonly SagaWrites[], rows: readonly ResultRow[]): BatchResult {
+  const { lease_epoch, started, ahead, missed } = rows[0] as ResultRow
+  const parse = (list: string | null): number[] => list?.split(',').map(Number) ?? []
+  return {
+    holds: holdsUnder(batch, lease_epoch),
+    started: new Set(parse(started)),
+    ahead: new Set([...parse(ahead), ...parse(missed)]),
+    claimed: rows.filter(({ id }) => typeof id === 'string'),
+  }
+}
+
+/** `stored` is the result of `selectHeld`. */
+function holdsUnder(batch: readonly SagaWrites[], stored: StoredEpoch | null): BatchResult['holds'] {
+  const epoch = stored === null ? undefined : BigInt(stored)
+  return ({ owner, leaseEpoch }) => leaseEpoch === epoch && owner === ownerOf(batch)
+}
+
+export async function commitBatch(
+  store: Store,
+  batch: readonly SagaWrites[],
+  mode = SHARED_BATCH,
+): Promise<BatchResult> {
+  const { urgent } = mode
+  if (!store.dialect.writableCte) return store.transaction((tx) => writeBatch(tx, batch, mode), { urgent })
+  const statement = byIndex(batchStatement(store, batch, batch.filter(isOnlyCompletion), mode))
+  return toResult(batch, await store.autocommit<ResultRow>(statement, { urgent }))
+}
+
+export async function writeBatch(
+  tx: Transaction,
+  batch: readonly SagaWrites[],
+  mode = SHARED_BATCH,
+): Promise<BatchResult> {
+  const { store } = tx
+  // Without `byIndex`, the UPDATE of the completions could keep a plan that scans the table.
+  if (store.dialect.writableCte)
+    return toResult(batch, await tx.query<ResultRow>(batchStatement(store, batch, [], mode)))
+  const [lease] = await tx.query<{ epoch: StoredEpoch }>(selectHeld(store, batch))
+  const holds = holdsUnder(batch, lease?.epoch ?? null)
+  const ahead = await readIncarnations(tx, selectAhead(store, batch))
+  const valid = batch.filter(({ guard, incarnation }) => holds(guard) && !ahead.has(incarnation))
+  const starts = valid.filter(({ start }) => start !== undefined)
+  const started = await readIncarnations(
+    tx,
+    starts.length > 0 ? insertStarts(store, starts, NOTHING) : undefined,
+  )
+  const existing = valid.filter(({ start }) => start === undefined || started.has(start.incarnation))
+  const calls = callRows(store, existing, () => true)
+  if (calls !== undefined) await tx.execute(upsertCallsFrom(store, sql`${calls} where 1 = 1`))
+  const changes = existing.filter(({ change }) => change !== undefined)
+  if (changes.length > 0) await tx.execute(upsertChanges(store, changes, NOTHING))
+  return { holds, started, ahead, claimed: [] }
+}
+
+// --- one call ----------------------------------------------------------------------------------------------
+
+export class CallRefused extends Error {}
+
+/**
+ * Returns `conflict` if another transaction has already advanced the row of `writeCall` to this stage. Returns
+ * `stale` if the saga has a different holder or epoch, or if the store has lost an earlier write of the saga.
+ * @throws any other error
+ */
+export function refusalOf(error: unknown): 'conflict' | 'stale' {
+  const code =
+    error instanceof CallRefused
+      ? error.message
+      : isHoldfastError(error, 'STATEMENT_FAILED') && error.details.sqlState
+  if (code === REFUSED_CALL.stale) return 'stale'
+  if (code === REFUSED_CALL.conflict) return 'conflict'
+  throw error
+}
+
+/** Writes the row of one call, on PostgreSQL together with COMMIT. Pass the transaction's error to `refusalOf`. */
+export async function writeCall(
+  tx: Transaction,
+  author: Pick<SagaWrites, 'guard' | 'id' | 'incarnation' | 'premises'>,
+  row: CallRow,
+): Promise<void> {
+  const { store } = tx
+  const { dialect } = store
+  const { guard, incarnation } = author
+  const rows = rowsOf(dialect, 'g', CALL, [callValues(incarnation, row)])
+  // A duplicate attempt must conflict, although it may have a higher `deliveryOrder`.
+  const insert = (join: Sql): Sql =>
+    sql`${upsertCallsFrom(store, sql`${rows}${join} where 1 = 1`)} and current.stage < excluded.stage returning position`
+  const ahead = selectAhead(store, [author], sql` and s.held_epoch is not null and s.ended_at_ms is null`)
+  const isCurrent = ahead === undefined ? NOTHING : sql` and not exists (${ahead})`
+  const held = sql`${selectHeld(store, [{ guard }])} and epoch = ${guard.leaseEpoch}${isCurrent}`
+  if (!dialect.writableCte) {
+    if ((await tx.query(held)).length === 0) throw new CallRefused(REFUSED_CALL.stale)
+    if ((await tx.query(insert(NOTHING))).length === 0) throw new CallRefused(REFUSED_CALL.conflict)
+    return
+  }
+  const write = sql`with held as (${held}${dialect.forKeyShare}), written as (${insert(sql.raw(' cross join held'))})
+    select ${store.table('saga_assert')}((select count(*) from held), (select count(*) from written)) as is_written,
+      ${shortenIdleLimit(store)}`
+  tx.beforeCommit(async () => write, undefined)
+}

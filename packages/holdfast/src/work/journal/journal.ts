@@ -1,0 +1,494 @@
+/**
+ * Group commit for the saga journal: the writes of many sagas share one statement and one commit.
+ *
+ * Each run (a saga in memory) has a `JournalWriter`. Its writes are first *pending*, then *in flight* as part
+ * of a batch, and finally durable or rejected. While `maxInFlight` batches are in flight, writes collect for
+ * the next batch.
+ *
+ * Invariants:
+ * - A run takes part in at most one batch at a time, so that its writes commit in order. A crash therefore
+ *   cannot keep a later step and lose the result of an earlier step.
+ * - After a write is rejected, all later writes of that run are rejected, because they may depend on it.
+ * - A batch that got no reply is resent until the lease expires.
+ * - If the database rejects a batch, or a row stays locked, each saga is retried alone. These retries do not
+ *   count towards `maxInFlight`, so that one saga cannot block the others.
+ * - After a lock, these retries share one connection and are not urgent, so that they cannot delay a lease's
+ *   renewal. Their sagas give up their slots while they wait.
+ * - A batch can carry the runner's next claim, but only in its first attempt. A repeated claim would take further sagas.
+ */
+
+import { asBackgroundWork } from '../../core/diagnostics/channels.ts'
+import { failpoint } from '../../core/diagnostics/failpoint.ts'
+import type { Log } from '../../core/diagnostics/log.ts'
+import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
+import { backoffMs } from '../../core/time/backoff.ts'
+import { type Deferred, deferred } from '../../core/time/deferred.ts'
+import { PrioritySemaphore } from '../../store/priority-semaphore.ts'
+import type { Store, Transaction } from '../../store/store.ts'
+import type { CallRow, NewSaga, SagaChange } from '../rows/rows.ts'
+import {
+  type BatchMode,
+  type BatchResult,
+  type CarriedClaim,
+  commitBatch,
+  type Guard,
+  type Premise,
+  type SagaWrites,
+  SHARED_BATCH,
+  writeBatch,
+} from './journal-statements.ts'
+
+/** One saga's writes for the next commit. */
+export class PendingWrites {
+  start: NewSaga | undefined
+  /** The newest version of each call, by position. */
+  readonly calls = new Map<string, CallRow>()
+  /** See `SagaWrites`. */
+  readonly newCalls = new Set<string>()
+  change: SagaChange | undefined
+  /** Additional statements that run in the same transaction. */
+  readonly statements: ((tx: Transaction) => Promise<unknown>)[] = []
+  /**
+   * Set if the writes take the saga to its point of no return. If a cancellation has committed first, this function
+   * removes the decisive part, and the other writes are sent again.
+   */
+  ifCancelled: (() => void) | undefined
+  readonly durable: Promise<void>
+  settle!: () => void
+  fail!: (error: unknown) => void
+
+  constructor() {
+    this.durable = new Promise((resolve, reject) => {
+      this.settle = resolve
+      this.fail = reject
+    })
+    this.durable.catch(() => {}) // some writes are never awaited
+  }
+}
+
+type Author = Pick<SagaWrites, 'guard' | 'id' | 'name' | 'incarnation'>
+
+/** Keeps the writes of one saga in order. */
+export class JournalWriter {
+  readonly author: Author
+  /** Called when a write starts to wait for a lock, and when the write has ended. */
+  onBlocked: ((isBlocked: boolean) => void) | undefined
+  readonly #schedule: (writer: JournalWriter) => void
+  #premises: readonly Premise[] = ['held']
+  #pending: PendingWrites | undefined
+  #inFlight: PendingWrites | undefined
+  #rejected: { readonly error: unknown } | undefined
+
+  constructor(author: Author, schedule: (writer: JournalWriter) => void) {
+    this.author = author
+    this.#schedule = schedule
+  }
+
+  /** The earlier writes to verify in the next commit, to detect data loss. Usually just the latest write. */
+  get premises(): readonly Premise[] {
+    return this.#premises
+  }
+
+  /**
+   * Remembers a committed row, so that the next commit can detect if the store has lost it. Forgets the older
+   * writes in `verified`, which have already passed that check.
+   */
+  wrote(row: CallRow, verified: readonly Premise[]): void {
+    this.#premises = [
+      ...this.#premises.filter(
+        (premise) => premise !== 'held' && premise !== row && !verified.includes(premise),
+      ),
+      row,
+    ]
+  }
+
+  /** Returns the pending writes. Everything added in the same turn of the event loop commits together. */
+  pending(): PendingWrites {
+    if (this.#pending !== undefined) return this.#pending
+    const writes = new PendingWrites()
+    if (this.#rejected !== undefined) writes.fail(this.#rejected.error)
+    else {
+      this.#pending = writes
+      this.#schedule(this)
+    }
+    return writes
+  }
+
+  /** True if the pending writes complete the saga. */
+  get isCompleting(): boolean {
+    return this.#pending?.change?.phase === 'completed'
+  }
+
+  get isDurable(): boolean {
+    return (this.#pending ?? this.#inFlight ?? this.#rejected) === undefined
+  }
+
+  /** Resolves when all writes so far are durable. Returns undefined if they already are. */
+  durable(): Promise<void> | undefined {
+    if (this.#rejected !== undefined) return Promise.reject(this.#rejected.error)
+    return (this.#pending ?? this.#inFlight)?.durable
+  }
+
+  /**
+   * Takes the pending writes for a batch. Returns undefined if there are none, or if this saga already has
+   * writes in flight.
+   */
+  send(): PendingWrites | undefined {
+    if (this.#inFlight !== undefined || this.#pending === undefined) return undefined
+    this.#inFlight = this.#pending
+    this.#pending = undefined
+    return this.#inFlight
+  }
+
+  /** Marks the writes in flight as committed or rejected. Returns true if more writes are pending. */
+  sent(rejected?: { readonly error: unknown }): boolean {
+    this.onBlocked?.(false)
+    const writes = this.#inFlight
+    this.#inFlight = undefined
+    if (rejected === undefined) {
+      writes?.settle()
+      return this.#pending !== undefined
+    }
+    this.#rejected = rejected
+    writes?.fail(rejected.error)
+    this.#pending?.fail(rejected.error)
+    this.#pending = undefined
+    return false
+  }
+}
+
+export interface JournalStats {
+  commits: number
+  /** The number of call rows written. Each update of a row counts again. */
+  entries: number
+  maxBatch: number
+}
+
+interface JournalOptions {
+  readonly maxInFlight: number
+  /** The maximum number of sagas in one batch. */
+  readonly maxBatch: number
+  readonly log: Log
+  /** True if the runner will claim in this turn of the event loop. The next batch then waits, so that it can carry the claim. */
+  expectsClaim?(): boolean
+  /** Returns the claim in flight, if another one will follow it. Completions then wait for that one. */
+  claimInFlight?(): Promise<unknown> | undefined
+}
+
+interface Carried {
+  readonly claim: CarriedClaim
+  /** Undefined if the claim has not run. */
+  readonly rows: Deferred<readonly object[] | undefined>
+}
+
+/** A batch costs about as much as five jobs, so completions wait up to this long to share the statement of the next claim. */
+const CLAIM_WAIT_MS = 50
+const RETRY = { initialDelayMs: 20, maxDelayMs: 1_000 }
+
+interface Sent {
+  readonly writer: JournalWriter
+  readonly writes: PendingWrites
+  readonly premises: readonly Premise[]
+}
+
+/** The saga was not started, because a saga with the same id already exists. */
+export class AlreadyStarted extends Error {}
+
+/** The store has another claim of the saga, or has lost an earlier write, so the saga must be loaded again. */
+export class AheadOfStore extends Error {
+  override readonly message = 'the store does not have the latest writes of the saga or job'
+}
+
+/** The lease expired before the store replied, so the outcome of the write is unknown. */
+export class WriteOutcomeUnknown extends Error {}
+
+export class Journal {
+  readonly stats: JournalStats = { commits: 0, entries: 0, maxBatch: 0 }
+  readonly #store: Store
+  readonly #options: JournalOptions
+  /** Returns false if the lease has expired. Retrying a write is then useless. */
+  readonly #isHeld: (guard: Guard) => boolean
+  readonly #waiting = new Set<JournalWriter>()
+  /** Each promise resolves when its batch has ended. */
+  readonly #inFlight = new Set<Promise<void>>()
+  /** The number of sagas that are being retried alone. */
+  #alone = 0
+  readonly #afterLock = new PrioritySemaphore(1)
+  #scheduled = false
+  #awaitedClaim: Promise<unknown> | undefined
+  #idle: (() => void)[] = []
+
+  constructor(store: Store, isHeld: (guard: Guard) => boolean, options: JournalOptions) {
+    this.#store = store
+    this.#isHeld = isHeld
+    this.#options = options
+  }
+
+  writer(author: Author): JournalWriter {
+    return new JournalWriter(author, (writer) => {
+      this.#waiting.add(writer)
+      this.#schedule()
+    })
+  }
+
+  /** Resolves when nothing is waiting or in flight. */
+  async drained(): Promise<void> {
+    if (this.#isIdle) return
+    await new Promise<void>((resolve) => this.#idle.push(resolve))
+  }
+
+  /** Resolves when the batches in flight have ended, or are retried saga by saga. */
+  async answered(): Promise<void> {
+    if (this.#inFlight.size > 0) await Promise.all(this.#inFlight)
+  }
+
+  /**
+   * Sends the waiting writes now, with the claim in the same statement. Returns the claim's rows, or undefined if it has
+   * not run.
+   * @throws if the store has not answered, so that the claim may have committed
+   */
+  carry(claim: CarriedClaim): Promise<readonly object[] | undefined> {
+    const batch = this.#takeBatch()
+    const rows = deferred<readonly object[] | undefined>()
+    // A transaction would hold the lock of the claim's limits across round trips.
+    const canCarry = batch.length > 0 && batch.every(({ writes }) => writes.statements.length === 0)
+    this.#send(batch, canCarry ? { claim, rows } : undefined)
+    if (!canCarry) rows.resolve(undefined)
+    return rows.promise
+  }
+
+  /** Sends the waiting writes now. Resolves like `answered`. */
+  flush(): Promise<void> {
+    this.#send(this.#takeBatch(), undefined)
+    return this.answered()
+  }
+
+  get #isIdle(): boolean {
+    return this.#inFlight.size + this.#alone + this.#waiting.size === 0
+  }
+
+  #schedule(): void {
+    if (this.#scheduled || this.#inFlight.size >= this.#options.maxInFlight) return
+    this.#scheduled = true
+    setImmediate(() => {
+      const claim = this.#options.claimInFlight?.()
+      if (claim !== undefined && [...this.#waiting].every((writer) => writer.isCompleting))
+        this.#sendAfter(claim)
+      else if (this.#options.expectsClaim?.()) setImmediate(() => this.#sendScheduled())
+      else this.#sendScheduled()
+    })
+  }
+
+  #sendScheduled(): void {
+    this.#scheduled = false
+    this.#send(this.#takeBatch(), undefined)
+  }
+
+  /** Holds back the completions while `claim` is in flight. Any other write schedules a batch, which takes them along. */
+  #sendAfter(claim: Promise<unknown>): void {
+    this.#scheduled = false
+    if (this.#awaitedClaim === claim) return
+    this.#awaitedClaim = claim
+    const late = setInterval(() => this.#send(this.#takeBatch(), undefined), CLAIM_WAIT_MS)
+    void claim.then(() => {
+      clearInterval(late)
+      this.#schedule()
+    })
+  }
+
+  #takeBatch(): Sent[] {
+    const batch: Sent[] = []
+    if (this.#inFlight.size >= this.#options.maxInFlight) return batch
+    for (const writer of this.#waiting) {
+      if (batch.length >= this.#options.maxBatch) break
+      // If the writer still has writes in flight, `#end` schedules it again.
+      this.#waiting.delete(writer)
+      const writes = writer.send()
+      if (writes !== undefined)
+        batch.push({ writer, writes, premises: writes.start === undefined ? writer.premises : [] })
+    }
+    return batch
+  }
+
+  #send(batch: readonly Sent[], carried: Carried | undefined): void {
+    if (batch.length === 0) {
+      if (this.#isIdle) for (const done of this.#idle.splice(0)) done()
+      return
+    }
+    const writing: Promise<void> = asBackgroundWork(() => this.#write(batch, { carried })).finally(() => {
+      carried?.rows.resolve(undefined)
+      this.#inFlight.delete(writing)
+      this.#schedule()
+    })
+    this.#inFlight.add(writing)
+    if (this.#waiting.size > 0) this.#schedule()
+  }
+
+  /** If the second write is refused too, the cause was not a cancellation. */
+  #settle(sent: Sent, refusal: Error | undefined, failures: number): void {
+    const { writes } = sent
+    if (refusal instanceof AheadOfStore && writes.ifCancelled !== undefined) {
+      writes.ifCancelled()
+      writes.ifCancelled = undefined
+      this.#writeAlone(sent, failures, false)
+    } else this.#end(sent, refusal)
+  }
+
+  #end({ writer, writes, premises }: Sent, error: unknown): void {
+    const rejected = error === undefined ? undefined : { error }
+    const last = [...writes.calls.values()].at(-1)
+    if (rejected === undefined && last !== undefined) writer.wrote(last, premises)
+    if (writer.sent(rejected)) this.#waiting.add(writer)
+  }
+
+  #writeAlone(sent: Sent, failures: number, isLocked: boolean): void {
+    this.#alone += 1
+    void this.#write([sent], { alone: { failures, isLocked } }).finally(() => {
+      this.#alone -= 1
+      this.#schedule()
+    })
+  }
+
+  /** `failures` counts the attempts whose outcome is unknown. */
+  async #write(
+    given: readonly Sent[],
+    { alone, carried }: { alone?: { failures: number; isLocked: boolean }; carried?: Carried | undefined },
+  ): Promise<void> {
+    const { clock } = this.#store
+    const { log } = this.#options
+    let batch = given
+    let mode: BatchMode = { ...SHARED_BATCH, claim: carried?.claim }
+    for (let failures = alone?.failures ?? 0, attempt = 1; ; attempt++) {
+      batch = this.#endStaleWrites(batch, failures)
+      if (batch.length === 0) return
+      try {
+        await failpoint('saga.journal.before')
+        const result = await (alone?.isLocked
+          ? this.#commitAfterLock(batch, attempt)
+          : this.#commit(batch, mode))
+        await failpoint('saga.journal.after')
+        for (const sent of batch) this.#settle(sent, refusalOf(sent, result, failures > 0), failures)
+        carried?.rows.resolve(result.claimed)
+        return
+      } catch (error) {
+        for (const { writes } of batch) writes.newCalls.clear() // their rows may exist
+        const isLocked = isHoldfastError(error, 'LOCK_TIMEOUT')
+        if (alone === undefined && (isLocked || isDefiniteFailure(error))) {
+          for (const sent of batch) this.#writeAlone(sent, failures, isLocked)
+          return
+        }
+        carried?.rows.reject(error)
+        mode = SHARED_BATCH
+        if (isRejection(error)) return this.#end(batch[0] as Sent, error) // the saga is alone by now
+        failures += Number(!isLocked)
+        log.warn('could not write the journal of sagas and jobs; retrying', {
+          error,
+          failures: attempt,
+          sagas: batch.length,
+        })
+        await clock.sleep(backoffMs(attempt, RETRY, clock))
+      }
+    }
+  }
+
+  /** Ends the writes whose lease is no longer held, and returns the other writes. */
+  #endStaleWrites(batch: readonly Sent[], failures: number): readonly Sent[] {
+    for (const sent of batch)
+      if (!this.#isHeld(sent.writer.author.guard))
+        this.#end(sent, failures > 0 ? new WriteOutcomeUnknown() : staleEpochError(sent.writer.author))
+    return batch.filter(({ writer }) => this.#isHeld(writer.author.guard))
+  }
+
+  /** First attempts go first, because most sagas of a batch are not the ones whose rows are locked. */
+  async #commitAfterLock(batch: readonly Sent[], attempt: number): Promise<BatchResult> {
+    const leave = await this.#afterLock.enter(undefined, { urgent: attempt === 1 })
+    try {
+      return await this.#commit(batch, {
+        urgent: false,
+        lockTimeoutMs: this.#afterLock.waiting > 0 ? 5 : SHARED_BATCH.lockTimeoutMs,
+      })
+    } catch (error) {
+      if (isHoldfastError(error, 'LOCK_TIMEOUT')) batch[0]?.writer.onBlocked?.(true)
+      throw error
+    } finally {
+      leave()
+    }
+  }
+
+  async #commit(batch: readonly Sent[], mode: BatchMode): Promise<BatchResult> {
+    const written = batch.map(({ writer: { author }, writes, premises }): SagaWrites => {
+      return {
+        ...author,
+        premises,
+        isDecisive: writes.ifCancelled !== undefined,
+        start: writes.start,
+        change: writes.change,
+        newCalls: writes.newCalls,
+        calls: [...writes.calls.values()],
+      }
+    })
+    const { stats } = this
+    stats.commits += 1
+    stats.entries += written.reduce((sum, { calls }) => sum + calls.length, 0)
+    stats.maxBatch = Math.max(stats.maxBatch, batch.length)
+    const withStatements = batch.filter(({ writes }) => writes.statements.length > 0)
+    if (withStatements.length === 0) return commitBatch(this.#store, written, mode)
+    return this.#store.transaction(
+      async (tx) => {
+        const result = await writeBatch(tx, written, mode)
+        const accepted = withStatements
+          .filter((sent) => refusalOf(sent, result, false) === undefined)
+          .map(({ writes }) => writes)
+        for (const work of accepted.flatMap((writes) => writes.statements)) await work(tx)
+        return result
+      },
+      { isolation: 'read-committed', urgent: mode.urgent },
+    )
+  }
+}
+
+/**
+ * Returns an error if the batch skipped this saga's writes. If a resent batch finds the lease lost, the
+ * outcome is unknown, because an earlier attempt might have committed.
+ */
+function refusalOf(
+  { writer: { author }, writes }: Sent,
+  result: BatchResult,
+  isRepeated: boolean,
+): Error | undefined {
+  if (!result.holds(author.guard)) return isRepeated ? new WriteOutcomeUnknown() : staleEpochError(author)
+  if (result.ahead.has(author.incarnation)) return new AheadOfStore()
+  if (writes.start !== undefined && !result.started.has(author.incarnation)) return new AlreadyStarted()
+  return undefined
+}
+
+export function staleEpochError({ id, guard }: Pick<Author, 'id' | 'guard'>): HoldfastError<'STALE_EPOCH'> {
+  return new HoldfastError('STALE_EPOCH', {
+    subject: `"${id}" under the lease ${guard.owner}`,
+    presented: guard.epoch,
+    current: undefined,
+  })
+}
+
+/** These error codes prove that the batch failed. Any other error is treated as a missing reply. */
+const DEFINITE_FAILURES: ReadonlySet<string> = new Set([
+  'CONSTRAINT_VIOLATED',
+  'STATEMENT_FAILED',
+  'PAYLOAD_INVALID',
+  'CONFIG_INVALID',
+  'UNSUPPORTED',
+])
+
+function isDefiniteFailure(error: unknown): boolean {
+  const { code } = error as { code?: string }
+  return code !== undefined && DEFINITE_FAILURES.has(code)
+}
+
+/** Matches errors for invalid data (SQLSTATE 22) and exceeded limits (54). Other errors may be temporary. */
+const NEVER_STORED = /^(22|54|SQLITE_(TOOBIG|MISMATCH|RANGE))/
+
+/** True if the error is caused by the batch itself, so that no retry can succeed. */
+function isRejection(error: unknown): boolean {
+  if (!isHoldfastError(error, 'STATEMENT_FAILED')) return isDefiniteFailure(error)
+  return NEVER_STORED.test(error.details.sqlState ?? '22')
+}

@@ -1,0 +1,120 @@
+import { silentLog } from '../../core/diagnostics/log.ts'
+import { type Sql, sql } from '../../store/sql/sql.ts'
+import type { Store } from '../../store/store.ts'
+import { StepTransactions } from '../attempts/step-transactions.ts'
+import type { AnySaga } from '../definition/definition.ts'
+import { Journal } from '../journal/journal.ts'
+import { Barriers } from '../replay/barriers.ts'
+import { BranchPosition } from '../replay/branch-position.ts'
+import { SagaRun } from '../replay/work-run.ts'
+import { readCalls } from '../rows/call-statements.ts'
+import { currentState } from '../rows/current-state.ts'
+import type { CallRow, SagaRow } from '../rows/rows.ts'
+import type { SagaState } from '../rows/states.ts'
+import { SAGA_COLUMNS, type StoredSaga, toSagaRow } from '../rows/work-columns.ts'
+import { executeCode } from '../runner/execute-code.ts'
+
+export interface UpgradeProblem {
+  readonly id: string
+  readonly name: string
+  /** `completed` for a child that its parent may compensate. `failed` matters only if you retry the saga. */
+  readonly state: SagaState
+  readonly problem: string
+}
+
+export interface UpgradeReport {
+  readonly checked: number
+  readonly problems: readonly UpgradeProblem[]
+}
+
+const BATCH = 200
+
+/**
+ * Replays every saga that a runner may still replay, and reports calls that do not match the journal, including
+ * calls in flight. These are the unfinished sagas, those that an operator can retry, and their completed
+ * descendants, which are replayed to compensate them. Runs no steps and writes nothing: each replay stops at the
+ * first new call.
+ */
+export async function checkUpgrade(store: Store, sagas: readonly AnySaga[]): Promise<UpgradeReport> {
+  const known = new Map(sagas.map((saga) => [saga.name, saga]))
+  const problems: UpgradeProblem[] = []
+  let checked = 0
+  let after = ''
+  for (;;) {
+    const rows = await store.read<StoredSaga & { state: SagaState }>(
+      sql`select ${SAGA_COLUMNS}, ${currentState(store)} as state from ${store.table('saga')} as s
+        where ${isReplayable(store)} and is_erased = 0 and id > ${after} order by id limit ${BATCH}`,
+    )
+    if (rows.length === 0) return { checked, problems }
+    after = (rows.at(-1) as StoredSaga).id
+    const sagas = rows.map((row) => ({ ...toSagaRow(row), state: row.state }))
+    const incarnations = sagas.map(({ incarnation }) => incarnation)
+    const calls = await store.transaction((tx) => readCalls(tx, incarnations), { readOnly: true })
+    for (const row of sagas) {
+      checked += 1
+      const definition = known.get(row.name)
+      const problem =
+        definition === undefined
+          ? `the module has no saga "${row.name}"`
+          : await replay(store, definition, row, calls.get(row.incarnation) ?? [])
+      if (problem !== undefined) problems.push({ id: row.id, name: row.name, state: row.state, problem })
+    }
+  }
+}
+
+function isReplayable({ table }: Store): Sql {
+  const isOpen = sql`(ended_at_ms is null or cause is not null)`
+  return sql`(${isOpen} or (state = 'completed' and parent_id is not null and exists (with recursive above as (
+      select parent_id, ended_at_ms, cause from ${table('saga')} where id = s.parent_id
+      union select p.parent_id, p.ended_at_ms, p.cause from above join ${table('saga')} as p on p.id = above.parent_id
+    ) select 1 from above where ${isOpen})))`
+}
+
+async function replay(
+  store: Store,
+  definition: AnySaga,
+  row: SagaRow,
+  calls: readonly CallRow[],
+): Promise<string | undefined> {
+  const run = new SagaRun(
+    row,
+    {
+      store,
+      journal: new Journal(store, () => false, { maxInFlight: 1, maxBatch: 1, log: silentLog }),
+      guard: { owner: '', leaseEpoch: 0n, epoch: 0n },
+      barriers: new Barriers([]),
+      log: silentLog,
+      definition,
+      transactions: new StepTransactions(),
+      parkDelayMs: 0,
+      abandonTimeoutMs: 0,
+      alwaysReplay: false,
+      dry: true,
+      nowMs: () => Number.MAX_SAFE_INTEGER,
+      raiseEpoch: async () => {},
+      onOver: () => {},
+      onRetry: () => {},
+      onDropped: () => {},
+      mayEndWithoutSlot: () => true,
+      hasFreeSlot: () => true,
+      onIdle: () => {},
+    },
+    { calls, signals: [] },
+  )
+  const root = new BranchPosition(run, {
+    path: '',
+    signal: run.cancellation.signal,
+    forward: false,
+    lastMs: row.startedAtMs,
+  })
+  await new Promise((resolve, reject) => {
+    run.inContext(async () => resolve(void executeCode(root))).catch(reject)
+  })
+  // A replay does no I/O, so it finishes within a few turns of the event loop.
+  for (let turn = 0; turn < 5; turn++) await new Promise((resolve) => setImmediate(resolve))
+  const { awaited } = run.timeline
+  if (run.checkReplayed('') && awaited !== undefined) run.replayBlocked(awaited)
+  run.timeline.stop()
+  run.promises.stop()
+  return run.changed?.message
+}

@@ -1,0 +1,320 @@
+/**
+ * The actions with which an operator continues or ends a saga.
+ *
+ * Each action first decides from the journal what it would do. A preview shows that decision. The action itself
+ * locks the saga's row, decides again, and applies the decision in the same transaction.
+ */
+
+import { type ErrorRecord, parseError } from '../../core/error-record.ts'
+import { HoldfastError } from '../../core/errors/errors.ts'
+import { wakeAfter } from '../../store/orm/call-in.ts'
+import { sql } from '../../store/sql/sql.ts'
+import type { Transaction } from '../../store/store.ts'
+import type { AttemptPhase } from '../attempts/single-attempt.ts'
+import type { CompensationCause } from '../replay/cancellation.ts'
+import { type JournalTree, readTrees } from '../replay/restart/journal-tree.ts'
+import { restart } from '../replay/restart/restart.ts'
+import { effectsOf, planRetry, type RetryPlan } from '../replay/restart/retry-plan.ts'
+import type { StuckReason } from '../replay/work-run.ts'
+import { insertDecision, recordJobAttempts } from '../rows/call-statements.ts'
+import { ABANDONED, type CallRow, STAGE } from '../rows/rows.ts'
+import { announceAbandonment, announceEnd } from '../rows/signals.ts'
+import { NOT_PARKED } from '../rows/tables.ts'
+import { encodeSagaResult } from '../rows/value.ts'
+import { setWoken, wakeRunner } from '../rows/wake-runners.ts'
+
+export type OperatorRequest = { readonly acceptRepeats?: readonly string[] | undefined } & (
+  | { readonly action: 'sagas.retry'; readonly from?: string | undefined }
+  | { readonly action: 'sagas.skip'; readonly step?: string | undefined; readonly result?: unknown }
+  | { readonly action: 'sagas.compensate' | 'sagas.abandon' }
+)
+
+export type Decision = Refusal | Approval
+
+interface Refusal {
+  readonly refusal: string
+  /** Set if the action needs only the operator's consent to these repeats. */
+  readonly repeats?: readonly string[]
+}
+
+interface Approval {
+  /** One line for each effect that the action may repeat or leave. */
+  readonly warnings: readonly string[]
+  apply(tx: Transaction): Promise<void>
+}
+
+/** @throws SAGA_NOT_FOUND, or SAGA_STATE if the action is refused. Nothing has changed then. */
+export async function actOnSaga(tx: Transaction, id: string, request: OperatorRequest): Promise<void> {
+  const decision = decide(await lockTree(tx, id), request)
+  if ('refusal' in decision) throw new HoldfastError('SAGA_STATE', { reason: decision.refusal })
+  await decision.apply(tx)
+}
+
+export function decide(saga: JournalTree, request: OperatorRequest): Decision {
+  if (saga.isErased) return { refusal: 'cannot run again, because its data was erased' }
+  switch (request.action) {
+    case 'sagas.retry':
+      return decideRetry(saga, request.from, request.acceptRepeats)
+    case 'sagas.skip':
+      return decideSkip(saga, request)
+    case 'sagas.compensate':
+      return decideCompensation(saga)
+    case 'sagas.abandon':
+      return decideAbandonment(saga)
+  }
+}
+
+async function lockTree(tx: Transaction, id: string): Promise<JournalTree> {
+  const { table, dialect } = tx.store
+  await tx.query(sql`select 1 from ${table('saga')} where id = ${id}${dialect.forUpdate()}`)
+  const [saga] = await readTrees(tx, [id])
+  if (saga === undefined) throw new HoldfastError('SAGA_NOT_FOUND', { sagaId: id })
+  return saga
+}
+
+// --- retry -------------------------------------------------------------------------------------------------
+
+function decideRetry(saga: JournalTree, from: string | undefined, accepted?: readonly string[]): Decision {
+  if (saga.hasEnded && saga.parentId !== null) return refuseEndedChild(saga, from)
+  if (saga.state === 'cancelled' && saga.calls.every(({ step }) => step === ''))
+    return { refusal: 'is cancelled, and has made no call; start it again instead' }
+  if (from !== undefined)
+    return saga.hasEnded || saga.state === 'stuck' || saga.waitsForCode
+      ? approveRestart(planRetry(saga, { from }), accepted)
+      : { refusal: `is ${saga.state}; it can go back only if it has ended, is stuck or waits for code` }
+  if (saga.state === 'stuck') {
+    const { code, during } = parseError(saga.reason ?? '')
+    // No key protects the writes that a callback has committed by itself.
+    return code === 'TRANSACTION_ENDED'
+      ? {
+          refusal: `cannot be retried: ${during} may have committed by itself, in which case you must skip it`,
+        }
+      : { warnings: [], apply: (tx) => resume(tx, saga) }
+  }
+  if (saga.hasGivenUp) return approveRestart(planRetry(saga), accepted)
+  if (saga.hasEnded || saga.waitsForCode) {
+    const state = saga.hasEnded ? `is ${saga.state}, and has not given up` : 'waits for matching code'
+    return { refusal: `${state}; to run it again, name the first step with --from` }
+  }
+  if (failingCalls(saga).length === 0)
+    return { refusal: `is ${saga.state}, and none of its calls is failing` }
+  return saga.isHeld ? ATTEMPT_RUNS : { warnings: [], apply: (tx) => tryNow(tx, saga) }
+}
+
+/** The parent has received the child's outcome, so the two can only go back together. */
+function refuseEndedChild({ id, parentId }: JournalTree, from: string | undefined): Refusal {
+  const step = `${id.slice(String(parentId).length + 1)}/${from}`
+  return {
+    refusal: `is a child; retry its parent "${parentId}"${from === undefined ? '' : ` from "${step}"`}`,
+  }
+}
+
+const ATTEMPT_RUNS: Refusal = {
+  refusal:
+    'has an attempt that is running or about to begin; try again, or first pause its kind with "holdfast workers pause"',
+}
+
+const STAYS_REVERSED = "neither that nor the job's committed transactions will run again"
+
+function approveRestart(plan: RetryPlan, accepted: readonly string[] = []): Decision {
+  const { saga, refusal, repeats, reversals } = plan
+  if (refusal !== undefined) return { refusal: `cannot be retried: ${refusal}` }
+  const unaccepted = (steps: readonly string[]): string =>
+    steps.flatMap((step) => (accepted.includes(step) ? [] : `"${step}"`)).join(', ')
+  const risks = [
+    unaccepted(repeats) && `may repeat the effect of ${unaccepted(repeats)}, which was not compensated`,
+    unaccepted(reversals) && `has committed ${unaccepted(reversals)} in onFailure, and ${STAYS_REVERSED}`,
+  ].filter((risk) => risk !== '')
+  if (risks.length > 0)
+    return {
+      refusal: `${risks.join(', and ')}; check each, then accept it with --accept-repeat`,
+      repeats: [...repeats, ...reversals],
+    }
+  const warnings = [
+    ...repeats.map((step) => `"${step}" was not compensated, and may take effect a second time`),
+    ...reversals.map((step) => `has committed "${step}" in onFailure, and ${STAYS_REVERSED}`),
+  ]
+  for (const step of plan.reusers)
+    warnings.push(`"${step}" was compensated, and runs again with the ids that were drawn before a kept call`)
+  if (saga.isJob && repeats.length > 0)
+    warnings.push(
+      'keeps its idempotency key, and repeats none of its transactions; start a new job if you need that',
+    )
+  // An unfinished saga keeps its place before the newer sagas of its key.
+  if (saga.isDeduplicated && saga.hasEnded)
+    warnings.push(
+      'is debounced or unique, but runs with its old input, and may overlap or overwrite the work of a newer start',
+    )
+  return { warnings, apply: (tx) => restart(tx, plan) }
+}
+
+/** Ends the delay before the next attempt. */
+async function tryNow(tx: Transaction, { id, incarnation, name }: JournalTree): Promise<void> {
+  const { table } = tx.store
+  await tx.execute(
+    sql`update ${table('saga_call')} set due_at_ms = null where incarnation = ${incarnation} and attempts > 0`,
+  )
+  await tx.execute(sql`update ${table('saga')} set ${setWoken(tx.store)} where id = ${id}`)
+  wakeAfter(tx, () => wakeRunner(tx.store, name))
+}
+
+/** Gives the calls of a stuck saga their attempts back. */
+async function resume(tx: Transaction, saga: JournalTree): Promise<void> {
+  const { table } = tx.store
+  const { id, incarnation } = saga
+  await tryNow(tx, saga)
+  await tx.execute(
+    sql`update ${table('saga_call')} set attempts = 0, failures = 0 where incarnation = ${incarnation} and attempts > 0`,
+  )
+  await tx.execute(
+    sql`update ${table('saga')} set reason = null, cause = null, crashes = 0, phase = case when exists (select 1 from ${table('saga_call')}
+      where incarnation = ${incarnation} and kind = 'compensate') then 'compensating' else 'forward' end where id = ${id}`,
+  )
+}
+
+// --- skip --------------------------------------------------------------------------------------------------
+
+/** The `error` of a call whose result an operator has given, and the `failure` of one whose compensation or confirmation was skipped. */
+export const SKIPPED = JSON.stringify({ name: 'Skipped', message: 'an operator has skipped this call' })
+
+interface FailingCall {
+  readonly row: CallRow
+  readonly phase: AttemptPhase
+}
+
+/** Returns the call on which the saga is stuck, or the calls that it is still retrying. */
+export function failingCalls({ state, hasEnded, reason, calls }: JournalTree): FailingCall[] {
+  if (hasEnded) return []
+  if (state === 'stuck') {
+    const { position, phase } = parseError(reason ?? '') as StuckReason
+    return calls.flatMap((row) => (row.position === position ? { row, phase: phase as AttemptPhase } : []))
+  }
+  return calls.flatMap((row) =>
+    row.attempts > 0 && row.failure !== undefined ? { row, phase: JSON.parse(row.failure).phase } : [],
+  )
+}
+
+function decideSkip(
+  saga: JournalTree,
+  { step, result, acceptRepeats }: Extract<OperatorRequest, { action: 'sagas.skip' }>,
+): Decision {
+  const isNamed = (row: CallRow): boolean => row.step === (step ?? row.step)
+  const text = encodeSagaResult('the result of a skipped step', result)
+  const [failing, ...others] = failingCalls(saga).filter(({ row }) => isNamed(row))
+  if (failing === undefined) {
+    const skipped = saga.calls.findLast((row) => row.error === SKIPPED && isNamed(row))
+    if (skipped !== undefined && (step !== undefined || saga.hasGivenUp))
+      return decideCorrection(saga, { ...skipped, result: text }, acceptRepeats)
+    const call = step === undefined ? 'a failed call' : `a failed call named "${step}"`
+    return { refusal: `does not have ${call} to skip` }
+  }
+  if (others.length > 0) {
+    const names = [failing, ...others].map(({ row }) => `"${row.step}"`).join(', ')
+    return { refusal: `has several failing calls; choose one of ${names} with --step` }
+  }
+  if (saga.isHeld) return ATTEMPT_RUNS
+  const { row, phase } = failing
+  const risk =
+    row.stage === STAGE.begun
+      ? 'counts as done, whether or not it took effect'
+      : `keeps its effect, without its ${phase}`
+  return {
+    warnings: (row.stage === STAGE.begun ? [row.step] : effectsOf(saga, row)).map(
+      (name) => `"${name}" ${risk}`,
+    ),
+    async apply(tx) {
+      await markSkipped(tx, saga, failing, text)
+      await (saga.state === 'stuck' ? resume(tx, saga) : tryNow(tx, saga))
+    },
+  }
+}
+
+function markSkipped(tx: Transaction, saga: JournalTree, { row, phase }: FailingCall, result: string | null) {
+  const { table, dialect } = tx.store
+  const outcome =
+    row.stage === STAGE.begun
+      ? sql`stage = ${STAGE.settled}, outcome = 'done', result = ${result}, error = ${SKIPPED}, settled_at_ms = ${dialect.nowMs}`
+      : sql`stage = ${phase === 'confirm' ? STAGE.confirmed : STAGE.compensated}, failure = ${SKIPPED}, finished_at_ms = ${dialect.nowMs}`
+  return tx.execute(
+    sql`update ${table('saga_call')} set ${outcome}, attempts = 0, failures = 0, due_at_ms = null
+      where incarnation = ${saga.incarnation} and position = ${row.position}`,
+  )
+}
+
+/** Replaces the result of an earlier skip. The calls that the code has made with the wrong result are dropped. */
+function decideCorrection(saga: JournalTree, corrected: CallRow, accepted?: readonly string[]): Decision {
+  if (saga.hasEnded && saga.parentId !== null) return refuseEndedChild(saga, corrected.step)
+  if (saga.isHeld) return ATTEMPT_RUNS
+  const calls = saga.calls.map((row) => (row.position === corrected.position ? corrected : row))
+  const plan = planRetry({ ...saga, calls }, { corrected })
+  if (plan.refusal === undefined && !plan.kept.some(({ position }) => position === corrected.position))
+    return {
+      refusal: `has compensated "${corrected.step}" or an earlier call since the skip; retry it instead`,
+    }
+  const decision = approveRestart(plan, accepted)
+  if ('refusal' in decision) return decision
+  return { ...decision, warnings: [`"${corrected.step}" gets the new result`, ...decision.warnings] }
+}
+
+// --- compensate and abandon --------------------------------------------------------------------------------
+
+/** Makes a stuck saga compensate, even if it has passed its pivot. */
+function decideCompensation(saga: JournalTree): Decision {
+  if (saga.state !== 'stuck') return { refusal: `is ${saga.state}, not stuck` }
+  if (saga.calls.some(({ kind }) => kind === 'compensate'))
+    return { refusal: 'is already compensating; retry it instead' }
+  const pivot = saga.calls.find(({ kind, outcome }) => kind === 'pivot' && outcome !== 'refused')
+  const riskOf = ({ beginOrder, stage }: CallRow): string =>
+    beginOrder >= (pivot?.beginOrder ?? Infinity) || stage === STAGE.confirmed
+      ? 'keeps its effect'
+      : 'keeps its effect unless it has a compensation'
+  return {
+    warnings: saga.calls.flatMap((row) => effectsOf(saga, row).map((step) => `"${step}" ${riskOf(row)}`)),
+    async apply(tx) {
+      const error = byOperator('Operator', 'an operator forced the saga to compensate')
+      await insertDecision(
+        tx,
+        saga.incarnation,
+        JSON.stringify({ kind: 'cancelled', error } satisfies CompensationCause),
+      )
+      await resume(tx, saga)
+    },
+  }
+}
+
+/** Ends a saga without its code. This is the exit from every state, also if the code no longer exists. */
+function decideAbandonment(saga: JournalTree): Decision {
+  if (saga.hasEnded) return { refusal: `is already ${saga.state}` }
+  const effects = saga.calls.flatMap((row) => effectsOf(saga, row))
+  return {
+    warnings: [
+      ...effects.map((step) => `"${step}" is not compensated, and keeps any effect that it has`),
+      ...(saga.isHeld ? ['is in the memory of a worker, whose current attempt may still take effect'] : []),
+    ],
+    apply: (tx) => abandon(tx, saga),
+  }
+}
+
+/**
+ * The new epoch rejects the writes of a runner that has the saga in memory. The saga stays held, and so counts towards
+ * its limits, until that runner's attempts have ended.
+ */
+async function abandon(tx: Transaction, saga: JournalTree): Promise<void> {
+  const { table, dialect } = tx.store
+  const reason = JSON.stringify(byOperator(ABANDONED, 'an operator abandoned it without compensating'))
+  await tx.execute(
+    sql`update ${table('saga')} set phase = 'cancelled', reason = ${reason}, cause = null, ended_at_ms = ${dialect.nowMs}, epoch = epoch + 1,
+      ${NOT_PARKED} where id = ${saga.id}`,
+  )
+  if (saga.isHeld) await recordJobAttempts(tx, [saga])
+  await announceAbandonment(tx, saga.id)
+  await announceEnd(tx, saga, { state: 'cancelled', output: null, reason })
+  for (const { id } of [...saga.children.values()].filter(({ hasEnded }) => !hasEnded)) {
+    const child = await lockTree(tx, id)
+    if (!child.hasEnded) await abandon(tx, child)
+  }
+}
+
+function byOperator(name: string, message: string): ErrorRecord {
+  return { name, message, headline: message }
+}

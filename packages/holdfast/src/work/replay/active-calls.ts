@@ -1,0 +1,135 @@
+import type { Wait } from '../rows/states.ts'
+
+/** Never resolves. The code that awaits it is abandoned and garbage-collected. */
+export const never = <T>(): Promise<T> => new Promise<T>(() => {})
+
+interface WaitingCall {
+  readonly untilMs: number | undefined
+  /** Undefined if the call waits only for a slot. */
+  readonly what: Wait | undefined
+  timer: NodeJS.Timeout | undefined
+  resume(): void
+}
+
+interface ActivityEvents {
+  nowMs(): number
+  /** Called when no call of the saga has been active for one turn of the event loop. */
+  onQuiet(): void
+  /** Called when a call becomes active again after `becomeIdle`. */
+  onBusy(): void
+}
+
+/**
+ * Tracks which calls of one saga are active and which are waiting. A saga can be parked only if none of its
+ * calls is active.
+ */
+export class ActiveCalls {
+  readonly #events: ActivityEvents
+  readonly #waits = new Set<WaitingCall>()
+  #busy = 0
+  #idle = false
+  #isCheckScheduled = false
+  #stopped = false
+  #onQuiet: (() => void)[] = []
+
+  constructor(events: ActivityEvents) {
+    this.#events = events
+  }
+
+  get idle(): boolean {
+    return this.#idle
+  }
+
+  /** True if the saga has an active or waiting call besides the current call. */
+  get hasOthers(): boolean {
+    return this.#busy > 1 || this.#waits.size > 0
+  }
+
+  get isWaiting(): boolean {
+    return this.#waits.size > 0
+  }
+
+  get waits(): Wait[] {
+    return [...this.#waits].flatMap(({ what }) => what ?? [])
+  }
+
+  /** The earliest time at which a wait expires. Undefined if no wait has a time limit. */
+  get dueMs(): number | undefined {
+    const dues = [...this.#waits].flatMap((wait) => wait.untilMs ?? [])
+    return dues.length > 0 ? Math.min(...dues) : undefined
+  }
+
+  enter(): void {
+    if (this.#stopped) return
+    this.#busy += 1
+    if (!this.#idle) return
+    this.#idle = false
+    this.#events.onBusy()
+  }
+
+  leave(): void {
+    if (this.#stopped) return
+    this.#busy -= 1
+    if (this.#busy <= 1) for (const resolve of this.#onQuiet.splice(0)) resolve()
+    this.check()
+  }
+
+  /** Emits `onQuiet` if no call is active in the next turn of the event loop. */
+  check(): void {
+    if (this.#busy > 0 || this.#isCheckScheduled) return
+    this.#isCheckScheduled = true
+    setImmediate(() => {
+      this.#isCheckScheduled = false
+      if (this.#busy === 0 && !this.#idle && !this.#stopped) this.#events.onQuiet()
+    })
+  }
+
+  /** Resolves when only the current call is active. */
+  async quiet(): Promise<void> {
+    while (this.#busy > 1) await new Promise<void>((resolve) => this.#onQuiet.push(resolve))
+  }
+
+  becomeIdle(): void {
+    this.#idle = true
+  }
+
+  /**
+   * Waits until `untilMs` or until `wake` is called. The call does not count as active during the wait.
+   * @throws the signal's reason if the signal aborts
+   */
+  async wait(untilMs: number | undefined, what: Wait | undefined, signal: AbortSignal): Promise<void> {
+    signal.throwIfAborted()
+    const wait: WaitingCall = { untilMs, what, timer: undefined, resume: () => {} }
+    let abort!: () => void
+    const woken = new Promise<void>((resolve, reject) => {
+      wait.resume = resolve
+      abort = () => reject(signal.reason)
+      signal.addEventListener('abort', abort, { once: true })
+      if (untilMs !== undefined) {
+        const leftMs = Math.max(0, untilMs - this.#events.nowMs())
+        wait.timer = setTimeout(resolve, Math.min(2_147_483_647, leftMs))
+      }
+    })
+    this.#waits.add(wait)
+    this.leave()
+    try {
+      await woken
+    } finally {
+      clearTimeout(wait.timer)
+      this.#waits.delete(wait)
+      signal.removeEventListener('abort', abort)
+      this.enter()
+    }
+  }
+
+  /** Ends all waits, so that each waiting call checks its condition again. */
+  wake(): void {
+    for (const { resume } of [...this.#waits]) resume()
+  }
+
+  /** Clears the timers and stops emitting events. */
+  stop(): void {
+    this.#stopped = true
+    for (const wait of this.#waits) clearTimeout(wait.timer)
+  }
+}

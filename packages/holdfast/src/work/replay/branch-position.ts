@@ -1,0 +1,443 @@
+import { AsyncLocalStorage } from 'node:async_hooks'
+import { createHash } from 'node:crypto'
+import { parseError, restoreError } from '../../core/error-record.ts'
+import { HoldfastError } from '../../core/errors/errors.ts'
+import { checkArguments, isName } from '../../core/validation/arguments.ts'
+import { runningStep } from '../attempts/single-attempt.ts'
+import { type Drawn, seedOf } from '../rows/drawn-values.ts'
+import { type CallKind, type CallRow, STAGE } from '../rows/rows.ts'
+import { never } from './active-calls.ts'
+import { noteNotRun } from './calls-not-run.ts'
+import { LostReceives } from './lost-receives.ts'
+import type { SagaRun } from './work-run.ts'
+
+/** One call that a saga's code makes, such as `s.step(…)`, with its position in the journal. */
+export interface PositionedCall {
+  readonly kind: CallKind
+  readonly step: string
+  readonly position: string
+  readonly idsDrawn: number
+  readonly madeAfter: number
+  /** The recorded row if the call is being replayed. Undefined for a new call. */
+  readonly row: CallRow | undefined
+}
+
+/** Builds the `s` argument for the code of a branch. */
+export type ContextOf = (branch: BranchPosition) => object
+
+/** The branch of `s.race` whose code is running. */
+export const racingBranch = new AsyncLocalStorage<BranchPosition>()
+
+const NAME_MAX = 100
+
+/** The maximum number of calls per saga. A replay loads all calls and blocks the event loop while it runs. */
+const CALLS_MAX = 10_000
+
+/** An invalid call fails without a turn of the event loop, so a loop that catches its error would freeze the process. */
+const INVALID_CALLS_MAX = 1_000
+
+/** How the code of a branch ends. The contexts before and after a pivot share it. */
+interface Ending {
+  hasThrownAbort: boolean
+  hasEnded: boolean
+  /** Makes the code count as ended, although it still awaits a call. */
+  giveUp(reason: unknown): void
+}
+
+interface BranchPositionOptions {
+  /** The path of the branch, such as `book/flight/`. Empty for code outside any branch. */
+  readonly path: string
+  /**
+   * Aborts when the branch must stop. All open calls then throw the reason, unless the journal has recorded their
+   * delivery. If none is open, the next call throws it. No later call runs or settles.
+   */
+  readonly signal: AbortSignal
+  /** True if the saga has passed its pivot. */
+  readonly forward: boolean
+  readonly lastMs: number
+}
+
+/**
+ * Numbers the calls in one branch of a saga's code. During a replay, also checks that each call matches its
+ * row in the journal.
+ */
+export class BranchPosition {
+  readonly run: SagaRun
+  readonly path: string
+  readonly signal: AbortSignal
+  readonly forward: boolean
+  /** The time at which the latest call settled. This is the value of `s.now()`. */
+  lastMs: number
+  #drawn = 0
+  #number = 0
+  #isPastPivot = false
+  #ending: Ending = { hasThrownAbort: false, hasEnded: false, giveUp() {} }
+  readonly #names = new Map<string, number>()
+  /** Rejects the calls whose outcome the code has not received, by position. */
+  readonly #undelivered = new Map<string, (reason: unknown) => void>()
+
+  constructor(run: SagaRun, { path, signal, forward, lastMs }: BranchPositionOptions) {
+    this.run = run
+    this.path = path
+    this.signal = signal
+    this.forward = forward
+    this.lastMs = lastMs
+    signal.addEventListener('abort', () => this.#rejectUndelivered(), { once: true })
+  }
+
+  /** Returns a copy of this position for the calls after the pivot, and rejects all later calls of this one. */
+  afterPivot(): BranchPosition {
+    const { run, path, signal, lastMs } = this
+    const next = new BranchPosition(run, { path, signal, forward: true, lastMs })
+    next.#number = this.#number
+    next.#drawn = this.#drawn
+    next.#ending = this.#ending
+    for (const [name, count] of this.#names) next.#names.set(name, count)
+    this.#isPastPivot = true
+    return next
+  }
+
+  /** Runs the code of the branch. Also rejects if the code goes on to make calls after its abort. */
+  runCode(code: () => unknown): Promise<unknown> {
+    return new Promise((resolve, reject) => {
+      this.#ending.giveUp = reject
+      Promise.resolve(code()).then(resolve, reject)
+    })
+  }
+
+  /** Rejects all later calls. */
+  close(): void {
+    this.#ending.hasEnded = true
+    this.run.receives?.noteProgress(this.run.timeline, this.path)
+  }
+
+  /**
+   * Assigns the call its position and name, then runs `work`. The code receives the result of `onDelivered`, if that is given.
+   * The returned promise never causes an unhandled rejection, even if the saga's code does not await it.
+   */
+  begin<T>(
+    kind: CallKind,
+    name: string,
+    work: (call: PositionedCall) => Promise<T>,
+    onDelivered?: (value: T) => T,
+  ): Promise<T> {
+    const { run, path, signal } = this
+    if (run.over || this.#stopsCode(name)) return never()
+    let call: PositionedCall
+    try {
+      this.assertUsable(name)
+      assertName(kind, name)
+      call = this.#next(kind, name)
+      if (call.row !== undefined && !this.#matchesRow(call, call.row)) return never()
+    } catch (error) {
+      if (this.#ending.hasEnded && path !== '') noteNotRun(run, `${path}${name}`)
+      run.invalidCalls.push(error)
+      return run.promises.handOut(kind, `${path}${name}`, signal, Promise.reject(error))
+    }
+    run.receives?.noteProgress(run.timeline, path)
+    if (call.row === undefined && this.#becomesStuck(kind, name)) return never()
+    run.enter()
+    const delivered = this.#deliver(call, work)
+    // No code of the application holds the promise of a job's call.
+    if (run.env.definition.kind === 'job') return delivered
+    const promise = run.promises.handOut(
+      kind,
+      call.step,
+      signal,
+      onDelivered ? delivered.then(onDelivered) : delivered,
+    )
+    if (kind === 'receive') {
+      run.receives ??= new LostReceives()
+      run.receives.add(run.timeline, { name, path, promise }, delivered)
+    }
+    return promise
+  }
+
+  /** Returns true if the call must never settle. If it threw, a loop that catches the error would never yield to the event loop. */
+  #stopsCode(name: string): boolean {
+    const { run, path } = this
+    const ending = this.#ending
+    // A replay may still be on its way to recorded calls, if the code awaits a promise that is not a saga call.
+    if (ending.hasThrownAbort && runningStep.getStore()?.run !== run && !this.#hasRowsAhead()) {
+      noteNotRun(run, `${path}${name}`)
+      ending.giveUp(this.signal.reason)
+      return true
+    }
+    if (run.invalidCalls.length < INVALID_CALLS_MAX) return false
+    const error = run.invalidCalls.at(-1)
+    if (this.#isEnding || run.env.dry || (ending.hasEnded && path === '')) ending.giveUp(error)
+    else run.stuck(error, undefined)
+    return true
+  }
+
+  /** Makes the saga stuck if a new call must not run. The code could catch an error, and go on as if the call had failed. */
+  #becomesStuck(kind: CallKind, name: string): boolean {
+    const { run } = this
+    if (this.#isEnding || run.env.dry) return false
+    if (run.calls.size >= CALLS_MAX)
+      run.stuck(new HoldfastError('SAGA_TOO_LONG', { maxCalls: CALLS_MAX }), undefined)
+    else if (kind === 'receive' && run.receives?.has(name)) {
+      const problem =
+        'the code has gone on without an earlier receive of this name, as after Promise.race, and that one would take the signal; ' +
+        'use s.race, which aborts its losers, or s.all for concurrent branches'
+      run.stuck(
+        new HoldfastError('CONFIG_INVALID', { subject: `receive "${name}"`, problems: [problem] }),
+        undefined,
+      )
+    }
+    return run.over
+  }
+
+  /** Runs the work, and hands its outcome to the code when the timeline allows it. */
+  #deliver<T>(call: PositionedCall, work: (call: PositionedCall) => Promise<T>): Promise<T> {
+    const { run, signal } = this
+    const { position } = call
+    const isRecorded = isDelivered(call)
+    return new Promise<T>((resolve, reject) => {
+      if (!isRecorded) this.#undelivered.set(position, reject)
+      if (signal.aborted) this.#rejectUndelivered()
+      const onEnded = (settle: () => void): void => {
+        run.openCalls.delete(position)
+        const row = run.calls.get(position)
+        const deliver = (): void => {
+          if (!isRecorded && !this.#undelivered.delete(position)) return
+          if (row !== undefined) this.#noteDelivery(position, isRecorded)
+          settle()
+        }
+        // A call without a row was invalid, and fails at the same point in every run.
+        if (row === undefined || (signal.aborted && !isRecorded)) deliver()
+        else if (isRecorded) run.timeline.repeat(position, deliver)
+        else {
+          const atMs = WAITS.has(row.kind) ? run.timeline.nowMs : (row.settledAtMs ?? 0)
+          run.timeline.add({ atMs, rank: -1, signal }, deliver)
+        }
+        run.leave()
+      }
+      const ended = work(call).then(
+        (value) => onEnded(() => resolve(value)),
+        (error: unknown) => {
+          // A group passes on the error of its branch.
+          if (!run.thrownBy.has(error)) run.thrownBy.set(error, position)
+          if (run.calls.get(position) === undefined && !signal.aborted) run.invalidCalls.push(error)
+          onEnded(() => reject(error))
+        },
+      )
+      run.openCalls.set(position, ended)
+    })
+  }
+
+  #noteDelivery(position: string, isRecorded: boolean): void {
+    const { run } = this
+    const row = run.calls.get(position) as CallRow
+    run.invalidCalls.length = 0
+    // A transaction step may have written its number itself.
+    const isNumbered = isRecorded || (row.deliveryOrder > 0 && row.deliveryOrder === run.timeline.lastOrder)
+    if (!isNumbered) run.put({ ...row, deliveryOrder: run.timeline.nextOrder() })
+    this.lastMs = Math.max(this.lastMs, (row.kind === 'sleep' ? row.dueAtMs : row.settledAtMs) ?? 0)
+  }
+
+  #rejectUndelivered(): void {
+    if (this.run.over) return
+    this.#ending.hasThrownAbort ||= this.#undelivered.size > 0
+    for (const reject of this.#undelivered.values()) reject(this.signal.reason)
+    this.#undelivered.clear()
+    this.run.timeline.advance()
+  }
+
+  get #isEnding(): boolean {
+    return this.signal.aborted || this.run.cancellation.cause !== undefined
+  }
+
+  assertUsable(name: string): void {
+    if (runningStep.getStore()?.run === this.run)
+      throw new HoldfastError('CONFIG_INVALID', {
+        subject: `"${name}"`,
+        problems: [
+          'this call is not allowed inside the callback of a step; move it before or after the step',
+        ],
+      })
+    const racing = racingBranch.getStore()
+    if (racing?.run === this.run && racing.path !== this.path && racing.path.startsWith(this.path))
+      throw new HoldfastError('CONFIG_INVALID', {
+        subject: `"${name}"`,
+        problems: [
+          'a branch of s.race must use its own context: write (b) => b.step(…), not () => s.step(…)',
+        ],
+      })
+    if (this.#isPastPivot) throw new HoldfastError('PIVOT_PASSED', { step: name })
+    if (this.#ending.hasEnded)
+      throw new HoldfastError('CONFIG_INVALID', {
+        subject: `"${name}"`,
+        problems: [
+          `this call was made after ${this.path === '' ? 'the saga function' : 'its branch'} had ended`,
+        ],
+      })
+  }
+
+  /** Throws CONFIG_INVALID inside `s.all` or `s.race`. Used for calls that affect the whole saga. */
+  assertRoot(kind: string, name: string): void {
+    if (this.path !== '')
+      throw new HoldfastError('CONFIG_INVALID', {
+        subject: `${kind} "${name}"`,
+        problems: ['this call is not allowed inside a branch of s.all or s.race'],
+      })
+  }
+
+  #next(kind: CallKind, name: string): PositionedCall {
+    const count = (this.#names.get(name) ?? 0) + 1
+    this.#names.set(name, count)
+    const position = `${this.path}${this.#number}`
+    this.#number += 1
+    const step = `${this.path}${count === 1 ? name : `${name}#${count}`}`
+    const madeAfter = this.run.timeline.lastDelivered
+    return {
+      kind,
+      step,
+      position,
+      idsDrawn: this.#drawn,
+      madeAfter,
+      row: this.run.calls.replay(position),
+    }
+  }
+
+  #matchesRow(call: PositionedCall, row: CallRow): boolean {
+    const same = row.kind === call.kind && row.step === call.step
+    if (same && row.idsDrawn === call.idsDrawn) return true
+    const drawn = ({ kind, step, idsDrawn }: PositionedCall | CallRow): string =>
+      `${kind} "${step}"${same ? ` after generating ${idsDrawn} ids or random numbers` : ''}`
+    this.#changed(call, drawn(row), drawn(call))
+    return false
+  }
+
+  /** Checks that a replayed call has its original input. If not, reports the mismatch and returns false. */
+  isSameInput(call: PositionedCall, hash: string | null): boolean {
+    const { row } = call
+    if (row === undefined || row.inputHash === hash) return true
+    const describe = (given: string | null): string =>
+      `${call.kind} "${call.step}" with input hash ${given ?? 'none'}`
+    this.#changed(call, describe(row.inputHash), describe(hash))
+    return false
+  }
+
+  #changed(call: PositionedCall, recorded: string, called: string): void {
+    const where = this.path === '' ? 'the saga' : `branch "${this.path.slice(0, -1)}"`
+    const location = `call ${call.position.slice(this.path.length)} of ${where}`
+    this.run.codeChanged(location, recorded, called)
+  }
+
+  /** Builds a row for a new call, without writing it. */
+  newRow(call: PositionedCall, overrides: Partial<CallRow>): CallRow {
+    const nowMs = this.run.env.nowMs()
+    const { kind, step, position, idsDrawn } = call
+    return {
+      position,
+      beginOrder: this.run.calls.nextOrder(),
+      deliveryOrder: 0,
+      madeAfter: call.madeAfter,
+      stage: STAGE.begun,
+      kind,
+      step,
+      inputHash: null,
+      idsDrawn,
+      outcome: null,
+      result: null,
+      error: null,
+      attempts: 0,
+      failures: 0,
+      dueAtMs: null,
+      beganAtMs: nowMs,
+      settledAtMs: overrides.stage === STAGE.settled ? nowMs : null,
+      finishedAtMs: null,
+      caller: null,
+      ...overrides,
+    }
+  }
+
+  /** Builds a failed call's error from its journal row, so that every replay throws the same error. */
+  failure(row: CallRow): HoldfastError<'SAGA_STEP_FAILED'> {
+    const error = parseError(row.error ?? '')
+    const cause = restoreError(error)
+    // Use the row's outcome, because it covers all attempts. The error describes only the last attempt.
+    const ifNotRefused = error.outcome === 'applied' ? 'applied' : 'unknown'
+    const outcome = row.outcome === 'refused' ? 'not-applied' : ifNotRefused
+    return new HoldfastError('SAGA_STEP_FAILED', { step: row.step, error }, { cause, outcome })
+  }
+
+  /** Implements `s.patched`: returns true if the saga takes the new code path. */
+  patched(id: string): boolean {
+    const { run, path } = this
+    // An error would keep a loop that catches it from ever reaching a call that stops it.
+    if (this.#ending.hasEnded) return false
+    this.assertUsable(id)
+    const position = `${path}${this.#number}`
+    const step = `${path}${id}`
+    const found = run.calls.get(position)
+    if (found?.kind === 'patch' && found.step === step) {
+      run.calls.replay(position)
+      this.#number += 1
+      return true
+    }
+    if (this.#isReplayed() || this.signal.aborted || run.env.dry) return run.env.dry && !this.#isReplayed()
+    const call: PositionedCall = {
+      kind: 'patch',
+      step,
+      position,
+      idsDrawn: this.#drawn,
+      row: undefined,
+      madeAfter: run.timeline.lastDelivered,
+    }
+    run.put(this.newRow(call, { stage: STAGE.settled, outcome: 'done' }))
+    this.#number += 1
+    return true
+  }
+
+  /** True if an earlier run has already passed this point in the code, according to the journal. */
+  #isReplayed(): boolean {
+    return this.run.timeline.awaited !== undefined || this.#hasRowsAhead()
+  }
+
+  #hasRowsAhead(): boolean {
+    for (const { position } of this.run.calls) {
+      if (!position.startsWith(this.path)) continue
+      const rest = position.slice(this.path.length)
+      if (/^\d+$/.test(rest) && Number(rest) >= this.#number) return true
+    }
+    return false
+  }
+
+  /** Returns pseudo-random bytes that are the same on every replay. */
+  draw(what: Drawn): Buffer {
+    const { run, path } = this
+    const work = runningStep.getStore()
+    const isInside = work?.run === run
+    if (isInside) work.drawn += 1
+    else this.#drawn += 1
+    const seed = isInside
+      ? `${work.key}\n${work.drawn}`
+      : `${seedOf(run.calls.keptDraws, what, path, this.#drawn) ?? run.identity}\n${path}\n${this.#drawn}`
+    return createHash('sha256').update(seed).digest()
+  }
+}
+
+/** True if an earlier run has handed the call's outcome to the code. */
+export function isDelivered({ row }: PositionedCall): boolean {
+  return row !== undefined && row.deliveryOrder > 0
+}
+
+/** These calls end as a direct result of an event on the timeline, and are delivered at its time. */
+const WAITS: ReadonlySet<CallKind> = new Set(['sleep', 'receive', 'message', 'child', 'all', 'race'])
+
+export function assertName(kind: string, name: unknown): void {
+  if (typeof name === 'string' && name !== '' && name.length <= NAME_MAX && !/[/\n\0]|#\d+$|:\w+$/.test(name))
+    return
+  checkArguments(
+    kind,
+    isName('the name', name, NAME_MAX),
+    typeof name !== 'string' ||
+      !/[/\n]/.test(name) ||
+      `the name "${name}" must not contain "/" or a line break`,
+    typeof name !== 'string' ||
+      !/#\d+$|:(compensate|confirm|cancel)$/.test(name) ||
+      `the name "${name}" must not end with a reserved suffix ("#" and a number, ":compensate", ":confirm" or ":cancel")`,
+  )
+}

@@ -1,0 +1,43 @@
+/**
+ * Names the calls that a saga's code has made too late, such as one in a `finally` after a cancellation. No rule can tell such a call
+ * from one in a `catch` that has swallowed the abort, so it does not run. The log, the timeline and the saga's error show it.
+ */
+import { markerRow, type Reason } from '../rows/rows.ts'
+import type { SagaRun } from './work-run.ts'
+
+const PATH = '#not-run/'
+const NAMED_MAX = 20
+
+export const NOT_RUN_ADVICE = 'to clean up, use the option compensate of the earlier step'
+
+export function noteNotRun(run: SagaRun, step: string): void {
+  const position = `${PATH}${step}`
+  if (run.env.dry || run.calls.get(position) !== undefined || namesIn(run).length >= NAMED_MAX) return
+  run.env.log.warn(
+    `a call did not run, because its saga or branch had been aborted or had ended; ${NOT_RUN_ADVICE}`,
+    {
+      ...run.logFields,
+      step,
+    },
+  )
+  run.put({ ...markerRow('not-run', null, run.calls.nextOrder(), run.env.nowMs()), position })
+}
+
+/** Returns the name of the call for which a row of the kind `not-run` stands. */
+export function nameOfNotRun({ position }: { readonly position: string }): string {
+  return position.slice(PATH.length)
+}
+
+export function withCallsNotRun<Error extends Pick<Reason, 'message' | 'headline'>>(
+  run: SagaRun,
+  error: Error,
+): Error {
+  const names = namesIn(run)
+  if (names.length === 0) return error
+  const note = `; "${names.join('", "')}" came after the abort and did not run: ${NOT_RUN_ADVICE}`
+  return { ...error, message: error.message + note, headline: error.headline + note }
+}
+
+function namesIn({ calls }: SagaRun): string[] {
+  return [...calls].filter(({ kind }) => kind === 'not-run').map(nameOfNotRun)
+}

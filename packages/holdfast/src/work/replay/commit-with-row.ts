@@ -1,0 +1,61 @@
+/** Commits a transaction of the application together with the journal row that records it. */
+
+import type { BegunTransaction, TransactionOptions } from '../../store/store.ts'
+import { writeJobTransaction } from '../journal/job-transactions.ts'
+import { staleEpochError } from '../journal/journal.ts'
+import { refusalOf, writeCall } from '../journal/journal-statements.ts'
+import { readCalls } from '../rows/call-statements.ts'
+import type { CallRow } from '../rows/rows.ts'
+import type { SagaRun } from './work-run.ts'
+
+interface RecordedTransaction extends Pick<CallRow, 'position' | 'stage'> {
+  /** True if an earlier attempt may have committed. The row is then read first, so that the work does not run in vain. */
+  readonly mayExist: boolean
+  readonly options: TransactionOptions
+  /** If this returns true, a refusal says nothing about the run, which may have moved on. */
+  readonly hasAttemptEnded?: () => boolean
+}
+
+/**
+ * Runs `work`, and writes the row that it returns in the same transaction. Only one attempt can commit, because all
+ * attempts write the same row. A duplicate attempt rolls back and returns the stored row.
+ */
+export async function commitWithRow(
+  run: SagaRun,
+  { position, stage, mayExist, options, hasAttemptEnded }: RecordedTransaction,
+  work: (tx: BegunTransaction) => Promise<CallRow>,
+): Promise<CallRow> {
+  if (mayExist) {
+    const earlier = await readCall(run, position)
+    if (earlier !== undefined && earlier.stage >= stage) return earlier
+  }
+  // `writeCall` checks that the store still has these earlier writes. Get the list before the transaction
+  // begins, because later writes might not be visible in the transaction.
+  const { premises } = run.writer
+  try {
+    const written = await run.env.store.transaction(async (tx) => {
+      const row = await work(tx)
+      const write = row.kind === 'job-transaction' ? writeJobTransaction : writeCall
+      await write(tx, { ...run.writer.author, premises }, row)
+      return row
+    }, options)
+    run.writer.wrote(written, premises)
+    return written
+  } catch (error) {
+    if (refusalOf(error) === 'stale') {
+      if (!hasAttemptEnded?.()) run.lose(staleEpochError(run.writer.author))
+      throw staleEpochError(run.writer.author)
+    }
+    const earlier = await readCall(run, position)
+    if (earlier === undefined) throw error
+    return earlier
+  }
+}
+
+export async function readCall(
+  { env: { store }, row }: SagaRun,
+  position: string,
+): Promise<CallRow | undefined> {
+  const calls = await readCalls({ store, query: store.read }, [row.incarnation], position)
+  return calls.get(row.incarnation)?.[0]
+}

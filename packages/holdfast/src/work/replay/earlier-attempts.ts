@@ -1,0 +1,61 @@
+/** Applies the two rules of late-attempts.ts to one phase of a call. */
+import { anySignal } from '../../core/time/abort.ts'
+import { type Attempt, forgetAttempt, lateAttempts } from '../attempts/late-attempts.ts'
+import { type CallRow, STAGE } from '../rows/rows.ts'
+import { never } from './active-calls.ts'
+import type { SagaRun } from './work-run.ts'
+
+export class EarlierAttempts {
+  readonly #run: SagaRun
+  readonly #key: string
+  readonly #call: CallRow
+
+  constructor(run: SagaRun, key: string, call: CallRow) {
+    this.#run = run
+    this.#key = key
+    this.#call = call
+    for (const attempt of lateAttempts(key)) run.watch(attempt)
+  }
+
+  get hasSucceeded(): boolean {
+    return this.#succeeded() !== undefined
+  }
+
+  /** Returns the result of a late success, at most once. */
+  takeSuccess(): { readonly value: unknown } | undefined {
+    const attempt = this.#succeeded()
+    if (attempt === undefined) return undefined
+    forgetAttempt(attempt)
+    const { key, epoch, limitAtMs, running, success } = attempt
+    this.#run.attempts.track({ key, epoch, limitAtMs, running, success, call: this.#call })
+    return success
+  }
+
+  #succeeded(): Attempt | undefined {
+    const { position, stage, kind } = this.#call
+    // A compensation may have left writes to its own run, such as its message. If a transaction had another position,
+    // the store has lost its row together with its effect.
+    return lateAttempts(this.#key).find(
+      ({ success, epoch, call }) =>
+        success !== undefined &&
+        (stage === STAGE.begun || epoch === this.#run.env.guard.epoch) &&
+        (kind !== 'transaction' || call.position === position),
+    )
+  }
+
+  /** Waits until no earlier attempt runs within its time limit. After `signal`, it waits as for any aborted attempt. */
+  async ended(signal: AbortSignal): Promise<void> {
+    const { store, abandonTimeoutMs } = this.#run.env
+    for (const { running, limitAtMs, success } of lateAttempts(this.#key)) {
+      const leftMs = limitAtMs - store.clock.monotonic()
+      if (success !== undefined || leftMs <= 0) continue
+      const settled = new AbortController()
+      const onSettled = (): void => settled.abort()
+      running.then(onSettled, onSettled)
+      await store.clock.sleep(leftMs, anySignal(settled.signal, signal)).catch(() => {})
+      if (this.#run.over) return never()
+      await store.clock.sleep(abandonTimeoutMs, settled.signal).catch(() => {})
+      if (this.#run.over) return never()
+    }
+  }
+}

@@ -1,0 +1,203 @@
+import { setImmediate as nextTurn } from 'node:timers/promises'
+import { isRefusal, recordError } from '../../core/error-record.ts'
+import { HoldfastError } from '../../core/errors/errors.ts'
+import type { Reason } from '../rows/rows.ts'
+import { encodeSagaResult } from '../rows/value.ts'
+import type { BranchPosition } from './branch-position.ts'
+import { withCallsNotRun } from './calls-not-run.ts'
+import type { CompensationCause } from './cancellation.ts'
+import { compensateSaga, compensateUnknownCalls, confirmAll } from './compensate.ts'
+import type { SagaRun } from './work-run.ts'
+
+/** A saga becomes stuck if its runner crashes this many times in a row while the saga makes no progress. */
+const CRASHES_MAX = 6
+
+type Settled =
+  | { readonly kind: 'returned'; readonly output: unknown }
+  | { readonly kind: 'threw'; readonly error: unknown }
+
+/** Runs the saga's code, then completes or compensates the saga. Never rejects. */
+export async function executeSaga(
+  run: SagaRun,
+  root: BranchPosition,
+  code: () => Promise<unknown>,
+): Promise<void> {
+  run.enter()
+  try {
+    if (!run.env.dry && !prepare(run)) return
+    const ended = await runCode(run, () => root.runCode(code))
+    if (run.over) return
+    run.timeline.expectNoCalls()
+    const settled = ended.kind === 'returned' ? await afterReturn(run, ended) : ended
+    root.close()
+    await finish(run, settled, { hasReturned: ended.kind === 'returned' })
+  } catch (error) {
+    if (run.over) return
+    run.stuck(error, undefined)
+  }
+}
+
+/** Checks for repeated crashes, cancellation and timeout. Returns false if the saga's code must not run. */
+function prepare(run: SagaRun): boolean {
+  const { crashes, deadlineAtMs, hasBegun } = run.row
+  if (crashes >= CRASHES_MAX) {
+    const died = `its runner died, or lost its lease, ${crashes} times in a row while the ${run.env.definition.kind} ran`
+    run.stuck(new Error(died), undefined)
+    return false
+  }
+  const { cancellation, timeline } = run
+  const leftMs = (deadlineAtMs ?? Infinity) - run.env.nowMs()
+  // A saga that has begun may have been waiting for a signal, which leaves no row. Its code must see the abort.
+  if (run.calls.size === 0 && !(hasBegun && !run.isJob)) {
+    if (run.isCancelRequested) cancellation.request('cancellation')
+    if (leftMs <= 0) cancellation.request('time-out')
+    const { cause } = cancellation
+    if (cause !== undefined) {
+      // Only `onFailure` can be left to do.
+      void (run.reversals.size === 0 ? endCompensated : compensateAndEnd)(run, cause)
+      return false
+    }
+  }
+  const { cause } = cancellation
+  if (cause !== undefined) timeline.add({ atMs: 0 }, () => cancellation.repeatAbort(cause))
+  else if (deadlineAtMs !== null)
+    cancellation.setDeadline(leftMs, () =>
+      timeline.add({ atMs: deadlineAtMs, isTimer: true }, () => cancellation.request('time-out')),
+    )
+  return true
+}
+
+async function runCode(run: SagaRun, code: () => Promise<unknown>): Promise<Settled> {
+  const running = (async (): Promise<Settled> => {
+    try {
+      return { kind: 'returned', output: await code() }
+    } catch (error) {
+      return { kind: 'threw', error }
+    }
+  })()
+  const abort = run.cancellation.signal
+  let timer: NodeJS.Timeout | undefined
+  let startAbandonTimer!: () => void
+  const abandoned = new Promise<Settled>((resolve) => {
+    startAbandonTimer = () => {
+      if (run.over) return // the timer would only keep the process alive
+      timer = setTimeout(() => resolve({ kind: 'threw', error: abort.reason }), run.env.abandonTimeoutMs * 2)
+    }
+    if (abort.aborted) startAbandonTimer()
+    else abort.addEventListener('abort', startAbandonTimer, { once: true })
+  })
+  try {
+    return await run.pause(Promise.race([running, abandoned]))
+  } finally {
+    abort.removeEventListener('abort', startAbandonTimer)
+    clearTimeout(timer)
+  }
+}
+
+/**
+ * Waits for the steps that the code has left open, with their retries and with the steps that follow them. A cancellation and the time
+ * limit abort them, and so end the wait. Returns the first failure that has no handler, or else `returned`.
+ */
+async function afterReturn(run: SagaRun, returned: Settled): Promise<Settled> {
+  const { promises } = run
+  // A replay can reach the end of the code before the timeline has released a cancellation.
+  if (run.isCancelRequested) run.cancellation.request('cancellation')
+  promises.hasReturned = true
+  if (promises.hasOpenWork) {
+    run.wake() // the waits give up their timers
+    do {
+      await run.pause(Promise.all(promises.openSteps))
+      await run.quiet()
+    } while (promises.openSteps.size > 0)
+  }
+  run.disarm() // a later deadline comes too late, and the store decides about a later cancellation
+  const { unhandled, late } = await promises.failures()
+  if (run.over || run.timeline.isFrozen) return returned
+  for (const { step, error } of late)
+    run.env.log.warn('a step failed after its saga had returned', { ...run.logFields, step, error })
+  return unhandled[0] === undefined ? returned : { kind: 'threw', error: unhandled[0].error }
+}
+
+async function finish(
+  run: SagaRun,
+  ended: Settled,
+  { hasReturned }: { hasReturned: boolean },
+): Promise<void> {
+  if (run.over) return
+  run.disarm()
+  // Unless open calls must be aborted at once, let the timeline deliver the outcomes that it has.
+  if (hasReturned || run.openCalls.size === 0) await run.quiet()
+  // A call was held back for the next run, and must not be skipped.
+  if (run.timeline.isFrozen && !run.env.dry) return run.leave()
+  const abortsCalls = run.hasOtherCalls && (hasReturned || !run.cancellation.pivotPassed)
+  if (abortsCalls) {
+    run.cancellation.abortCalls(
+      new HoldfastError('SAGA_CANCELLED', {
+        ...run.subject,
+        reason: `the ${run.env.definition.kind} function has ended`,
+      }),
+    )
+    await nextTurn() // the aborted calls become active again
+  }
+  await run.quiet()
+  const waits = abortsCalls ? await run.promises.droppedWaits() : []
+  if (run.over) return
+  if (!run.checkReplayed('') || run.env.dry) return
+  const cause = run.cancellation.cause
+  if (cause !== undefined) return compensateAndEnd(run, cause)
+  if (waits.length > 0)
+    run.env.log.warn(
+      'a saga has returned without awaiting a wait, so the code after that wait does not run',
+      {
+        ...run.logFields,
+        waits,
+      },
+    )
+  const output = ended.kind === 'returned' ? encodeOutput(run, ended.output) : ended
+  if ('error' in output) {
+    if (run.cancellation.pivotPassed) return run.stuck(output.error, undefined)
+    return compensateAndEnd(run, { kind: 'failed', error: reasonOf(run, output.error) })
+  }
+  if (!(await compensateUnknownCalls(run))) return
+  if (!(await confirmAll(run))) return
+  await run.end({ state: 'completed', output: output.text, reason: null })
+}
+
+const CAUSES_MAX = 10
+
+/** Records the error, with the call that has thrown it or one of its causes. A retry continues at that call. */
+function reasonOf({ thrownBy }: SagaRun, thrown: unknown): Reason {
+  const record = recordError(thrown)
+  for (let error = thrown, depth = 0; error instanceof Error && depth < CAUSES_MAX; depth++) {
+    const position = thrownBy.get(error)
+    if (position !== undefined) return { ...record, position }
+    error = error instanceof AggregateError ? error.errors[0] : error.cause
+  }
+  return record
+}
+
+function encodeOutput(
+  { id, env }: SagaRun,
+  output: unknown,
+): { readonly text: string | null } | { readonly error: unknown } {
+  try {
+    return { text: encodeSagaResult(`output of ${env.definition.kind} "${id}"`, output) }
+  } catch (error) {
+    return { error }
+  }
+}
+
+async function compensateAndEnd(run: SagaRun, cause: CompensationCause): Promise<void> {
+  if (await compensateSaga(run, cause)) await endCompensated(run, cause)
+}
+
+function endCompensated(run: SagaRun, { kind, error: cause }: CompensationCause): Promise<void> {
+  const error = withCallsNotRun(run, cause)
+  // Only a saga whose error has a group counts as one that gave up. See the column `cause`.
+  const { group: _, ...quiet } = error
+  return run.end({
+    state: kind === 'cancelled' ? 'cancelled' : 'failed',
+    output: null,
+    reason: JSON.stringify(isRefusal(error) ? quiet : error),
+  })
+}

@@ -1,0 +1,66 @@
+/**
+ * Finds the promises of a saga's own code that reject with the error of a saga call, and have no handler. An example is
+ * `items.forEach(async (item) => await s.step(…))`. Node would end the process for them, and then that of the next worker.
+ *
+ * Only Node knows these promises, so this file listens to the process, but only while a saga in memory has received an error. Every other
+ * unhandled rejection is treated as if this listener did not exist.
+ */
+import { sharedByCopies } from '../../store/engine/shared-by-copies.ts'
+
+/** The errors that one run has thrown into its code. */
+export class FloatingRejections {
+  readonly errors = new Set<unknown>()
+  /** The promises that have rejected with one of them, and still have no handler. Node reports them before the next turn of the event loop. */
+  readonly unhandled = new Map<Promise<unknown>, unknown>()
+
+  #isStopped = false
+
+  watch(error: unknown): void {
+    if (listener.watched.size === 0) listener.listen()
+    listener.watched.add(this)
+    this.errors.add(error)
+    if (this.#isStopped) this.stop()
+  }
+
+  /** Node reports the last rejections of the run a moment later. */
+  stop(): void {
+    this.#isStopped = true
+    if (this.errors.size === 0) return
+    setImmediate(() => {
+      if (listener.watched.delete(this) && listener.watched.size === 0) listener.stop()
+    })
+  }
+}
+
+class ProcessListener {
+  readonly watched = new Set<FloatingRejections>()
+
+  listen(): void {
+    this.stop()
+    process.on('unhandledRejection', this.#onUnhandled).on('rejectionHandled', this.#onHandled)
+  }
+
+  stop(): void {
+    process.off('unhandledRejection', this.#onUnhandled).off('rejectionHandled', this.#onHandled)
+  }
+
+  readonly #onUnhandled = (error: unknown, promise: Promise<unknown>): void => {
+    const owner = [...this.watched].find(({ errors }) => errors.has(error))
+    if (owner !== undefined) owner.unhandled.set(promise, error)
+    else if (process.listenerCount('unhandledRejection') === 1) this.#passOn(error)
+  }
+
+  readonly #onHandled = (promise: Promise<unknown>): void => {
+    for (const { unhandled } of this.watched) unhandled.delete(promise)
+  }
+
+  /** Rejects another promise without a listener, so that Node acts according to `--unhandled-rejections`. */
+  #passOn(error: unknown): void {
+    this.stop()
+    void Promise.reject(error)
+    setImmediate(() => this.watched.size > 0 && this.listen())
+  }
+}
+
+/** Two listeners would each leave the other rejections to the other one. */
+const listener = sharedByCopies('floatingRejections', () => new ProcessListener())

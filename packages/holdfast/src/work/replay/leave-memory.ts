@@ -1,0 +1,195 @@
+/** The last write of a run, after which the runner removes the saga from memory. */
+
+import type { Log, LogFields } from '../../core/diagnostics/log.ts'
+import {
+  type ErrorRecord,
+  isRefusal,
+  parseError,
+  recordError,
+  restoreError,
+} from '../../core/error-record.ts'
+import type { HoldfastError } from '../../core/errors/errors.ts'
+import type { OpenAttempts } from '../attempts/late-attempts.ts'
+import {
+  AheadOfStore,
+  AlreadyStarted,
+  type JournalWriter,
+  type PendingWrites,
+  WriteOutcomeUnknown,
+} from '../journal/journal.ts'
+import { markUnknown } from '../rows/call-statements.ts'
+import { JOB_CALL, type SagaChange, type SagaEnd, type SagaRow } from '../rows/rows.ts'
+import { announceEnd, type Signal } from '../rows/signals.ts'
+import type { RecordedCalls } from './recorded-calls.ts'
+import type { RunEnvironment } from './run-environment.ts'
+
+interface LeavingRun {
+  readonly row: SagaRow
+  readonly identity: string
+  readonly logFields: LogFields
+  readonly env: RunEnvironment
+  readonly writer: JournalWriter
+  readonly calls: RecordedCalls
+  readonly attempts: OpenAttempts
+  readonly isCallImplied: boolean
+}
+
+/**
+ * Writes `change` to the saga's row. If `ifCancelled` is set and a cancellation has committed first, writes that
+ * change instead, and the saga has not ended. Returns whether the saga has ended or become stuck.
+ */
+export async function leaveMemory(
+  run: LeavingRun,
+  change: SagaChange,
+  given: SagaEnd | undefined,
+  ifCancelled?: SagaChange,
+): Promise<boolean> {
+  let ended = given
+  try {
+    // One statement cannot both insert and update the saga's row, so a pending start must commit first.
+    const pending = run.writer.pending()
+    if (pending.start !== undefined) await pending.durable
+    const writes = run.writer.pending()
+    const earlier = writes.statements.length
+    // The call of a job that has completed at once would only repeat the job's own row.
+    const implied = run.isCallImplied && ended?.state === 'completed' && run.calls.get(JOB_CALL.position)
+    if (implied) writes.calls.delete(implied.position)
+    if (ifCancelled !== undefined)
+      writes.ifCancelled = () => {
+        if (implied) writes.calls.set(implied.position, implied)
+        ended = undefined
+        writes.change = ifCancelled
+        writes.statements.length = earlier
+      }
+    await writeChange(run, writes, change, ended)
+  } catch (error) {
+    if (isLost(error)) drop(run, error)
+    else await writeStuck(run, error)
+    return false
+  }
+  run.env.onOver(ended)
+  return ended !== undefined
+}
+
+/**
+ * Marks the saga as stuck after the journal has rejected a write. Uses a new writer, because the old writer
+ * now rejects all writes.
+ */
+export async function writeStuck(run: LeavingRun, error: unknown): Promise<void> {
+  const { env, row } = run
+  const record = recordError(error)
+  const ended = { state: 'stuck', output: null, reason: JSON.stringify(record) } as const
+  const writes = env.journal.writer(run.writer.author).pending()
+  writes.statements.push((tx) => markUnknown(tx, [row]))
+  logStuck(run, record)
+  await writeChange(run, writes, changeOf(row, ended), ended).then(
+    () => env.onOver(ended),
+    (rejected) => drop(run, rejected),
+  )
+}
+
+/** Returns the change with which a saga becomes stuck. An end also needs its time. */
+export function changeOf({ parentId }: SagaRow, { state, output, reason }: SagaEnd): SagaChange {
+  const givesUp = state === 'stuck' || (state === 'failed' && parentId === null)
+  const cause = givesUp ? parseError(reason ?? '').group : undefined
+  return { phase: state, held: false, dueAtMs: null, endedAtMs: null, output, reason, cause }
+}
+
+export function logStuck({ env, logFields }: LeavingRun, record: ErrorRecord): void {
+  const fields = { ...logFields, reason: record.headline, error: restoreError(record) }
+  env.log.error(`${env.definition.kind} is stuck`, fields)
+}
+
+export function logFailed(
+  { env: { log, definition }, row, logFields }: LeavingRun,
+  record: ErrorRecord,
+): void {
+  const fields = { ...logFields, reason: record.headline }
+  // The parent receives the failure of a child, and may handle it.
+  if (isRefusal(record) || row.parentId !== null)
+    log.debug(definition.kind === 'job' ? 'job has failed' : 'saga was compensated', fields)
+  else
+    log.error(`${definition.kind} failed and gave up; "holdfast status" shows how to retry it`, {
+      ...fields,
+      error: restoreError(record),
+    })
+}
+
+/** The sender was told that the saga would get this signal. */
+export function logUnread(log: Log, name: string, { sagaId, name: signal, id }: Signal): void {
+  log.warn('a saga has ended without receiving a signal', { saga: sagaId, name, signal, signalId: id })
+}
+
+const REPLAY_DELAY = { minMs: 5_000, maxMs: 300_000 }
+
+/**
+ * Logs a new mismatch, and returns the change that parks the saga. The delay is the age of the mismatch, so it
+ * doubles with each replay. The saga's deadline does not shorten it, because compensating needs the code too.
+ */
+export function awaitMatchingCode(
+  { env, row }: LeavingRun,
+  error: HoldfastError<'SAGA_CHANGED'>,
+): Partial<SagaChange> {
+  const { place, recorded, called } = error.details
+  const nowMs = env.nowMs()
+  const ageMs = nowMs - (row.mismatchedAtMs ?? nowMs)
+  if (row.mismatchedAtMs === null)
+    env.log.warn(`${env.definition.kind} waits for a worker whose code matches its journal`, {
+      saga: row.id,
+      name: row.name,
+      error,
+    })
+  return {
+    held: false,
+    dueAtMs: nowMs + Math.min(REPLAY_DELAY.maxMs, Math.max(REPLAY_DELAY.minMs, ageMs)),
+    parked: {
+      atMs: nowMs,
+      waits: [{ for: 'code', name: `at ${place}, journal: ${recorded}, code: ${called}` }],
+    },
+  }
+}
+
+function writeChange(
+  { row, env }: LeavingRun,
+  writes: PendingWrites,
+  change: SagaChange,
+  ended: SagaEnd | undefined,
+): Promise<void> {
+  writes.change = change
+  if (ended !== undefined && row.parentId !== null)
+    writes.statements.push((tx) => announceEnd(tx, row, ended))
+  const atEnd = ended !== undefined && ended.state !== 'stuck' && env.definition.hooks?.atEnd(row, ended)
+  if (atEnd) writes.statements.push(atEnd)
+  return writes.durable
+}
+
+const LOGGED_CALLS_MAX = 20
+
+/** Removes the saga from memory without a write. */
+export function drop(run: LeavingRun, reason: unknown): void {
+  const { env } = run
+  run.attempts.handOver()
+  // If the store has lost the saga, this log entry is the only record of its calls.
+  const calls = [...run.calls].slice(-LOGGED_CALLS_MAX).map(({ step }) => step)
+  const level = reason instanceof AlreadyStarted ? 'info' : 'warn'
+  env.log[level](`the runner has dropped a ${env.definition.kind} from memory`, {
+    ...run.logFields,
+    caller: run.identity,
+    calls,
+    reason,
+  })
+  env.onDropped()
+  env.onOver(undefined)
+}
+
+/** True if a rejected write means that the saga must be loaded again. */
+export function isLost(error: unknown): boolean {
+  const { code } = (error ?? {}) as { code?: string }
+  return (
+    code === 'STALE_EPOCH' ||
+    code === 'LEASE_LOST' ||
+    error instanceof AheadOfStore ||
+    error instanceof AlreadyStarted ||
+    error instanceof WriteOutcomeUnknown
+  )
+}

@@ -1,0 +1,71 @@
+import { type KeptDraws, readKeptDraws } from '../rows/drawn-values.ts'
+import { type CallRow, markerRow, STAGE } from '../rows/rows.ts'
+
+/** The in-memory copy of one saga's call rows, by position. Includes rows that are not durable yet. */
+export class RecordedCalls {
+  readonly #rows = new Map<string, CallRow>()
+  /** The positions of loaded calls that the replay has not reached yet. */
+  readonly #unreplayed = new Set<string>()
+  #lastOrder = 0
+  readonly keptDraws: readonly KeptDraws[]
+
+  constructor(loaded: readonly CallRow[]) {
+    this.keptDraws = readKeptDraws(loaded)
+    for (const row of loaded) {
+      this.set(row)
+      this.#lastOrder = Math.max(this.#lastOrder, row.beginOrder)
+      if (row.step !== '') this.#unreplayed.add(row.position)
+    }
+  }
+
+  [Symbol.iterator](): Iterator<CallRow> {
+    return this.#rows.values()
+  }
+
+  get size(): number {
+    return this.#rows.size
+  }
+
+  get compensationDecision(): CallRow | undefined {
+    return this.#rows.get('#compensate')
+  }
+
+  get(position: string): CallRow | undefined {
+    return this.#rows.get(position)
+  }
+
+  /** Changes only the in-memory copy. Use `SagaRun.put` to write a row to the journal. */
+  set(given: CallRow): CallRow {
+    // A compensation in the background works on a copy from before the delivery.
+    const deliveryOrder = this.#rows.get(given.position)?.deliveryOrder ?? 0
+    const row = deliveryOrder > given.deliveryOrder ? { ...given, deliveryOrder } : given
+    this.#rows.set(row.position, row)
+    return row
+  }
+
+  /** Returns the row at this position and marks it as replayed. */
+  replay(position: string): CallRow | undefined {
+    this.#unreplayed.delete(position)
+    return this.#rows.get(position)
+  }
+
+  /** Returns the first call under `path` that was not replayed. Ignores compensated and confirmed calls. */
+  firstUnreplayed(path: string, { isNested = true } = {}): CallRow | undefined {
+    for (const position of this.#unreplayed) {
+      const row = this.#rows.get(position) as CallRow
+      const isUnder = position.startsWith(path) && (isNested || !position.includes('/', path.length))
+      if (isUnder && row.stage < STAGE.compensated) return row
+    }
+    return undefined
+  }
+
+  nextOrder(): number {
+    this.#lastOrder += 1
+    return this.#lastOrder
+  }
+
+  /** Builds the row that records the saga's decision to compensate or to confirm. */
+  newDecision(kind: 'compensate' | 'confirm', result: string | null, nowMs: number): CallRow {
+    return markerRow(kind, result, this.nextOrder(), nowMs)
+  }
+}

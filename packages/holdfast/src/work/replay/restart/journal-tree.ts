@@ -1,0 +1,124 @@
+import { sql } from '../../../store/sql/sql.ts'
+import type { TransactionBase } from '../../../store/store.ts'
+import { readCalls } from '../../rows/call-statements.ts'
+import { currentState } from '../../rows/current-state.ts'
+import { begunJobRow, type CallRow, childOf, ON_FAILURE_PATH, type SagaRow, STAGE } from '../../rows/rows.ts'
+import type { SagaState } from '../../rows/states.ts'
+
+/** The journal of a saga, with those of its descendants. */
+export interface JournalTree extends Pick<SagaRow, 'id' | 'incarnation' | 'name' | 'retryId' | 'parentId'> {
+  readonly state: SagaState
+  readonly reason: string | null
+  readonly isJob: boolean
+  readonly hasEnded: boolean
+  /** See the column `cause`. */
+  readonly hasGivenUp: boolean
+  /** True if a runner has the saga in memory, so that an attempt may be running. */
+  readonly isHeld: boolean
+  readonly isErased: boolean
+  /** True if it has or had a debounce key or a unique key. */
+  readonly isDeduplicated: boolean
+  readonly waitsForCode: boolean
+  readonly calls: readonly CallRow[]
+  /** The names of the transactions that a job's `onFailure` has committed. */
+  readonly ofOnFailure: readonly string[]
+  /** By the name of their call. Omits a child that was never started. */
+  readonly children: ReadonlyMap<string, JournalTree>
+}
+
+type Reader = Pick<TransactionBase, 'store' | 'query'>
+
+interface TreeRow
+  extends Record<'id' | 'name', string>,
+    Record<'kind' | 'parent_id' | 'reason' | 'cause' | 'dedup_key' | 'waits_for', string | null>,
+    Record<
+      'incarnation' | 'retry_id' | 'ended_at_ms' | 'held_epoch' | 'claimed_at_ms' | 'is_erased',
+      unknown
+    > {
+  readonly state: SagaState
+}
+
+/** Reads the journals of these sagas and of their descendants. Omits sagas that do not exist. */
+export async function readTrees(tx: Reader, ids: readonly string[]): Promise<JournalTree[]> {
+  if (ids.length === 0) return []
+  const rows = await tx.query<TreeRow>(
+    sql`select id, incarnation, name, kind, retry_id, ${currentState(tx.store)} as state, waits_for, parent_id, reason, cause, ended_at_ms, held_epoch,
+        claimed_at_ms, is_erased, dedup_key from ${tx.store.table('saga')} as s where ${tx.store.dialect.isOneOf(sql`id`, 'text', ids)} order by id`,
+  )
+  const journals = await readCalls(
+    tx,
+    rows.map((row) => Number(row.incarnation)),
+  )
+  const ofOnFailure = await readOfOnFailure(
+    tx,
+    rows.flatMap((row) => (row.kind === 'job' && row.ended_at_ms !== null ? Number(row.incarnation) : [])),
+  )
+  const trees: JournalTree[] = []
+  for (const row of rows) {
+    const saga = { id: row.id, incarnation: Number(row.incarnation) }
+    const stored = journals.get(saga.incarnation) ?? []
+    const calls = stored.length === 0 && row.kind === 'job' ? impliedCalls(row) : stored
+    trees.push({
+      ...saga,
+      name: row.name,
+      retryId: row.retry_id === null ? null : Number(row.retry_id),
+      state: row.state,
+      parentId: row.parent_id,
+      reason: row.reason,
+      isJob: row.kind === 'job',
+      hasEnded: row.ended_at_ms !== null,
+      hasGivenUp: row.cause !== null,
+      isHeld: row.held_epoch !== null,
+      isErased: Number(row.is_erased) === 1,
+      isDeduplicated: row.dedup_key !== null,
+      waitsForCode: row.waits_for === 'code',
+      calls,
+      ofOnFailure: ofOnFailure
+        .filter((call) => Number(call.incarnation) === saga.incarnation)
+        .map(({ step }) => step),
+      children: await readChildren(tx, saga, calls),
+    })
+  }
+  return trees
+}
+
+async function readOfOnFailure(tx: Reader, incarnations: readonly number[]) {
+  if (incarnations.length === 0) return []
+  return tx.query<{ incarnation: unknown; step: string }>(
+    sql`select incarnation, step from ${tx.store.table('saga_call')} where ${tx.store.dialect.isOneOf(sql`incarnation`, 'bigint', incarnations)}
+      and position like ${`${ON_FAILURE_PATH}%`} order by began_at_ms, step`,
+  )
+}
+
+/** Returns the call of a job whose first attempt runs or has succeeded. Only the job's own row tells of it. */
+function impliedCalls({ state, held_epoch, claimed_at_ms, ended_at_ms }: TreeRow): CallRow[] {
+  const begun = begunJobRow(Number(claimed_at_ms))
+  if (state !== 'completed') return held_epoch === null ? [] : [begun]
+  return [
+    { ...begun, stage: STAGE.settled, outcome: 'done', deliveryOrder: 1, settledAtMs: Number(ended_at_ms) },
+  ]
+}
+
+/** Sends no statement unless the saga has children. */
+async function readChildren(
+  tx: Reader,
+  parent: Pick<SagaRow, 'id' | 'incarnation'>,
+  calls: readonly CallRow[],
+): Promise<Map<string, JournalTree>> {
+  // A refused call may have left the child of an earlier run untouched.
+  const started = calls.filter(({ kind, result }) => kind === 'child' && result !== NEVER_STARTED)
+  const trees = await readTrees(
+    tx,
+    started.map(({ step }) => childOf(parent, step).id),
+  )
+  const byIncarnation = new Map(trees.map((tree) => [tree.incarnation, tree]))
+  return new Map(
+    started.flatMap(({ step }) => {
+      const child = byIncarnation.get(childOf(parent, step).incarnation)
+      return child === undefined ? [] : [[step, child]]
+    }),
+  )
+}
+
+/** The `result` of a refused call whose child was never inserted. It is not JSON, so no output equals it. */
+export const NEVER_STARTED = 'not started'

@@ -1,0 +1,345 @@
+/**
+ * Decides what a retry does with each row of a saga's journal. Uses no clock and no I/O.
+ *
+ * The rule: **a call is kept only if every outcome that the code had received before it is kept.** A step is a
+ * closure, so its meaning can depend on any earlier outcome. If "reserve" runs again and returns other sellers,
+ * the row of "pay" belongs to no call of the new run, although its name and position still match.
+ *
+ * The *cut* is the first delivery that must happen again. It divides the calls into three groups:
+ * - Delivered before the cut: the row stays as it is.
+ * - Made before the cut, but not delivered before it: the code arrives at the same call, with the same meaning. A
+ *   result stays. An unknown outcome is resolved under the same key. A child continues by this same rule.
+ * - Made after the cut: the row is dropped. If the call has or may have an effect, it is a *repeat*, which only
+ *   an operator can accept.
+ *
+ * @see docs/design/saga-retries-and-callbacks.md
+ */
+import { parseError } from '../../../core/error-record.ts'
+import { keepDraws, mayUseIds, seesKeptIds } from '../../rows/drawn-values.ts'
+import {
+  ABANDONED,
+  begunJobRow,
+  type CallKind,
+  type CallRow,
+  callerOf,
+  markerRow,
+  type Reason,
+  STAGE,
+} from '../../rows/rows.ts'
+import type { JournalTree } from './journal-tree.ts'
+
+export interface RetryPlan {
+  readonly saga: JournalTree
+  /** The journal with which the saga continues. */
+  readonly kept: readonly CallRow[]
+  /** The plans of the children that continue with their parent. */
+  readonly children: readonly RetryPlan[]
+  /** The names of the dropped calls that have or may have an effect. `ship/label` is a call of the child `ship`. */
+  readonly repeats: readonly string[]
+  /** The names of the compensated calls that run again, although they may have used an id that stays. */
+  readonly reusers: readonly string[]
+  /** The names of the transactions with which `onFailure` may have reversed the work of a job. The job does not do that work again. */
+  readonly reversals: readonly string[]
+  /** Why the saga cannot continue, even if the operator accepts the repeats. */
+  readonly refusal: string | undefined
+}
+
+/** Where a saga continues. By default, that is the failure with which it has ended. */
+export interface RetryStart {
+  /** This call runs again, and so do the later calls of its branch. */
+  readonly from?: string | undefined
+  /** The code receives the outcome of this call again, because an operator has changed it. */
+  readonly corrected?: CallRow | undefined
+  /** True if an ancestor has drawn values, which may be in the saga's input. */
+  readonly hasDrawnInput?: boolean
+}
+
+export function planRetry(saga: JournalTree, { from, corrected, hasDrawnInput }: RetryStart = {}): RetryPlan {
+  const calls = saga.calls.filter(({ step }) => step !== '')
+  const first = from === undefined ? corrected : findCall(calls, from)
+  const refusal = from !== undefined && first === undefined ? noSuchCall(from, calls) : refusalToCut(saga)
+  if (refusal !== undefined)
+    return { saga, kept: [], children: [], repeats: [], reusers: [], reversals: [], refusal }
+
+  const forced = new Set(from === undefined ? [] : callsFrom(first as CallRow, calls))
+  const cut = findCut(saga, calls, forced, first)
+  const decided = decidedBefore(cut, calls, forced)
+  const hasDrawn = hasDrawnInput === true || calls.some(({ idsDrawn }) => idsDrawn > 0)
+  const children: [step: string, plan: RetryPlan][] = []
+  function nextVersion(row: CallRow): CallRow | undefined {
+    if (row.madeAfter >= cut) return undefined
+    if (isDeliveredBefore(cut, row)) return row
+    if (decided.includes(row) || isLoser(row, decided)) return { ...row, deliveryOrder: 0 }
+    const child = saga.children.get(row.step)
+    const inner = row === first && from !== row.step ? from?.slice(row.step.length + 1) : undefined
+    const continues =
+      child !== undefined && (inner !== undefined || (!forced.has(row) && mayContinue(child, row)))
+    if (!continues) return atTheCut(saga, row, forced.has(row))
+    const plan = planOfChild(child, { from: inner, hasDrawnInput: hasDrawn })
+    // A child that continues keeps its input, and with it the ids that its compensated calls have used.
+    if (hasDrawn && plan.refusal === undefined && !plan.kept.some(mayUseIds)) return undefined
+    children.push([row.step, plan])
+    return reopened(row)
+  }
+  const versions = withoutEmptyGroups(calls.map(nextVersion))
+  const kept = versions.filter((row) => row !== undefined)
+  const dropped = calls.filter((_, i) => versions[i] === undefined)
+  const seeds = keepDraws(callerOf(saga), saga.calls, kept)
+  if (seeds !== undefined) kept.push(seeds)
+  // The row remembers the job's first identity, so its key stays, as its transactions do.
+  if (saga.isJob && kept.length === 0 && !saga.waitsForCode)
+    kept.push({
+      ...begunJobRow(calls[0]?.beganAtMs ?? 0),
+      caller: calls[0]?.caller ?? null,
+      failedAttempts: calls[0]?.failedAttempts,
+    })
+  // A confirmed reservation cannot be cancelled, so the saga stays past its point of no return.
+  if (kept.some(({ stage }) => stage === STAGE.confirmed))
+    kept.push(markerRow('confirm', null, 0, saga.calls[0]?.beganAtMs ?? 0))
+  return {
+    saga,
+    kept,
+    children: children.map(([, plan]) => plan),
+    repeats: [
+      ...dropped.flatMap((row) => effectsOf(saga, row)),
+      ...children.flatMap(([step, plan]) => plan.repeats.map((inner) => `${step}/${inner}`)),
+    ],
+    reusers: [
+      ...dropped.flatMap((row) =>
+        row.stage === STAGE.compensated && seesKeptIds(seeds, row) ? row.step : [],
+      ),
+      ...children.flatMap(([step, plan]) => plan.reusers.map((inner) => `${step}/${inner}`)),
+    ],
+    reversals: [
+      ...saga.ofOnFailure,
+      ...children.flatMap(([step, plan]) => plan.reversals.map((inner) => `${step}/${inner}`)),
+    ],
+    refusal: refusalOfChildren(saga, dropped, children),
+  }
+}
+
+/** Returns the names of the calls that have or may have an effect: this call, or the calls of its child. */
+export function effectsOf(saga: JournalTree, row: CallRow): string[] {
+  const child = saga.children.get(row.step)
+  const isReversed = row.stage === STAGE.compensated
+  // If a job or a completed child counts as compensated, a function of its parent has reversed all that it did.
+  if (child !== undefined && !(isReversed && (child.isJob || child.state === 'completed')))
+    return child.calls.flatMap((inner) => effectsOf(child, inner)).map((step) => `${row.step}/${step}`)
+  const hasOnlyRefusedAttempts = row.outcome === null && row.attempts > 0 && !saga.isHeld
+  const isVoid =
+    WITHOUT_EFFECT.has(row.kind) || isReversed || row.outcome === 'refused' || hasOnlyRefusedAttempts
+  return isVoid ? [] : [row.step]
+}
+
+const WAITS: ReadonlySet<CallKind> = new Set(['sleep', 'receive'])
+const WITHOUT_EFFECT: ReadonlySet<CallKind> = new Set([
+  ...WAITS,
+  'all',
+  'race',
+  'patch',
+  'compensate',
+  'confirm',
+  'seeds',
+  'not-run',
+])
+
+// --- the cut -----------------------------------------------------------------------------------------------
+
+/** Returns the number of the first delivery that must happen again, or Infinity. */
+function findCut(
+  saga: JournalTree,
+  calls: readonly CallRow[],
+  forced: ReadonlySet<CallRow>,
+  first: CallRow | undefined,
+): number {
+  const enclosing = calls.filter((row) => first !== undefined && isUnder(first, row))
+  const chosen = first === undefined ? culpritOf(saga, calls) : [first, ...forced, ...enclosing]
+  let cut = firstDelivery([...chosen, ...looseEnds(saga, calls, first)])
+  // The code relies on the effects of the calls that it has received. If a cut reopens a race, that includes its losers.
+  for (;;) {
+    const races = decidedBefore(cut, calls, forced).filter(({ kind }) => kind === 'race')
+    const reversed = calls.filter(
+      (row) => row.stage === STAGE.compensated && row.outcome === 'done' && !isLoser(row, races),
+    )
+    if (firstDelivery(reversed) >= cut) return cut
+    cut = firstDelivery(reversed)
+  }
+}
+
+/** Returns the call whose error has ended the saga. Empty if the code has thrown an error of its own. */
+function culpritOf({ reason }: JournalTree, calls: readonly CallRow[]): CallRow[] {
+  const { position } = parseError(reason ?? '') as Reason
+  return calls.filter((row) => row.position === position && hasFailed(row))
+}
+
+/**
+ * Returns the outcomes that may have made the code fail, and that can be repeated for free:
+ * - A failure, unless it has led to an effect. A saga that fell back to a second card must not charge the first one now.
+ * - A wait after which the code has only thrown. It was probably a time limit.
+ */
+function looseEnds(saga: JournalTree, calls: readonly CallRow[], first: CallRow | undefined): CallRow[] {
+  const withEffect = calls.filter((row) => effectsOf(saga, row).length > 0)
+  const failures = calls.filter((row) => hasFailed(row) || (row.kind === 'all' && row.result !== null))
+  const hasThrown =
+    first === undefined && saga.state === 'failed' && parseError(saga.reason ?? '').code !== 'SAGA_TIMEOUT'
+  const waits = hasThrown ? calls.filter(({ kind }) => WAITS.has(kind)) : []
+  const races = calls.filter(({ kind, result }) => kind === 'race' && result !== null)
+  return [
+    ...deliveredAfter(first === undefined ? withEffect : [...withEffect, first], failures),
+    ...deliveredAfter([...withEffect, ...failures.filter((row) => !isLoser(row, races))], waits),
+  ].filter((row) => !isLoser(row, races))
+}
+
+/** Returns the `rows` whose outcome the code has received only after it had made all the calls `made`. */
+function deliveredAfter(made: readonly CallRow[], rows: readonly CallRow[]): CallRow[] {
+  const last = made.reduce((order, { madeAfter }) => Math.max(order, madeAfter), 0)
+  return rows.filter(({ deliveryOrder }) => deliveryOrder > last)
+}
+
+/** Returns the groups whose deciding branch stays. A race needs only the deliveries of its branches for that. */
+function decidedBefore(cut: number, calls: readonly CallRow[], forced: ReadonlySet<CallRow>): CallRow[] {
+  return calls.filter((group) => {
+    if (!isGroup(group) || group.result === null) return false
+    if (isDeliveredBefore(cut, group)) return true
+    const inner = group.kind === 'race' ? calls.filter((row) => isUnder(row, group)) : []
+    return (
+      inner.some((row) => row.deliveryOrder > 0 && !isLoser(row, [group])) &&
+      inner.every((row) => row.madeAfter < cut && row.deliveryOrder < cut && !forced.has(row))
+    )
+  })
+}
+
+// --- calls at the cut --------------------------------------------------------------------------------------
+
+/** Returns the row with which the call continues, or undefined if it is made anew. */
+function atTheCut(saga: JournalTree, row: CallRow, isForced: boolean): CallRow | undefined {
+  // New code may not have the call at all.
+  if (isForced && saga.waitsForCode) return undefined
+  // Without its row, a patch would take the old path, because later rows of its branch may stay.
+  if (row.kind === 'patch') return row
+  if (isGroup(row)) return isForced ? undefined : reopened(row)
+  if (row.kind === 'child') {
+    const child = saga.children.get(row.step)
+    const isLost =
+      child === undefined ? row.outcome !== 'done' : child.state !== 'completed' && child.hasEnded
+    if (isForced || isLost || row.stage === STAGE.compensated) return undefined
+    return row.outcome === 'done' ? { ...row, deliveryOrder: 0 } : reopened(row)
+  }
+  if (effectsOf(saga, row).length === 0) return undefined
+  if (row.outcome === 'done') return isForced ? undefined : { ...row, deliveryOrder: 0 }
+  // In an unfinished saga, the compensation of a failed call may be in flight. Its key is then used up.
+  return row.stage === STAGE.settled && !saga.hasEnded ? undefined : reopened(row)
+}
+
+function reopened(row: CallRow): CallRow {
+  return {
+    ...row,
+    deliveryOrder: 0,
+    stage: STAGE.begun,
+    outcome: isGroup(row) || row.kind === 'child' ? null : 'failed',
+    result: null,
+    attempts: 0,
+    failures: 0,
+    dueAtMs: null,
+    settledAtMs: null,
+    finishedAtMs: null,
+  }
+}
+
+/** A group that begins again without any of its calls is made anew, so that it keeps no drawn value. */
+function withoutEmptyGroups(versions: readonly (CallRow | undefined)[]): (CallRow | undefined)[] {
+  const isOpenGroup = (row: CallRow): boolean => isGroup(row) && row.stage === STAGE.begun
+  const others = versions.filter((row): row is CallRow => row !== undefined && !isOpenGroup(row))
+  return versions.map((row) =>
+    row !== undefined && isOpenGroup(row) && !others.some((inner) => isUnder(inner, row)) ? undefined : row,
+  )
+}
+
+function mayContinue(child: JournalTree, call: CallRow): boolean {
+  // The parent has reversed what the job did under its key.
+  if (child.isJob && call.stage === STAGE.compensated) return false
+  return child.hasEnded && child.state !== 'completed' && refusalToCut(child) === undefined
+}
+
+function planOfChild(child: JournalTree, start: RetryStart): RetryPlan {
+  const plan = planRetry(child, start)
+  return child.hasEnded ? plan : { ...plan, refusal: `it has not ended; retry "${child.id}" itself` }
+}
+
+// --- refusals ----------------------------------------------------------------------------------------------
+
+/** The journal must show for each call whether its effect is still there. */
+function refusalToCut({ calls, hasEnded, reason }: JournalTree): string | undefined {
+  if (parseError(reason ?? '').name === ABANDONED) return 'it was abandoned'
+  const isReversing = calls.some(
+    ({ kind, stage, attempts }) => kind === 'compensate' || (stage === STAGE.settled && attempts > 0),
+  )
+  const { phase = 'do' } = parseError(reason ?? '') as { phase?: string }
+  return !hasEnded && (isReversing || !['do', 'try'].includes(phase))
+    ? 'it has not finished a compensation or confirmation'
+    : undefined
+}
+
+function refusalOfChildren(
+  saga: JournalTree,
+  dropped: readonly CallRow[],
+  children: readonly [string, RetryPlan][],
+): string | undefined {
+  const unfinished = dropped
+    .map(({ step }) => saga.children.get(step))
+    .find((child) => child?.hasEnded === false)
+  if (unfinished !== undefined) return `its child "${unfinished.id}" has not ended`
+  const [step, plan] = children.find(([, { refusal }]) => refusal !== undefined) ?? []
+  return plan && `in the child "${step}", ${plan.refusal}`
+}
+
+function noSuchCall(step: string, calls: readonly CallRow[]): string {
+  const names = calls.slice(0, 20).map((row) => `"${row.step}"`)
+  const list = calls.length > names.length ? [...names, '…'] : names
+  return `it has not made a call named "${step}"; its calls are ${list.join(', ') || 'none yet'}`
+}
+
+// --- rows --------------------------------------------------------------------------------------------------
+
+/** Finds the call with this name, or the call of the child that has made it. */
+function findCall(calls: readonly CallRow[], name: string): CallRow | undefined {
+  return calls.find(({ kind, step }) => step === name || (kind === 'child' && name.startsWith(`${step}/`)))
+}
+
+/** Returns the call, the later calls of its branch, and the calls in their branches. */
+function callsFrom(first: CallRow, calls: readonly CallRow[]): CallRow[] {
+  const path = first.position.slice(0, first.position.lastIndexOf('/') + 1)
+  const numberOf = ({ position }: CallRow): number =>
+    position.startsWith(path) ? Number(position.slice(path.length)) : Number.NaN
+  const later = calls.filter((row) => numberOf(row) >= numberOf(first))
+  const groups = later.filter(isGroup)
+  return [...later, ...calls.filter((row) => groups.some((group) => isUnder(row, group)))]
+}
+
+function firstDelivery(calls: readonly CallRow[]): number {
+  return calls.reduce((first, { deliveryOrder }) => Math.min(first, deliveryOrder || Infinity), Infinity)
+}
+
+function isDeliveredBefore(cut: number, { deliveryOrder }: CallRow): boolean {
+  return deliveryOrder > 0 && deliveryOrder < cut
+}
+
+function hasFailed({ stage, outcome }: CallRow): boolean {
+  return stage !== STAGE.begun && outcome !== 'done'
+}
+
+function isGroup({ kind }: CallRow): boolean {
+  return kind === 'all' || kind === 'race'
+}
+
+function isUnder(row: CallRow, group: CallRow): boolean {
+  return row.step.startsWith(`${group.step}/`)
+}
+
+/** True if the call is in a branch that one of these groups has closed. */
+function isLoser(row: CallRow, decided: readonly CallRow[]): boolean {
+  return decided.some(
+    (group) =>
+      isUnder(row, group) && !row.step.startsWith(`${group.step}/${JSON.parse(group.result as string)}/`),
+  )
+}

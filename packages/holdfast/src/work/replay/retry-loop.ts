@@ -1,0 +1,368 @@
+import { errorJson, parseError, recordError } from '../../core/error-record.ts'
+import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
+import { CLOCK_TOLERANCE_MS } from '../../core/time/clock-tolerance.ts'
+import { idempotencyKey } from '../../participant/step.ts'
+import type { Evidence } from '../../primitives/callback/blame.ts'
+import { runApplicationCode, type Supervisor } from '../../primitives/callback/run-application-code.ts'
+import { isPlausibleEpoch } from '../../primitives/lease/raise-epoch.ts'
+import type { Store } from '../../store/store.ts'
+import { untilVisible } from '../../store/transaction/citus-visibility.ts'
+import { type Attempt, attemptKey } from '../attempts/late-attempts.ts'
+import {
+  isFinal,
+  isNotApplied,
+  isOwnRefusal,
+  isUnavailable,
+  type ResolvedPolicy,
+  retryDelayMs,
+} from '../attempts/retry-policy.ts'
+import type { BegunAttempt } from '../attempts/single-attempt.ts'
+import {
+  AbortedError,
+  type AttemptContext,
+  type AttemptPhase,
+  type AttemptSubject,
+  attemptOnce,
+} from '../attempts/single-attempt.ts'
+import type { AnySaga } from '../definition/definition.ts'
+import { withFailedAttempt } from '../rows/failed-attempts.ts'
+import { type CallRow, PLAIN_KINDS, STAGE } from '../rows/rows.ts'
+import { never } from './active-calls.ts'
+import { EarlierAttempts } from './earlier-attempts.ts'
+import { retryStatement } from './retry-statement.ts'
+import { SimulatedCrash } from './simulated-crashes.ts'
+import { REPLAYED } from './timeline.ts'
+import type { SagaRun } from './work-run.ts'
+
+export type RetryLoopResult<T> =
+  | { readonly kind: 'done'; readonly value: T }
+  | {
+      readonly kind: 'failed'
+      readonly error: unknown
+      /** True if any of the attempts may have taken effect. */
+      readonly unknown: boolean
+    }
+
+type Work<T> = (context: AttemptContext, supervisor: Supervisor) => T | Promise<T>
+
+interface RetryLimits {
+  readonly policy: ResolvedPolicy
+  readonly timeoutMs: number
+  readonly signal: AbortSignal
+  readonly stores?: readonly Store[] | undefined
+}
+
+/**
+ * Retries one phase of a call until it succeeds or fails permanently. Before each retry, the failure is
+ * recorded in the call's row, so that the attempt count and the retry time survive a crash.
+ */
+export async function attemptWithRetries<T>(
+  run: SagaRun,
+  given: CallRow,
+  phase: AttemptPhase,
+  limits: RetryLimits,
+  work: Work<T>,
+): Promise<RetryLoopResult<T>> {
+  const { env } = run
+  const { policy, signal } = limits
+  const { step } = given
+  const caller = given.caller ?? run.identity
+  const about = {
+    saga: run.id,
+    sagaName: run.row.name,
+    caller,
+    step,
+    phase,
+    idempotencyKey: idempotencyKey(caller, step, phase),
+  }
+  let row = given
+  const rules = row.stage === STAGE.begun ? stepRules(run, row) : compensationRules(run, row, phase)
+  const earlier = new EarlierAttempts(run, attemptKey(about.idempotencyKey, row), row)
+  let unknown = rules.startsUnknown
+  for (let first = run.takeFirstAttempt(); ; first = undefined) {
+    const decided = first ? undefined : await beforeAttempt<T>(run, row, limits, { rules, earlier, unknown })
+    if (decided !== undefined) return decided
+    const attempt = row.attempts + 1
+    const beganAtMs = first?.call.beganAtMs ?? env.nowMs()
+    const ended = await (outcomeOfFirst<T>(run, first) ??
+      attemptInTurn(run, row, { ...about, epoch: env.guard.epoch, attempt }, limits, rules, work))
+    if (run.over) return never()
+    if (ended === undefined) continue
+    if ('value' in ended) return { kind: 'done', value: ended.value }
+    const { error, counts } = ended
+    unknown ||= ended.unknown
+    if (await isSuperseded(run, error)) return never()
+    if (earlier.hasSucceeded) continue
+    const failures = row.failures + Number(counts)
+    if (signal.aborted || failures >= policy.maxAttempts || isFinal(error, policy)) {
+      noteLastAttempt(run, row, { phase, beganAtMs }, error)
+      return { kind: 'failed', error, unknown }
+    }
+    run.hasUnusedClaim = false
+    env.onRetry()
+    rules.reportRetry(error, counts, attempt)
+    const dueAtMs = Math.ceil(env.nowMs() + retryDelayMs(error, attempt, policy, env.store.clock))
+    row = run.put({
+      ...row,
+      attempts: attempt,
+      failures,
+      dueAtMs,
+      failedAttempts: addAttempt(run, row, { phase, beganAtMs, retryAtMs: dueAtMs }, error),
+      failure: describeFailure(run, row, phase, error),
+      ...rules.failureColumns(row, error, unknown),
+    })
+  }
+}
+
+/** Waits until an attempt may begin. Returns a result if a late success or an abort has made it unnecessary. */
+async function beforeAttempt<T>(
+  run: SagaRun,
+  row: CallRow,
+  limits: RetryLimits,
+  { rules, earlier, unknown }: { rules: RetryRules; earlier: EarlierAttempts; unknown: boolean },
+): Promise<RetryLoopResult<T> | undefined> {
+  const { signal } = limits
+  await untilDue(run, row, limits, earlier)
+  if (rules.parkIfYielding()) return never()
+  await earlier.ended(signal)
+  const late = earlier.takeSuccess()
+  if (late !== undefined) return { kind: 'done', value: late.value as T }
+  if (signal.aborted) return { kind: 'failed', error: signal.reason, unknown }
+  if (!needsClaim(run, row)) return undefined
+  void run.park(run.env.nowMs())
+  return never()
+}
+
+/** True if the attempt counts towards a rate, which only a claim can grant. See claim/rates.ts. */
+function needsClaim({ isJob, hasUnusedClaim, env }: SagaRun, { stage }: CallRow): boolean {
+  const { rate, ratePerKey } = env.definition.options
+  return isJob && stage === STAGE.begun && !hasUnusedClaim && (rate ?? ratePerKey) !== undefined
+}
+
+/** Waits for the delay before an attempt, unless an earlier one succeeds meanwhile, and then for a slot. */
+async function untilDue(
+  run: SagaRun,
+  row: CallRow,
+  { policy, signal }: RetryLimits,
+  earlier: EarlierAttempts,
+): Promise<void> {
+  while (!signal.aborted && !earlier.hasSucceeded && isPending(row, run.env.nowMs(), policy))
+    await run.wait(row.dueAtMs as number, { for: 'retry', name: row.step }, signal).catch(() => {})
+  await run.durable()
+  if (run.idle) await run.regainSlot(signal)
+}
+
+/** Returns an `ErrorRecord` with the phase, and with the time of the first of the failures in a row. */
+function describeFailure(run: SagaRun, row: CallRow, phase: AttemptPhase, error: unknown): string {
+  const sinceMs =
+    row.attempts > 0 && row.failure ? JSON.parse(row.failure).sinceMs : Math.floor(run.env.nowMs())
+  return JSON.stringify({ ...recordError(error, run.describe(phase, row.step)), phase, sinceMs })
+}
+
+interface AttemptTimes {
+  readonly phase: AttemptPhase
+  readonly beganAtMs: number
+  readonly retryAtMs?: number
+}
+
+function addAttempt(run: SagaRun, row: CallRow, times: AttemptTimes, error: unknown): string {
+  const attempt = { ...times, endedAtMs: run.env.nowMs(), worker: run.env.guard.owner }
+  return withFailedAttempt(row.failedAttempts, attempt, recordError(error))
+}
+
+/** The caller writes the row of a step, with its outcome. The row of a compensation that gives up has no further write. */
+function noteLastAttempt(run: SagaRun, row: CallRow, times: AttemptTimes, error: unknown): void {
+  const noted = {
+    ...(run.calls.get(row.position) ?? row),
+    failedAttempts: addAttempt(run, row, times, error),
+  }
+  if (row.stage === STAGE.begun) run.calls.set(noted)
+  else
+    run.put({
+      ...noted,
+      attempts: row.attempts + 1,
+      dueAtMs: null,
+      failure: describeFailure(run, row, times.phase, error),
+    })
+}
+
+type AttemptOutcome<T> = { value: T } | { error: unknown; unknown: boolean; counts: boolean }
+
+/** Returns undefined if the job has made no attempt before its retry loop. */
+function outcomeOfFirst<T>(
+  run: SagaRun,
+  first: BegunAttempt | undefined,
+): Promise<AttemptOutcome<T>> | undefined {
+  return first?.ended.then(
+    (value) => ({ value: value as T }),
+    (thrown) => {
+      const { error, unknown, isRunning } = failureOf(run, first.call, checkEpoch(thrown, first))
+      if (isRunning && !run.over) run.abandon(first)
+      return { error, unknown, counts: countsAsAttempt(run, error) }
+    },
+  )
+}
+
+/** Makes one attempt. Returns undefined if the run or the call was stopped while it waited for a connection, and after a simulated crash. */
+async function attemptInTurn<T>(
+  run: SagaRun,
+  call: CallRow,
+  context: AttemptSubject,
+  { stores, timeoutMs, signal }: RetryLimits,
+  rules: RetryRules,
+  work: Work<T>,
+): Promise<AttemptOutcome<T> | undefined> {
+  const { transactions, abandonTimeoutMs, store } = run.env
+  const turns = stores === undefined ? [] : transactions.turnsOf(run.row.name, stores)
+  const evidence: Evidence = { hasBegun: false }
+  let hasTurn = false
+  let current!: Attempt
+  try {
+    const visible = untilVisible(run.env.store, signal, run.env.log)
+    if (visible !== undefined) await visible
+    const ended = await runApplicationCode({ turns, signal, timeoutMs, evidence }, async (supervisor) => {
+      const hasWaited = supervisor.hasWaited || visible !== undefined
+      if (hasWaited && (run.over || run.isYielding || signal.aborted)) return undefined
+      hasTurn = true
+      const value = await attemptOnce(context, { timeoutMs, abandonTimeoutMs, signal, run }, (attempt) => {
+        const limitAtMs = store.clock.monotonic() + timeoutMs
+        const running = (async () => work(attempt, supervisor))()
+        current = {
+          key: attemptKey(context.idempotencyKey, call),
+          call,
+          epoch: context.epoch,
+          limitAtMs,
+          running,
+        }
+        run.attempts.track(current)
+        return running
+      })
+      return { value }
+    })
+    if (ended === undefined && !rules.parkIfYielding()) await run.mayBegin(REPLAYED, signal)
+    return ended
+  } catch (thrown) {
+    if (!hasTurn || thrown instanceof SimulatedCrash) return undefined
+    const { error, unknown, isRunning } = failureOf(run, call, checkEpoch(thrown, context))
+    if (isRunning && !run.over) run.abandon(current)
+    return {
+      error,
+      unknown,
+      counts: stores
+        ? transactions.counts(context.idempotencyKey, error, evidence)
+        : countsAsAttempt(run, error),
+    }
+  }
+}
+
+/**
+ * A job may have had its effect before a connection broke, so only its own error can say that the attempt is free. Its next
+ * attempt waits for the journal, so an outage of the store costs it at most one.
+ */
+function countsAsAttempt({ isJob }: SagaRun, error: unknown): boolean {
+  return isJob ? Object(error).isUnavailable !== true : !isUnavailable(error)
+}
+
+/** A participant's epoch would become that of the saga, and could overflow. An implausible one fails the call. */
+function checkEpoch(error: unknown, { step, epoch }: Pick<AttemptContext, 'step' | 'epoch'>): unknown {
+  if (!isHoldfastError(error, 'STALE_EPOCH') || error.details.presented !== epoch) return error
+  const { current } = error.details
+  if (current === undefined || isPlausibleEpoch(epoch, current)) return error
+  const reason = `the epoch ${current} cannot have followed ${epoch}`
+  return new HoldfastError(
+    'STEP_ANSWER_INVALID',
+    { subject: `step "${step}"`, reason },
+    { outcome: 'unknown' },
+  )
+}
+
+/** The differences between retrying a step and retrying its compensation or confirmation. */
+interface RetryRules {
+  /** True if an attempt of an earlier run may have taken effect. */
+  readonly startsUnknown: boolean
+  /** Returns true if the saga has parked, so that no attempt may start. */
+  parkIfYielding(): boolean
+  reportRetry(error: unknown, counts: boolean, attempt: number): void
+  failureColumns(row: CallRow, error: unknown, unknown: boolean): Pick<CallRow, 'error' | 'outcome'>
+}
+
+function stepRules(run: SagaRun, row: CallRow): RetryRules {
+  return {
+    startsUnknown: row.outcome === 'failed',
+    parkIfYielding: () => false,
+    reportRetry(error, counts, attempt) {
+      const { log, definition } = run.env
+      if (definition.kind === 'job') {
+        // As for handlers, only the first failure is a warning.
+        log[attempt === 1 ? 'warn' : 'debug']('job failed; retrying', { ...run.logFields, attempt, error })
+      } else if (!counts)
+        log.warn('could not run a step; retrying without counting the attempt', {
+          saga: run.id,
+          step: row.step,
+          error,
+        })
+    },
+    failureColumns: (_row, error, unknown) => ({
+      error: errorJson(error),
+      outcome: unknown ? 'failed' : null,
+    }),
+  }
+}
+
+/** These rules also apply to confirmations. */
+function compensationRules(run: SagaRun, { step }: CallRow, phase: AttemptPhase): RetryRules {
+  return {
+    startsUnknown: false,
+    parkIfYielding: () => run.parkIfYielding(),
+    reportRetry(error) {
+      const { log, definition } = run.env
+      if (definition.kind === 'job')
+        log.warn('onFailure of a job failed; retrying', { ...run.logFields, error })
+      else log.warn('could not compensate or confirm a step; retrying', { saga: run.id, step, phase, error })
+    },
+    // Keep the call's original error if its compensation fails. Every replay must throw the same error.
+    failureColumns: ({ error, outcome }) => ({ error, outcome }),
+  }
+}
+
+function failureOf(
+  run: SagaRun,
+  call: CallRow,
+  thrown: unknown,
+): { error: unknown; unknown: boolean; isRunning?: boolean } {
+  if (thrown instanceof AbortedError)
+    return { error: thrown.cause, unknown: true, isRunning: thrown.isRunning }
+  return { error: thrown, unknown: !provesNoEffect(run.env.definition, call, thrown) }
+}
+
+/** Decides whether an error speaks for the whole attempt. */
+function provesNoEffect({ kind, hooks }: AnySaga, call: CallRow, error: unknown): boolean {
+  // A job may have committed its transactions before it refuses.
+  if (kind === 'job') return false
+  // In a declared transaction, each plain step is one call that Holdfast makes.
+  const isApplicationCode = PLAIN_KINDS.has(call.kind) && hooks === undefined
+  return isApplicationCode ? isOwnRefusal(error) : isNotApplied(error)
+}
+
+/**
+ * Ends the run and returns true if a participant has seen a newer epoch. Usually another runner has taken
+ * over the saga. But the store might also have lost commits and returned to an older epoch. To recover
+ * from that loss, this function raises the saga's epoch.
+ */
+async function isSuperseded(run: SagaRun, error: unknown): Promise<boolean> {
+  if (!isHoldfastError(error, 'STALE_EPOCH') || error.details.current === undefined) return false
+  // Ignore errors about other leases. The step's own code might use a lease too.
+  if (error.details.presented !== run.env.guard.epoch) return false
+  await retryStatement(run, `raise the epoch of a ${run.env.definition.kind}`, () =>
+    run.env.raiseEpoch(error.details.current as bigint),
+  )
+  run.lose(error)
+  return true
+}
+
+/** True if the retry must still wait. Ignores a delay far above the longest possible one, which indicates a clock jump. */
+function isPending({ dueAtMs, failure }: CallRow, nowMs: number, { maxDelayMs }: ResolvedPolicy): boolean {
+  if (dueAtMs === null || dueAtMs <= nowMs) return false
+  const { retryAfterMs = 0 } = parseError(failure ?? '')
+  return dueAtMs - nowMs <= Math.max(maxDelayMs, retryAfterMs) + CLOCK_TOLERANCE_MS
+}

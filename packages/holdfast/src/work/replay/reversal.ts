@@ -1,0 +1,38 @@
+import type { Supervisor } from '../../primitives/callback/run-application-code.ts'
+import type { Store } from '../../store/store.ts'
+import type { ResolvedPolicy } from '../attempts/retry-policy.ts'
+import type { AttemptContext } from '../attempts/single-attempt.ts'
+import type { CallRow } from '../rows/rows.ts'
+
+/** How to compensate or confirm a call. */
+export interface Reversal {
+  readonly policy: ResolvedPolicy
+  readonly timeoutMs: number
+  /** The stores on which each attempt opens a transaction. */
+  readonly stores?: readonly Store[]
+  /** If true, a call with an unknown outcome is compensated in the background while the saga continues. */
+  readonly compensateLater: boolean
+  /** True if no barrier protects the call. A late attempt can then take effect after the compensation. */
+  readonly lacksBarrier: boolean
+  /** If true, a call for which `prepare` finds a result keeps its effect, and does not count as compensated. */
+  readonly keepsResult?: boolean
+  readonly phase: 'compensate' | 'cancel'
+  /**
+   * The call's compensation, if it has one. `result` is undefined if the call's outcome is unknown. If the
+   * compensation writes the journal row in its own transaction, it must return that row.
+   */
+  readonly compensate:
+    | ((
+        context: AttemptContext,
+        result: unknown,
+        row: CallRow,
+        supervisor: Supervisor,
+      ) => Promise<CallRow | undefined>)
+    | undefined
+  /**
+   * Runs before `compensate`, without a time limit. Returns the `result` for `compensate`, or false to skip
+   * `compensate`.
+   */
+  readonly prepare?: (row: CallRow) => Promise<false | { readonly result: unknown }>
+  readonly confirm?: (context: AttemptContext, result: unknown) => unknown
+}

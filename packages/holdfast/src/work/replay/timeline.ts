@@ -1,0 +1,200 @@
+/**
+ * The order of events of one saga. See docs/design/saga-order-of-events.md.
+ *
+ * Calls are numbered as the code makes them, and concurrent code makes them in the order in which earlier
+ * calls return. A replay must therefore return outcomes in their original order. Otherwise a call could get
+ * the journal row and the idempotency key of another call.
+ *
+ * The timeline takes one step at a time, and lets all promise callbacks run before the next step:
+ * 1. It releases the callers whose branch was aborted. They only clean up.
+ * 2. It repeats the next recorded delivery. If the code has not made that call yet, everything else waits.
+ * 3. It releases the callers that wait for the end of the replay (`REPLAYED`).
+ * 4. It releases the event with the earliest stored time.
+ * 5. It releases the callers that are about to cause an effect (`CAUGHT_UP`).
+ *
+ * A *frozen* timeline skips step 4. The events stay in the store, and the next run continues with them.
+ */
+import type { CallRow } from '../rows/rows.ts'
+
+export const REPLAYED = Number.NEGATIVE_INFINITY
+export const CAUGHT_UP = Number.POSITIVE_INFINITY
+
+export interface TimelineEvent {
+  /** The stored time of the event, or `REPLAYED` or `CAUGHT_UP`. */
+  readonly atMs: number
+  /** Orders events with the same time. Default 0. */
+  readonly rank?: number
+  /** True if the event is the passing of a time. The store may then have an earlier signal. */
+  readonly isTimer?: boolean
+  readonly signal?: AbortSignal
+}
+
+interface Queued extends TimelineEvent {
+  release(): void
+}
+
+interface TimelineHost {
+  /** The timeline counts as an active call while it has work, so that the saga is not parked. */
+  enter(): void
+  leave(): void
+  /** Reads the signals up to this time. Returns undefined if none of them could be missing. */
+  readSignalsUntil(atMs: number): Promise<void> | undefined
+  /** Called if the replay cannot continue, because the code does not make or finish this call. */
+  onBlocked(row: CallRow): void
+}
+
+/** How long a replay waits for its next call. The code may be awaiting a promise that is not a saga call. */
+const BLOCKED_MS = 10_000
+
+export class Timeline {
+  /** The time of the latest event. */
+  nowMs = 0
+  readonly #host: TimelineHost
+  /** The recorded deliveries that remain. The next one is last. */
+  readonly #recorded: CallRow[]
+  readonly #ready = new Map<string, () => void>()
+  readonly #queued = new Set<Queued>()
+  #lastOrder: number
+  #isActive = false
+  #isScheduled = false
+  #isFrozen = false
+  #isStopped = false
+  #blockedMs = BLOCKED_MS
+  #blockedTimer: NodeJS.Timeout | undefined
+
+  constructor(calls: readonly CallRow[], host: TimelineHost) {
+    this.#host = host
+    this.#recorded = calls.filter((row) => row.deliveryOrder > 0)
+    this.#recorded.sort((a, b) => b.deliveryOrder - a.deliveryOrder)
+    this.#lastOrder = this.#recorded[0]?.deliveryOrder ?? 0
+  }
+
+  /** The recorded delivery that the replay must repeat next. Undefined after the replay. */
+  get awaited(): CallRow | undefined {
+    return this.#recorded.at(-1)
+  }
+
+  get isEmpty(): boolean {
+    return this.#recorded.length + this.#queued.size === 0
+  }
+
+  get isFrozen(): boolean {
+    return this.#isFrozen
+  }
+
+  get lastOrder(): number {
+    return this.#lastOrder
+  }
+
+  /** The number of the last outcome that the code has received in this run. */
+  get lastDelivered(): number {
+    return (this.awaited?.deliveryOrder ?? this.#lastOrder + 1) - 1
+  }
+
+  nextOrder(): number {
+    this.#lastOrder += 1
+    return this.#lastOrder
+  }
+
+  /** Calls `deliver` when the replay reaches the recorded delivery of this call. */
+  repeat(position: string, deliver: () => void): void {
+    this.#ready.set(position, deliver)
+    this.advance()
+  }
+
+  /** Calls `release` when it is the event's turn, or when its signal has aborted. */
+  add(event: TimelineEvent, release: () => void): void {
+    this.#queued.add({ ...event, release })
+    this.advance()
+  }
+
+  freeze(): void {
+    this.#isFrozen = true
+  }
+
+  /** Tells a blocked replay that waiting is useless, because the code has ended. */
+  expectNoCalls(): void {
+    this.#blockedMs = 0
+    if (this.#recorded.length > 0) this.advance()
+  }
+
+  stop(): void {
+    this.#isStopped = true
+    clearTimeout(this.#blockedTimer)
+  }
+
+  /** Schedules the next step. Call it after an abort. */
+  advance(): void {
+    if (this.#isScheduled) return
+    this.#isScheduled = true
+    if (!this.#isActive) this.#host.enter()
+    this.#isActive = true
+    // A tick that is requested from a microtask runs after all microtasks, and before the journal's commit.
+    void Promise.resolve().then(this.#requestStep)
+  }
+
+  readonly #requestStep = (): void => process.nextTick(this.#step)
+
+  readonly #step = (): void => {
+    this.#isScheduled = false
+    clearTimeout(this.#blockedTimer)
+    if (this.#isStopped) return
+    const { awaited } = this
+    if (this.#releaseAll(({ signal }) => signal?.aborted === true)) this.advance()
+    else if (awaited !== undefined) this.#repeatNext(awaited)
+    else if (this.#queued.size === 0) this.#rest()
+    else this.#releaseNext()
+  }
+
+  #repeatNext(row: CallRow): void {
+    const deliver = this.#ready.get(row.position)
+    if (deliver !== undefined) {
+      this.#ready.delete(row.position)
+      this.#recorded.pop()
+      deliver()
+      this.advance()
+    } else if (this.#ready.size + this.#queued.size === 0) this.#rest()
+    else this.#blockedTimer = setTimeout(() => this.#host.onBlocked(row), this.#blockedMs)
+  }
+
+  #releaseNext(): void {
+    let first: Queued | undefined
+    for (const event of this.#queued) {
+      if (this.#isFrozen && Number.isFinite(event.atMs)) continue
+      if (first === undefined || isBefore(event, first)) first = event
+    }
+    if (first === undefined) {
+      this.#rest()
+      return
+    }
+    const { atMs, isTimer } = first
+    const reading = isTimer ? this.#host.readSignalsUntil(atMs) : undefined
+    if (reading !== undefined) {
+      this.#isScheduled = true
+      void reading.then(this.#requestStep)
+      return
+    }
+    if (Number.isFinite(atMs)) {
+      this.nowMs = Math.max(this.nowMs, atMs)
+      this.#queued.delete(first)
+      first.release()
+    } else this.#releaseAll((event) => event.atMs === atMs)
+    this.advance()
+  }
+
+  #releaseAll(matches: (event: Queued) => boolean): boolean {
+    const events = [...this.#queued].filter(matches)
+    for (const event of events) this.#queued.delete(event)
+    for (const event of events) event.release()
+    return events.length > 0
+  }
+
+  #rest(): void {
+    this.#isActive = false
+    this.#host.leave()
+  }
+}
+
+function isBefore(a: TimelineEvent, b: TimelineEvent): boolean {
+  return a.atMs === b.atMs ? (a.rank ?? 0) < (b.rank ?? 0) : a.atMs < b.atMs
+}

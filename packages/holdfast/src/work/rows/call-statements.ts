@@ -1,0 +1,185 @@
+/** The statements that read and write the rows of calls. */
+import { type Sql, type SqlValue, sql } from '../../store/sql/sql.ts'
+import type { Store, Transaction, TransactionBase } from '../../store/store.ts'
+import { columns, columnsOf } from './columns.ts'
+import { REFUSED_START_PREFIX } from './refused-start.ts'
+import { type CallRow, JOB_CALL, STAGE } from './rows.ts'
+
+export const CALL = columns(
+  'incarnation position begin_order delivery_order stage kind step input_hash ids_drawn outcome result error failure attempts failures ' +
+    'due_at_ms began_at_ms settled_at_ms finished_at_ms caller made_after failed_attempts',
+)
+
+export function callValues(incarnation: number, row: CallRow): SqlValue[] {
+  return [
+    incarnation,
+    row.position,
+    row.beginOrder,
+    row.deliveryOrder,
+    row.stage,
+    row.kind,
+    row.step,
+    row.inputHash,
+    row.idsDrawn,
+    row.outcome,
+    row.result,
+    row.error,
+    row.attempts > 0 ? (row.failure ?? null) : null,
+    row.attempts,
+    row.failures,
+    row.dueAtMs,
+    row.beganAtMs,
+    row.settledAtMs,
+    row.finishedAtMs,
+    row.caller,
+    row.madeAfter,
+    row.failedAttempts ?? null,
+  ]
+}
+
+/** `from` has the alias `g` and the columns `CALL`, and ends with a WHERE clause. */
+export function insertCallsFrom({ table }: Store, from: Sql): Sql {
+  return sql`insert into ${table('saga_call')} as current (${CALL_NAMES}) select ${CALL_COLUMNS} from ${from}`
+}
+
+/**
+ * Ignores late or repeated writes: an update must advance the call's stage, its attempt count or its
+ * delivery.
+ */
+export function upsertCallsFrom(store: Store, from: Sql): Sql {
+  return sql`${insertCallsFrom(store, from)}
+    on conflict (incarnation, position) do update set stage = excluded.stage, outcome = excluded.outcome,
+    result = excluded.result, error = excluded.error, attempts = excluded.attempts, failures = excluded.failures, due_at_ms = excluded.due_at_ms,
+    failure = excluded.failure, input_hash = excluded.input_hash, settled_at_ms = excluded.settled_at_ms, finished_at_ms = excluded.finished_at_ms,
+    begin_order = excluded.begin_order, made_after = excluded.made_after, caller = excluded.caller,
+    failed_attempts = coalesce(excluded.failed_attempts, current.failed_attempts),
+    delivery_order = ${store.dialect.greatest}(current.delivery_order, excluded.delivery_order)
+    where (current.stage, current.attempts, current.delivery_order) < (excluded.stage, excluded.attempts, excluded.delivery_order)`
+}
+
+const CALL_NAMES = columnsOf(CALL, '')
+const CALL_COLUMNS = columnsOf(CALL)
+
+type Identified = Readonly<{ id: string; incarnation: unknown }>
+
+/** Records that the unfinished calls of these sagas may have taken effect. */
+export async function markUnknown(tx: Transaction, sagas: readonly Identified[]): Promise<void> {
+  const { table, dialect } = tx.store
+  const incarnations = sagas.map(({ incarnation }) => Number(incarnation))
+  await tx.execute(
+    sql`update ${table('saga_call')} set outcome = 'failed' where stage = ${STAGE.begun}
+      and ${dialect.isOneOf(sql.ident('incarnation'), 'bigint', incarnations)}`,
+  )
+  await recordJobAttempts(tx, sagas)
+}
+
+/**
+ * The first attempt of a job has no call row, because a held job is known to be running it. A statement that takes a job from its
+ * holder must therefore call this. It adds the row, with an unknown outcome.
+ */
+export async function recordJobAttempts(tx: Transaction, sagas: readonly Identified[]): Promise<void> {
+  const { table, dialect } = tx.store
+  const { position, kind, step } = JOB_CALL
+  const ids = sagas.map(({ id }) => id)
+  // The code of a job whose start was refused does not run.
+  const isRefused = sql`substr(coalesce(input, ''), 1, ${sql.raw(String(REFUSED_START_PREFIX.length))}) = ${REFUSED_START_PREFIX}`
+  await tx.execute(
+    sql`insert into ${table('saga_call')} (incarnation, position, begin_order, stage, kind, step, ids_drawn, outcome, attempts, failures, began_at_ms)
+      select incarnation, ${position}, 1, ${sql.raw(String(STAGE.begun))}, ${kind}, ${step}, 0, 'failed', 0, 0, coalesce(claimed_at_ms, started_at_ms)
+      from ${table('saga')} as s where ${dialect.isOneOf(sql`id`, 'text', ids)} and kind = 'job' and not ${isRefused}
+        and (select 1 from ${table('saga_call')} where incarnation = s.incarnation and ${IS_REPLAYED} limit 1) is null`,
+  )
+}
+
+/** Records the decision to compensate a saga that no runner has in memory. */
+export async function insertDecision(tx: Transaction, incarnation: number, cause: string): Promise<void> {
+  const { table, dialect } = tx.store
+  await tx.execute(
+    sql`insert into ${table('saga_call')} (incarnation, position, begin_order, stage, kind, step, ids_drawn, outcome, result,
+        attempts, failures, began_at_ms, settled_at_ms)
+      values (${incarnation}, '#compensate', (select coalesce(max(begin_order), 0) + 1 from ${table('saga_call')} where incarnation = ${incarnation}),
+        ${STAGE.settled}, 'compensate', '', 0, 'done', ${cause}, 0, 0, ${dialect.nowMs}, ${dialect.nowMs})`,
+  )
+}
+
+/** Copies calls to another saga. */
+export async function insertCalls(
+  tx: Transaction,
+  incarnation: number,
+  rows: readonly CallRow[],
+): Promise<void> {
+  if (rows.length === 0) return
+  const values = rows.map((row) => callValues(incarnation, row))
+  await tx.execute(tx.store.dialect.insertRows(tx.store.table('saga_call'), CALL, values))
+}
+
+interface StoredCall {
+  readonly incarnation: unknown
+  readonly position: string
+  readonly begin_order: unknown
+  readonly delivery_order: unknown
+  readonly made_after: unknown
+  readonly stage: unknown
+  readonly kind: CallRow['kind']
+  readonly step: string
+  readonly input_hash: string | null
+  readonly ids_drawn: unknown
+  readonly outcome: CallRow['outcome']
+  readonly result: string | null
+  readonly error: string | null
+  readonly failure: string | null
+  readonly failed_attempts: string | null
+  readonly attempts: unknown
+  readonly failures: unknown
+  readonly due_at_ms: unknown
+  readonly began_at_ms: unknown
+  readonly settled_at_ms: unknown
+  readonly finished_at_ms: unknown
+  readonly caller: string | null
+}
+
+const numberOrNull = (value: unknown): number | null => (value === null ? null : Number(value))
+
+/** Excludes the named transactions of jobs. Each is read when it is called, and no retry removes it. */
+export const IS_REPLAYED = sql.raw("kind <> 'job-transaction'")
+
+/** Returns the calls of each saga, oldest first. The map's key is the saga's `incarnation`. */
+export async function readCalls(
+  tx: Pick<TransactionBase, 'store' | 'query'>,
+  incarnations: readonly number[],
+  position?: string,
+): Promise<Map<number, CallRow[]>> {
+  const { store } = tx
+  const found = new Map<number, CallRow[]>(incarnations.map((incarnation) => [incarnation, []]))
+  if (incarnations.length === 0) return found
+  const rows = await tx.query<StoredCall>(
+    sql`select ${sql.names(CALL)} from ${store.table('saga_call')}
+      where ${store.dialect.isOneOf(sql.ident('incarnation'), 'bigint', incarnations)}
+      and ${position === undefined ? IS_REPLAYED : sql`position = ${position}`} order by incarnation, begin_order`,
+  )
+  for (const row of rows)
+    found.get(Number(row.incarnation))?.push({
+      position: row.position,
+      beginOrder: Number(row.begin_order),
+      deliveryOrder: Number(row.delivery_order),
+      madeAfter: Number(row.made_after),
+      stage: Number(row.stage) as CallRow['stage'],
+      kind: row.kind,
+      step: row.step,
+      inputHash: row.input_hash,
+      idsDrawn: Number(row.ids_drawn),
+      outcome: row.outcome,
+      result: row.result,
+      error: row.error,
+      ...(row.failure !== null && { failure: row.failure }),
+      ...(row.failed_attempts !== null && { failedAttempts: row.failed_attempts }),
+      attempts: Number(row.attempts),
+      failures: Number(row.failures),
+      dueAtMs: numberOrNull(row.due_at_ms),
+      beganAtMs: Number(row.began_at_ms),
+      settledAtMs: numberOrNull(row.settled_at_ms),
+      finishedAtMs: numberOrNull(row.finished_at_ms),
+      caller: row.caller,
+    })
+  return found
+}

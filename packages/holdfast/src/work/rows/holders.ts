@@ -1,0 +1,34 @@
+/** Each runner has one lease. A held saga names that lease in `holder` and `held_epoch`. */
+import { isLeased } from '../../primitives/lease/heartbeat.ts'
+import { type Sql, sql } from '../../store/sql/sql.ts'
+import type { Store } from '../../store/store.ts'
+import { inIndex } from './tables.ts'
+
+/** The suffix makes the cleanup delete the leases of former runners. */
+export const RUNNERS = 'saga-runners/members'
+
+export interface Holder {
+  readonly owner: string
+  readonly leaseEpoch: bigint
+}
+
+/** Returns the SQL after FROM that selects a runner's lease. */
+export function leaseOf({ table }: Store, owner: string | Sql): Sql {
+  return sql`${table('lease')} as l where l.scope = ${RUNNERS} and l.name = ${owner}`
+}
+
+/** A condition that is true until the lease is revoked. A revocation cannot overlap the statement's transaction. */
+export function isCurrent(store: Store, { owner, leaseEpoch }: Holder): Sql {
+  return sql`exists (select 1 from ${leaseOf(store, owner)} and l.epoch = ${leaseEpoch}${store.dialect.forKeyShare})`
+}
+
+/** Selects from the sagas that are marked as held, which are in two index ranges. `where` can use the alias `s`. */
+export function selectHeldSagas({ table }: Store, columns: Sql, where: Sql): Sql {
+  const select = sql`select ${columns} from ${table('saga')} as s where ${where}`
+  return sql`${select} and state = 'running' union all ${select} and ${inIndex('held')}`
+}
+
+/** Returns the SQL after FROM that selects the live runners, as `r`. Continue it with a condition on `r.name`. */
+export function liveRunnersFrom(store: Store): Sql {
+  return sql`${store.table('saga_runner')} as r where exists (select 1 from ${leaseOf(store, sql`r.owner`)} and ${isLeased(store)})`
+}

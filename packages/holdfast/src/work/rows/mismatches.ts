@@ -1,0 +1,37 @@
+/**
+ * During a deploy, a saga can wake on a runner whose code does not match its journal. That delays only this runner:
+ * it adds itself to `mismatched_by`, and the saga stays due for the others. When all have tried, the list is
+ * emptied, and the saga waits with back-off or until a new runner starts.
+ */
+import { wakeAfter } from '../../store/orm/call-in.ts'
+import { type Sql, sql } from '../../store/sql/sql.ts'
+import type { Store, Transaction } from '../../store/store.ts'
+import { liveRunnersFrom } from './holders.ts'
+import type { SagaRow } from './rows.ts'
+import { wakeRunner } from './wake-runners.ts'
+
+/** The runners that have not tried may stop meanwhile, so the others try again after this time. */
+const EXCLUDED_MS = 60_000
+
+/** Call it in the transaction that parks the saga. */
+export async function offerToOtherRunners(tx: Transaction, { id, name }: SagaRow): Promise<void> {
+  const { store } = tx
+  const tried = sql`(coalesce(s.mismatched_by, '') || ${entryOf(sql`s.holder`)})`
+  const hasOthers = sql`exists (select 1 from ${liveRunnersFrom(store)} and r.name = s.name and not ${lists(tried, sql`r.owner`)})`
+  await tx.execute(
+    sql`update ${store.table('saga')} as s set mismatched_by = case when ${hasOthers} then ${tried} end,
+        due_at_ms = case when ${hasOthers} then ${store.dialect.nowMs} else due_at_ms end
+      where id = ${id}`,
+  )
+  wakeAfter(tx, () => wakeRunner(store, name))
+}
+
+/** Returns a condition that is false if the runner must leave the saga with the alias `s` to others. */
+export function mayMatch({ dialect }: Store, owner: string): Sql {
+  return sql`(s.mismatched_by is null or not ${lists(sql`s.mismatched_by`, sql`cast(${owner} as text)`)}
+    or s.due_at_ms < ${dialect.nowMs} - ${EXCLUDED_MS})`
+}
+
+const entryOf = (owner: Sql): Sql => sql`'<' || ${owner} || '>'`
+
+const lists = (list: Sql, owner: Sql): Sql => sql`(replace(${list}, ${entryOf(owner)}, '') <> ${list})`

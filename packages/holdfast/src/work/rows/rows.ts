@@ -1,0 +1,316 @@
+/** The row types of the journal, and the constants and naming rules that all processes must share. */
+import { createHash, randomInt } from 'node:crypto'
+import type { ErrorRecord } from '../../core/error-record.ts'
+import type { FORWARD_STATES, SagaState, Wait } from './states.ts'
+
+/** Participants accept 400 characters. This limit leaves room for the suffix that `sagaIdentity` adds. */
+export const SAGA_ID_LENGTH_MAX = 380
+
+/** Replaces the `reason` of an erased saga, whatever its state. */
+export const ERASED_REASON = '{"name":"Erased","message":"an operator has erased its data"}'
+
+/** The name of the error with which a saga ends if an operator abandons it. */
+export const ABANDONED = 'Abandoned'
+
+/** The name of the error with which a saga ends if it is cancelled before a runner has claimed it. */
+export const NEVER_BEGUN = 'Cancelled'
+
+/** A delay or a wait can last up to 100 years. */
+export const WAIT_MAX_MS = 3_155_760_000_000
+
+export const SAGA_RETENTION_MS = 30 * 86_400_000
+/**
+ * The default for a job whose start has not named an id. In the row of a job, this value always means that default, which
+ * applies only if the job completes. See `RETENTION`.
+ */
+export const JOB_RETENTION_MS = 86_400_000
+
+/** The name under which a kind of saga is paused or drained. */
+export function scopeOf(name: string): string {
+  return `saga/${name}`
+}
+
+/** The priority of a schedule's run. It is above all priorities that applications can set. */
+export const TICK_PRIORITY = 1_001
+
+/** What the engine has decided about a saga. Only `forward` is no `SagaState`: it covers all states before the next decision. */
+export type SagaPhase = 'forward' | Exclude<SagaState, (typeof FORWARD_STATES)[number]>
+
+/** The content of the column `reason`. */
+export interface Reason extends ErrorRecord {
+  /** The position of the call on which the saga is stuck, or whose error has made its code fail. */
+  readonly position?: string
+}
+
+export type CallKind =
+  | 'step'
+  | 'transaction'
+  | 'two-phase'
+  | 'http'
+  | 'thrift'
+  | 'tcc'
+  | 'pivot'
+  | 'message'
+  | 'child'
+  | 'sleep'
+  | 'receive'
+  | 'all'
+  | 'race'
+  | 'patch'
+  /** The decision of the saga to compensate, with its cause. */
+  | 'compensate'
+  /** The decision of the saga to confirm its try-confirm-cancel calls. */
+  | 'confirm'
+  /** What the retries of the saga have kept of its drawn values. See drawn-values.ts. */
+  | 'seeds'
+  /** A call that the code has made after an abort. See replay/calls-not-run.ts. */
+  | 'not-run'
+  /** A named transaction inside an attempt of a job. No replay loads it. See job/job-attempt.ts. */
+  | 'job-transaction'
+
+/** The calls that run the application's own function outside a transaction. */
+export const PLAIN_KINDS: ReadonlySet<CallKind> = new Set(['step', 'pivot', 'tcc'])
+
+/** The only call of a job. */
+export const JOB_CALL = { position: '0', kind: 'step', step: 'run' } as const
+
+/** Begins the position of each transaction of a job's `onFailure`. */
+export const ON_FAILURE_PATH = '#compensate/'
+
+/** The stages of a call. A call never returns to a lower stage. */
+export const STAGE = {
+  /** Attempts are allowed to run, so the call might already have taken effect. */
+  begun: 0,
+  /** The outcome is recorded. No further attempt begins. */
+  settled: 1,
+  compensated: 2,
+  confirmed: 3,
+} as const
+export type Stage = (typeof STAGE)[keyof typeof STAGE]
+
+/**
+ * The journal row of one call, such as `s.step(…)`. The row is durable before the call can have an effect.
+ * For a transaction step on the journal's store, the row and the effect commit together.
+ */
+export interface CallRow {
+  /** The branch and the number of the call, such as `2` or `book/flight/0`. */
+  readonly position: string
+  /** Calls are numbered in the order in which they begin. Compensation runs in the reverse order. */
+  readonly beginOrder: number
+  /** Outcomes are numbered in the order in which the code receives them. 0 until then. See timeline.ts. */
+  readonly deliveryOrder: number
+  /** The last delivery before the code made this call. See retry-plan.ts. */
+  readonly madeAfter: number
+  readonly stage: Stage
+  readonly kind: CallKind
+  /** The call's name, prefixed with the path of its branch: `book/flight/reserve`. */
+  readonly step: string
+  /** The hash of the declared input. A `receive` call stores the key of its signal here. */
+  readonly inputHash: string | null
+  /** The number of ids and random numbers that the branch generated before this call. */
+  readonly idsDrawn: number
+  /**
+   * `refused` means that the call had no effect. `failed` means that it may have taken effect. In stage
+   * `begun`, `failed` refers to an earlier attempt, and the call can still succeed.
+   */
+  readonly outcome: 'done' | 'refused' | 'failed' | null
+  /**
+   * The result as JSON. `race` stores the winning branch, and `all` stores the branch that failed first.
+   * While a `message` waits for its reply, it stores the key of its command, so that the studio finds a dead
+   * letter.
+   */
+  readonly result: string | null
+  /** The error of the latest failed attempt. A failed call keeps its original error during compensation. */
+  readonly error: string | null
+  /** For operators: the latest failure of any phase, as JSON (see retry-loop.ts). Valid while `attempts` is above 0. */
+  readonly failure?: string
+  /** For operators: the latest failed attempts, as JSON. See failed-attempts.ts. */
+  readonly failedAttempts?: string | undefined
+  /** The number of failed attempts in the current stage. */
+  readonly attempts: number
+  /** The failed attempts that count towards `maxAttempts`. An unavailable participant does not count. */
+  readonly failures: number
+  /** The time of the next attempt, or the end of a wait. */
+  readonly dueAtMs: number | null
+  readonly beganAtMs: number
+  readonly settledAtMs: number | null
+  /** When the call was compensated or confirmed. */
+  readonly finishedAtMs: number | null
+  /** Set if a retry has kept this row: the identity under which the call was made. See `callerOf`. */
+  readonly caller: string | null
+}
+
+/** The columns of a saga's row that a runner needs. */
+export interface SagaRow {
+  readonly id: string
+  /** Distinguishes this saga from an earlier one with the same id. */
+  readonly incarnation: number
+  readonly name: string
+  /** Rises with each claim and each release. Participants see it. While it is 0, the saga has no journal. */
+  readonly epoch: bigint
+  /** True if it was started as a job. A deploy may have changed the definition since. */
+  readonly isJob: boolean
+  /** True if an earlier run has executed the saga's code. */
+  readonly hasBegun: boolean
+  /** How many times in a row the saga was interrupted by a runner crash or a lost lease. */
+  readonly crashes: number
+  /** How many times in a row an orderly stop has aborted the saga's step. */
+  readonly interruptions: number
+  /** Since when the journal does not match the code, or null. */
+  readonly mismatchedAtMs: number | null
+  readonly priority: number
+  readonly startedAtMs: number
+  readonly deadlineAtMs: number | null
+  readonly parentId: string | null
+  readonly input: string | null
+  /** A random number that each retry replaces. Null until the first retry. See `callerOf`. */
+  readonly retryId: number | null
+  readonly context: string | null
+}
+
+export interface SagaEnd {
+  readonly state: Exclude<SagaPhase, 'forward' | 'compensating'>
+  readonly output: string | null
+  readonly reason: string | null
+}
+
+export interface NewSaga {
+  readonly id: string
+  readonly incarnation: number
+  readonly name: string
+  readonly epoch: bigint
+  readonly holder: string | null
+  /** The lease epoch of the runner that has the saga in memory, or null. */
+  readonly heldEpoch: bigint | null
+  readonly priority: number
+  /** If null, the store uses the time of the insert. */
+  readonly startedAtMs: number | null
+  readonly delayMs: number
+  /** Set if the delay was given as an instant. */
+  readonly notBeforeMs: number | null
+  readonly timeoutMs: number | null
+  readonly parentId: string | null
+  readonly parentIncarnation: number | null
+  /** True if the saga must be claimed, because its definition has limits. */
+  readonly isLimited: boolean
+  readonly inputHash: string | null
+  readonly input: string | null
+  readonly retryId: number | null
+  readonly context: string | null
+  readonly retentionMs: number
+  /** Null for the default: `retentionMs`, and at least 30 days. */
+  readonly failureRetentionMs: number | null
+  /** The index of the item in a `startMany` whose rows are inserted in another order. Otherwise 0. */
+  readonly place: number
+  /** True if the application has chosen the id. */
+  readonly isNamed: boolean
+  /** Null for a plain saga. See the column `kind`. */
+  readonly kind: 'job' | 'schedule' | 'declared' | null
+  readonly key: string | null
+  readonly uniqueKey: string | null
+  /** Set if the start replaces the waiting saga of this key. See debounce.ts. */
+  readonly debounce?: { readonly key: string; readonly timeoutMs: number | undefined }
+}
+
+export interface SagaChange {
+  readonly phase: SagaPhase
+  /** False if the saga leaves the memory of its runner. */
+  readonly held: boolean
+  /** The time at which the saga resumes. Null if it waits for an event. */
+  readonly dueAtMs: number | null
+  readonly endedAtMs: number | null
+  readonly output: string | null
+  readonly reason: string | null
+  /** Set if the saga gives up. See the column `cause`. */
+  readonly cause?: string | undefined
+  /** Set if the saga is parked. */
+  readonly parked?: { readonly atMs: number; readonly waits: readonly Wait[] }
+}
+
+export function newIncarnation(): number {
+  return randomInt(1, 2 ** 48 - 1)
+}
+
+/**
+ * Derives a child saga's `incarnation` number from its parent. The number is not random, so that the child
+ * keeps its idempotency keys if it is started again after data loss.
+ */
+export function incarnationOfChild(parentIncarnation: number, id: string): number {
+  return createHash('sha256').update(sagaIdentity(id, parentIncarnation)).digest().readUIntBE(0, 6)
+}
+
+/** Identifies the child that a saga starts with the call `step`. */
+export function childOf(
+  parent: Pick<SagaRow, 'id' | 'incarnation'>,
+  step: string,
+): Pick<SagaRow, 'id' | 'incarnation'> {
+  const id = `${parent.id}/${step}`
+  return { id, incarnation: incarnationOfChild(parent.incarnation, id) }
+}
+
+/** Returns the string that identifies a saga to participants. It is unique even if the id is reused. */
+export function sagaIdentity(id: string, incarnation: number): string {
+  return `${id}~${incarnation.toString(36)}`
+}
+
+/** Returns the identity under which a saga makes new calls. A retry changes it, and with it their idempotency keys. */
+export function callerOf({
+  id,
+  incarnation,
+  retryId,
+}: Pick<SagaRow, 'id' | 'incarnation' | 'retryId'>): string {
+  return sagaIdentity(id, retryId ?? incarnation)
+}
+
+/** The inverse of `sagaIdentity`. Returns undefined if the text has no incarnation suffix. */
+export function parseIdentity(
+  text: string,
+): { readonly id: string; readonly incarnation: number } | undefined {
+  const [, id, incarnation] = /^(.*)~([0-9a-z]{1,10})$/s.exec(text) ?? []
+  return id === undefined || incarnation === undefined
+    ? undefined
+    : { id, incarnation: Number.parseInt(incarnation, 36) }
+}
+
+/** Whether a new saga may begin immediately. */
+export function isReady({ isLimited, delayMs, notBeforeMs }: NewSaga): boolean {
+  return !isLimited && delayMs === 0 && notBeforeMs === null
+}
+
+/** Builds a row that belongs to no call of the code. */
+export function markerRow(kind: CallKind, result: string | null, beginOrder: number, nowMs: number): CallRow {
+  return {
+    position: `#${kind}`,
+    beginOrder,
+    deliveryOrder: 0,
+    madeAfter: 0,
+    stage: STAGE.settled,
+    kind,
+    step: '',
+    inputHash: null,
+    idsDrawn: 0,
+    outcome: 'done',
+    result,
+    error: null,
+    attempts: 0,
+    failures: 0,
+    dueAtMs: null,
+    beganAtMs: nowMs,
+    settledAtMs: nowMs,
+    finishedAtMs: null,
+    caller: null,
+  }
+}
+
+/** Builds the row of a job's call whose attempt has begun. By default, an earlier attempt may have had an effect. */
+export function begunJobRow(nowMs: number, outcome: 'failed' | null = 'failed'): CallRow {
+  const { kind, position, step } = JOB_CALL
+  return {
+    ...markerRow(kind, null, 1, nowMs),
+    position,
+    step,
+    stage: STAGE.begun,
+    outcome,
+    settledAtMs: null,
+  }
+}

@@ -1,0 +1,52 @@
+import * as crypto from 'node:crypto'
+import { errorText } from '../../core/errors/error-text.ts'
+import { isSchema } from '../../core/validation/arguments.ts'
+import { canonical } from '../../core/validation/canonical.ts'
+import { encodeInput, encodeResult } from '../../core/validation/codec.ts'
+import { valueThat } from '../../core/validation/option-schemas.ts'
+import type { StandardSchemaV1 } from '../../core/validation/standard-schema.ts'
+
+export const standardSchema = valueThat<StandardSchemaV1<unknown, unknown>>(
+  'a Standard Schema',
+  (value) => isSchema('schema', value) === true,
+)
+
+export const MAX_INPUT_BYTES = 1_048_576
+/**
+ * A result describes an effect that has happened, so its limit only protects the journal's shared commits.
+ */
+const MAX_RESULT_BYTES = 16 * 1_048_576
+
+/**
+ * Encodes an input or a signal, or returns null if it is `undefined`.
+ * @throws PAYLOAD_INVALID, outcome `not-applied`
+ */
+export function encodeSagaValue(subject: string, value: unknown): string | null {
+  return encodeInput(subject, value, MAX_INPUT_BYTES)
+}
+
+/** Encodes the result of a step or a saga. @throws PAYLOAD_INVALID if it is too large or cannot be read */
+export function encodeSagaResult(subject: string, value: unknown): string | null {
+  return encodeResult(subject, value, MAX_RESULT_BYTES)
+}
+
+/** Hashes a JSON text. Ignores the order of object keys, because a database may reorder them. */
+export function hashValue(text: string | null): string | null {
+  if (text === null) return null
+  const ordered = text.includes('{') ? canonical(JSON.parse(text)) : text
+  return crypto.createHash('sha1').update(ordered).digest('base64url').slice(0, 16)
+}
+
+/** The step has taken effect, but the journal cannot hold its result. */
+export class UnstorableResult extends Error {
+  readonly final = true
+  readonly outcome = 'unknown'
+}
+
+export function encodeStepResult(step: string, value: unknown): string | null {
+  try {
+    return encodeSagaResult(`result of step "${step}"`, value)
+  } catch (cause) {
+    throw new UnstorableResult(errorText(cause), { cause })
+  }
+}

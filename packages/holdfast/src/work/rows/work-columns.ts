@@ -1,0 +1,48 @@
+/** Reads the columns of `SagaRow`. */
+import { sql } from '../../store/sql/sql.ts'
+import type { SagaRow } from './rows.ts'
+
+export interface StoredSaga {
+  readonly id: string
+  readonly incarnation: unknown
+  readonly name: string
+  readonly kind: string | null
+  readonly epoch: string | number | bigint
+  readonly begun: unknown
+  readonly crashes: unknown
+  readonly interruptions: unknown
+  readonly mismatched_at_ms: unknown
+  readonly priority: unknown
+  readonly started_at_ms: unknown
+  readonly deadline_at_ms: unknown
+  readonly parent_id: string | null
+  readonly input: string | null
+  readonly retry_id: unknown
+  readonly context: string | null
+}
+
+export const SAGA_COLUMNS = sql.raw(
+  'id, incarnation, name, kind, epoch, begun, crashes, interruptions, mismatched_at_ms, priority, started_at_ms, deadline_at_ms, ' +
+    'parent_id, input, retry_id, context',
+)
+
+export function toSagaRow(row: StoredSaga): SagaRow {
+  return {
+    id: row.id,
+    incarnation: Number(row.incarnation),
+    name: row.name,
+    epoch: BigInt(row.epoch),
+    isJob: row.kind === 'job',
+    hasBegun: Number(row.begun) === 1,
+    crashes: Number(row.crashes),
+    interruptions: Number(row.interruptions),
+    mismatchedAtMs: row.mismatched_at_ms === null ? null : Number(row.mismatched_at_ms),
+    priority: Number(row.priority),
+    startedAtMs: Number(row.started_at_ms),
+    deadlineAtMs: row.deadline_at_ms === null ? null : Number(row.deadline_at_ms),
+    parentId: row.parent_id,
+    input: row.input,
+    retryId: row.retry_id === null ? null : Number(row.retry_id),
+    context: row.context,
+  }
+}

@@ -1,0 +1,323 @@
+import { failpoint } from '../../core/diagnostics/failpoint.ts'
+import type { Log } from '../../core/diagnostics/log.ts'
+import { CLOCK_TOLERANCE_MS } from '../../core/time/clock-tolerance.ts'
+import { WATCH_MS } from '../../primitives/worker/idle-watch.ts'
+import { type Sql, sql } from '../../store/sql/sql.ts'
+import type { Store } from '../../store/store.ts'
+import { type ClaimedSaga, claimOwn, claimScheduled } from '../claim/claim.ts'
+import { type ClaimPlan, ClaimPlanner } from '../claim/claim-planner.ts'
+import { EVENTS_MAX, logTooLate, markRead, readEvents } from '../claim/events.ts'
+import { markOverdue } from '../claim/overdue.ts'
+import {
+  type DueKind,
+  firstWork,
+  hasExpiredRunner,
+  type PollResult,
+  pollKinds,
+  type Wanted,
+} from '../claim/poll.ts'
+import { claimQuotas } from '../claim/quota-claim.ts'
+import { sweep } from '../claim/release.ts'
+import { SUSPECT_CRASHES } from '../claim/scheduler.ts'
+import { wakeEarly } from '../claim/wake-early.ts'
+import type { AnySaga } from '../definition/definition.ts'
+import type { Journal } from '../journal/journal.ts'
+import type { Guard } from '../journal/journal-statements.ts'
+import type { SagaRun } from '../replay/work-run.ts'
+import type { Holder } from '../rows/holders.ts'
+import { scopeOf } from '../rows/rows.ts'
+import type { Signal } from '../rows/signals.ts'
+import type { DeclaredSchedule } from '../schedules/declared-schedules.ts'
+import type { RunnerLease } from './runner-lease.ts'
+import type { SagasInMemory } from './work-in-memory.ts'
+
+interface LoaderOptions {
+  readonly store: Store
+  readonly known: ReadonlyMap<string, AnySaga>
+  readonly log: Log
+  readonly lease: RunnerLease
+  readonly stopping: AbortSignal
+  readonly runs: SagasInMemory
+  readonly journal: Journal
+  readonly pollIntervalMs: number
+  readonly schedules: readonly DeclaredSchedule[]
+  onRegistered(): void
+  onRequested(saga: AnySaga): void
+  /** Called if a schedule of this kind may be due. */
+  onTick(saga: AnySaga): void
+  start(claimed: ClaimedSaga, guard: Guard): SagaRun | undefined
+}
+
+/** How often to search for dropped sagas. These are assigned to this runner but missing from its memory. */
+const SWEEP_MS = 5_000
+const SWEEP_AFTER_OUTAGE_MS = 500
+/** How often to search for sagas that have timed out behind a limit. */
+const OVERDUE_MS = 1_000
+
+/** Polls for a runner, delivers events to the sagas that it holds, and executes the claims that its `ClaimPlanner` decides on. */
+export class SagaLoader {
+  /** The result of the latest poll. */
+  seen: PollResult | undefined
+  /** Resolves when the latest claim has failed, or its sagas are in memory. */
+  loaded: Promise<unknown> = Promise.resolve()
+  readonly planner: ClaimPlanner
+  readonly #parts: LoaderOptions
+  readonly #wanted: Wanted
+  /** The store's clock minus the monotonic clock of this process. Undefined before the first poll. */
+  #offsetMs: number | undefined
+  #suspects: SagaRun[] = []
+  readonly #walks = new Map<string, string>()
+  /** The epoch of the lease under which the runner has listed its kinds. */
+  #registeredEpoch: bigint | undefined
+  #sweepAtMs = 0
+  #overdueAtMs = 0
+  #wasClockSetBack = false
+
+  constructor(parts: LoaderOptions) {
+    this.#parts = parts
+    const { store, known, lease, runs, schedules, pollIntervalMs } = parts
+    this.planner = new ClaimPlanner({
+      known,
+      ticking: new Set(schedules.map(({ saga }) => saga.name)),
+      shares: runs.shares,
+      hasQuotaClaim: store.dialect.writableCte,
+      pollIntervalMs,
+    })
+    this.#wanted = {
+      kinds: [...known.keys()],
+      owner: lease.owner,
+      declared: schedules.map(({ name }) => name),
+    }
+  }
+
+  get isReady(): boolean {
+    return this.#registeredEpoch !== undefined
+  }
+
+  /** True while the runner holds the lease under which it has listed its kinds. */
+  get isLive(): boolean {
+    return this.isReady && this.#registeredEpoch === this.#parts.lease.holder?.leaseEpoch
+  }
+
+  /** Estimates the current time on the store's clock. */
+  nowMs(): number {
+    const { clock } = this.#parts.store
+    return Math.floor(this.#offsetMs === undefined ? clock.now() : clock.monotonic() + this.#offsetMs)
+  }
+
+  /** Makes the next poll sweep. Call it if a saga might have left memory without being released. */
+  sweepSoon(): void {
+    this.#sweepAtMs = 0
+  }
+
+  /** The claim in flight, if another one will follow it at once. */
+  get claimOfBacklog(): Promise<unknown> | undefined {
+    const { store, runs } = this.#parts
+    return runs.shares.claimed > 0 && this.planner.hasBacklog(store.clock.monotonic())
+      ? this.loaded
+      : undefined
+  }
+
+  /** A condition that is true if a poll would soon find work, or that the store's clock has jumped. */
+  needsPoll(): Sql {
+    const { store } = this.#parts
+    const { nowMs, isOneOf } = store.dialect
+    if (this.#sweepAtMs === 0) return sql`true`
+    const soon = sql`${nowMs} + ${WATCH_MS}`
+    return sql`abs(${nowMs} - ${this.nowMs()}) > ${CLOCK_TOLERANCE_MS} or ${hasExpiredRunner(store)}
+      or exists (select 1 from ${firstWork(store, this.#wanted)}
+        where (is_paused = 1) <> (${isOneOf(sql`kind`, 'text', this.seen?.paused ?? [])})
+          or requested is not null or (is_paused = 0 and (due_at_ms <= ${soon} or tick_at_ms <= ${soon} or unread is not null)))`
+  }
+
+  /** Looks for work once. Returns the time after which more is expected, or Infinity. */
+  async poll(): Promise<number> {
+    const { store, lease } = this.#parts
+    const { planner } = this
+    const { clock } = store
+    if (planner.hasBacklog(clock.monotonic())) return this.#fillSlots()
+    const countLimit = planner.beginPoll(this.seen?.peers ?? 0)
+    const seen = await this.#pollKinds(countLimit)
+    const { holder } = lease
+    if (holder === undefined) return Infinity
+    if (await this.#recover(holder, seen)) return 0
+    const { due, unread, ticking } = seen
+    for (const name of ticking) this.#parts.onTick(this.#parts.known.get(name) as AnySaga)
+    // Events can make sagas due, so the next poll follows immediately.
+    const hasMoreEvents = unread.length > 0 && (await this.#deliverEvents(holder, unread))
+    if (due.length > 0 && clock.monotonic() >= this.#overdueAtMs)
+      await this.#markOverdue(due.map(({ name }) => name))
+    planner.polled(due, countLimit, clock.monotonic())
+    const waitMs = await this.#fillSlots()
+    if (!hasMoreEvents) return waitMs
+    planner.noticed((name) => unread.includes(name))
+    return 0
+  }
+
+  /** Executes the planner's next claim, if it has one. Returns the same as `poll`. */
+  async #fillSlots(): Promise<number> {
+    const { store, lease, runs, stopping } = this.#parts
+    const { planner } = this
+    const { holder } = lease
+    const nowMs = store.clock.monotonic()
+    runs.isBehind = planner.isBehind(nowMs)
+    if (holder === undefined || stopping.aborted) return Infinity
+    const plan = planner.next({ nowMs, peers: this.seen?.peers ?? 0, room: runs.slowStart.room })
+    if (typeof plan === 'number') return plan
+    const loading = this.#load(holder, plan)
+    this.loaded = loading.catch(() => {})
+    const waitMs = await loading
+    runs.isBehind = planner.isBehind(store.clock.monotonic())
+    return waitMs
+  }
+
+  /** Claims due sagas and runs them. Returns the same as `poll`. */
+  async #load(holder: Holder, plan: ClaimPlan): Promise<number> {
+    const { store, runs, journal } = this.#parts
+    const claimed = new Map<string, number>()
+    let left = plan.maxCount
+    const startAll = async (sagas: readonly ClaimedSaga[]): Promise<void> => {
+      await failpoint('saga.claimed')
+      for (const saga of sagas) {
+        claimed.set(saga.row.name, (claimed.get(saga.row.name) ?? 0) + 1)
+        this.#start(holder, saga)
+      }
+      left -= sagas.length
+      runs.shares.claimed = 0
+    }
+    try {
+      const { heads: quotas, isContested } = plan
+      if (quotas.length > 0) {
+        runs.shares.claimed = quotas.reduce((sum, { count }) => sum + count, 0)
+        await startAll(await claimQuotas(store, journal, { holder, quotas, isContested }))
+      }
+      const scheduled = left > 0 ? this.planner.forScheduler(plan, claimed) : []
+      if (scheduled.length > 0) {
+        // The store counts a saga towards its limits until its end has committed.
+        if (scheduled.some(({ saga }) => saga.isLimited)) await journal.flush()
+        await startAll(await this.#claimScheduled(holder, scheduled, left))
+      }
+      return this.planner.claimed(plan, scheduled, claimed, store.clock.monotonic())
+    } catch (error) {
+      this.sweepSoon() // the claim may have committed
+      this.planner.noticed()
+      throw error
+    } finally {
+      runs.shares.claimed = 0
+    }
+  }
+
+  async #markOverdue(due: readonly string[]): Promise<void> {
+    const { store, known } = this.#parts
+    const limited = [...known.values()].filter(({ name, isLimited }) => isLimited && due.includes(name))
+    this.#overdueAtMs = store.clock.monotonic() + OVERDUE_MS
+    for (const { name } of limited) await markOverdue(store, name)
+  }
+
+  async #pollKinds(maxCount: number): Promise<PollResult> {
+    const { store, known, runs, log } = this.#parts
+    const askedAtMs = store.clock.monotonic()
+    const found = await pollKinds(store, { ...this.#wanted, maxCount })
+    // The store has read its clock at some time during the poll. An estimate within these bounds stays, because a
+    // slow reply would otherwise shift it, and end a delay early.
+    const [minMs, maxMs] = [found.nowMs - store.clock.monotonic(), found.nowMs - askedAtMs]
+    const offsetMs = Math.round(Math.min(maxMs, Math.max(minMs, this.#offsetMs ?? (minMs + maxMs) / 2)))
+    this.#wasClockSetBack ||= offsetMs < (this.#offsetMs ?? offsetMs) - CLOCK_TOLERANCE_MS
+    this.#offsetMs = offsetMs
+    const before = this.seen?.paused ?? []
+    this.seen = found
+    for (const name of found.requested) this.#parts.onRequested(known.get(name) as AnySaga)
+    for (const name of before)
+      if (!found.paused.includes(name)) log.info('resumed by an operator', { scope: scopeOf(name) })
+    for (const name of found.paused) {
+      if (!before.includes(name)) log.info('paused by an operator', { scope: scopeOf(name) })
+      for (const run of runs.of(name)) run.yield()
+    }
+    return found
+  }
+
+  /** Repairs what a crash, a lost lease, a failover or a jump of the clock has left. Returns true if sagas may now be due. */
+  async #recover(holder: Holder, { isRegistered, hasExpiredRunner }: PollResult): Promise<boolean> {
+    const { store, known, lease, stopping } = this.#parts
+    if (stopping.aborted) return false
+    const isNew = !isRegistered || this.#registeredEpoch !== holder.leaseEpoch
+    let released = 0
+    if (isNew) await failpoint('saga.takeover')
+    if (isNew || hasExpiredRunner || store.clock.monotonic() >= this.#sweepAtMs)
+      released = await this.#sweep(holder, hasExpiredRunner)
+    if (!isNew && !this.#wasClockSetBack) return released > 0
+    if (isNew) await lease.register()
+    await wakeEarly(store, ...known.keys())
+    this.#registeredEpoch = holder.leaseEpoch
+    this.#wasClockSetBack = false
+    if (isNew) this.#parts.onRegistered()
+    return true
+  }
+
+  /** Returns the number of released sagas. */
+  async #sweep(holder: Holder, hasExpiredRunner: boolean): Promise<number> {
+    const { store, runs, lease } = this.#parts
+    const { isAfterOutage, wasLostInOutage } = lease
+    this.#sweepAtMs = store.clock.monotonic() + (isAfterOutage ? SWEEP_AFTER_OUTAGE_MS : SWEEP_MS)
+    const seen = {
+      hasExpiredRunner,
+      isAfterOutage,
+      wasLostInOutage,
+      isInMemory: (id: string) => runs.keeps(id),
+    }
+    const { released, own } = await sweep(store, holder, seen)
+    if (own.length === 0) return released
+    const claiming = claimOwn(store, holder, own).then((claimed) => {
+      for (const one of claimed) this.#start(holder, one)
+    })
+    this.loaded = claiming.catch(() => this.sweepSoon())
+    await claiming
+    return released
+  }
+
+  /**
+   * Hands events to the sagas in memory, and wakes the other sagas. Returns true if another poll may find
+   * more work.
+   */
+  async #deliverEvents(holder: Holder, names: readonly string[]): Promise<boolean> {
+    const { store, runs } = this.#parts
+    const events = await readEvents(store, names, holder.owner)
+    await failpoint('saga.events')
+    const byRun = new Map<SagaRun, Signal[]>()
+    const others: Signal[] = []
+    for (const event of events) {
+      const run = runs.get(event.sagaId)
+      if (run === undefined || run.over || run.row.incarnation !== event.incarnation) others.push(event)
+      else byRun.set(run, [...(byRun.get(run) ?? []), event])
+    }
+    for (const [run, signals] of byRun) run.receive(signals)
+    const delivered = [...byRun.values()].flat()
+    const { count: marked, missed } = await markRead(store, holder, { delivered, others })
+    await logTooLate(store, this.#parts.log, missed)
+    return marked > delivered.length || (marked > 0 && events.length === EVENTS_MAX)
+  }
+
+  #claimScheduled(holder: Holder, due: readonly DueKind[], maxCount: number): Promise<ClaimedSaga[]> {
+    const { store, known, runs } = this.#parts
+    const { shares } = runs
+    this.#suspects = this.#suspects.filter((run) => !run.over)
+    return claimScheduled(store, {
+      holder,
+      due,
+      walks: this.#walks,
+      known,
+      shares,
+      maxCount,
+      suspects: this.#suspects.filter((run) => !run.idle).map(({ row }) => row.crashes),
+      reserve(count) {
+        shares.claimed = count
+      },
+    })
+  }
+
+  #start(holder: Holder, claimed: ClaimedSaga): void {
+    const run = this.#parts.start(claimed, { ...holder, epoch: claimed.row.epoch })
+    if (run === undefined) this.sweepSoon()
+    else if (claimed.row.crashes >= SUSPECT_CRASHES) this.#suspects.push(run)
+  }
+}

@@ -1,0 +1,125 @@
+import { barrierExpiry } from '../../primitives/idempotency/tables.ts'
+import { Cleanup, type Expiry } from '../../primitives/worker/expiry.ts'
+import { replanned } from '../../store/sql/planner.ts'
+import { type Sql, sql } from '../../store/sql/sql.ts'
+import type { Store, Transaction } from '../../store/store.ts'
+import type { AnySaga } from '../definition/definition.ts'
+import { barrierStoresOf } from '../replay/barriers.ts'
+import { columns } from '../rows/columns.ts'
+import { hasEnded, SAGA_STATES } from '../rows/states.ts'
+import { inIndex, RETENTION, SAGA_EXPIRES } from '../rows/tables.ts'
+
+export const sagaExpiry: Expiry = {
+  table: 'saga',
+  key: 'id',
+  where: () => sql.raw(`${SAGA_EXPIRES} is not null`),
+  order: SAGA_EXPIRES,
+  afterMs: 0,
+  async remove(tx, from) {
+    const rows = await tx.query<EndedSaga & { is_needed: unknown }>(
+      replanned(
+        sql`select id, incarnation, case when ${hasAncestor(tx.store, sql`expired`, isKept(tx.store))} then 1 else 0 end as is_needed from ${from}`,
+      ),
+    )
+    await removeSagas(
+      tx,
+      rows.filter((row) => !Number(row.is_needed)),
+    )
+    await postpone(
+      tx,
+      rows.flatMap((row) => (Number(row.is_needed) ? row.id : [])),
+    )
+    return rows.length
+  },
+}
+
+/** Keeps sagas for a minute and a tenth of their age. Otherwise each cleanup would read them again. */
+async function postpone(tx: Transaction, ids: readonly string[]): Promise<void> {
+  if (ids.length === 0) return
+  const { table, dialect } = tx.store
+  await tx.execute(
+    sql`update ${table('saga')} set kept_ms = (${dialect.nowMs} - ended_at_ms) * 11 / 10 + 60000 - ${sql.raw(RETENTION)}
+      where ${dialect.isOneOf(sql`id`, 'text', ids)}`,
+  )
+}
+
+/**
+ * Returns the cleanup of the barriers of `sagas`, which may be in other databases. To each lifetime, it adds the
+ * age of the oldest unfinished saga, because unfinished sagas still need their rows. Without its row, a step
+ * would not be compensated. The workers of the barrier's own database cannot know that age.
+ */
+export function createBarrierCleanup(store: Store, sagas: readonly AnySaga[]): Pick<Cleanup, 'run'> {
+  const expiries = sagas.map(({ name }) => barrierExpiry(name))
+  const cleanups = new Map<Store, Cleanup>()
+  return {
+    async run(signal) {
+      for (const other of sagas.flatMap(barrierStoresOf))
+        if (!cleanups.has(other)) cleanups.set(other, new Cleanup(other, expiries))
+      if (cleanups.size === 0) return false
+      const heldMs = await readOldestAgeMs(store)
+      return (await Promise.all([...cleanups.values()].map((one) => one.run(signal, heldMs)))).includes(true)
+    },
+  }
+}
+
+async function readOldestAgeMs(store: Store): Promise<number> {
+  // Walks the index `saga_state`, with one lookup per state and name.
+  const first = (column: string, where: Sql) =>
+    sql`(select ${sql.ident(column)} from ${store.table('saga')} where state = g.state and ${where} order by ${sql.ident(column)} limit 1)`
+  const unfinished = SAGA_STATES.filter((state) => !hasEnded(state)).map((state) => [state])
+  const [oldest] = await store.read<{ age_ms: unknown }>(
+    sql`with recursive names as (select g.state, ${first('name', inIndex('state'))} as name from ${store.dialect.rowsAs('g', columns('state'), unfinished)}
+        union all select g.state, ${first('name', sql`name > g.name`)} from names as g where g.name is not null)
+      select ${store.dialect.nowMs} - min(${first('started_at_ms', sql`name = g.name`)}) as age_ms from names as g`,
+  )
+  return Math.max(0, Number(oldest?.age_ms ?? 0))
+}
+
+/** A child is kept as long as its parent, which may still compensate it or be retried. */
+function isKept({ dialect }: Store): Sql {
+  return sql`ended_at_ms is null or ended_at_ms + ${sql.raw(RETENTION)} > ${dialect.nowMs}`
+}
+
+/** Returns an SQL condition that is true if the saga with this alias has an ancestor that meets `condition`. */
+export function hasAncestor({ table }: Store, saga: Sql, condition: Sql): Sql {
+  return sql`(${saga}.parent_id is not null and exists (with recursive above as (
+      select parent_id, ended_at_ms, retention_ms, failure_retention_ms, cause, kind, phase from ${table('saga')} where id = ${saga}.parent_id
+      union select p.parent_id, p.ended_at_ms, p.retention_ms, p.failure_retention_ms, p.cause, p.kind, p.phase
+      from above join ${table('saga')} as p on p.id = above.parent_id
+    ) select 1 from above where ${condition}))`
+}
+
+/** Deletes ended sagas together with their descendants. */
+export async function removeWithChildren(tx: Transaction, sagas: readonly EndedSaga[]): Promise<void> {
+  if (sagas.length === 0) return
+  const { table, dialect } = tx.store
+  const ids = sagas.map(({ id }) => id)
+  const children = await tx.query<EndedSaga>(
+    sql`select child.id, child.incarnation from ${table('saga')} as s
+      join ${table('saga_call')} as c on c.incarnation = s.incarnation and c.kind = 'child'
+      join ${table('saga')} as child on child.id = s.id || '/' || c.step and child.parent_incarnation = s.incarnation
+      where ${dialect.isOneOf(sql`s.id`, 'text', ids)} and child.ended_at_ms is not null`,
+  )
+  await removeWithChildren(tx, children)
+  await removeSagas(tx, sagas)
+}
+
+export interface EndedSaga {
+  readonly id: string
+  readonly incarnation: unknown
+}
+
+export async function removeSagas(tx: Transaction, sagas: readonly EndedSaga[]): Promise<void> {
+  if (sagas.length === 0) return
+  const { isOneOf } = tx.store.dialect
+  const { table } = tx.store
+  const ids = sagas.map(({ id }) => id)
+  const incarnations = sagas.map(({ incarnation }) => Number(incarnation))
+  await tx.execute(
+    sql`delete from ${table('saga_call')} where ${isOneOf(sql.ident('incarnation'), 'bigint', incarnations)}`,
+  )
+  await tx.execute(
+    sql`delete from ${table('saga_signal')} where ${isOneOf(sql.ident('incarnation'), 'bigint', incarnations)}`,
+  )
+  await tx.execute(sql`delete from ${table('saga')} where ${isOneOf(sql.ident('id'), 'text', ids)}`)
+}

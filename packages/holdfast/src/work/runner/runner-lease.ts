@@ -1,0 +1,117 @@
+import { TIMER_MAX_MS } from '../../core/validation/option-schemas.ts'
+import type { HeldLease } from '../../primitives/lease/held-lease.ts'
+import { KeptLeases } from '../../primitives/lease/keeper-loop.ts'
+import { uniqueOwner } from '../../primitives/lease/owner.ts'
+import type { Life } from '../../primitives/worker/background.ts'
+import { sql } from '../../store/sql/sql.ts'
+import type { Store } from '../../store/store.ts'
+import { limitsOf } from '../claim/slot-shares.ts'
+import { columns } from '../rows/columns.ts'
+import { type Holder, RUNNERS } from '../rows/holders.ts'
+import { wakeRunner } from '../rows/wake-runners.ts'
+import { storedKindOf } from '../start/stored-kind.ts'
+import type { ResolvedRunner } from './runner-options.ts'
+
+interface LeaseEvents {
+  onGained(): void
+  /** Resolves when all sagas have left memory. */
+  onDrain(): Promise<void>
+  onLost(lease: HeldLease): void
+}
+
+const SPARE_MAX_MS = 5_000
+
+/** The one lease of a runner, and its rows in `saga_runner`. */
+export class RunnerLease {
+  readonly owner: string
+  readonly #store: Store
+  readonly #options: ResolvedRunner
+  readonly #ttlMs: number
+  #lease: HeldLease | undefined
+  #answeredAtMs: number
+  #sparesUntilMs = 0
+  /** False if the last lease was lost although the store answered, as after a blocked event loop. */
+  wasLostInOutage = false
+
+  /** `sinceMs` is the time since which the worker has tried to reach the store. */
+  constructor(store: Store, options: ResolvedRunner, sinceMs: number) {
+    this.#ttlMs = options.ttlMs ?? 10_000
+    this.#answeredAtMs = sinceMs
+    this.#store = store
+    this.#options = options
+    this.owner = uniqueOwner(options.owner)
+  }
+
+  get holder(): Holder | undefined {
+    return this.#lease?.isHeld() ? { owner: this.owner, leaseEpoch: this.#lease.epoch } : undefined
+  }
+
+  /**
+   * True while and shortly after the store was silent for so long that leases of live runners may have expired. This runner
+   * then takes nobody for dead, so that the others have time to acquire their leases again.
+   */
+  get isAfterOutage(): boolean {
+    const nowMs = this.#store.clock.monotonic()
+    return nowMs - this.#answeredAtMs > this.#ttlMs / 2 || nowMs < this.#sparesUntilMs
+  }
+
+  holds({ owner, leaseEpoch }: Holder): boolean {
+    return owner === this.owner && this.holder?.leaseEpoch === leaseEpoch
+  }
+
+  run(life: Life, { onGained, onDrain, onLost }: LeaseEvents): Promise<void> {
+    const { owner } = this
+    const unregister = sql`delete from ${this.#store.table('saga_runner')} where owner = ${owner}`
+    return new KeptLeases({ ...life, started() {} }, this.#store, {
+      scope: RUNNERS,
+      names: [owner],
+      share: false,
+      owner,
+      ttlMs: this.#ttlMs,
+      drainTimeoutMs: TIMER_MAX_MS, // each step has its own time limit
+      onGained: (lease) => {
+        this.#lease = lease
+        onGained()
+      },
+      // If the rows cannot be deleted, they still stop counting when the lease ends.
+      onDrain: async () => {
+        await Promise.all([
+          onDrain(),
+          this.#store.autocommitExecute(unregister, { urgent: true }).catch(() => {}),
+        ])
+      },
+      onLost: (lease) => {
+        this.wasLostInOutage = lease.signal.reason?.cause !== undefined
+        onLost(lease)
+      },
+      onAnswer: () => {
+        const nowMs = this.#store.clock.monotonic()
+        if (nowMs - this.#answeredAtMs > this.#ttlMs / 2)
+          this.#sparesUntilMs = nowMs + Math.min(this.#ttlMs / 2, SPARE_MAX_MS)
+        this.#answeredAtMs = nowMs
+      },
+    }).run()
+  }
+
+  /** Lists the runner's kinds. The rows without an owner record that a kind has ever run. */
+  async register(): Promise<void> {
+    const { dialect, table } = this.#store
+    const { sagas, concurrency } = this.#options
+    const facts = new Map(
+      sagas.map((saga) => [saga.name, [storedKindOf(saga), JSON.stringify(limitsOf(saga, concurrency))]]),
+    )
+    const names = [...facts.keys()].sort()
+    const rows = ['', this.owner].flatMap((owner) =>
+      names.map((name) => [name, owner, ...(facts.get(name) ?? [])]),
+    )
+    await this.#store.autocommitExecute(
+      sql`insert into ${table('saga_runner')} as r (name, owner, kind, limits)
+        select g.name, g.owner, g.kind, g.limits from ${dialect.rowsAs('g', columns('name owner kind limits'), rows)} where 1 = 1
+        on conflict (name, owner) do update set kind = excluded.kind, limits = excluded.limits
+        where r.limits <> excluded.limits or coalesce(r.kind, '') <> coalesce(excluded.kind, '')`,
+      { urgent: true },
+    )
+    // The other runners poll, and so learn that they must share.
+    for (const name of names) wakeRunner(this.#store, name)
+  }
+}

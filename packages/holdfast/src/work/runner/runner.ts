@@ -1,0 +1,543 @@
+import { asBackgroundWork, asOwnWork } from '../../core/diagnostics/channels.ts'
+import { isPermanent } from '../../core/errors/errors.ts'
+import { orAbort } from '../../core/time/abort.ts'
+import { type Alarm, after } from '../../core/time/timer.ts'
+import { Wakeup } from '../../core/time/wakeup.ts'
+import { type Activity, BackgroundPart, type Life } from '../../primitives/worker/background.ts'
+import { DRAIN_TIMEOUT_MS } from '../../primitives/worker/drain.ts'
+import { WATCH_MS, WATCHED_POLL_MS, watchIdle } from '../../primitives/worker/idle-watch.ts'
+import { runTogether } from '../../primitives/worker/run-together.ts'
+import type { Listening } from '../../store/notifications.ts'
+import { sql } from '../../store/sql/sql.ts'
+import type { Store } from '../../store/store.ts'
+import { untilEnded } from '../attempts/late-attempts.ts'
+import { StepTransactions } from '../attempts/step-transactions.ts'
+import type { ClaimedSaga } from '../claim/claim.ts'
+import { release } from '../claim/release.ts'
+import { sharesOf } from '../claim/slot-shares.ts'
+import type { AnySaga } from '../definition/definition.ts'
+import { isFreshJob, runFirstAttempt } from '../job/first-attempt.ts'
+import { AlreadyStarted, Journal, type JournalStats, WriteOutcomeUnknown } from '../journal/journal.ts'
+import type { Guard } from '../journal/journal-statements.ts'
+import { Barriers } from '../replay/barriers.ts'
+import { BranchPosition } from '../replay/branch-position.ts'
+import type { RunEnvironment } from '../replay/run-environment.ts'
+import { SagaRun } from '../replay/work-run.ts'
+import { readRefusedStart } from '../rows/refused-start.ts'
+import { isReady, type NewSaga, type SagaEnd, type SagaRow, TICK_PRIORITY } from '../rows/rows.ts'
+import { receiveWakeUps, wakeRunner } from '../rows/wake-runners.ts'
+import { DeclaredSchedules } from '../schedules/declared-schedules.ts'
+import { startDueRuns } from '../schedules/due-schedules.ts'
+import { addRunner, type LocalRunner } from '../start/local-runners.ts'
+import { announceResult } from '../start/results.ts'
+import { startRequested } from '../start/start-requests.ts'
+import { BesidePoll } from './beside-poll.ts'
+import { executeCode } from './execute-code.ts'
+import { SagaLoader } from './loader.ts'
+import { runRefusedStart } from './requests.ts'
+import { RunnerLease } from './runner-lease.ts'
+import type { ResolvedRunner } from './runner-options.ts'
+import { SlowStart } from './slow-start.ts'
+import { SagasInMemory } from './work-in-memory.ts'
+
+export interface SagaRunnerStats extends JournalStats {
+  /** The number of sagas in memory, including those counted in `waiting`. */
+  readonly inMemory: number
+  readonly waiting: number
+  readonly completed: number
+  readonly failed: number
+  readonly cancelled: number
+  readonly stuck: number
+}
+
+/** While notifications arrive, an idle runner waits for this many poll intervals, but less than a second. */
+const IDLE_POLLS = 5
+/** A runner answers a notice later for each active saga, so that the least busy runner claims first. */
+const BUSY_DELAY_MS = { each: 10, max: 50 }
+/** A poll or a claim that takes this long is reported. */
+const SLOW_POLL_MS = 3_000
+/** How long a stop tries to release the sagas that it has interrupted. Otherwise the next holder counts a crash. */
+const HAND_BACK_MS = 2_000
+
+/**
+ * Runs sagas from `start` until `stop`. Any number of processes can run sagas; each claims any due saga for
+ * which it has a free slot.
+ *
+ * Guarantee: only one runner at a time runs a saga. If a paused runner loses its lease, its later writes are
+ * rejected. After a crash, other runners resume its sagas within `ttlMs` + 1 s + `pollIntervalMs`.
+ * `stop` waits up to `drainTimeoutMs` for each saga to finish its current step.
+ */
+export class SagaRunner extends BackgroundPart implements LocalRunner {
+  readonly #store: Store
+  readonly #options: ResolvedRunner
+  readonly #known: ReadonlyMap<string, AnySaga>
+  readonly #journal: Journal
+  readonly #barriers: Barriers
+  readonly #runs: SagasInMemory
+  readonly #transactions = new StepTransactions()
+  readonly #wakeup = new Wakeup()
+  readonly #createdAtMs: number
+  #refill: NodeJS.Immediate | undefined
+  /** Undefined until the runner has checked its tables, and after it has stopped. */
+  #working:
+    | { readonly lease: RunnerLease; readonly stopping: AbortSignal; readonly loader: SagaLoader }
+    | undefined
+  /** A stop keeps its lease until it has released the interrupted sagas. */
+  #handedBack: Promise<void> | undefined
+
+  constructor(store: Store, options: ResolvedRunner) {
+    const { log } = options
+    super({ name: 'saga worker', clock: store.clock, log, drainTimeoutMs: DRAIN_TIMEOUT_MS }, (life) =>
+      this.#run(life),
+    )
+    this.#store = store
+    this.#options = options
+    this.#createdAtMs = store.clock.monotonic()
+    this.#known = new Map(options.sagas.map((saga) => [saga.name, saga]))
+    this.#barriers = new Barriers(options.sagas)
+    const slowStart = new SlowStart(store.clock, {
+      onRoom: () => this.#slotFreed(undefined),
+      countWriting: () => this.#runs.all().filter(({ writer }) => !writer.isDurable).length,
+    })
+    this.#runs = new SagasInMemory(sharesOf(options.sagas, options.concurrency), slowStart)
+    this.#journal = new Journal(store, (guard) => this.#working?.lease.holds(guard) === true, {
+      maxInFlight: store.dialect.singleWriter ? 1 : 2,
+      maxBatch: 500,
+      expectsClaim: () => this.#refill !== undefined,
+      claimInFlight: () => this.#working?.loader.claimOfBacklog,
+      log,
+    })
+  }
+
+  stats(): SagaRunnerStats {
+    return {
+      ...this.#journal.stats,
+      inMemory: this.#runs.size,
+      waiting: this.#runs.waiting,
+      ...this.#runs.counts,
+    }
+  }
+
+  get countsByKind(): SagasInMemory['countsByKind'] {
+    return this.#runs.countsByKind
+  }
+
+  /** Estimates the current time on the store's clock. */
+  #nowMs(): number {
+    return this.#working?.loader.nowMs() ?? Math.floor(this.#store.clock.now())
+  }
+
+  get #isStopping(): boolean {
+    return this.#working === undefined || this.#working.stopping.aborted
+  }
+
+  // --- the lease -------------------------------------------------------------------------------------------
+
+  async #drain(): Promise<void> {
+    await this.#park()
+    await this.#journal.drained()
+    await this.#handedBack
+  }
+
+  /** Includes the sagas of a claim in flight. If they stayed held, the next holder would count a crash. */
+  async #park(): Promise<void> {
+    await this.#working?.loader.loaded
+    const runs = this.#runs.all()
+    for (const run of runs) run.yield()
+    await this.#runs.left(runs)
+  }
+
+  // --- LocalRunner -----------------------------------------------------------------------------------------
+
+  room(name: string): Guard | undefined {
+    const { loader } = this.#working ?? {}
+    const runs = this.#runs
+    // A local start skips the claim, so it must not overtake due sagas, or keep a burst from the other runners.
+    const overtakes =
+      runs.isBehind && loader?.seen?.due.some((kind) => !this.#known.get(kind.name)?.isLimited)
+    const isNext = !overtakes && (this.#isAlone || runs.shares.active === 0)
+    const hasRoom = runs.roomFor(name) > 0 && runs.slowStart.room > runs.shares.claimed
+    return loader?.isReady && isNext && hasRoom ? this.holds(name) : undefined
+  }
+
+  get #isAlone(): boolean {
+    return this.#working?.loader.seen?.peers === 0
+  }
+
+  holds(name: string): Guard | undefined {
+    const holder = this.#working?.lease.holder
+    return holder && this.#isOpen(name) ? { ...holder, epoch: 1n } : undefined
+  }
+
+  #isOpen(name: string): boolean {
+    return !this.#isStopping && this.#known.has(name) && !this.#working?.loader.seen?.paused.includes(name)
+  }
+
+  async startSaga(saga: NewSaga, guard: Guard): Promise<'started' | 'exists' | 'rejected' | 'unknown'> {
+    const other = this.#runs.get(saga.id)
+    if (other !== undefined) {
+      // A saga with this id is in memory, but its row might not be in the store. Return `rejected`, so that
+      // the caller checks the store in a transaction.
+      await other.writer.durable()?.catch(() => {})
+      return 'rejected'
+    }
+    try {
+      if (!isReady(saga) || this.room(saga.name) === undefined) await this.#insert(saga, guard)
+      else if (!(await this.#startHeld(saga, guard))) return 'rejected'
+      return 'started'
+    } catch (error) {
+      if (error instanceof AlreadyStarted) return 'exists'
+      if (error instanceof WriteOutcomeUnknown) return 'unknown'
+      if ((error as { code?: string }).code === 'STALE_EPOCH') return 'rejected'
+      throw error
+    }
+  }
+
+  /** Starts a saga and runs it immediately, so that its start and its first call share one commit. */
+  async #startHeld(given: NewSaga, guard: Guard): Promise<boolean> {
+    const { owner, leaseEpoch, epoch } = guard
+    const saga = { ...given, epoch, holder: owner, heldEpoch: leaseEpoch, startedAtMs: this.#nowMs() }
+    const run = this.#open({ row: rowOf(saga), calls: [], signals: [] }, guard)
+    if (run === undefined) return false
+    const started = run.startWith(saga)
+    this.#execute(run)
+    try {
+      await started
+      return true
+    } catch (error) {
+      run.lose(error)
+      throw error
+    }
+  }
+
+  /** Inserts a saga that begins later. */
+  async #insert(saga: NewSaga, guard: Guard): Promise<void> {
+    const { id, name, incarnation } = saga
+    const writes = this.#journal.writer({ guard, id, name, incarnation }).pending()
+    writes.start = saga
+    await writes.durable
+    this.#runs.isBehind = true
+    wakeRunner(this.#store, name)
+  }
+
+  offer(saga: NewSaga, guard: Guard): void {
+    const claimed = { row: rowOf(saga), calls: [], signals: [] }
+    const isFull = this.room(saga.name) === undefined
+    if (guard.owner !== this.#working?.lease.owner) return
+    const run = this.#open(claimed, guard)
+    if (run === undefined) this.#working.loader.sweepSoon()
+    // Another saga has taken the slot while the transaction was open.
+    else if (isFull) void run.park(this.#nowMs())
+    else {
+      // A sweep may have released the row since its commit.
+      if (run.isJob) run.verifyClaim()
+      this.#execute(run)
+    }
+  }
+
+  wake(): void {
+    this.#working?.loader.planner.noticed()
+    this.#wakeup.notify()
+  }
+
+  has(id: string): boolean {
+    return this.#runs.has(id)
+  }
+
+  // --- the loop --------------------------------------------------------------------------------------------
+
+  async #run(life: Life): Promise<void> {
+    const [store, options] = [this.#store, this.#options]
+    const { stopping, aborting } = life
+    const lease = new RunnerLease(store, options, this.#createdAtMs)
+    const requests = new BesidePoll(life, 'start requested sagas and jobs', (saga) =>
+      startRequested({ source: store, target: store }, saga, stopping),
+    )
+    const ticks = new BesidePoll(life, 'start the scheduled runs of', (saga) =>
+      startDueRuns(store, saga, { ...options, signal: stopping }),
+    )
+    const schedules = new DeclaredSchedules(store, options, lease.owner)
+    const loader = new SagaLoader({
+      store,
+      known: this.#known,
+      log: life.log,
+      lease,
+      stopping,
+      runs: this.#runs,
+      journal: this.#journal,
+      pollIntervalMs: options.pollIntervalMs,
+      schedules: options.schedules,
+      onRegistered: () => schedules.runnerBecameLive(),
+      onRequested: (saga) => requests.found(saga),
+      onTick: (saga) => ticks.found(saga),
+      start: (claimed, guard) => this.#start(claimed, guard),
+    })
+    this.#working = { lease, loader, stopping }
+    this.#transactions.open(life, store, this.#known.keys())
+    const leave = addRunner(store, this)
+    stopping.addEventListener('abort', () => this.#leave(leave), { once: true })
+    const handedBack = new AbortController()
+    const interrupt = (): void => {
+      this.#handedBack = this.#interrupt(life, lease).finally(() => handedBack.abort(aborting.reason))
+    }
+    aborting.addEventListener('abort', interrupt, { once: true })
+    let lateWake: Alarm | undefined
+    const wakeUps = receiveWakeUps(
+      store,
+      (matches) => {
+        if (stopping.aborted || ![...this.#known.keys()].some(matches)) return false
+        const delayMs = Math.min(BUSY_DELAY_MS.max, BUSY_DELAY_MS.each * this.#runs.shares.active)
+        loader.planner.noticed(matches)
+        if (this.#isAlone || delayMs === 0) this.wake()
+        else
+          lateWake ??= after(store.clock, delayMs, () => {
+            lateWake = undefined
+            this.wake()
+          })
+        return this.#isAlone
+      },
+      options.isDrain !== true,
+    )
+    try {
+      await runTogether(
+        { ...life, aborting: handedBack.signal },
+        (inner) =>
+          lease.run(inner, {
+            onGained: () => this.wake(),
+            onDrain: () => this.#drain(),
+            onLost: ({ signal }) => this.#loseAll(signal.reason),
+          }),
+        (inner) => this.#poll(inner, loader, wakeUps, () => loader.isReady && schedules.isReady),
+        (inner) =>
+          schedules.run(inner, {
+            isLive: () => loader.isLive && !(schedules.isReady && lease.isAfterOutage),
+            onChanged: () => this.wake(),
+          }),
+      )
+    } finally {
+      leave()
+      lateWake?.cancel()
+      aborting.removeEventListener('abort', interrupt)
+      this.#loseAll(new Error('the runner has ended'))
+      this.#working = undefined
+      this.#transactions.close()
+      await wakeUps.stop()
+    }
+  }
+
+  async #poll(life: Life, loader: SagaLoader, wakeUps: Listening, hasStarted: () => boolean): Promise<void> {
+    const { stopping } = life
+    const polling = life.activity('poll for sagas and jobs', { maxDelayMs: 2_000 })
+    const loop = { store: this.#store, mayHaveWork: () => loader.needsPoll(), wake: () => this.wake() }
+    while (!stopping.aborted) {
+      let waitMs = this.#options.pollIntervalMs
+      let unwatch: (() => void) | undefined
+      try {
+        const moreInMs = await this.#pollOnce(loader, polling)
+        if (hasStarted()) life.started()
+        if (moreInMs === 0) continue
+        const dueInMs = loader.seen?.idleMs ?? 0
+        const idleMs = hasStarted() ? Math.max(waitMs, Math.min(IDLE_POLLS * waitMs, WATCH_MS, dueInMs)) : 0
+        unwatch = watchIdle(loop, idleMs)
+        if (unwatch !== undefined) waitMs = Math.max(waitMs, Math.min(WATCHED_POLL_MS, dueInMs))
+        else if (wakeUps.working) waitMs = Math.max(waitMs, idleMs)
+        waitMs = Math.min(waitMs, moreInMs, loader.seen?.tickInMs ?? Infinity)
+      } catch (error) {
+        if (stopping.aborted) return
+        if (isPermanent(error)) throw error
+        waitMs = polling.failed(error)
+      }
+      await this.#wakeup.wait(waitMs, stopping)
+      unwatch?.()
+    }
+  }
+
+  /** A runner that cannot claim must not look healthy, even if nothing has failed yet. */
+  async #pollOnce(loader: SagaLoader, polling: Activity): Promise<number> {
+    const report = (problem: string) => void polling.failed(new Error(problem))
+    const slow = after(this.#store.clock, SLOW_POLL_MS, () =>
+      report(`the store has not answered for ${SLOW_POLL_MS} ms`),
+    )
+    const moreInMs = await loader.poll().finally(() => slow.cancel())
+    if (loader.isReady && !loader.isLive && !this.#isStopping) report('the worker has lost its lease')
+    else polling.succeeded()
+    return moreInMs
+  }
+
+  /** Runs a claimed saga. Returns undefined if its lease has expired or the saga is already in memory. */
+  #start(claimed: ClaimedSaga, guard: Guard): SagaRun | undefined {
+    const run = this.#open(claimed, guard)
+    if (run !== undefined) this.#execute(run)
+    return run
+  }
+
+  #open(claimed: ClaimedSaga, guard: Guard): SagaRun | undefined {
+    const { row } = claimed
+    // A claim can overtake the reply to the write that has parked the saga.
+    const former = this.#runs.get(row.id)
+    if (former?.over) this.#runs.remove(former, undefined)
+    if (this.#working?.lease.holds(guard) !== true || !this.#known.has(row.name) || this.#runs.has(row.id))
+      return undefined
+    const run: SagaRun = new SagaRun(
+      row,
+      this.#environment(row, guard, (ended) => this.#over(run, ended)),
+      claimed,
+    )
+    this.#runs.add(run)
+    if (!this.#isOpen(row.name)) run.yield()
+    return run
+  }
+
+  #execute(run: SagaRun): void {
+    const { code } = run.env.definition
+    if (typeof code !== 'function' && isFreshJob(run) && readRefusedStart(run.row.input) === undefined)
+      void asBackgroundWork(() => runFirstAttempt(run, code, () => this.#executeCode(run)))
+    else this.#executeCode(run)
+  }
+
+  #executeCode(run: SagaRun): void {
+    const { name, input, startedAtMs } = run.row
+    const root = new BranchPosition(run, {
+      path: '',
+      signal: run.cancellation.signal,
+      forward: false,
+      lastMs: startedAtMs,
+    })
+    const saga = this.#known.get(name) as AnySaga
+    const refused = readRefusedStart(input)
+    const refuse = refused && (() => runRefusedStart(run, saga, refused))
+    const execute = () => asOwnWork(() => executeCode(root, refuse))
+    // `executeCode` never rejects, so an error means that the context could not be restored.
+    run.inContext(execute).catch((error: unknown) => run.stuck(error, undefined))
+  }
+
+  #environment(
+    { id, name, priority }: SagaRow,
+    guard: Guard,
+    onOver: RunEnvironment['onOver'],
+  ): RunEnvironment {
+    const { log, parkDelayMs, abandonTimeoutMs, alwaysReplay } = this.#options
+    return {
+      store: this.#store,
+      journal: this.#journal,
+      transactions: this.#transactions,
+      guard,
+      barriers: this.#barriers,
+      log,
+      parkDelayMs,
+      abandonTimeoutMs,
+      alwaysReplay,
+      definition: this.#known.get(name) as AnySaga,
+      dry: false,
+      nowMs: () => this.#nowMs(),
+      raiseEpoch: async (above) => {
+        await this.#store.execute(
+          sql`update ${this.#store.table('saga')} set epoch = ${above}
+            where id = ${id} and holder = ${guard.owner} and epoch = ${guard.epoch} and epoch < ${above}`,
+        )
+      },
+      onOver,
+      onRetry: () => this.#runs.count(name, 'retried'),
+      onDropped: () => this.#working?.loader.sweepSoon(),
+      hasFreeSlot: () => priority === TICK_PRIORITY || this.#runs.roomFor(name) > 0,
+      mayEndWithoutSlot: () => this.#runs.admitEnd(id),
+      onIdle: (idle) => {
+        this.#runs.setIdle(name, idle)
+        if (idle) this.#slotFreed(name)
+      },
+    }
+  }
+
+  #over(run: SagaRun, ended: SagaEnd | undefined): void {
+    if (!this.#runs.remove(run, ended)) return
+    const { id, name, crashes } = run.row
+    const { isLimited, options } = run.env.definition
+    if (run.outlasting.length > 0) void this.#outlast(run)
+    if (ended !== undefined) announceResult(this.#store, id, ended)
+    else if (run.parkedUntilMs <= this.#nowMs()) wakeRunner(this.#store, name)
+    if (!run.idle) this.#slotFreed(name)
+    else this.#working?.loader.planner.slotFreed(name) // its place under the limits is free only now
+    // Poll now, because this saga might be due again, or other sagas might be waiting for its place.
+    if (ended === undefined) this.wake()
+    else if (isLimited || crashes > 0 || options.debounce) this.#claimSoon()
+  }
+
+  /** The sweep releases the saga's row, which has counted towards the limits of all runners until then. */
+  async #outlast(run: SagaRun): Promise<void> {
+    await this.#runs.keepSlot(run, untilEnded(run.outlasting, this.#store.clock))
+    this.#working?.loader.sweepSoon()
+    this.#slotFreed(run.row.name)
+    this.wake()
+  }
+
+  #slotFreed(name: string | undefined): void {
+    const hasRested = this.#working?.loader.planner.slotFreed(name)
+    if (hasRested || this.#runs.isBehind) this.#claimSoon()
+  }
+
+  /** The sagas of one commit end in the same turn of the event loop, and one claim replaces them all. */
+  #claimSoon(): void {
+    this.#refill ??= setImmediate(() => {
+      this.#refill = undefined
+      this.#wakeup.notify()
+    })
+  }
+
+  // --- shutdown --------------------------------------------------------------------------------------------
+
+  /** Parks each saga before its next step. The lease is released once they have left memory. */
+  #leave(removeRunner: () => void): void {
+    removeRunner()
+    for (const run of this.#runs.all()) run.yield()
+    this.#wakeup.notify()
+  }
+
+  /** Aborts the steps that outlast a stop, and releases their sagas while the lease is still held. */
+  async #interrupt({ aborting, log }: Life, { holder }: RunnerLease): Promise<void> {
+    const steps = new Map(
+      this.#runs.all().map(({ id, attempts }) => [id, [...attempts.values()].at(-1)?.call.step ?? null]),
+    )
+    this.#loseAll(aborting.reason)
+    const signal = AbortSignal.timeout(HAND_BACK_MS)
+    try {
+      if (steps.size > 0 && holder !== undefined) {
+        await orAbort(this.#journal.drained(), signal)
+        await release(this.#store, holder, [...steps.keys()], { steps, signal })
+      }
+      await orAbort(this.#park(), signal)
+    } catch (error) {
+      log.warn('could not release interrupted sagas and jobs; the next runner will assume a crash', { error })
+    }
+  }
+
+  #loseAll(reason: unknown): void {
+    for (const run of this.#runs.all()) run.lose(reason)
+  }
+}
+
+function rowOf(saga: NewSaga): SagaRow {
+  const startedAtMs = saga.startedAtMs as number
+  const { id, incarnation, name, epoch, priority, timeoutMs, delayMs, parentId, input } = saga
+  const deadlineAtMs = timeoutMs === null ? null : startedAtMs + delayMs + timeoutMs
+  const fixed = {
+    hasBegun: false,
+    crashes: 0,
+    interruptions: 0,
+    mismatchedAtMs: null,
+  } as const
+  return {
+    id,
+    incarnation,
+    name,
+    epoch,
+    priority,
+    parentId,
+    input,
+    isJob: saga.kind === 'job',
+    retryId: saga.retryId,
+    context: saga.context,
+    startedAtMs,
+    deadlineAtMs,
+    ...fixed,
+  }
+}

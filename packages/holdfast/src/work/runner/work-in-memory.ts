@@ -1,0 +1,119 @@
+import type { SlotShares } from '../claim/slot-shares.ts'
+import type { SagaRun } from '../replay/work-run.ts'
+import type { SagaEnd } from '../rows/rows.ts'
+import type { SlowStart } from './slow-start.ts'
+
+/** The sagas that one runner has in memory. Only active sagas count towards its concurrency limit. */
+export class SagasInMemory {
+  readonly #held = new Map<string, SagaRun>()
+  /** The sagas that have left memory, but keep their slots for an attempt that still runs. */
+  readonly #outlasted = new Set<SagaRun>()
+  /** The ids of the sagas that have given up their slots, although their ends have not committed. */
+  readonly #ending = new Set<string>()
+  readonly shares: SlotShares
+  readonly slowStart: SlowStart
+  #onRemoved: (() => void)[] = []
+  /** True if the store may contain due sagas that the runner has not claimed. */
+  isBehind = false
+  readonly counts = { completed: 0, failed: 0, cancelled: 0, stuck: 0 }
+  /** For the history: the completed sagas, the retries and the sagas that gave up, by name. */
+  readonly countsByKind = new Map<string, { handled: number; retried: number; failed: number }>()
+
+  constructor(shares: SlotShares, slowStart: SlowStart) {
+    this.shares = shares
+    this.slowStart = slowStart
+  }
+
+  get size(): number {
+    return this.#held.size
+  }
+
+  get waiting(): number {
+    return this.#held.size + this.#outlasted.size - this.shares.active
+  }
+
+  roomFor(name: string): number {
+    return this.shares.roomFor(name)
+  }
+
+  count(name: string, outcome: 'handled' | 'retried' | 'failed'): void {
+    const counts = this.countsByKind.get(name) ?? { handled: 0, retried: 0, failed: 0 }
+    counts[outcome] += 1
+    this.countsByKind.set(name, counts)
+  }
+
+  has(id: string): boolean {
+    return this.#held.has(id)
+  }
+
+  /** True if the saga's row must stay marked as held. */
+  keeps(id: string): boolean {
+    return this.has(id) || [...this.#outlasted].some((run) => run.id === id)
+  }
+
+  /** Keeps a slot for a removed saga until `ended` resolves. */
+  async keepSlot(run: SagaRun, ended: Promise<void>): Promise<void> {
+    this.#outlasted.add(run)
+    this.shares.change(run.row.name, 1)
+    await ended
+    this.#outlasted.delete(run)
+    this.shares.change(run.row.name, -1)
+  }
+
+  get(id: string): SagaRun | undefined {
+    return this.#held.get(id)
+  }
+
+  all(): SagaRun[] {
+    return [...this.#held.values()]
+  }
+
+  of(name: string): SagaRun[] {
+    return this.all().filter((run) => run.row.name === name)
+  }
+
+  add(run: SagaRun): void {
+    this.#held.set(run.id, run)
+    this.slowStart.begun()
+    this.shares.change(run.row.name, 1)
+  }
+
+  /**
+   * Returns true if a saga may end without its slot. A crash repeats such jobs, so their number is limited. Otherwise a runner
+   * that can claim, but cannot record ends, would run a whole backlog.
+   */
+  admitEnd(id: string): boolean {
+    if (this.#ending.size >= this.shares.slots) return false
+    this.#ending.add(id)
+    return true
+  }
+
+  setIdle(name: string, idle: boolean): void {
+    this.shares.change(name, idle ? -1 : 1)
+    if (idle) this.slowStart.finished()
+  }
+
+  /**
+   * Removes a saga from memory. Returns false if it was already removed. `ended` is undefined if the saga was
+   * parked or dropped, for example because the runner lost its lease.
+   */
+  remove(run: SagaRun, ended: SagaEnd | undefined): boolean {
+    if (this.#held.get(run.id) !== run) return false
+    this.#held.delete(run.id)
+    this.#ending.delete(run.id)
+    run.writer.onBlocked = undefined
+    if (!run.idle) this.setIdle(run.row.name, true)
+    if (ended !== undefined) this.counts[ended.state] += 1
+    if (ended !== undefined && ended.state !== 'cancelled')
+      this.count(run.row.name, ended.state === 'completed' ? 'handled' : 'failed')
+    for (const resolve of this.#onRemoved.splice(0)) resolve()
+    return true
+  }
+
+  /** Resolves when these runs have left memory. */
+  async left(runs: readonly SagaRun[]): Promise<void> {
+    for (const run of runs)
+      while (this.#held.get(run.id) === run)
+        await new Promise<void>((resolve) => this.#onRemoved.push(resolve))
+  }
+}

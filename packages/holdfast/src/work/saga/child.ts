@@ -1,0 +1,151 @@
+import * as v from 'valibot'
+import { errorJson } from '../../core/error-record.ts'
+import { HoldfastError } from '../../core/errors/errors.ts'
+import { checkArguments } from '../../core/validation/arguments.ts'
+import { resolveOptions } from '../../core/validation/option-schemas.ts'
+import { WORK } from '../../core/validation/private-keys.ts'
+import type { Transaction } from '../../store/store.ts'
+import type { AnySaga, ChildOptions, ChildSaga } from '../definition/definition.ts'
+import { never } from '../replay/active-calls.ts'
+import type { BranchPosition, PositionedCall } from '../replay/branch-position.ts'
+import {
+  checkNames,
+  compensateFirst,
+  mayBegin,
+  PLAIN_DEFAULTS,
+  PlainSchema,
+  settledAs,
+  wrapCompensation,
+} from '../replay/perform.ts'
+import { NEVER_STARTED } from '../replay/restart/journal-tree.ts'
+import { removeFormerChild } from '../replay/restart/restart.ts'
+import type { SagaRun } from '../replay/work-run.ts'
+import { decodeOutput } from '../rows/job-result.ts'
+import { type CallRow, childOf, type NewSaga, type SagaEnd, STAGE } from '../rows/rows.ts'
+import { endOfChild, insertSignal } from '../rows/signals.ts'
+import { insertSagas } from '../rows/start-statements.ts'
+import { encodeSagaValue, hashValue } from '../rows/value.ts'
+import { wakeRunners } from '../start/local-runners.ts'
+import { prepareStart } from '../start/start.ts'
+import { type Child, reverseChild } from './reverse-child.ts'
+import { nextSignal } from './wait.ts'
+
+const Compensation = v.pick(PlainSchema, ['compensateRetry', 'compensateLater'])
+
+/** Starts a child saga in the same commit as the call's row. The child's end arrives as a signal. */
+export function callChild(
+  branch: BranchPosition,
+  name: string,
+  definition: ChildSaga<unknown, unknown>,
+  input: unknown,
+  options: ChildOptions<unknown, unknown> = {},
+): Promise<unknown> {
+  return branch.begin('child', name, async (call) => {
+    const { run } = branch
+    const { saga, owner } = definition?.[WORK] ?? {}
+    checkNames(`child "${name}"`, options, ['compensate', 'compensateRetry', 'compensateLater'])
+    const { compensate = !branch.forward, ...given } = options
+    const { compensateRetry, compensateLater } = resolveOptions(`child "${name}"`, Compensation, given)
+    checkArguments(
+      `child "${name}"`,
+      saga !== undefined || 'the child must be a result of hf.saga',
+      (saga?.options.debounce ?? saga?.options.uniqueKey) === undefined ||
+        'the child must not have debounce or uniqueKey',
+      owner === undefined ||
+        owner.store === run.env.store ||
+        run.env.dry ||
+        'the child must be defined with the same hf as its parent',
+      ['boolean', 'function'].includes(typeof compensate) || 'compensate must be a function or a boolean',
+    )
+    let { row } = call
+    const child = { ...childOf(run.row, call.step), isJob: saga?.kind === 'job' }
+    const reopens = compensate === true && !child.isJob // a job has no compensations of its own
+    const text = encodeSagaValue(`input of saga "${child.id}"`, input)
+    if (!branch.isSameInput(call, hashValue(text))) return never()
+    const instead = typeof compensate === 'function' ? wrapCompensation(compensate, input) : undefined
+    run.reversals.set(call.position, {
+      policy: compensateRetry,
+      timeoutMs: PLAIN_DEFAULTS.timeoutMs,
+      compensateLater,
+      lacksBarrier: false,
+      keepsResult: instead === undefined && !reopens,
+      phase: 'compensate',
+      compensate: async (...given) => instead?.(...given),
+      prepare: (row) => reverseChild(run, child, row, { reopens }),
+    })
+    row ??= await beginChild(branch, call, {
+      saga: saga as AnySaga,
+      id: child.id,
+      input,
+      inputHash: hashValue(text),
+    })
+    if (row.stage === STAGE.begun) row = await awaitEnd(branch, call, child, row)
+    if (row.outcome === 'done') return decodeOutput(child.id, row.result)
+    await compensateFirst(branch, call, [row])
+    throw branch.failure(row)
+  })
+}
+
+/** Records a refusal if the input is invalid, so that a replay does not depend on the schema. */
+async function beginChild(
+  branch: BranchPosition,
+  call: PositionedCall,
+  { saga, id, input, inputHash }: { saga: AnySaga; id: string; input: unknown; inputHash: string | null },
+): Promise<CallRow> {
+  const { run } = branch
+  let start: NewSaga | { readonly error: unknown }
+  try {
+    start = await prepareStart(run.env.store, saga, input, { id, parent: run.row })
+  } catch (error) {
+    start = { error }
+  }
+  await mayBegin(branch)
+  const row = branch.newRow(call, { inputHash })
+  if (!('error' in start)) {
+    run.put(row)
+    run.addStatement((tx) => startChild(tx, run, start))
+    await run.durable()
+    wakeRunners(run.env.store)
+    return row
+  }
+  if (!branch.forward)
+    return run.put({ ...settledAs(branch, row, 'refused', start.error), result: NEVER_STARTED })
+  run.stuck(start.error, undefined)
+  return never()
+}
+
+/** If the id is taken, the parent receives that as the failure of its child. */
+async function startChild(tx: Transaction, { row }: SagaRun, child: NewSaga): Promise<void> {
+  const epoch = child.retryId === null ? 0n : await removeFormerChild(tx, child)
+  if ((await insertSagas(tx, [{ ...child, epoch }])).size > 0) return
+  const error = new HoldfastError('SAGA_ID_TAKEN', {
+    sagaId: child.id,
+    reason: 'another saga already uses the id of this child saga',
+  })
+  const end: SagaEnd = { state: 'failed', output: NEVER_STARTED, reason: errorJson(error) }
+  const name = endOfChild(child.incarnation)
+  await insertSignal(tx, { sagaId: row.id, name, id: end.state, payload: JSON.stringify(end) })
+}
+
+async function awaitEnd(
+  branch: BranchPosition,
+  call: PositionedCall,
+  child: Child,
+  row: CallRow,
+): Promise<CallRow> {
+  const { run } = branch
+  if (run.env.dry) return never()
+  const signal = await nextSignal(branch, call, endOfChild(child.incarnation), null, {
+    for: 'child',
+    name: child.id,
+  }).catch((error: unknown) => {
+    run.put(settledAs(branch, row, 'failed', error))
+    throw error
+  })
+  const end = JSON.parse(signal?.payload as string) as SagaEnd
+  if (end.state === 'completed') return run.put({ ...settledAs(branch, row, 'done'), result: end.output })
+  // A saga has compensated its own effects, but a job keeps them.
+  const mayHaveEffect = child.isJob && end.output !== NEVER_STARTED
+  const { error, ...settled } = settledAs(branch, row, mayHaveEffect ? 'failed' : 'refused', undefined)
+  return run.put({ ...settled, result: end.output, error: end.reason ?? error })
+}

@@ -1,0 +1,51 @@
+import { toUuid } from '../../core/text/uuid.ts'
+import { decodeResult } from '../../core/validation/codec.ts'
+import { runAsReplayed } from '../../store/transaction/enclosing-scope.ts'
+import type { ForwardContext, SagaCode, SagaContext } from '../definition/definition.ts'
+import type { BranchPosition } from '../replay/branch-position.ts'
+import { callAll, callRace } from './branches.ts'
+import { callChild } from './child.ts'
+import { callMessage } from './message.ts'
+import { callHttp, callThrift } from './participant.ts'
+import { callPivot } from './pivot.ts'
+import { callPlainStep } from './step.ts'
+import { callTcc } from './tcc.ts'
+import { callTransaction } from './transaction.ts'
+import { callTwoPhase } from './two-phase.ts'
+import { callReceive, callSleep } from './wait.ts'
+
+const CALLS = {
+  step: callPlainStep,
+  transaction: callTransaction,
+  twoPhase: callTwoPhase,
+  tcc: callTcc,
+  http: callHttp,
+  thrift: callThrift,
+  message: callMessage,
+  child: callChild,
+  pivot: callPivot.bind(undefined, contextOf),
+  sleep: callSleep,
+  receive: callReceive,
+  all: callAll.bind(undefined, contextOf),
+  race: callRace.bind(undefined, contextOf),
+  patched: (branch: BranchPosition, id: string) => branch.patched(id),
+  now: (branch: BranchPosition) => branch.lastMs,
+  random: (branch: BranchPosition) => branch.draw('random').readUIntBE(0, 6) / 2 ** 48,
+  id: (branch: BranchPosition) => toUuid(branch.draw('id')),
+}
+
+/** Calls the code of a saga. */
+export async function callSaga(root: BranchPosition, code: SagaCode): Promise<unknown> {
+  return runAsReplayed(() => code(contextOf(root), decodeResult(root.run.row.input)))
+}
+
+/**
+ * Builds the `s` argument of a saga's code. See definition.ts for the types and guarantees of its methods.
+ */
+function contextOf(branch: BranchPosition): SagaContext & ForwardContext {
+  const context: Record<string, unknown> = { sagaId: branch.run.id }
+  for (const [name, call] of Object.entries(CALLS))
+    context[name] = (...given: never[]) =>
+      (call as (branch: BranchPosition, ...given: never[]) => unknown)(branch, ...given)
+  return context as unknown as SagaContext & ForwardContext
+}

@@ -1,0 +1,134 @@
+import { createHash } from 'node:crypto'
+import * as v from 'valibot'
+import { CONTEXT_HEADER } from '../../core/context/carrier.ts'
+import { HoldfastError } from '../../core/errors/errors.ts'
+import { checkArguments } from '../../core/validation/arguments.ts'
+import { encodeResult, reviveResult, TAGGED } from '../../core/validation/codec.ts'
+import { parseJsonOr } from '../../core/validation/json.ts'
+import { storedName } from '../../core/validation/option-schemas.ts'
+import type { Message } from '../../messaging/broker/broker.ts'
+import type { OutboundMessage } from '../../messaging/outbox/message.ts'
+import type { Transaction } from '../../store/store.ts'
+import type { AttemptPhase } from '../attempts/single-attempt.ts'
+import type { PositionedCall } from '../replay/branch-position.ts'
+import type { SagaRun } from '../replay/work-run.ts'
+import { insertReply } from '../rows/signals.ts'
+import { encodeSagaResult } from '../rows/value.ts'
+
+/** The headers of a saga's message, and of the reply to it. */
+export const MESSAGE_HEADERS = {
+  saga: 'holdfast-saga',
+  step: 'holdfast-step',
+  phase: 'holdfast-phase',
+  epoch: 'holdfast-epoch',
+  applied: 'holdfast-applied',
+  replyTopic: 'holdfast-reply-topic',
+} as const
+
+export interface MessageExtras {
+  readonly replyTopic?: string | undefined
+  /** See `StepCall`. */
+  readonly applied?: boolean
+}
+
+export function stepMessage(
+  run: SagaRun,
+  { step, row }: PositionedCall,
+  phase: AttemptPhase,
+  message: OutboundMessage,
+  { replyTopic, applied }: MessageExtras,
+): OutboundMessage {
+  const caller = row?.caller ?? run.identity
+  return {
+    ...message,
+    id: shortened(`${caller}/${step}:${phase}`),
+    headers: {
+      ...message.headers,
+      ...(run.row.context !== null && { [CONTEXT_HEADER]: run.row.context }),
+      ...(replyTopic !== undefined && { [MESSAGE_HEADERS.replyTopic]: replyTopic }),
+      ...(applied && { [MESSAGE_HEADERS.applied]: 'true' }),
+      [MESSAGE_HEADERS.saga]: caller,
+      [MESSAGE_HEADERS.step]: step,
+      [MESSAGE_HEADERS.phase]: phase,
+      [MESSAGE_HEADERS.epoch]: `${run.env.guard.epoch}`,
+    },
+  }
+}
+
+/** Returns the message key of the replies to a saga. */
+export function replyKey(caller: string): string {
+  return shortened(caller)
+}
+
+const NAME_MAX = 200
+
+/** Truncates a name to a length that brokers accept. A hash suffix keeps truncated names distinct. */
+function shortened(name: string): string {
+  if (name.length <= NAME_MAX) return name
+  const hash = createHash('sha256').update(name).digest('base64url')
+  return `${name.slice(0, NAME_MAX - hash.length - 1).toWellFormed()}~${hash}`
+}
+
+/** Returns the text that tells `replyMessage` where to reply, or undefined if the saga does not wait. */
+export function replyAddressOf(headers: Message['headers']): string | undefined {
+  const topic = headers[MESSAGE_HEADERS.replyTopic]
+  return topic && JSON.stringify([topic, headers[MESSAGE_HEADERS.saga], headers[MESSAGE_HEADERS.step]])
+}
+
+const ReplyAddress = v.tuple([storedName(), storedName(Number.POSITIVE_INFINITY), v.string()])
+
+/** @throws CONFIG_INVALID if `replyTo` is not a result of `replyAddressOf`; PAYLOAD_INVALID */
+export function replyMessage(replyTo: string, reply: unknown): OutboundMessage {
+  const address = parseJsonOr(replyTo, undefined)
+  checkArguments(
+    'replyToSaga',
+    v.is(ReplyAddress, address) || 'replyTo must come from the context of sagaHandler',
+  )
+  const [topic, saga, step] = address as v.InferOutput<typeof ReplyAddress>
+  const text = encodeResult('the reply', reply, 1_000_000)
+  return {
+    topic,
+    key: replyKey(saga),
+    payload: { type: 'reply', data: text === null ? undefined : JSON.parse(text) },
+    headers: { [MESSAGE_HEADERS.saga]: saga, [MESSAGE_HEADERS.step]: step, [TAGGED.header]: TAGGED.value },
+  }
+}
+
+/**
+ * Delivers a reply to its saga in the consumer's transaction. Duplicate replies are ignored. Returns false if
+ * the saga has no use for it, or does not exist in this store.
+ */
+export async function deliverReply(
+  tx: Transaction,
+  message: Pick<Message, 'headers' | 'id'> & { readonly payload: unknown; readonly publishedAtMs?: number },
+): Promise<boolean> {
+  const { saga, step } = readSagaHeaders('a reply to a saga', message.headers)
+  const { type, data } = (message.payload ?? {}) as { type?: unknown; data?: unknown }
+  checkArguments(
+    'a reply to a saga',
+    type === 'reply' || 'the payload must be { "type": "reply", "data": … }',
+  )
+  return insertReply(tx, saga, step, {
+    id: message.id,
+    sentAtMs: message.publishedAtMs,
+    payload: encodeSagaResult(
+      'a reply',
+      message.headers[TAGGED.header] === TAGGED.value ? reviveResult(data) : data,
+    ),
+  })
+}
+
+/** Replies reach a saga as signals with a reserved prefix. Operators must not send such signals. */
+export function isReply(signalName: string): boolean {
+  return signalName.startsWith('reply:')
+}
+
+function readSagaHeaders(subject: string, headers: Message['headers']): { saga: string; step: string } {
+  const saga = headers[MESSAGE_HEADERS.saga]
+  const step = headers[MESSAGE_HEADERS.step]
+  if (saga !== undefined && step !== undefined) return { saga, step }
+  throw new HoldfastError('CONFIG_INVALID', {
+    subject,
+    problems: [`the message must have the headers "${MESSAGE_HEADERS.saga}" and "${MESSAGE_HEADERS.step}"`],
+  })
+}

@@ -1,0 +1,87 @@
+import { resolveOptions } from '../../core/validation/option-schemas.ts'
+import { callStep } from '../../participant/http/call-step.ts'
+import type { StepCall } from '../../participant/step.ts'
+import { callThriftStep, TlsOption } from '../../participant/thrift/call-thrift-step.ts'
+import type { AttemptContext } from '../attempts/single-attempt.ts'
+import type { HttpCall, ThriftCall } from '../definition/definition.ts'
+import type { BranchPosition } from '../replay/branch-position.ts'
+import { commonSpec, perform } from '../replay/perform.ts'
+import { encodeSagaResult } from '../rows/value.ts'
+
+type Phase = Pick<StepCall, 'phase' | 'applied'>
+
+const SHARED = ['url', 'input', 'schema', 'compensate']
+const NAMES = { http: [...SHARED, 'headers', 'fetch'], thrift: [...SHARED, 'token', 'tls'] }
+
+export function callHttp(branch: BranchPosition, name: string, http: HttpCall<unknown>): Promise<unknown> {
+  return callParticipant(branch, 'http', name, http, sendHttp)
+}
+
+export function callThrift(
+  branch: BranchPosition,
+  name: string,
+  thrift: ThriftCall<unknown>,
+): Promise<unknown> {
+  return callParticipant(branch, 'thrift', name, thrift, sendThrift)
+}
+
+function callParticipant<Options extends HttpCall<unknown> | ThriftCall<unknown>>(
+  branch: BranchPosition,
+  kind: 'http' | 'thrift',
+  name: string,
+  options: Options,
+  send: (options: Options, phase: Phase, context: AttemptContext) => Promise<unknown>,
+): Promise<unknown> {
+  return branch.begin(kind, name, async (call) => {
+    const input = encodeSagaResult(`input of step "${name}"`, options.input)
+    const common = commonSpec(call.kind, name, options, input, NAMES[kind], 'boolean')
+    if ('tls' in options) resolveOptions(`step "${name}"`, TlsOption, { tls: options.tls })
+    return perform(branch, call, {
+      ...common,
+      attempt: (context) => send(options, { phase: 'do' }, context),
+      compensate: options.compensate
+        ? async (context, _result, { outcome }) => {
+            await send(options, { phase: 'compensate', applied: outcome === 'done' }, context)
+            return undefined
+          }
+        : undefined,
+    })
+  })
+}
+
+async function sendHttp(http: HttpCall<unknown>, phase: Phase, context: AttemptContext): Promise<unknown> {
+  const { url, headers, fetch } = http
+  const { result } = await callStep(url, {
+    ...attemptOf(http, phase, context),
+    headers: { ...headers, 'idempotency-key': context.idempotencyKey },
+    ...(fetch !== undefined && { fetch }),
+  })
+  return result
+}
+
+async function sendThrift(
+  thrift: ThriftCall<unknown>,
+  phase: Phase,
+  context: AttemptContext,
+): Promise<unknown> {
+  const { url, token, tls } = thrift
+  const { result } = await callThriftStep(url, { ...attemptOf(thrift, phase, context), token, tls })
+  return result
+}
+
+function attemptOf(
+  { input, schema, timeoutMs }: HttpCall<unknown> | ThriftCall<unknown>,
+  phase: Phase,
+  context: AttemptContext,
+) {
+  return {
+    saga: context.caller,
+    step: context.step,
+    ...phase,
+    epoch: context.epoch,
+    input: input ?? null,
+    signal: context.signal,
+    ...(schema !== undefined && { schema }),
+    ...(timeoutMs !== undefined && { timeoutMs }),
+  }
+}

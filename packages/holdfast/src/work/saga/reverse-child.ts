@@ -1,0 +1,93 @@
+/** Compensates a child saga for its parent. */
+
+import { sql } from '../../store/sql/sql.ts'
+import type { Store, Transaction } from '../../store/store.ts'
+import type { CompensationCause } from '../replay/cancellation.ts'
+import { neverAborted } from '../replay/compensate.ts'
+import { retryStatement } from '../replay/retry-statement.ts'
+import type { SagaRun } from '../replay/work-run.ts'
+import { insertDecision } from '../rows/call-statements.ts'
+import { decodeOutputIfKept } from '../rows/job-result.ts'
+import { type CallRow, JOB_CALL } from '../rows/rows.ts'
+import { cancelChild } from '../rows/signals.ts'
+import { isForward, type SagaState } from '../rows/states.ts'
+import { setWoken } from '../rows/wake-runners.ts'
+import { wakeRunners } from '../start/local-runners.ts'
+
+export interface Child {
+  readonly id: string
+  readonly incarnation: number
+  readonly isJob: boolean
+}
+
+/**
+ * Cancels the child and waits for it to end. If it has completed, `reopens` makes it run its own
+ * compensations. Otherwise its result is returned, for the parent's `compensate` function. Returns false if
+ * nothing remains to be compensated.
+ * @throws if the child is stuck or cannot be compensated. The parent then becomes stuck.
+ */
+export async function reverseChild(
+  run: SagaRun,
+  child: Child,
+  row: CallRow,
+  { reopens }: { readonly reopens: boolean },
+): Promise<false | { result: unknown }> {
+  if (row.outcome === 'done' && !reopens) return { result: decodeOutputIfKept(row.result) }
+  const { store } = run.env
+  const ask = async (description: string, work: (tx: Transaction) => Promise<unknown>): Promise<void> => {
+    await retryStatement(run, description, () => store.transaction(work))
+    wakeRunners(store)
+  }
+  for (let isCancelled = false; ; ) {
+    const { wakeCount } = run
+    const found = await retryStatement(run, 'read a child saga', () => readChild(store, child))
+    if (found === undefined && row.outcome === 'done')
+      throw new Error(
+        `saga "${child.id}" has completed but no longer exists; compensate it by hand, then skip this step`,
+      )
+    if (found === undefined || found.state === 'failed' || found.state === 'cancelled')
+      return remainsOf(child, found)
+    if (found.state === 'stuck')
+      throw new Error(`saga "${child.id}" is stuck; resolve that child saga, then retry its parent`)
+    if (found.state === 'completed') {
+      if (!reopens) return { result: decodeOutputIfKept(found.output) }
+      if (Number(found.pivots) > 0)
+        throw new Error(
+          `saga "${child.id}" has passed its pivot or confirmed a reservation; pass a compensate option to s.child, then retry`,
+        )
+      await ask('reopen a child saga', (tx) => reopen(tx, child))
+    } else if (isForward(found.state) && !isCancelled) {
+      isCancelled = true
+      await ask('cancel a child saga', (tx) => cancelChild(tx, child.id))
+    } else if (run.wakeCount === wakeCount)
+      await run.wait(undefined, { for: 'child', name: child.id }, neverAborted())
+  }
+}
+
+/** A saga that has failed has compensated itself. A job keeps whatever its attempts have done. */
+function remainsOf({ isJob }: Child, found?: { readonly effects: unknown }): false | { result: undefined } {
+  return isJob && Number(found?.effects) > 0 && { result: undefined }
+}
+
+async function readChild(store: Store, { id, incarnation }: Child) {
+  const [found] = await store.read<
+    { state: SagaState; output: string | null } & Record<'pivots' | 'effects', unknown>
+  >(
+    sql`select state, output, (select count(*) from ${store.table('saga_call')} as c where c.incarnation = s.incarnation
+        and kind in ('pivot', 'confirm') and outcome = 'done') as pivots,
+        (select count(*) from ${store.table('saga_call')} as c where c.incarnation = s.incarnation
+          and position = ${JOB_CALL.position} and outcome <> 'refused') as effects
+      from ${store.table('saga')} as s where id = ${id} and incarnation = ${incarnation}`,
+  )
+  return found
+}
+
+async function reopen(tx: Transaction, { id, incarnation }: Child): Promise<void> {
+  const error = { name: 'Parent', message: 'its parent has compensated it' }
+  const changed = await tx.execute(
+    sql`update ${tx.store.table('saga')} set phase = 'compensating', ended_at_ms = null, output = null, ${setWoken(tx.store)}, cancel = 1,
+      reason = ${JSON.stringify(error)} where id = ${id} and incarnation = ${incarnation} and phase = 'completed'`,
+  )
+  const cause: CompensationCause = { kind: 'cancelled', error: { ...error, headline: error.message } }
+  if (changed > 0) await insertDecision(tx, incarnation, JSON.stringify(cause))
+}

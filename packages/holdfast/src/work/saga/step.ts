@@ -1,0 +1,42 @@
+import { HoldfastError } from '../../core/errors/errors.ts'
+import { callFunction } from '../attempts/application-function.ts'
+import type { AttemptContext } from '../attempts/single-attempt.ts'
+import type { StepOptions } from '../definition/definition.ts'
+import type { BranchPosition } from '../replay/branch-position.ts'
+import { commonSpec, perform, wrapCompensation } from '../replay/perform.ts'
+import { encodeSagaResult } from '../rows/value.ts'
+
+type StepFunction = (context: AttemptContext & { input: unknown }) => unknown
+
+/** Implements both forms of `s.step`: `(name, work, options)` and `(name, input, work, options)`. */
+export function callPlainStep(
+  branch: BranchPosition,
+  name: string,
+  ...rest: readonly unknown[]
+): Promise<unknown> {
+  const declared = typeof rest[0] !== 'function'
+  const [input, work, options = {}] = (declared ? rest : [undefined, ...rest]) as [
+    unknown,
+    StepFunction,
+    StepOptions<unknown, unknown>?,
+  ]
+  return branch.begin('step', name, async (call) => {
+    if (typeof work !== 'function')
+      throw new HoldfastError('CONFIG_INVALID', {
+        subject: `step "${name}"`,
+        problems: ['the work must be a function'],
+      })
+    return perform(branch, call, {
+      ...commonSpec(
+        call.kind,
+        name,
+        options,
+        declared ? encodeSagaResult(`input of step "${name}"`, input) : null,
+        ['compensate'],
+      ),
+      lacksBarrier: true,
+      attempt: (context) => callFunction(declared ? { ...context, input } : (context as never), work),
+      compensate: wrapCompensation(options.compensate, input),
+    })
+  })
+}

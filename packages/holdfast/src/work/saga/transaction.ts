@@ -1,0 +1,161 @@
+import { checkArguments, isFunction } from '../../core/validation/arguments.ts'
+import { INTERNALS } from '../../core/validation/private-keys.ts'
+import { checkStepCall } from '../../participant/call-options.ts'
+import type { Participant } from '../../participant/participant.ts'
+import type { StepCall } from '../../participant/step.ts'
+import type { Supervisor } from '../../primitives/callback/run-application-code.ts'
+import { applicationTx } from '../../store/orm/application-tx.ts'
+import type { BegunTransaction, Store } from '../../store/store.ts'
+import { callFunction } from '../attempts/application-function.ts'
+import { type AttemptContext, laterContext } from '../attempts/single-attempt.ts'
+import type { TransactionStepOptions } from '../definition/definition.ts'
+import { staleEpochError } from '../journal/journal.ts'
+import { refusalOf, writeCall } from '../journal/journal-statements.ts'
+import type { BranchPosition } from '../replay/branch-position.ts'
+import { commitWithRow, readCall } from '../replay/commit-with-row.ts'
+import { finishedAs } from '../replay/compensate.ts'
+import { commonSpec, perform, RecordedByAttempt, settledAs } from '../replay/perform.ts'
+import { retryStatement } from '../replay/retry-statement.ts'
+import type { SagaRun } from '../replay/work-run.ts'
+import { type CallRow, STAGE } from '../rows/rows.ts'
+import { encodeSagaResult } from '../rows/value.ts'
+
+type TransactionFunction = (tx: BegunTransaction, context: AttemptContext) => Promise<unknown>
+
+/**
+ * Runs a transaction that takes effect exactly once. On the store of the saga's journal, the
+ * transaction commits together with the call's row. On any other store, a participant barrier detects
+ * duplicates.
+ */
+export function callTransaction(
+  branch: BranchPosition,
+  name: string,
+  given: (tx: unknown, context: AttemptContext) => unknown,
+  options: TransactionStepOptions<unknown, unknown> = {},
+): Promise<unknown> {
+  return branch.begin('transaction', name, async (call) => {
+    const { run } = branch
+    const store = options.on === undefined ? run.env.store : (options.on?.[INTERNALS]?.store as Store)
+    checkArguments(
+      `transaction "${name}"`,
+      isFunction('the work', given),
+      store !== undefined || 'on must be a result of holdfast(db)',
+    )
+    const work: TransactionFunction = (tx, context) =>
+      callFunction(context, (own) => given(applicationTx(tx), own))
+    const common = { ...commonSpec(call.kind, name, options, null, ['compensate', 'on']), stores: [store] }
+    const compensate =
+      options.compensate === undefined
+        ? undefined
+        : (result: unknown): TransactionFunction =>
+            (tx, context) =>
+              callFunction(laterContext(context, undefined, result), (own) =>
+                options.compensate?.(applicationTx(tx), own),
+              )
+    if (store !== run.env.store) {
+      const barrier = run.env.barriers.of(store, run.row.name)
+      return perform(branch, call, {
+        ...common,
+        attempt: (context, _row, supervisor) =>
+          throughBarrier(barrier, { phase: 'do' }, context, supervisor, () => work),
+        compensate:
+          compensate &&
+          (async (context, _result, { outcome }, supervisor) => {
+            await throughBarrier(
+              barrier,
+              { phase: 'compensate', applied: outcome === 'done' },
+              context,
+              supervisor,
+              compensate,
+            )
+            return undefined
+          }),
+      })
+    }
+    return perform(branch, call, {
+      ...common,
+      attempt: (context, row, supervisor) =>
+        withRow(run, context, supervisor, work, (value) => ({
+          ...settledAs(branch, run.calls.get(row.position) ?? row, 'done'),
+          result: encodeSagaResult(`result of step "${row.step}"`, value),
+          deliveryOrder: isAlone(run) ? run.timeline.nextOrder() : 0,
+        })),
+      close: (refused) => close(run, refused),
+      compensate:
+        compensate &&
+        (async (context, result, { position }, supervisor) => {
+          const recorded = await withRow(run, context, supervisor, compensate(result), () =>
+            finishedAs(run, position, 'compensated'),
+          )
+          return recorded.row
+        }),
+    })
+  })
+}
+
+/** True if no other outcome can be delivered before this call's, so that its row can include its number. */
+function isAlone(run: SagaRun): boolean {
+  return run.openCalls.size === 1 && run.timeline.isEmpty && run.writer.isDurable
+}
+
+/**
+ * Runs a phase through the barrier, so that it takes effect at most once. `workFor` receives the result that
+ * the barrier has stored for the step.
+ */
+async function throughBarrier(
+  barrier: Participant,
+  call: Pick<StepCall, 'phase' | 'applied'>,
+  context: AttemptContext,
+  supervisor: Supervisor,
+  workFor: (result: unknown) => TransactionFunction,
+): Promise<unknown> {
+  const { caller: saga, step, epoch, signal } = context
+  const stepCall = { ...call, saga, step, epoch }
+  checkStepCall(`transaction "${step}"`, stepCall)
+  const { result } = await barrier.transaction(
+    stepCall,
+    async (tx, { forward }) => {
+      const value = await supervisor.call([tx], () => workFor(forward)(tx, context))
+      return call.phase === 'do' ? value : undefined
+    },
+    { ...supervisor.limits, signal },
+  )
+  return result
+}
+
+/** Runs `work` and writes the call's journal row in one transaction. */
+async function withRow(
+  run: SagaRun,
+  context: AttemptContext,
+  supervisor: Supervisor,
+  work: TransactionFunction,
+  rowOf: (value: unknown) => CallRow,
+): Promise<RecordedByAttempt> {
+  const { position, stage } = rowOf(undefined)
+  const options = { ...supervisor.limits, signal: context.signal }
+  const row = await commitWithRow(
+    run,
+    { position, stage, mayExist: context.attempt > 1, options },
+    async (tx) => rowOf(await supervisor.call([tx], () => work(tx, context))),
+  )
+  return new RecordedByAttempt(row)
+}
+
+/**
+ * Records the call as refused, which prevents any attempt in flight from committing. If an attempt has
+ * already committed, returns that attempt's row instead.
+ */
+function close(run: SagaRun, refused: CallRow): Promise<CallRow> {
+  return retryStatement(run, 'find out how a transaction ended', async () => {
+    const author = { ...run.writer.author, premises: run.writer.premises }
+    const outcome = await run.env.store
+      .transaction((tx) => writeCall(tx, author, refused), { urgent: true })
+      .catch(refusalOf)
+    if (outcome === 'stale') run.lose(staleEpochError(run.writer.author))
+    if (outcome !== 'conflict') return refused
+    const stored = await readCall(run, refused.position)
+    if (stored === undefined || stored.stage < STAGE.settled)
+      throw new Error('the conflicting row has disappeared')
+    return stored
+  })
+}

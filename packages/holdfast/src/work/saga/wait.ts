@@ -1,0 +1,194 @@
+import * as v from 'valibot'
+import { recordError } from '../../core/error-record.ts'
+import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
+import { decodeResult } from '../../core/validation/codec.ts'
+import { delay, resolveOptions } from '../../core/validation/option-schemas.ts'
+import { checkSchema } from '../../core/validation/standard-schema.ts'
+import type { ReceiveOptions } from '../definition/definition.ts'
+import { type BranchPosition, isDelivered, type PositionedCall } from '../replay/branch-position.ts'
+import { mayBegin, settledAs } from '../replay/perform.ts'
+import { REPLAYED } from '../replay/timeline.ts'
+import type { SagaRun } from '../replay/work-run.ts'
+import { type CallRow, STAGE, WAIT_MAX_MS } from '../rows/rows.ts'
+import { noteRefusal, type Signal } from '../rows/signals.ts'
+import type { Wait } from '../rows/states.ts'
+import { standardSchema } from '../rows/value.ts'
+import { schemaOfSignal } from '../start/declared-signals.ts'
+
+const Sleep = v.object({ delay: delay(WAIT_MAX_MS) })
+export const ReplyWait = v.object({ timeoutMs: v.optional(delay(WAIT_MAX_MS)) })
+const Receive = v.object({ ...ReplyWait.entries, schema: v.optional(standardSchema) })
+
+/** Returns the time at which a wait ends. A time in the past would let its timer overtake earlier events. */
+export function endOfWait(startMs: number, length: number | Date): number {
+  return Math.ceil(Math.max(startMs, typeof length === 'number' ? startMs + length : length.getTime()))
+}
+
+export function waitTimeoutError({ beganAtMs }: CallRow, subject: string, length: number | Date = 0) {
+  return new HoldfastError('WAIT_TIMEOUT', { subject, timeoutMs: endOfWait(beganAtMs, length) - beganAtMs })
+}
+
+/** If a signal and a timer have the same time, the signal comes first. */
+const TIMER_RANK = 2 ** 52
+
+export function callSleep(branch: BranchPosition, name: string, length: number | Date): Promise<void> {
+  return branch.begin('sleep', name, async (call) => {
+    resolveOptions(`sleep "${name}"`, Sleep, { delay: length })
+    const { run, signal } = branch
+    if (isDelivered(call)) return
+    await (call.row === undefined ? mayBegin(branch, REPLAYED) : run.turn({ atMs: REPLAYED, signal }))
+    const row =
+      call.row ??
+      run.put(
+        branch.newRow(call, {
+          stage: STAGE.settled,
+          outcome: 'done',
+          dueAtMs: endOfWait(run.env.nowMs(), length),
+        }),
+      )
+    const untilMs = row.dueAtMs as number
+    while (untilMs > run.env.nowMs() && !run.promises.hasReturned)
+      await run.wait(untilMs, { for: 'timer', name: call.step }, signal)
+    if (!run.promises.hasReturned)
+      await run.turn({ atMs: untilMs, rank: TIMER_RANK + row.beginOrder, isTimer: true, signal })
+    if (run.promises.hasReturned) await untilAborted(run, signal)
+  })
+}
+
+/**
+ * Holds a sleep or a receive while its saga, which has returned, waits for its open steps. The abort comes after them, because no
+ * call runs after an abort.
+ */
+async function untilAborted(run: SagaRun, signal: AbortSignal): Promise<never> {
+  for (;;) await run.wait(undefined, undefined, signal)
+}
+
+export function callReceive(
+  branch: BranchPosition,
+  name: string,
+  options: ReceiveOptions<unknown> = {},
+): Promise<unknown> {
+  return branch.begin('receive', name, async (call) => {
+    const { run } = branch
+    const declared = schemaOfSignal('s.receive', run.env.definition.options.signals, name)
+    const { timeoutMs, schema = declared } = resolveOptions(`receive "${name}"`, Receive, options)
+    let { row } = call
+    if (row?.stage !== STAGE.settled) {
+      await mayBegin(branch, REPLAYED)
+      const dueAtMs = timeoutMs === undefined ? null : endOfWait(run.env.nowMs(), timeoutMs)
+      row ??= timeoutMs === undefined ? branch.newRow(call, {}) : run.put(branch.newRow(call, { dueAtMs }))
+      const signal = await nextValidSignal(branch, call, name, row.dueAtMs, schema)
+      row =
+        signal === undefined
+          ? run.put(settledAs(branch, row, 'refused', waitTimeoutError(row, `"${name}"`, timeoutMs)))
+          : run.put({
+              ...settledAs(branch, row, 'done'),
+              inputHash: signal.key,
+              result: signal.payload,
+            })
+    }
+    return received(row, `"${name}"`, { schema, timeoutMs })
+  })
+}
+
+/** A malformed signal is set aside only for this call, because the code of a newer worker may accept it. */
+async function nextValidSignal(
+  branch: BranchPosition,
+  call: PositionedCall,
+  name: string,
+  untilMs: number | null,
+  schema: ReceiveOptions<unknown>['schema'],
+): Promise<Signal | undefined> {
+  const { run } = branch
+  const setAside = new Set<string>()
+  for (;;) {
+    const signal = await nextSignal(branch, call, name, untilMs, undefined, setAside)
+    if (signal === undefined || schema === undefined) return signal
+    try {
+      await checkSchema(`"${name}"`, schema, decodeResult(signal.payload))
+      return signal
+    } catch (error) {
+      setAside.add(signal.key)
+      run.mailbox.putBack(signal.key, call.position)
+      run.wake()
+      // Any other error comes from the application's schema, and may quote the payload.
+      const reason = isHoldfastError(error, 'PAYLOAD_INVALID')
+        ? recordError(error).message
+        : 'the schema has thrown an error'
+      run.addStatement(async (tx) => {
+        if ((await noteRefusal(tx, signal, reason)) > 0)
+          run.env.log.warn('a malformed signal was set aside; the saga keeps waiting', {
+            saga: run.id,
+            signal: name,
+            error,
+          })
+      })
+    }
+  }
+}
+
+/**
+ * Waits for the next signal with this name, and for its turn on the timeline. Returns undefined if no signal
+ * was sent by `untilMs`.
+ */
+export async function nextSignal(
+  { run, signal: closed }: BranchPosition,
+  call: PositionedCall,
+  name: string,
+  untilMs: number | null,
+  wait: Wait = { for: 'signal', name },
+  setAside?: ReadonlySet<string>,
+): Promise<Signal | undefined> {
+  const { mailbox } = run
+  const isOver = (): boolean => untilMs !== null && untilMs <= run.env.nowMs()
+  // The runner only estimates the store's clock, so a signal that is already here can seem to be late.
+  const early = call.row === undefined || !isOver() ? mailbox.peek(name, setAside) : undefined
+  const inTime = (): Signal | undefined => {
+    const signal = mailbox.peek(name, setAside)
+    return signal === early || !isOver() || Number(signal?.sentAtMs) <= Number(untilMs) ? signal : undefined
+  }
+  const isHeldBack = (): boolean => wait.for === 'signal' && run.promises.hasReturned
+  await run.mayBegin(REPLAYED, closed)
+  mailbox.waiters += 1
+  try {
+    for (;;) {
+      closed.throwIfAborted()
+      if (isHeldBack()) await untilAborted(run, closed)
+      const signal = inTime()
+      if (signal === undefined && !isOver()) {
+        await run.wait(untilMs ?? undefined, wait, closed)
+        continue
+      }
+      const event =
+        signal === undefined
+          ? {
+              atMs: Number(untilMs),
+              rank: TIMER_RANK + (run.calls.get(call.position)?.beginOrder ?? 0),
+              isTimer: true,
+            }
+          : { atMs: signal.sentAtMs, rank: signal.number }
+      await run.turn({ ...event, signal: closed })
+      // Another call may have taken the signal, or the timeline may have found an earlier one.
+      const next = signal === undefined ? inTime() : mailbox.peek(name, setAside)
+      if (closed.aborted || isHeldBack() || next !== signal) continue
+      if (signal !== undefined) mailbox.receive(signal.key, call.position)
+      return signal
+    }
+  } finally {
+    mailbox.waiters -= 1
+  }
+}
+
+/** @throws WAIT_TIMEOUT, PAYLOAD_INVALID */
+export function received(
+  row: CallRow,
+  what: string,
+  {
+    schema,
+    timeoutMs,
+  }: { readonly [Name in keyof ReceiveOptions<unknown>]: ReceiveOptions<unknown>[Name] | undefined },
+): unknown {
+  if (row.outcome !== 'done') throw waitTimeoutError(row, what, timeoutMs)
+  const payload = decodeResult(row.result)
+  return schema === undefined ? payload : checkSchema(what, schema, payload)
+}

@@ -1,0 +1,193 @@
+/**
+ * Keeps the rows of the schedules that the code declares up to date. due-schedules.ts starts their runs.
+ *
+ * - During a deploy, processes disagree about the expression. Each adds itself to the row's `runners`, and the
+ *   newest version with a live runner applies. If the last writer won, an old process that restarts would undo
+ *   the deploy. If both applied, a mailing that was moved would be sent twice.
+ * - A runner touches its schedules only while it is live. Otherwise an older version would take them back
+ *   each time, and both would apply.
+ * - A version begins when it takes over. Its earlier ticks were not missed, so they do not run.
+ */
+import { isPermanent } from '../../core/errors/errors.ts'
+import { Wakeup } from '../../core/time/wakeup.ts'
+import { checkArguments } from '../../core/validation/arguments.ts'
+import type { Life } from '../../primitives/worker/background.ts'
+import type { Store, Transaction } from '../../store/store.ts'
+import type { AnySaga } from '../definition/definition.ts'
+import {
+  liveRunners,
+  lockSchedule,
+  readScheduleRows,
+  type ScheduleRow,
+  type ScheduleRunner,
+  type ScheduleVersion,
+  writeSchedule,
+} from './schedule-rows.ts'
+
+/** A saga that starts on a schedule. Each scheduled time is called a tick. */
+export interface DeclaredSchedule {
+  /** The schedule's name, which must be unique in the database. It is the prefix of the sagas' ids. */
+  readonly name: string
+  /** A cron expression with five or six fields, or a shortcut such as `@daily`. */
+  readonly cron: string
+  /** An IANA time zone, such as `Europe/Berlin`. Default: UTC. */
+  readonly timezone?: string | undefined
+  /** The saga receives the tick as its input. */
+  readonly saga: AnySaga
+  /** True if the saga only runs the schedule's function, as the transaction `run`. */
+  readonly isFunction?: boolean
+}
+
+interface OwnRunner {
+  /** True while the other runners count this one as live. */
+  isLive(): boolean
+  /** Called when a row has changed, and when `isReady` becomes true. */
+  onChanged(): void
+}
+
+/** The rows are read once for this many polls of the runner: each second by default. */
+const POLLS_PER_READ = 5
+
+/** The schedules of one runner. They share one read. */
+export class DeclaredSchedules {
+  /** True once the store knows all schedules of this runner. */
+  isReady: boolean
+  readonly #store: Store
+  readonly #all: readonly OwnSchedule[]
+  readonly #intervalMs: number
+  readonly #becameLive = new Wakeup()
+
+  constructor(
+    store: Store,
+    options: { readonly schedules: readonly DeclaredSchedule[]; readonly pollIntervalMs: number },
+    owner: string,
+  ) {
+    this.#store = store
+    this.#all = options.schedules.map((schedule) => new OwnSchedule(store, schedule, owner))
+    this.#intervalMs = Math.min(60_000, options.pollIntervalMs * POLLS_PER_READ)
+    this.isReady = this.#all.length === 0
+  }
+
+  runnerBecameLive(): void {
+    this.#becameLive.notify()
+  }
+
+  async run(life: Life, runner: OwnRunner): Promise<void> {
+    const { clock, stopping } = life
+    const declaring = life.activity('declare the schedules')
+    while (this.#all.length > 0 && !stopping.aborted) {
+      if (!runner.isLive()) {
+        await this.#becameLive.wait(this.#intervalMs, stopping)
+        continue
+      }
+      let waitMs = this.#intervalMs
+      try {
+        const hasChanged = await this.#visitAll(stopping)
+        declaring.succeeded()
+        const wasReady = this.isReady
+        this.isReady = true
+        if (hasChanged || !wasReady) runner.onChanged()
+      } catch (error) {
+        if (stopping.aborted) return
+        if (isPermanent(error)) throw error
+        waitMs = declaring.failed(error)
+      }
+      await clock.sleep(waitMs, stopping).catch(() => {})
+    }
+  }
+
+  /** Returns true if a row has changed. */
+  async #visitAll(signal: AbortSignal): Promise<boolean> {
+    const rows = await readScheduleRows(
+      this.#store,
+      this.#all.map(({ name }) => name),
+    )
+    let hasChanged = false
+    for (const own of this.#all) {
+      const seen = rows.find(({ name }) => name === own.name)
+      if (await own.visit(seen, signal)) hasChanged = true
+    }
+    return hasChanged
+  }
+}
+
+class OwnSchedule {
+  readonly name: string
+  readonly #store: Store
+  readonly #version: ScheduleVersion
+  readonly #me: ScheduleRunner
+  /** The time of the last visit. If this version takes over again, it runs a tick that has passed since then. */
+  #visitedAtMs: number | undefined
+
+  constructor(store: Store, schedule: DeclaredSchedule, owner: string) {
+    this.name = schedule.name
+    this.#store = store
+    this.#version = versionOf(schedule)
+    this.#me = { ...this.#version, owner, isFunction: schedule.isFunction }
+  }
+
+  /** Declares the schedule if `seen` calls for that. Returns whether it did. */
+  async visit(seen: ScheduleRow | undefined, signal: AbortSignal): Promise<boolean> {
+    const isCurrent = seen !== undefined && !(await this.#needsWrite(seen))
+    const options = { isolation: 'read-committed', urgent: true, signal } as const
+    const { nowMs } = isCurrent ? seen : await this.#store.transaction((tx) => this.#declare(tx), options)
+    this.#visitedAtMs = nowMs
+    return !isCurrent
+  }
+
+  async #needsWrite(row: ScheduleRow): Promise<boolean> {
+    return !this.#isListed(row) || (!isSameVersion(this.#me, row) && !(await this.#isSuperseded(row)))
+  }
+
+  async #declare(tx: Transaction): Promise<ScheduleRow> {
+    const me = this.#me
+    let row = await lockSchedule(tx, this.name, me)
+    checkArguments(
+      `schedule "${this.name}"`,
+      row.isDeclared || `a schedule of "${row.saga}" already has this name`,
+    )
+    if (!this.#isListed(row)) {
+      const live = await liveRunners(this.#store, row.runners, tx)
+      const same = live.findIndex((runner) => isSameVersion(runner, me))
+      row = { ...row, runners: live.toSpliced(same < 0 ? live.length : same, 0, me) }
+    }
+    if (!isSameVersion(me, row) && !(await this.#isSuperseded(row, tx))) {
+      const beginsAtMs = hasSameTicks(me, row) ? 0 : (this.#visitedAtMs ?? row.nowMs)
+      row = { ...row, ...this.#version, lastTickMs: Math.max(row.lastTickMs, beginsAtMs) }
+    }
+    await writeSchedule(tx, row)
+    return row
+  }
+
+  #isListed({ runners }: ScheduleRow): boolean {
+    return runners.some(({ owner }) => owner === this.#me.owner)
+  }
+
+  async #isSuperseded({ runners }: ScheduleRow, tx?: Transaction): Promise<boolean> {
+    const newer = runners.slice(runners.findLastIndex((runner) => isSameVersion(runner, this.#me)) + 1)
+    return (await liveRunners(this.#store, newer, tx)).length > 0
+  }
+}
+
+/** Returns the versions of those of `schedules` that start this kind of saga. */
+export function versionsFor(saga: AnySaga, schedules: readonly DeclaredSchedule[]) {
+  return schedules.flatMap((one) =>
+    one.saga.name === saga.name ? { name: one.name, ...versionOf(one) } : [],
+  )
+}
+
+export function isStoredAs(schedule: DeclaredSchedule, row: ScheduleRow): boolean {
+  return row.name === schedule.name && isSameVersion(versionOf(schedule), row) && row.lastTickMs <= row.nowMs
+}
+
+function versionOf({ cron, timezone = 'UTC', saga }: DeclaredSchedule): ScheduleVersion {
+  return { cron, timezone, saga: saga.name }
+}
+
+function hasSameTicks(a: ScheduleVersion, b: ScheduleVersion): boolean {
+  return a.cron === b.cron && a.timezone === b.timezone
+}
+
+function isSameVersion(a: ScheduleVersion, b: ScheduleVersion): boolean {
+  return hasSameTicks(a, b) && a.saga === b.saga
+}

@@ -1,0 +1,196 @@
+/**
+ * The statements on `saga_schedule`, which has one row per schedule. The code declares a schedule with `hf.cron`
+ * (schedules/declared-schedules.ts), or the application sets it at run time (set-schedule.ts). schedules/due-schedules.ts
+ * starts the runs of both.
+ */
+
+import { HoldfastError } from '../../core/errors/errors.ts'
+import { constantLimit } from '../../store/sql/planner.ts'
+import { type Sql, sql } from '../../store/sql/sql.ts'
+import type { Store, Transaction } from '../../store/store.ts'
+import { isKindPaused } from '../rows/can-run.ts'
+import { currentState } from '../rows/current-state.ts'
+import { liveRunnersFrom } from '../rows/holders.ts'
+import { isInFlight, type SagaState } from '../rows/states.ts'
+import { IS_ARMED, IS_IN_FLIGHT } from '../rows/tables.ts'
+import { nextTick } from './ticks.ts'
+
+/** A schedule as one version of the application defines it. */
+export interface ScheduleVersion {
+  readonly cron: string
+  readonly timezone: string
+  readonly saga: string
+}
+
+export interface ScheduleRunner extends ScheduleVersion {
+  /** The name of the runner's lease. */
+  readonly owner: string
+  /** As in `DeclaredSchedule`. It lets an operator end a run without the code. */
+  readonly isFunction?: boolean | undefined
+}
+
+export interface ScheduleRow extends ScheduleVersion {
+  readonly name: string
+  /** Only later ticks can run. */
+  readonly lastTickMs: number
+  /** The runners that have declared the schedule, with the newest version last. Some may have stopped. */
+  readonly runners: readonly ScheduleRunner[]
+  /** The latest run, unless its saga was deleted. */
+  readonly run: { readonly id: string; readonly state: SagaState } | null
+  /** When an operator asked for a run that has not started yet. */
+  readonly requestedAtMs: number | null
+  /** True if an operator has paused the schedule, or its kind of saga. */
+  readonly isPaused: boolean
+  /** False if the application has set the schedule at run time. */
+  readonly isDeclared: boolean
+  readonly nowMs: number
+}
+
+interface StoredSchedule
+  extends Record<'name' | 'cron' | 'timezone' | 'saga_name' | 'runners' | 'run_id', string>,
+    Record<'last_tick_ms' | 'requested_at_ms' | 'is_paused' | 'is_declared' | 'now_ms', unknown> {
+  readonly state: SagaState | null
+}
+
+export function runIdOf(name: string, tick: Date): string {
+  return `${name}@${tick.toISOString()}`
+}
+
+/** The inverse of `runIdOf`. */
+export function parseRunId(id: string): { readonly name: string; readonly atMs: number } | undefined {
+  const [, name, tick = ''] = /^(.*)@([\d-]+T[\d:.]+Z)$/s.exec(id) ?? []
+  return name === undefined ? undefined : { name, atMs: Date.parse(tick) }
+}
+
+/** How many of the latest runs `selectOpenRun` examines. Only an operator's retry makes any but the last one unfinished. */
+const RUNS_SEARCHED = 100
+
+/**
+ * Selects the id of an unfinished run, for a schedule that is created. It may have existed before, and its last run may go on.
+ * In every collation, the range of the primary key includes the ids of these runs, but it can include other ids too.
+ */
+export function selectOpenRun({ table }: Store, name: string): Sql {
+  const prefix = sql`cast(${`${name}@`} as text)`
+  const tickLength = sql.raw(String(new Date(0).toISOString().length))
+  return sql`(select id from (select id, phase from ${table('saga')} where id between ${`${name}@0`} and ${`${name}@9999`}
+      and substr(id, 1, length(${prefix})) = ${prefix} and length(id) = length(${prefix}) + ${tickLength}
+      order by id desc ${constantLimit(RUNS_SEARCHED)}) as runs where ${IS_IN_FLIGHT} limit 1)`
+}
+
+/** True if the latest run has neither ended nor given up. */
+export function hasOpenRun({ run }: ScheduleRow): boolean {
+  return run !== null && isInFlight(run.state)
+}
+
+/** Reads the named schedules. */
+export function readScheduleRows(
+  store: Store,
+  names: readonly string[],
+  tx?: Transaction,
+): Promise<ScheduleRow[]> {
+  return selectSchedules(store, sql`${store.dialect.isOneOf(sql`name`, 'text', names)} order by name`, tx)
+}
+
+/** `selection` is a condition on the alias `c`. It can end with ORDER BY and LIMIT. */
+export async function selectSchedules(
+  store: Store,
+  selection: Sql,
+  tx?: Transaction,
+): Promise<ScheduleRow[]> {
+  const { dialect, table } = store
+  const select = sql`select name, cron, timezone, saga_name, runners, run_id, last_tick_ms, requested_at_ms, is_declared,
+      ${dialect.nowMs} as now_ms, (select ${currentState(store)} from ${table('saga')} as s where id = c.run_id) as state,
+      case when paused_by is not null or ${isKindPaused(store, sql`c.saga_name`)} then 1 else 0 end as is_paused
+    from ${table('saga_schedule')} as c where ${selection}`
+  const rows = await (tx ? tx.query<StoredSchedule>(select) : store.read<StoredSchedule>(select))
+  return rows.map((row) => ({
+    name: row.name,
+    cron: row.cron,
+    timezone: row.timezone,
+    saga: row.saga_name,
+    lastTickMs: Number(row.last_tick_ms),
+    runners: JSON.parse(row.runners),
+    run: row.state === null ? null : { id: row.run_id, state: row.state },
+    requestedAtMs: row.requested_at_ms === null ? null : Number(row.requested_at_ms),
+    isPaused: Number(row.is_paused) === 1,
+    isDeclared: Number(row.is_declared) === 1,
+    nowMs: Number(row.now_ms),
+  }))
+}
+
+/** Locks the row until COMMIT. Creates it if necessary: a new schedule begins now. */
+export async function lockSchedule(
+  tx: Transaction,
+  name: string,
+  { cron, timezone, saga }: ScheduleVersion,
+): Promise<ScheduleRow> {
+  const { dialect, table } = tx.store
+  await tx.query(
+    sql`insert into ${table('saga_schedule')} as c (name, last_tick_ms, cron, timezone, saga_name, run_id)
+      values (${name}, ${dialect.nowMs}, ${cron}, ${timezone}, ${saga}, ${selectOpenRun(tx.store, name)}) on conflict (name) do update set cron = c.cron returning name`,
+  )
+  return (await readScheduleRows(tx.store, [name], tx))[0] as ScheduleRow
+}
+
+/** Needs the lock of `lockSchedule`. */
+export async function writeSchedule(tx: Transaction, row: ScheduleRow): Promise<void> {
+  await tx.execute(
+    sql`update ${tx.store.table('saga_schedule')} set cron = ${row.cron}, timezone = ${row.timezone}, saga_name = ${row.saga},
+        last_tick_ms = ${row.lastTickMs}, runners = ${JSON.stringify(row.runners)}, run_id = ${row.run?.id ?? null},
+        requested_at_ms = ${row.requestedAtMs}, next_at_ms = ${nextAtMsOf(row)}
+      where name = ${row.name}`,
+  )
+}
+
+/** Returns the time at which the next run is due, or null if the expression has no further tick. */
+export function nextAtMsOf(
+  row: Pick<ScheduleRow, 'cron' | 'timezone' | 'lastTickMs' | 'requestedAtMs'>,
+): number | null {
+  return row.requestedAtMs ?? nextTick(row.cron, row.timezone, new Date(row.lastTickMs))?.getTime() ?? null
+}
+
+/**
+ * Returns the SQL after FROM for the schedules of one kind whose next run can start, as `c`. A declared schedule runs only
+ * in the processes that declare its current version.
+ */
+export function dueSchedulesFrom(
+  store: Store,
+  saga: string,
+  declared: readonly (ScheduleVersion & { readonly name: string })[],
+): Sql {
+  const { table, dialect } = store
+  const versions = declared.map(({ name, cron, timezone }) => `${name}\n${cron}\n${timezone}`)
+  const version = sql`(name || ${'\n'} || cron || ${'\n'} || timezone)`
+  return sql`${table('saga_schedule')} as c where saga_name = ${saga} and ${IS_ARMED} and next_at_ms <= (select ${dialect.nowMs})
+    and (is_declared = 0 or ${dialect.isOneOf(version, 'text', versions)})
+    and (select ${IS_IN_FLIGHT} from ${table('saga')} where id = c.run_id) is not true`
+}
+
+/** Returns the runners that have neither stopped nor lost their leases. */
+export async function liveRunners(
+  store: Store,
+  runners: readonly ScheduleRunner[],
+  tx?: Transaction,
+): Promise<ScheduleRunner[]> {
+  if (runners.length === 0) return []
+  const names = runners.map(({ saga }) => saga)
+  const select = sql`select r.owner as name from ${liveRunnersFrom(store)} and ${store.dialect.isOneOf(sql`r.name`, 'text', names)}`
+  const members = await (tx ? tx.query<{ name: string }>(select) : store.read<{ name: string }>(select))
+  return runners.filter(({ owner }) => members.some(({ name }) => name === owner))
+}
+
+/**
+ * Call it before an operator continues a saga that gave up. The run of a schedule becomes its open run again.
+ * @throws SAGA_STATE if the schedule has another unfinished run
+ */
+export async function reopenRun(tx: Transaction, id: string): Promise<void> {
+  const name = parseRunId(id)?.name
+  const [found] = name === undefined ? [] : await readScheduleRows(tx.store, [name], tx)
+  if (found === undefined) return
+  const row = await lockSchedule(tx, found.name, found)
+  if (hasOpenRun(row) && row.run?.id !== id)
+    throw new HoldfastError('SAGA_STATE', {
+      reason: `the schedule "${name}" has the unfinished run "${row.run?.id}"; try again when that run has ended`,
+    })
+  await writeSchedule(tx, { ...row, run: { id, state: 'queued' } })
+}

@@ -1,0 +1,36 @@
+/** A saga can declare its signals. A misspelled name would otherwise be stored, and never received. */
+import { checkArguments, show } from '../../core/validation/arguments.ts'
+import { checkSchema, type StandardSchemaV1 } from '../../core/validation/standard-schema.ts'
+import type { SignalSchemas } from '../definition/definition.ts'
+
+/**
+ * Returns undefined if the saga declares no signals.
+ * @throws CONFIG_INVALID if it declares only others
+ */
+export function schemaOfSignal(
+  call: string,
+  signals: SignalSchemas | undefined,
+  name: string,
+): StandardSchemaV1 | undefined {
+  if (signals === undefined) return undefined
+  checkArguments(
+    call,
+    Object.hasOwn(signals, name) ||
+      `the saga has no signal ${show(name)} (known: ${Object.keys(signals).join(', ') || 'none'})`,
+  )
+  return signals[name]
+}
+
+/**
+ * Checks a signal before it is sent. The payload is stored as it was given, so that only `receive` applies the schema's transformations.
+ * @throws CONFIG_INVALID or PAYLOAD_INVALID
+ */
+export async function checkSignal(
+  call: string,
+  signals: SignalSchemas | undefined,
+  name: string,
+  payload: unknown,
+): Promise<void> {
+  const schema = schemaOfSignal(call, signals, name)
+  if (schema !== undefined) await checkSchema(`signal "${name}"`, schema, payload)
+}

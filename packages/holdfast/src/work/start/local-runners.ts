@@ -1,0 +1,42 @@
+import type { Store } from '../../store/store.ts'
+import type { Guard } from '../journal/journal-statements.ts'
+import type { NewSaga } from '../rows/rows.ts'
+
+/** Direct access to a runner in this process, so that sagas started here do not wait for a poll. */
+export interface LocalRunner {
+  /** Returns the guard for a new saga of this kind, or undefined if the runner cannot start one now. */
+  holds(name: string): Guard | undefined
+  /** Like `holds`, but returns undefined if the saga must wait for a claim. */
+  room(name: string): Guard | undefined
+  /**
+   * Starts the saga with the journal's next commit, and runs it if the runner has capacity. Other results:
+   * - `exists`: a saga with this id already exists.
+   * - `rejected`: nothing was written, so the caller falls back to a transaction.
+   * - `unknown`: the lease expired before the store replied.
+   */
+  startSaga(saga: NewSaga, guard: Guard): Promise<'started' | 'exists' | 'rejected' | 'unknown'>
+  /** Offers a new saga to the runner. Call it after the saga's row has committed. */
+  offer(saga: NewSaga, guard: Guard): void
+  /** Polls without a delay. */
+  wake(): void
+  /** True if the runner has this saga in memory. */
+  has(id: string): boolean
+}
+
+const runners = new WeakMap<Store, Set<LocalRunner>>()
+
+/** Registers a runner for the store. Returns a function that unregisters the runner. */
+export function addRunner(store: Store, runner: LocalRunner): () => void {
+  const list = runners.get(store) ?? new Set()
+  runners.set(store, list)
+  list.add(runner)
+  return () => void list.delete(runner)
+}
+
+export function runnersOf(store: Store): Iterable<LocalRunner> {
+  return runners.get(store) ?? []
+}
+
+export function wakeRunners(store: Store): void {
+  for (const runner of runnersOf(store)) runner.wake()
+}

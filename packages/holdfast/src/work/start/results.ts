@@ -1,0 +1,134 @@
+/** Waits for sagas to end. All callers on one store share one poll. */
+import { asBackgroundWork } from '../../core/diagnostics/channels.ts'
+import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
+import { Wakeup } from '../../core/time/wakeup.ts'
+import { sql } from '../../store/sql/sql.ts'
+import type { Store } from '../../store/store.ts'
+import type { SagaEnd } from '../rows/rows.ts'
+import { isInFlight } from '../rows/states.ts'
+import { IS_IN_FLIGHT } from '../rows/tables.ts'
+import { runnersOf } from './local-runners.ts'
+
+/** The interval grows while no new caller arrives. */
+const POLL_MS = { first: 10, longest: 250 }
+const IDS_MAX = 10_000
+/** A saga outlasts a restart or a failover of its database, so its callers wait through one. */
+const OUTAGE_MAX_MS = 30_000
+const OUTAGE_CODES: ReadonlySet<string> = new Set(['STORE_UNAVAILABLE', 'STORE_BUSY', 'TRANSACTION_TIMEOUT'])
+
+interface Caller {
+  /** The name that the saga must have, until a poll has checked it. */
+  expectedName: string | undefined
+  resolve(end: SagaEnd): void
+  reject(error: unknown): void
+}
+
+const polls = new WeakMap<Store, ResultPoll>()
+
+/**
+ * Resolves when the saga has ended or is stuck.
+ * @throws SAGA_NOT_FOUND, the error of a poll that keeps failing, the signal's reason
+ */
+export function awaitResult(
+  store: Store,
+  id: string,
+  signal: AbortSignal | undefined,
+  expectedName?: string,
+): Promise<SagaEnd> {
+  const poll = polls.get(store) ?? new ResultPoll(store)
+  polls.set(store, poll)
+  return poll.wait(id, signal, expectedName)
+}
+
+/** A runner in this process reports the end of a saga, so that its callers need no poll. */
+export function announceResult(store: Store, id: string, end: SagaEnd): void {
+  for (const caller of polls.get(store)?.callers.get(id) ?? [])
+    if (caller.expectedName === undefined) caller.resolve(end)
+}
+
+class ResultPoll {
+  readonly callers = new Map<string, Set<Caller>>()
+  readonly #store: Store
+  readonly #wakeup = new Wakeup()
+  #isRunning = false
+  #intervalMs = POLL_MS.first
+  #outageStartMs: number | undefined
+
+  constructor(store: Store) {
+    this.#store = store
+  }
+
+  wait(id: string, signal: AbortSignal | undefined, expectedName?: string): Promise<SagaEnd> {
+    return new Promise((resolve, reject) => {
+      const callers = this.callers.get(id) ?? new Set()
+      const leaving =
+        <T>(settle: (value: T) => void) =>
+        (value: T): void => {
+          signal?.removeEventListener('abort', onAbort)
+          if (callers.delete(caller) && callers.size === 0) this.callers.delete(id)
+          if (this.callers.size === 0) this.#wakeup.notify() // lets the process exit
+          settle(value)
+        }
+      const caller: Caller = { expectedName, resolve: leaving(resolve), reject: leaving(reject) }
+      const onAbort = (): void => caller.reject(signal?.reason)
+      signal?.addEventListener('abort', onAbort, { once: true })
+      this.callers.set(id, callers.add(caller))
+      if (!this.#isRunning) void asBackgroundWork(() => this.#run())
+      else if (!this.#isLocal(id)) {
+        this.#intervalMs = POLL_MS.first
+        this.#wakeup.notify()
+      }
+    })
+  }
+
+  #isLocal(id: string): boolean {
+    for (const { expectedName } of this.callers.get(id) ?? []) if (expectedName !== undefined) return false
+    for (const runner of runnersOf(this.#store)) if (runner.has(id)) return true
+    return false
+  }
+
+  async #run(): Promise<void> {
+    this.#isRunning = true
+    this.#outageStartMs = undefined
+    this.#intervalMs = POLL_MS.first
+    while (this.callers.size > 0) {
+      const ids = [...this.callers.keys()].filter((id) => !this.#isLocal(id))
+      for (let i = 0; i < ids.length; i += IDS_MAX) await this.#poll(ids.slice(i, i + IDS_MAX))
+      if (this.callers.size === 0) break
+      await new Wakeup().wait(POLL_MS.first) // new callers cannot shorten this part
+      if (this.callers.size > 0) await this.#wakeup.wait(this.#intervalMs - POLL_MS.first)
+      this.#intervalMs = Math.min(this.#intervalMs * 1.5, POLL_MS.longest)
+    }
+    this.#isRunning = false
+  }
+
+  /** Answers only the callers from before the read. A later caller may know of a newer state. */
+  async #poll(ids: readonly string[]): Promise<void> {
+    const store = this.#store
+    const asked = ids.flatMap((id) => [...(this.callers.get(id) ?? [])].map((caller) => ({ id, caller })))
+    try {
+      const rows = await store.read<SagaEnd & { id: string; name: string }>(
+        sql`select id, name, state, output, case when not ${IS_IN_FLIGHT} then reason end as reason
+          from ${store.table('saga')} where ${store.dialect.isOneOf(sql`id`, 'text', ids)}`,
+      )
+      this.#outageStartMs = undefined
+      const found = new Map(rows.map((row) => [row.id, row]))
+      for (const { id, caller } of asked) {
+        const row = found.get(id)
+        if (row === undefined || row.name !== (caller.expectedName ?? row.name))
+          caller.reject(new HoldfastError('SAGA_NOT_FOUND', { sagaId: id }))
+        else if (!isInFlight(row.state)) caller.resolve(row)
+        else caller.expectedName = undefined
+      }
+    } catch (error) {
+      if (!this.#isBriefOutage(error)) for (const { caller } of asked) caller.reject(error)
+    }
+  }
+
+  #isBriefOutage(error: unknown): boolean {
+    if (!isHoldfastError(error) || !OUTAGE_CODES.has(error.code)) return false
+    const nowMs = this.#store.clock.monotonic()
+    this.#outageStartMs ??= nowMs
+    return nowMs - this.#outageStartMs < OUTAGE_MAX_MS
+  }
+}

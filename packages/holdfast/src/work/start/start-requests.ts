@@ -1,0 +1,242 @@
+/**
+ * Turns requested starts into sagas. SQL and Python do not have a saga's definition, so they only insert a row
+ * into `saga_request`. A process that has the definition then starts the saga through start.ts, under the same
+ * rules as any other start. Delay and time limit count from the request.
+ *
+ * Invariants:
+ * - A request is deleted in the transaction that starts its saga. If it is in another database, it is deleted
+ *   after that commit, and the saga's id makes a repeat harmless.
+ * - Requests with the same id or debounce key take effect in their order. Every process reads from the oldest
+ *   request, and waits for rows that another process is deleting. With SKIP LOCKED, an older input could replace
+ *   a newer input.
+ * - A request that cannot be written now, for example behind an open transaction with the same id, holds back
+ *   only the requests with its id or key.
+ * - The caller has committed, so a refusal cannot be thrown. It becomes a saga that fails with that cause,
+ *   without running its code. See `runRefusedStart` in runner/requests.ts.
+ */
+import { isHoldfastError } from '../../core/errors/errors.ts'
+import { STORE_FAILURES } from '../../primitives/callback/blame.ts'
+import { parseOptionalJson } from '../../primitives/thrift/exact-json.ts'
+import { type Sql, sql } from '../../store/sql/sql.ts'
+import type { Store, Transaction } from '../../store/store.ts'
+import { runSteps } from '../../store/transaction/steps.ts'
+import type { AnySaga } from '../definition/definition.ts'
+import { encodeRefusedStart, type RefusedStart } from '../rows/refused-start.ts'
+import type { NewSaga } from '../rows/rows.ts'
+import { newSaga, prepareStart, startManySteps, startSteps } from './start.ts'
+
+interface Route {
+  /** Has the requests. */
+  readonly source: Store
+  /** Gets the sagas. */
+  readonly target: Store
+}
+
+interface StartRequest {
+  readonly requestId: string
+  readonly requestedAtMs: number
+  readonly name: string
+  readonly json: string | null
+  readonly options: RefusedStart['options'] & Partial<Record<'priority' | 'timeoutMs', number | undefined>>
+}
+
+interface PreparedStart {
+  readonly request: StartRequest
+  readonly row: NewSaga
+}
+
+/** Starts that share one INSERT. */
+const BATCH_MAX = 100
+/** Starts with a statement each. Many of them could exceed the transaction's time limit, again and again. */
+const SINGLES_MAX = 10
+const HELD_BACK_MAX = 10_000
+
+/**
+ * Starts all requested sagas of one definition.
+ * @throws the error of a request that could not be written, after the other requests are done
+ */
+export async function startRequested(route: Route, saga: AnySaga, signal?: AbortSignal): Promise<void> {
+  const failures = new Map<string, unknown>()
+  const heldBack: string[] = []
+  for (let hasMore = true; hasMore && heldBack.length < HELD_BACK_MAX; ) {
+    const isHeldBack = route.source.dialect.isOneOf(sql`request_id`, 'text', heldBack)
+    const requests = await readRequests(route.source, sql`name = ${saga.name} and not (${isHeldBack})`)
+    const starts = await Promise.all(requests.map((request) => prepare(route.target, saga, request)))
+    for (const { request, row } of starts) if (failures.has(subjectOf(row))) heldBack.push(request.requestId)
+    const open = starts.filter(({ row }) => !failures.has(subjectOf(row)))
+    const isDone = saga.options.debounce === undefined && (await startTogether(route, open, signal))
+    const failed = isDone ? undefined : await startSingly(route, saga, open, signal)
+    if (failed !== undefined) failures.set(subjectOf(failed.row), failed.error)
+    hasMore = failed !== undefined || requests.length === BATCH_MAX
+  }
+  for (const error of failures.values()) if (!isHoldfastError(error, 'LOCK_TIMEOUT')) throw error
+}
+
+/** Starts the saga with this id ahead of any backlog, if it was requested with the name of one of `sagas`. */
+export async function startRequestedId(
+  route: Route,
+  sagas: ReadonlyMap<string, AnySaga>,
+  id: string,
+): Promise<void> {
+  const requests = await readRequests(route.source, sql`coalesce(id, request_id) = ${id}`)
+  const request = requests.find(({ name }) => sagas.has(name))
+  if (request === undefined) return
+  const saga = sagas.get(request.name) as AnySaga
+  if (saga.options.debounce !== undefined) return startRequested(route, saga)
+  const failed = await startSingly(route, saga, [await prepare(route.target, saga, request)])
+  if (failed !== undefined) throw failed.error
+}
+
+/** Applies the rules of a start to a request. @throws the reason why the definition refuses it */
+export async function checkRequest(
+  store: Store,
+  saga: AnySaga,
+  { json, options }: Pick<StartRequest, 'json' | 'options'>,
+): Promise<NewSaga> {
+  const input = parseOptionalJson(`input of ${saga.kind} "${saga.name}"`, json ?? undefined)
+  // The async context of this worker says nothing about the caller.
+  return prepareStart(store, saga, input, { ...options, hasContext: false })
+}
+
+async function prepare(store: Store, saga: AnySaga, request: StartRequest): Promise<PreparedStart> {
+  const id = request.options.id ?? request.requestId
+  const row = await checkRequest(store, saga, request).then(
+    (checked) => ({ ...checked, id, startedAtMs: checked.debounce ? null : request.requestedAtMs }),
+    () => refusedRow(saga, id, request),
+  )
+  return { request, row }
+}
+
+function refusedRow(saga: AnySaga, id: string, request: StartRequest, takenId?: string): NewSaga {
+  const { json, options, requestedAtMs } = request
+  const { priority, timeoutMs, ...checked } = options
+  const input = encodeRefusedStart({ json, options: checked, ...(takenId !== undefined && { takenId }) })
+  const row = newSaga(saga, id, input, { priority, timeoutMs, context: null })
+  // It fails at once, and does not wait for its delay or for a limit.
+  const limitMs = row.timeoutMs === null ? null : row.timeoutMs + (options.delayMs ?? 0)
+  return { ...row, isLimited: false, startedAtMs: requestedAtMs, timeoutMs: limitMs }
+}
+
+function subjectOf({ id, debounce, uniqueKey }: NewSaga): string {
+  const key = debounce?.key ?? uniqueKey
+  return key === null ? `id ${id}` : `key ${key}`
+}
+
+/** Starts all sagas or none. Returns false if one of them may have caused a failure. */
+async function startTogether(
+  route: Route,
+  starts: readonly PreparedStart[],
+  signal?: AbortSignal,
+): Promise<boolean> {
+  try {
+    await takeRequests(route, starts, signal, async (tx, taken) => {
+      await runSteps(
+        startManySteps(
+          tx,
+          taken.map(({ row }) => row),
+        ),
+      )
+    })
+    return true
+  } catch (error) {
+    if (isOutage(error) || signal?.aborted) throw error
+    return false
+  }
+}
+
+/** Starts the sagas in their order, until a statement fails. Returns the row of that statement. */
+async function startSingly(
+  route: Route,
+  saga: AnySaga,
+  starts: readonly PreparedStart[],
+  signal?: AbortSignal,
+): Promise<{ readonly row: NewSaga; readonly error: unknown } | undefined> {
+  let current: NewSaga | undefined
+  try {
+    for (let from = 0; from < starts.length; from += SINGLES_MAX)
+      await takeRequests(route, starts.slice(from, from + SINGLES_MAX), signal, async (tx, taken) => {
+        for (const start of taken) {
+          current = start.row
+          await startOne(tx, saga, start)
+        }
+        current = undefined
+      })
+    return undefined
+  } catch (error) {
+    if (current === undefined || isOutage(error) || signal?.aborted) throw error
+    return { row: current, error }
+  }
+}
+
+function isOutage(error: unknown): boolean {
+  return isHoldfastError(error) && STORE_FAILURES.has(error.code)
+}
+
+/** Deletes the requests that still exist, if `start` commits their sagas in the target. */
+async function takeRequests(
+  { source, target }: Route,
+  starts: readonly PreparedStart[],
+  signal: AbortSignal | undefined,
+  start: (tx: Transaction, taken: readonly PreparedStart[]) => Promise<void>,
+): Promise<void> {
+  if (starts.length === 0) return
+  const options = { isolation: 'read-committed', signal } as const
+  await source.transaction(async (deleting) => {
+    const deleted = await deleteRequests(deleting, starts)
+    const taken = starts.filter(({ request }) => deleted.has(request.requestId))
+    async function startIn(tx: Transaction): Promise<void> {
+      if (!target.dialect.singleWriter) await tx.query(sql`select set_config('lock_timeout', '100ms', true)`)
+      await start(tx, taken)
+    }
+    if (taken.length > 0) await (source === target ? startIn(deleting) : target.transaction(startIn, options))
+  }, options)
+}
+
+async function startOne(tx: Transaction, saga: AnySaga, { request, row }: PreparedStart): Promise<void> {
+  try {
+    await runSteps(startSteps(tx, row))
+  } catch (error) {
+    if (!isHoldfastError(error, 'SAGA_ID_TAKEN')) throw error
+    await runSteps(startSteps(tx, refusedRow(saga, request.requestId, request, row.id)))
+  }
+}
+
+/** Returns the ids of the requests that no other process has deleted. Waits for such a process. */
+async function deleteRequests(tx: Transaction, starts: readonly PreparedStart[]): Promise<Set<string>> {
+  const { table, dialect } = tx.store
+  const isGiven = dialect.isOneOf(
+    sql`request_id`,
+    'text',
+    starts.map(({ request }) => request.requestId),
+  )
+  const rows = await tx.query<{ request_id: string }>(
+    sql`delete from ${table('saga_request')} where ${isGiven} returning request_id`,
+  )
+  return new Set(rows.map((row) => row.request_id))
+}
+
+interface RequestRow
+  extends Record<'request_id' | 'name', string>,
+    Record<'id' | 'input', string | null>,
+    Record<'requested_at_ms' | 'priority' | 'delay_ms' | 'timeout_ms', unknown> {}
+
+async function readRequests(store: Store, condition: Sql): Promise<StartRequest[]> {
+  const rows = await store.read<RequestRow>(
+    sql`select request_id, requested_at_ms, name, id, input, priority, delay_ms, timeout_ms
+      from ${store.table('saga_request')} where ${condition} order by number limit ${sql.raw(String(BATCH_MAX))}`,
+  )
+  // A negative delay means now.
+  const amount = (value: unknown) => (value === null ? undefined : Math.max(0, Number(value)))
+  return rows.map((row) => ({
+    requestId: row.request_id,
+    requestedAtMs: Number(row.requested_at_ms),
+    name: row.name,
+    json: row.input,
+    options: {
+      id: row.id ?? undefined,
+      delayMs: amount(row.delay_ms),
+      priority: amount(row.priority),
+      timeoutMs: amount(row.timeout_ms),
+    },
+  }))
+}

@@ -1,0 +1,318 @@
+import { randomUUID } from 'node:crypto'
+import { setImmediate as nextTurn } from 'node:timers/promises'
+import { captureContext } from '../../core/context/carrier.ts'
+import { errorText } from '../../core/errors/error-text.ts'
+import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
+import { backoffMs } from '../../core/time/backoff.ts'
+import { checkArguments, isName, isObject } from '../../core/validation/arguments.ts'
+import { checkSchema } from '../../core/validation/standard-schema.ts'
+import { wakeAfter } from '../../store/orm/call-in.ts'
+import { sql } from '../../store/sql/sql.ts'
+import type { Store, Transaction } from '../../store/store.ts'
+import { runSteps, type Steps, wait } from '../../store/transaction/steps.ts'
+import { refuseInAttempt } from '../attempts/application-function.ts'
+import type { AnySaga } from '../definition/definition.ts'
+import type { Guard } from '../journal/journal-statements.ts'
+import { leaseOf } from '../rows/holders.ts'
+import {
+  incarnationOfChild,
+  isReady,
+  JOB_RETENTION_MS,
+  type NewSaga,
+  newIncarnation,
+  SAGA_RETENTION_MS,
+  type SagaRow,
+} from '../rows/rows.ts'
+import { encodeSagaResult, encodeSagaValue, hashValue } from '../rows/value.ts'
+import { wakeRunner } from '../rows/wake-runners.ts'
+import { insertStarts, type Started } from './insert-starts.ts'
+import { runnersOf } from './local-runners.ts'
+import { storedKindOf } from './stored-kind.ts'
+
+export interface ResolvedStart {
+  readonly parent?: Pick<SagaRow, 'id' | 'incarnation' | 'retryId' | 'context'>
+  /** If false, the application's current context is not captured. */
+  readonly hasContext?: boolean
+  readonly id?: string | undefined
+  readonly priority?: number | undefined
+  readonly delayMs?: number | Date | undefined
+  readonly timeoutMs?: number | undefined
+}
+
+/** Builds the row of a new saga that no runner holds yet. */
+export function newSaga(
+  saga: AnySaga,
+  id: string,
+  input: string | null,
+  about: Omit<ResolvedStart, 'id'> & {
+    readonly key?: string | undefined
+    readonly context: string | null
+    readonly isNamed?: boolean
+  },
+): NewSaga {
+  const { parent, priority = 0, delayMs = 0, key } = about
+  const { timeoutMs = saga.options.timeoutMs } = about
+  return {
+    id,
+    incarnation: parent === undefined ? newIncarnation() : incarnationOfChild(parent.incarnation, id),
+    name: saga.name,
+    epoch: 0n,
+    holder: null,
+    heldEpoch: null,
+    priority,
+    startedAtMs: null,
+    delayMs: typeof delayMs === 'number' ? Math.floor(delayMs) : 0,
+    notBeforeMs: typeof delayMs === 'number' ? null : delayMs.getTime(),
+    timeoutMs: timeoutMs === undefined ? null : Math.floor(timeoutMs),
+    parentId: parent?.id ?? null,
+    parentIncarnation: parent?.incarnation ?? null,
+    isLimited: saga.isLimited,
+    inputHash: hashValue(input),
+    input,
+    retryId: parent?.retryId ? incarnationOfChild(parent.retryId, id) : null,
+    retentionMs: retentionOf(saga, about.isNamed === true),
+    failureRetentionMs: saga.options.failureRetentionMs ?? null,
+    place: 0,
+    isNamed: about.isNamed === true,
+    kind: storedKindOf(saga),
+    key: key ?? null,
+    uniqueKey: null,
+    context: about.context,
+  }
+}
+
+/** An own id rejects duplicates for as long as its row exists. An explicit day is stored as 1 ms more, to differ from the default. */
+function retentionOf(saga: AnySaga, isNamed: boolean): number {
+  const { retentionMs } = saga.options
+  if (storedKindOf(saga) !== 'job') return retentionMs ?? SAGA_RETENTION_MS
+  if (retentionMs === undefined) return isNamed ? SAGA_RETENTION_MS : JOB_RETENTION_MS
+  return retentionMs === JOB_RETENTION_MS ? retentionMs + 1 : retentionMs
+}
+
+/**
+ * Validates the input, and builds the row. Returns a promise only if the schema is async.
+ * @throws PAYLOAD_INVALID, or CONFIG_INVALID if the start does not fit the saga's `debounce`
+ */
+export function prepareStart(
+  store: Store,
+  saga: AnySaga,
+  given: unknown,
+  { id, ...options }: ResolvedStart,
+): NewSaga | Promise<NewSaga> {
+  const { schema, key, uniqueKey, debounce } = saga.options
+  const call = `start of ${saga.kind} "${saga.name}"`
+  const subject = `input of ${saga.kind} "${saga.name}"`
+  const { parent, hasContext = true } = options
+  const context =
+    parent === undefined && hasContext ? captureContext(store.context) : (parent?.context ?? null)
+  function make(input: unknown): NewSaga {
+    const text = encodeSagaValue(subject, input)
+    const group = key?.(input as never)
+    checkArguments(call, group === undefined || group === '' || isName('the result of key', group, 400))
+    const row = newSaga(saga, id ?? randomUUID(), text, {
+      ...options,
+      key: group,
+      context,
+      isNamed: id !== undefined,
+    })
+    if (saga.hooks)
+      return {
+        ...row,
+        inputHash: hashValue(encodeSagaResult(subject, saga.hooks.comparable(input as never))),
+      }
+    if (uniqueKey !== undefined) {
+      const unique = uniqueKey(input as never)
+      checkArguments(call, isName('the result of uniqueKey', unique, 400))
+      return { ...row, uniqueKey: unique }
+    }
+    if (debounce === undefined) return row
+    const debounceKey = debounce.key === undefined ? saga.name : debounce.key(input as never)
+    checkArguments(
+      call,
+      (id ?? options.delayMs) === undefined || `a ${saga.kind} with debounce takes no id or delayMs`,
+      isName('the result of debounce.key', debounceKey, 400),
+    )
+    return {
+      ...row,
+      delayMs: debounce.periodMs,
+      debounce: { key: debounceKey, timeoutMs: debounce.timeoutMs },
+    }
+  }
+  if (schema === undefined) return make(given)
+  const checked = checkSchema(subject, schema, given)
+  return checked instanceof Promise ? checked.then(make) : make(checked)
+}
+
+/**
+ * Validates the items of `startMany`, and builds their rows.
+ * @throws the errors of `prepareStart`, with the index of the item in their subject
+ */
+export function* prepareMany(
+  store: Store,
+  saga: AnySaga,
+  items: unknown,
+  resolveStart: (subject: string, options: unknown) => ResolvedStart,
+): Steps<NewSaga[]> {
+  const call = `start of ${saga.kind} "${saga.name}"`
+  checkArguments(call, Array.isArray(items) || 'expected an array of { input, ...options }')
+  const rows: NewSaga[] = []
+  for (const [index, item] of (items as { input: unknown }[]).entries()) {
+    try {
+      checkArguments(call, isObject('the item', item))
+      const { input, ...options } = item
+      rows.push(yield* wait(prepareStart(store, saga, input, resolveStart(call, options))))
+    } catch (error) {
+      throw atIndex(error, call, index)
+    }
+  }
+  return rows
+}
+
+function atIndex(error: unknown, call: string, index: number): Error {
+  const { cause } = Object(error)
+  if (isHoldfastError(error, 'PAYLOAD_INVALID') || isHoldfastError(error, 'CONFIG_INVALID')) {
+    const details = { ...error.details, subject: `${error.details.subject} at index ${index}` }
+    return new HoldfastError(error.code, details as never, cause === undefined ? {} : { cause })
+  }
+  const problems = [`a function of the definition has thrown: ${errorText(error)}`]
+  return new HoldfastError(
+    'CONFIG_INVALID',
+    { subject: `${call} at index ${index}`, problems },
+    { cause: error },
+  )
+}
+
+/** Starts sagas of one definition in the caller's transaction. Any runner can claim them. */
+export function* startManySteps(tx: Transaction, rows: readonly NewSaga[]): Steps<Started[]> {
+  const [first] = rows
+  if (first === undefined) return []
+  const started = yield* insertStarts(tx, rows)
+  wakeAfter(tx, () => wakeRunner(tx.store, first.name))
+  return started
+}
+
+/** Like `startManySteps`, in a transaction of its own. */
+export function startTogether(store: Store, saga: AnySaga, rows: readonly NewSaga[]): Promise<Started[]> {
+  refuseRepeats(store, saga, rows)
+  return store.transaction(async (tx) => runSteps(startManySteps(tx, rows)), OWN_TRANSACTION)
+}
+
+function refuseRepeats(store: Store, { kind, name }: AnySaga, rows: readonly NewSaga[]): void {
+  if (rows.some((row) => !row.isNamed && !hasKey(row))) refuseInAttempt(`start of ${kind} "${name}"`, store)
+}
+
+function hasKey({ debounce, uniqueKey }: NewSaga): boolean {
+  return debounce !== undefined || uniqueKey !== null
+}
+
+/** At a higher isolation level, concurrent starts of one id or key would fail each other. */
+const OWN_TRANSACTION = { isolation: 'read-committed' } as const
+
+/** A start reserves no slot, so only the first one of a transaction stays in its process. */
+const hasLocalStart = new WeakSet<Transaction>()
+
+/**
+ * Starts a saga in the caller's transaction. If a local runner has capacity, the saga is assigned to that
+ * runner and begins right after the commit. If the after-commit hook never runs, the runner's periodic
+ * cleanup finds the saga.
+ */
+export function* startSteps(tx: Transaction, row: NewSaga): Steps<Started> {
+  const guard = tx.joined || hasLocalStart.has(tx) ? undefined : roomFor(tx.store, row)
+  if (tx.joined || guard === undefined) return (yield* startManySteps(tx, [row]))[0] as Started
+  hasLocalStart.add(tx)
+  const saga = { ...row, epoch: guard.epoch, holder: guard.owner, heldEpoch: guard.leaseEpoch }
+  const started = (yield* insertStarts(tx, [saga]))[0] as Started
+  const { startedAtMs } = started
+  if (startedAtMs !== undefined)
+    tx.afterCommit(() => {
+      for (const runner of runnersOf(tx.store)) runner.offer({ ...saga, startedAtMs }, guard)
+    })
+  return started
+}
+
+/**
+ * Starts a saga, and commits the start. If possible, adds the start to a local runner's
+ * next journal commit, so that many starts share one commit. Falls back to a separate transaction.
+ */
+export async function startAlone(
+  store: Store,
+  saga: AnySaga,
+  input: unknown,
+  options: ResolvedStart,
+): Promise<Started> {
+  const row = await prepareStart(store, saga, input, options)
+  refuseRepeats(store, saga, [row])
+  for (const runner of hasKey(row) ? [] : runnersOf(store)) {
+    const guard = runner.holds(row.name)
+    if (guard === undefined) continue
+    const outcome = await runner.startSaga(row, guard)
+    if (outcome === 'started' || (outcome === 'unknown' && (await findStarted(store, row, guard))))
+      return { id: row.id, isNew: true }
+    break
+  }
+  if (store.dialect.singleWriter) await ownTurn(store)
+  return store.transaction(async (tx) => runSteps(startSteps(tx, row)), OWN_TRANSACTION)
+}
+
+const lastTurns = new WeakMap<Store, Promise<void>>()
+
+/**
+ * Waits for a separate turn of the event loop. SQLite drivers are synchronous, so thousands of starts in one
+ * turn would block the process.
+ */
+function ownTurn(store: Store): Promise<void> {
+  const turn = (lastTurns.get(store) ?? Promise.resolve()).then(() => nextTurn())
+  lastTurns.set(store, turn)
+  return turn
+}
+
+/** How long `start` tries to find out the outcome after a commit got no reply. */
+const SEARCH_MS = 10_000
+
+/**
+ * Finds out whether a saga was started after its commit got no reply. If the row is missing, keeps polling,
+ * because the commit can still arrive until the lease's epoch changes.
+ * @throws COMMIT_UNKNOWN
+ */
+async function findStarted(store: Store, saga: NewSaga, guard: Guard): Promise<boolean> {
+  const { clock } = store
+  const untilMs = clock.monotonic() + SEARCH_MS
+  let cause: unknown
+  for (let polls = 1; clock.monotonic() < untilMs; polls++) {
+    try {
+      const { incarnation, epoch } = await readStart(store, saga.id, guard)
+      if (incarnation !== undefined) return incarnation === saga.incarnation
+      if (epoch !== guard.leaseEpoch) return false
+    } catch (error) {
+      cause = error
+    }
+    await clock.sleep(backoffMs(polls, { initialDelayMs: 20, maxDelayMs: 500 }, clock))
+  }
+  throw new HoldfastError('COMMIT_UNKNOWN', undefined, { cause })
+}
+
+function roomFor(store: Store, row: NewSaga) {
+  if (!isReady(row)) return undefined
+  for (const runner of runnersOf(store)) {
+    const guard = runner.room(row.name)
+    if (guard !== undefined) return guard
+  }
+  return undefined
+}
+
+/** Reads the saga's `incarnation` and its lease's epoch. The epoch is 0 if the lease was deleted. */
+async function readStart(
+  store: Store,
+  id: string,
+  { owner }: Guard,
+): Promise<{ readonly incarnation: number | undefined; readonly epoch: bigint }> {
+  const [row] = await store.read<{ incarnation: unknown; epoch: string | number | bigint | null }>(
+    sql`select (select incarnation from ${store.table('saga')} where id = ${id}) as incarnation, (select epoch from
+      ${leaseOf(store, owner)}) as epoch`,
+  )
+  const incarnation = row?.incarnation ?? undefined
+  return {
+    incarnation: incarnation === undefined ? undefined : Number(incarnation),
+    epoch: BigInt(row?.epoch ?? 0),
+  }
+}

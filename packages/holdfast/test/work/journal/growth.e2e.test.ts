@@ -1,0 +1,88 @@
+/**
+ * Measures costs in commits, row updates and event loop turns, which do not depend on the machine's speed.
+ */
+
+import { describe, expect, it } from 'vitest'
+import { judgeSagas, readSagaFacts } from '../../../src/cli/doctor/work.ts'
+import { sql } from '../../../src/store/sql/sql.ts'
+import type { SagaContext } from '../../../src/work/definition/definition.ts'
+import { saga } from '../engine.ts'
+import { sagaOperations } from '../operator/operations.ts'
+import { startRunner, stores } from '../stores.ts'
+
+const times = <T>(length: number, make: (i: number) => Promise<T>) =>
+  Promise.all(Array.from({ length }, (_, i) => make(i)))
+
+describe.each(stores)('costs on $name', ({ open }) => {
+  it.each([
+    ['nothing', 4, async () => {}],
+    ['a sleep', 5, (s: SagaContext) => s.sleep('a while', 300)],
+    ['a plain await', 5, () => new Promise((resolve) => setTimeout(resolve, 300))],
+  ])('three steps with %s between them need %i commits', async (_, commits, between) => {
+    await using opened = await open()
+    const { store } = opened
+    const three = saga('three', async (s) => {
+      await s.step('a', () => 1)
+      await between(s)
+      await s.step('b', () => 1)
+      await s.step('c', () => 1)
+    })
+    await using runner = await startRunner(store, [three], { parkDelayMs: 60_000, ttlMs: 60_000 })
+    await three.run(store, undefined)
+    expect(runner.stats().commits).toBe(commits)
+  })
+
+  it("three steps need 4 commits of the journal after a start in the caller's transaction, and leave nothing unsettled", async () => {
+    await using opened = await open()
+    const { store } = opened
+    const three = saga('three', async (s) => {
+      for (const name of ['a', 'b', 'c']) await s.step(name, () => 1)
+    })
+    await using runner = await startRunner(store, [three], { ttlMs: 60_000 })
+    await (await store.transaction((tx) => three.start(tx, undefined))).result()
+    expect(runner.stats().commits).toBe(4)
+    expect(judgeSagas(await readSagaFacts(store))).toMatchObject([{ check: 'sagas' }])
+    await store.execute(sql`update ${store.table('saga_call')} set stage = 0`)
+    expect(judgeSagas(await readSagaFacts(store))).toMatchObject([{ check: 'sagas-unsettled' }])
+  })
+
+  it('runs waiting sagas after a deploy has removed their limit', async () => {
+    await using opened = await open()
+    const { store } = opened
+    const job = saga('job', async () => 'done')
+    const handle = await job.start(store, undefined)
+    await store.execute(sql`update holdfast_saga set saga_key = ''`)
+    await using _runner = await startRunner(store, [job])
+    expect(await handle.result()).toBe('done')
+  })
+
+  it('does not block the event loop during many starts without a runner', async () => {
+    await using opened = await open()
+    const job = saga('job', async () => {})
+    let started = 0
+    let atNextTurn = Infinity
+    await times(1_000, async () => {
+      await job.start(opened.store, undefined)
+      if (++started === 1)
+        setImmediate(() => {
+          atNextTurn = started
+        })
+    })
+    expect(atNextTurn).toBeLessThan(1_000)
+  })
+
+  it('stops a saga after 10,000 calls, and can still compensate it', async () => {
+    await using opened = await open()
+    const { store } = opened
+    let refunds = 0
+    const long = saga('long', async (s) => {
+      await s.step('charge', () => 1, { compensate: () => ++refunds })
+      for (let i = 0; i < 10_000; i++) await s.sleep('tick', 0)
+    })
+    await using _runner = await startRunner(store, [long], { ttlMs: 60_000 })
+    await expect(long.run(store, undefined, { id: 'a' })).rejects.toThrow('limit of 10000 calls')
+    await sagaOperations(store).forceCompensate('a')
+    await expect(long.get(store, 'a').result()).rejects.toMatchObject({ code: 'SAGA_CANCELLED' })
+    expect(refunds).toBe(1)
+  })
+})

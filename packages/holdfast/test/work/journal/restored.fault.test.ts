@@ -1,0 +1,183 @@
+/** The journal's store loses its latest commits while a runner has sagas in memory and keeps its leases. */
+
+import { describe, expect, it } from 'vitest'
+import { until } from '#support/wait'
+import { HoldfastError } from '../../../src/core/errors/errors.ts'
+import { deferred } from '../../../src/core/time/deferred.ts'
+import { sql } from '../../../src/store/sql/sql.ts'
+import type { Store } from '../../../src/store/store.ts'
+import type { SagaContext } from '../../../src/work/definition/definition.ts'
+import { saga } from '../engine.ts'
+import { sagaOperations } from '../operator/operations.ts'
+import { database } from '../parts.ts'
+import { note } from '../program.ts'
+import { effectsOf, gate, keepStateAt, type OpenedStore, startRunner, stores } from '../stores.ts'
+
+const LONG_LEASE = { ttlMs: 120_000 }
+const write = (s: SagaContext, what: string, other?: Store) =>
+  s.transaction(what, (tx) => note(tx, s.sagaId, what), other && { on: database(other) })
+
+/**
+ * Defines a saga with two concurrent bookings. `swapCalls` starts it, and restores the store while the flight
+ * is being booked. In the next run the hotel comes first, and takes the journal position of the flight.
+ */
+function swappingTrip(book: (s: SagaContext, what: 'flight' | 'hotel') => Promise<unknown>) {
+  const [search, secondSearch] = [gate(), gate()]
+  const searches = [search, secondSearch]
+  const trip = saga('trip', (s) =>
+    Promise.all([
+      s.step('search', () => searches.shift()?.pass()).then(() => book(s, 'flight')),
+      s.receive('dates').then(() => book(s, 'hotel').finally(secondSearch.open)),
+    ]),
+  )
+  async function swapCalls({ store, at }: OpenedStore, flightBegun: Promise<void>) {
+    const handle = await trip.start(store, undefined)
+    await search.reached
+    const goBack = await keepStateAt(at)
+    search.open()
+    await flightBegun
+    await goBack()
+    await until(() => handle.signal('dates', 1, { id: 'dates' }).then(() => true))
+    await secondSearch.reached
+    return handle
+  }
+  return { trip, swapCalls }
+}
+
+describe.each(stores)('a store that is restored from a backup, on $name', ({ open }) => {
+  it.each(['in memory', 'parked'])('repeats lost transactions of a saga that was %s', async (where) => {
+    await using opened = await open()
+    const { store, at } = opened
+    const { store: bank } = await opened.second()
+    const [before, after] = [gate(), gate()]
+    const order = saga('order', async (s) => {
+      await (where === 'parked' ? s.receive('go') : s.step('before', before.pass))
+      await write(s, 'reserve')
+      await write(s, 'charge', bank)
+      await s.step('after', after.pass)
+      await write(s, 'ship')
+    })
+    await using runner = await startRunner(store, [order], LONG_LEASE)
+    const handle = await order.start(store, undefined, { id: 'a' })
+    await (where === 'parked' ? until(() => runner.stats().inMemory === 0) : before.reached)
+    const goBack = await keepStateAt(at)
+    before.open()
+    await until(() => handle.signal('go', 1, { id: 'go' }))
+    await after.reached
+    await goBack()
+    await until(() => handle.signal('go', 1, { id: 'go' }))
+    after.open()
+    await handle.result()
+    expect(await handle.state()).toBe('completed')
+    expect(await effectsOf(store, 'a')).toEqual(['reserve', 'ship'])
+    expect(await effectsOf(bank, 'a')).toEqual(['charge'])
+  })
+
+  it('does not use the result of a lost call for another call at the same position', async () => {
+    await using opened = await open()
+    const slow = gate()
+    const booked: string[] = []
+    const { trip, swapCalls } = swappingTrip((s, what) =>
+      s.step(what, async () => {
+        if (what === 'flight') await slow.pass()
+        booked.push(what)
+        return what
+      }),
+    )
+    await using _runner = await startRunner(opened.store, [trip], LONG_LEASE)
+    const handle = await swapCalls(opened, slow.reached)
+    slow.open()
+    expect(await handle.result()).toEqual(['flight', 'hotel'])
+    expect(booked.sort()).toEqual(['flight', 'hotel'])
+  })
+
+  it('compensates a late attempt of a lost call, and not the call that has taken its position', async () => {
+    await using opened = await open()
+    const slow = gate()
+    const attempts = [slow.pass]
+    const cancelled: string[] = []
+    const { trip, swapCalls } = swappingTrip(async (s, what) => {
+      await s.step(what, () => (what === 'flight' ? attempts.shift()?.() : undefined), {
+        // The worker waits for the lost attempt until this limit, so that two attempts do not overlap.
+        timeoutMs: 2000,
+        compensate: () => void cancelled.push(what),
+      })
+      if (what === 'flight') throw new HoldfastError('STEP_REFUSED', { reason: 'too expensive' })
+    })
+    await using _runner = await startRunner(opened.store, [trip], { ...LONG_LEASE, abandonTimeoutMs: 20 })
+    const handle = await swapCalls(opened, slow.reached)
+    await until(async () => (await handle.state()) === 'failed')
+    expect(cancelled).toEqual(['flight', 'hotel'])
+    slow.open()
+    await until(() => cancelled.length > 2)
+    expect(cancelled).toEqual(['flight', 'hotel', 'flight'])
+  })
+
+  it('runs sagas that start after the restore, and does not recreate a lost saga', async () => {
+    await using opened = await open()
+    const { store, at } = opened
+    const slow = gate()
+    const order = saga('order', async (s, when: string) => {
+      await s.step('slow', slow.pass)
+      await write(s, when)
+    })
+    await using runner = await startRunner(store, [order], LONG_LEASE)
+    const goBack = await keepStateAt(at)
+    for (const id of ['lost', 'again']) await order.start(store, 'before', { id })
+    await goBack()
+    await until(() => store.read('select 1'))
+    for (const id of ['again', 'new']) await order.start(store, 'after', { id })
+    await store.transaction((tx) => order.start(tx, 'after', { id: 'joined' }))
+    slow.open()
+    for (const id of ['again', 'new', 'joined']) {
+      await order.get(store, id).result()
+      expect(await effectsOf(store, id)).toEqual(['after'])
+    }
+    await until(() => runner.stats().inMemory === 0)
+    expect(await sagaOperations(store).count({ ids: ['lost'] })).toBe(0)
+    expect(await effectsOf(store, 'lost')).toEqual([])
+  })
+
+  it('delivers a signal that reuses the number of a lost signal', async () => {
+    await using opened = await open()
+    const { store, at } = opened
+    const slow = gate()
+    const hasFirst = deferred<void>()
+    const order = saga('order', async (s) => {
+      await s.step('slow', slow.pass)
+      await s.receive('item')
+      hasFirst.resolve()
+      return s.receive('item')
+    })
+    await using _runner = await startRunner(store, [order], LONG_LEASE)
+    const handle = await order.start(store, undefined)
+    const goBack = await keepStateAt(at)
+    await until(() => handle.signal('item', 'lost', { id: 'lost' }))
+    await until(
+      async () => (await store.read(sql`select 1 from holdfast_saga_signal where unread_in is null`)).length,
+    )
+    await goBack()
+    slow.open()
+    await hasFirst.promise
+    for (const id of ['second', 'third'])
+      await until(() => handle.signal('item', id, { id }).then(() => true))
+    expect(await handle.result()).toBe('second')
+  })
+
+  it('continues although a participant has seen epochs that the store has lost', async () => {
+    await using opened = await open()
+    const { store, at } = opened
+    const { store: bank } = await opened.second()
+    const order = saga('order', (s) => write(s, 'charge', bank))
+    const handle = await order.start(store, undefined, { id: 'a' })
+    const goBack = await keepStateAt(at)
+    for (let i = 0; i < 3; i++)
+      await (await startRunner(store, [saga('order', (s) => s.receive('x'))])).stop()
+    await handle.signal('wake up')
+    await using _runner = await startRunner(store, [order])
+    await handle.result()
+    await goBack()
+    await until(async () => (await handle.state()) === 'completed')
+    expect(await effectsOf(bank, 'a')).toEqual(['charge'])
+  })
+})

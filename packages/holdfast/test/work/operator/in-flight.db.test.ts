@@ -1,0 +1,89 @@
+import { describe, expect, it } from 'vitest'
+import { openSqlite } from '#support/sqlite'
+import { sqlite } from '#support/store-engines'
+import { inThisRun } from '#support/stores'
+import { until } from '#support/wait'
+import { readInFlight } from '../../../src/admin/api/queries/work-in-flight.ts'
+import { judgeSagas, readSagaFacts } from '../../../src/cli/doctor/work.ts'
+import { sql } from '../../../src/store/sql/sql.ts'
+import type { Store } from '../../../src/store/store.ts'
+import { saga } from '../engine.ts'
+import { reusedStores as stores } from '../reused.ts'
+import { startRunner } from '../stores.ts'
+
+const fine = saga('fine', async (s) => s.step('one', () => 1))
+const stuck = saga('stuck', async (s) => {
+  await s.step('pay', () => 1, {
+    compensate: () => {
+      throw Object.assign(new Error('the bank says no'), { final: true })
+    },
+  })
+  throw new Error('no')
+})
+const waits = saga('waits', (s) => s.receive('go'))
+const busy = saga('busy', (s) =>
+  s.step('work', ({ signal }) => new Promise((resolve) => signal.addEventListener('abort', resolve))),
+)
+
+const levels = async (store: Store) =>
+  judgeSagas(await readSagaFacts(store)).map(({ level, check }) => `${level} ${check}`)
+
+describe.each(inThisRun(stores))('readInFlight on $name', ({ open }) => {
+  it('distinguishes running, unheld, overdue and stuck sagas', async () => {
+    await using opened = await open()
+    const { store } = opened
+    expect(await readInFlight(store)).toEqual({
+      inFlight: 0,
+      isCapped: false,
+      stuck: 0,
+      oldestAgeMs: 0,
+      unheld: 0,
+      overdue: 0,
+      withoutWorker: [],
+      stepMs: undefined,
+      stuckSagas: [],
+    })
+    await waits.start(store, undefined, { id: 'w' })
+    expect(await readInFlight(store)).toMatchObject({ inFlight: 1, unheld: 1, overdue: 0 })
+    expect(await levels(store)).toEqual(['warning sagas-unheld'])
+
+    const runner = await startRunner(store, [fine, stuck, waits])
+    await fine.run(store, undefined)
+    await expect(stuck.run(store, undefined, { id: 's' })).rejects.toThrow(/stuck/)
+    await until(async () => (await readInFlight(store)).unheld === 0, {
+      what: 'the runner to hold all partitions',
+    })
+    const found = await readInFlight(store)
+    expect(found).toMatchObject({ inFlight: 1, stuck: 1, unheld: 0, overdue: 0 })
+    expect(found.stuckSagas).toMatchObject([{ id: 's', name: 'stuck' }])
+    expect(found.stuckSagas[0]?.why).toContain('the bank says no')
+    expect(found.stepMs?.p50).toBeGreaterThanOrEqual(0)
+    expect(await levels(store)).toEqual(['warning sagas-stuck'])
+
+    // A high priority moves the poll time into the past. That alone must not make a saga overdue.
+    await runner.stop()
+    const full = await startRunner(store, [fine, waits, busy], { concurrency: 1 })
+    await busy.start(store, undefined)
+    await fine.start(store, undefined, { id: 'u', priority: 1_000 })
+    await until(async () => (await readInFlight(store)).unheld === 0, {
+      what: 'the runner to hold all partitions',
+    })
+    expect(await readInFlight(store)).toMatchObject({ inFlight: 3, overdue: 0 })
+    await store.execute(
+      sql`update ${store.table('saga')} set started_at_ms = started_at_ms - 120000,
+        due_at_ms = due_at_ms - 120000 where id = ${'u'}`,
+    )
+    const late = await readInFlight(store)
+    expect(late).toMatchObject({ inFlight: 3, overdue: 1 })
+    expect(late.oldestAgeMs).toBeGreaterThanOrEqual(120_000)
+    expect(await levels(store)).toEqual(['warning sagas-stuck', 'warning sagas-overdue'])
+
+    await full.stop({ drainTimeoutMs: 0 })
+    expect(await readInFlight(store)).toMatchObject({ inFlight: 3, unheld: 3, overdue: 0 })
+  })
+})
+
+it('readSagaFacts returns undefined for a store without saga tables', async () => {
+  await using store = sqlite({ open: () => openSqlite(':memory:') })
+  expect(await readSagaFacts(store)).toBeUndefined()
+})

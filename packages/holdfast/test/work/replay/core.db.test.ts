@@ -1,0 +1,414 @@
+import { describe, expect, it } from 'vitest'
+import { inThisRun } from '#support/stores'
+import { until } from '#support/wait'
+import { sql } from '../../../src/store/sql/sql.ts'
+import type { OwnTransaction } from '../../../src/store/store.ts'
+import { saga } from '../engine.ts'
+import { database } from '../parts.ts'
+import { reusedStores as stores } from '../reused.ts'
+import { effectsOf, journalOf, quick, startRunner } from '../stores.ts'
+
+const note = (tx: OwnTransaction, id: string, what: string) =>
+  tx.execute(sql`insert into effects (saga, what) values (${id}, ${what})`)
+
+const A_KEY = expect.stringMatching(/^[\da-f-]{36}$/)
+
+describe.each(inThisRun(stores))('sagas on $name', ({ open }) => {
+  it('run their steps in order, pass results between steps, and return an output', async () => {
+    await using opened = await open()
+    const { store } = opened
+    const keys: string[] = []
+    const add = saga('add', async (s, input: { a: number }) => {
+      const first = await s.step('first', ({ idempotencyKey: key }) => {
+        keys.push(key)
+        return input.a + 1
+      })
+      const second = await s.step('second', first, async ({ input: n, idempotencyKey: key }) => {
+        keys.push(key)
+        return { n: n + 1 }
+      })
+      return second.n * 10
+    })
+    await using _runner = await startRunner(store, [add])
+    expect(await add.run(store, { a: 1 }, { id: 'x' })).toBe(30)
+    expect(keys).toEqual([A_KEY, A_KEY])
+    expect(keys[0]).not.toBe(keys[1])
+    expect(await journalOf(store, 'x')).toEqual(['first done', 'second done'])
+    const again = await add.start(store, { a: 1 }, { id: 'x' })
+    expect(await again.result()).toBe(30)
+    expect(keys.length).toBe(2)
+    await expect(add.start(store, { a: 2 }, { id: 'x' })).rejects.toMatchObject({ code: 'SAGA_ID_TAKEN' })
+  })
+
+  it('exist only when the transaction that started them commits', async () => {
+    await using opened = await open()
+    const { store } = opened
+    const noop = saga('noop', async (s) => s.transaction('t', (tx) => note(tx, s.sagaId, 'did')))
+    await using _runner = await startRunner(store, [noop])
+    await expect(
+      store.transaction(async (tx) => {
+        await noop.start(tx, undefined, { id: 'never' })
+        throw new Error('no')
+      }),
+    ).rejects.toThrow('no')
+    await expect(noop.get(store, 'never').result()).rejects.toMatchObject({ code: 'SAGA_NOT_FOUND' })
+    const handle = await store.transaction(async (tx) => {
+      await note(tx, 'once', 'ordered')
+      return noop.start(tx, undefined, { id: 'once' })
+    })
+    expect(await handle.result()).toBe(1)
+    expect(await effectsOf(store, 'once')).toEqual(['ordered', 'did'])
+  })
+
+  it('compensate successful steps in reverse order and skip the refused step', async () => {
+    await using opened = await open()
+    const { store } = opened
+    const undone: unknown[] = []
+    const book = saga('book', async (s) => {
+      await s.step('flight', () => ({ seat: 7 }), {
+        compensate: ({ result, idempotencyKey: key }) => void undone.push([key, result]),
+      })
+      await s.transaction('hotel', (tx) => note(tx, s.sagaId, 'room'), {
+        compensate: (tx) => note(tx, s.sagaId, 'no room'),
+      })
+      await s.step(
+        'car',
+        () => {
+          throw Object.assign(new Error('none left'), { code: 'STEP_REFUSED', outcome: 'not-applied' })
+        },
+        { compensate: () => void undone.push('car') },
+      )
+    })
+    await using _runner = await startRunner(store, [book])
+    const handle = await book.start(store, undefined, { id: 'trip' })
+    await expect(handle.result()).rejects.toMatchObject({
+      code: 'SAGA_FAILED',
+      message: expect.stringContaining('none left'),
+    })
+    expect(undone).toEqual([[A_KEY, { seat: 7 }]])
+    expect(await effectsOf(store, 'trip')).toEqual(['room', 'no room'])
+    expect(await handle.state()).toBe('failed')
+    expect(await journalOf(store, 'trip')).toEqual([
+      'flight done compensated',
+      'hotel done compensated',
+      'car refused',
+      'compensate done',
+    ])
+  })
+
+  it('compensate a step whose outcome is unknown, without a result', async () => {
+    await using opened = await open()
+    const { store } = opened
+    const undone: unknown[] = []
+    const pay = saga('pay', async (s) => {
+      await s.step(
+        'charge',
+        () => {
+          throw new Error('the line went dead')
+        },
+        {
+          retry: { maxAttempts: 2, ...quick },
+          compensate: ({ result }) => void undone.push(result ?? 'unknown'),
+        },
+      )
+    })
+    await using _runner = await startRunner(store, [pay])
+    await expect(pay.run(store, undefined, { id: 'p' })).rejects.toMatchObject({ code: 'SAGA_FAILED' })
+    expect(undone).toEqual(['unknown'])
+    expect(await journalOf(store, 'p')).toEqual(['charge failed compensated', 'compensate done'])
+  })
+
+  it('abort an attempt that times out, and retry until the step succeeds', async () => {
+    await using opened = await open()
+    const { store } = opened
+    let tries = 0
+    const flaky = saga('flaky', async (s) =>
+      s.step(
+        'slow',
+        async ({ signal, attempt }) => {
+          tries += 1
+          if (attempt < 3)
+            await new Promise((_, reject) => signal.addEventListener('abort', () => reject(signal.reason)))
+          return attempt
+        },
+        { timeoutMs: 30, retry: quick },
+      ),
+    )
+    await using _runner = await startRunner(store, [flaky])
+    expect(await flaky.run(store, undefined)).toBe(3)
+    expect(tries).toBe(3)
+  })
+
+  it('apply and compensate a transaction on another store exactly once', async () => {
+    await using opened = await open()
+    const { store } = opened
+    const { store: kitchen } = await opened.second()
+    let fail = true
+    const cook = saga('cook', async (s) => {
+      const dish = await s.transaction(
+        'cook',
+        async (tx) => {
+          await note(tx, s.sagaId, 'cooked')
+          return { dish: 'soup' }
+        },
+        {
+          on: database(kitchen),
+          compensate: async (tx, { result }) =>
+            void (await note(tx, s.sagaId, `thrown away ${result?.dish}`)),
+        },
+      )
+      if (fail) throw new Error('nobody is hungry')
+      return dish
+    })
+    await using _runner = await startRunner(store, [cook])
+    await expect(cook.run(store, undefined, { id: 'a' })).rejects.toMatchObject({ code: 'SAGA_FAILED' })
+    expect(await effectsOf(kitchen, 'a')).toEqual(['cooked', 'thrown away soup'])
+    fail = false
+    expect(await cook.run(store, undefined, { id: 'b' })).toEqual({ dish: 'soup' })
+    expect(await effectsOf(kitchen, 'b')).toEqual(['cooked'])
+  })
+
+  it('are parked while they wait for a signal, and receive each signal once', async () => {
+    await using opened = await open()
+    const { store } = opened
+    const ask = saga('ask', async (s) => {
+      const first = await (s.receive('answer') as Promise<number>)
+      const second = await (s.receive('answer') as Promise<number>)
+      return [first, second]
+    })
+    await using runner = await startRunner(store, [ask])
+    const handle = await ask.start(store, undefined, { id: 'q' })
+    await until(() => runner.stats().inMemory === 0, { what: 'the saga to be parked' })
+    expect(await handle.signal('answer', 1, { id: 'm1' })).toBe(true)
+    expect(await handle.signal('answer', 1, { id: 'm1' })).toBe(true)
+    await handle.signal('answer', 2)
+    expect(await handle.result()).toEqual([1, 2])
+    expect(await handle.signal('answer', 3)).toBe(false)
+  })
+
+  it('throw WAIT_TIMEOUT if no signal arrives in time', async () => {
+    await using opened = await open()
+    const { store } = opened
+    const ask = saga('ask', async (s) => {
+      try {
+        return await (s.receive('answer', { timeoutMs: 20 }) as Promise<string>)
+      } catch (error) {
+        await s.sleep('a little', 30)
+        return (error as { code: string }).code
+      }
+    })
+    await using _runner = await startRunner(store, [ask])
+    expect(await ask.run(store, undefined)).toBe('WAIT_TIMEOUT')
+  })
+
+  it('compensate after a cancellation or a timeout, but not after the pivot', async () => {
+    await using opened = await open()
+    const { store } = opened
+    const log: string[] = []
+    const order = saga('order', async (s, past: boolean) => {
+      await s.step('a', () => {}, { compensate: () => void log.push('compensate a') })
+      const go = past ? await s.pivot('point', () => {}) : s
+      await (go as typeof s).step('long', ({ signal }) =>
+        past
+          ? undefined
+          : new Promise((resolve) => signal.addEventListener('abort', () => resolve(undefined))),
+      )
+      if (past) await go.receive('go on')
+      return 'done'
+    })
+    await using _runner = await startRunner(store, [order])
+    const back = await order.start(store, false, { id: 'back' })
+    await until(async () => (await journalOf(store, 'back')).includes('long begun'))
+    await back.cancel()
+    await expect(back.result()).rejects.toMatchObject({ code: 'SAGA_CANCELLED' })
+    expect(log).toEqual(['compensate a'])
+    const late = await order.start(store, false, { id: 'late', timeoutMs: 100 })
+    await expect(late.result()).rejects.toMatchObject({ details: { error: { code: 'SAGA_TIMEOUT' } } })
+    expect(await late.state()).toBe('failed')
+    const past = await order.start(store, true, { id: 'past' })
+    await until(async () => (await journalOf(store, 'past')).includes('long done'))
+    await past.cancel()
+    await past.signal('go on')
+    expect(await past.result()).toBe('done')
+    expect(log).toEqual(['compensate a', 'compensate a'])
+  })
+
+  it('reject calls on the old context after the pivot, without running them', async () => {
+    await using opened = await open()
+    const { store } = opened
+    let effects = 0
+    const order = saga('order', async (s) => {
+      const forward = await s.pivot('point', () => 'sold')
+      const refused = await s.step('late', () => (effects += 1)).catch((e) => (e as { code: string }).code)
+      return [forward.result, refused, await forward.step('after', () => 1)]
+    })
+    await using _runner = await startRunner(store, [order])
+    expect(await order.run(store, undefined)).toEqual(['sold', 'PIVOT_PASSED', 1])
+    expect(effects).toBe(0)
+  })
+
+  it('confirm reservations if the code returns, and cancel them if it throws', async () => {
+    await using opened = await open()
+    const { store } = opened
+    const log: string[] = []
+    const courier = saga('courier', async (s, ok: boolean) => {
+      await s.tcc('courier', {
+        try: () => ({ slot: 3 }),
+        confirm: ({ result }) => void log.push(`confirm ${result?.slot}`),
+        cancel: ({ result }) => void log.push(`cancel ${result?.slot}`),
+      })
+      await s.step('other', () => void log.push('other'))
+      if (!ok) throw new Error('no')
+    })
+    await using _runner = await startRunner(store, [courier])
+    await courier.run(store, true)
+    await expect(courier.run(store, false)).rejects.toMatchObject({ code: 'SAGA_FAILED' })
+    expect(log).toEqual(['other', 'confirm 3', 'other', 'cancel 3'])
+  })
+
+  it('run branches at the same time, and abort the others when one fails', async () => {
+    await using opened = await open()
+    const { store } = opened
+    const log: string[] = []
+    const trip = saga('trip', async (s, fail: boolean) =>
+      s.all('book', {
+        flight: async (b) =>
+          b.step('reserve', () => 'LH1', { compensate: () => void log.push('compensate flight') }),
+        hotel: async (b) => {
+          await b.sleep('a moment', 10)
+          return b.step(
+            'reserve',
+            () => {
+              if (fail) throw Object.assign(new Error('full'), { final: true, outcome: 'not-applied' })
+              return 12
+            },
+            { compensate: () => void log.push('compensate hotel') },
+          )
+        },
+      }),
+    )
+    await using _runner = await startRunner(store, [trip])
+    expect(await trip.run(store, false, { id: 'ok' })).toEqual({ flight: 'LH1', hotel: 12 })
+    await expect(trip.run(store, true, { id: 'no' })).rejects.toThrow('full')
+    expect(log).toEqual(['compensate flight'])
+    expect(await journalOf(store, 'ok')).toContain('book/hotel/reserve done')
+  })
+
+  it('compensate a step that was aborted because another branch failed', async () => {
+    await using opened = await open()
+    const { store } = opened
+    let charged = (): void => {}
+    const effect = new Promise<void>((resolve) => {
+      charged = resolve
+    })
+    const undone: unknown[] = []
+    const book = saga('book', async (s) => {
+      await s.all('both', {
+        card: (b) =>
+          b.step(
+            'charge',
+            async ({ signal }) => {
+              charged() // the charge takes effect, but the branch is aborted before the reply arrives
+              await new Promise((_, reject) => signal.addEventListener('abort', () => reject(signal.reason)))
+            },
+            { compensate: ({ result, idempotencyKey: key }) => void undone.push([key, result]) },
+          ),
+        hotel: async (b) => {
+          await effect
+          await b.step('room', () => Promise.reject(new Error('full')), { retry: { maxAttempts: 1 } })
+        },
+      })
+    })
+    await using _runner = await startRunner(store, [book])
+    const handle = await book.start(store, undefined, { id: 'both' })
+    await expect(handle.result()).rejects.toMatchObject({ code: 'SAGA_FAILED' })
+    expect(undone).toEqual([[A_KEY, undefined]])
+  })
+
+  it('compensate the losing branches of s.race before they continue', async () => {
+    await using opened = await open()
+    const { store } = opened
+    const log: string[] = []
+    const race = saga('race', async (s) => {
+      const won = await s.race('offer', {
+        slow: async (b) => {
+          await b.step('ask', () => {}, { compensate: () => void log.push('compensate slow') })
+          await b.sleep('long', 600_000)
+          return 'slow'
+        },
+        fast: async (b) =>
+          b.step('ask', async () => {
+            await until(() => log.length === 0)
+            return 'fast'
+          }),
+      })
+      await s.step('after', () => void log.push(`after ${won}`))
+      return won
+    })
+    await using _runner = await startRunner(store, [race])
+    expect(await race.run(store, undefined, { id: 'r' })).toBe('fast')
+    expect(log).toEqual(['compensate slow', 'after fast'])
+  })
+
+  it('run a child saga and await its end', async () => {
+    await using opened = await open()
+    const { store } = opened
+    const ship = saga('ship', async (s, parcel: { kg: number }) =>
+      s.step('label', () => `label for ${parcel.kg}`),
+    )
+    const fail = saga('fail', async () => {
+      throw new Error('broken')
+    })
+    const order = saga('order', async (s) => {
+      const label = await s.child('ship', ship, { kg: 2 })
+      const failed = await s.child('fail', fail, undefined).catch((e) => (e as Error).message)
+      return [label, failed]
+    })
+    await using _runner = await startRunner(store, [order, ship, fail])
+    expect(await order.run(store, undefined, { id: 'o' })).toEqual([
+      'label for 2',
+      'step "fail" failed: broken',
+    ])
+  })
+
+  it('see the same time, random numbers and ids on replay', async () => {
+    await using opened = await open()
+    const { store } = opened
+    const seen: unknown[] = []
+    const derived = saga('derived', async (s) => {
+      const first = [s.now(), s.random(), s.id()]
+      await s.step('x', () => {})
+      const all = [...first, s.now(), s.random(), s.id()]
+      seen.push(all)
+      await s.receive('go')
+      return all
+    })
+    await using runner = await startRunner(store, [derived])
+    const handle = await derived.start(store, undefined)
+    await until(() => runner.stats().inMemory === 0)
+    await handle.signal('go')
+    expect(await handle.result()).toEqual(seen[0])
+    expect(seen[1]).toEqual(seen[0])
+  })
+
+  it('become stuck and report the error if a compensation runs out of attempts', async () => {
+    await using opened = await open()
+    const { store } = opened
+    const bad = saga('bad', async (s) => {
+      await s.step('a', () => {}, {
+        compensate: () => {
+          throw new Error('the bank is closed')
+        },
+        compensateRetry: { maxAttempts: 2, ...quick },
+      })
+      throw new Error('back')
+    })
+    await using _runner = await startRunner(store, [bad])
+    const handle = await bad.start(store, undefined, { id: 's' })
+    await expect(handle.result()).rejects.toMatchObject({
+      code: 'SAGA_STUCK',
+      message: expect.stringContaining('compensation of step "a" failed: the bank is closed'),
+    })
+    expect(await handle.state()).toBe('stuck')
+  })
+})

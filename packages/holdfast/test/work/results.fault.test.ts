@@ -1,0 +1,72 @@
+/** `result()` reports how the saga ended, and not what happened to one poll. */
+import pg from 'pg'
+import { expect, it, onTestFinished } from 'vitest'
+import { postgres } from '#support/store-engines'
+import { freshStore } from '#support/stores'
+import { tcpProxy } from '#support/tcp-proxy'
+import { until } from '#support/wait'
+import { systemClock } from '../../src/core/time/clock.ts'
+import { saga } from './engine.ts'
+import { startRunner } from './stores.ts'
+
+const job = saga('job', (s) => s.step('step', () => 'done'))
+
+/** Waits for a saga that no runner has claimed, through a connection that the test can break. */
+async function waitBehindProxy() {
+  const near = await freshStore('postgres')
+  await job.start(near.store, undefined, { id: 'one' })
+  const url = new URL(near.at)
+  const link = { isBroken: true, failedPolls: 0, elapsedMs: 0 }
+  const proxy = await tcpProxy({
+    target: { host: url.hostname, port: Number(url.port) },
+    onChunk(chunk) {
+      if (!link.isBroken || !chunk.includes('select id, name, state')) return undefined
+      link.failedPolls += 1
+      return 'cut'
+    },
+  })
+  url.port = String(proxy.port)
+  const pool = new pg.Pool({ connectionString: url.href })
+  pool.on('error', () => {})
+  const far = postgres(pool, {
+    schema: near.store.schema,
+    clock: { ...systemClock, monotonic: () => link.elapsedMs },
+  })
+  onTestFinished(async () => {
+    await far.close()
+    await pool.end()
+    await proxy.close()
+    await near[Symbol.asyncDispose]()
+  })
+  let hasSettled = false
+  const outcome = job
+    .get(far, 'one')
+    .result()
+    .catch((error) => error.code)
+    .finally(() => (hasSettled = true))
+  const failTwice = (from = link.failedPolls) =>
+    until(() => hasSettled || link.failedPolls >= from + 2, { what: 'two polls to fail' })
+  await failTwice()
+  return { near: near.store, far, link, outcome, failTwice }
+}
+
+it('outlasts lost connections', async () => {
+  const { near, link, outcome, failTwice } = await waitBehindProxy()
+  link.elapsedMs = 29_999
+  await failTwice()
+  link.isBroken = false
+  await using _runner = await startRunner(near, [job])
+  expect(await outcome).toBe('done')
+})
+
+it('gives up after 30 seconds without an answer', async () => {
+  const { link, outcome } = await waitBehindProxy()
+  link.elapsedMs = 30_000
+  expect(await outcome).toBe('STORE_UNAVAILABLE')
+})
+
+it('ends at once if the store closes during an outage', async () => {
+  const { far, outcome } = await waitBehindProxy()
+  await far.close()
+  expect(await outcome).toBe('STORE_CLOSED')
+})

@@ -1,0 +1,94 @@
+/** Sagas continue when the leases of their runner expire at a bad moment. */
+import { AsyncLocalStorage } from 'node:async_hooks'
+import { afterEach, expect, it } from 'vitest'
+import { openStoreAt } from '#support/store-at'
+import { until } from '#support/wait'
+import { failpoints } from '../../../src/api/testing/index.ts'
+import { sql } from '../../../src/store/sql/sql.ts'
+import type { Store } from '../../../src/store/store.ts'
+import { saga, sagaRunner } from '../engine.ts'
+import { startRunner, stores } from '../stores.ts'
+
+async function lowestEpoch(store: Store): Promise<number> {
+  const [row] = await store.read<{ epoch: unknown }>(
+    sql`select min(epoch) as epoch from ${store.table('lease')} where scope = 'saga-runners/members'`,
+  )
+  return Number(row?.epoch)
+}
+
+afterEach(() => failpoints.reset())
+
+it.each(stores)(
+  'a saga whose lease expires during the claim runs under the next lease, on $name',
+  async ({ open }) => {
+    await using opened = await open()
+    const { store } = opened
+    const epochs: bigint[] = []
+    const job = saga('job', (s) =>
+      s.step('long', async ({ epoch }) => {
+        epochs.push(epoch)
+        await new Promise((resolve) => setTimeout(resolve, 300)) // long enough for another poll
+        return 'done'
+      }),
+    )
+    const handle = await job.start(store, undefined)
+    let hasPaused = false
+    const ttlMs = 600
+    failpoints.arm('saga.claimed', async () => {
+      if (hasPaused) return
+      hasPaused = true
+      Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ttlMs) // blocks the whole process
+      await until(async () => (await lowestEpoch(store)) >= 2, { intervalMs: 2, what: 'the next lease' })
+    })
+    await using _runner = sagaRunner(store, { sagas: [job], pollIntervalMs: 20, parkDelayMs: 0, ttlMs })
+    expect(await handle.result()).toBe('done')
+    expect(hasPaused).toBe(true)
+    expect(epochs).not.toContain(1n)
+    expect(new Set(epochs).size).toBe(epochs.length) // on a busy machine, the next lease may expire too
+  },
+)
+
+it.each(stores)('a saga is claimed again if the reply to the claim is lost, on $name', async ({ open }) => {
+  await using opened = await open()
+  const { store, at } = opened
+  await using beside = openStoreAt(at)
+  const isHeld = async () => {
+    const [row] = await beside.store.read<{ held_epoch: unknown }>(
+      sql`select held_epoch from ${store.table('saga')} where id = 'one'`,
+    )
+    return (row?.held_epoch ?? null) !== null
+  }
+  const job = saga('job', async (s) => s.step('step', () => 'done'))
+  await using _runner = await startRunner(store, [job], { pollIntervalMs: 50 })
+  // Fail only the runner's commits, not the commits of the test itself.
+  const ofThisTest = new AsyncLocalStorage<true>()
+  let lost = false
+  failpoints.arm('store.commit.after', async () => {
+    if (lost || ofThisTest.getStore() || !(await ofThisTest.run(true, isHeld)) || lost) return
+    lost = true
+    throw new Error('connection lost')
+  })
+  const result = ofThisTest.run(true, async () => {
+    const handle = await job.start(beside.store, undefined, { id: 'one' })
+    return await handle.result()
+  })
+  expect(await result).toBe('done')
+  expect(lost).toBe(true)
+})
+
+it.each(stores)(
+  'a waiting saga that loses its lease does not leak runner capacity, on $name',
+  async ({ open }) => {
+    await using opened = await open()
+    const { store } = opened
+    const ttlMs = 600
+    const job = saga('job', async (s) => s.receive('go') as Promise<string>)
+    await using runner = await startRunner(store, [job], { ttlMs, concurrency: 1, parkDelayMs: 60_000 })
+    const handle = await job.start(store, undefined)
+    await until(() => runner.stats().waiting === 1, { what: 'the saga to wait' })
+    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ttlMs) // blocks the whole process
+    await until(async () => (await lowestEpoch(store)) >= 2, { intervalMs: 2, what: 'the next lease' })
+    await handle.signal('go', 'gone')
+    expect(await handle.result()).toBe('gone')
+  },
+)
