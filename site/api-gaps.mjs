@@ -4,7 +4,8 @@ import { ReflectionKind } from 'typedoc'
 export const OPTIONS = /^(?!ForwardOptions)\w*(Options|Settings|RetryPolicy|(Feistel|Multiplicative)Keys)$/
 
 /** The objects that `holdfast(db)` leads to. Their methods need the same comments as exported functions. */
-const FRONT_DOOR = /^(Holdfast|Topic|TopicConsumer|SagaDefinition|SagaHandle|SagaContext|Worker|Locks)$/
+const FRONT_DOOR =
+  /^(Holdfast|Topic|TopicConsumer|JobDefinition|JobHandle|SagaDefinition|SagaHandle|SagaContext|Worker|Locks)$/
 
 /** Returns one line for each function without a summary or an example, and each option without a default. */
 export function gapsOf(project) {

@@ -18,7 +18,7 @@ const ENTRIES = Object.entries(paths)
 const NEEDED = new Set(
   `ChildOptions EventInfo HandlerContext HoldfastTransactionOptions HttpCall LeasedInstanceOptions
   MergeFieldsOptions MessageOptions OnceSettings ReceiveOptions RecoverOptions RecoveryOptions RelayOptions RunOptions
-  SagaRunnerOptions StoreQueue StoreQueueOptions Tcc ThriftCall TransactionStepOptions TwoPhaseStepOptions
+  WorkRunnerOptions StoreQueue StoreQueueOptions Tcc ThriftCall TransactionStepOptions TwoPhaseStepOptions
   UrlOptions`.split(/\s+/),
 )
 /** These come first on their page. */
@@ -26,6 +26,8 @@ const FIRST = [
   'holdfast',
   'Holdfast',
   'Topic',
+  'JobDefinition',
+  'JobHandle',
   'SagaDefinition',
   'SagaContext',
   'SagaHandle',

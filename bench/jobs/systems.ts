@@ -53,7 +53,7 @@ function onHoldfast(limits: object): Open {
             inputs.filter(({ n }) => n % kinds === kind).map((input) => ({ input })),
           )
       },
-      startWorker: () => hf.worker(jobs, { sagas: { concurrency: slots } }).start(),
+      startWorker: () => hf.worker(jobs, { concurrency: slots }).start(),
       close: () => hf.close(),
     }
   }

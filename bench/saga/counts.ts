@@ -121,7 +121,7 @@ function statementsPerChild(url: string, children: number): Promise<number> {
   return withHoldfast(url, async (hf) => {
     const item = hf.saga('item', (s, i: number) => s.step('work', () => sleep(i * 100)))
     const batch = hf.saga('batch', (s) => times(children, (i) => s.child('item', item, i)))
-    await hf.worker([batch, item], { sagas: { concurrency: 300 } }).start()
+    await hf.worker([batch, item], { concurrency: 300 }).start()
     return (await countStatements(() => batch.run(undefined))) / children
   })
 }
@@ -130,7 +130,7 @@ function statementsPerChild(url: string, children: number): Promise<number> {
 function idleCpuPercent(url: string, scale: number): Promise<number> {
   return withHoldfast(url, async (hf, pool) => {
     const reminder = hf.saga('reminder', async () => {})
-    await pool.query(`insert into holdfast.holdfast_saga (id, incarnation, name, phase, started_at_ms, due_at_ms)
+    await pool.query(`insert into holdfast.holdfast_work (id, incarnation, name, phase, started_at_ms, due_at_ms)
       select i, i, 'reminder', 'forward', now_ms, now_ms + 86400000
       from generate_series(1, 100000) as i, (select extract(epoch from now()) * 1000 as now_ms) as clock`)
     await pool.query('vacuum analyze')

@@ -29,6 +29,7 @@ declare global {
   const hf: Hf, shop: Hf, tx: Tx, s: H.SagaContext<Tx>, worker: H.Worker
   const orders: H.Topic<Tx, { paid: Schema<Order>; cancelled: Schema<Order> }>
   const checkout: H.SagaDefinition<Tx, Order, string>, tickets: H.TopicConsumer, nightly: H.WorkDefinition
+  const sendReceipt: H.JobDefinition<Tx, Order, void>
   const both: TwoPhaseCoordinator<{ shop: Hf; bank: Hf }>, bank: Hf
   const locks: Locks, lock: ExclusiveLock, clock: HybridClock, replica: ReturnType<typeof createReplica>
   const shards: Shards<Tx, { orders: typeof orders }>

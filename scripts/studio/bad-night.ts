@@ -84,7 +84,7 @@ async function placeOrders({ store, place }: Shop) {
     stuckCompensating: await place(1, { customer: 'broke', fault: trackingFails('cancelled') }),
     retrying: await place(2, { fault: bankIsDown }),
   }
-  await untilRows(store, 6, "holdfast.holdfast_saga where state = 'stuck'")
+  await untilRows(store, 6, "holdfast.holdfast_work where state = 'stuck'")
   await untilRows(store, 12, "orders where status = 'delivered'")
   hasExpired = false
   return orders

@@ -50,8 +50,8 @@ export async function startBusyJobs(url: string): Promise<void> {
     select (floor(extract(epoch from now()) / 60) - minute) * 60000, scope, rate * (2 + sin(minute / 5.0 + rate) + random()),
       case when minute < 12 then failing * (1 + random()) else 0 end, 0, 400 + 100 * random(),
       case when minute < 40 then waiting + change * (1 - minute) else 0 end
-    from generate_series(1, 180) as minute, (values ('', 450, 50, 1400, -120), ('saga/email-invoice', 200, 30, 0, 0),
-      ('saga/export-orders', 45, 0, 1400, -120), ('saga/cart-reminder', 170, 0, 0, 0), ('saga/call-webhook', 25, 20, 14, 0)
+    from generate_series(1, 180) as minute, (values ('', 450, 50, 1400, -120), ('work/email-invoice', 200, 30, 0, 0),
+      ('work/export-orders', 45, 0, 1400, -120), ('work/cart-reminder', 170, 0, 0, 0), ('work/call-webhook', 25, 20, 14, 0)
     ) as kinds (scope, rate, failing, waiting, change)
     on conflict (scope, at_ms) do update set backlog = excluded.backlog`)
 }

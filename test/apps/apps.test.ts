@@ -65,7 +65,7 @@ describe.concurrent.each(APPS)('%s', (app) => {
     expect(
       await rows('select order_id as id, count(*)::int as seats from tickets group by 1 order by 1'),
     ).toEqual(await rows("select id, seats from orders where state = 'issued' order by 1"))
-    const unfinished = 'select from holdfast.holdfast_saga where ended_at_ms is null'
+    const unfinished = 'select from holdfast.holdfast_work where ended_at_ms is null'
     await until(async () => (await rows(unfinished)).length === 0, { intervalMs: 100, what: 'all sagas' })
     expect(await rows('select (seats + (select count(*) from tickets))::int as seats from shows')).toEqual([
       { seats: 10_000 },

@@ -349,19 +349,19 @@ const SUBJECTS: readonly Subject[] = [
     open: () => createAdmin(hf),
     rows: {
       ...Object.fromEntries(
-        'database now delivery gaveUp sagaGroups workers kinds schedules blockers fences twoPhase replicas'
+        'database now delivery gaveUp workGroups workers kinds schedules blockers fences twoPhase replicas'
           .split(' ')
           .map((name) => [name, NOTHING]),
       ),
       ...Object.fromEntries(
-        'find message deadLetter saga conflict'.split(' ').map((name) => [name, [must('i', 'a text')]]),
+        'find message deadLetter workItem conflict'.split(' ').map((name) => [name, [must('i', 'a text')]]),
       ),
       locks: [may('n', 'a text')],
       messages: [required({ filter: { state: 'waiting' } })],
       events: [required({ key: 'k' })],
       history: [options()],
       deadLetters: [options()],
-      sagas: [options()],
+      work: [options()],
       conflicts: [options()],
       audit: [options()],
       run: [{ ...required(ACTION), alias: 'reset' }, required({ actor: 'ada' })],

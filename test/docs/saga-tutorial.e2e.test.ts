@@ -23,7 +23,7 @@ function start(
 function hasHotel(file: string): boolean {
   const db = openSqlite(file)
   try {
-    const entry = `select 1 from holdfast_saga_call join holdfast_saga using (incarnation) where id = 'trip-3' and step = 'hotel' and outcome = 'done'`
+    const entry = `select 1 from holdfast_work_call join holdfast_work using (incarnation) where id = 'trip-3' and step = 'hotel' and outcome = 'done'`
     return db.prepare(entry).all().length === 1
   } finally {
     db.close()

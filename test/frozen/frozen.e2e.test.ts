@@ -71,7 +71,7 @@ it.each(dumps)('migrates %s and finishes its work', async (dump) => {
   await shop.reply(before.get('asking cook') as string)
   const [admin, operator] = [createAdmin(hf), { actor: 'ada' }]
   await admin.run({ action: 'dead-letters.retry', filter: { all: true } }, operator)
-  await admin.run({ action: 'sagas.retry', filter: { state: 'stuck' } }, operator)
+  await admin.run({ action: 'work.retry', filter: { state: 'stuck' } }, operator)
   await advance(hf.worker([...shop.work, shop.mail]), 2 * DAY_MS)
 
   const effects = (await shop.effects()).map(({ what }) => what)

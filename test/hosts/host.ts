@@ -69,7 +69,7 @@ export async function openHost(cwd: string) {
   }
 
   async function expectTickets(dishes: readonly string[]): Promise<void> {
-    const unfinished = 'select id from holdfast.holdfast_saga where ended_at_ms is null'
+    const unfinished = 'select id from holdfast.holdfast_work where ended_at_ms is null'
     await expect.poll(() => column(unfinished), { interval: 200 }).toEqual([])
     await expect.poll(tickets, { interval: 200 }).toEqual([...dishes].sort())
   }

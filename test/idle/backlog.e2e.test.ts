@@ -28,13 +28,13 @@ describe.each([
     if (when === 'before') await process.pool.query('analyze')
     await job.startMany(hf, itemsOf(JOBS))
     if (when === 'after') await process.pool.query('analyze')
-    await hf.worker([job], { sagas: { concurrency: 20 } }).start()
+    await hf.worker([job], { concurrency: 20 }).start()
     await until(() => done === JOBS)
     await hf.close()
 
-    const scanned = "select seq_tup_read from pg_stat_user_tables where relname = 'holdfast_saga_call'"
+    const scanned = "select seq_tup_read from pg_stat_user_tables where relname = 'holdfast_work_call'"
     expect.soft(await process.statistic(scanned)).toBeLessThan(JOBS)
-    const looked = "select sum(idx_tup_read) from pg_stat_user_indexes where relname like 'holdfast_saga%'"
+    const looked = "select sum(idx_tup_read) from pg_stat_user_indexes where relname like 'holdfast_work%'"
     expect.soft((await process.statistic(looked)) / JOBS).toBeLessThan(JOBS / 3)
     const claims = process.sent.filter((text) => text.includes('set begun = 1'))
     const scheduled = claims.filter((text) => text.startsWith('update'))
@@ -64,7 +64,7 @@ describe.each(['read committed', 'repeatable read'])('with the default isolation
         done++
       }
       const job = hf.job('mail', work, limits)
-      await hf.worker([job], { sagas: { concurrency: 1, pollIntervalMs: 10 } }).start()
+      await hf.worker([job], { concurrency: 1, pollIntervalMs: 10 }).start()
       if (index === processes.length - 1) await job.startMany(hf, itemsOf(200))
     }
     await until(() => done === 200)
@@ -82,12 +82,12 @@ it('finds the jobs of other keys without reading the backlog of the only key tha
     concurrencyPerKey: 1,
   })
   await job.startMany(hf, Array(HOT).fill({ input: -1 }))
-  await process.pool.query('vacuum analyze holdfast.holdfast_saga')
+  await process.pool.query('vacuum analyze holdfast.holdfast_work')
   await job.startMany(hf, itemsOf(OTHERS))
   const worker = hf.worker([job])
   await worker.start()
   await until(() => done === OTHERS)
   await worker.stop({ drainTimeoutMs: 0 })
-  const looked = "select sum(idx_tup_read) from pg_stat_user_indexes where relname = 'holdfast_saga'"
+  const looked = "select sum(idx_tup_read) from pg_stat_user_indexes where relname = 'holdfast_work'"
   expect(await process.statistic(looked)).toBeLessThan((HOT * OTHERS) / 4)
 })

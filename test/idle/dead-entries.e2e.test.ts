@@ -10,7 +10,7 @@ const JOBS = 3_000
 const JOBS_PER_SECOND = 100
 /** By its claim, its end and its deletion. */
 const DEAD_ROWS_PER_JOB = 3
-const TABLE = 'holdfast.holdfast_saga'
+const TABLE = 'holdfast.holdfast_work'
 
 it('a poll passes fewer than 1,000 pages of dead entries before the next autovacuum, at 100 jobs a second', async () => {
   await using db = await freshHoldfast('postgres')
@@ -33,7 +33,7 @@ it('a poll passes fewer than 1,000 pages of dead entries before the next autovac
   )
   await db.hf.worker([remind]).drain({ timeoutMs: 200_000 })
   const { pages } = await one(
-    "select pg_relation_size('holdfast.holdfast_saga_poll') / current_setting('block_size')::int as pages",
+    "select pg_relation_size('holdfast.holdfast_work_poll') / current_setting('block_size')::int as pages",
   )
 
   const keptJobs =

@@ -73,7 +73,7 @@ it('wakes the saga runner of another process without a poll', async () => {
   await using runner = new Process(url)
   const hf = runner.open()
   const define = (on: typeof hf) => on.saga('s', async () => 'done')
-  void hf.worker([define(hf)], { sagas: { pollIntervalMs: 600_000 } }).start()
+  void hf.worker([define(hf)], { pollIntervalMs: 600_000 }).start()
   const saga = define(web.open())
   for (let i = 0; i < 5; i++) expect(await saga.run(undefined)).toBe('done')
 })

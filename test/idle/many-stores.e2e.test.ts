@@ -39,14 +39,14 @@ it('polls for idle stores together, and finds unannounced work while one is lock
   using _ = { [Symbol.dispose]: () => locker.release(true) }
   const columns = 'name, partition_no, message_id, topic, message_key, payload, headers'
   process.sent.length = 0
-  await other.pool.query(`update t0.holdfast_saga set due_at_ms = 1;
+  await other.pool.query(`update t0.holdfast_work set due_at_ms = 1;
     update t0.holdfast_outbox_later set due_at_ms = 1;
     insert into t1.holdfast_outbox (${columns}) select ${columns} from t1.holdfast_outbox_later;
     update t2.holdfast_lease set until_ms = 0 where name = 'mover'`)
   const isLeased = () => other.number("select until_ms from t2.holdfast_lease where name = 'mover'")
   await until(async () => done.length === 3 && (await isLeased()) > 0)
-  await locker.query('begin; lock t3.holdfast_saga')
-  await other.pool.query('update t2.holdfast_saga set due_at_ms = 1')
+  await locker.query('begin; lock t3.holdfast_work')
+  await other.pool.query('update t2.holdfast_work set due_at_ms = 1')
   await until(() => done.length === 4)
   // Without a wake-up, each of the two waits would last for up to 22 rounds.
   expect(count(/as flags/)).toBeLessThan(15)

@@ -45,13 +45,13 @@ async function open() {
 
 it('compiles nothing for the cleanup and for operators, but still for the application', async () => {
   const { pool, hf, seen } = await open()
-  await pool.query(`insert into holdfast.holdfast_saga (id, incarnation, name, kind, phase, started_at_ms, ended_at_ms)
+  await pool.query(`insert into holdfast.holdfast_work (id, incarnation, name, kind, phase, started_at_ms, ended_at_ms)
     select n, n, 'mail', 'job', 'completed', 1, 1 from generate_series(1, 6000) as n; analyze`)
   const admin = createAdmin(hf)
   await admin.now()
-  await admin.run({ action: 'sagas.purge', filter: { all: true } }, { actor: 'ann', dryRun: true })
+  await admin.run({ action: 'work.purge', filter: { all: true } }, { actor: 'ann', dryRun: true })
   await hf.worker([]).drain()
-  expect((await pool.query('select from holdfast.holdfast_saga')).rowCount).toBe(0)
+  expect((await pool.query('select from holdfast.holdfast_work')).rowCount).toBe(0)
   expect(seen.compiled).toEqual([])
 
   const expensive = 'select sum(n + 1) from generate_series(1, 1e8::int) as n where now() is null'
@@ -75,7 +75,7 @@ it.each([
   )
   for (let i = 0; i < waiting; i += 60)
     await Promise.all(Array.from({ length: 60 }, (_, j) => mail.start(hf, `user-${j % 5}`)))
-  await pool.query('analyze holdfast.holdfast_saga')
+  await pool.query('analyze holdfast.holdfast_work')
   seen.plans = 0
   const worker = hf.worker([mail, mails.consumer('count', { sent: () => void handled++ })])
   await worker.start()

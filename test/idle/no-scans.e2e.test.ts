@@ -20,7 +20,7 @@ import { fillAllTables, ROWS, turnOver } from './fill.ts'
 
 /** A gauge counts up to 10,000 rows. */
 const READ_MAX = ROWS / 5
-const DEFINITIONS = { queue_topic: 'topic', queue_group: 'topic', saga_schedule: 'name' }
+const DEFINITIONS = { queue_topic: 'topic', queue_group: 'topic', work_schedule: 'name' }
 const EXPLAIN = [
   'session_preload_libraries=auto_explain',
   ...[
@@ -114,7 +114,7 @@ it('no periodic statement reads rows in proportion to its table', async () => {
     for (let run = 0; run < 7; run++) await coordinator().recover()
     const EXPECTED = [
       /update .*holdfast_lease/s,
-      /holdfast_saga" as expired/,
+      /holdfast_work" as expired/,
       /holdfast_idempotency_record.*retention_ms </s,
       /poll_at_ms/,
       /holdfast_queue_step/,

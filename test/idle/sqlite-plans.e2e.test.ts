@@ -12,7 +12,7 @@ import { SqliteSession } from '../../packages/holdfast/src/store/sqlite/sqlite-s
 import { FIXED } from './fill.ts'
 
 /** These have one row per definition. */
-const SMALL = [...FIXED, 'queue_group', 'saga_schedule']
+const SMALL = [...FIXED, 'queue_group', 'work_schedule']
 /**
  * The first stops at its first row. The second is `repartition`, which runs once when a consumer starts. The third samples
  * 1,000 rows for the history. The fourth counts the backlog, once a minute.
@@ -57,12 +57,12 @@ it.each(['queue', 'broker'])('no statement scans a table that can grow, with the
   ]
   const worker = hf.worker([billing, saga, ...others], {
     queue: { sweepIntervalMs: 50 },
-    sagas: { parkDelayMs: 0 },
+    parkDelayMs: 0,
   })
   await worker.start()
   await saga.run(undefined)
   await until(
-    () => isHandled && run.mock.calls.some(([{ text }]) => text.startsWith('delete from "holdfast_saga"')),
+    () => isHandled && run.mock.calls.some(([{ text }]) => text.startsWith('delete from "holdfast_work"')),
   )
   await worker.stop()
 

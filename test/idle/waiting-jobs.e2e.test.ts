@@ -43,7 +43,7 @@ it('leaves waiting retries alone when a worker starts', async () => {
   )
   await hf.worker([webhook]).drain()
   const updates = () =>
-    process.statistic("select n_tup_upd from pg_stat_user_tables where relname = 'holdfast_saga'")
+    process.statistic("select n_tup_upd from pg_stat_user_tables where relname = 'holdfast_work'")
   const before = await updates()
   await hf.worker([webhook]).drain()
   expect([attempts, (await updates()) - before]).toEqual([300, 0])

@@ -55,11 +55,11 @@ export async function pagesBesideJobs(url: string, count: number, { isDue, hasKe
     },
   )
   await job.start(hf, 'waiting', { delayMs: isDue ? 0 : WEEK_MS })
-  await multiply(process, 'holdfast_saga', count, {
+  await multiply(process, 'holdfast_work', count, {
     id: "'job ' || i",
     incarnation: 'i',
     place: 'i',
-    ...(hasKeyEach && { saga_key: "'key ' || i" }),
+    ...(hasKeyEach && { work_key: "'key ' || i" }),
   })
   // The count of the backlog grows with it, and would fall into whichever operation passes a full minute. So it is claimed.
   await process.pool.query(`insert into holdfast.holdfast_history (at_ms, scope, handled, retried, failed, longest_wait, counted_by)
@@ -99,7 +99,7 @@ export async function pagesBesideSchedules(url: string, count: number): Promise<
   await hf.migrate()
   const job = hf.job('digest', () => {})
   await job.schedule(hf, undefined, { id: 'first', cron: '0 0 29 2 *' })
-  await multiply(process, 'holdfast_saga_schedule', count, { name: "name || ' ' || i" })
+  await multiply(process, 'holdfast_work_schedule', count, { name: "name || ' ' || i" })
   return await process.pagesOf(1, async () => {
     await hf.worker([job]).start()
     await sleep(2_000)

@@ -342,7 +342,7 @@ export function openService(deployment: Deployment, log: HoldfastOptions['log'])
   const encode = hf.saga('encode', (s) =>
     s.step('run', ({ signal }) => call({ subject: s.sagaId, step: 'encode', fails: 'never' }, signal)),
   )
-  const encoder = hf.worker([encode], { ttlMs: 6_000, sagas: { concurrency: ENCODER_SLOTS } })
+  const encoder = hf.worker([encode], { ttlMs: 6_000, concurrency: ENCODER_SLOTS })
 
   /** Serves a customer's request. `beforeCommit` runs only if the request is not a repetition. */
   const place = (order: Order, beforeCommit?: (tx: Tx) => unknown) =>

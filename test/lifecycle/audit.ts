@@ -27,7 +27,7 @@ type Finding = [invariant: Violation['invariant'], found: string]
 
 const CONSUMERS = ['billing', 'mail', 'archive', 'crm']
 /** After these actions, the operator answers for missing and remaining effects. */
-const OVERRIDES = ['sagas.abandon', 'sagas.skip', 'sagas.compensate']
+const OVERRIDES = ['work.abandon', 'work.skip', 'work.compensate']
 
 export function audit(outcome: Outcome): Violation[] {
   const about = (subject: string, findings: Finding[]) =>
@@ -107,9 +107,9 @@ function* sagaEnd(record: OrderRecord, { ledger }: Outcome): Generator<Finding> 
     failed:
       throws ||
       hasFailedCall ||
-      had(record, 'sagas.compensate') ||
+      had(record, 'work.compensate') ||
       (record.order.timeoutMs !== undefined && /its time limit/.test(why)),
-    cancelled: had(record, 'sagas.cancel', 'sagas.compensate', 'sagas.abandon'),
+    cancelled: had(record, 'work.cancel', 'work.compensate', 'work.abandon'),
     stuck:
       (hasFailedCall && nodes.some(({ kind }) => kind === 'pivot')) ||
       (/died|crash/.test(why) && ledger.crashes.filter((atMs) => atMs > record.sentAtMs).length >= 6),
@@ -157,9 +157,9 @@ function* payouts(record: OrderRecord, { ledger, effects }: Outcome): Generator<
 /** After an accepted cancellation, a saga completes only if an operator lets it go back to a step. */
 function* cancellations({ actions, seen }: OrderRecord): Generator<Finding> {
   const last = actions.findLast(
-    ({ action, step }) => action === 'sagas.cancel' || (action === 'sagas.retry' && step),
+    ({ action, step }) => action === 'work.cancel' || (action === 'work.retry' && step),
   )
-  if (last?.action === 'sagas.cancel' && seen.state === 'completed')
+  if (last?.action === 'work.cancel' && seen.state === 'completed')
     yield ['an accepted action takes effect', 'its saga has completed after a cancellation']
 }
 
@@ -173,7 +173,7 @@ function isDone(node: Node, hasEffect: (step: string) => boolean): boolean {
 
 function* retries(record: OrderRecord, { ledger }: Outcome): Generator<Finding> {
   const { order, actions, seen } = record
-  const retry = actions.findLast(({ action }) => action === 'sagas.retry')
+  const retry = actions.findLast(({ action }) => action === 'work.retry')
   if (retry === undefined || seen.state !== 'failed' || order.program.throws || had(record, ...OVERRIDES))
     return
   // The operator may have chosen a step behind the failure, and a time limit can have hidden a collected one.

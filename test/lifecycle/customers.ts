@@ -24,10 +24,10 @@ async function cancelOrder({ ledger, shop }: Production, { id, saga }: Order): P
   try {
     const isAccepted = await shop.sagas[saga].get(id).cancel()
     ledger.situations.add(isAccepted ? 'a cancellation is accepted' : 'a cancellation is refused')
-    if (isAccepted) record.actions.push({ action: 'sagas.cancel', atMs })
+    if (isAccepted) record.actions.push({ action: 'work.cancel', atMs })
   } catch (error) {
     // The saga has expired, or an operator has purged it.
-    if ((error as { code?: string }).code !== 'SAGA_NOT_FOUND') throw error
+    if ((error as { code?: string }).code !== 'WORK_NOT_FOUND') throw error
   }
 }
 
@@ -64,7 +64,7 @@ export async function sendSignals({ ledger, shop }: Production, isDue: () => boo
     const isAccepted = await shop.sagas[record.order.saga]
       .get(record.order.id)
       .signal(name, record.order.id)
-      .catch((error) => (error.code === 'SAGA_NOT_FOUND' ? false : Promise.reject(error)))
+      .catch((error) => (error.code === 'WORK_NOT_FOUND' ? false : Promise.reject(error)))
     if (!isAccepted) continue
     record.unsentSignals.shift()
     record.actions.push({ action: `signal ${name}`, atMs: ledger.now() })

@@ -246,7 +246,7 @@ class Year {
 
   async #waitingWork(): Promise<Violation[]> {
     const { queueGroups, parked } = await this.#production.admin.now()
-    const sagas = await this.#production.admin.sagaGroups()
+    const sagas = await this.#production.admin.workGroups()
     return [
       ...(queueGroups ?? []).flatMap(({ group, backlog }) => (backlog > 0 ? group : [])),
       ...(parked ?? []).map(({ source }) => source),
@@ -265,10 +265,10 @@ class Year {
     await ACTIONS['dead-letters.retry'](production, dice)
     for (const record of production.ledger.orders.values())
       if (record.seen.state === 'failed' && !record.isSagaDeleted) await retryOne(production, dice, record)
-    await actOnSagas(production, { action: 'sagas.retry', filter: { state: 'stuck' } })
+    await actOnSagas(production, { action: 'work.retry', filter: { state: 'stuck' } })
     await this.#settle()
     await act(production, { action: 'dead-letters.purge', filter: { all: true } })
-    await actOnSagas(production, { action: 'sagas.purge', filter: { state: 'failed' } })
+    await actOnSagas(production, { action: 'work.purge', filter: { state: 'failed' } })
     await checkStatus(production, true, 'nothing is overdue or has given up')
   }
 

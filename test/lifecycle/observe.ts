@@ -12,10 +12,10 @@ const days = (ms: number): string => `${(ms / DAY_MS).toFixed(1)} days`
 export async function observeSagas({ admin, ledger, application }: Production): Promise<void> {
   const records = [...ledger.orders.values()].filter((r) => r.acceptedAtMs !== undefined && !r.isSagaDeleted)
   const atMs = ledger.now()
-  const sagas = new Map((await allPages((paging) => admin.sagas(paging))).map((saga) => [saga.id, saga]))
+  const sagas = new Map((await allPages((paging) => admin.work(paging))).map((saga) => [saga.id, saga]))
   for (const record of records) {
     // The list can miss a saga that changes its state while the list is read.
-    const saga = sagas.get(record.order.id) ?? (await admin.saga(record.order.id))
+    const saga = sagas.get(record.order.id) ?? (await admin.workItem(record.order.id))
     const { state, activeAtMs } = record.seen
     if (saga !== null) {
       if (saga.why.includes('its time limit')) ledger.situations.add('a saga times out')
@@ -31,7 +31,7 @@ export async function observeSagas({ admin, ledger, application }: Production): 
     record.isSagaDeleted = true
     if (isActive(state) || state === 'stuck') record.seen = { state: 'ended unseen', why: '', activeAtMs }
     const ageMs = ledger.now() - activeAtMs
-    if (ageMs < application.retentionMs.shop && !had(record, 'sagas.purge'))
+    if (ageMs < application.retentionMs.shop && !had(record, 'work.purge'))
       ledger.report('nothing is deleted early', record.order.id, `its saga is gone after ${days(ageMs)}`)
   }
 }
@@ -40,7 +40,7 @@ export async function observeSagas({ admin, ledger, application }: Production): 
 export async function checkSlots({ admin, ledger, otherServices, shop, workers }: Production): Promise<void> {
   const slots = workers.length * ENCODER_SLOTS
   const running = new Set<string>()
-  await admin.run({ action: 'workers.resume', filter: { ids: ['saga/encode'] } }, OPERATOR)
+  await admin.run({ action: 'workers.resume', filter: { ids: ['work/encode'] } }, OPERATOR)
   otherServices.encoding = running
   const jobs = await Promise.all(Array.from({ length: slots }, () => shop.encode.start(shop.hf, undefined)))
   await until(() => running.size === slots, { deadlineMs: 45_000 }).catch(() =>

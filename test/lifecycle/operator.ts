@@ -1,5 +1,5 @@
 /** An operator who looks at the lists of `createAdmin`, and takes any action that they offer. */
-import type { ActionName, ActionRequest, SagaAction, SagaDetailsView } from 'holdfast/admin'
+import type { ActionName, ActionRequest, WorkAction, WorkDetailsView } from 'holdfast/admin'
 import type { Dice } from './dice.ts'
 import type { OrderRecord } from './ledger.ts'
 import { observeSagas } from './observe.ts'
@@ -9,17 +9,17 @@ type Act = (production: Production, dice: Dice) => Promise<unknown>
 
 /** The test fails if `createAdmin` has an action that is missing here. */
 export const ACTIONS: Record<ActionName, Act> = {
-  async 'sagas.retry'(production, dice) {
+  async 'work.retry'(production, dice) {
     // The studio's "Retry all".
     for (const { kind, name, cause } of (await production.admin.gaveUp())?.groups ?? [])
-      if (kind === 'sagas') await actOnSagas(production, { action: 'sagas.retry', filter: { name, cause } })
+      if (kind === 'work') await actOnSagas(production, { action: 'work.retry', filter: { name, cause } })
     await retryOne(production, dice)
   },
-  'sagas.run': onSaga('sagas.run'),
-  'sagas.skip': onSaga('sagas.skip'),
-  'sagas.compensate': onSaga('sagas.compensate'),
-  'sagas.cancel': onSaga('sagas.cancel'),
-  'sagas.purge': onSaga('sagas.purge'),
+  'work.run': onSaga('work.run'),
+  'work.skip': onSaga('work.skip'),
+  'work.compensate': onSaga('work.compensate'),
+  'work.cancel': onSaga('work.cancel'),
+  'work.purge': onSaga('work.purge'),
   'sagas.signal': onSaga(
     'sagas.signal',
     ({ awaitedSignals: [name] }) => (name === undefined ? undefined : { name }),
@@ -27,7 +27,7 @@ export const ACTIONS: Record<ActionName, Act> = {
       record.unsentSignals = record.unsentSignals.filter((unsent) => unsent !== name)
     },
   ),
-  'sagas.abandon': onSaga('sagas.abandon'),
+  'work.abandon': onSaga('work.abandon'),
   'messages.retry': onEvent('messages.retry'),
   'messages.give-up': onEvent('messages.give-up'),
   'dead-letters.retry': onEvent('dead-letters.retry'),
@@ -39,13 +39,13 @@ export const ACTIONS: Record<ActionName, Act> = {
   'locks.release': (production) => act(production, { action: 'locks.release', filter: { all: true } }),
   async 'data.erase'(production, dice) {
     const { ledger } = production
-    const [key, sagaId] = [`customer-${dice.below(8)}`, dice.pick([...ledger.orders.keys(), 'none'])]
+    const [key, workId] = [`customer-${dice.below(8)}`, dice.pick([...ledger.orders.keys(), 'none'])]
     await act(production, {
       action: 'data.erase',
-      filter: { messageKey: key, sagaKey: key, onceScope: key, sagaId },
+      filter: { messageKey: key, workKey: key, onceScope: key, workId },
     })
     for (const { order, actions } of ledger.orders.values())
-      if (order.customer === key || order.id === sagaId)
+      if (order.customer === key || order.id === workId)
         actions.push({ action: 'data.erase', atMs: ledger.now() })
   },
   // Deploys use these four as the guide says. Here they meet work that is still deployed.
@@ -83,7 +83,7 @@ export const ACTIONS: Record<ActionName, Act> = {
 
 export async function operate(production: Production, dice: Dice): Promise<void> {
   const all = Object.keys(ACTIONS) as ActionName[]
-  const everyday = dice.pick(['sagas.retry', 'sagas.retry', 'dead-letters.retry', 'workers.resume'])
+  const everyday = dice.pick(['work.retry', 'work.retry', 'dead-letters.retry', 'workers.resume'])
   await observeSagas(production)
   for (const action of [everyday, dice.pick(all), dice.pick(all), dice.pick(all)])
     await ACTIONS[action](production, dice)
@@ -105,9 +105,9 @@ export async function actOnSagas(production: Production, request: ActionRequest)
   for (const record of records) {
     const { action, from: step } = request as { action: string; from?: string }
     record.actions.push({ action, atMs, ...(step && { step }) })
-    if (action === 'sagas.retry' && record.seen.state === 'failed')
+    if (action === 'work.retry' && record.seen.state === 'failed')
       production.ledger.situations.add('a failed saga is retried')
-    if (action === 'sagas.retry' || action === 'sagas.skip')
+    if (action === 'work.retry' || action === 'work.skip')
       record.seen = { state: 'running', why: '', activeAtMs: atMs }
   }
   return records
@@ -116,14 +116,14 @@ export async function actOnSagas(production: Production, request: ActionRequest)
 /** Retries one saga, perhaps from a step, and accepts the repeats that the refusal names. */
 export async function retryOne(production: Production, dice: Dice, given?: OrderRecord): Promise<void> {
   const { admin, ledger } = production
-  const saga = await (given ? admin.saga(given.order.id) : pickSaga(production, dice, 'sagas.retry'))
+  const saga = await (given ? admin.workItem(given.order.id) : pickSaga(production, dice, 'work.retry'))
   const record = saga && ledger.orderOf(saga.id)
   if (!saga || !record) return
   const step = dice.pick(
     saga.timeline.filter(({ kind }) => kind !== 'compensate' && kind !== 'confirm'),
   )?.step
   const from = saga.cause !== null && dice.chance(0.6) ? undefined : step
-  const request = { action: 'sagas.retry', filter: { ids: [saga.id] }, from } as const
+  const request = { action: 'work.retry', filter: { ids: [saga.id] }, from } as const
   const { repeats = [] } = (await admin.run(request, { ...OPERATOR, dryRun: true })).skipped[0] ?? {}
   if (repeats.length > 0) ledger.situations.add('a retry is refused, because it may repeat an effect')
   // `pay#2` is the payment of the second seller.
@@ -139,17 +139,17 @@ export async function retryOne(production: Production, dice: Dice, given?: Order
 }
 
 /** Looks at one saga of each state, because the interesting states are rare. */
-async function pickSaga({ admin, ledger }: Production, dice: Dice, action: SagaAction) {
+async function pickSaga({ admin, ledger }: Production, dice: Dice, action: WorkAction) {
   const records = [...ledger.orders.values()].filter((r) => r.acceptedAtMs && !r.isSagaDeleted)
   const candidates = [...new Set(records.map(({ seen }) => seen.state))].map((state) =>
-    admin.saga(dice.pick(records.filter(({ seen }) => seen.state === state)).order.id),
+    admin.workItem(dice.pick(records.filter(({ seen }) => seen.state === state)).order.id),
   )
   return dice.pick((await Promise.all(candidates)).filter((one) => one?.actions.includes(action)))
 }
 
 function onSaga<Fields extends object>(
-  action: SagaAction,
-  fieldsOf: (saga: SagaDetailsView, dice: Dice) => Fields | undefined = () => ({}) as Fields,
+  action: WorkAction,
+  fieldsOf: (saga: WorkDetailsView, dice: Dice) => Fields | undefined = () => ({}) as Fields,
   after?: (record: OrderRecord, fields: Fields) => void,
 ): Act {
   return async (production, dice) => {

@@ -77,7 +77,7 @@ describe.each(storeKinds)('on %s', (kind) => {
     onTestFinished(() => hf.close())
     const echo = hf.saga('echo', async (_, input: unknown) => input)
     const input = { $holdfast: 'Date', value: null }
-    const id = await peer.commit('start_saga(db, "echo", input)', { input })
+    const id = await peer.commit('start_work(db, "echo", input)', { input })
     await hf.worker([echo]).drain()
     expect(await echo.get(id as string).result()).toEqual(input)
   })
@@ -88,8 +88,8 @@ describe.each(storeKinds)('on %s', (kind) => {
     const schema = z.object({ to: z.string().toLowerCase(), copies: z.number().default(1) })
     const mail = hf.job('mail', () => {}, { schema })
     const start = (id: string, to: string) =>
-      peer.commit('start_saga(db, "mail", {"to": to}, id=id, delay_ms=3_600_000)', { id, to })
-    const taken = { code: 'SAGA_ID_TAKEN' }
+      peer.commit('start_work(db, "mail", {"to": to}, id=id, delay_ms=3_600_000)', { id, to })
+    const taken = { code: 'WORK_ID_TAKEN' }
 
     await mail.start(hf, { to: 'ann' }, { id: 'by TypeScript', delayMs: 3_600_000 })
     await expect(start('by TypeScript', 'bob')).rejects.toMatchObject(taken)

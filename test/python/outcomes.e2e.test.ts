@@ -9,7 +9,7 @@ import * as v from 'valibot'
 import { expect, it } from 'vitest'
 import { type FreshHoldfast, freshHoldfast } from '#support/fresh-holdfast'
 import { until } from '#support/wait'
-import { startSaga } from '../../packages/holdfast/src/primitives/thrift/idl.ts'
+import { startWork } from '../../packages/holdfast/src/primitives/thrift/idl.ts'
 import { holdfast as cli } from '../../packages/holdfast/test/cli/run.ts'
 import { serve } from '../../packages/holdfast/test/cli/serving.ts'
 import { listen } from '../../packages/holdfast/test/participant/listen.ts'
@@ -92,7 +92,7 @@ it('gives each situation the same outcome everywhere', async () => {
   for (const one of CASES) {
     if (one.phase === 'event')
       await db.hf.transaction((tx) => topics.get(one.target)?.publish(tx, 'happened', one))
-    else await client.call(startSaga, { name: 'transaction', id: one.id, inputJson: declare(one) })
+    else await client.call(startWork, { name: 'transaction', id: one.id, inputJson: declare(one) })
   }
 
   // All events of the TypeScript consumer meet old code first.
@@ -133,13 +133,13 @@ const LEDGER = [
   'create table counted (incarnation bigint, failures integer)',
   `create function keep() returns trigger language plpgsql as
     'begin insert into public.counted values (new.incarnation, new.failures); return null; end'`,
-  'create trigger keep after insert or update on holdfast.holdfast_saga_call for each row execute function keep()',
+  'create trigger keep after insert or update on holdfast.holdfast_work_call for each row execute function keep()',
 ]
 
 const OBSERVED = `select *, (select string_agg(phase, ' ' order by n) from effect where id = ended.id) as effects
   from (
     select id, (select max(failures) from counted where incarnation = s.incarnation) as counted
-      from holdfast.holdfast_saga as s where phase not in ('forward', 'compensating')
+      from holdfast.holdfast_work as s where phase not in ('forward', 'compensating')
     union select id, 0 from effect where phase = 'event'
     union select message_key, 1 from holdfast.holdfast_dead_letter
   ) as ended`

@@ -50,7 +50,7 @@ it('compensates all steps of a saga, including a step that timed out', async () 
     await s.thrift('b', { ...step, input: 'slow', timeoutMs: 700, retry: { maxAttempts: 1 } })
   })
   await using _ = sagaRunner(db.store, { sagas: [order] })
-  await expect(order.run(db.store, undefined)).rejects.toMatchObject({ code: 'SAGA_FAILED' })
+  await expect(order.run(db.store, undefined)).rejects.toMatchObject({ code: 'WORK_FAILED' })
   expect(await service.seen()).toEqual(['do a', 'do b', 'compensate b', 'compensate a'])
 })
 

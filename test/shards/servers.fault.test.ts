@@ -84,7 +84,7 @@ it('moves a store to a new server with work in flight, and the original refuses 
   const input = execFileSync(join(debianPostgres(), 'pg_dump'), [odd.url])
   const restore = (input: Buffer) =>
     execFileSync(join(debianPostgres(), 'psql'), ['--set', 'ON_ERROR_STOP=1', next.url], { input })
-  for (const cut of ['CREATE TABLE', 'COPY holdfast.holdfast_saga ', 'CREATE INDEX']) {
+  for (const cut of ['CREATE TABLE', 'COPY holdfast.holdfast_work ', 'CREATE INDEX']) {
     restore(input.subarray(0, input.indexOf(cut)))
     expect((await command(['store', 'unseal', '--store', next.url])).err).toContain('copy is incomplete')
     await query(next.url, 'drop schema holdfast, public cascade')

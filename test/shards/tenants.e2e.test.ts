@@ -278,11 +278,11 @@ it('shows all stores in the metrics and the studio, also if one is down', async 
   await job.start(hf, undefined, { id: 'job-1' })
   using metrics = createMetrics(shards, { log: silentLog, timeoutMs: 60_000 })
   expect(await metrics()).toContain('holdfast_store_up{store="b"} 1\nholdfast_store_up{store="c"} 0')
-  expect(await metrics()).toContain('holdfast_sagas{store="b",saga="job",state="queued"} 1')
+  expect(await metrics()).toContain('holdfast_work{store="b",name="job",state="queued"} 1')
   const studio = createStudio<Request>(shards, { authorize: () => 'ada' })
   const read = async (query: string) => (await studio(new Request(`http://localhost/?read=${query}`))).json()
   expect((await read('access')).stores).toEqual(['a', 'b', 'c'])
-  expect((await read('sagas')).items).toEqual([])
+  expect((await read('work')).items).toEqual([])
   expect((await read('sagas&store=b')).items).toMatchObject([{ id: 'job-1' }])
 })
 

@@ -54,7 +54,7 @@ def stack(request, places):
     layer, driver = request.param.split("-")
     stack = Stack(layer, driver, places[driver])
     with closing(stack.observer):
-        for table in ("outbox", "outbox_later", "saga_request", "idempotency_record", "fence"):
+        for table in ("outbox", "outbox_later", "work_request", "idempotency_record", "fence"):
             stack.sql(f"delete from holdfast_{table}")
         stack.sql("drop table if exists item" + ("" if driver == "sqlite3" else " cascade"))
         stack.sql("create table item (id integer primary key, n integer default 0, version bigint)")

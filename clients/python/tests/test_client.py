@@ -22,7 +22,7 @@ from thriftpy2.protocol import TCompactProtocolFactory
 from thriftpy2.rpc import client_context
 from thriftpy2.transport import TBufferedTransportFactory, TFramedTransportFactory
 
-from holdfast_client import SagaFailedError, SagaPendingError, check_fence
+from holdfast_client import WorkFailedError, WorkPendingError, check_fence
 from holdfast_client.client import AsyncClient, Client
 
 
@@ -62,15 +62,15 @@ def take(client, name, **options):
 def test_starts_signals_and_reads_a_saga(typescript):
     client, text = typescript, "ü😀" * 30_000
     for _ in range(2):
-        client.start_saga("echo", text, id="a")
-    with fails("SAGA_ID_TAKEN"):
-        client.start_saga("echo", 2, id="a")
+        client.start_work("echo", text, id="a")
+    with fails("WORK_ID_TAKEN"):
+        client.start_work("echo", 2, id="a")
     with fails("THRIFT_MALFORMED"):
-        client.start_saga("echo", text * 5, id="b")
-    with fails("SAGA_NOT_FOUND"):
-        client.read_saga("b")
-    assert client.read_saga("a", wait_timeout_ms=20).state in ("queued", "running", "waiting")
-    with pytest.raises(SagaPendingError):
+        client.start_work("echo", text * 5, id="b")
+    with fails("WORK_NOT_FOUND"):
+        client.read_work("b")
+    assert client.read_work("a", wait_timeout_ms=20).state in ("queued", "running", "waiting")
+    with pytest.raises(WorkPendingError):
         client.result("a", wait_timeout_ms=20)
     assert client.signal_saga("a", "go", [1.5], signal_id="1")
     assert client.result("a", wait_timeout_ms=60_000) == {"input": text, "signal": [1.5]}
@@ -78,25 +78,25 @@ def test_starts_signals_and_reads_a_saga(typescript):
 
 
 def test_debounces_a_saga(typescript):
-    first, other, last = (typescript.start_saga("index", {"id": id, "n": n}) for n, id in enumerate("aba"))
+    first, other, last = (typescript.start_work("index", {"id": id, "n": n}) for n, id in enumerate("aba"))
     assert first == last != other
     assert typescript.result(first, wait_timeout_ms=60_000) == {"id": "a", "n": 2}
     with fails("CONFIG_INVALID"):
-        typescript.start_saga("index", {"id": "a"}, id="a")
+        typescript.start_work("index", {"id": "a"}, id="a")
     with fails("CONFIG_INVALID"):
-        typescript.start_saga("echo", 1)
+        typescript.start_work("echo", 1)
 
 
 def test_reports_a_failed_saga_without_its_stack(typescript):
-    typescript.start_saga("broken", id="broken")
-    saga = typescript.read_saga("broken", wait_timeout_ms=60_000)
+    typescript.start_work("broken", id="broken")
+    saga = typescript.read_work("broken", wait_timeout_ms=60_000)
     assert (saga.state, saga.message, saga.reason) == ("failed", "Error: sold out", None)
 
 
 @pytest.mark.parametrize("name", ["refuse", "parent"])
 def test_reports_the_reason_and_details_of_a_refusal(typescript, name):
-    typescript.start_saga(name, id=name)
-    with pytest.raises(SagaFailedError) as caught:
+    typescript.start_work(name, id=name)
+    with pytest.raises(WorkFailedError) as caught:
         typescript.result(name, wait_timeout_ms=60_000)
     assert (caught.value.step, caught.value.reason, caught.value.details) == (
         "pay",

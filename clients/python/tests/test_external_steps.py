@@ -12,7 +12,7 @@ import pytest
 from serving import Served
 from support import free_port, is_listening, until
 
-from holdfast_client import SagaFailedError, Step
+from holdfast_client import WorkFailedError, Step
 
 SERVICE = """
 import json, sys, urllib.request
@@ -92,7 +92,7 @@ class Payments:
         steps = [Step(service, "charge", card, retry={"max_attempts": attempts}), *later]
         try:
             self.client.run(steps, id=card, wait_timeout_ms=100_000)
-        except SagaFailedError:
+        except WorkFailedError:
             return "failed"
         return "completed"
 

@@ -1,4 +1,4 @@
-"""`once` and `start_saga` in the transaction of each library. test/python compares them with TypeScript."""
+"""`once` and `start_work` in the transaction of each library. test/python compares them with TypeScript."""
 
 import asyncio
 import unittest
@@ -13,7 +13,7 @@ from django.db import connections, transaction
 from django.test import TestCase
 from support import concurrently, on, raises
 
-from holdfast_client import Step, aio, once, publish, start_saga, submit
+from holdfast_client import Step, aio, once, publish, start_work, submit
 
 
 def test_saves_a_start_only_with_the_commit(stack):
@@ -21,25 +21,25 @@ def test_saves_a_start_only_with_the_commit(stack):
         submit(db, [Step("a", "b")], id="rolled back")
         raise LookupError
     with stack.connect(autocommit=True) as db, raises("UNSUPPORTED"):
-        start_saga(db, "mail")
+        start_work(db, "mail")
     with stack.transaction() as db:
         with raises("PAYLOAD_INVALID"):
-            start_saga(db, "mail", {"price": Decimal("NaN")})
-        assert start_saga(db, "mail", {"to": "%s?"}, id="kept", delay_ms=5) == "kept"
-    assert stack.sql("select id, input, delay_ms from holdfast_saga_request") == [("kept", '{"to":"%s?"}', 5)]
+            start_work(db, "mail", {"price": Decimal("NaN")})
+        assert start_work(db, "mail", {"to": "%s?"}, id="kept", delay_ms=5) == "kept"
+    assert stack.sql("select id, input, delay_ms from holdfast_work_request") == [("kept", '{"to":"%s?"}', 5)]
 
 
 def test_takes_an_instant_as_a_delay_and_the_past_as_now(stack):
     at = datetime.now(timezone.utc).replace(microsecond=0) + timedelta(days=1)
     with stack.transaction() as db:
-        start_saga(db, "mail", id="future", delay_ms=at)
-        start_saga(db, "mail", id="past", delay_ms=-5)
+        start_work(db, "mail", id="future", delay_ms=at)
+        start_work(db, "mail", id="past", delay_ms=-5)
         publish(db, "t", "future", None, key="k", delay_ms=at)
         publish(db, "t", "past", None, key="k", delay_ms=-5)
         for invalid in (at.replace(tzinfo=None), at + timedelta(days=4_000), float("nan")):
             with raises("CONFIG_INVALID"):
-                start_saga(db, "mail", delay_ms=invalid)
-    future, past = stack.sql("select requested_at_ms, delay_ms from holdfast_saga_request order by id")
+                start_work(db, "mail", delay_ms=invalid)
+    future, past = stack.sql("select requested_at_ms, delay_ms from holdfast_work_request order by id")
     # The request reads the clock twice.
     assert (sum(future), past[1]) == (pytest.approx(at.timestamp() * 1000, abs=1_000), 0)
     assert stack.sql("select due_at_ms from holdfast_outbox_later") == [(at.timestamp() * 1000,)]
@@ -67,11 +67,11 @@ def test_works_with_asyncio(stack):
     async def main():
         db = await asyncpg.connect(stack.place)
         async with db.transaction():
-            ids = {await aio.once(db, "k", lambda: aio.start_saga(db, "mail")) for _ in range(2)}
+            ids = {await aio.once(db, "k", lambda: aio.start_work(db, "mail")) for _ in range(2)}
         await db.close()
         return [(id,) for id in ids]
 
-    assert asyncio.run(main()) == stack.sql("select request_id from holdfast_saga_request")
+    assert asyncio.run(main()) == stack.sql("select request_id from holdfast_work_request")
 
 
 def test_refuses_a_taken_id_before_the_commit(stack):
@@ -81,17 +81,17 @@ def test_refuses_a_taken_id_before_the_commit(stack):
     with stack.transaction() as db:
         pay(db, {"number": 1, "year": 2020})
     with stack.transaction() as db:
-        with raises("SAGA_ID_TAKEN", "another input"):
+        with raises("WORK_ID_TAKEN", "another input"):
             pay(db, {"number": 2, "year": 2030})
-        with raises("SAGA_ID_TAKEN", "name"):
-            start_saga(db, "mail", id="order-1")
+        with raises("WORK_ID_TAKEN", "name"):
+            start_work(db, "mail", id="order-1")
         pay(db, {"year": 2020, "number": 1})
-    assert stack.sql("select count(*) from holdfast_saga_request where input like '%2030%'") == [(0,)]
+    assert stack.sql("select count(*) from holdfast_work_request where input like '%2030%'") == [(0,)]
 
 
 def test_gives_an_id_to_one_of_several_concurrent_inputs(stack):
-    results = concurrently(stack, lambda db: start_saga(db, "mail", uuid.uuid4(), id="one"))
-    assert results == ["SAGA_ID_TAKEN"] * 3 + ["one"]
+    results = concurrently(stack, lambda db: start_work(db, "mail", uuid.uuid4(), id="one"))
+    assert results == ["WORK_ID_TAKEN"] * 3 + ["one"]
 
 
 @on("plain-sqlite3")
@@ -100,8 +100,8 @@ def test_accepts_a_uuid_as_a_key_or_an_id(stack):
     with stack.transaction() as db:
         assert [once(db, key, lambda n=n: n, scope=key) for n, key in enumerate([id, str(id)])] == [0, 0]
         submit(db, [Step("a", "b")], id=id)
-        assert start_saga(db, "mail", id=(other := uuid.uuid4())) == str(other)
-    assert stack.sql("select id from holdfast_saga_request order by number") == [(str(id),), (str(other),)]
+        assert start_work(db, "mail", id=(other := uuid.uuid4())) == str(other)
+    assert stack.sql("select id from holdfast_work_request order by number") == [(str(id),), (str(other),)]
 
 
 @on("django")

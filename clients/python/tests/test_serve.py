@@ -21,12 +21,12 @@ from thriftpy2.rpc import make_server
 
 from holdfast_client import (
     InvalidEventError,
-    SagaFailedError,
+    WorkFailedError,
     Service,
     StepRefusedError,
     UnavailableError,
     publish,
-    start_saga,
+    start_work,
     submit,
 )
 from holdfast_client.client import AsyncClient, Client, Step, Tcc
@@ -154,7 +154,7 @@ def test_runs_a_transaction_once_for_each_id(shop):
         assert shop.run("once", *steps) == [1, {"a": [2]}, None, None]
     assert shop.seen("once")[:4] == ["thrift try", "http do", "http try", "http do"]
     assert sorted(shop.seen("once")[4:]) == ["http confirm", "thrift confirm"]
-    with raises("SAGA_ID_TAKEN"):
+    with raises("WORK_ID_TAKEN"):
         shop.run("once", steps[0])
 
 
@@ -167,7 +167,7 @@ def test_compensates_and_reports_the_refusal(shop, last):
             )
             await client.result(last, wait_timeout_ms=100_000)
 
-    with pytest.raises(SagaFailedError) as caught:
+    with pytest.raises(WorkFailedError) as caught:
         asyncio.run(main())
     failure = caught.value
     assert (failure.step, failure.reason, failure.details) == (
@@ -179,14 +179,14 @@ def test_compensates_and_reports_the_refusal(shop, last):
 
 
 def test_keeps_a_step_without_compensation_only_if_the_caller_says_so(shop):
-    with pytest.raises(SagaFailedError):
+    with pytest.raises(WorkFailedError):
         shop.run("kept", Step("http", "final", compensate=False), Step("http", "step", "refuse"))
     action = shop.services["http"].step("late")(lambda *_: None)
     shop.client.submit([Step("http", "late"), Step("http", "step", "refuse")], id="waits")
     until(lambda: r"has no phase \"compensate\" of the action \"late\"" in shop.status())
     compensated = threading.Event()
     action.compensate(lambda *_: compensated.set())
-    with pytest.raises(SagaFailedError):
+    with pytest.raises(WorkFailedError):
         shop.client.result("waits", wait_timeout_ms=100_000)
     assert compensated.is_set()
 
@@ -203,7 +203,7 @@ def test_passes_inputs_and_results_on_unchanged(shop, name):
 @pytest.mark.parametrize(("kind", "phase"), [(Step, "do"), (Tcc, "try")])
 def test_retries_a_step_as_its_policy_says(shop, kind, phase):
     step = kind("http", kind.__name__.lower(), "broken", retry={"max_attempts": 7, "max_delay_ms": 1})
-    with pytest.raises(SagaFailedError):
+    with pytest.raises(WorkFailedError):
         shop.run(f"policy {phase}", step)
     assert [count for (_, seen), count in shop.attempts.items() if seen == phase] == [7]
     for retry in ({"maxAttempts": 1}, {"max_attempts": 0}, {"initial_delay_ms": 2, "max_delay_ms": 1}, 3):
@@ -219,7 +219,7 @@ def test_ignores_the_order_of_keys_in_a_repeated_start(shop):
 @pytest.mark.parametrize("name", NAMES)
 @pytest.mark.parametrize(("input", "details"), [("decimal", {"due": "1.10"}), ("huge", {})])
 def test_keeps_a_refusal_whose_details_are_not_json(shop, name, input, details):
-    with pytest.raises(SagaFailedError) as caught:
+    with pytest.raises(WorkFailedError) as caught:
         shop.run(f"{input} {name}", Step(name, "step", input))
     assert (caught.value.reason, caught.value.details) == ("no", details)
 
@@ -239,8 +239,8 @@ def test_runs_a_transaction_if_and_only_if_its_start_commits(shop, database):
         {"id": f"committed {database}", "results": [1.0]},
     )
     assert shop.seen(f"committed {database}") == ["thrift do"]
-    with raises("SAGA_NOT_FOUND"):
-        shop.client.read_saga(f"rolled back {database}")
+    with raises("WORK_NOT_FOUND"):
+        shop.client.read_work(f"rolled back {database}")
 
 
 @pytest.mark.parametrize("database", ["file", "other"])
@@ -251,11 +251,11 @@ def test_refuses_a_second_card_under_the_id_of_a_transaction_that_has_ended(shop
 
     id = uuid.uuid4()
     pay("refuse")
-    assert shop.end_of(str(id))[0] == shop.client.read_saga(id).state == "failed"
-    with raises("SAGA_ID_TAKEN"):
+    assert shop.end_of(str(id))[0] == shop.client.read_work(id).state == "failed"
+    with raises("WORK_ID_TAKEN"):
         pay("another card")
     pay("refuse")
-    until(lambda: shop.sql("select count(*) from holdfast_saga_request") == [(0,)])
+    until(lambda: shop.sql("select count(*) from holdfast_work_request") == [(0,)])
 
     purge = [*CLI, "sagas", "purge", str(id), "--store", f"sqlite:{shop.file}"]
     subprocess.run(purge, check=True, capture_output=True)
@@ -270,7 +270,7 @@ def test_refuses_an_id_that_a_client_has_used_for_other_steps(shop):
     shop.run("by client", Step("http", "step", {"a": 1, "b": 2}))
     with shop.connect() as db, db:
         for _ in range(2):
-            with raises("SAGA_ID_TAKEN"):
+            with raises("WORK_ID_TAKEN"):
                 submit(db, [Step("http", "step", {"a": 1})], id="by client")
         submit(db, [Step("http", "step", {"b": 2, "a": 1})], id="by client")
 
@@ -280,7 +280,7 @@ def test_publishes_the_end_of_transactions_that_were_submitted_while_the_server_
     with shop.connect(shop.other) as db, db:
         submit(db, [Step("http", "step", "refuse")], id="down refused", publish_to="ends")
         invalid = {"steps": [{"service": "no name", "action": "step"}], "publishTo": "ends"}
-        start_saga(db, "transaction", invalid, id="down invalid")
+        start_work(db, "transaction", invalid, id="down invalid")
         submit(db, [Step("http", "step")], id="down late", publish_to="ends", timeout_ms=1)
     shop.server.start()
     type, data = shop.end_of("down refused")
@@ -292,7 +292,7 @@ def test_publishes_the_end_of_transactions_that_were_submitted_while_the_server_
     )
     type, data = shop.end_of("down invalid")
     assert type == "failed" and "$.steps[0].service" in data["message"]
-    assert shop.end_of("down late")[0] == shop.client.read_saga("down late").state
+    assert shop.end_of("down late")[0] == shop.client.read_work("down late").state
     assert shop.seen("down") == []
 
 
@@ -305,7 +305,7 @@ def test_compensates_after_a_cancellation_or_a_deadline(shop):
     assert shop.end_of("asked")[0] == "cancelled"
     assert shop.seen("asked") == ["thrift do", "thrift compensate"]
     assert not shop.client.cancel("asked")
-    with pytest.raises(SagaFailedError, match="time"):
+    with pytest.raises(WorkFailedError, match="time"):
         shop.client.result("deadline", wait_timeout_ms=100_000)
     assert shop.seen("deadline").count("thrift do") == shop.seen("deadline").count("thrift compensate")
 
@@ -313,7 +313,7 @@ def test_compensates_after_a_cancellation_or_a_deadline(shop):
 def test_publishes_the_end_of_a_transaction_that_is_cancelled_before_it_begins(shop):
     declared = {"steps": [{"service": "http", "action": "step"}], "publishTo": "ends"}
     with shop.connect() as db, db:
-        start_saga(db, "transaction", declared, id="unbegun", delay_ms=3_600_000)
+        start_work(db, "transaction", declared, id="unbegun", delay_ms=3_600_000)
     assert shop.client.cancel("unbegun")
     assert shop.end_of("unbegun")[0] == "cancelled"
 
@@ -339,8 +339,8 @@ def test_passes_over_servers_that_are_down_or_frozen(shop):
 def test_refuses_steps_that_name_an_address(shop, steps):
     with raises("PAYLOAD_INVALID"):
         shop.client.submit(steps, id="refused")
-    with raises("SAGA_NOT_FOUND"):
-        shop.client.read_saga("refused")
+    with raises("WORK_NOT_FOUND"):
+        shop.client.read_work("refused")
 
 
 def test_delivers_events_in_order_with_retries_and_dead_letters(shop):

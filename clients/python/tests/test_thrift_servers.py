@@ -14,7 +14,7 @@ from thriftpy2.server import TThreadedServer
 from thriftpy2.thrift import TMultiplexedProcessor, TProcessor
 from thriftpy2.transport import TFramedTransportFactory, TServerSocket
 
-from holdfast_client import SagaFailedError, Service, Step, aio
+from holdfast_client import WorkFailedError, Service, Step, aio
 from holdfast_client.thrift import extend
 
 
@@ -44,7 +44,7 @@ def test_calls_a_multiplexed_processor(stack, tmp_path):
             until(lambda: "unnamed" in server.log.read_text())
             assert "is multiplexed" in server.log.read_text()
             assert "client_timeout" not in server.log.read_text()
-            assert client.read_saga("unnamed").state != "failed"
+            assert client.read_work("unnamed").state != "failed"
 
 
 @on("plain-psycopg2")
@@ -63,5 +63,5 @@ def test_runs_a_long_step_on_the_asyncio_server_or_names_the_option_that_cuts_it
         services[name] = {"url": f"thrift://127.0.0.1:{port}"}
     with closing(Served(tmp_path, services=services)) as server:
         assert run(server, "documented", 3.2) == ["paid"]
-        with pytest.raises(SagaFailedError, match="client_timeout"):
+        with pytest.raises(WorkFailedError, match="client_timeout"):
             run(server, "cut", 60)

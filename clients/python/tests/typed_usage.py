@@ -15,7 +15,7 @@ from sqlalchemy.orm import Session, sessionmaker
 from holdfast_client import (
     Event,
     ExternalContext,
-    SagaFailedError,
+    WorkFailedError,
     Service,
     StepContext,
     aio,
@@ -88,7 +88,7 @@ def right(session: Session, file: sqlite3.Connection, pg: psycopg.Connection[Any
         check_fence(session, term)
     try:
         client.run([Step("a", "b", locked(1)), Tcc("a", "b")], id=client.next_ids(1)[0])
-    except SagaFailedError as failure:
+    except WorkFailedError as failure:
         return failure.reason
     return None
 

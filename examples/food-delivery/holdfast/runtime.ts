@@ -31,7 +31,7 @@ export interface RuntimeOptions {
  * function that injects the same fault into a transaction that this `hf` did not start.
  */
 export async function startRuntime(
-  { database, broker, losesCommit }: RuntimeOptions,
+  { database, broker, losesCommit, runsSagas }: RuntimeOptions & { readonly runsSagas?: boolean },
   define: (hf: Hf, injectCommitFault: (tx: OwnTransaction) => void) => ServiceParts,
 ): Promise<Service> {
   const hf = await openHoldfast(database, { broker: () => broker })
@@ -44,9 +44,9 @@ export async function startRuntime(
     stop,
   } = define(markCommits(hf, injectCommitFault), injectCommitFault)
   const worker = hf.worker(work, {
-    ttlMs: LEASE_MS[database.kind],
+    ttlMs: runsSagas ? SAGA_LEASE_MS : LEASE_MS[database.kind],
     relay: { maxPollIntervalMs: 100, retry: { initialDelayMs: 20, maxDelayMs: 500 } },
-    sagas: { ttlMs: SAGA_LEASE_MS, pollIntervalMs: 50 },
+    pollIntervalMs: 50,
   })
   void worker.start() // the service answers requests while its worker waits for the leases of a killed process
   return {

@@ -18,7 +18,7 @@ export interface SagaVersionOptions extends RuntimeOptions {
 /** Starts a service of the saga version. */
 export function startSaga(name: ServiceName, options: SagaVersionOptions): Promise<Service> {
   const { without, fetch, ...given } = options
-  return startRuntime(given, (hf, injectCommitFault) =>
+  return startRuntime({ ...given, runsSagas: name === 'order' }, (hf, injectCommitFault) =>
     SERVICES[name](hf, { fetch, injectCommitFault, without }),
   )
 }

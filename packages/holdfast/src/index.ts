@@ -9,6 +9,7 @@ export type { WorkDefinition } from './api/internals.ts'
 export type { JobDefinition, JobOptions, JobStartOptions } from './api/job.ts'
 export type { OnceRequest } from './api/once.ts'
 export { holdfast } from './api/open-url.ts'
+export type { SagaDefinition, SagaOptions } from './api/saga.ts'
 export { defineSagaReplies, replyToSaga, type SagaCommandContext, sagaHandler } from './api/saga-messages.ts'
 export type {
   BatchConsumerOptions,
@@ -23,7 +24,7 @@ export type {
   TopicDefinition,
 } from './api/topic.ts'
 export type { DecodedEvent, EncodedRecord } from './api/topic-format.ts'
-export type { SagaDefinition, SagaOptions, ScheduleOptions } from './api/work-definition.ts'
+export type { ScheduleOptions } from './api/work-definition.ts'
 export type { Worker } from './api/worker.ts'
 export type { WorkerDrainOptions, WorkerOptions } from './api/worker-options.ts'
 export type { ContextCarrier } from './core/context/carrier.ts'
@@ -51,6 +52,6 @@ export type {
   StartOptions,
   StepOptions,
 } from './work/definition/definition.ts'
+export type { JobHandle, SagaHandle, StartedHandle } from './work/definition/handles.ts'
 export type { JobContext } from './work/definition/job-context.ts'
-export type { SagaState } from './work/rows/states.ts'
-export type { SagaHandle, StartedHandle } from './work/start/handle.ts'
+export type { WorkState } from './work/rows/states.ts'

@@ -358,41 +358,6 @@ begin
   if tg_op in ('UPDATE', 'INSERT') then insert into "holdfast"."holdfast_replica_change" values (new.key_hash >> 36, 1, (new.digest & 1099511627775)); end if;
   return null;
 end $$;
-CREATE FUNCTION holdfast.holdfast_saga_assert(held bigint, written bigint) RETURNS integer
-    LANGUAGE plpgsql
-    AS $$
-begin
-  if held = 0 then
-    raise 'the saga belongs to another runner now' using errcode = '55H01';
-  end if;
-  if written = 0 then
-    raise 'another attempt has finished the step' using errcode = '55H02';
-  end if;
-  return 1;
-end $$;
-CREATE FUNCTION holdfast.holdfast_saga_lock_limits(saga_name text, lock_id bigint, seen_held text[]) RETURNS text[]
-    LANGUAGE plpgsql
-    AS $$
-declare
-  keys text[];
-begin
-  if current_setting('transaction_isolation') <> 'read committed' then
-    return null;
-  end if;
-  begin
-    perform pg_advisory_xact_lock(lock_id);
-  exception when lock_not_available then
-    return null;
-  end;
-  keys := array(
-    select coalesce(saga_key, '') from "holdfast"."holdfast_saga" where state = 'running' and name = saga_name
-    union all select coalesce(saga_key, '') from "holdfast"."holdfast_saga" where held_epoch is not null and phase <> 'forward' and name = saga_name
-  );
-  if (select count(poll_at_ms) > 0 from "holdfast"."holdfast_saga" where id = any(seen_held)) then
-    return null;
-  end if;
-  return keys;
-end $$;
 CREATE FUNCTION holdfast.holdfast_start(name text, input json, id text DEFAULT NULL::text, delay_ms bigint DEFAULT NULL::bigint, priority integer DEFAULT NULL::integer, timeout_ms bigint DEFAULT NULL::bigint, due_at timestamp with time zone DEFAULT NULL::timestamp with time zone) RETURNS text
     LANGUAGE sql
     AS $$
@@ -408,7 +373,7 @@ begin
     raise 'pass either delay_ms or due_at' using errcode = 'invalid_parameter_value';
   end if;
   delay_ms := coalesce(delay_ms, ceil(date_part('epoch', due_at) * 1000)::bigint - now_ms);
-  insert into "holdfast"."holdfast_saga_request" (request_id, requested_at_ms, name, id, input, priority, delay_ms, timeout_ms)
+  insert into "holdfast"."holdfast_work_request" (request_id, requested_at_ms, name, id, input, priority, delay_ms, timeout_ms)
     values (random_id, now_ms, name, id, input::text, priority, delay_ms, timeout_ms);
   return coalesce(id, random_id);
 end $$;
@@ -416,6 +381,41 @@ CREATE FUNCTION holdfast.holdfast_start(name text, input text DEFAULT NULL::text
     LANGUAGE sql
     AS $$
 select "holdfast"."holdfast_start"(name, input::jsonb, id, delay_ms, priority, timeout_ms, due_at) $$;
+CREATE FUNCTION holdfast.holdfast_work_assert(held bigint, written bigint) RETURNS integer
+    LANGUAGE plpgsql
+    AS $$
+begin
+  if held = 0 then
+    raise 'the work belongs to another runner now' using errcode = '55H01';
+  end if;
+  if written = 0 then
+    raise 'another attempt has finished the step' using errcode = '55H02';
+  end if;
+  return 1;
+end $$;
+CREATE FUNCTION holdfast.holdfast_work_lock_limits(work_name text, lock_id bigint, seen_held text[]) RETURNS text[]
+    LANGUAGE plpgsql
+    AS $$
+declare
+  keys text[];
+begin
+  if current_setting('transaction_isolation') <> 'read committed' then
+    return null;
+  end if;
+  begin
+    perform pg_advisory_xact_lock(lock_id);
+  exception when lock_not_available then
+    return null;
+  end;
+  keys := array(
+    select coalesce(work_key, '') from "holdfast"."holdfast_work" where state = 'running' and name = work_name
+    union all select coalesce(work_key, '') from "holdfast"."holdfast_work" where held_epoch is not null and phase <> 'forward' and name = work_name
+  );
+  if (select count(poll_at_ms) > 0 from "holdfast"."holdfast_work" where id = any(seen_held)) then
+    return null;
+  end if;
+  return keys;
+end $$;
 SET default_tablespace = '';
 SET default_table_access_method = heap;
 CREATE TABLE holdfast.holdfast_audit (
@@ -710,7 +710,42 @@ CREATE TABLE holdfast.holdfast_replica_sum (
     digests bigint NOT NULL
 )
 WITH (fillfactor='50');
-CREATE TABLE holdfast.holdfast_saga (
+CREATE TABLE holdfast.holdfast_schema (
+    id integer NOT NULL,
+    version integer NOT NULL,
+    readable_from integer NOT NULL
+);
+CREATE TABLE holdfast.holdfast_two_phase (
+    id text NOT NULL,
+    log text NOT NULL,
+    decision text NOT NULL,
+    participants text NOT NULL,
+    decided_by text NOT NULL,
+    begun_at_ms bigint NOT NULL,
+    decided_at_ms bigint NOT NULL,
+    finished_at_ms bigint,
+    lost_in text,
+    xid bigint,
+    retention_ms bigint DEFAULT 3600000 NOT NULL
+);
+CREATE TABLE holdfast.holdfast_two_phase_log (
+    name text NOT NULL,
+    id text NOT NULL,
+    verified text DEFAULT '{}'::text NOT NULL,
+    pruned_before_ms bigint DEFAULT 0 NOT NULL
+);
+CREATE TABLE holdfast.holdfast_two_phase_pruned (
+    log text NOT NULL,
+    participant text NOT NULL,
+    before_ms bigint NOT NULL
+);
+CREATE TABLE holdfast.holdfast_two_phase_receipt (
+    log text NOT NULL,
+    participant text NOT NULL,
+    begun_at_ms bigint NOT NULL,
+    id text NOT NULL
+);
+CREATE TABLE holdfast.holdfast_work (
     incarnation bigint NOT NULL,
     started_at_ms bigint NOT NULL,
     deadline_at_ms bigint,
@@ -725,7 +760,7 @@ CREATE TABLE holdfast.holdfast_saga (
     name text NOT NULL,
     kind text,
     parent_id text,
-    saga_key text,
+    work_key text,
     dedup_key text,
     input_hash text,
     input text,
@@ -773,7 +808,7 @@ CASE
 END) STORED
 )
 WITH (autovacuum_vacuum_scale_factor='0.05', vacuum_index_cleanup='on');
-CREATE TABLE holdfast.holdfast_saga_call (
+CREATE TABLE holdfast.holdfast_work_call (
     incarnation bigint NOT NULL,
     began_at_ms bigint NOT NULL,
     begin_order integer NOT NULL,
@@ -798,13 +833,13 @@ CREATE TABLE holdfast.holdfast_saga_call (
     finished_at_ms bigint
 )
 WITH (fillfactor='50');
-CREATE TABLE holdfast.holdfast_saga_rate_window (
+CREATE TABLE holdfast.holdfast_work_rate_window (
     rate_key text NOT NULL,
     window_at_ms bigint NOT NULL,
     window_ms bigint NOT NULL,
     used integer NOT NULL
 );
-CREATE TABLE holdfast.holdfast_saga_request (
+CREATE TABLE holdfast.holdfast_work_request (
     number bigint DEFAULT ((date_part('epoch'::text, clock_timestamp()) * (1000000)::double precision))::bigint NOT NULL,
     request_id text NOT NULL,
     requested_at_ms bigint DEFAULT ((date_part('epoch'::text, clock_timestamp()) * (1000)::double precision))::bigint NOT NULL,
@@ -821,31 +856,31 @@ CREATE TABLE holdfast.holdfast_saga_request (
     CONSTRAINT priority_is_0_to_1000 CHECK (((priority >= 0) AND (priority <= 1000))),
     CONSTRAINT timeout_is_1_ms_to_10_years CHECK (((timeout_ms >= 1) AND (timeout_ms <= '315576000000'::bigint)))
 );
-CREATE TABLE holdfast.holdfast_saga_runner (
+CREATE TABLE holdfast.holdfast_work_runner (
     name text NOT NULL,
     owner text NOT NULL,
     kind text,
     limits text DEFAULT '{}'::text NOT NULL
 );
-CREATE TABLE holdfast.holdfast_saga_schedule (
+CREATE TABLE holdfast.holdfast_work_schedule (
     name text NOT NULL,
     last_tick_ms bigint NOT NULL,
     cron text NOT NULL,
     timezone text NOT NULL,
-    saga_name text DEFAULT ''::text NOT NULL,
+    work_name text DEFAULT ''::text NOT NULL,
     runners text DEFAULT '[]'::text NOT NULL,
     run_id text,
     requested_at_ms bigint,
     next_at_ms bigint,
     paused_by text,
     is_declared smallint DEFAULT 1 NOT NULL,
-    saga_key text,
+    work_key text,
     input text,
     context text
 );
-CREATE TABLE holdfast.holdfast_saga_signal (
+CREATE TABLE holdfast.holdfast_work_signal (
     number bigint DEFAULT ((date_part('epoch'::text, clock_timestamp()) * (1000000)::double precision))::bigint NOT NULL,
-    saga_id text NOT NULL,
+    work_id text NOT NULL,
     incarnation bigint NOT NULL,
     unread_in text,
     name text NOT NULL,
@@ -853,41 +888,6 @@ CREATE TABLE holdfast.holdfast_saga_signal (
     payload text,
     sent_at_ms bigint NOT NULL,
     refusal text
-);
-CREATE TABLE holdfast.holdfast_schema (
-    id integer NOT NULL,
-    version integer NOT NULL,
-    readable_from integer NOT NULL
-);
-CREATE TABLE holdfast.holdfast_two_phase (
-    id text NOT NULL,
-    log text NOT NULL,
-    decision text NOT NULL,
-    participants text NOT NULL,
-    decided_by text NOT NULL,
-    begun_at_ms bigint NOT NULL,
-    decided_at_ms bigint NOT NULL,
-    finished_at_ms bigint,
-    lost_in text,
-    xid bigint,
-    retention_ms bigint DEFAULT 3600000 NOT NULL
-);
-CREATE TABLE holdfast.holdfast_two_phase_log (
-    name text NOT NULL,
-    id text NOT NULL,
-    verified text DEFAULT '{}'::text NOT NULL,
-    pruned_before_ms bigint DEFAULT 0 NOT NULL
-);
-CREATE TABLE holdfast.holdfast_two_phase_pruned (
-    log text NOT NULL,
-    participant text NOT NULL,
-    before_ms bigint NOT NULL
-);
-CREATE TABLE holdfast.holdfast_two_phase_receipt (
-    log text NOT NULL,
-    participant text NOT NULL,
-    begun_at_ms bigint NOT NULL,
-    id text NOT NULL
 );
 CREATE TABLE public.effect (
     what text,
@@ -899,237 +899,238 @@ INSERT INTO holdfast.holdfast_consumer VALUES
 	('tickets', 'kitchen', 'kitchen', 0, NULL, NULL),
 	('replies', 'sagas', 'sagas', 0, NULL, NULL);
 INSERT INTO holdfast.holdfast_dead_letter VALUES
-	('0966a62f-8b8d-4417-99eb-e91b6c578da0', 'inbox/billing', 7, 1, 0, NULL, 0, 1798626392628, 1798626386502, 'dead', 'orders', 'dead', '{"type":"placed","data":{"key":"dead","name":"dead"}}', '{"holdfast-retention":"315360000000,"}', 'no such customer', '924c9702de', '{"group":"924c9702de","headline":"no such customer","name":"HoldfastError","message":"no such customer","code":"MESSAGE_INVALID","outcome":"not-applied"}');
+	('5fd9dfab-b299-4b55-b68a-064b1da6d706', 'inbox/billing', 7, 1, 0, NULL, 0, 1798633655225, 1798633654351, 'dead', 'orders', 'dead', '{"type":"placed","data":{"key":"dead","name":"dead"}}', '{"holdfast-retention":"315360000000,"}', 'no such customer', '924c9702de', '{"group":"924c9702de","headline":"no such customer","name":"HoldfastError","message":"no such customer","code":"MESSAGE_INVALID","outcome":"not-applied"}');
 INSERT INTO holdfast.holdfast_fence VALUES
-	('import', 1798626394794000, 'host:11810:8:7272379c-17a3/1');
+	('import', 1798633655660000, 'host:7377:8:9b0edbd5-a20c/1');
 INSERT INTO holdfast.holdfast_heartbeat VALUES
-	('a5e45524-6856-4559-8480-863de68f88ff', 6, 1798626402412, 10000),
-	('48ed7c96-94a2-47ae-acdf-3626ebbe9b2b', 4, 1798626405524, 10000);
+	('e1defc2c-08d9-4522-bd1d-5539b40f99cf', 1, 1798633664067, 10000),
+	('d37f11d4-3cdd-4b52-b1e2-98082ea3078f', 4, 1798633664557, 10000),
+	('08d61f47-bc8c-4edb-8f0e-aa07894f3488', 4, 1798633665738, 10000);
 INSERT INTO holdfast.holdfast_history VALUES
-	(1798626360000, '', 4, 3, 2, 5743, NULL, NULL),
-	(1798626360000, 'inbox/billing/orders', 1, 1, 1, 5743, NULL, NULL),
-	(1798626360000, 'inbox/kitchen/tickets', 2, 0, 0, 0, NULL, NULL),
-	(1798626360000, 'inbox/mail/orders', 0, 0, 0, 5743, NULL, NULL),
-	(1798626360000, 'saga/checkout', 1, 2, 1, 0, NULL, NULL);
+	(1798633620000, '', 4, 3, 2, 873, NULL, NULL),
+	(1798633620000, 'inbox/billing/orders', 1, 1, 1, 873, NULL, NULL),
+	(1798633620000, 'inbox/kitchen/tickets', 2, 0, 0, 0, NULL, NULL),
+	(1798633620000, 'inbox/mail/orders', 0, 0, 0, 873, NULL, NULL),
+	(1798633620000, 'work/checkout', 1, 2, 1, 0, NULL, NULL);
 INSERT INTO holdfast.holdfast_id_counter VALUES
 	('ids', 1, 4096);
 INSERT INTO holdfast.holdfast_idempotency_record VALUES
-	('once', 'k', 'ada', 0, 'dCNOmK_nSY-12vHzasLXiswzlGT5UHA7jAGYkvmCuQs {"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', 1798626386383, 315360000000),
-	('inbox/kitchen', 'cancelled~1gkkuaiv36/cook:do', 'tickets', 1, NULL, 1798626392387, 604800000),
-	('inbox/billing', 'handled', 'orders', 1, NULL, 1798626392390, 315360000000),
-	('participant/messages', 'cancelled~1gkkuaiv36', '', 0, NULL, 1798626392448, 315360000000),
-	('participant/messages', 'cancelled~1gkkuaiv36', 'cook/do', 0, NULL, 1798626392448, 315360000000),
-	('inbox/kitchen', 'asking~2mcb5ortmf/cook:do', 'tickets', 1, NULL, 1798626392525, 604800000),
-	('inbox/billing', 'dead', 'orders', 1, NULL, 1798626392569, 315360000000),
-	('participant/messages', 'asking~2mcb5ortmf', '', 0, NULL, 1798626392601, 315360000000),
-	('participant/messages', 'asking~2mcb5ortmf', 'cook/do', 0, NULL, 1798626392602, 315360000000);
+	('once', 'k', 'ada', 0, 'dCNOmK_nSY-12vHzasLXiswzlGT5UHA7jAGYkvmCuQs {"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', 1798633654335, 315360000000),
+	('inbox/kitchen', 'cancelled~v5nh42zze/cook:do', 'tickets', 1, NULL, 1798633655174, 604800000),
+	('participant/messages', 'cancelled~v5nh42zze', '', 0, NULL, 1798633655183, 315360000000),
+	('participant/messages', 'cancelled~v5nh42zze', 'cook/do', 0, NULL, 1798633655183, 315360000000),
+	('inbox/kitchen', 'asking~1evexr6m1d/cook:do', 'tickets', 1, NULL, 1798633655187, 604800000),
+	('inbox/billing', 'handled', 'orders', 1, NULL, 1798633655191, 315360000000),
+	('participant/messages', 'asking~1evexr6m1d', '', 0, NULL, 1798633655193, 315360000000),
+	('participant/messages', 'asking~1evexr6m1d', 'cook/do', 0, NULL, 1798633655193, 315360000000),
+	('inbox/billing', 'dead', 'orders', 1, NULL, 1798633655219, 315360000000);
 INSERT INTO holdfast.holdfast_inbox_parked VALUES
-	('inbox/billing', 'orders', 1, 'key parked', 1798626389667001, 2, 1798626387235, 1798685359035, '1798626386530', 'parked', 'parked', '{"holdfast-retention":"315360000000,"}', '{"type":"placed","data":{"key":"parked","name":"parked"}}', '{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}', NULL),
-	('inbox/billing', 'orders', 1, 'key parked', 1798626389667002, 1, 1798626387235, 1798626392782, '1798626386549', 'behind', 'parked', '{"holdfast-retention":"315360000000,"}', '{"type":"placed","data":{"key":"parked","name":"behind"}}', NULL, NULL);
+	('inbox/billing', 'orders', 1, 'key parked', 1798633654932001, 2, 1798633654491, 1798707158602, '1798633654353', 'parked', 'parked', '{"holdfast-retention":"315360000000,"}', '{"type":"placed","data":{"key":"parked","name":"parked"}}', '{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}', NULL),
+	('inbox/billing', 'orders', 1, 'key parked', 1798633654932002, 1, 1798633654491, 1798633655236, '1798633654354', 'behind', 'parked', '{"holdfast-retention":"315360000000,"}', '{"type":"placed","data":{"key":"parked","name":"behind"}}', NULL, NULL);
 INSERT INTO holdfast.holdfast_inbox_session VALUES
-	('inbox/sagas/replies', 0, 'host:11810:13:7272379c-17a3'),
-	('inbox/kitchen/tickets', 3, 'host:11810:12:7272379c-17a3'),
-	('inbox/kitchen/tickets', 1, 'host:11810:12:7272379c-17a3'),
-	('inbox/kitchen/tickets', 2, 'host:11810:12:7272379c-17a3'),
-	('inbox/kitchen/tickets', 7, 'host:11810:12:7272379c-17a3'),
-	('inbox/kitchen/tickets', 0, 'host:11810:12:7272379c-17a3'),
-	('inbox/kitchen/tickets', 4, 'host:11810:12:7272379c-17a3'),
-	('inbox/kitchen/tickets', 5, 'host:11810:12:7272379c-17a3'),
-	('inbox/kitchen/tickets', 6, 'host:11810:12:7272379c-17a3'),
-	('inbox/sagas/replies', 1, 'host:11810:13:7272379c-17a3'),
-	('inbox/sagas/replies', 2, 'host:11810:13:7272379c-17a3'),
-	('inbox/sagas/replies', 3, 'host:11810:13:7272379c-17a3'),
-	('inbox/sagas/replies', 5, 'host:11810:13:7272379c-17a3'),
-	('inbox/sagas/replies', 6, 'host:11810:13:7272379c-17a3'),
-	('inbox/sagas/replies', 4, 'host:11810:13:7272379c-17a3'),
-	('inbox/sagas/replies', 7, 'host:11810:13:7272379c-17a3'),
-	('inbox/billing/orders', 0, 'host:11810:11:7272379c-17a3'),
-	('inbox/billing/orders', 1, 'host:11810:11:7272379c-17a3'),
-	('inbox/billing/orders', 2, 'host:11810:11:7272379c-17a3'),
-	('inbox/billing/orders', 3, 'host:11810:11:7272379c-17a3'),
-	('inbox/billing/orders', 6, 'host:11810:11:7272379c-17a3'),
-	('inbox/billing/orders', 5, 'host:11810:11:7272379c-17a3'),
-	('inbox/billing/orders', 4, 'host:11810:11:7272379c-17a3'),
-	('inbox/billing/orders', 7, 'host:11810:11:7272379c-17a3');
+	('inbox/billing/orders', 2, 'host:7377:11:9b0edbd5-a20c'),
+	('inbox/billing/orders', 0, 'host:7377:11:9b0edbd5-a20c'),
+	('inbox/billing/orders', 1, 'host:7377:11:9b0edbd5-a20c'),
+	('inbox/billing/orders', 6, 'host:7377:11:9b0edbd5-a20c'),
+	('inbox/billing/orders', 3, 'host:7377:11:9b0edbd5-a20c'),
+	('inbox/billing/orders', 4, 'host:7377:11:9b0edbd5-a20c'),
+	('inbox/billing/orders', 7, 'host:7377:11:9b0edbd5-a20c'),
+	('inbox/billing/orders', 5, 'host:7377:11:9b0edbd5-a20c'),
+	('inbox/kitchen/tickets', 0, 'host:7377:12:9b0edbd5-a20c'),
+	('inbox/kitchen/tickets', 1, 'host:7377:12:9b0edbd5-a20c'),
+	('inbox/kitchen/tickets', 2, 'host:7377:12:9b0edbd5-a20c'),
+	('inbox/kitchen/tickets', 3, 'host:7377:12:9b0edbd5-a20c'),
+	('inbox/kitchen/tickets', 4, 'host:7377:12:9b0edbd5-a20c'),
+	('inbox/kitchen/tickets', 5, 'host:7377:12:9b0edbd5-a20c'),
+	('inbox/kitchen/tickets', 7, 'host:7377:12:9b0edbd5-a20c'),
+	('inbox/kitchen/tickets', 6, 'host:7377:12:9b0edbd5-a20c'),
+	('inbox/sagas/replies', 0, 'host:7377:13:9b0edbd5-a20c'),
+	('inbox/sagas/replies', 1, 'host:7377:13:9b0edbd5-a20c'),
+	('inbox/sagas/replies', 2, 'host:7377:13:9b0edbd5-a20c'),
+	('inbox/sagas/replies', 3, 'host:7377:13:9b0edbd5-a20c'),
+	('inbox/sagas/replies', 4, 'host:7377:13:9b0edbd5-a20c'),
+	('inbox/sagas/replies', 5, 'host:7377:13:9b0edbd5-a20c'),
+	('inbox/sagas/replies', 7, 'host:7377:13:9b0edbd5-a20c'),
+	('inbox/sagas/replies', 6, 'host:7377:13:9b0edbd5-a20c');
 INSERT INTO holdfast.holdfast_lease VALUES
-	('drained', 'inbox/mail/orders', 'drain', 1, 1798626385951, 600000, NULL),
-	('drained', 'outbox/default', 'drain', 1, 1798626385951, 600000, NULL),
-	('inbox/mail/orders', '4', 'host:11810:2:7272379c-17a3', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '2', 'host:11810:2:7272379c-17a3', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '3', 'host:11810:2:7272379c-17a3', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '1', 'host:11810:2:7272379c-17a3', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '0', 'host:11810:2:7272379c-17a3', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '5', 'host:11810:2:7272379c-17a3', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '7', 'host:11810:2:7272379c-17a3', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '6', 'host:11810:2:7272379c-17a3', 1, 0, 10000, NULL),
-	('inbox/kitchen/tickets', '0', 'host:11810:12:7272379c-17a3', 2, 1798626405809, 10000, NULL),
-	('inbox/kitchen/tickets', '1', 'host:11810:12:7272379c-17a3', 2, 1798626405809, 10000, NULL),
-	('inbox/kitchen/tickets', '2', 'host:11810:12:7272379c-17a3', 2, 1798626405809, 10000, NULL),
-	('inbox/sagas/replies', '0', 'host:11810:13:7272379c-17a3', 2, 1798626405826, 10000, NULL),
-	('inbox/sagas/replies', '1', 'host:11810:13:7272379c-17a3', 2, 1798626405827, 10000, NULL),
-	('inbox/sagas/replies', '2', 'host:11810:13:7272379c-17a3', 2, 1798626405827, 10000, NULL),
-	('inbox/sagas/replies', '3', 'host:11810:13:7272379c-17a3', 2, 1798626405827, 10000, NULL),
-	('inbox/sagas/replies', '4', 'host:11810:13:7272379c-17a3', 2, 1798626405827, 10000, NULL),
-	('inbox/sagas/replies', '5', 'host:11810:13:7272379c-17a3', 2, 1798626405827, 10000, NULL),
-	('inbox/sagas/replies', '6', 'host:11810:13:7272379c-17a3', 2, 1798626405827, 10000, NULL),
-	('inbox/sagas/replies', '7', 'host:11810:13:7272379c-17a3', 2, 1798626405827, 10000, NULL),
-	('inbox/billing/orders', '0', 'host:11810:11:7272379c-17a3', 2, 1798626405850, 10000, NULL),
-	('inbox/billing/orders', '1', 'host:11810:11:7272379c-17a3', 2, 1798626405850, 10000, NULL),
-	('inbox/billing/orders', '2', 'host:11810:11:7272379c-17a3', 2, 1798626405850, 10000, NULL),
-	('inbox/billing/orders', '3', 'host:11810:11:7272379c-17a3', 2, 1798626405850, 10000, NULL),
-	('inbox/billing/orders', '4', 'host:11810:11:7272379c-17a3', 2, 1798626405850, 10000, NULL),
-	('inbox/billing/orders', '5', 'host:11810:11:7272379c-17a3', 2, 1798626405850, 10000, NULL),
-	('inbox/billing/orders', '6', 'host:11810:11:7272379c-17a3', 2, 1798626405850, 10000, NULL),
-	('inbox/billing/orders', '7', 'host:11810:11:7272379c-17a3', 2, 1798626405850, 10000, NULL),
-	('inbox/kitchen/tickets', '3', 'host:11810:12:7272379c-17a3', 2, 1798626405809, 10000, NULL),
-	('inbox/kitchen/tickets', '4', 'host:11810:12:7272379c-17a3', 2, 1798626405809, 10000, NULL),
-	('inbox/kitchen/tickets', '5', 'host:11810:12:7272379c-17a3', 2, 1798626405809, 10000, NULL),
-	('inbox/kitchen/tickets', '6', 'host:11810:12:7272379c-17a3', 2, 1798626405809, 10000, NULL),
-	('inbox/kitchen/tickets', '7', 'host:11810:12:7272379c-17a3', 2, 1798626405809, 10000, NULL),
-	('drained', 'inbox/billing/orders', 'drain', 1, 1798626393014, 600000, NULL),
-	('drained', 'inbox/kitchen/tickets', 'drain', 1, 1798626393014, 600000, NULL),
-	('drained', 'inbox/sagas/replies', 'drain', 1, 1798626393014, 600000, NULL),
-	('drained', 'saga/checkout', 'drain', 1, 1798626393014, 600000, NULL),
-	('drained', 'saga/child', 'drain', 1, 1798626393014, 600000, NULL),
-	('drained', 'saga/index', 'drain', 1, 1798626393014, 600000, NULL),
-	('drained', 'saga/report', 'drain', 1, 1798626393014, 600000, NULL),
-	('drained', 'schedule/report', 'drain', 1, 1798626393014, 600000, NULL),
-	('inbox/billing/orders/members', 'host:11810:11:7272379c-17a3', 'host:11810:11:7272379c-17a3', 1, 1798626405483, 10000, NULL),
-	('saga-runners/members', 'host:11810:9:7272379c-17a3', 'host:11810:9:7272379c-17a3', 1, 1798626405351, 10000, '48ed7c96-94a2-47ae-acdf-3626ebbe9b2b'),
-	('outbox/default/members', 'host:11810:10:7272379c-17a3', 'host:11810:10:7272379c-17a3', 1, 1798626405250, 10000, NULL),
-	('inbox/kitchen/tickets/members', 'host:11810:12:7272379c-17a3', 'host:11810:12:7272379c-17a3', 1, 1798626405610, 10000, NULL),
-	('outbox/default', 'mover', 'host:11810:10:7272379c-17a3', 1, 1798626405694, 10000, NULL),
-	('inbox/sagas/replies/members', 'host:11810:13:7272379c-17a3', 'host:11810:13:7272379c-17a3', 1, 1798626405666, 10000, NULL);
+	('drained', 'inbox/mail/orders', 'drain', 1, 1798633654274, 600000, NULL),
+	('drained', 'outbox/default', 'drain', 1, 1798633654274, 600000, NULL),
+	('inbox/mail/orders', '0', 'host:7377:2:9b0edbd5-a20c', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '1', 'host:7377:2:9b0edbd5-a20c', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '2', 'host:7377:2:9b0edbd5-a20c', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '4', 'host:7377:2:9b0edbd5-a20c', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '6', 'host:7377:2:9b0edbd5-a20c', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '5', 'host:7377:2:9b0edbd5-a20c', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '3', 'host:7377:2:9b0edbd5-a20c', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '7', 'host:7377:2:9b0edbd5-a20c', 1, 0, 10000, NULL),
+	('outbox/default/members', 'host:7377:10:9b0edbd5-a20c', 'host:7377:10:9b0edbd5-a20c', 1, 1798633665730, 10000, NULL),
+	('work-runners/members', 'host:7377:9:9b0edbd5-a20c', 'host:7377:9:9b0edbd5-a20c', 1, 1798633665738, 10000, '08d61f47-bc8c-4edb-8f0e-aa07894f3488'),
+	('outbox/default', 'mover', 'host:7377:10:9b0edbd5-a20c', 1, 1798633665771, 10000, NULL),
+	('inbox/billing/orders', '0', 'host:7377:11:9b0edbd5-a20c', 2, 1798633665826, 10000, NULL),
+	('inbox/kitchen/tickets', '0', 'host:7377:12:9b0edbd5-a20c', 2, 1798633665846, 10000, NULL),
+	('inbox/kitchen/tickets', '1', 'host:7377:12:9b0edbd5-a20c', 2, 1798633665846, 10000, NULL),
+	('inbox/kitchen/tickets', '2', 'host:7377:12:9b0edbd5-a20c', 2, 1798633665846, 10000, NULL),
+	('inbox/kitchen/tickets', '3', 'host:7377:12:9b0edbd5-a20c', 2, 1798633665846, 10000, NULL),
+	('inbox/kitchen/tickets', '4', 'host:7377:12:9b0edbd5-a20c', 2, 1798633665846, 10000, NULL),
+	('inbox/kitchen/tickets', '5', 'host:7377:12:9b0edbd5-a20c', 2, 1798633665846, 10000, NULL),
+	('inbox/kitchen/tickets', '6', 'host:7377:12:9b0edbd5-a20c', 2, 1798633665846, 10000, NULL),
+	('inbox/kitchen/tickets', '7', 'host:7377:12:9b0edbd5-a20c', 2, 1798633665846, 10000, NULL),
+	('inbox/sagas/replies/members', 'host:7377:13:9b0edbd5-a20c', 'host:7377:13:9b0edbd5-a20c', 1, 1798633665784, 10000, NULL),
+	('inbox/billing/orders', '1', 'host:7377:11:9b0edbd5-a20c', 2, 1798633665826, 10000, NULL),
+	('inbox/billing/orders', '2', 'host:7377:11:9b0edbd5-a20c', 2, 1798633665826, 10000, NULL),
+	('inbox/billing/orders', '3', 'host:7377:11:9b0edbd5-a20c', 2, 1798633665826, 10000, NULL),
+	('inbox/billing/orders', '4', 'host:7377:11:9b0edbd5-a20c', 2, 1798633665826, 10000, NULL),
+	('inbox/billing/orders', '5', 'host:7377:11:9b0edbd5-a20c', 2, 1798633665826, 10000, NULL),
+	('inbox/billing/orders', '6', 'host:7377:11:9b0edbd5-a20c', 2, 1798633665826, 10000, NULL),
+	('inbox/billing/orders', '7', 'host:7377:11:9b0edbd5-a20c', 2, 1798633665826, 10000, NULL),
+	('drained', 'inbox/billing/orders', 'drain', 1, 1798633655374, 600000, NULL),
+	('drained', 'inbox/kitchen/tickets', 'drain', 1, 1798633655375, 600000, NULL),
+	('drained', 'inbox/sagas/replies', 'drain', 1, 1798633655375, 600000, NULL),
+	('drained', 'schedule/report', 'drain', 1, 1798633655375, 600000, NULL),
+	('drained', 'work/checkout', 'drain', 1, 1798633655375, 600000, NULL),
+	('drained', 'work/child', 'drain', 1, 1798633655375, 600000, NULL),
+	('drained', 'work/index', 'drain', 1, 1798633655375, 600000, NULL),
+	('drained', 'work/report', 'drain', 1, 1798633655375, 600000, NULL),
+	('inbox/billing/orders/members', 'host:7377:11:9b0edbd5-a20c', 'host:7377:11:9b0edbd5-a20c', 1, 1798633665743, 10000, NULL),
+	('inbox/kitchen/tickets/members', 'host:7377:12:9b0edbd5-a20c', 'host:7377:12:9b0edbd5-a20c', 1, 1798633665760, 10000, NULL),
+	('inbox/sagas/replies', '0', 'host:7377:13:9b0edbd5-a20c', 2, 1798633665911, 10000, NULL),
+	('inbox/sagas/replies', '1', 'host:7377:13:9b0edbd5-a20c', 2, 1798633665911, 10000, NULL),
+	('inbox/sagas/replies', '2', 'host:7377:13:9b0edbd5-a20c', 2, 1798633665914, 10000, NULL),
+	('inbox/sagas/replies', '3', 'host:7377:13:9b0edbd5-a20c', 2, 1798633665914, 10000, NULL),
+	('inbox/sagas/replies', '4', 'host:7377:13:9b0edbd5-a20c', 2, 1798633665914, 10000, NULL),
+	('inbox/sagas/replies', '5', 'host:7377:13:9b0edbd5-a20c', 2, 1798633665914, 10000, NULL),
+	('inbox/sagas/replies', '6', 'host:7377:13:9b0edbd5-a20c', 2, 1798633665914, 10000, NULL),
+	('inbox/sagas/replies', '7', 'host:7377:13:9b0edbd5-a20c', 2, 1798633665914, 10000, NULL);
 INSERT INTO holdfast.holdfast_lock VALUES
-	('import', 1798626396544000, '[{"mode": "exclusive", "ageMs": 1750, "limit": 1, "behind": 1750000, "holder": "host:11810:8:7272379c-17a3/1", "leftMs": 5000}]', 1798626396544, 499619);
+	('import', 1798633655660000, '[{"mode": "exclusive", "ageMs": 0, "limit": 1, "behind": 0, "holder": "host:7377:8:9b0edbd5-a20c/1", "leftMs": 5000}]', 1798633655660, 499621);
 INSERT INTO holdfast.holdfast_outbox VALUES
-	('replica', 6, 0, 7, 1798626397168, NULL, '08030715-0b02-48d2-a2a3-726029ef8d64', 'replica.default', 'EtB9RYRIHuKtWhbV', '{"v":1,"kind":"change","from":"berlin","at":"01a2c67ccb81-0000-berlin","collection":"cart","key":"ada","state":{"context":[["berlin~nD8MErRD",1798626397019001]],"alive":[["berlin~nD8MErRD",1798626397019001,{"at":"01a2c67ccb81-0000-berlin","value":"soup"}]]}}', NULL),
-	('default', 9, 1, 8, 1798626397171, NULL, '48eaa044-8258-4de6-a4ae-e730036fb977', 'orders', 'parked', '{"type":"placed","data":{"key":"parked","name":"unsent"}}', '{"holdfast-retention":"315360000000,"}');
+	('replica', 6, 0, 7, 1798633656078, NULL, '7ef1b481-64e8-4037-92cc-c58609e0898c', 'replica.default', 'EtB9RYRIHuKtWhbV', '{"v":1,"kind":"change","from":"berlin","at":"01a2c6eb8efd-0000-berlin","collection":"cart","key":"ada","state":{"context":[["berlin~L6DlSBxM",1798633656061001]],"alive":[["berlin~L6DlSBxM",1798633656061001,{"at":"01a2c6eb8efd-0000-berlin","value":"soup"}]]}}', NULL),
+	('default', 9, 1, 8, 1798633656078, NULL, '2ae5d4ec-b59f-435d-b97f-59ba26b3395e', 'orders', 'parked', '{"type":"placed","data":{"key":"parked","name":"unsent"}}', '{"holdfast-retention":"315360000000,"}');
 INSERT INTO holdfast.holdfast_outbox_floor VALUES
-	('default', 4, '1798626381.98427 base/5/16458', '{6,6,6,6,6,6,6,6,6,6,6,6,6,6,6,6}', 6, 6, '{}');
+	('default', 2, '1798633653.59881 base/5/16458', '{6,6,6,6,6,6,6,6,6,6,6,6,6,6,6,6}', 6, 6, '{}');
 INSERT INTO holdfast.holdfast_outbox_later VALUES
-	(1, 'default', 13, 1798712786576, 1798626386576, 'delayed', 'orders', 'delayed', '{"type":"placed","data":{"key":"delayed","name":"delayed"}}', '{"holdfast-retention":"315360000000,"}');
+	(1, 'default', 13, 1798720054356, 1798633654356, 'delayed', 'orders', 'delayed', '{"type":"placed","data":{"key":"delayed","name":"delayed"}}', '{"holdfast-retention":"315360000000,"}');
 INSERT INTO holdfast.holdfast_queue_group VALUES
-	(64465059487798, 'orders', 'mail', 8),
-	(28323386277927, 'orders', 'billing', 8),
-	(132012043492643, 'tickets', 'kitchen', 8),
-	(73354420247232, 'replies', 'sagas', 8);
+	(73262549544170, 'orders', 'mail', 8),
+	(102931621170235, 'tickets', 'kitchen', 8),
+	(99341355353152, 'orders', 'billing', 8),
+	(12433607895001, 'replies', 'sagas', 8);
 INSERT INTO holdfast.holdfast_queue_head VALUES
 	(1, 6, NULL);
 INSERT INTO holdfast.holdfast_queue_message VALUES
-	(0, 1798626386491, 1798626387235, 13, 0, 'orders', 'handled', 'handled', '{"type":"placed","data":{"key":"handled","name":"handled"}}', '{"holdfast-retention":"315360000000,"}'),
-	(1, 1798626386502, 1798626387235, 7, 0, 'orders', 'dead', 'dead', '{"type":"placed","data":{"key":"dead","name":"dead"}}', '{"holdfast-retention":"315360000000,"}'),
-	(2, 1798626386530, 1798626387235, 9, 0, 'orders', 'parked', 'parked', '{"type":"placed","data":{"key":"parked","name":"parked"}}', '{"holdfast-retention":"315360000000,"}'),
-	(3, 1798626386549, 1798626387235, 9, 0, 'orders', 'behind', 'parked', '{"type":"placed","data":{"key":"parked","name":"behind"}}', '{"holdfast-retention":"315360000000,"}'),
-	(4, 1798626389547, 1798626389668, 11, 0, 'tickets', 'asking~2mcb5ortmf/cook:do', 'asking', '{"type":"create","data":"asking"}', '{"holdfast-reply-topic":"replies","holdfast-saga":"asking~2mcb5ortmf","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}'),
-	(5, 1798626389978, 1798626390873, 15, 0, 'tickets', 'cancelled~1gkkuaiv36/cook:do', 'cancelled', '{"type":"create","data":"cancelled"}', '{"holdfast-reply-topic":"replies","holdfast-saga":"cancelled~1gkkuaiv36","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
+	(0, 1798633654347, 1798633654491, 13, 0, 'orders', 'handled', 'handled', '{"type":"placed","data":{"key":"handled","name":"handled"}}', '{"holdfast-retention":"315360000000,"}'),
+	(1, 1798633654351, 1798633654491, 7, 0, 'orders', 'dead', 'dead', '{"type":"placed","data":{"key":"dead","name":"dead"}}', '{"holdfast-retention":"315360000000,"}'),
+	(2, 1798633654353, 1798633654491, 9, 0, 'orders', 'parked', 'parked', '{"type":"placed","data":{"key":"parked","name":"parked"}}', '{"holdfast-retention":"315360000000,"}'),
+	(3, 1798633654354, 1798633654491, 9, 0, 'orders', 'behind', 'parked', '{"type":"placed","data":{"key":"parked","name":"behind"}}', '{"holdfast-retention":"315360000000,"}'),
+	(4, 1798633654882, 1798633654918, 11, 0, 'tickets', 'asking~1evexr6m1d/cook:do', 'asking', '{"type":"create","data":"asking"}', '{"holdfast-reply-topic":"replies","holdfast-saga":"asking~1evexr6m1d","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}'),
+	(5, 1798633654971, 1798633655056, 15, 0, 'tickets', 'cancelled~v5nh42zze/cook:do', 'cancelled', '{"type":"create","data":"cancelled"}', '{"holdfast-reply-topic":"replies","holdfast-saga":"cancelled~v5nh42zze","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
 INSERT INTO holdfast.holdfast_queue_pending VALUES
-	(64465059487798, 0, 1798626387235, 5),
-	(64465059487798, 1, 1798626387235, 7),
-	(64465059487798, 2, 1798626387235, 1),
-	(64465059487798, 3, 1798626387235, 1);
+	(73262549544170, 0, 1798633654491, 5),
+	(73262549544170, 1, 1798633654491, 7),
+	(73262549544170, 2, 1798633654491, 1),
+	(73262549544170, 3, 1798633654491, 1);
 INSERT INTO holdfast.holdfast_queue_topic VALUES
-	('orders', 0, 0),
 	('tickets', 0, 0),
+	('orders', 0, 0),
 	('replies', 0, 0);
 INSERT INTO holdfast.holdfast_replica_change VALUES
-	(301, 1, 635317211356);
+	(301, 1, 767492819375);
 INSERT INTO holdfast.holdfast_replica_member VALUES
 	('berlin', 1, '{"set":"default","members":["berlin","paris"]}', NULL, NULL, 0, NULL, NULL, NULL, NULL);
 INSERT INTO holdfast.holdfast_replica_record VALUES
-	('cart', 'ada', '[["berlin~nD8MErRD",1798626397019001]]', '[["berlin~nD8MErRD",1798626397019001,{"at":"01a2c67ccb81-0000-berlin","value":"soup"}]]', 0, 20686664205384, 35819689300188, 1798626397060, 0);
-INSERT INTO holdfast.holdfast_saga VALUES
-	(135237836818154, 1798626386891, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'delayed', 'checkout', NULL, NULL, NULL, NULL, 'JZxj9vS9O1HIWokS', '"delayed"', NULL, NULL, 0, 0, 0, 0, 0, 0, 0, NULL, NULL, NULL, 1798712786891, NULL, NULL, 0, NULL, NULL, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(225678451610370, 1798626386905, NULL, NULL, NULL, 2592000000, NULL, 0, 0, 0, 'cedcac77-0592-4306-a536-38ee8f69f5a1', 'index', NULL, NULL, NULL, 'page', 'hBSe1SrjMv-5LVbU', '"last"', NULL, 'debounce', 0, 0, 0, 0, 0, 0, 0, NULL, NULL, NULL, 1798712786938, NULL, NULL, 0, NULL, NULL, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(59830944809572, 1798626386643, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'sleeping', 'checkout', NULL, NULL, NULL, NULL, 'vtU38ODCjkEJXXvN', '"sleeping"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798712789201, 1798626389466, 1798626387973, 1, 'host:11810:3:7272379c-17a3', NULL, NULL, 'forward', 'timer', '[{"for":"timer","name":"wait"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(266148989815479, 1798626386732, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'asking', 'checkout', NULL, NULL, NULL, NULL, 'NSsBwZpdteKzNkN8', '"asking"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798626389467, 1798626387973, 1, 'host:11810:3:7272379c-17a3', NULL, NULL, 'forward', 'reply', '[{"for":"reply","name":"cook"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(195119174527138, 1798626386708, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'signalled', 'checkout', NULL, NULL, NULL, NULL, 'MVHkhBTzvk0oRRp5', '"signalled"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798626389467, 1798626387973, 1, 'host:11810:3:7272379c-17a3', NULL, NULL, 'forward', 'signal', '[{"for":"signal","name":"approved"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(28092606228005, 1798626386684, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'waiting', 'checkout', NULL, NULL, NULL, NULL, 'Wem_IMAoB8PLYXod', '"waiting"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798626389467, 1798626387973, 1, 'host:11810:3:7272379c-17a3', NULL, NULL, 'forward', 'signal', '[{"for":"signal","name":"approved"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(135203279537641, 1798626386673, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'parent', 'checkout', NULL, NULL, NULL, NULL, 'Z9cwxzeiDFobfrmb', '"parent"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798626389757, 1798626387973, 1, 'host:11810:3:7272379c-17a3', NULL, NULL, 'forward', 'child', '[{"for":"child","name":"parent/child"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(148310365777890, 1798626386762, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'cancelled', 'checkout', NULL, NULL, NULL, NULL, 'Mv01wqzc6cDmFihD', '"cancelled"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798626389973, 1798626387973, 1, 'host:11810:3:7272379c-17a3', NULL, NULL, 'forward', 'reply', '[{"for":"reply","name":"cook"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(270751996761846, 1798626386787, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'retrying', 'checkout', NULL, NULL, NULL, NULL, 'h9hbsnjpM2VrNDb-', '"retrying"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798681499099, 1798626390274, 1798626387973, 1, 'host:11810:3:7272379c-17a3', NULL, NULL, 'forward', 'retry', '[{"for":"retry","name":"charge"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(226922547646251, 1798626389441, NULL, 135203279537641, NULL, 315360000000, NULL, 0, 0, 0, 'parent/child', 'child', NULL, 'parent', NULL, NULL, 'K-iMpCQsduglOsYk', 'null', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798712790480, 1798626390509, 1798626390367, 1, 'host:11810:3:7272379c-17a3', NULL, NULL, 'forward', 'timer', '[{"for":"timer","name":"wait"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(142313726818168, 1798626386611, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'completed', 'checkout', NULL, NULL, NULL, NULL, 'jKfSbg1zaAx6lvfY', '"completed"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, 1798626387973, 1, 'host:11810:3:7272379c-17a3', NULL, 1798626390587, 'completed', NULL, NULL, '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(19651761614951, 1798626386859, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'stuck', 'checkout', NULL, NULL, NULL, NULL, '8GKjV9dYpOPYHu5z', '"stuck"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, 1798626387973, 1, 'host:11810:3:7272379c-17a3', NULL, NULL, 'stuck', NULL, NULL, NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","position":"0","phase":"compensate"}', 'ad87ef1434', DEFAULT, DEFAULT, DEFAULT),
-	(235819094355043, 1798626386847, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'compensating', 'checkout', NULL, NULL, NULL, NULL, 'vrutQc-XKEoNYDf3', '"compensating"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798696878141, 1798626391285, 1798626387973, 1, 'host:11810:3:7272379c-17a3', NULL, NULL, 'compensating', 'retry', '[{"for":"retry","name":"reserve"}]', NULL, '{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}', NULL, DEFAULT, DEFAULT, DEFAULT),
-	(68893064949137, 1798626396647, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'crashed', 'checkout', NULL, NULL, NULL, NULL, 'oWISMgFX5keyYUOa', '"crashed"', NULL, NULL, 0, 0, 1, 1, 0, 0, 0, NULL, NULL, NULL, 1798626396647, NULL, 1798626396647, 1, 'host:11810:9:7272379c-17a3', 1, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(245592991161827, 1798626397133, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'new', 'checkout', NULL, NULL, NULL, NULL, 'CDgtwqxAhKDGwSZg', '"new"', NULL, NULL, 0, 0, 1, 1, 0, 0, 0, NULL, NULL, NULL, 1798626397133, NULL, 1798626397133, 1, 'host:11810:9:7272379c-17a3', 1, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT);
-INSERT INTO holdfast.holdfast_saga_call VALUES
-	(135203279537641, 1798626388239, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798626388541, NULL),
-	(59830944809572, 1798626388239, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798626388580, NULL),
-	(142313726818168, 1798626388239, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798626388555, NULL),
-	(266148989815479, 1798626388239, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798626388658, NULL),
-	(195119174527138, 1798626388239, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798626388797, NULL),
-	(28092606228005, 1798626388239, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798626388808, NULL),
-	(135203279537641, 1798626388742, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798626389169, NULL),
-	(142313726818168, 1798626388758, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798626389169, NULL),
-	(59830944809572, 1798626388797, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798626389169, NULL),
-	(266148989815479, 1798626388953, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798626389279, NULL),
-	(195119174527138, 1798626389027, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798626389279, NULL),
-	(28092606228005, 1798626389053, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798626389279, NULL),
-	(135203279537641, 1798626389201, 3, 0, 3, '2', 'child', 'child', NULL, 'K-iMpCQsduglOsYk', 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL),
-	(59830944809572, 1798626389201, 3, 0, 3, '2', 'sleep', 'wait', NULL, NULL, 0, 0, 0, 1, 'done', NULL, NULL, NULL, NULL, 1798712789201, 1798626389201, NULL),
-	(266148989815479, 1798626389327, 3, 0, 3, '2', 'message', 'cook', NULL, 'NSsBwZpdteKzNkN8', 0, 0, 0, 0, NULL, '"asking"', NULL, NULL, NULL, NULL, NULL, NULL),
-	(148310365777890, 1798626388239, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798626389494, NULL),
-	(148310365777890, 1798626389573, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798626389900, NULL),
-	(19651761614951, 1798626390255, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798626390367, NULL),
-	(19651761614951, 1798626390368, 3, 0, 0, '#compensate', 'compensate', '', NULL, NULL, 0, 0, 0, 1, 'done', '{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}', NULL, NULL, NULL, NULL, 1798626390368, NULL),
-	(270751996761846, 1798626388239, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798626389667, NULL),
-	(235819094355043, 1798626388239, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 1, 1, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798626391060}', '[{"phase":"compensate","beganAtMs":1798626390366,"retryAtMs":1798696878141,"endedAtMs":1798626391060,"worker":"host:11810:3:7272379c-17a3","number":1,"error":{"name":"Error","headline":"the service fails"}}]', 1798696878141, 1798626389703, NULL),
-	(68893064949137, 1798626396648, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798626396739, NULL),
-	(68893064949137, 1798626396795, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL),
-	(148310365777890, 1798626389901, 3, 0, 3, '2', 'message', 'cook', NULL, 'Mv01wqzc6cDmFihD', 0, 0, 0, 0, NULL, '"cancelled"', NULL, NULL, NULL, NULL, NULL, NULL),
-	(270751996761846, 1798626389823, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 1, 1, 0, 0, 'failed', NULL, '{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}', '{"group":"ad87ef1434","headline":"step \"charge\" failed: the service fails","name":"Error","message":"the service fails","during":"step \"charge\"","phase":"do","sinceMs":1798626390099}', '[{"phase":"do","beganAtMs":1798626390044,"retryAtMs":1798681499099,"endedAtMs":1798626390044,"worker":"host:11810:3:7272379c-17a3","number":1,"error":{"name":"Error","headline":"the service fails"}}]', 1798681499099, NULL, NULL),
-	(235819094355043, 1798626389845, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798626390100, NULL),
-	(235819094355043, 1798626390101, 3, 0, 0, '#compensate', 'compensate', '', NULL, NULL, 0, 0, 0, 1, 'done', '{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}', NULL, NULL, NULL, NULL, 1798626390101, NULL),
-	(226922547646251, 1798626390480, 1, 0, 0, '0', 'sleep', 'wait', NULL, NULL, 0, 0, 0, 1, 'done', NULL, NULL, NULL, NULL, 1798712790480, 1798626390480, NULL),
-	(142313726818168, 1798626389201, 3, 0, 3, '2', 'transaction', 'ship', NULL, NULL, 0, 0, 5, 1, 'done', '1', NULL, NULL, NULL, NULL, 1798626390452, NULL),
-	(19651761614951, 1798626388239, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 1, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798626391200}', '[{"phase":"compensate","beganAtMs":1798626390481,"endedAtMs":1798626391200,"worker":"host:11810:3:7272379c-17a3","number":1,"error":{"name":"Error","headline":"the service fails"}}]', NULL, 1798626389973, NULL);
-INSERT INTO holdfast.holdfast_saga_runner VALUES
+	('cart', 'ada', '[["berlin~L6DlSBxM",1798633656061001]]', '[["berlin~L6DlSBxM",1798633656061001,{"at":"01a2c6eb8efd-0000-berlin","value":"soup"}]]', 0, 20686664205384, 122813283502511, 1798633656064, 0);
+INSERT INTO holdfast.holdfast_schema VALUES
+	(1, 1, 1);
+INSERT INTO holdfast.holdfast_two_phase VALUES
+	('acc64e34ba855d3b4bb5452f', '358f6677da5fabbf', 'commit', '{"bank":"7725072715670547719/5"}', '99700b3d-37e8-4c50-aa06-8282907e00fe', 1798633655538, 1798633655548, 1798633655580, NULL, 954, 315360000000),
+	('604c4b3b8588a6dbbe5dc105', '358f6677da5fabbf', 'commit', '{"bank":"7725072715670547719/5"}', '99700b3d-37e8-4c50-aa06-8282907e00fe', 1798633655625, 1798633655633, NULL, NULL, 958, 315360000000);
+INSERT INTO holdfast.holdfast_two_phase_log VALUES
+	('default', '358f6677da5fabbf', '{"shop":"7725072715670547719/5 33598807 7725072715670547719/5 33598807","bank":"7725072715670547719/5 33598807 7725072715670547719/5 33598807"}', 0);
+INSERT INTO holdfast.holdfast_two_phase_receipt VALUES
+	('358f6677da5fabbf', 'bank', 1798633655538, 'acc64e34ba855d3b4bb5452f');
+INSERT INTO holdfast.holdfast_work VALUES
+	(5508073319647, 1798633654395, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'delayed', 'checkout', NULL, NULL, NULL, NULL, 'JZxj9vS9O1HIWokS', '"delayed"', NULL, NULL, 0, 0, 0, 0, 0, 0, 0, NULL, NULL, NULL, 1798720054395, NULL, NULL, 0, NULL, NULL, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(94489013966214, 1798633654399, NULL, NULL, NULL, 2592000000, NULL, 0, 0, 0, '0060a5ac-8562-45af-8227-e89f9742c0c1', 'index', NULL, NULL, NULL, 'page', 'hBSe1SrjMv-5LVbU', '"last"', NULL, 'debounce', 0, 0, 0, 0, 0, 0, 0, NULL, NULL, NULL, 1798720054405, NULL, NULL, 0, NULL, NULL, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(211557539212213, 1798633654375, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'waiting', 'checkout', NULL, NULL, NULL, NULL, 'Wem_IMAoB8PLYXod', '"waiting"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798633654817, 1798633654613, 1, 'host:7377:3:9b0edbd5-a20c', NULL, NULL, 'forward', 'signal', '[{"for":"signal","name":"approved"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(71811724391694, 1798633654368, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'sleeping', 'checkout', NULL, NULL, NULL, NULL, 'vtU38ODCjkEJXXvN', '"sleeping"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798720054784, 1798633654792, 1798633654613, 1, 'host:7377:3:9b0edbd5-a20c', NULL, NULL, 'forward', 'timer', '[{"for":"timer","name":"wait"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(143517300454417, 1798633654378, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'asking', 'checkout', NULL, NULL, NULL, NULL, 'NSsBwZpdteKzNkN8', '"asking"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798633654840, 1798633654613, 1, 'host:7377:3:9b0edbd5-a20c', NULL, NULL, 'forward', 'reply', '[{"for":"reply","name":"cook"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(152663996735327, 1798633654377, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'signalled', 'checkout', NULL, NULL, NULL, NULL, 'MVHkhBTzvk0oRRp5', '"signalled"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798633654840, 1798633654613, 1, 'host:7377:3:9b0edbd5-a20c', NULL, NULL, 'forward', 'signal', '[{"for":"signal","name":"approved"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(149118220648772, 1798633654373, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'parent', 'checkout', NULL, NULL, NULL, NULL, 'Z9cwxzeiDFobfrmb', '"parent"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798633654910, 1798633654613, 1, 'host:7377:3:9b0edbd5-a20c', NULL, NULL, 'forward', 'child', '[{"for":"child","name":"parent/child"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(87897328728746, 1798633654380, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'cancelled', 'checkout', NULL, NULL, NULL, NULL, 'Mv01wqzc6cDmFihD', '"cancelled"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798633654964, 1798633654613, 1, 'host:7377:3:9b0edbd5-a20c', NULL, NULL, 'forward', 'reply', '[{"for":"reply","name":"cook"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(38306638960155, 1798633654381, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'retrying', 'checkout', NULL, NULL, NULL, NULL, 'h9hbsnjpM2VrNDb-', '"retrying"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798683580662, 1798633654981, 1798633654613, 1, 'host:7377:3:9b0edbd5-a20c', NULL, NULL, 'forward', 'retry', '[{"for":"retry","name":"charge"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(21994526262099, 1798633654864, NULL, 149118220648772, NULL, 315360000000, NULL, 0, 0, 0, 'parent/child', 'child', NULL, 'parent', NULL, NULL, 'K-iMpCQsduglOsYk', 'null', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798720054981, 1798633654994, 1798633654928, 1, 'host:7377:3:9b0edbd5-a20c', NULL, NULL, 'forward', 'timer', '[{"for":"timer","name":"wait"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(222110892598053, 1798633654360, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'completed', 'checkout', NULL, NULL, NULL, NULL, 'jKfSbg1zaAx6lvfY', '"completed"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, 1798633654613, 1, 'host:7377:3:9b0edbd5-a20c', NULL, 1798633655027, 'completed', NULL, NULL, '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(265441603562565, 1798633654387, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'stuck', 'checkout', NULL, NULL, NULL, NULL, '8GKjV9dYpOPYHu5z', '"stuck"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, 1798633654613, 1, 'host:7377:3:9b0edbd5-a20c', NULL, NULL, 'stuck', NULL, NULL, NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","position":"0","phase":"compensate"}', 'ad87ef1434', DEFAULT, DEFAULT, DEFAULT),
+	(138254200177797, 1798633654383, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'compensating', 'checkout', NULL, NULL, NULL, NULL, 'vrutQc-XKEoNYDf3', '"compensating"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798700188428, 1798633655101, 1798633654613, 1, 'host:7377:3:9b0edbd5-a20c', NULL, NULL, 'compensating', 'retry', '[{"for":"retry","name":"reserve"}]', NULL, '{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}', NULL, DEFAULT, DEFAULT, DEFAULT),
+	(15508849693037, 1798633656033, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'crashed', 'checkout', NULL, NULL, NULL, NULL, 'oWISMgFX5keyYUOa', '"crashed"', NULL, NULL, 0, 0, 1, 1, 0, 0, 0, NULL, NULL, NULL, 1798633656033, NULL, 1798633656033, 1, 'host:7377:9:9b0edbd5-a20c', 1, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(238012277531155, 1798633656067, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'new', 'checkout', NULL, NULL, NULL, NULL, 'CDgtwqxAhKDGwSZg', '"new"', NULL, NULL, 0, 0, 1, 1, 0, 0, 0, NULL, NULL, NULL, 1798633656067, NULL, 1798633656067, 1, 'host:7377:9:9b0edbd5-a20c', 1, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT);
+INSERT INTO holdfast.holdfast_work_call VALUES
+	(222110892598053, 1798633654656, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798633654688, NULL),
+	(71811724391694, 1798633654656, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798633654691, NULL),
+	(211557539212213, 1798633654656, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798633654698, NULL),
+	(152663996735327, 1798633654656, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798633654709, NULL),
+	(149118220648772, 1798633654656, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798633654706, NULL),
+	(143517300454417, 1798633654656, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798633654728, NULL),
+	(222110892598053, 1798633654738, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798633654783, NULL),
+	(71811724391694, 1798633654743, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798633654783, NULL),
+	(211557539212213, 1798633654746, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798633654783, NULL),
+	(71811724391694, 1798633654784, 3, 0, 3, '2', 'sleep', 'wait', NULL, NULL, 0, 0, 0, 1, 'done', NULL, NULL, NULL, NULL, 1798720054784, 1798633654784, NULL),
+	(143517300454417, 1798633654765, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798633654795, NULL),
+	(152663996735327, 1798633654771, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798633654795, NULL),
+	(149118220648772, 1798633654772, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798633654795, NULL),
+	(143517300454417, 1798633654802, 3, 0, 3, '2', 'message', 'cook', NULL, 'NSsBwZpdteKzNkN8', 0, 0, 0, 0, NULL, '"asking"', NULL, NULL, NULL, NULL, NULL, NULL),
+	(149118220648772, 1798633654802, 3, 0, 3, '2', 'child', 'child', NULL, 'K-iMpCQsduglOsYk', 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL),
+	(87897328728746, 1798633654656, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798633654873, NULL),
+	(38306638960155, 1798633654656, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798633654876, NULL),
+	(265441603562565, 1798633654656, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 1, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798633655076}', '[{"phase":"compensate","beganAtMs":1798633655038,"endedAtMs":1798633655076,"worker":"host:7377:3:9b0edbd5-a20c","number":1,"error":{"name":"Error","headline":"the service fails"}}]', NULL, 1798633654924, NULL),
+	(87897328728746, 1798633654888, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798633654922, NULL),
+	(222110892598053, 1798633654786, 3, 0, 3, '2', 'transaction', 'ship', NULL, NULL, 0, 0, 5, 1, 'done', '1', NULL, NULL, NULL, NULL, 1798633655004, NULL),
+	(138254200177797, 1798633654656, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 1, 1, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798633655072}', '[{"phase":"compensate","beganAtMs":1798633655012,"retryAtMs":1798700188428,"endedAtMs":1798633655071,"worker":"host:7377:3:9b0edbd5-a20c","number":1,"error":{"name":"Error","headline":"the service fails"}}]', 1798700188428, 1798633654901, NULL),
+	(87897328728746, 1798633654923, 3, 0, 3, '2', 'message', 'cook', NULL, 'Mv01wqzc6cDmFihD', 0, 0, 0, 0, NULL, '"cancelled"', NULL, NULL, NULL, NULL, NULL, NULL),
+	(38306638960155, 1798633654897, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 1, 1, 0, 0, 'failed', NULL, '{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}', '{"group":"ad87ef1434","headline":"step \"charge\" failed: the service fails","name":"Error","message":"the service fails","during":"step \"charge\"","phase":"do","sinceMs":1798633654959}', '[{"phase":"do","beganAtMs":1798633654950,"retryAtMs":1798683580662,"endedAtMs":1798633654952,"worker":"host:7377:3:9b0edbd5-a20c","number":1,"error":{"name":"Error","headline":"the service fails"}}]', 1798683580662, NULL, NULL),
+	(138254200177797, 1798633654915, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798633654985, NULL),
+	(21994526262099, 1798633654981, 1, 0, 0, '0', 'sleep', 'wait', NULL, NULL, 0, 0, 0, 1, 'done', NULL, NULL, NULL, NULL, 1798720054981, 1798633654981, NULL),
+	(138254200177797, 1798633654986, 3, 0, 0, '#compensate', 'compensate', '', NULL, NULL, 0, 0, 0, 1, 'done', '{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}', NULL, NULL, NULL, NULL, 1798633654986, NULL),
+	(265441603562565, 1798633654966, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798633655013, NULL),
+	(265441603562565, 1798633655014, 3, 0, 0, '#compensate', 'compensate', '', NULL, NULL, 0, 0, 0, 1, 'done', '{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}', NULL, NULL, NULL, NULL, 1798633655014, NULL),
+	(15508849693037, 1798633656035, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798633656040, NULL),
+	(15508849693037, 1798633656044, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL);
+INSERT INTO holdfast.holdfast_work_runner VALUES
 	('checkout', '', NULL, '{"concurrencyPerWorker":100}'),
 	('child', '', NULL, '{"concurrencyPerWorker":100}'),
 	('index', '', NULL, '{"concurrencyPerWorker":100,"rate":{"limit":1,"perMs":1000}}'),
 	('report', '', 'schedule', '{"concurrencyPerWorker":100}'),
-	('checkout', 'host:11810:9:7272379c-17a3', NULL, '{"concurrencyPerWorker":100}'),
-	('child', 'host:11810:9:7272379c-17a3', NULL, '{"concurrencyPerWorker":100}'),
-	('index', 'host:11810:9:7272379c-17a3', NULL, '{"concurrencyPerWorker":100,"rate":{"limit":1,"perMs":1000}}'),
-	('report', 'host:11810:9:7272379c-17a3', 'schedule', '{"concurrencyPerWorker":100}');
-INSERT INTO holdfast.holdfast_saga_schedule VALUES
-	('report', 1798626387902, '0 3 * * *', 'UTC', 'report', '[{"cron":"0 3 * * *","timezone":"UTC","saga":"report","owner":"host:11810:9:7272379c-17a3","isFunction":true}]', NULL, NULL, 1798686000000, NULL, 1, NULL, NULL, NULL);
-INSERT INTO holdfast.holdfast_saga_signal VALUES
-	(1798626397151003, 'signalled', 195119174527138, 'checkout', 'approved', '35eeee3f-1a32-4749-8710-7b36bc39d638', 'null', 1798626397151, NULL),
-	(1798626397157420, 'cancelled', 148310365777890, 'checkout', '/cancel', 'd7b67064-9c8a-4902-ac07-c76ad87be8d8', NULL, 1798626397157, NULL);
-INSERT INTO holdfast.holdfast_schema VALUES
-	(1, 1, 1);
-INSERT INTO holdfast.holdfast_two_phase VALUES
-	('5ba24f0b91e44b66cb1e2d11', 'b69f093218fcee6e', 'commit', '{"bank":"7725041453755428924/5"}', '6b249580-f0bc-4c8b-b8a9-dc3775591d0b', 1798626394158, 1798626394242, 1798626394493, NULL, 969, 315360000000),
-	('94df44409b7697ebfb43a826', 'b69f093218fcee6e', 'commit', '{"bank":"7725041453755428924/5"}', '6b249580-f0bc-4c8b-b8a9-dc3775591d0b', 1798626394638, 1798626394676, NULL, NULL, 973, 315360000000);
-INSERT INTO holdfast.holdfast_two_phase_log VALUES
-	('default', 'b69f093218fcee6e', '{"shop":"7725041453755428924/5 21984271 7725041453755428924/5 21984271","bank":"7725041453755428924/5 21984271 7725041453755428924/5 21984271"}', 0);
-INSERT INTO holdfast.holdfast_two_phase_receipt VALUES
-	('b69f093218fcee6e', 'bank', 1798626394158, '5ba24f0b91e44b66cb1e2d11');
+	('checkout', 'host:7377:9:9b0edbd5-a20c', NULL, '{"concurrencyPerWorker":100}'),
+	('child', 'host:7377:9:9b0edbd5-a20c', NULL, '{"concurrencyPerWorker":100}'),
+	('index', 'host:7377:9:9b0edbd5-a20c', NULL, '{"concurrencyPerWorker":100,"rate":{"limit":1,"perMs":1000}}'),
+	('report', 'host:7377:9:9b0edbd5-a20c', 'schedule', '{"concurrencyPerWorker":100}');
+INSERT INTO holdfast.holdfast_work_schedule VALUES
+	('report', 1798633654600, '0 3 * * *', 'UTC', 'report', '[{"cron":"0 3 * * *","timezone":"UTC","workName":"report","owner":"host:7377:9:9b0edbd5-a20c","isFunction":true}]', NULL, NULL, 1798686000000, NULL, 1, NULL, NULL, NULL);
+INSERT INTO holdfast.holdfast_work_signal VALUES
+	(1798633656072506, 'signalled', 152663996735327, 'checkout', 'approved', '0d91e054-2d1b-413d-9efb-db80278812ee', 'null', 1798633656073, NULL),
+	(1798633656075894, 'cancelled', 87897328728746, 'checkout', '/cancel', '1f51b992-04df-475d-be53-492aa8cbb7e9', NULL, 1798633656076, NULL);
 INSERT INTO public.effect VALUES
 	('request', ''),
-	('parent reserve', ''),
 	('completed reserve', ''),
 	('sleeping reserve', ''),
-	('signalled reserve', ''),
 	('waiting reserve', ''),
+	('parent reserve', ''),
+	('signalled reserve', ''),
 	('asking reserve', ''),
 	('cancelled reserve', ''),
 	('retrying reserve', ''),
 	('compensating reserve', ''),
 	('stuck reserve', ''),
 	('completed ship', ''),
+	('cancelled cook', '["replies","cancelled~v5nh42zze","cook"]'),
 	('billing handled', ''),
-	('cancelled cook', '["replies","cancelled~1gkkuaiv36","cook"]'),
-	('asking cook', '["replies","asking~2mcb5ortmf","cook"]'),
+	('asking cook', '["replies","asking~1evexr6m1d","cook"]'),
 	('transfer finished credit', ''),
 	('transfer finished debit', ''),
 	('transfer decided credit', ''),
 	('crashed reserve', ''),
-	('given', '{"key":"4701cd20-383e-8a6a-a187-8cce529c2c1b","context":"EtB9RYRIHuKtWhbV.W1siYmVybGlufm5EOE1FclJEIiwxNzk4NjI2Mzk3MDE5MDAxXV0","id":"7825488622542424286","token":"1798626394794000"}');
-SELECT pg_catalog.setval('holdfast.holdfast_outbox_checked', 1798626382000694, true);
+	('given', '{"key":"15c89ec9-94e7-803f-baec-aecb03a9540f","context":"EtB9RYRIHuKtWhbV.W1siYmVybGlufkw2RGxTQnhNIiwxNzk4NjMzNjU2MDYxMDAxXV0","id":"7825488622542424286","token":"1798633655660000"}');
+SELECT pg_catalog.setval('holdfast.holdfast_outbox_checked', 1798633653615230, true);
 SELECT pg_catalog.setval('holdfast.holdfast_outbox_later_id_seq', 1, true);
 SELECT pg_catalog.setval('holdfast.holdfast_outbox_sequence_seq', 8, true);
 ALTER TABLE ONLY holdfast.holdfast_audit
@@ -1192,20 +1193,6 @@ ALTER TABLE ONLY holdfast.holdfast_replica_record
     ADD CONSTRAINT holdfast_replica_record_pkey PRIMARY KEY (collection, record_key);
 ALTER TABLE ONLY holdfast.holdfast_replica_sum
     ADD CONSTRAINT holdfast_replica_sum_pkey PRIMARY KEY (bucket);
-ALTER TABLE ONLY holdfast.holdfast_saga_call
-    ADD CONSTRAINT holdfast_saga_call_pkey PRIMARY KEY (incarnation, "position");
-ALTER TABLE ONLY holdfast.holdfast_saga
-    ADD CONSTRAINT holdfast_saga_pkey PRIMARY KEY (id);
-ALTER TABLE ONLY holdfast.holdfast_saga_rate_window
-    ADD CONSTRAINT holdfast_saga_rate_window_pkey PRIMARY KEY (rate_key);
-ALTER TABLE ONLY holdfast.holdfast_saga_request
-    ADD CONSTRAINT holdfast_saga_request_pkey PRIMARY KEY (request_id);
-ALTER TABLE ONLY holdfast.holdfast_saga_runner
-    ADD CONSTRAINT holdfast_saga_runner_pkey PRIMARY KEY (name, owner);
-ALTER TABLE ONLY holdfast.holdfast_saga_schedule
-    ADD CONSTRAINT holdfast_saga_schedule_pkey PRIMARY KEY (name);
-ALTER TABLE ONLY holdfast.holdfast_saga_signal
-    ADD CONSTRAINT holdfast_saga_signal_pkey PRIMARY KEY (incarnation, name, id);
 ALTER TABLE ONLY holdfast.holdfast_schema
     ADD CONSTRAINT holdfast_schema_pkey PRIMARY KEY (id);
 ALTER TABLE ONLY holdfast.holdfast_two_phase_log
@@ -1216,6 +1203,20 @@ ALTER TABLE ONLY holdfast.holdfast_two_phase_pruned
     ADD CONSTRAINT holdfast_two_phase_pruned_pkey PRIMARY KEY (log, participant);
 ALTER TABLE ONLY holdfast.holdfast_two_phase_receipt
     ADD CONSTRAINT holdfast_two_phase_receipt_pkey PRIMARY KEY (log, participant, begun_at_ms, id);
+ALTER TABLE ONLY holdfast.holdfast_work_call
+    ADD CONSTRAINT holdfast_work_call_pkey PRIMARY KEY (incarnation, "position");
+ALTER TABLE ONLY holdfast.holdfast_work
+    ADD CONSTRAINT holdfast_work_pkey PRIMARY KEY (id);
+ALTER TABLE ONLY holdfast.holdfast_work_rate_window
+    ADD CONSTRAINT holdfast_work_rate_window_pkey PRIMARY KEY (rate_key);
+ALTER TABLE ONLY holdfast.holdfast_work_request
+    ADD CONSTRAINT holdfast_work_request_pkey PRIMARY KEY (request_id);
+ALTER TABLE ONLY holdfast.holdfast_work_runner
+    ADD CONSTRAINT holdfast_work_runner_pkey PRIMARY KEY (name, owner);
+ALTER TABLE ONLY holdfast.holdfast_work_schedule
+    ADD CONSTRAINT holdfast_work_schedule_pkey PRIMARY KEY (name);
+ALTER TABLE ONLY holdfast.holdfast_work_signal
+    ADD CONSTRAINT holdfast_work_signal_pkey PRIMARY KEY (incarnation, name, id);
 CREATE INDEX holdfast_audit_state ON holdfast.holdfast_audit USING btree (state, at_ms, id);
 CREATE INDEX holdfast_dead_letter_cause ON holdfast.holdfast_dead_letter USING btree (topic, cause, failed_at_ms, id);
 CREATE INDEX holdfast_dead_letter_in_order ON holdfast.holdfast_dead_letter USING btree (source, topic, partition_no) WHERE (is_overtaken = 0);
@@ -1224,8 +1225,8 @@ CREATE INDEX holdfast_dead_letter_retry ON holdfast.holdfast_dead_letter USING b
 CREATE INDEX holdfast_dead_letter_source ON holdfast.holdfast_dead_letter USING btree (source, failed_at_ms, id);
 CREATE INDEX holdfast_dead_letter_topic ON holdfast.holdfast_dead_letter USING btree (topic, failed_at_ms, id);
 CREATE INDEX holdfast_history_expiry ON holdfast.holdfast_history USING btree (at_ms);
-CREATE INDEX holdfast_idempotency_record_barrier ON holdfast.holdfast_idempotency_record USING btree (scope, ((recorded_at_ms + retention_ms))) WHERE (scope ~~ 'participant/saga/%'::text);
-CREATE INDEX holdfast_idempotency_record_expiry ON holdfast.holdfast_idempotency_record USING btree (((recorded_at_ms + retention_ms))) WHERE (scope !~~ 'participant/saga/%'::text);
+CREATE INDEX holdfast_idempotency_record_barrier ON holdfast.holdfast_idempotency_record USING btree (scope, ((recorded_at_ms + retention_ms))) WHERE (scope ~~ 'participant/work/%'::text);
+CREATE INDEX holdfast_idempotency_record_expiry ON holdfast.holdfast_idempotency_record USING btree (((recorded_at_ms + retention_ms))) WHERE (scope !~~ 'participant/work/%'::text);
 CREATE INDEX holdfast_inbox_attempt_started ON holdfast.holdfast_inbox_attempt USING btree (started_at_ms);
 CREATE INDEX holdfast_inbox_parked_key_queue ON holdfast.holdfast_inbox_parked USING btree (partition_no, scope, topic, key_queue, sequence);
 CREATE INDEX holdfast_inbox_parked_request ON holdfast.holdfast_inbox_parked USING btree (scope) WHERE (request IS NOT NULL);
@@ -1246,17 +1247,20 @@ CREATE UNIQUE INDEX holdfast_replica_member_self ON holdfast.holdfast_replica_me
 CREATE INDEX holdfast_replica_record_changed ON holdfast.holdfast_replica_record USING btree (changed_at_ms);
 CREATE INDEX holdfast_replica_record_dead ON holdfast.holdfast_replica_record USING btree (((changed_at_ms + retention_ms))) WHERE (dead = 1);
 CREATE INDEX holdfast_replica_record_hash ON holdfast.holdfast_replica_record USING btree (key_hash, digest);
-CREATE INDEX holdfast_saga_cause ON holdfast.holdfast_saga USING btree (name, cause, started_at_ms, id) WHERE (cause IS NOT NULL);
-CREATE INDEX holdfast_saga_deadline ON holdfast.holdfast_saga USING btree (name, deadline_at_ms) WHERE ((deadline_at_ms IS NOT NULL) AND (poll_at_ms IS NOT NULL) AND (cancel = 0) AND ((begun = 1) OR (COALESCE(dedup, 'unique'::text) = 'unique'::text)));
-CREATE UNIQUE INDEX holdfast_saga_dedup ON holdfast.holdfast_saga USING btree (name, dedup_key, (
+CREATE INDEX holdfast_two_phase_expiry ON holdfast.holdfast_two_phase USING btree (((begun_at_ms + retention_ms))) WHERE ((decision = 'abort'::text) AND (finished_at_ms IS NOT NULL));
+CREATE INDEX holdfast_two_phase_finished ON holdfast.holdfast_two_phase USING btree (log, decision, begun_at_ms, id) WHERE (finished_at_ms IS NOT NULL);
+CREATE INDEX holdfast_two_phase_open ON holdfast.holdfast_two_phase USING btree (log, begun_at_ms, id) WHERE (finished_at_ms IS NULL);
+CREATE INDEX holdfast_work_cause ON holdfast.holdfast_work USING btree (name, cause, started_at_ms, id) WHERE (cause IS NOT NULL);
+CREATE INDEX holdfast_work_deadline ON holdfast.holdfast_work USING btree (name, deadline_at_ms) WHERE ((deadline_at_ms IS NOT NULL) AND (poll_at_ms IS NOT NULL) AND (cancel = 0) AND ((begun = 1) OR (COALESCE(dedup, 'unique'::text) = 'unique'::text)));
+CREATE UNIQUE INDEX holdfast_work_dedup ON holdfast.holdfast_work USING btree (name, dedup_key, (
 CASE
     WHEN (dedup = 'unique'::text) THEN 0
     WHEN ((dedup = 'debounce'::text) AND (begun = 0)) THEN 1
     ELSE NULL::integer
 END)) WHERE ((dedup IS NOT NULL) AND (ended_at_ms IS NULL));
-CREATE INDEX holdfast_saga_dedup_key ON holdfast.holdfast_saga USING btree (dedup_key, started_at_ms, id) WHERE (dedup_key > ''::text);
-CREATE INDEX holdfast_saga_ended ON holdfast.holdfast_saga USING btree (ended_at_ms) WHERE (ended_at_ms IS NOT NULL);
-CREATE INDEX holdfast_saga_expiry ON holdfast.holdfast_saga USING btree ((((ended_at_ms +
+CREATE INDEX holdfast_work_dedup_key ON holdfast.holdfast_work USING btree (dedup_key, started_at_ms, id) WHERE (dedup_key > ''::text);
+CREATE INDEX holdfast_work_ended ON holdfast.holdfast_work USING btree (ended_at_ms) WHERE (ended_at_ms IS NOT NULL);
+CREATE INDEX holdfast_work_expiry ON holdfast.holdfast_work USING btree ((((ended_at_ms +
 CASE
     WHEN (cause IS NULL) THEN
     CASE
@@ -1277,39 +1281,36 @@ CASE
     WHEN (retention_ms > '2592000000'::bigint) THEN retention_ms
     ELSE '2592000000'::bigint
 END) + kept_ms) IS NOT NULL);
-CREATE INDEX holdfast_saga_held ON holdfast.holdfast_saga USING btree (name) WHERE ((held_epoch IS NOT NULL) AND (phase <> 'forward'::text));
-CREATE INDEX holdfast_saga_interrupted ON holdfast.holdfast_saga USING btree (name) WHERE (interruptions >= 3);
-CREATE INDEX holdfast_saga_key ON holdfast.holdfast_saga USING btree (saga_key, started_at_ms, id) WHERE (saga_key > ''::text);
-CREATE INDEX holdfast_saga_mismatched ON holdfast.holdfast_saga USING btree (name) WHERE (mismatched_at_ms IS NOT NULL);
-CREATE INDEX holdfast_saga_parked ON holdfast.holdfast_saga USING btree (parked_at_ms) WHERE (parked_at_ms IS NOT NULL);
-CREATE INDEX holdfast_saga_poll ON holdfast.holdfast_saga USING btree (name, poll_at_ms) WHERE ((poll_at_ms IS NOT NULL) AND (urgency >= 0));
-CREATE INDEX holdfast_saga_rate_window_expiry ON holdfast.holdfast_saga_rate_window USING btree (((window_at_ms + window_ms)));
-CREATE INDEX holdfast_saga_ready ON holdfast.holdfast_saga USING btree (name, urgency, saga_key, poll_at_ms, place) WHERE ((poll_at_ms IS NOT NULL) AND (saga_key IS NOT NULL) AND (is_ready = 1));
-CREATE INDEX holdfast_saga_request_id ON holdfast.holdfast_saga_request USING btree (COALESCE(id, request_id));
-CREATE INDEX holdfast_saga_request_order ON holdfast.holdfast_saga_request USING btree (name, number);
-CREATE INDEX holdfast_saga_runner_owner ON holdfast.holdfast_saga_runner USING btree (owner);
-CREATE INDEX holdfast_saga_schedule_declared ON holdfast.holdfast_saga_schedule USING btree (name) WHERE (is_declared = 1);
-CREATE INDEX holdfast_saga_schedule_kind ON holdfast.holdfast_saga_schedule USING btree (saga_name, name);
-CREATE INDEX holdfast_saga_schedule_next ON holdfast.holdfast_saga_schedule USING btree (saga_name, next_at_ms) WHERE ((next_at_ms IS NOT NULL) AND (paused_by IS NULL));
-CREATE INDEX holdfast_saga_schedule_tick ON holdfast.holdfast_saga_schedule USING btree (last_tick_ms);
-CREATE INDEX holdfast_saga_signal_order ON holdfast.holdfast_saga_signal USING btree (incarnation, number);
-CREATE INDEX holdfast_saga_signal_unread ON holdfast.holdfast_saga_signal USING btree (unread_in, number) WHERE (unread_in IS NOT NULL);
-CREATE INDEX holdfast_saga_state ON holdfast.holdfast_saga USING btree (state, name, started_at_ms, id) WHERE (state IS NOT NULL);
-CREATE INDEX holdfast_saga_timed ON holdfast.holdfast_saga USING btree (state, name, poll_at_ms) WHERE (state = ANY (ARRAY['scheduled'::text, 'waiting'::text]));
-CREATE INDEX holdfast_saga_unready ON holdfast.holdfast_saga USING btree (name, poll_at_ms) WHERE ((poll_at_ms IS NOT NULL) AND (saga_key IS NOT NULL) AND (is_ready = 0));
-CREATE INDEX holdfast_saga_urgency ON holdfast.holdfast_saga USING btree (name, urgency, poll_at_ms, place) WHERE ((poll_at_ms IS NOT NULL) AND (priority >= 0));
-CREATE INDEX holdfast_two_phase_expiry ON holdfast.holdfast_two_phase USING btree (((begun_at_ms + retention_ms))) WHERE ((decision = 'abort'::text) AND (finished_at_ms IS NOT NULL));
-CREATE INDEX holdfast_two_phase_finished ON holdfast.holdfast_two_phase USING btree (log, decision, begun_at_ms, id) WHERE (finished_at_ms IS NOT NULL);
-CREATE INDEX holdfast_two_phase_open ON holdfast.holdfast_two_phase USING btree (log, begun_at_ms, id) WHERE (finished_at_ms IS NULL);
+CREATE INDEX holdfast_work_held ON holdfast.holdfast_work USING btree (name) WHERE ((held_epoch IS NOT NULL) AND (phase <> 'forward'::text));
+CREATE INDEX holdfast_work_interrupted ON holdfast.holdfast_work USING btree (name) WHERE (interruptions >= 3);
+CREATE INDEX holdfast_work_key ON holdfast.holdfast_work USING btree (work_key, started_at_ms, id) WHERE (work_key > ''::text);
+CREATE INDEX holdfast_work_mismatched ON holdfast.holdfast_work USING btree (name) WHERE (mismatched_at_ms IS NOT NULL);
+CREATE INDEX holdfast_work_parked ON holdfast.holdfast_work USING btree (parked_at_ms) WHERE (parked_at_ms IS NOT NULL);
+CREATE INDEX holdfast_work_poll ON holdfast.holdfast_work USING btree (name, poll_at_ms) WHERE ((poll_at_ms IS NOT NULL) AND (urgency >= 0));
+CREATE INDEX holdfast_work_rate_window_expiry ON holdfast.holdfast_work_rate_window USING btree (((window_at_ms + window_ms)));
+CREATE INDEX holdfast_work_ready ON holdfast.holdfast_work USING btree (name, urgency, work_key, poll_at_ms, place) WHERE ((poll_at_ms IS NOT NULL) AND (work_key IS NOT NULL) AND (is_ready = 1));
+CREATE INDEX holdfast_work_request_id ON holdfast.holdfast_work_request USING btree (COALESCE(id, request_id));
+CREATE INDEX holdfast_work_request_order ON holdfast.holdfast_work_request USING btree (name, number);
+CREATE INDEX holdfast_work_runner_owner ON holdfast.holdfast_work_runner USING btree (owner);
+CREATE INDEX holdfast_work_schedule_declared ON holdfast.holdfast_work_schedule USING btree (name) WHERE (is_declared = 1);
+CREATE INDEX holdfast_work_schedule_kind ON holdfast.holdfast_work_schedule USING btree (work_name, name);
+CREATE INDEX holdfast_work_schedule_next ON holdfast.holdfast_work_schedule USING btree (work_name, next_at_ms) WHERE ((next_at_ms IS NOT NULL) AND (paused_by IS NULL));
+CREATE INDEX holdfast_work_schedule_tick ON holdfast.holdfast_work_schedule USING btree (last_tick_ms);
+CREATE INDEX holdfast_work_signal_order ON holdfast.holdfast_work_signal USING btree (incarnation, number);
+CREATE INDEX holdfast_work_signal_unread ON holdfast.holdfast_work_signal USING btree (unread_in, number) WHERE (unread_in IS NOT NULL);
+CREATE INDEX holdfast_work_state ON holdfast.holdfast_work USING btree (state, name, started_at_ms, id) WHERE (state IS NOT NULL);
+CREATE INDEX holdfast_work_timed ON holdfast.holdfast_work USING btree (state, name, poll_at_ms) WHERE (state = ANY (ARRAY['scheduled'::text, 'waiting'::text]));
+CREATE INDEX holdfast_work_unready ON holdfast.holdfast_work USING btree (name, poll_at_ms) WHERE ((poll_at_ms IS NOT NULL) AND (work_key IS NOT NULL) AND (is_ready = 0));
+CREATE INDEX holdfast_work_urgency ON holdfast.holdfast_work USING btree (name, urgency, poll_at_ms, place) WHERE ((poll_at_ms IS NOT NULL) AND (priority >= 0));
 CREATE TRIGGER holdfast_count AFTER INSERT OR DELETE OR UPDATE ON holdfast.holdfast_replica_record FOR EACH ROW EXECUTE FUNCTION holdfast.holdfast_replica_count();
 CREATE TRIGGER holdfast_count_all AFTER TRUNCATE ON holdfast.holdfast_replica_record FOR EACH STATEMENT EXECUTE FUNCTION holdfast.holdfast_replica_count();
-UPDATE holdfast.holdfast_two_phase SET participants = replace(participants, '7725041453755428924/5', (select (pg_control_system()).system_identifier || '/' || oid from pg_database where datname = current_database()));
+UPDATE holdfast.holdfast_two_phase SET participants = replace(participants, '7725072715670547719/5', (select (pg_control_system()).system_identifier || '/' || oid from pg_database where datname = current_database()));
 COMMIT;
 BEGIN;
 INSERT INTO public.effect SELECT ('("transfer decided debit","")'::public.effect).*;
-INSERT INTO holdfast.holdfast_two_phase_receipt SELECT ('(b69f093218fcee6e,bank,1798626394638,94df44409b7697ebfb43a826)'::holdfast.holdfast_two_phase_receipt).*;
-PREPARE TRANSACTION 'holdfast:b69f093218fcee6e:94df44409b7697ebfb43a826:bank';
+INSERT INTO holdfast.holdfast_two_phase_receipt SELECT ('(358f6677da5fabbf,bank,1798633655625,604c4b3b8588a6dbbe5dc105)'::holdfast.holdfast_two_phase_receipt).*;
+PREPARE TRANSACTION 'holdfast:358f6677da5fabbf:604c4b3b8588a6dbbe5dc105:bank';
 BEGIN;
 INSERT INTO public.effect SELECT ('("transfer undecided debit","")'::public.effect).*;
-INSERT INTO holdfast.holdfast_two_phase_receipt SELECT ('(b69f093218fcee6e,bank,1798626394688,ac96481eb5e80dc87cc60cd6)'::holdfast.holdfast_two_phase_receipt).*;
-PREPARE TRANSACTION 'holdfast:b69f093218fcee6e:ac96481eb5e80dc87cc60cd6:bank';
+INSERT INTO holdfast.holdfast_two_phase_receipt SELECT ('(358f6677da5fabbf,bank,1798633655634,bd164a33a901da07935aa4ad)'::holdfast.holdfast_two_phase_receipt).*;
+PREPARE TRANSACTION 'holdfast:358f6677da5fabbf:bd164a33a901da07935aa4ad:bank';

@@ -13,53 +13,53 @@ CREATE TABLE IF NOT EXISTS "holdfast_lease" (
   heartbeat text,
   primary key (scope, name)
 ) without rowid;
-INSERT INTO holdfast_lease VALUES('drained','inbox/billing/orders','drain',1,1798626403738,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','inbox/kitchen/tickets','drain',1,1798626403738,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','inbox/mail/orders','drain',1,1798626400995,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','inbox/sagas/replies','drain',1,1798626403738,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','outbox/default','drain',1,1798626400995,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','saga/checkout','drain',1,1798626403738,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','saga/child','drain',1,1798626403738,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','saga/index','drain',1,1798626403738,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','saga/report','drain',1,1798626403738,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','schedule/report','drain',1,1798626403738,600000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','0','host:11810:24:7272379c-17a3',2,1798626414103,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','1','host:11810:24:7272379c-17a3',2,1798626414103,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','2','host:11810:24:7272379c-17a3',2,1798626414103,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','3','host:11810:24:7272379c-17a3',2,1798626414103,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','4','host:11810:24:7272379c-17a3',2,1798626414103,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','5','host:11810:24:7272379c-17a3',2,1798626414103,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','6','host:11810:24:7272379c-17a3',2,1798626414103,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','7','host:11810:24:7272379c-17a3',2,1798626414103,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders/members','host:11810:24:7272379c-17a3','host:11810:24:7272379c-17a3',1,1798626414023,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','0','host:11810:25:7272379c-17a3',2,1798626414118,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','1','host:11810:25:7272379c-17a3',2,1798626414118,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','2','host:11810:25:7272379c-17a3',2,1798626414118,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','3','host:11810:25:7272379c-17a3',2,1798626414118,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','4','host:11810:25:7272379c-17a3',2,1798626414118,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','5','host:11810:25:7272379c-17a3',2,1798626414118,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','6','host:11810:25:7272379c-17a3',2,1798626414118,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','7','host:11810:25:7272379c-17a3',2,1798626414118,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets/members','host:11810:25:7272379c-17a3','host:11810:25:7272379c-17a3',1,1798626414044,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','0','host:11810:15:7272379c-17a3',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','1','host:11810:15:7272379c-17a3',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','2','host:11810:15:7272379c-17a3',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','3','host:11810:15:7272379c-17a3',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','4','host:11810:15:7272379c-17a3',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','5','host:11810:15:7272379c-17a3',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','6','host:11810:15:7272379c-17a3',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','7','host:11810:15:7272379c-17a3',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','0','host:11810:26:7272379c-17a3',2,1798626414130,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','1','host:11810:26:7272379c-17a3',2,1798626414130,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','2','host:11810:26:7272379c-17a3',2,1798626414130,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','3','host:11810:26:7272379c-17a3',2,1798626414130,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','4','host:11810:26:7272379c-17a3',2,1798626414130,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','5','host:11810:26:7272379c-17a3',2,1798626414130,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','6','host:11810:26:7272379c-17a3',2,1798626414130,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','7','host:11810:26:7272379c-17a3',2,1798626414130,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies/members','host:11810:26:7272379c-17a3','host:11810:26:7272379c-17a3',1,1798626414081,10000,NULL);
-INSERT INTO holdfast_lease VALUES('outbox/default/members','host:11810:23:7272379c-17a3','host:11810:23:7272379c-17a3',1,1798626414022,10000,NULL);
-INSERT INTO holdfast_lease VALUES('saga-runners/members','host:11810:22:7272379c-17a3','host:11810:22:7272379c-17a3',1,1798626414022,10000,'a1d0db88-582c-4322-bae4-da36caf964a8');
+INSERT INTO holdfast_lease VALUES('drained','inbox/billing/orders','drain',1,1798633656796,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','inbox/kitchen/tickets','drain',1,1798633656796,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','inbox/mail/orders','drain',1,1798633656589,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','inbox/sagas/replies','drain',1,1798633656796,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','outbox/default','drain',1,1798633656589,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','schedule/report','drain',1,1798633656796,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','work/checkout','drain',1,1798633656796,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','work/child','drain',1,1798633656796,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','work/index','drain',1,1798633656796,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','work/report','drain',1,1798633656796,600000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','0','host:7377:24:9b0edbd5-a20c',2,1798633666847,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','1','host:7377:24:9b0edbd5-a20c',2,1798633666847,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','2','host:7377:24:9b0edbd5-a20c',2,1798633666847,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','3','host:7377:24:9b0edbd5-a20c',2,1798633666847,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','4','host:7377:24:9b0edbd5-a20c',2,1798633666847,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','5','host:7377:24:9b0edbd5-a20c',2,1798633666847,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','6','host:7377:24:9b0edbd5-a20c',2,1798633666847,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','7','host:7377:24:9b0edbd5-a20c',2,1798633666847,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders/members','host:7377:24:9b0edbd5-a20c','host:7377:24:9b0edbd5-a20c',1,1798633666837,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','0','host:7377:25:9b0edbd5-a20c',2,1798633666849,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','1','host:7377:25:9b0edbd5-a20c',2,1798633666849,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','2','host:7377:25:9b0edbd5-a20c',2,1798633666849,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','3','host:7377:25:9b0edbd5-a20c',2,1798633666849,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','4','host:7377:25:9b0edbd5-a20c',2,1798633666849,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','5','host:7377:25:9b0edbd5-a20c',2,1798633666849,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','6','host:7377:25:9b0edbd5-a20c',2,1798633666849,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','7','host:7377:25:9b0edbd5-a20c',2,1798633666849,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets/members','host:7377:25:9b0edbd5-a20c','host:7377:25:9b0edbd5-a20c',1,1798633666839,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','0','host:7377:15:9b0edbd5-a20c',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','1','host:7377:15:9b0edbd5-a20c',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','2','host:7377:15:9b0edbd5-a20c',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','3','host:7377:15:9b0edbd5-a20c',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','4','host:7377:15:9b0edbd5-a20c',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','5','host:7377:15:9b0edbd5-a20c',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','6','host:7377:15:9b0edbd5-a20c',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','7','host:7377:15:9b0edbd5-a20c',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','0','host:7377:26:9b0edbd5-a20c',2,1798633666852,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','1','host:7377:26:9b0edbd5-a20c',2,1798633666852,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','2','host:7377:26:9b0edbd5-a20c',2,1798633666852,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','3','host:7377:26:9b0edbd5-a20c',2,1798633666852,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','4','host:7377:26:9b0edbd5-a20c',2,1798633666852,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','5','host:7377:26:9b0edbd5-a20c',2,1798633666852,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','6','host:7377:26:9b0edbd5-a20c',2,1798633666852,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','7','host:7377:26:9b0edbd5-a20c',2,1798633666852,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies/members','host:7377:26:9b0edbd5-a20c','host:7377:26:9b0edbd5-a20c',1,1798633666840,10000,NULL);
+INSERT INTO holdfast_lease VALUES('outbox/default/members','host:7377:23:9b0edbd5-a20c','host:7377:23:9b0edbd5-a20c',1,1798633666834,10000,NULL);
+INSERT INTO holdfast_lease VALUES('work-runners/members','host:7377:22:9b0edbd5-a20c','host:7377:22:9b0edbd5-a20c',1,1798633666835,10000,'1e61eb98-d259-4e88-a549-41992cf9763e');
 CREATE TABLE IF NOT EXISTS "holdfast_heartbeat" (
   id text not null,
   beat integer not null,
@@ -67,9 +67,9 @@ CREATE TABLE IF NOT EXISTS "holdfast_heartbeat" (
   ttl_ms integer not null,
   primary key (id, beat)
 );
-INSERT INTO holdfast_heartbeat VALUES('cd3a4bb6-c92f-428d-843c-19844df6ef27',1,1798626410748,10000);
-INSERT INTO holdfast_heartbeat VALUES('9f53be29-b95f-4378-b0af-8ca5cb49eb47',4,1798626411630,10000);
-INSERT INTO holdfast_heartbeat VALUES('a1d0db88-582c-4322-bae4-da36caf964a8',4,1798626414022,10000);
+INSERT INTO holdfast_heartbeat VALUES('3e98ee7e-0253-4560-b6d4-d3fa9ea00c86',1,1798633666564,10000);
+INSERT INTO holdfast_heartbeat VALUES('342b1c2b-c76f-46d5-916d-9e02a4aa88da',4,1798633666640,10000);
+INSERT INTO holdfast_heartbeat VALUES('1e61eb98-d259-4e88-a549-41992cf9763e',4,1798633666834,10000);
 CREATE TABLE IF NOT EXISTS "holdfast_idempotency_record" (
   scope text not null,
   id text not null,
@@ -80,21 +80,21 @@ CREATE TABLE IF NOT EXISTS "holdfast_idempotency_record" (
   retention_ms integer not null default 604800000,
   primary key (scope, id, phase)
 ) without rowid;
-INSERT INTO holdfast_idempotency_record VALUES('inbox/billing','dead','orders',1,NULL,1798626402757,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('inbox/billing','handled','orders',1,NULL,1798626402695,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('inbox/kitchen','asking~1rtb1948tu/cook:do','tickets',1,NULL,1798626403363,604800000);
-INSERT INTO holdfast_idempotency_record VALUES('inbox/kitchen','cancelled~1pe6rgug4c/cook:do','tickets',1,NULL,1798626403398,604800000);
-INSERT INTO holdfast_idempotency_record VALUES('once','k','ada',0,'dCNOmK_nSY-12vHzasLXiswzlGT5UHA7jAGYkvmCuQs {"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',1798626401066,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('participant/messages','asking~1rtb1948tu','',0,NULL,1798626403372,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('participant/messages','asking~1rtb1948tu','cook/do',0,NULL,1798626403372,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('participant/messages','cancelled~1pe6rgug4c','',0,NULL,1798626403398,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('participant/messages','cancelled~1pe6rgug4c','cook/do',0,NULL,1798626403398,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('inbox/billing','dead','orders',1,NULL,1798633656737,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('inbox/billing','handled','orders',1,NULL,1798633656734,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('inbox/kitchen','asking~qwehhpham/cook:do','tickets',1,NULL,1798633656765,604800000);
+INSERT INTO holdfast_idempotency_record VALUES('inbox/kitchen','cancelled~9niey6vs3/cook:do','tickets',1,NULL,1798633656772,604800000);
+INSERT INTO holdfast_idempotency_record VALUES('once','k','ada',0,'dCNOmK_nSY-12vHzasLXiswzlGT5UHA7jAGYkvmCuQs {"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',1798633656597,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('participant/messages','asking~qwehhpham','',0,NULL,1798633656771,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('participant/messages','asking~qwehhpham','cook/do',0,NULL,1798633656771,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('participant/messages','cancelled~9niey6vs3','',0,NULL,1798633656772,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('participant/messages','cancelled~9niey6vs3','cook/do',0,NULL,1798633656772,315360000000);
 CREATE TABLE IF NOT EXISTS "holdfast_fence" (
   resource text primary key,
   token integer not null,
   holder text not null
 ) without rowid;
-INSERT INTO holdfast_fence VALUES('import',1798626403874000,'host:11810:21:7272379c-17a3/1');
+INSERT INTO holdfast_fence VALUES('import',1798633656814000,'host:7377:21:9b0edbd5-a20c/1');
 CREATE TABLE IF NOT EXISTS "holdfast_outbox" (
   sequence integer primary key autoincrement,
   name text not null,
@@ -108,8 +108,8 @@ CREATE TABLE IF NOT EXISTS "holdfast_outbox" (
   payload text not null,
   headers text
 );
-INSERT INTO holdfast_outbox VALUES(7,'replica',6,0,1798626404506,NULL,'feed2a96-919d-45bc-a208-f4166aaff434','replica.default','EtB9RYRIHuKtWhbV','{"v":1,"kind":"change","from":"berlin","at":"01a2c67ce883-0000-berlin","collection":"cart","key":"ada","state":{"context":[["berlin~mT05X1RH",1798626404483001]],"alive":[["berlin~mT05X1RH",1798626404483001,{"at":"01a2c67ce883-0000-berlin","value":"soup"}]]}}',NULL);
-INSERT INTO holdfast_outbox VALUES(8,'default',9,1,1798626404506,NULL,'5ae9f34a-fca4-4ae3-87f8-5c415a180530','orders','parked','{"type":"placed","data":{"key":"parked","name":"unsent"}}','{"holdfast-retention":"315360000000,"}');
+INSERT INTO holdfast_outbox VALUES(7,'replica',6,0,1798633656916,NULL,'5c43e975-6e08-46ed-82e3-9abc021a987a','replica.default','EtB9RYRIHuKtWhbV','{"v":1,"kind":"change","from":"berlin","at":"01a2c6eb924e-0000-berlin","collection":"cart","key":"ada","state":{"context":[["berlin~WhuWuf0V",1798633656909001]],"alive":[["berlin~WhuWuf0V",1798633656909001,{"at":"01a2c6eb924e-0000-berlin","value":"soup"}]]}}',NULL);
+INSERT INTO holdfast_outbox VALUES(8,'default',9,1,1798633656916,NULL,'f619ece5-a489-48ad-aaec-cc63cf0b3fe1','orders','parked','{"type":"placed","data":{"key":"parked","name":"unsent"}}','{"holdfast-retention":"315360000000,"}');
 CREATE TABLE IF NOT EXISTS "holdfast_outbox_later" (
   id integer primary key autoincrement,
   name text not null,
@@ -122,7 +122,7 @@ CREATE TABLE IF NOT EXISTS "holdfast_outbox_later" (
   payload text not null,
   headers text
 );
-INSERT INTO holdfast_outbox_later VALUES(1,'default',13,1798712801138,1798626401138,'delayed','orders','delayed','{"type":"placed","data":{"key":"delayed","name":"delayed"}}','{"holdfast-retention":"315360000000,"}');
+INSERT INTO holdfast_outbox_later VALUES(1,'default',13,1798720056600,1798633656600,'delayed','orders','delayed','{"type":"placed","data":{"key":"delayed","name":"delayed"}}','{"holdfast-retention":"315360000000,"}');
 CREATE TABLE IF NOT EXISTS "holdfast_outbox_parked" (
   name text not null,
   partition_no integer not null,
@@ -164,7 +164,7 @@ CREATE TABLE IF NOT EXISTS "holdfast_dead_letter" (
   cause text not null default '',
   error text
 );
-INSERT INTO holdfast_dead_letter VALUES('c2fc3907-17c0-4f3f-b591-da62d9222442','inbox/billing',7,1,0,NULL,0,1798626402757,1798626401112,'dead','orders','dead','{"type":"placed","data":{"key":"dead","name":"dead"}}','{"holdfast-retention":"315360000000,"}','no such customer','924c9702de','{"group":"924c9702de","headline":"no such customer","name":"HoldfastError","message":"no such customer","code":"MESSAGE_INVALID","outcome":"not-applied"}');
+INSERT INTO holdfast_dead_letter VALUES('002c9f27-8da2-4199-9f31-b549ebb911e2','inbox/billing',7,1,0,NULL,0,1798633656737,1798633656598,'dead','orders','dead','{"type":"placed","data":{"key":"dead","name":"dead"}}','{"holdfast-retention":"315360000000,"}','no such customer','924c9702de','{"group":"924c9702de","headline":"no such customer","name":"HoldfastError","message":"no such customer","code":"MESSAGE_INVALID","outcome":"not-applied"}');
 CREATE TABLE IF NOT EXISTS "holdfast_inbox_attempt" (
   scope text not null,
   id text not null,
@@ -179,30 +179,30 @@ CREATE TABLE IF NOT EXISTS "holdfast_inbox_session" (
   owner text not null,
   primary key (scope, partition_no)
 );
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',0,'host:11810:24:7272379c-17a3');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',1,'host:11810:24:7272379c-17a3');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',2,'host:11810:24:7272379c-17a3');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',3,'host:11810:24:7272379c-17a3');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',4,'host:11810:24:7272379c-17a3');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',5,'host:11810:24:7272379c-17a3');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',6,'host:11810:24:7272379c-17a3');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',7,'host:11810:24:7272379c-17a3');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',0,'host:11810:25:7272379c-17a3');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',1,'host:11810:25:7272379c-17a3');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',2,'host:11810:25:7272379c-17a3');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',3,'host:11810:25:7272379c-17a3');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',4,'host:11810:25:7272379c-17a3');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',5,'host:11810:25:7272379c-17a3');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',6,'host:11810:25:7272379c-17a3');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',7,'host:11810:25:7272379c-17a3');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',0,'host:11810:26:7272379c-17a3');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',1,'host:11810:26:7272379c-17a3');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',2,'host:11810:26:7272379c-17a3');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',3,'host:11810:26:7272379c-17a3');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',4,'host:11810:26:7272379c-17a3');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',5,'host:11810:26:7272379c-17a3');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',6,'host:11810:26:7272379c-17a3');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',7,'host:11810:26:7272379c-17a3');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',0,'host:7377:24:9b0edbd5-a20c');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',1,'host:7377:24:9b0edbd5-a20c');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',2,'host:7377:24:9b0edbd5-a20c');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',3,'host:7377:24:9b0edbd5-a20c');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',4,'host:7377:24:9b0edbd5-a20c');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',5,'host:7377:24:9b0edbd5-a20c');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',6,'host:7377:24:9b0edbd5-a20c');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',7,'host:7377:24:9b0edbd5-a20c');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',0,'host:7377:25:9b0edbd5-a20c');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',1,'host:7377:25:9b0edbd5-a20c');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',2,'host:7377:25:9b0edbd5-a20c');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',3,'host:7377:25:9b0edbd5-a20c');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',4,'host:7377:25:9b0edbd5-a20c');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',5,'host:7377:25:9b0edbd5-a20c');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',6,'host:7377:25:9b0edbd5-a20c');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',7,'host:7377:25:9b0edbd5-a20c');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',0,'host:7377:26:9b0edbd5-a20c');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',1,'host:7377:26:9b0edbd5-a20c');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',2,'host:7377:26:9b0edbd5-a20c');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',3,'host:7377:26:9b0edbd5-a20c');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',4,'host:7377:26:9b0edbd5-a20c');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',5,'host:7377:26:9b0edbd5-a20c');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',6,'host:7377:26:9b0edbd5-a20c');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',7,'host:7377:26:9b0edbd5-a20c');
 CREATE TABLE IF NOT EXISTS "holdfast_inbox_parked" (
   scope text not null,
   topic text not null,
@@ -221,8 +221,8 @@ CREATE TABLE IF NOT EXISTS "holdfast_inbox_parked" (
   request text,
   primary key (message_id, scope, topic)
 );
-INSERT INTO holdfast_inbox_parked VALUES('inbox/billing','orders',1,'key parked',1798626402078001,2,1798626401993,1798681960689,'1798626401130','parked','parked','{"holdfast-retention":"315360000000,"}','{"type":"placed","data":{"key":"parked","name":"parked"}}','{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}',NULL);
-INSERT INTO holdfast_inbox_parked VALUES('inbox/billing','orders',1,'key parked',1798626402078002,1,1798626401993,1798626402715,'1798626401138','behind','parked','{"holdfast-retention":"315360000000,"}','{"type":"placed","data":{"key":"parked","name":"behind"}}',NULL,NULL);
+INSERT INTO holdfast_inbox_parked VALUES('inbox/billing','orders',1,'key parked',1798633656675001,2,1798633656673,1798705931710,'1798633656599','parked','parked','{"holdfast-retention":"315360000000,"}','{"type":"placed","data":{"key":"parked","name":"parked"}}','{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}',NULL);
+INSERT INTO holdfast_inbox_parked VALUES('inbox/billing','orders',1,'key parked',1798633656675002,1,1798633656673,1798633656735,'1798633656599','behind','parked','{"holdfast-retention":"315360000000,"}','{"type":"placed","data":{"key":"parked","name":"behind"}}',NULL,NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_queue_head" (
   id integer primary key,
   next_offset integer not null default 0,
@@ -244,10 +244,10 @@ CREATE TABLE IF NOT EXISTS "holdfast_queue_group" (
   partitions integer not null,
   unique (topic, group_name)
 );
-INSERT INTO holdfast_queue_group VALUES(3907437963678,'orders','mail',8);
-INSERT INTO holdfast_queue_group VALUES(18564301175898,'orders','billing',8);
-INSERT INTO holdfast_queue_group VALUES(87551054308031,'replies','sagas',8);
-INSERT INTO holdfast_queue_group VALUES(128002431554639,'tickets','kitchen',8);
+INSERT INTO holdfast_queue_group VALUES(7677545793945,'replies','sagas',8);
+INSERT INTO holdfast_queue_group VALUES(46551077790877,'tickets','kitchen',8);
+INSERT INTO holdfast_queue_group VALUES(55054377590913,'orders','mail',8);
+INSERT INTO holdfast_queue_group VALUES(114270937700008,'orders','billing',8);
 CREATE TABLE IF NOT EXISTS "holdfast_consumer" (
   topic text not null,
   name text not null,
@@ -274,12 +274,12 @@ CREATE TABLE IF NOT EXISTS "holdfast_queue_message" (
   headers text,
   primary key (topic, log_offset)
 ) without rowid;
-INSERT INTO holdfast_queue_message VALUES(0,1798626401102,1798626401993,13,0,'orders','handled','handled','{"type":"placed","data":{"key":"handled","name":"handled"}}','{"holdfast-retention":"315360000000,"}');
-INSERT INTO holdfast_queue_message VALUES(1,1798626401112,1798626401993,7,0,'orders','dead','dead','{"type":"placed","data":{"key":"dead","name":"dead"}}','{"holdfast-retention":"315360000000,"}');
-INSERT INTO holdfast_queue_message VALUES(2,1798626401130,1798626401993,9,0,'orders','parked','parked','{"type":"placed","data":{"key":"parked","name":"parked"}}','{"holdfast-retention":"315360000000,"}');
-INSERT INTO holdfast_queue_message VALUES(3,1798626401138,1798626401993,9,0,'orders','behind','parked','{"type":"placed","data":{"key":"parked","name":"behind"}}','{"holdfast-retention":"315360000000,"}');
-INSERT INTO holdfast_queue_message VALUES(4,1798626403088,1798626403336,11,0,'tickets','asking~1rtb1948tu/cook:do','asking','{"type":"create","data":"asking"}','{"holdfast-reply-topic":"replies","holdfast-saga":"asking~1rtb1948tu","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
-INSERT INTO holdfast_queue_message VALUES(5,1798626403088,1798626403336,15,0,'tickets','cancelled~1pe6rgug4c/cook:do','cancelled','{"type":"create","data":"cancelled"}','{"holdfast-reply-topic":"replies","holdfast-saga":"cancelled~1pe6rgug4c","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
+INSERT INTO holdfast_queue_message VALUES(0,1798633656598,1798633656673,13,0,'orders','handled','handled','{"type":"placed","data":{"key":"handled","name":"handled"}}','{"holdfast-retention":"315360000000,"}');
+INSERT INTO holdfast_queue_message VALUES(1,1798633656598,1798633656673,7,0,'orders','dead','dead','{"type":"placed","data":{"key":"dead","name":"dead"}}','{"holdfast-retention":"315360000000,"}');
+INSERT INTO holdfast_queue_message VALUES(2,1798633656599,1798633656673,9,0,'orders','parked','parked','{"type":"placed","data":{"key":"parked","name":"parked"}}','{"holdfast-retention":"315360000000,"}');
+INSERT INTO holdfast_queue_message VALUES(3,1798633656599,1798633656673,9,0,'orders','behind','parked','{"type":"placed","data":{"key":"parked","name":"behind"}}','{"holdfast-retention":"315360000000,"}');
+INSERT INTO holdfast_queue_message VALUES(4,1798633656753,1798633656764,11,0,'tickets','asking~qwehhpham/cook:do','asking','{"type":"create","data":"asking"}','{"holdfast-reply-topic":"replies","holdfast-saga":"asking~qwehhpham","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
+INSERT INTO holdfast_queue_message VALUES(5,1798633656753,1798633656764,15,0,'tickets','cancelled~9niey6vs3/cook:do','cancelled','{"type":"create","data":"cancelled"}','{"holdfast-reply-topic":"replies","holdfast-saga":"cancelled~9niey6vs3","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
 CREATE TABLE IF NOT EXISTS "holdfast_queue_pending" (
   group_id integer not null,
   log_offset integer not null,
@@ -287,10 +287,10 @@ CREATE TABLE IF NOT EXISTS "holdfast_queue_pending" (
   partition_no integer not null,
   primary key (group_id, partition_no, log_offset)
 ) without rowid;
-INSERT INTO holdfast_queue_pending VALUES(3907437963678,2,1798626401993,1);
-INSERT INTO holdfast_queue_pending VALUES(3907437963678,3,1798626401993,1);
-INSERT INTO holdfast_queue_pending VALUES(3907437963678,0,1798626401993,5);
-INSERT INTO holdfast_queue_pending VALUES(3907437963678,1,1798626401993,7);
+INSERT INTO holdfast_queue_pending VALUES(55054377590913,2,1798633656673,1);
+INSERT INTO holdfast_queue_pending VALUES(55054377590913,3,1798633656673,1);
+INSERT INTO holdfast_queue_pending VALUES(55054377590913,0,1798633656673,5);
+INSERT INTO holdfast_queue_pending VALUES(55054377590913,1,1798633656673,7);
 CREATE TABLE IF NOT EXISTS "holdfast_two_phase_log" (
   name text primary key,
   id text not null,
@@ -330,7 +330,7 @@ CREATE TABLE IF NOT EXISTS "holdfast_lock" (
   changed_ms integer not null,
   listed_hour integer not null default 0
 ) without rowid;
-INSERT INTO holdfast_lock VALUES('import',1798626403874000,'[{"holder":"host:11810:21:7272379c-17a3/1","mode":"exclusive","limit":1,"leftMs":5000,"ageMs":0,"behind":0}]',1798626403874,499619);
+INSERT INTO holdfast_lock VALUES('import',1798633656814000,'[{"holder":"host:7377:21:9b0edbd5-a20c/1","mode":"exclusive","limit":1,"leftMs":5000,"ageMs":0,"behind":0}]',1798633656814,499621);
 CREATE TABLE IF NOT EXISTS "holdfast_id_counter" (
   name text not null,
   instance integer not null,
@@ -338,7 +338,7 @@ CREATE TABLE IF NOT EXISTS "holdfast_id_counter" (
   primary key (name, instance)
 ) without rowid;
 INSERT INTO holdfast_id_counter VALUES('ids',1,4096);
-CREATE TABLE IF NOT EXISTS "holdfast_saga" (
+CREATE TABLE IF NOT EXISTS "holdfast_work" (
   incarnation integer not null,
   started_at_ms integer not null,
   deadline_at_ms integer,
@@ -353,7 +353,7 @@ CREATE TABLE IF NOT EXISTS "holdfast_saga" (
   name text not null,
   kind text,
   parent_id text,
-  saga_key text,
+  work_key text,
   dedup_key text,
   input_hash text,
   input text,
@@ -396,22 +396,22 @@ CREATE TABLE IF NOT EXISTS "holdfast_saga" (
     when begun = 0 and due_at_ms > started_at_ms then 'scheduled'
     else 'queued' end) stored
 );
-INSERT INTO holdfast_saga VALUES(184071320467412,1798626401169,NULL,NULL,NULL,315360000000,NULL,0,0,0,'completed','checkout',NULL,NULL,NULL,NULL,'jKfSbg1zaAx6lvfY','"completed"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,NULL,1798626401839,1,'host:11810:16:7272379c-17a3',NULL,1798626403209,'completed',NULL,NULL,'{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL);
-INSERT INTO holdfast_saga VALUES(30154322221512,1798626401170,NULL,NULL,NULL,315360000000,NULL,0,0,0,'sleeping','checkout',NULL,NULL,NULL,NULL,'vtU38ODCjkEJXXvN','"sleeping"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,1798712802852,1798626403298,1798626401839,1,'host:11810:16:7272379c-17a3',NULL,NULL,'forward','timer','[{"for":"timer","name":"wait"}]',NULL,NULL,NULL);
-INSERT INTO holdfast_saga VALUES(170949957595067,1798626401170,NULL,NULL,NULL,315360000000,NULL,0,0,0,'parent','checkout',NULL,NULL,NULL,NULL,'Z9cwxzeiDFobfrmb','"parent"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798626403471,1798626401839,1,'host:11810:16:7272379c-17a3',NULL,NULL,'forward','child','[{"for":"child","name":"parent/child"}]',NULL,NULL,NULL);
-INSERT INTO holdfast_saga VALUES(140335361729837,1798626401171,NULL,NULL,NULL,315360000000,NULL,0,0,0,'waiting','checkout',NULL,NULL,NULL,NULL,'Wem_IMAoB8PLYXod','"waiting"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798626403298,1798626401839,1,'host:11810:16:7272379c-17a3',NULL,NULL,'forward','signal','[{"for":"signal","name":"approved"}]',NULL,NULL,NULL);
-INSERT INTO holdfast_saga VALUES(122623374663364,1798626401171,NULL,NULL,NULL,315360000000,NULL,0,0,0,'signalled','checkout',NULL,NULL,NULL,NULL,'MVHkhBTzvk0oRRp5','"signalled"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798626403298,1798626401839,1,'host:11810:16:7272379c-17a3',NULL,NULL,'forward','signal','[{"for":"signal","name":"approved"}]',NULL,NULL,NULL);
-INSERT INTO holdfast_saga VALUES(180026505314994,1798626401241,NULL,NULL,NULL,315360000000,NULL,0,0,0,'asking','checkout',NULL,NULL,NULL,NULL,'NSsBwZpdteKzNkN8','"asking"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798626403298,1798626401839,1,'host:11810:16:7272379c-17a3',NULL,NULL,'forward','reply','[{"for":"reply","name":"cook"}]',NULL,NULL,NULL);
-INSERT INTO holdfast_saga VALUES(173199524227356,1798626401241,NULL,NULL,NULL,315360000000,NULL,0,0,0,'cancelled','checkout',NULL,NULL,NULL,NULL,'Mv01wqzc6cDmFihD','"cancelled"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798626403298,1798626401839,1,'host:11810:16:7272379c-17a3',NULL,NULL,'forward','reply','[{"for":"reply","name":"cook"}]',NULL,NULL,NULL);
-INSERT INTO holdfast_saga VALUES(106070185954713,1798626401243,NULL,NULL,NULL,315360000000,NULL,0,0,0,'retrying','checkout',NULL,NULL,NULL,NULL,'h9hbsnjpM2VrNDb-','"retrying"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,1798707658103,1798626403298,1798626401839,1,'host:11810:16:7272379c-17a3',NULL,NULL,'forward','retry','[{"for":"retry","name":"charge"}]',NULL,NULL,NULL);
-INSERT INTO holdfast_saga VALUES(8398769531038,1798626401243,NULL,NULL,NULL,315360000000,NULL,0,0,0,'compensating','checkout',NULL,NULL,NULL,NULL,'vrutQc-XKEoNYDf3','"compensating"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,1798678825793,1798626403471,1798626401839,1,'host:11810:16:7272379c-17a3',NULL,NULL,'compensating','retry','[{"for":"retry","name":"reserve"}]',NULL,'{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}',NULL);
-INSERT INTO holdfast_saga VALUES(272697696921109,1798626401244,NULL,NULL,NULL,315360000000,NULL,0,0,0,'stuck','checkout',NULL,NULL,NULL,NULL,'8GKjV9dYpOPYHu5z','"stuck"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,NULL,1798626401839,1,'host:11810:16:7272379c-17a3',NULL,NULL,'stuck',NULL,NULL,NULL,'{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","position":"0","phase":"compensate"}','ad87ef1434');
-INSERT INTO holdfast_saga VALUES(24113748883987,1798626401244,NULL,NULL,NULL,315360000000,NULL,0,0,0,'delayed','checkout',NULL,NULL,NULL,NULL,'JZxj9vS9O1HIWokS','"delayed"',NULL,NULL,0,0,0,0,0,0,0,NULL,NULL,NULL,1798712801244,NULL,NULL,0,NULL,NULL,NULL,'forward',NULL,NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_saga VALUES(32499669737001,1798626401258,NULL,NULL,NULL,2592000000,NULL,0,0,0,'d7581617-d558-4112-bfae-728943ffbba3','index',NULL,NULL,NULL,'page','hBSe1SrjMv-5LVbU','"last"',NULL,'debounce',0,0,0,0,0,0,0,NULL,NULL,NULL,1798712801296,NULL,NULL,0,NULL,NULL,NULL,'forward',NULL,NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_saga VALUES(173946804148790,1798626403083,NULL,170949957595067,NULL,315360000000,NULL,0,0,0,'parent/child','child',NULL,'parent',NULL,NULL,'K-iMpCQsduglOsYk','null',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,1798712803243,1798626403497,1798626403241,1,'host:11810:16:7272379c-17a3',NULL,NULL,'forward','timer','[{"for":"timer","name":"wait"}]',NULL,NULL,NULL);
-INSERT INTO holdfast_saga VALUES(105421535828994,1798626404412,NULL,NULL,NULL,315360000000,NULL,0,0,0,'crashed','checkout',NULL,NULL,NULL,NULL,'oWISMgFX5keyYUOa','"crashed"',NULL,NULL,0,0,1,1,0,0,0,NULL,NULL,NULL,1798626404412,NULL,1798626404412,1,'host:11810:22:7272379c-17a3',1,NULL,'forward',NULL,NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_saga VALUES(113113727957390,1798626404490,NULL,NULL,NULL,315360000000,NULL,0,0,0,'new','checkout',NULL,NULL,NULL,NULL,'CDgtwqxAhKDGwSZg','"new"',NULL,NULL,0,0,1,1,0,0,0,NULL,NULL,NULL,1798626404490,NULL,1798626404490,1,'host:11810:22:7272379c-17a3',1,NULL,'forward',NULL,NULL,NULL,NULL,NULL);
-CREATE TABLE IF NOT EXISTS "holdfast_saga_call" (
+INSERT INTO holdfast_work VALUES(167217478779375,1798633656601,NULL,NULL,NULL,315360000000,NULL,0,0,0,'completed','checkout',NULL,NULL,NULL,NULL,'jKfSbg1zaAx6lvfY','"completed"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,NULL,1798633656659,1,'host:7377:16:9b0edbd5-a20c',NULL,1798633656760,'completed',NULL,NULL,'{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL);
+INSERT INTO holdfast_work VALUES(203931087065514,1798633656603,NULL,NULL,NULL,315360000000,NULL,0,0,0,'sleeping','checkout',NULL,NULL,NULL,NULL,'vtU38ODCjkEJXXvN','"sleeping"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,1798720056743,1798633656762,1798633656659,1,'host:7377:16:9b0edbd5-a20c',NULL,NULL,'forward','timer','[{"for":"timer","name":"wait"}]',NULL,NULL,NULL);
+INSERT INTO holdfast_work VALUES(64654418060388,1798633656604,NULL,NULL,NULL,315360000000,NULL,0,0,0,'parent','checkout',NULL,NULL,NULL,NULL,'Z9cwxzeiDFobfrmb','"parent"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798633656778,1798633656659,1,'host:7377:16:9b0edbd5-a20c',NULL,NULL,'forward','child','[{"for":"child","name":"parent/child"}]',NULL,NULL,NULL);
+INSERT INTO holdfast_work VALUES(77788869503824,1798633656604,NULL,NULL,NULL,315360000000,NULL,0,0,0,'waiting','checkout',NULL,NULL,NULL,NULL,'Wem_IMAoB8PLYXod','"waiting"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798633656762,1798633656659,1,'host:7377:16:9b0edbd5-a20c',NULL,NULL,'forward','signal','[{"for":"signal","name":"approved"}]',NULL,NULL,NULL);
+INSERT INTO holdfast_work VALUES(93670994018776,1798633656605,NULL,NULL,NULL,315360000000,NULL,0,0,0,'signalled','checkout',NULL,NULL,NULL,NULL,'MVHkhBTzvk0oRRp5','"signalled"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798633656762,1798633656659,1,'host:7377:16:9b0edbd5-a20c',NULL,NULL,'forward','signal','[{"for":"signal","name":"approved"}]',NULL,NULL,NULL);
+INSERT INTO holdfast_work VALUES(75888043464910,1798633656605,NULL,NULL,NULL,315360000000,NULL,0,0,0,'asking','checkout',NULL,NULL,NULL,NULL,'NSsBwZpdteKzNkN8','"asking"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798633656762,1798633656659,1,'host:7377:16:9b0edbd5-a20c',NULL,NULL,'forward','reply','[{"for":"reply","name":"cook"}]',NULL,NULL,NULL);
+INSERT INTO holdfast_work VALUES(27232450977891,1798633656605,NULL,NULL,NULL,315360000000,NULL,0,0,0,'cancelled','checkout',NULL,NULL,NULL,NULL,'Mv01wqzc6cDmFihD','"cancelled"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798633656762,1798633656659,1,'host:7377:16:9b0edbd5-a20c',NULL,NULL,'forward','reply','[{"for":"reply","name":"cook"}]',NULL,NULL,NULL);
+INSERT INTO holdfast_work VALUES(70828036547278,1798633656606,NULL,NULL,NULL,315360000000,NULL,0,0,0,'retrying','checkout',NULL,NULL,NULL,NULL,'h9hbsnjpM2VrNDb-','"retrying"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,1798710802112,1798633656762,1798633656659,1,'host:7377:16:9b0edbd5-a20c',NULL,NULL,'forward','retry','[{"for":"retry","name":"charge"}]',NULL,NULL,NULL);
+INSERT INTO holdfast_work VALUES(267169420213597,1798633656606,NULL,NULL,NULL,315360000000,NULL,0,0,0,'compensating','checkout',NULL,NULL,NULL,NULL,'vrutQc-XKEoNYDf3','"compensating"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,1798686497674,1798633656778,1798633656659,1,'host:7377:16:9b0edbd5-a20c',NULL,NULL,'compensating','retry','[{"for":"retry","name":"reserve"}]',NULL,'{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}',NULL);
+INSERT INTO holdfast_work VALUES(77187559612712,1798633656607,NULL,NULL,NULL,315360000000,NULL,0,0,0,'stuck','checkout',NULL,NULL,NULL,NULL,'8GKjV9dYpOPYHu5z','"stuck"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,NULL,1798633656659,1,'host:7377:16:9b0edbd5-a20c',NULL,NULL,'stuck',NULL,NULL,NULL,'{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","position":"0","phase":"compensate"}','ad87ef1434');
+INSERT INTO holdfast_work VALUES(277388283435201,1798633656607,NULL,NULL,NULL,315360000000,NULL,0,0,0,'delayed','checkout',NULL,NULL,NULL,NULL,'JZxj9vS9O1HIWokS','"delayed"',NULL,NULL,0,0,0,0,0,0,0,NULL,NULL,NULL,1798720056607,NULL,NULL,0,NULL,NULL,NULL,'forward',NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_work VALUES(153642481654426,1798633656612,NULL,NULL,NULL,2592000000,NULL,0,0,0,'dcef9d4e-f4c2-4123-9c1c-6d1e9c95e435','index',NULL,NULL,NULL,'page','hBSe1SrjMv-5LVbU','"last"',NULL,'debounce',0,0,0,0,0,0,0,NULL,NULL,NULL,1798720056612,NULL,NULL,0,NULL,NULL,NULL,'forward',NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_work VALUES(54274335310949,1798633656752,NULL,64654418060388,NULL,315360000000,NULL,0,0,0,'parent/child','child',NULL,'parent',NULL,NULL,'K-iMpCQsduglOsYk','null',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,1798720056776,1798633656784,1798633656775,1,'host:7377:16:9b0edbd5-a20c',NULL,NULL,'forward','timer','[{"for":"timer","name":"wait"}]',NULL,NULL,NULL);
+INSERT INTO holdfast_work VALUES(226449874456735,1798633656878,NULL,NULL,NULL,315360000000,NULL,0,0,0,'crashed','checkout',NULL,NULL,NULL,NULL,'oWISMgFX5keyYUOa','"crashed"',NULL,NULL,0,0,1,1,0,0,0,NULL,NULL,NULL,1798633656878,NULL,1798633656878,1,'host:7377:22:9b0edbd5-a20c',1,NULL,'forward',NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_work VALUES(159206833255225,1798633656913,NULL,NULL,NULL,315360000000,NULL,0,0,0,'new','checkout',NULL,NULL,NULL,NULL,'CDgtwqxAhKDGwSZg','"new"',NULL,NULL,0,0,1,1,0,0,0,NULL,NULL,NULL,1798633656913,NULL,1798633656913,1,'host:7377:22:9b0edbd5-a20c',1,NULL,'forward',NULL,NULL,NULL,NULL,NULL);
+CREATE TABLE IF NOT EXISTS "holdfast_work_call" (
   incarnation integer not null,
   began_at_ms integer not null,
   begin_order integer not null,
@@ -436,39 +436,39 @@ CREATE TABLE IF NOT EXISTS "holdfast_saga_call" (
   finished_at_ms integer,
   primary key (incarnation, position)
 ) without rowid;
-INSERT INTO holdfast_saga_call VALUES(8398769531038,1798626402905,3,0,0,'#compensate','compensate','',NULL,NULL,0,0,0,1,'done','{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}',NULL,NULL,NULL,NULL,1798626402905,NULL);
-INSERT INTO holdfast_saga_call VALUES(8398769531038,1798626402291,1,0,0,'0','transaction','reserve',NULL,NULL,1,1,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,'{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798626403190}','[{"phase":"compensate","beganAtMs":1798626403112,"retryAtMs":1798678825793,"endedAtMs":1798626403190,"worker":"host:11810:16:7272379c-17a3","number":1,"error":{"name":"Error","headline":"the service fails"}}]',1798678825793,1798626402479,NULL);
-INSERT INTO holdfast_saga_call VALUES(8398769531038,1798626402522,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,NULL,1798626402850,NULL);
-INSERT INTO holdfast_saga_call VALUES(30154322221512,1798626402290,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798626402350,NULL);
-INSERT INTO holdfast_saga_call VALUES(30154322221512,1798626402522,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,NULL,1798626402850,NULL);
-INSERT INTO holdfast_saga_call VALUES(30154322221512,1798626402852,3,0,3,'2','sleep','wait',NULL,NULL,0,0,0,1,'done',NULL,NULL,NULL,NULL,1798712802852,1798626402852,NULL);
-INSERT INTO holdfast_saga_call VALUES(105421535828994,1798626404413,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798626404464,NULL);
-INSERT INTO holdfast_saga_call VALUES(105421535828994,1798626404465,2,0,2,'1','step','charge',NULL,NULL,0,0,0,0,NULL,NULL,NULL,NULL,NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_saga_call VALUES(106070185954713,1798626402290,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798626402478,NULL);
-INSERT INTO holdfast_saga_call VALUES(106070185954713,1798626402522,2,0,2,'1','step','charge',NULL,NULL,1,1,0,0,'failed',NULL,'{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}','{"group":"ad87ef1434","headline":"step \"charge\" failed: the service fails","name":"Error","message":"the service fails","during":"step \"charge\"","phase":"do","sinceMs":1798626402850}','[{"phase":"do","beganAtMs":1798626402825,"retryAtMs":1798707658103,"endedAtMs":1798626402826,"worker":"host:11810:16:7272379c-17a3","number":1,"error":{"name":"Error","headline":"the service fails"}}]',1798707658103,NULL,NULL);
-INSERT INTO holdfast_saga_call VALUES(122623374663364,1798626402290,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798626402397,NULL);
-INSERT INTO holdfast_saga_call VALUES(122623374663364,1798626402522,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,NULL,1798626402850,NULL);
-INSERT INTO holdfast_saga_call VALUES(140335361729837,1798626402290,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798626402352,NULL);
-INSERT INTO holdfast_saga_call VALUES(140335361729837,1798626402522,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,NULL,1798626402850,NULL);
-INSERT INTO holdfast_saga_call VALUES(170949957595067,1798626402290,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798626402351,NULL);
-INSERT INTO holdfast_saga_call VALUES(170949957595067,1798626402522,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,NULL,1798626402850,NULL);
-INSERT INTO holdfast_saga_call VALUES(170949957595067,1798626402905,3,0,3,'2','child','child',NULL,'K-iMpCQsduglOsYk',0,0,0,0,NULL,NULL,NULL,NULL,NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_saga_call VALUES(173199524227356,1798626402290,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798626402471,NULL);
-INSERT INTO holdfast_saga_call VALUES(173199524227356,1798626402522,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,NULL,1798626402850,NULL);
-INSERT INTO holdfast_saga_call VALUES(173199524227356,1798626402905,3,0,3,'2','message','cook',NULL,'Mv01wqzc6cDmFihD',0,0,0,0,NULL,'"cancelled"',NULL,NULL,NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_saga_call VALUES(173946804148790,1798626403243,1,0,0,'0','sleep','wait',NULL,NULL,0,0,0,1,'done',NULL,NULL,NULL,NULL,1798712803243,1798626403243,NULL);
-INSERT INTO holdfast_saga_call VALUES(180026505314994,1798626402290,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798626402398,NULL);
-INSERT INTO holdfast_saga_call VALUES(180026505314994,1798626402522,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,NULL,1798626402850,NULL);
-INSERT INTO holdfast_saga_call VALUES(180026505314994,1798626402905,3,0,3,'2','message','cook',NULL,'NSsBwZpdteKzNkN8',0,0,0,0,NULL,'"asking"',NULL,NULL,NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_saga_call VALUES(184071320467412,1798626402290,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798626402348,NULL);
-INSERT INTO holdfast_saga_call VALUES(184071320467412,1798626402522,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,NULL,1798626402850,NULL);
-INSERT INTO holdfast_saga_call VALUES(184071320467412,1798626402905,3,0,3,'2','transaction','ship',NULL,NULL,0,0,5,1,'done','1',NULL,NULL,NULL,NULL,1798626403112,NULL);
-INSERT INTO holdfast_saga_call VALUES(272697696921109,1798626402905,3,0,0,'#compensate','compensate','',NULL,NULL,0,0,0,1,'done','{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}',NULL,NULL,NULL,NULL,1798626402905,NULL);
-INSERT INTO holdfast_saga_call VALUES(272697696921109,1798626402291,1,0,0,'0','transaction','reserve',NULL,NULL,1,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,'{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798626403209}','[{"phase":"compensate","beganAtMs":1798626403112,"endedAtMs":1798626403209,"worker":"host:11810:16:7272379c-17a3","number":1,"error":{"name":"Error","headline":"the service fails"}}]',NULL,1798626402510,NULL);
-INSERT INTO holdfast_saga_call VALUES(272697696921109,1798626402522,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,NULL,1798626402850,NULL);
-CREATE TABLE IF NOT EXISTS "holdfast_saga_signal" (
+INSERT INTO holdfast_work_call VALUES(27232450977891,1798633656701,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798633656710,NULL);
+INSERT INTO holdfast_work_call VALUES(27232450977891,1798633656717,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,NULL,1798633656742,NULL);
+INSERT INTO holdfast_work_call VALUES(27232450977891,1798633656745,3,0,3,'2','message','cook',NULL,'Mv01wqzc6cDmFihD',0,0,0,0,NULL,'"cancelled"',NULL,NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_work_call VALUES(54274335310949,1798633656776,1,0,0,'0','sleep','wait',NULL,NULL,0,0,0,1,'done',NULL,NULL,NULL,NULL,1798720056776,1798633656776,NULL);
+INSERT INTO holdfast_work_call VALUES(64654418060388,1798633656701,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798633656706,NULL);
+INSERT INTO holdfast_work_call VALUES(64654418060388,1798633656717,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,NULL,1798633656742,NULL);
+INSERT INTO holdfast_work_call VALUES(64654418060388,1798633656745,3,0,3,'2','child','child',NULL,'K-iMpCQsduglOsYk',0,0,0,0,NULL,NULL,NULL,NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_work_call VALUES(70828036547278,1798633656701,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798633656712,NULL);
+INSERT INTO holdfast_work_call VALUES(70828036547278,1798633656717,2,0,2,'1','step','charge',NULL,NULL,1,1,0,0,'failed',NULL,'{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}','{"group":"ad87ef1434","headline":"step \"charge\" failed: the service fails","name":"Error","message":"the service fails","during":"step \"charge\"","phase":"do","sinceMs":1798633656741}','[{"phase":"do","beganAtMs":1798633656740,"retryAtMs":1798710802112,"endedAtMs":1798633656741,"worker":"host:7377:16:9b0edbd5-a20c","number":1,"error":{"name":"Error","headline":"the service fails"}}]',1798710802112,NULL,NULL);
+INSERT INTO holdfast_work_call VALUES(75888043464910,1798633656701,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798633656709,NULL);
+INSERT INTO holdfast_work_call VALUES(75888043464910,1798633656717,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,NULL,1798633656742,NULL);
+INSERT INTO holdfast_work_call VALUES(75888043464910,1798633656745,3,0,3,'2','message','cook',NULL,'NSsBwZpdteKzNkN8',0,0,0,0,NULL,'"asking"',NULL,NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_work_call VALUES(77187559612712,1798633656744,3,0,0,'#compensate','compensate','',NULL,NULL,0,0,0,1,'done','{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}',NULL,NULL,NULL,NULL,1798633656744,NULL);
+INSERT INTO holdfast_work_call VALUES(77187559612712,1798633656701,1,0,0,'0','transaction','reserve',NULL,NULL,1,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,'{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798633656759}','[{"phase":"compensate","beganAtMs":1798633656756,"endedAtMs":1798633656759,"worker":"host:7377:16:9b0edbd5-a20c","number":1,"error":{"name":"Error","headline":"the service fails"}}]',NULL,1798633656715,NULL);
+INSERT INTO holdfast_work_call VALUES(77187559612712,1798633656717,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,NULL,1798633656742,NULL);
+INSERT INTO holdfast_work_call VALUES(77788869503824,1798633656701,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798633656707,NULL);
+INSERT INTO holdfast_work_call VALUES(77788869503824,1798633656717,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,NULL,1798633656742,NULL);
+INSERT INTO holdfast_work_call VALUES(93670994018776,1798633656701,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798633656708,NULL);
+INSERT INTO holdfast_work_call VALUES(93670994018776,1798633656717,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,NULL,1798633656742,NULL);
+INSERT INTO holdfast_work_call VALUES(167217478779375,1798633656701,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798633656703,NULL);
+INSERT INTO holdfast_work_call VALUES(167217478779375,1798633656717,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,NULL,1798633656742,NULL);
+INSERT INTO holdfast_work_call VALUES(167217478779375,1798633656745,3,0,3,'2','transaction','ship',NULL,NULL,0,0,5,1,'done','1',NULL,NULL,NULL,NULL,1798633656756,NULL);
+INSERT INTO holdfast_work_call VALUES(203931087065514,1798633656701,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798633656705,NULL);
+INSERT INTO holdfast_work_call VALUES(203931087065514,1798633656717,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,NULL,1798633656742,NULL);
+INSERT INTO holdfast_work_call VALUES(203931087065514,1798633656743,3,0,3,'2','sleep','wait',NULL,NULL,0,0,0,1,'done',NULL,NULL,NULL,NULL,1798720056743,1798633656743,NULL);
+INSERT INTO holdfast_work_call VALUES(226449874456735,1798633656883,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798633656898,NULL);
+INSERT INTO holdfast_work_call VALUES(226449874456735,1798633656906,2,0,2,'1','step','charge',NULL,NULL,0,0,0,0,NULL,NULL,NULL,NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_work_call VALUES(267169420213597,1798633656744,3,0,0,'#compensate','compensate','',NULL,NULL,0,0,0,1,'done','{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}',NULL,NULL,NULL,NULL,1798633656744,NULL);
+INSERT INTO holdfast_work_call VALUES(267169420213597,1798633656701,1,0,0,'0','transaction','reserve',NULL,NULL,1,1,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,'{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798633656759}','[{"phase":"compensate","beganAtMs":1798633656756,"retryAtMs":1798686497674,"endedAtMs":1798633656759,"worker":"host:7377:16:9b0edbd5-a20c","number":1,"error":{"name":"Error","headline":"the service fails"}}]',1798686497674,1798633656714,NULL);
+INSERT INTO holdfast_work_call VALUES(267169420213597,1798633656717,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,NULL,1798633656742,NULL);
+CREATE TABLE IF NOT EXISTS "holdfast_work_signal" (
   number integer primary key,
-  saga_id text not null,
+  work_id text not null,
   incarnation integer not null,
   unread_in text,
   name text not null,
@@ -478,47 +478,47 @@ CREATE TABLE IF NOT EXISTS "holdfast_saga_signal" (
   refusal text,
   unique (incarnation, name, id)
 );
-INSERT INTO holdfast_saga_signal VALUES(1,'signalled',122623374663364,'checkout','approved','1cbca15e-75f5-40df-8e64-9a1ff2774cb5','null',1798626404504,NULL);
-INSERT INTO holdfast_saga_signal VALUES(2,'cancelled',173199524227356,'checkout','/cancel','1817f7d2-92f7-4c57-8e0b-a9d6d5d3e8f1',NULL,1798626404505,NULL);
-CREATE TABLE IF NOT EXISTS "holdfast_saga_schedule" (
+INSERT INTO holdfast_work_signal VALUES(1,'signalled',93670994018776,'checkout','approved','89e38a90-bbbb-4180-8ae5-299f9b0ae55c','null',1798633656914,NULL);
+INSERT INTO holdfast_work_signal VALUES(2,'cancelled',27232450977891,'checkout','/cancel','1292523c-6038-4438-a88e-9f9aaed07c20',NULL,1798633656915,NULL);
+CREATE TABLE IF NOT EXISTS "holdfast_work_schedule" (
   name text primary key,
   last_tick_ms integer not null,
   cron text not null,
   timezone text not null,
-  saga_name text not null default '',
+  work_name text not null default '',
   runners text not null default '[]',
   run_id text,
   requested_at_ms integer,
   next_at_ms integer,
   paused_by text,
   is_declared smallint not null default 1,
-  saga_key text,
+  work_key text,
   input text,
   context text
 );
-INSERT INTO holdfast_saga_schedule VALUES('report',1798626401731,'0 3 * * *','UTC','report','[{"cron":"0 3 * * *","timezone":"UTC","saga":"report","owner":"host:11810:22:7272379c-17a3","isFunction":true}]',NULL,NULL,1798686000000,NULL,1,NULL,NULL,NULL);
-CREATE TABLE IF NOT EXISTS "holdfast_saga_runner" (
+INSERT INTO holdfast_work_schedule VALUES('report',1798633656646,'0 3 * * *','UTC','report','[{"cron":"0 3 * * *","timezone":"UTC","workName":"report","owner":"host:7377:22:9b0edbd5-a20c","isFunction":true}]',NULL,NULL,1798686000000,NULL,1,NULL,NULL,NULL);
+CREATE TABLE IF NOT EXISTS "holdfast_work_runner" (
   name text not null,
   owner text not null,
   kind text,
   limits text not null default '{}',
   primary key (name, owner)
 ) without rowid;
-INSERT INTO holdfast_saga_runner VALUES('checkout','',NULL,'{"concurrencyPerWorker":100}');
-INSERT INTO holdfast_saga_runner VALUES('checkout','host:11810:22:7272379c-17a3',NULL,'{"concurrencyPerWorker":100}');
-INSERT INTO holdfast_saga_runner VALUES('child','',NULL,'{"concurrencyPerWorker":100}');
-INSERT INTO holdfast_saga_runner VALUES('child','host:11810:22:7272379c-17a3',NULL,'{"concurrencyPerWorker":100}');
-INSERT INTO holdfast_saga_runner VALUES('index','',NULL,'{"concurrencyPerWorker":100,"rate":{"limit":1,"perMs":1000}}');
-INSERT INTO holdfast_saga_runner VALUES('index','host:11810:22:7272379c-17a3',NULL,'{"concurrencyPerWorker":100,"rate":{"limit":1,"perMs":1000}}');
-INSERT INTO holdfast_saga_runner VALUES('report','','schedule','{"concurrencyPerWorker":100}');
-INSERT INTO holdfast_saga_runner VALUES('report','host:11810:22:7272379c-17a3','schedule','{"concurrencyPerWorker":100}');
-CREATE TABLE IF NOT EXISTS "holdfast_saga_rate_window" (
+INSERT INTO holdfast_work_runner VALUES('checkout','',NULL,'{"concurrencyPerWorker":100}');
+INSERT INTO holdfast_work_runner VALUES('checkout','host:7377:22:9b0edbd5-a20c',NULL,'{"concurrencyPerWorker":100}');
+INSERT INTO holdfast_work_runner VALUES('child','',NULL,'{"concurrencyPerWorker":100}');
+INSERT INTO holdfast_work_runner VALUES('child','host:7377:22:9b0edbd5-a20c',NULL,'{"concurrencyPerWorker":100}');
+INSERT INTO holdfast_work_runner VALUES('index','',NULL,'{"concurrencyPerWorker":100,"rate":{"limit":1,"perMs":1000}}');
+INSERT INTO holdfast_work_runner VALUES('index','host:7377:22:9b0edbd5-a20c',NULL,'{"concurrencyPerWorker":100,"rate":{"limit":1,"perMs":1000}}');
+INSERT INTO holdfast_work_runner VALUES('report','','schedule','{"concurrencyPerWorker":100}');
+INSERT INTO holdfast_work_runner VALUES('report','host:7377:22:9b0edbd5-a20c','schedule','{"concurrencyPerWorker":100}');
+CREATE TABLE IF NOT EXISTS "holdfast_work_rate_window" (
   rate_key text primary key,
   window_at_ms integer not null,
   window_ms integer not null,
   used integer not null
 ) without rowid;
-CREATE TABLE IF NOT EXISTS "holdfast_saga_request" (
+CREATE TABLE IF NOT EXISTS "holdfast_work_request" (
   number integer primary key,
   request_id text not null unique,
   requested_at_ms integer not null default (cast((julianday('now') - 2440587.5) * 86400000.0 as integer)),
@@ -541,7 +541,7 @@ CREATE TABLE IF NOT EXISTS "holdfast_replica_record" (
   retention_ms integer not null default 0,
   primary key (collection, record_key)
 );
-INSERT INTO holdfast_replica_record VALUES('cart','ada','[["berlin~mT05X1RH",1798626404483001]]','[["berlin~mT05X1RH",1798626404483001,{"at":"01a2c67ce883-0000-berlin","value":"soup"}]]',0,20686664205384,64668775558452,1798626404490,0);
+INSERT INTO holdfast_replica_record VALUES('cart','ada','[["berlin~WhuWuf0V",1798633656909001]]','[["berlin~WhuWuf0V",1798633656909001,{"at":"01a2c6eb924e-0000-berlin","value":"soup"}]]',0,20686664205384,7072232351919,1798633656910,0);
 CREATE TABLE IF NOT EXISTS "holdfast_replica_member" (
   replica text primary key,
   is_self integer not null default 0,
@@ -572,10 +572,10 @@ CREATE TABLE IF NOT EXISTS "holdfast_replica_ack" (
   primary key (change_id, replica)
 ) without rowid;
 CREATE TABLE IF NOT EXISTS "holdfast_replica_epoch" (id text primary key, changes integer not null);
-INSERT INTO holdfast_replica_epoch VALUES('be63c48f-b2b7-4b98-b711-6bb7d06382bf',1);
+INSERT INTO holdfast_replica_epoch VALUES('182c7622-83d9-4a05-97c9-832ffb2293e1',1);
 CREATE TABLE IF NOT EXISTS "holdfast_replica_sum" (bucket integer primary key, records integer not null, digests integer not null) without rowid;
 CREATE TABLE IF NOT EXISTS "holdfast_replica_change" (leaf integer not null, records integer not null, digest integer not null);
-INSERT INTO holdfast_replica_change VALUES(301,1,897101147444);
+INSERT INTO holdfast_replica_change VALUES(301,1,475162585263);
 CREATE TABLE IF NOT EXISTS "holdfast_audit" (
   id text primary key,
   at_ms integer not null,
@@ -600,11 +600,11 @@ CREATE TABLE IF NOT EXISTS "holdfast_history" (
   counted_by text,
   primary key (scope, at_ms)
 );
-INSERT INTO holdfast_history VALUES(1798626360000,'',4,3,2,1706,NULL,NULL);
-INSERT INTO holdfast_history VALUES(1798626360000,'inbox/billing/orders',1,1,1,1706,NULL,NULL);
-INSERT INTO holdfast_history VALUES(1798626360000,'inbox/kitchen/tickets',2,0,0,0,NULL,NULL);
-INSERT INTO holdfast_history VALUES(1798626360000,'inbox/mail/orders',0,0,0,1706,NULL,NULL);
-INSERT INTO holdfast_history VALUES(1798626360000,'saga/checkout',1,2,1,0,NULL,NULL);
+INSERT INTO holdfast_history VALUES(1798633620000,'',4,3,2,123,NULL,NULL);
+INSERT INTO holdfast_history VALUES(1798633620000,'inbox/billing/orders',1,1,1,123,NULL,NULL);
+INSERT INTO holdfast_history VALUES(1798633620000,'inbox/kitchen/tickets',2,0,0,0,NULL,NULL);
+INSERT INTO holdfast_history VALUES(1798633620000,'inbox/mail/orders',0,0,0,123,NULL,NULL);
+INSERT INTO holdfast_history VALUES(1798633620000,'work/checkout',1,2,1,0,NULL,NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_placement" (subject text primary key, value text not null) without rowid;
 CREATE TABLE effect (what text, detail text);
 INSERT INTO effect VALUES('request','');
@@ -620,18 +620,18 @@ INSERT INTO effect VALUES('compensating reserve','');
 INSERT INTO effect VALUES('stuck reserve','');
 INSERT INTO effect VALUES('billing handled','');
 INSERT INTO effect VALUES('completed ship','');
-INSERT INTO effect VALUES('asking cook','["replies","asking~1rtb1948tu","cook"]');
-INSERT INTO effect VALUES('cancelled cook','["replies","cancelled~1pe6rgug4c","cook"]');
+INSERT INTO effect VALUES('asking cook','["replies","asking~qwehhpham","cook"]');
+INSERT INTO effect VALUES('cancelled cook','["replies","cancelled~9niey6vs3","cook"]');
 INSERT INTO effect VALUES('crashed reserve','');
-INSERT INTO effect VALUES('given','{"key":"1e7e29f4-5f8f-8614-b802-242598fb2d3b","context":"EtB9RYRIHuKtWhbV.W1siYmVybGlufm1UMDVYMVJIIiwxNzk4NjI2NDA0NDgzMDAxXV0","id":"7825488622542424286","token":"1798626403874000"}');
+INSERT INTO effect VALUES('given','{"key":"db01d634-8339-89b5-9bf3-5756baa07ad3","context":"EtB9RYRIHuKtWhbV.W1siYmVybGlufldodVd1ZjBWIiwxNzk4NjMzNjU2OTA5MDAxXV0","id":"7825488622542424286","token":"1798633656814000"}');
 DELETE FROM sqlite_sequence;
 INSERT INTO sqlite_sequence VALUES('holdfast_outbox',8);
 INSERT INTO sqlite_sequence VALUES('holdfast_outbox_later',1);
 CREATE INDEX "holdfast_lease_member" on "holdfast_lease" (name) where name = owner;
 CREATE INDEX "holdfast_idempotency_record_expiry" on "holdfast_idempotency_record" ((recorded_at_ms + retention_ms))
-  where scope not like 'participant/saga/%';
+  where scope not like 'participant/work/%';
 CREATE INDEX "holdfast_idempotency_record_barrier" on "holdfast_idempotency_record" (scope, (recorded_at_ms + retention_ms))
-  where scope like 'participant/saga/%';
+  where scope like 'participant/work/%';
 CREATE INDEX "holdfast_outbox_name" on "holdfast_outbox" (name);
 CREATE INDEX "holdfast_outbox_later_due" on "holdfast_outbox_later" (partition_no, name, due_at_ms, id);
 CREATE INDEX "holdfast_outbox_later_message" on "holdfast_outbox_later" (message_id);
@@ -658,37 +658,37 @@ CREATE INDEX "holdfast_two_phase_finished" on "holdfast_two_phase" (log, decisio
   where finished_at_ms is not null;
 CREATE INDEX "holdfast_two_phase_expiry" on "holdfast_two_phase" ((begun_at_ms + retention_ms)) where decision = 'abort' and finished_at_ms is not null;
 CREATE INDEX "holdfast_lock_held" on "holdfast_lock" (listed_hour);
-CREATE INDEX "holdfast_saga_poll" on "holdfast_saga" (name, poll_at_ms)
+CREATE INDEX "holdfast_work_poll" on "holdfast_work" (name, poll_at_ms)
   where poll_at_ms is not null and urgency >= 0;
-CREATE INDEX "holdfast_saga_urgency" on "holdfast_saga" (name, urgency, poll_at_ms, place)
+CREATE INDEX "holdfast_work_urgency" on "holdfast_work" (name, urgency, poll_at_ms, place)
   where poll_at_ms is not null and priority >= 0;
-CREATE INDEX "holdfast_saga_ready" on "holdfast_saga" (name, urgency, saga_key, poll_at_ms, place)
-  where poll_at_ms is not null and saga_key is not null and is_ready = 1;
-CREATE INDEX "holdfast_saga_unready" on "holdfast_saga" (name, poll_at_ms)
-  where poll_at_ms is not null and saga_key is not null and is_ready = 0;
-CREATE INDEX "holdfast_saga_deadline" on "holdfast_saga" (name, deadline_at_ms)
+CREATE INDEX "holdfast_work_ready" on "holdfast_work" (name, urgency, work_key, poll_at_ms, place)
+  where poll_at_ms is not null and work_key is not null and is_ready = 1;
+CREATE INDEX "holdfast_work_unready" on "holdfast_work" (name, poll_at_ms)
+  where poll_at_ms is not null and work_key is not null and is_ready = 0;
+CREATE INDEX "holdfast_work_deadline" on "holdfast_work" (name, deadline_at_ms)
   where deadline_at_ms is not null and poll_at_ms is not null and cancel = 0 and (begun = 1 or coalesce(dedup, 'unique') = 'unique');
-CREATE INDEX "holdfast_saga_state" on "holdfast_saga" (state, name, started_at_ms, id)
+CREATE INDEX "holdfast_work_state" on "holdfast_work" (state, name, started_at_ms, id)
   where state is not null;
-CREATE INDEX "holdfast_saga_timed" on "holdfast_saga" (state, name, poll_at_ms)
+CREATE INDEX "holdfast_work_timed" on "holdfast_work" (state, name, poll_at_ms)
   where state in ('scheduled', 'waiting');
-CREATE INDEX "holdfast_saga_held" on "holdfast_saga" (name)
+CREATE INDEX "holdfast_work_held" on "holdfast_work" (name)
   where held_epoch is not null and phase <> 'forward';
-CREATE INDEX "holdfast_saga_key" on "holdfast_saga" (saga_key, started_at_ms, id)
-  where saga_key > '';
-CREATE INDEX "holdfast_saga_dedup_key" on "holdfast_saga" (dedup_key, started_at_ms, id)
+CREATE INDEX "holdfast_work_key" on "holdfast_work" (work_key, started_at_ms, id)
+  where work_key > '';
+CREATE INDEX "holdfast_work_dedup_key" on "holdfast_work" (dedup_key, started_at_ms, id)
   where dedup_key > '';
-CREATE INDEX "holdfast_saga_parked" on "holdfast_saga" (parked_at_ms)
+CREATE INDEX "holdfast_work_parked" on "holdfast_work" (parked_at_ms)
   where parked_at_ms is not null;
-CREATE INDEX "holdfast_saga_mismatched" on "holdfast_saga" (name)
+CREATE INDEX "holdfast_work_mismatched" on "holdfast_work" (name)
   where mismatched_at_ms is not null;
-CREATE INDEX "holdfast_saga_interrupted" on "holdfast_saga" (name)
+CREATE INDEX "holdfast_work_interrupted" on "holdfast_work" (name)
   where interruptions >= 3;
-CREATE INDEX "holdfast_saga_cause" on "holdfast_saga" (name, cause, started_at_ms, id)
+CREATE INDEX "holdfast_work_cause" on "holdfast_work" (name, cause, started_at_ms, id)
   where cause is not null;
-CREATE INDEX "holdfast_saga_ended" on "holdfast_saga" (ended_at_ms)
+CREATE INDEX "holdfast_work_ended" on "holdfast_work" (ended_at_ms)
   where ended_at_ms is not null;
-CREATE INDEX "holdfast_saga_expiry" on "holdfast_saga" ((ended_at_ms + (case when cause is null then
+CREATE INDEX "holdfast_work_expiry" on "holdfast_work" ((ended_at_ms + (case when cause is null then
     case when kind = 'job' and retention_ms = 86400000 and phase <> 'completed' then 2592000000 else retention_ms end
   when failure_retention_ms is not null then failure_retention_ms
   when retention_ms > 2592000000 then retention_ms else 2592000000 end) + kept_ms))
@@ -696,18 +696,18 @@ CREATE INDEX "holdfast_saga_expiry" on "holdfast_saga" ((ended_at_ms + (case whe
     case when kind = 'job' and retention_ms = 86400000 and phase <> 'completed' then 2592000000 else retention_ms end
   when failure_retention_ms is not null then failure_retention_ms
   when retention_ms > 2592000000 then retention_ms else 2592000000 end) + kept_ms is not null;
-CREATE UNIQUE INDEX "holdfast_saga_dedup" on "holdfast_saga" (name, dedup_key, (case when dedup = 'unique' then 0 when dedup = 'debounce' and begun = 0 then 1 end))
+CREATE UNIQUE INDEX "holdfast_work_dedup" on "holdfast_work" (name, dedup_key, (case when dedup = 'unique' then 0 when dedup = 'debounce' and begun = 0 then 1 end))
   where dedup is not null and ended_at_ms is null;
-CREATE INDEX "holdfast_saga_signal_order" on "holdfast_saga_signal" (incarnation, number);
-CREATE INDEX "holdfast_saga_signal_unread" on "holdfast_saga_signal" (unread_in, number) where unread_in is not null;
-CREATE INDEX "holdfast_saga_schedule_next" on "holdfast_saga_schedule" (saga_name, next_at_ms) where next_at_ms is not null and paused_by is null;
-CREATE INDEX "holdfast_saga_schedule_kind" on "holdfast_saga_schedule" (saga_name, name);
-CREATE INDEX "holdfast_saga_schedule_declared" on "holdfast_saga_schedule" (name) where is_declared = 1;
-CREATE INDEX "holdfast_saga_schedule_tick" on "holdfast_saga_schedule" (last_tick_ms);
-CREATE INDEX "holdfast_saga_runner_owner" on "holdfast_saga_runner" (owner);
-CREATE INDEX "holdfast_saga_rate_window_expiry" on "holdfast_saga_rate_window" ((window_at_ms + window_ms));
-CREATE INDEX "holdfast_saga_request_order" on "holdfast_saga_request" (name, number);
-CREATE INDEX "holdfast_saga_request_id" on "holdfast_saga_request" ((coalesce(id, request_id)));
+CREATE INDEX "holdfast_work_signal_order" on "holdfast_work_signal" (incarnation, number);
+CREATE INDEX "holdfast_work_signal_unread" on "holdfast_work_signal" (unread_in, number) where unread_in is not null;
+CREATE INDEX "holdfast_work_schedule_next" on "holdfast_work_schedule" (work_name, next_at_ms) where next_at_ms is not null and paused_by is null;
+CREATE INDEX "holdfast_work_schedule_kind" on "holdfast_work_schedule" (work_name, name);
+CREATE INDEX "holdfast_work_schedule_declared" on "holdfast_work_schedule" (name) where is_declared = 1;
+CREATE INDEX "holdfast_work_schedule_tick" on "holdfast_work_schedule" (last_tick_ms);
+CREATE INDEX "holdfast_work_runner_owner" on "holdfast_work_runner" (owner);
+CREATE INDEX "holdfast_work_rate_window_expiry" on "holdfast_work_rate_window" ((window_at_ms + window_ms));
+CREATE INDEX "holdfast_work_request_order" on "holdfast_work_request" (name, number);
+CREATE INDEX "holdfast_work_request_id" on "holdfast_work_request" ((coalesce(id, request_id)));
 CREATE INDEX "holdfast_replica_record_hash" on "holdfast_replica_record" (key_hash, digest);
 CREATE INDEX "holdfast_replica_record_changed" on "holdfast_replica_record" (changed_at_ms);
 CREATE INDEX "holdfast_replica_record_dead" on "holdfast_replica_record" ((changed_at_ms + retention_ms))

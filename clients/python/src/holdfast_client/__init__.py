@@ -19,11 +19,11 @@ from .errors import (
     LockNotAcquiredError,
     MissingTablesError,
     Outcome,
-    SagaFailedError,
-    SagaIdTakenError,
-    SagaNotFoundError,
-    SagaPendingError,
-    SagaStuckError,
+    WorkFailedError,
+    WorkIdTakenError,
+    WorkNotFoundError,
+    WorkPendingError,
+    WorkStuckError,
     StaleFenceError,
     StatementError,
     StepOrderError,
@@ -38,7 +38,7 @@ from .errors import (
 
 publish = blocking(_outbox.publish)
 submit = blocking(_starts.submit)
-start_saga = blocking(_starts.start_saga)
+start_work = blocking(_starts.start_work)
 once = blocking(_once.once)
 handle = blocking(_inbox.handle)
 prune_handled = blocking(_inbox.prune_handled)
@@ -62,11 +62,11 @@ __all__ = [
     "Outcome",
     "Payload",
     "Retry",
-    "SagaFailedError",
-    "SagaIdTakenError",
-    "SagaNotFoundError",
-    "SagaPendingError",
-    "SagaStuckError",
+    "WorkFailedError",
+    "WorkIdTakenError",
+    "WorkNotFoundError",
+    "WorkPendingError",
+    "WorkStuckError",
     "Service",
     "StaleFenceError",
     "StatementError",
@@ -91,6 +91,6 @@ __all__ = [
     "once",
     "prune_handled",
     "publish",
-    "start_saga",
+    "start_work",
     "submit",
 ]

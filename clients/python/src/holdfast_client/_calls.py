@@ -20,7 +20,7 @@ from ._json import encode_payload, payload_invalid
 from ._start_ids import DECLARED
 from ._starts import INPUT_LIMIT_BYTES, Step, Tcc, declare
 from ._types import Payload
-from .errors import SagaFailedError, SagaPendingError, SagaStuckError, UnavailableError
+from .errors import WorkFailedError, WorkPendingError, WorkStuckError, UnavailableError
 
 T = TypeVar("T")
 
@@ -32,10 +32,10 @@ _log = logging.getLogger("holdfast")
 
 
 @dataclass(frozen=True)
-class Saga:
-    """A completed saga has `output`. A failed, cancelled or stuck saga has `message`.
+class Work:
+    """A job or a saga. Completed work has `output`. Failed, cancelled or stuck work has `message`.
 
-    If a step has failed the saga, `step` is its name. A refusal also has `reason` and `details`.
+    If a step has failed a saga, `step` is its name. A refusal also has `reason` and `details`.
     """
 
     id: str
@@ -77,10 +77,10 @@ class Calls:
     ) -> None:
         """Starts a distributed transaction. Its steps run in order, and are compensated if one fails.
 
-        Repeating it with the same `id` is harmless. Raises SagaIdTakenError if that id has other steps.
+        Repeating it with the same `id` is harmless. Raises WorkIdTakenError if that id has other steps.
         The options are those of `holdfast_client.submit`, which starts it together with your own writes.
         """
-        await self.start_saga(DECLARED, declare(steps, publish_to), id=id, timeout_ms=timeout_ms)
+        await self.start_work(DECLARED, declare(steps, publish_to), id=id, timeout_ms=timeout_ms)
 
     async def run(
         self,
@@ -101,65 +101,65 @@ class Calls:
         return results
 
     async def result(self, id: str | UUID, *, wait_timeout_ms: int = _WAIT_MS) -> Any:
-        """Waits for a saga to end, and returns its output.
+        """Waits for a job or a saga to end, and returns its output.
 
-        Raises SagaFailedError after it has compensated, SagaStuckError, or SagaNotFoundError. Raises
-        SagaPendingError if its end is not known within `wait_timeout_ms`; the saga continues.
+        Raises WorkFailedError after it has compensated, WorkStuckError, or WorkNotFoundError. Raises
+        WorkPendingError if its end is not known within `wait_timeout_ms`; the work continues.
         """
         check("result", is_count("wait_timeout_ms", wait_timeout_ms, 0, DURATION_MAX_MS))
         deadline = time.monotonic() + wait_timeout_ms / 1_000
-        pending = SagaPendingError(
-            f'saga "{id}" has not ended within {wait_timeout_ms} ms', outcome="unknown"
+        pending = WorkPendingError(
+            f'work "{id}" has not ended within {wait_timeout_ms} ms', outcome="unknown"
         )
         while True:
             try:
-                saga = await self.retrying(
-                    deadline, lambda: self.read_saga(id, wait_timeout_ms=ms_until(deadline))
+                work = await self.retrying(
+                    deadline, lambda: self.read_work(id, wait_timeout_ms=ms_until(deadline))
                 )
             except UnavailableError as error:
                 raise pending from error
-            if saga.state == "completed":
-                return saga.output
-            if saga.state == "stuck":
-                raise SagaStuckError(f'saga "{id}" is stuck: {saga.message}', outcome="unknown")
-            if saga.state in ("failed", "cancelled"):
-                failure = SagaFailedError(
-                    saga.message or "", code=f"SAGA_{saga.state.upper()}", details=saga.details
+            if work.state == "completed":
+                return work.output
+            if work.state == "stuck":
+                raise WorkStuckError(f'work "{id}" is stuck: {work.message}', outcome="unknown")
+            if work.state in ("failed", "cancelled"):
+                failure = WorkFailedError(
+                    work.message or "", code=f"WORK_{work.state.upper()}", details=work.details
                 )
-                failure.step, failure.reason = saga.step, saga.reason
+                failure.step, failure.reason = work.step, work.reason
                 raise failure
             if ms_until(deadline) == 0:
                 raise pending
             await self._pause(0.25, deadline)  # a crowded server answers without waiting
 
-    async def start_saga(
+    async def start_work(
         self, name: str, input: Payload = None, *, id: str | UUID | None = None, timeout_ms: int | None = None
     ) -> str:
-        """Starts a saga that a TypeScript process offers with `serveThrift`, and returns the saga's id.
+        """Starts a job or a saga that a TypeScript process offers with `serveThrift`, and returns its id.
 
-        The call is idempotent by `id`. Omit `id` if and only if the saga has `debounce`.
+        The call is idempotent by `id`. Omit `id` if and only if the work has `debounce`.
         """
         id = None if id is None else as_text(id)
         check(
-            "start_saga",
+            "start_work",
             is_name("name", name, 150),
             id is None or is_name("id", id, 380),
             timeout_ms is None or is_count("timeout_ms", timeout_ms, 1, TEN_YEARS_MS),
         )
         text = encode_payload("input", input, INPUT_LIMIT_BYTES)
-        return str(await self.call("startSaga", name=name, id=id, inputJson=text, timeoutMs=timeout_ms))
+        return str(await self.call("startWork", name=name, id=id, inputJson=text, timeoutMs=timeout_ms))
 
-    async def read_saga(self, id: str | UUID, *, wait_timeout_ms: int = 0) -> Saga:
-        """Returns the state of a saga. First waits up to `wait_timeout_ms` for it to end or become stuck."""
+    async def read_work(self, id: str | UUID, *, wait_timeout_ms: int = 0) -> Work:
+        """Returns the state of a job or a saga. Waits up to `wait_timeout_ms` for it to end or be stuck."""
         id = as_text(id)
         check(
-            "read_saga",
+            "read_work",
             is_name("id", id, 500),
             is_count("wait_timeout_ms", wait_timeout_ms, 0, DURATION_MAX_MS),
         )
-        saga = await self.call("readSaga", id=id, waitTimeoutMs=wait_timeout_ms)
-        output, details = json.loads(saga.outputJson or "null"), json.loads(saga.detailsJson or "{}")
-        return Saga(saga.id, saga.name, saga.state, output, saga.message, saga.step, saga.reason, details)
+        work = await self.call("readWork", id=id, waitTimeoutMs=wait_timeout_ms)
+        output, details = json.loads(work.outputJson or "null"), json.loads(work.detailsJson or "{}")
+        return Work(work.id, work.name, work.state, output, work.message, work.step, work.reason, details)
 
     async def signal_saga(
         self, id: str | UUID, name: str, payload: Payload = None, *, signal_id: str | UUID | None = None
@@ -176,13 +176,13 @@ class Calls:
         return bool(await self.call("signalSaga", id=id, name=name, signalId=signal_id, payloadJson=text))
 
     async def cancel(self, id: str | UUID) -> bool:
-        """Asks a transaction or a saga to stop and compensate. Returns False if it is too late.
+        """Cancels a transaction, a job or a saga. Returns False if it is too late.
 
-        `result` tells how it has ended. Raises SagaNotFoundError.
+        `result` tells how it has ended. Raises WorkNotFoundError.
         """
         id = as_text(id)
         check("cancel", is_name("id", id, 500))
-        return bool(await self.call("cancelSaga", id=id))
+        return bool(await self.call("cancelWork", id=id))
 
     async def next_ids(self, count: int, *, prefix: str | None = None) -> list[str]:
         """Returns unique ids as 11 characters of base62, or as `PREFIX_…` like `defineIdType`."""

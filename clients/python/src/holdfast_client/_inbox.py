@@ -104,7 +104,7 @@ async def prune_handled(db: Database, /, *, schema: str = DEFAULT_SCHEMA) -> int
     expires = "recorded_at_ms + retention_ms"
     # Only the runner of a saga knows whether the rows of its own barrier are still needed.
     rows = (
-        f"{table} where scope not like 'participant/saga/%' and {expires} < (select {db.now_ms})"
+        f"{table} where scope not like 'participant/work/%' and {expires} < (select {db.now_ms})"
         f" order by {expires} limit 1000"
     )
     is_selected = (

@@ -1,8 +1,8 @@
 """Refuses a start whose id is taken, before the caller commits. insert-starts.ts has the rules.
 
-A saga stores its input as its schema has changed it, so Python records the hash of the input that it has
+Work stores its input as its schema has changed it, so Python records the hash of the input that it has
 sent. The lock on that record also orders concurrent starts of one id. The record alone does not take the id:
-a request or a saga must still have it. The exception is a database from which `holdfast serve` moves
+a request or a work item must still have it. The exception is a database from which `holdfast serve` moves
 transactions to its store. There, the record lasts as long as the store keeps an ended transaction.
 """
 
@@ -14,7 +14,7 @@ from typing import Any
 
 from ._database import Database
 from ._once import hash_of
-from .errors import SagaIdTakenError
+from .errors import WorkIdTakenError
 
 DECLARED = "transaction"
 """The name of the saga that runs the steps of `submit`."""
@@ -25,7 +25,7 @@ _IS_FREE = "phase = 'cancelled' and begun = 0 and retry_id is null and parent_id
 
 
 async def take_id(db: Database, schema: str, id: str, name: str, text: str) -> None:
-    """Raises SagaIdTakenError if this database knows the id with another name or input."""
+    """Raises WorkIdTakenError if this database knows the id with another name or input."""
     records, input = db.table(schema, "idempotency_record"), _comparable(name, text)
     digest = hash_of([name, input])
     [(recorded, is_current)] = await db.run(
@@ -51,13 +51,13 @@ async def take_id(db: Database, schema: str, id: str, name: str, text: str) -> N
 
 
 async def _read_holder(db: Database, schema: str, id: str) -> tuple[str, str | None] | None:
-    """Returns the name and input of the saga that has the id, or else of the first request.
+    """Returns the name and input of the work that has the id, or else of the first request.
 
-    One statement reads both tables, because a worker turns a request into a saga at any time.
+    One statement reads both tables, because a worker turns a request into work at any time.
     """
     rows = await db.run(
-        f"select name, input, 0 as number from {db.table(schema, 'saga')} where id = ? and not ({_IS_FREE})"
-        f" union all select name, input, number from {db.table(schema, 'saga_request')}"
+        f"select name, input, 0 as number from {db.table(schema, 'work')} where id = ? and not ({_IS_FREE})"
+        f" union all select name, input, number from {db.table(schema, 'work_request')}"
         " where coalesce(id, request_id) = ? order by number limit 1",
         *(id, id),
     )
@@ -65,8 +65,8 @@ async def _read_holder(db: Database, schema: str, id: str) -> tuple[str, str | N
 
 
 async def _is_moved(db: Database, schema: str, name: str) -> bool:
-    """Returns whether sagas of this name run in another database."""
-    runners = db.table(schema, "saga_runner")
+    """Returns whether work of this name runs in another database."""
+    runners = db.table(schema, "work_runner")
     return name == DECLARED and not await db.run(f"select 1 from {runners} where name = ? limit 1", name)
 
 
@@ -100,6 +100,6 @@ def _comparable(name: str, text: str) -> Any:
     return json.loads(text, object_hook=sort_keys if name == DECLARED else None)
 
 
-def _taken(id: str, reason: str) -> SagaIdTakenError:
+def _taken(id: str, reason: str) -> WorkIdTakenError:
     message = f'the id "{id}" is taken: {reason}; give each attempt its own id'
-    return SagaIdTakenError(message, details={"sagaId": id, "reason": reason})
+    return WorkIdTakenError(message, details={"id": id, "reason": reason})

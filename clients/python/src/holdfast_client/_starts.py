@@ -1,6 +1,6 @@
-"""Starts sagas in the application's transaction.
+"""Starts jobs and sagas in the application's transaction.
 
-Python only saves a request. A worker that has the saga's definition applies the rules of a start.
+Python only saves a request. A worker that has the definition applies the rules of a start.
 """
 
 from __future__ import annotations
@@ -89,14 +89,14 @@ async def submit(
     If the steps have not succeeded within `timeout_ms` from this call, they are compensated. At its end, the
     transaction publishes `completed`, `failed` or `cancelled` to the topic `publish_to`.
 
-    Repeating the call with the same `id` and steps is harmless. Raises SagaIdTakenError if the id has other
+    Repeating the call with the same `id` and steps is harmless. Raises WorkIdTakenError if the id has other
     steps, also if those have failed, and InvalidArgumentError. Nothing is started then.
     """
     check("submit", is_name("id", as_text(id), 380))
-    await start_saga(db, DECLARED, declare(steps, publish_to), id=id, timeout_ms=timeout_ms, schema=schema)
+    await start_work(db, DECLARED, declare(steps, publish_to), id=id, timeout_ms=timeout_ms, schema=schema)
 
 
-async def start_saga(
+async def start_work(
     db: Database,
     /,
     name: str,
@@ -111,24 +111,24 @@ async def start_saga(
     """Starts a saga or a job of a TypeScript worker if and only if your open transaction commits.
 
     Returns its id, which is random by default. Repeating the call with the same `id` and input is harmless.
-    A saga with `debounce` takes no `id` or `delay_ms`, and a burst runs under the id of its first start.
+    Work with `debounce` takes no `id` or `delay_ms`, and a burst runs under the id of its first start.
     `delay_ms` can also be an aware `datetime`. The past means now.
 
-    Raises SagaIdTakenError if the id has another name or input, and InvalidArgumentError. Nothing is started
-    then. The worker checks the input later: if its schema refuses the input, a failed saga shows the cause.
+    Raises WorkIdTakenError if the id has another name or input, and InvalidArgumentError. Nothing is started
+    then. The worker checks the input later: if its schema refuses the input, the failed work shows the cause.
     """
     id = None if id is None else as_text(id)
     check(
-        "start_saga",
+        "start_work",
         is_name("name", name, 150),
         id is None or is_name("id", id, 380),
         delay_ms is None or is_delay("delay_ms", delay_ms),
         priority is None or is_count("priority", priority, 0, 1_000),
         timeout_ms is None or is_count("timeout_ms", timeout_ms, 1, TEN_YEARS_MS),
     )
-    text = encode_payload(f'input of saga "{name}"', input, INPUT_LIMIT_BYTES)
+    text = encode_payload(f'input of "{name}"', input, INPUT_LIMIT_BYTES)
     request_id = str(uuid.uuid4())
-    await begin_write(db, "start_saga", schema)
+    await begin_write(db, "start_work", schema)
     # A Session's pending changes must lock their rows before the request gets its place in the order.
     await db.flush()
     if id is not None:
@@ -138,7 +138,7 @@ async def start_saga(
     else:
         delay, ms = "?", max(0, delay_ms or 0)
     await db.run(
-        f"insert into {db.table(schema, 'saga_request')}"
+        f"insert into {db.table(schema, 'work_request')}"
         f" (request_id, name, id, input, priority, delay_ms, timeout_ms) values (?, ?, ?, ?, ?, {delay}, ?)",
         *(request_id, name, id, text, priority, None if delay_ms is None else ms, timeout_ms),
     )

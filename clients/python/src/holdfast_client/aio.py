@@ -7,7 +7,7 @@ from ._types import AsyncConnection as Connection
 
 publish = awaitable(_outbox.publish)
 submit = awaitable(_starts.submit)
-start_saga = awaitable(_starts.start_saga)
+start_work = awaitable(_starts.start_work)
 once = awaitable(_once.once)
 handle = awaitable(_inbox.handle)
 prune_handled = awaitable(_inbox.prune_handled)
@@ -23,6 +23,6 @@ __all__ = [
     "once",
     "prune_handled",
     "publish",
-    "start_saga",
+    "start_work",
     "submit",
 ]

@@ -8,14 +8,14 @@ from collections.abc import Callable, Coroutine, Sequence
 from functools import wraps
 from typing import Any, Concatenate, ParamSpec, TypeVar
 
-from ._calls import DURATION_MAX_MS, Calls, DecodedId, Saga
+from ._calls import DURATION_MAX_MS, Calls, DecodedId, Work
 from ._checks import check, is_count, is_name, is_token
 from ._connections import Connections
 from ._coroutines import run_blocking
 from ._locks import AsyncLockGuard, Lock, LockGuard
 from ._starts import Retry, Step, Tcc
 
-__all__ = ["AsyncClient", "Client", "DecodedId", "Lock", "Retry", "Saga", "Step", "Tcc"]
+__all__ = ["AsyncClient", "Client", "DecodedId", "Lock", "Retry", "Step", "Tcc", "Work"]
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -88,8 +88,8 @@ class Client(_BaseClient):
     run = _blocking(Calls.run)
     result = _blocking(Calls.result)
     cancel = _blocking(Calls.cancel)
-    start_saga = _blocking(Calls.start_saga)
-    read_saga = _blocking(Calls.read_saga)
+    start_work = _blocking(Calls.start_work)
+    read_work = _blocking(Calls.read_work)
     signal_saga = _blocking(Calls.signal_saga)
     next_ids = _blocking(Calls.next_ids)
     decode_id = _blocking(Calls.decode_id)
@@ -129,8 +129,8 @@ class AsyncClient(_BaseClient):
     run = _awaitable(Calls.run)
     result = _awaitable(Calls.result)
     cancel = _awaitable(Calls.cancel)
-    start_saga = _awaitable(Calls.start_saga)
-    read_saga = _awaitable(Calls.read_saga)
+    start_work = _awaitable(Calls.start_work)
+    read_work = _awaitable(Calls.read_work)
     signal_saga = _awaitable(Calls.signal_saga)
     next_ids = _awaitable(Calls.next_ids)
     decode_id = _awaitable(Calls.decode_id)

@@ -162,39 +162,39 @@ class StepRefusedError(HoldfastError):
         self.repeated = repeated
 
 
-class SagaFailedError(HoldfastError):
-    """The saga has failed or was cancelled, and its steps are compensated.
+class WorkFailedError(HoldfastError):
+    """The work has failed or was cancelled. The steps of a saga are compensated.
 
     If a step has failed, `step` is its name. If it was refused, `reason` and `details` are the refusal's.
     """
 
-    codes = ("SAGA_FAILED", "SAGA_CANCELLED")
+    codes = ("WORK_FAILED", "WORK_CANCELLED")
     step: str | None = None
     reason: str | None = None
 
 
-class SagaPendingError(HoldfastError):
-    """The saga has not ended in time. It continues, so ask for its result later."""
+class WorkPendingError(HoldfastError):
+    """The work has not ended in time. It continues, so ask for its result later."""
 
     codes = ("WAIT_TIMEOUT",)
 
 
-class SagaStuckError(HoldfastError):
-    """A compensation or confirmation has failed permanently. The saga waits for an operator."""
+class WorkStuckError(HoldfastError):
+    """The work waits for an operator, for example because a compensation has given up."""
 
-    codes = ("SAGA_STUCK",)
-
-
-class SagaNotFoundError(HoldfastError):
-    """No saga has this id."""
-
-    codes = ("SAGA_NOT_FOUND",)
+    codes = ("WORK_STUCK",)
 
 
-class SagaIdTakenError(HoldfastError):
+class WorkNotFoundError(HoldfastError):
+    """No job or saga has this id."""
+
+    codes = ("WORK_NOT_FOUND",)
+
+
+class WorkIdTakenError(HoldfastError):
     """The id was already used with other steps or another input."""
 
-    codes = ("SAGA_ID_TAKEN",)
+    codes = ("WORK_ID_TAKEN",)
 
 
 _BY_CODE = {code: kind for kind in HoldfastError.__subclasses__() for code in kind.codes}

@@ -15,9 +15,9 @@ exception Invalid { 1: required string code, 2: required string message }
 exception Unavailable { 1: required string code, 2: required string message, 3: required string outcome, 4: optional i32 retryAfterMs }
 /** An unexpected error with an unknown outcome. The server's log has the cause. */
 exception Failed { 1: required string code, 2: required string message }
-/** SAGA_NOT_FOUND */
+/** WORK_NOT_FOUND */
 exception NotFound { 1: required string code, 2: required string message }
-/** SAGA_ID_TAKEN, LOCK_NOT_ACQUIRED, LOCK_QUEUE_FULL, LOCK_LOST, STEP_COMPENSATED, STEP_CONFIRMED or STEP_NOT_TRIED */
+/** WORK_ID_TAKEN, LOCK_NOT_ACQUIRED, LOCK_QUEUE_FULL, LOCK_LOST, STEP_COMPENSATED, STEP_CONFIRMED or STEP_NOT_TRIED */
 exception Conflict { 1: required string code, 2: required string message }
 /** The step is refused for a business reason, so the saga compensates. `reason` is a machine-readable word. */
 exception Refused { 1: required string reason, 2: optional string message, 3: optional string detailsJson }
@@ -62,7 +62,8 @@ service Participant {
     3: Unavailable unavailable, 4: Failed failed)
 }
 
-struct Saga {
+/** A job or a saga. */
+struct Work {
   1: required string id
   2: required string name
   /**
@@ -70,11 +71,11 @@ struct Saga {
    * Then "stuck", "completed", "failed" or "cancelled".
    */
   3: required string state
-  /** Set if the saga has completed. */
+  /** Set if the work has completed. */
   4: optional string outputJson
-  /** The first line of the error with which the saga has failed, was cancelled or is stuck. Otherwise not set. */
+  /** The first line of the error with which the work has failed, was cancelled or is stuck. Otherwise not set. */
   5: optional string message
-  /** The name of the step that has failed the saga. */
+  /** The name of the step that has failed a saga. */
   6: optional string step
   /** Set if that step was refused. */
   7: optional string reason
@@ -105,22 +106,22 @@ service Holdfast {
   bool health()
 
   /**
-   * Starts a saga. Repeating the call with the same `id` does not start a second saga. `holdfast serve` offers the saga
+   * Starts a job or a saga. Repeating the call with the same `id` does not start a second one. `holdfast serve` offers the saga
    * "transaction", whose input is {"steps": [{"service", "action", "input", "kind": "compensated", "final" or "tcc"}], "publishTo"}.
    * In place of "input", a step can have the text "inputJson", which reaches the service unchanged.
    * It can also have "retry": {"maxAttempts", "initialDelayMs", "maxDelayMs"}.
-   * Returns the saga's id. Omit `id` if and only if the saga has `debounce`.
+   * Returns the id of the work. Omit `id` if and only if the work has `debounce`.
    */
-  string startSaga(1: string name, 2: string id, 3: string inputJson, 4: i64 timeoutMs) throws (1: Unauthorized unauthorized, 2: Invalid invalid,
+  string startWork(1: string name, 2: string id, 3: string inputJson, 4: i64 timeoutMs) throws (1: Unauthorized unauthorized, 2: Invalid invalid,
     3: Unavailable unavailable, 4: Failed failed, 6: Conflict conflict)
-  /** Returns the state of a saga. First waits up to `waitTimeoutMs` for the saga to end or become stuck. */
-  Saga readSaga(1: string id, 2: i32 waitTimeoutMs) throws (1: Unauthorized unauthorized, 2: Invalid invalid,
+  /** Returns the state of a job or a saga. First waits up to `waitTimeoutMs` for it to end or become stuck. */
+  Work readWork(1: string id, 2: i32 waitTimeoutMs) throws (1: Unauthorized unauthorized, 2: Invalid invalid,
     3: Unavailable unavailable, 4: Failed failed, 5: NotFound notFound)
   /** Sends a signal to a saga, at most once per `signalId`. Returns false if the saga can no longer receive it. */
   bool signalSaga(1: string id, 2: string name, 3: string signalId, 4: string payloadJson) throws (1: Unauthorized unauthorized,
     2: Invalid invalid, 3: Unavailable unavailable, 4: Failed failed, 5: NotFound notFound)
-  /** Asks a saga to stop and compensate. Returns false if it is too late. */
-  bool cancelSaga(1: string id) throws (1: Unauthorized unauthorized, 2: Invalid invalid,
+  /** Cancels a job, or asks a saga to stop and compensate. Returns false if it is too late. */
+  bool cancelWork(1: string id) throws (1: Unauthorized unauthorized, 2: Invalid invalid,
     3: Unavailable unavailable, 4: Failed failed, 5: NotFound notFound)
 
   /** Acquires an exclusive lock, which expires after `ttlMs` unless you renew it. `owner` is a label for operators. */

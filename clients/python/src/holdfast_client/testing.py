@@ -27,7 +27,7 @@ async def _published(
 
 async def _clear(db: Database, /, *, schema: str = DEFAULT_SCHEMA) -> None:
     """Deletes all events, starts, idempotency records and fences. Use it between tests that commit."""
-    for name in ("outbox", "outbox_later", "saga_request", "idempotency_record", "fence"):
+    for name in ("outbox", "outbox_later", "work_request", "idempotency_record", "fence"):
         await db.run(f"delete from {db.table(schema, name)}")
 
 

@@ -8,7 +8,7 @@ import { type StudioOptions, StudioSchema } from '../admin/studio/options.ts'
 import { type StudioHandler, studioHandler } from '../admin/studio/studio.ts'
 import { checkArguments, isList } from '../core/validation/arguments.ts'
 import { resolveOptions } from '../core/validation/option-schemas.ts'
-import type { AnySaga } from '../work/definition/definition.ts'
+import type { ResolvedDefinition } from '../work/definition/definition.ts'
 import { checkUpgrade as checkSagas, type UpgradeReport } from '../work/operator/check-upgrade.ts'
 import {
   type AnyHoldfast,
@@ -58,7 +58,7 @@ export function createStudio<Request = IncomingMessage>(
  * retry, and their completed children. Reports calls that do not match the journal. Runs no
  * steps and writes nothing, so you can call it against production before a deploy.
  *
- * @throws CONFIG_INVALID if an entry of `sagas` is not a result of `hf.saga` or `hf.cron`
+ * @throws CONFIG_INVALID if an entry of `definitions` is not a result of `hf.saga`, `hf.job` or `hf.cron`
  * @example
  * ```ts
  * const { problems } = await checkUpgrade(hf, [checkout])
@@ -66,15 +66,19 @@ export function createStudio<Request = IncomingMessage>(
  */
 export async function checkUpgrade(
   hf: AnyHoldfast,
-  sagas: readonly WorkDefinition[],
+  definitions: readonly WorkDefinition[],
 ): Promise<UpgradeReport> {
-  return checkSagas(internalsOf('checkUpgrade', hf).store, sagasIn('checkUpgrade', sagas))
+  return checkSagas(internalsOf('checkUpgrade', hf).store, definitionsIn('checkUpgrade', definitions))
 }
 
-/** Returns the engine's form of each saga. @throws CONFIG_INVALID */
-export function sagasIn(subject: string, definitions: readonly WorkDefinition[]): AnySaga[] {
-  checkArguments(subject, isList('sagas', definitions))
-  const sagas = definitions.flatMap((definition) => definition?.[WORK]?.saga ?? [])
-  checkArguments(subject, sagas.length === definitions.length || 'sagas must contain only results of hf.saga')
-  return sagas
+/** Returns the engine's form of each definition. @throws CONFIG_INVALID */
+export function definitionsIn(subject: string, definitions: readonly WorkDefinition[]): ResolvedDefinition[] {
+  checkArguments(subject, isList('the list', definitions))
+  const resolved = definitions.flatMap((definition) => definition?.[WORK]?.definition ?? [])
+  checkArguments(
+    subject,
+    resolved.length === definitions.length ||
+      'the list must contain only results of hf.job, hf.saga or hf.cron',
+  )
+  return resolved
 }

@@ -1,28 +1,40 @@
 import * as v from 'valibot'
 import { checkArguments, isName } from '../core/validation/arguments.ts'
 import { durationMs, type EntriesOf, resolveOptions, storedName } from '../core/validation/option-schemas.ts'
-import type { AnySaga, StepOptions } from '../work/definition/definition.ts'
+import type { RetryPolicy } from '../work/attempts/retry-policy.ts'
+import type { ResolvedDefinition } from '../work/definition/definition.ts'
 import { CallSchema } from '../work/replay/perform.ts'
 import { isCron } from '../work/schedules/ticks.ts'
 import { type Internals, WORK, type WorkDefinition } from './internals.ts'
-import { mayBeScheduled, type SagaDefinition, type SagaOptions, SagaSchema } from './work-definition.ts'
+import type { JobDefinition } from './job.ts'
+import type { SagaDefinition } from './saga.ts'
+import { mayBeScheduled, WorkSchema } from './work-definition.ts'
 
-export interface CronOptions
-  extends Pick<StepOptions<undefined, void>, 'retry' | 'timeoutMs'>,
-    Pick<SagaOptions<Date>, 'retentionMs' | 'failureRetentionMs'> {
+export interface CronOptions {
+  /** How a failed run of the function is retried. Default: 5 attempts, with delays from 200 ms to 30 s. */
+  readonly retry?: RetryPolicy
+  /** The time limit of each attempt of the function. Default 60,000. */
+  readonly timeoutMs?: number
+  /** An ended run of the function is deleted after this time. Pass `false` to keep the runs forever. Default: 30 days. */
+  readonly retentionMs?: number | false
+  /** Replaces `retentionMs` for a run that gave up. Default: `retentionMs`, and at least 30 days. */
+  readonly failureRetentionMs?: number | false
   /** An IANA time zone, such as `Europe/Berlin`. Default: UTC. */
   readonly timezone?: string
 }
 
 const CronSchema = v.object({
-  ...v.pick(SagaSchema, ['retentionMs', 'failureRetentionMs']).entries,
+  ...v.pick(WorkSchema, ['retentionMs', 'failureRetentionMs']).entries,
   timezone: v.optional(storedName(100)),
   retry: CallSchema.entries.retry,
   timeoutMs: v.optional(durationMs()),
 } satisfies EntriesOf<CronOptions>)
 
-/** A schedule runs a transaction, or starts a job or a saga whose input is the tick. */
-export type CronWork<Tx> = ((tx: Tx, tick: Date) => unknown) | SagaDefinition<Tx, Date, unknown, never>
+/** A schedule runs a transaction, or starts a definition, such as a job, with the tick as its input. */
+export type CronWork<Tx> =
+  | ((tx: Tx, tick: Date) => unknown)
+  | JobDefinition<Tx, Date, unknown>
+  | SagaDefinition<Tx, Date, unknown>
 
 export function defineCron<Tx>(
   owner: Internals,
@@ -37,30 +49,36 @@ export function defineCron<Tx>(
     subject,
     isName('the name', name, 100),
     typeof work === 'function' ||
-      (given?.owner === owner && given.saga !== undefined) ||
-      'the work must be a function or a saga of the same hf',
+      (given?.owner === owner && given.definition !== undefined) ||
+      'the work must be a function, or a job or other definition of the same hf',
   )
   const { retentionMs, failureRetentionMs } = resolveOptions(subject, CronSchema, options)
+  const type = given?.definition?.kind
   const { timezone, retentionMs: _, failureRetentionMs: __, ...step } = options
   checkArguments(
     subject,
     given === undefined ||
       (step.retry ?? step.timeoutMs) === undefined ||
-      'set retry and timeoutMs on the steps of the saga',
-    given === undefined || (retentionMs ?? failureRetentionMs) === undefined || 'set retentionMs on the saga',
-    given?.saga === undefined || mayBeScheduled(given.saga),
+      `set retry and timeoutMs on ${type === 'job' ? 'the job' : 'the steps of the saga'}`,
+    given === undefined ||
+      (retentionMs ?? failureRetentionMs) === undefined ||
+      `set retentionMs on the ${type}`,
+    given?.definition === undefined || mayBeScheduled(given.definition),
     isCron(cron, timezone),
   )
   const run = work as (tx: unknown, tick: Date) => unknown
-  const saga: AnySaga = given?.saga ?? {
+  const definition: ResolvedDefinition = given?.definition ?? {
     name,
-    kind: 'saga',
-    isSchedule: true,
+    kind: 'schedule',
     options: { retentionMs, failureRetentionMs },
     isLimited: false,
     code: (s, tick: Date) => s.transaction('run', async (tx) => void (await run(tx, tick)), step),
   }
   return {
-    [WORK]: { owner, saga, schedule: { name, cron, timezone, saga, isFunction: given === undefined } },
+    [WORK]: {
+      owner,
+      definition,
+      schedule: { name, cron, timezone, definition, isFunction: given === undefined },
+    },
   }
 }

@@ -26,14 +26,14 @@ import type { TransactionOptions } from '../store/store.ts'
 import { requireSchema } from '../store/transaction/schema-check.ts'
 import { transactionEntries } from '../store/transaction/transaction-options.ts'
 import { reportToAttempt } from '../work/attempts/application-function.ts'
-import type { SagaContext, SignalSchemas, StartOptions } from '../work/definition/definition.ts'
+import type { SagaContext, SignalSchemas } from '../work/definition/definition.ts'
 import type { JobContext } from '../work/definition/job-context.ts'
 import { type CronOptions, type CronWork, defineCron } from './cron.ts'
 import { type AnyHoldfast, closeAll, INTERNALS, type Internals, type WorkDefinition } from './internals.ts'
 import { defineJob, type JobDefinition, type JobOptions } from './job.ts'
 import { OnceOptions, type OnceRequest, type OnceSettings, once } from './once.ts'
+import { defineSaga, type SagaDefinition, type SagaOptions } from './saga.ts'
 import { defineTopic, type Events, type Topic, type TopicDefinition } from './topic.ts'
-import { defineSaga, type SagaDefinition, type SagaOptions } from './work-definition.ts'
 import { createWorker, type Worker } from './worker.ts'
 import type { WorkerOptions } from './worker-options.ts'
 
@@ -61,8 +61,8 @@ export interface HoldfastOptions {
   /** Receives warnings and errors. Default: the console. */
   readonly log?: Logger | undefined
   /**
-   * Stores a value, such as a tenant, with each message and saga, and restores it around their callbacks.
-   * Without this option, handlers and sagas see no AsyncLocalStorage value of any caller.
+   * Stores a value, such as a tenant, with each message, job or other work item, and restores it around their callbacks.
+   * Without this option, these callbacks see no AsyncLocalStorage value of any caller.
    */
   // biome-ignore lint/suspicious/noExplicitAny: the application chooses the type
   readonly context?: ContextCarrier<any> | undefined
@@ -105,14 +105,14 @@ export interface Holdfast<Tx> extends AnyHoldfast {
     name: string,
     code: (s: SagaContext<Tx, NoInfer<Signals>>, input: Input) => Promise<Output>,
     options?: SagaOptions<Input, Given, Signals>,
-  ): SagaDefinition<Tx, NoInfer<Given>, Stored<Output>, StartOptions, NoInfer<Signals>>
+  ): SagaDefinition<Tx, NoInfer<Given>, Stored<Output>, NoInfer<Signals>>
   /**
    * Defines a background job. Start it in your own transaction, and it runs if and only if that transaction commits.
    *
    * `work` runs at least once: again after an error or a crash, always with the same `idempotencyKey`. Write to your database
-   * with the `transaction` of its context, which commits once. A process begins no attempt
-   * while an earlier one is still running there within its time limit. A job is a saga with one step, so it has the
-   * same handle, limits and commands.
+   * with the `transaction` of its context, which commits once.
+   *
+   * If an attempt times out but keeps running, its retry can overlap it. Pass the context's `signal` to your calls, so that they end.
    *
    * @throws CONFIG_INVALID if the name or an option is invalid
    * @see Leach, "Transactionally Staged Job Drains in Postgres" (2017)
@@ -130,7 +130,7 @@ export interface Holdfast<Tx> extends AnyHoldfast {
   /**
    * Defines a schedule. At each tick, `work` commits exactly once, however many workers run it. Runs do
    * not overlap: after a long run, a pause or an outage, only the latest missed tick runs. A changed expression
-   * begins when it is deployed. `work` can also be a job or a saga, which receives the tick as its input.
+   * begins when it is deployed. `work` can also be a definition, such as a job, which receives the tick as its input.
    *
    * `schedule` is a cron expression with five or six fields, or a shortcut such as `@daily`.
    *
@@ -180,14 +180,14 @@ export interface Holdfast<Tx> extends AnyHoldfast {
     options?: OnceSettings,
   ): Promise<Stored<T>>
   /**
-   * Returns a worker for these consumers, jobs, sagas, schedules and leaders. It also relays published events, and
-   * deletes old records. Nothing runs before `start` or `drain`. Any number of processes can run the same
+   * Returns a worker for these definitions: jobs, consumers, schedules and all other background work. It also relays published
+   * events, and deletes old records. Nothing runs before `start` or `drain`. Any number of processes can run the same
    * list.
    *
    * @throws CONFIG_INVALID if a definition is listed twice, or belongs to another `holdfast()`
    * @example
    * ```ts
-   * await hf.worker([checkout, tickets, nightly]).start()
+   * await hf.worker([sendReceipt, tickets, nightly]).start()
    * ```
    */
   worker(definitions: readonly WorkDefinition[], options?: WorkerOptions): Worker

@@ -9,7 +9,7 @@ import type { Outbox } from '../messaging/outbox/outbox.ts'
 import type { Background } from '../primitives/worker/background.ts'
 import type { StopLimits } from '../primitives/worker/drain.ts'
 import type { NamedStores, Store } from '../store/store.ts'
-import type { AnySaga } from '../work/definition/definition.ts'
+import type { ResolvedDefinition } from '../work/definition/definition.ts'
 import type { DeclaredSchedule } from '../work/schedules/declared-schedules.ts'
 
 export { INTERNALS, WORK }
@@ -67,7 +67,7 @@ export interface DefinedWork {
   readonly consumer?: DefinedConsumer
   /** A consumer that only `handle` feeds. */
   readonly unsubscribed?: DefinedConsumer
-  readonly saga?: AnySaga
+  readonly definition?: ResolvedDefinition
   readonly schedule?: DeclaredSchedule
   /** Only `createShards` reads it. By default, work runs in the store that created it. */
   readonly runsIn?: 'home' | 'every store' | 'store of key'
@@ -76,7 +76,7 @@ export interface DefinedWork {
 }
 
 /**
- * Background work for the list of `hf.worker`: a consumer, a saga, a schedule or a leader. Creating a
+ * Background work for the list of `hf.worker`, such as a job, a consumer, a schedule or a leader. Creating a
  * definition registers nothing and starts nothing.
  */
 export interface WorkDefinition {

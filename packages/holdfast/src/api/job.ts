@@ -1,4 +1,4 @@
-/** A job is a saga with one step, and with the defaults of a job queue. It has no separate engine. */
+/** What a job's user sees. work-definition.ts builds the definition, as it does for a saga. */
 
 import * as v from 'valibot'
 import { checkArguments, isFunction, isName } from '../core/validation/arguments.ts'
@@ -10,57 +10,195 @@ import {
   functionOf,
   resolveOptions,
 } from '../core/validation/option-schemas.ts'
+import type { StandardSchemaV1 } from '../core/validation/standard-schema.ts'
 import { CONSUMER_RETRY } from '../messaging/inbox/retry-policy.ts'
 import type { OwnTransaction } from '../store/store.ts'
 import { type RetryPolicy, retryPolicy } from '../work/attempts/retry-policy.ts'
-import type { StartOptions } from '../work/definition/definition.ts'
+import type { JobHandle, StartedHandle } from '../work/definition/handles.ts'
 import type { JobContext, JobWork } from '../work/definition/job-context.ts'
-import type { Internals } from './internals.ts'
+import type { AnyHoldfast, Internals, WorkDefinition } from './internals.ts'
 import {
+  type Argument,
   createDefinition,
-  type SagaDefinition,
-  type SagaOptions,
-  SagaSchema,
+  type ScheduleOptions,
   StartSchema,
+  WorkSchema,
 } from './work-definition.ts'
 
-export interface JobOptions<Input, Tx = OwnTransaction, Given = Input>
-  extends Omit<SagaOptions<Input, Given>, 'timeoutMs' | 'signals'> {
+export interface JobOptions<Input, Tx = OwnTransaction, Given = Input> {
+  /** Validates the input when the job is started. A start takes the schema's input, and the job gets its output. Default: no validation. */
+  readonly schema?: StandardSchemaV1<Given, Input>
+  /** How a failed attempt is retried. Default: 100 attempts, with delays from 100 ms to 5 minutes. That lasts about five hours. */
+  readonly retry?: RetryPolicy
+  /** The time limit of each attempt. After it, the attempt's `signal` aborts and the job is retried. Default 14,400,000, which is four hours. */
+  readonly timeoutMs?: number
+  /**
+   * The job fails with WORK_TIMEOUT if it has not ended this long after it was due. That includes all attempts, and
+   * the time spent waiting for a worker or a limit. Default: no limit.
+   */
+  readonly totalTimeoutMs?: number
+  /**
+   * Runs after the last attempt has failed or `totalTimeoutMs` has passed, and before the job ends as `failed`. It does
+   * not run after a cancellation.
+   *
+   * It survives a crash and is retried if it throws, so it runs at least once. It always gets the same `idempotencyKey`, also if a
+   * retried job fails again. `error` has the name, message, code and causes of the thrown error, but not its class.
+   * `attempt` counts the attempts of `onFailure` itself. Default: none.
+   */
+  readonly onFailure?: (error: Error, context: JobContext<Tx> & { readonly input: Input }) => unknown
+  /** How many jobs of this kind run at the same time, across all processes. Default: no limit. */
+  readonly concurrency?: number
+  /**
+   * How many jobs of this kind run at the same time in one worker. Default: 10, unless `concurrency`, `concurrencyPerKey` or the
+   * worker's `concurrency` is larger.
+   */
+  readonly concurrencyPerWorker?: number
+  /**
+   * Groups jobs for `concurrencyPerKey`, `ratePerKey`, lists and erasure, for example by customer. Returns up to 400
+   * characters. Default: a single group.
+   */
+  readonly key?: (input: Input) => string
+  /**
+   * How many jobs with the same `key` run at the same time, across all processes. A job that waits for a retry does not count, so the
+   * next job of its key can overtake it. Default: no limit.
+   */
+  readonly concurrencyPerKey?: number
+  /**
+   * At most `limit` attempts of this kind of job begin in each window of `perMs`, across all processes and keys. Retries count too, and
+   * `onFailure` does not. The windows are fixed, so twice as many attempts can begin around the end of one. Default: no limit.
+   */
+  readonly rate?: { readonly limit: number; readonly perMs: number }
+  /** Like `rate`, for each `key` separately. Default: no limit. */
+  readonly ratePerKey?: { readonly limit: number; readonly perMs: number }
+  /**
+   * Returns 1 to 400 characters. While a job with this key is unfinished, a start with the same key does nothing,
+   * and returns that job's handle. Unlike an `id`, the key is free again as soon as the job has ended. The running
+   * job may miss what your transaction has changed; use `debounce` if that matters. Default: no such key.
+   */
+  readonly uniqueKey?: (input: Input) => string
+  /**
+   * Runs one job for a burst of starts. A start replaces the input of the waiting job with the same key,
+   * returns that job's handle, and begins its delay again. If the job has begun, a new job waits until it
+   * has ended. Default: each start creates a job.
+   * @see https://www.inngest.com/docs/guides/debounce
+   */
+  readonly debounce?: {
+    /** Returns 1 to 400 characters, such as the tenant and the id of a document. Default: one key for all starts. */
+    readonly key?: (input: Input) => string
+    /** The job is due when its key has had no start for this time. */
+    readonly periodMs: number
+    /** The job is due at the latest this long after its first start. Default: no limit. */
+    readonly timeoutMs?: number
+  }
   /**
    * An ended job is deleted after this time, and its id is free again. Pass `false` to keep the jobs forever.
    * Default: one day for a completed job whose start has not named an `id`, and otherwise 30 days.
    */
   readonly retentionMs?: number | false
-  /** The time limit of each attempt. Default 14,400,000, which is four hours. */
-  readonly timeoutMs?: number
-  /**
-   * The job fails with SAGA_TIMEOUT if it has not ended this long after it was due. That includes all attempts, and
-   * the time spent waiting for a worker or a limit. Default: no limit.
-   */
-  readonly totalTimeoutMs?: number
-  /** Default: 100 attempts, with delays from 100 ms to 5 minutes, as for handlers. That lasts about five hours. */
-  readonly retry?: RetryPolicy
-  /**
-   * Runs after the last attempt has failed or `totalTimeoutMs` has passed, and before the job ends as `failed`. It does
-   * not run after a cancellation. It survives a crash and is retried if it throws, so it runs at least once, always
-   * with the same `idempotencyKey`, also if a retried job fails again. `error` has the name, message, code and causes of the thrown error, but not its class.
-   * `attempt` counts the attempts of `onFailure` itself. Default: none.
-   */
-  readonly onFailure?: (error: Error, context: JobContext<Tx> & { readonly input: Input }) => unknown
+  /** Replaces `retentionMs` for a job that gave up, so that an operator can still see and retry it. Default: `retentionMs`, and at least 30 days. */
+  readonly failureRetentionMs?: number | false
 }
 
-export interface JobStartOptions extends Omit<StartOptions, 'timeoutMs'> {
+export interface JobStartOptions {
+  /**
+   * Names the job, so that a repeated start creates no second one. That holds until the job is deleted, or is cancelled before it
+   * has begun. At most 380 characters. Default: a random id.
+   */
+  readonly id?: string
+  /** If several jobs are due, those with a higher priority begin first. From 0 (the default) to 1,000. */
+  readonly priority?: number
+  /** Delays the job by this time or until this instant, on the database's clock. The past means now. Default 0. */
+  readonly delayMs?: number | Date
   /** Overrides the `totalTimeoutMs` of the job's definition. Default: that of the definition. */
   readonly totalTimeoutMs?: number
 }
 
-/** The result of `hf.job`. It has the methods of a saga's definition, and can be a schedule's work or a saga's child. */
-export type JobDefinition<Tx, Input, Output> = SagaDefinition<Tx, Input, Output, JobStartOptions>
+/** The result of `hf.job`: one kind of job. Add it to the list of a worker. Any process can start it. */
+export interface JobDefinition<Tx, Input, Output> extends WorkDefinition {
+  /** The name that was passed to `hf.job`. */
+  readonly name: string
+  /**
+   * Starts the job if and only if `tx` commits. If you have no other writes, pass `hf` instead of `tx`: the start has then committed
+   * when the promise resolves.
+   *
+   * Inside a callback that has a transaction, only `tx` is accepted. Inside another job, a start with `hf` needs an `id`, a
+   * `uniqueKey` or a `debounce`, because each attempt would start one more.
+   *
+   * A repeated start with the same `id` and input changes nothing, and its handle has `isNew: false`. The input can hold JSON values, dates,
+   * bigints, bytes, Map and Set, up to 1 MiB. With `debounce`, the start takes no `id` or `delayMs`, and locks its key until `tx` ends.
+   *
+   * @throws PAYLOAD_INVALID or CONFIG_INVALID before anything is written
+   * @throws WORK_ID_TAKEN if this id is in use with another name or input
+   * @example
+   * ```ts
+   * await hf.transaction((tx) => sendReceipt.start(tx, order, { id: `receipt-${order.id}` }))
+   * ```
+   */
+  start(
+    tx: Tx | AnyHoldfast,
+    input: Argument<Input>,
+    options?: JobStartOptions,
+  ): Promise<StartedHandle<JobHandle<Output, Tx>>>
+  /**
+   * Like `start` for each item, with one statement for every 2,000 jobs. Returns their handles in the same order.
+   * @throws the errors of `start`, which name the index of the item. No job is started then.
+   * @example
+   * ```ts
+   * await sendReceipt.startMany(hf, [{ input: order, id: `receipt-${order.id}` }])
+   * ```
+   */
+  startMany(
+    tx: Tx | AnyHoldfast,
+    items: readonly ({ readonly input: Input } & JobStartOptions)[],
+  ): Promise<StartedHandle<JobHandle<Output, Tx>>[]>
+  /**
+   * Starts the job and waits for its result. A worker in any process can run it.
+   * @throws the errors of `start` and of the handle's `result`
+   * @example
+   * ```ts
+   * await sendReceipt.run(order, { id: `receipt-${order.id}` })
+   * ```
+   */
+  run(input: Argument<Input>, options?: JobStartOptions): Promise<Output>
+  /**
+   * Creates a schedule that starts the job with `input` at each tick, or replaces the schedule with this `id`. That takes
+   * effect if and only if `tx` commits. If you have no other writes, pass `hf`.
+   *
+   * Each tick starts one job, which any worker with this definition can run. Runs do not overlap: after a long run, a pause or an
+   * outage, only the latest missed tick runs. A changed expression has no earlier ticks. The runs obey the job's
+   * limits, and get the `context` of this call.
+   *
+   * @throws PAYLOAD_INVALID or CONFIG_INVALID before anything is written
+   * @example
+   * ```ts
+   * await hf.transaction((tx) => sendReceipt.schedule(tx, order, { id: order.id, cron: '0 9 1 * *', timezone: 'Europe/Berlin' }))
+   * ```
+   */
+  schedule(tx: Tx | AnyHoldfast, input: Input, options: ScheduleOptions): Promise<void>
+  /**
+   * Removes the schedule with this `id`, if and only if `tx` commits. Returns false if it did not exist. A run that has
+   * already started goes on. If you set the schedule again, its next run waits for that one.
+   * @example
+   * ```ts
+   * await sendReceipt.unschedule(hf, order.id)
+   * ```
+   */
+  unschedule(tx: Tx | AnyHoldfast, id: string): Promise<boolean>
+  /**
+   * Returns the handle of a job that any process may have started. Does no I/O. If the id belongs to
+   * another definition, the handle's methods throw WORK_NOT_FOUND.
+   * @example
+   * ```ts
+   * const state = await sendReceipt.get(`receipt-${order.id}`).state()
+   * ```
+   */
+  get(id: string): JobHandle<Output, Tx>
+}
 
 const ATTEMPT_TIMEOUT_MS = 4 * 3_600_000
 
 const JobSchema = v.object({
-  ...v.omit(SagaSchema, ['signals']).entries,
+  ...v.omit(WorkSchema, ['signals']).entries,
   timeoutMs: v.optional(durationMs(), ATTEMPT_TIMEOUT_MS),
   totalTimeoutMs: v.optional(ageMs),
   retry: retryPolicy(CONSUMER_RETRY),

@@ -39,7 +39,7 @@ interface MessagePartsOptions {
   readonly queue: WorkerQueue
   readonly consumers: readonly DefinedConsumer[]
   readonly relay: Omit<ResolvedRelayOptions, 'broker' | 'log'>
-  /** No message waits for a mover's lease, so by default it shares the heartbeat of consumers and sagas. */
+  /** No message waits for a mover's lease, so by default it shares the heartbeat of consumers and work items. */
   readonly moverTtlMs: number
   /** The worker's own options, which each consumer receives. */
   readonly shared: {

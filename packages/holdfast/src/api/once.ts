@@ -113,7 +113,7 @@ function noteCall({ store }: Internals, request: OnceRequest, work: object): (()
     calls.set(name, code)
     return () => calls.delete(name)
   }
-  const remedy = 'give each call its own scope, or use the transaction of the job or the saga'
+  const remedy = 'give each call its own scope, or use the transaction of the job or the step'
   checkArguments(
     'hf.once',
     idempotencyKey === attempt.key

@@ -10,10 +10,10 @@ import { RelayOptions } from '../messaging/outbox/relay/relay-options.ts'
 import { StoreQueueOptions } from '../messaging/queue/store-queue.ts'
 import { leaseTtlMs } from '../primitives/lease/acquire.ts'
 import { OWNER_LABEL_MAX } from '../primitives/lease/owner.ts'
-import { type SagaRunnerOptions, SagaRunnerSchema } from '../work/runner/runner-options.ts'
+import { type WorkRunnerOptions, WorkRunnerSchema } from '../work/runner/runner-options.ts'
 import type { DefinedWork } from './internals.ts'
 
-export interface WorkerOptions {
+export interface WorkerOptions extends WorkRunnerOptions {
   /** The worker's label in `holdfast status`. It need not be unique. Default: host and process id. */
   readonly owner?: string | undefined
   /**
@@ -28,11 +28,6 @@ export interface WorkerOptions {
   readonly relay?: RelayOptions | undefined
   /** Tunes the queue in the database, for example its `partitions`. Default: see `StoreQueueOptions`. */
   readonly queue?: StoreQueueOptions | undefined
-  /**
-   * Tunes how sagas and schedules run, for example their `concurrency`. Default: see
-   * `SagaRunnerOptions`.
-   */
-  readonly sagas?: SagaRunnerOptions | undefined
 }
 
 export interface WorkerDrainOptions {
@@ -52,7 +47,7 @@ export const WorkerSchema = v.object({
   ttlMs: v.optional(leaseTtlMs),
   relay: v.optional(RelayOptions, {}),
   queue: v.optional(StoreQueueOptions, {}),
-  sagas: v.optional(SagaRunnerSchema, {}),
+  ...WorkRunnerSchema.entries,
 } satisfies EntriesOf<WorkerOptions>)
 
 export const DrainOptions = v.object({
@@ -63,15 +58,15 @@ export const DrainOptions = v.object({
 
 /** @throws CONFIG_INVALID with all problems */
 export function resolveWorkerOptions(all: readonly DefinedWork[], given?: WorkerOptions) {
-  const options = resolveOptions('hf.worker', WorkerSchema, given)
-  const sagas = {
-    ...options.sagas,
-    owner: options.owner,
-    ttlMs: options.sagas.ttlMs ?? options.ttlMs,
-    sagas: [...new Set(all.flatMap(({ saga }) => saga ?? []))],
+  const { owner, ttlMs, relay, queue, ...tuning } = resolveOptions('hf.worker', WorkerSchema, given)
+  const runner = {
+    ...tuning,
+    owner,
+    ttlMs,
+    definitions: [...new Set(all.flatMap(({ definition }) => definition ?? []))],
     schedules: all.flatMap(({ schedule }) => schedule ?? []),
   }
-  return { ...options, sagas }
+  return { owner, ttlMs, relay, queue, runner }
 }
 
 export type ResolvedWorkerOptions = ReturnType<typeof resolveWorkerOptions>

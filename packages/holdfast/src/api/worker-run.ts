@@ -20,7 +20,7 @@ import { runTogether } from '../primitives/worker/run-together.ts'
 import { requireSchema } from '../store/transaction/schema-check.ts'
 import { scopeOf } from '../work/rows/rows.ts'
 import { createBarrierCleanup } from '../work/runner/retention.ts'
-import { SagaRunner } from '../work/runner/runner.ts'
+import { WorkRunner } from '../work/runner/runner.ts'
 import { hasDueWork, mayStayIdle, scopesOf } from './due-work.ts'
 import type { DefinedWork, Internals } from './internals.ts'
 import { MessageParts } from './message-parts.ts'
@@ -43,7 +43,7 @@ export class WorkerRun {
   readonly #messages: MessageParts
   readonly #main: Background
   readonly #parts = new Map<string, Background>()
-  readonly #sagas: SagaRunner | undefined
+  readonly #work: WorkRunner | undefined
   readonly #history: HistoryWriter
   /** True if a drain has found nothing to do, and has started no part. */
   #staysIdle = false
@@ -83,10 +83,10 @@ export class WorkerRun {
       setPart: (name, part) => this.#setPart(name, part),
     })
     const others = new Map<string, Background>()
-    if (options.sagas.sagas.length > 0) {
+    if (options.runner.definitions.length > 0) {
       const forDrain = pick({ pollIntervalMs: DRAIN_POLL_MS, parkDelayMs: 0, isDrain })
-      this.#sagas = new SagaRunner(store, { ...options.sagas, ...forDrain, log })
-      others.set('sagas', this.#sagas)
+      this.#work = new WorkRunner(store, { ...options.runner, ...forDrain, log })
+      others.set('work', this.#work)
     }
     for (const { part } of all) if (part !== undefined && !isDrain) others.set(part.name, part.create())
     const cleanup = {
@@ -254,7 +254,7 @@ export class WorkerRun {
       const { handled, retries, deadLetters } = part.stats()
       return { part, scope, handled, retried: retries, failed: deadLetters }
     })
-    const kinds = [...(this.#sagas?.countsByKind ?? [])]
+    const kinds = [...(this.#work?.countsByKind ?? [])]
     return [
       ...consumers,
       ...kinds.map(([name, counts]) => ({ part: counts, scope: scopeOf(name), ...counts })),
@@ -263,7 +263,10 @@ export class WorkerRun {
 
   #createCleanup(): (signal: AbortSignal) => Promise<'more' | undefined> {
     const { store } = this.#owner
-    const [own, barriers] = [createCleanup(store), createBarrierCleanup(store, this.#options.sagas.sagas)]
+    const [own, barriers] = [
+      createCleanup(store),
+      createBarrierCleanup(store, this.#options.runner.definitions),
+    ]
     // The database of a barrier may be down or closed, which says nothing about this worker.
     return async (signal) =>
       (await own.run(signal)) || (await this.#tolerate(barriers.run(signal), signal)) ? 'more' : undefined

@@ -150,7 +150,7 @@ function checkDefinitions(owner: Internals, definitions: readonly WorkDefinition
     ...all.map(
       (work, i) =>
         work !== undefined ||
-        `entry ${i} must be a consumer, saga, schedule or leader, got ${show(definitions[i])}`,
+        `entry ${i} must be a definition such as a job, a consumer or a schedule, got ${show(definitions[i])}`,
     ),
   )
   const names = all.map(nameOf)
@@ -159,15 +159,23 @@ function checkDefinitions(owner: Internals, definitions: readonly WorkDefinition
     ...all.flatMap((work, i): Check[] => [
       work.owner === owner || `${names[i]} belongs to another holdfast()`,
       names.indexOf(names[i] as string) === i || `${names[i]} is listed twice`,
-      all.every(({ saga }) => saga === work.saga || saga?.name !== work.saga?.name) ||
-        `the ${work.saga?.kind} name "${work.saga?.name}" is listed twice`,
+      all.every(
+        ({ definition: resolved }) =>
+          resolved === work.definition || resolved?.name !== work.definition?.name,
+      ) || `the ${work.definition?.kind} name "${work.definition?.name}" is listed twice`,
     ]),
   )
   return all
 }
 
-export function nameOf({ unsubscribed, consumer = unsubscribed, saga, schedule, part }: DefinedWork): string {
+export function nameOf({
+  unsubscribed,
+  consumer = unsubscribed,
+  definition,
+  schedule,
+  part,
+}: DefinedWork): string {
   if (schedule !== undefined) return `schedule "${schedule.name}"`
   if (consumer !== undefined) return `consumer "${consumer.name}" of "${consumer.topic}"`
-  return saga === undefined ? `"${part?.name}"` : `${saga.kind} "${saga.name}"`
+  return definition === undefined ? `"${part?.name}"` : `${definition.kind} "${definition.name}"`
 }

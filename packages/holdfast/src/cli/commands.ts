@@ -60,7 +60,7 @@ export const commandSections: CommandSections = {
 /** The summaries of the words that only group subcommands. */
 export const GROUP_SUMMARIES: Readonly<Record<string, string>> = {
   'dead-letters': 'inspect, retry and purge messages that failed permanently',
-  workers: 'list, pause and resume consumers, jobs and sagas',
+  workers: 'list, pause and resume consumers and kinds of work',
   consumers: 'rename and remove consumers',
   sessions: 'find and end database sessions that block others',
   messages: 'inspect waiting messages, and unblock their keys',

@@ -116,7 +116,7 @@ export function headlineOf({ name, code, message }: ErrorCause, during?: string)
 
 /** Carries a refusal from a step to the saga's end, and from there to a parent saga. */
 function refusalOf(thrown: unknown): Pick<ErrorRecord, 'step' | 'reason' | 'details'> {
-  if (isHoldfastError(thrown, 'SAGA_STEP_FAILED') || isHoldfastError(thrown, 'SAGA_FAILED')) {
+  if (isHoldfastError(thrown, 'SAGA_STEP_FAILED') || isHoldfastError(thrown, 'WORK_FAILED')) {
     const { step, reason, details } = { ...thrown.details, ...thrown.details?.error }
     return { ...(step && { step }), ...(reason && { reason }), ...(details && { details }) }
   }

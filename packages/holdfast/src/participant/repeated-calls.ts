@@ -3,7 +3,7 @@ import { checkArguments } from '../core/validation/arguments.ts'
 import { sharedByCopies } from '../store/engine/shared-by-copies.ts'
 import type { StepCall } from './step.ts'
 
-/** The running attempt of a job or a step. `saga/attempts/single-attempt.ts` sets it. */
+/** The running attempt of a job or a step. `work/attempts/single-attempt.ts` sets it. */
 export const runningAttempt = sharedByCopies('attempts', () => new AsyncLocalStorage<object>())
 
 /** The path and input of each call that an attempt has sent and that has not failed. */

@@ -19,7 +19,7 @@ export const NOTICE_BYTES_MAX = 7_000
 /** The shortest interval between two notifications of one announcer. */
 const PACE_MS = 10
 
-type Subject = 'messages' | 'sagas' | 'locks' | 'test'
+type Subject = 'messages' | 'work' | 'locks' | 'test'
 
 export function addressOf({ schema = '' }: Store, subject: Subject): string {
   return `${subject} ${JSON.stringify(schema)}\n`

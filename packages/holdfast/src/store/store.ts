@@ -58,7 +58,7 @@ export interface Store extends AsyncDisposable {
     sessionIdleLimitMs?: number
     canLimitReplies?: boolean
   }
-  /** Carries the application's async context with messages and sagas. */
+  /** Carries the application's async context with messages and work items. */
   readonly context?: ContextCarrier | undefined
   /** Returns the quoted name of one of Holdfast's tables, with its schema and prefix. */
   table(name: string): Sql

@@ -173,7 +173,7 @@ it('logs the uncounted attempts of a step that always loses its connection, and 
     s.transaction('a', (tx) => tx.query('select pg_terminate_backend(pg_backend_pid())'), { retry }),
   )
   await shop.hf.worker([job]).start()
-  await expect(job.run(undefined)).rejects.toMatchObject({ code: 'SAGA_FAILED' })
+  await expect(job.run(undefined)).rejects.toMatchObject({ code: 'WORK_FAILED' })
   expect(shop.warnings.filter((text) => text.includes('without counting'))).toHaveLength(2)
 })
 

@@ -222,11 +222,11 @@ it('shows a waiting saga to operators', async () => {
   const { hf } = other
   const waiting = hf.saga('waiting', (s) => s.sleep('nap', 60_000))
   await hf.transaction((tx) => waiting.start(tx, undefined, { id: 'w-1' }))
-  expect((await createAdmin(hf).sagas())?.items).toMatchObject([{ id: 'w-1' }])
+  expect((await createAdmin(hf).work())?.items).toMatchObject([{ id: 'w-1' }])
   expect(await checkUpgrade(hf, [waiting])).toEqual({ checked: 1, problems: [] })
   expect((await createAdmin(hf).deadLetters())?.items).toEqual([])
   using metrics = createMetrics(hf)
-  expect(await metrics()).toMatch(/^holdfast_sagas\{saga="waiting",.* 1$/m)
+  expect(await metrics()).toMatch(/^holdfast_work\{name="waiting",.* 1$/m)
   const studio = createStudio<Request>(hf, { authorize: () => 'ada' })
   const response = await studio(new Request('http://localhost/?read=access'))
   expect(await response.json()).toMatchObject({ actor: 'ada' })

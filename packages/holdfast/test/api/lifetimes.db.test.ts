@@ -47,10 +47,10 @@ describe.each(inThisRun(storeKinds))('lifetimes on %s', (kind) => {
     const tables = [
       'idempotency_record',
       'queue_message',
-      'saga',
-      'saga_call',
-      'saga_signal',
-      'saga_rate_window',
+      'work',
+      'work_call',
+      'work_signal',
+      'work_rate_window',
     ]
     const counts = () => Promise.all(tables.map((table) => count(db, table)))
     const stranger = strangerOf(db)
@@ -59,7 +59,7 @@ describe.each(inThisRun(storeKinds))('lifetimes on %s', (kind) => {
     await advance(stranger, 2 * DAY_MS)
     expect(await counts()).toEqual([0, 0, 1, 0, 0, 0])
     expect(await count(db, "lease where scope like 'saga%'")).toBe(0)
-    expect(await count(db, "saga_runner where name = 'pay'")).toBe(1)
+    expect(await count(db, "work_runner where name = 'pay'")).toBe(1)
   })
 
   it('keeps unfinished events, and the children and barrier rows of an unfinished saga', async () => {
@@ -74,7 +74,7 @@ describe.each(inThisRun(storeKinds))('lifetimes on %s', (kind) => {
     const worker = hf.worker([parent, child])
     const handle = await parent.start(hf, undefined)
     const counts = () =>
-      Promise.all([count(db, 'saga'), count(bank, 'idempotency_record'), count(db, 'queue_message')])
+      Promise.all([count(db, 'work'), count(bank, 'idempotency_record'), count(db, 'queue_message')])
     await advance(worker, 100 * DAY_MS)
     await advance(bank.hf.worker([]), 100 * DAY_MS)
     await worker.drain()

@@ -51,7 +51,7 @@ describe.each(storeKinds)('a response of an HTTP client on %s', (kind) => {
     const clients: (() => unknown)[] = [() => post(), () => post('/', 'fetch'), () => fetch(url, { headers })]
     const webhook = hf.job('webhook', (client: number) => clients[client]?.())
     const jobs = await Promise.all([0, 1, 2].map((client) => webhook.start(hf, client)))
-    await hf.worker([webhook], { sagas: { alwaysReplay } }).drain()
+    await hf.worker([webhook], { alwaysReplay }).drain()
 
     expect(await leaks()).toEqual([])
     expect(partner.calls).toBe(alwaysReplay ? 6 : 3) // a replayed job runs again after its end
@@ -74,7 +74,7 @@ describe.each(storeKinds)('a response of an HTTP client on %s', (kind) => {
       return catches ? called.catch((error) => error.code) : called
     })
     const [catching, failing] = [await parent.start(hf, true), await parent.start(hf, false)]
-    await hf.worker([parent, webhook], { sagas: { alwaysReplay: true } }).drain()
+    await hf.worker([parent, webhook], { alwaysReplay: true }).drain()
 
     expect(await catching.result()).toBe('RESULT_DROPPED')
     await expect(failing.result()).rejects.toThrow(/result was dropped/)
@@ -90,7 +90,7 @@ describe.each(storeKinds)('a response of an HTTP client on %s', (kind) => {
     await expect(saga.result()).rejects.toThrow(/stuck.*result of step "charge": \$\.request/)
     expect([partner.calls, refunds, await leaks()]).toEqual([1, 0, []])
 
-    await createAdmin(hf).run({ action: 'sagas.compensate', filter: { ids: [saga.id] } }, { actor: 'ada' })
+    await createAdmin(hf).run({ action: 'work.compensate', filter: { ids: [saga.id] } }, { actor: 'ada' })
     await hf.worker([pay]).drain()
     expect([partner.calls, refunds]).toEqual([1, 1])
   })
@@ -156,7 +156,7 @@ describe.each(storeKinds)('a response of an HTTP client on %s', (kind) => {
     const error = { name: 'AxiosError', code: 'ERR_BAD_REQUEST', status: 400 }
     expect(await settled.result()).toMatchObject([{ status: 'rejected', reason: error }])
     expect(await reported.result()).toMatchObject(error)
-    for (const job of failed) await expect(job.result()).rejects.toMatchObject({ code: 'SAGA_FAILED' })
+    for (const job of failed) await expect(job.result()).rejects.toMatchObject({ code: 'WORK_FAILED' })
     expect(await leaks()).toEqual([])
   })
 })

@@ -124,7 +124,7 @@ describe.each(Object.entries(stores))('on %s', (kind, fresh) => {
 
   it('reports dropped tables instead of an empty backlog', async () => {
     const { argv, run } = await migrated()
-    await run('drop table holdfast_outbox; drop table holdfast_saga_rate_window')
+    await run('drop table holdfast_outbox; drop table holdfast_work_rate_window')
     for (const command of ['status', 'migrate', 'migrate --dry-run']) {
       const { code, json } = await holdfast([...command.split(' '), ...argv, '--json'])
       expect([command, code, json().problems]).toEqual([
@@ -132,7 +132,7 @@ describe.each(Object.entries(stores))('on %s', (kind, fresh) => {
         1,
         [
           expect.stringMatching(/^holdfast_outbox is missing/),
-          expect.stringMatching(/^holdfast_saga_rate_window is missing/),
+          expect.stringMatching(/^holdfast_work_rate_window is missing/),
         ],
       ])
     }

@@ -34,10 +34,10 @@ it.each(storeKinds)(
 
     await drainAndOrder()
     expect(await warningsAfter(5)).toEqual([])
-    expect(await warningsAfter(25)).toEqual(['group', 'outbox', 'saga'])
+    expect(await warningsAfter(25)).toEqual(['group', 'outbox', 'work'])
     await drainAndOrder()
     expect(await warningsAfter(45)).toEqual([])
     await hf.saga('forgotten', async () => {}).start(hf, undefined)
-    expect(await warningsAfter(0)).toEqual(['saga'])
+    expect(await warningsAfter(0)).toEqual(['work'])
   },
 )

@@ -5,7 +5,7 @@ import * as v from 'valibot'
 import { expect, it } from 'vitest'
 import { freshHoldfast } from '#support/fresh-holdfast'
 import { until } from '#support/wait'
-import { authenticate, readSaga, startSaga } from '../../src/primitives/thrift/idl.ts'
+import { authenticate, readWork, startWork } from '../../src/primitives/thrift/idl.ts'
 import { listen } from '../participant/listen.ts'
 import { serve } from './serving.ts'
 
@@ -27,11 +27,11 @@ it('runs other transactions while a service hangs with more calls than the runne
     `select holdfast.holdfast_start('transaction', '${inputJson}') from generate_series(1, 1200)`,
   )
   await until(
-    async () => hanging >= 8 && (await db.query('select from holdfast.holdfast_saga')).length === 1_200,
+    async () => hanging >= 8 && (await db.query('select from holdfast.holdfast_work')).length === 1_200,
     { intervalMs: 200 },
   )
-  await client.call(startSaga, start('payment', 'accounts'))
-  const { success } = await client.call(readSaga, { id: 'payment', waitTimeoutMs: 60_000 })
+  await client.call(startWork, start('payment', 'accounts'))
+  const { success } = await client.call(readWork, { id: 'payment', waitTimeoutMs: 60_000 })
   expect([success?.state, hanging]).toEqual(['completed', 8])
   expect(log()).not.toContain('could not run a step')
 })
@@ -57,7 +57,7 @@ it('opens 8 calls for a backlog of steps and events, and finishes begun transact
   const inputJson = JSON.stringify({ steps: ['a', 'b'].map((action) => ({ service: 'shop', action })) })
   for (let n = 0; n < 100; n++) {
     await db.hf.transaction((tx) => orders.publish(tx, 'placed', n))
-    await client.call(startSaga, { name: 'transaction', id: `${n}`, inputJson })
+    await client.call(startWork, { name: 'transaction', id: `${n}`, inputJson })
   }
   await until(() => held.length >= 8)
   isHolding = false
@@ -81,8 +81,8 @@ it('keeps half of the places for steps while the events of all topics hang', asy
   }
   const { client } = await serve({ store: db.url, services })
   await until(() => hanging >= 4)
-  await client.call(startSaga, start('checkout', 'shop'))
-  const { success } = await client.call(readSaga, { id: 'checkout', waitTimeoutMs: 30_000 })
+  await client.call(startWork, start('checkout', 'shop'))
+  const { success } = await client.call(readWork, { id: 'checkout', waitTimeoutMs: 30_000 })
   expect([success?.state, hanging]).toEqual(['completed', 4])
 })
 
@@ -98,9 +98,9 @@ it("counts a call's own time against timeoutMs, but not its wait in the queue of
   const { client } = await serve({ store: db.url, services: { shop: { url: shop.url, timeoutMs: 4_000 } } })
   const actions = ['hangs', ...'abcdefgh']
   for (const action of actions)
-    await client.call(startSaga, start(action, 'shop', { action, kind: 'final', retry: { maxAttempts: 1 } }))
+    await client.call(startWork, start(action, 'shop', { action, kind: 'final', retry: { maxAttempts: 1 } }))
   const ends = []
-  for (const id of actions) ends.push((await client.call(readSaga, { id, waitTimeoutMs: 60_000 })).success)
+  for (const id of actions) ends.push((await client.call(readWork, { id, waitTimeoutMs: 60_000 })).success)
   expect(ends.map((end) => end?.state)).toEqual(['failed', ...Array(8).fill('completed')])
   expect(ends[0]?.message).toContain('timeout after 4000 ms')
 })
@@ -109,18 +109,18 @@ it('lets a transaction wait for a process whose file has its service', async () 
   await using db = await freshHoldfast('postgres')
   await using loyalty = await listen(createServer((_, response) => response.end('{"result":null}')))
   const old = await serve({ store: db.url })
-  await old.client.call(startSaga, start('early', 'loyalty', { retry: { maxAttempts: 1 } }))
+  await old.client.call(startWork, start('early', 'loyalty', { retry: { maxAttempts: 1 } }))
   await until(() => old.log().includes('has no service "loyalty"'))
   await old.stop()
   const { client } = await serve({ store: db.url, services: { loyalty: { url: loyalty.url } } })
-  const { success } = await client.call(readSaga, { id: 'early', waitTimeoutMs: 60_000 })
+  const { success } = await client.call(readWork, { id: 'early', waitTimeoutMs: 60_000 })
   expect(success?.state).toBe('completed')
 })
 
 it('refuses a step with an invalid retry policy', async () => {
   const { client } = await serve({})
   for (const retry of [{ maxAttempts: 0 }, { max_attempts: 3 }, { initialDelayMs: 2, maxDelayMs: 1 }, 3])
-    expect((await client.call(startSaga, start('a', 'shop', { retry }))).invalid?.message).toContain('retry')
+    expect((await client.call(startWork, start('a', 'shop', { retry }))).invalid?.message).toContain('retry')
 })
 
 it('erases the results of a transaction also from the event at its end, and names its services', async () => {
@@ -134,19 +134,19 @@ it('erases the results of a transaction also from the event at its end, and name
   )
   const { client } = await serve({ store: db.url, services: { crm: { url: crm.url, topics: ['ends'] } } })
   const inputJson = JSON.stringify({ steps: [{ service: 'crm', action: 'a' }], publishTo: 'ends' })
-  await client.call(startSaga, { name: 'transaction', id: 'o7', inputJson })
+  await client.call(startWork, { name: 'transaction', id: 'o7', inputJson })
   const count = async (rows: string) => (await db.query(`select from holdfast.holdfast_${rows}`)).length
   await until(async () => events === 1 && (await count('queue_pending')) === 0)
   const copies = "queue_message where payload like '%Marker Lane%'"
   expect(await count(copies)).toBe(1)
 
   const { warnings } = await createAdmin(db.hf).run(
-    { action: 'data.erase', filter: { sagaId: 'o7' } },
+    { action: 'data.erase', filter: { workId: 'o7' } },
     { actor: 'ann' },
   )
   expect({ copies: await count(copies), warnings }).toEqual({
     copies: 0,
-    warnings: [expect.stringContaining('holdfast erase --saga-id o7')],
+    warnings: [expect.stringContaining('holdfast erase --work-id o7')],
   })
 })
 
@@ -167,7 +167,7 @@ it('reports its health and metrics, accepts two tokens, and shows none', async (
     services: { echo: { url: echo.url, token: 'its own token: hunter2' } },
   })
   for (const token of tokens) expect(await client.call(authenticate, { token })).toEqual({})
-  await client.call(startSaga, start('denied', 'echo'))
+  await client.call(startWork, start('denied', 'echo'))
   expect(await client.call(authenticate, { token: 'a third token: hunter2' })).toHaveProperty('unauthorized')
   await until(() => log().includes('unknown Bearer'))
   expect(log()).not.toContain('hunter2')
@@ -178,7 +178,7 @@ it('reports its health and metrics, accepts two tokens, and shows none', async (
     async () => (await get('/metrics')).text(),
   ]
   await expect.poll(status).toBe(200)
-  await expect.poll(metrics).toContain('holdfast_sagas{store="store",saga="transaction",state="retrying"} 1')
+  await expect.poll(metrics).toContain('holdfast_work{store="store",name="transaction",state="retrying"} 1')
   await expect.poll(metrics).toContain('holdfast_store_up{store="databases[0]"} 1')
   await db.query('alter schema holdfast rename to away')
   await expect.poll(status).toBe(503)

@@ -22,7 +22,7 @@ const quiet: Status = {
   twoPhase: [],
   prepared: { count: 0, oldestAgeMs: 0 },
   unattended: [],
-  sagas: undefined,
+  work: undefined,
 }
 const kind = {
   formerNames: [],
@@ -46,7 +46,7 @@ const busy: Status = {
     },
     {
       ...kind,
-      id: 'saga/mail',
+      id: 'work/mail',
       type: 'job',
       name: 'mail',
       processes: 0,
@@ -56,7 +56,7 @@ const busy: Status = {
     },
     {
       ...kind,
-      id: 'saga/trip',
+      id: 'work/trip',
       type: 'saga',
       name: 'trip',
       counts: { queued: exactly(5), stuck: exactly(1) },
@@ -64,7 +64,7 @@ const busy: Status = {
   ],
   lags: [
     {
-      kind: 'saga',
+      kind: 'work',
       name: 'trip',
       topic: null,
       subject: 'saga "trip"',
@@ -72,7 +72,7 @@ const busy: Status = {
       why: 'It is due',
       isFailing: false,
       messages: null,
-      sagaId: 't1',
+      workId: 't1',
     },
   ],
   outboxes: [
@@ -129,7 +129,7 @@ const busy: Status = {
       oldestAgeMs: undefined,
     },
   ],
-  sagas: {
+  work: {
     inFlight: 7,
     isCapped: false,
     stuck: 1,
@@ -138,7 +138,7 @@ const busy: Status = {
     overdue: 1,
     withoutWorker: ['mail', 'trip'],
     stepMs: { p50: 4, p95: 20 },
-    stuckSagas: [],
+    stuckWork: [],
   },
 }
 

@@ -1,20 +1,20 @@
 /** Sagas and runners on a bare store, for tests that define a saga before its store or need the runner's state. */
 
 import { INTERNALS, type Internals, WORK } from '../../src/api/internals.ts'
-import { defineSaga, type SagaOptions } from '../../src/api/work-definition.ts'
+import { defineSaga, type SagaOptions } from '../../src/api/saga.ts'
 import { type Logger, toLog } from '../../src/core/diagnostics/log.ts'
 import { resolveOptions } from '../../src/core/validation/option-schemas.ts'
 import type { AnyTransaction, Store, Transaction } from '../../src/store/store.ts'
-import type { AnySaga, SagaContext, StartOptions } from '../../src/work/definition/definition.ts'
-import { SagaRunner } from '../../src/work/runner/runner.ts'
+import type { ResolvedDefinition, SagaContext, StartOptions } from '../../src/work/definition/definition.ts'
+import type { SagaHandle } from '../../src/work/definition/handles.ts'
+import { WorkRunner } from '../../src/work/runner/runner.ts'
 import {
   type ResolvedRunner,
-  type SagaRunnerOptions,
-  SagaRunnerSchema,
+  type WorkRunnerOptions,
+  WorkRunnerSchema,
 } from '../../src/work/runner/runner-options.ts'
-import type { SagaHandle } from '../../src/work/start/handle.ts'
 
-export interface Saga<Input, Output> extends AnySaga {
+export interface Saga<Input, Output> extends ResolvedDefinition {
   start(target: AnyTransaction | Store, input: Input, options?: StartOptions): Promise<SagaHandle<Output>>
   run(store: Store, input: Input, options?: StartOptions): Promise<Output>
   get(store: Store, id: string): SagaHandle<Output>
@@ -27,10 +27,10 @@ export function saga<Input = undefined, Output = void>(
   options?: SagaOptions<Input>,
 ): Saga<Input, Output> {
   const on = (store?: Store) => defineSaga({ store } as Internals, name, code as never, options)
-  const engine = on()[WORK].saga as AnySaga
+  const engine = on()[WORK].definition as ResolvedDefinition
   return {
     ...engine,
-    [WORK]: { saga: engine },
+    [WORK]: { definition: engine },
     start(target, input, given) {
       const isStore = 'dialect' in target
       const definition = on(isStore ? (target as Store) : (target as Transaction).store)
@@ -42,17 +42,25 @@ export function saga<Input = undefined, Output = void>(
 }
 
 export interface RunnerOptions
-  extends SagaRunnerOptions,
-    Pick<ResolvedRunner, 'sagas' | 'owner'>,
+  extends WorkRunnerOptions,
+    Pick<ResolvedRunner, 'owner' | 'ttlMs'>,
     Partial<Pick<ResolvedRunner, 'schedules'>> {
+  readonly sagas: ResolvedRunner['definitions']
   readonly log?: Logger | undefined
 }
 
 /** Starts a runner with the defaults of `hf.worker`, unless `isStarted` is false. */
-export function sagaRunner(store: Store, options: RunnerOptions, isStarted = true): SagaRunner {
-  const { sagas, schedules = [], owner, log, ...tuning } = options
-  const resolved = resolveOptions('sagas', SagaRunnerSchema, tuning)
-  const runner = new SagaRunner(store, { ...resolved, sagas, schedules, owner, log: toLog(log) })
+export function sagaRunner(store: Store, options: RunnerOptions, isStarted = true): WorkRunner {
+  const { sagas, schedules = [], owner, ttlMs, log, ...tuning } = options
+  const resolved = resolveOptions('sagas', WorkRunnerSchema, tuning)
+  const runner = new WorkRunner(store, {
+    ...resolved,
+    definitions: sagas,
+    schedules,
+    owner,
+    ttlMs,
+    log: toLog(log),
+  })
   if (isStarted) runner.start()
   return runner
 }

@@ -140,7 +140,7 @@ class Life {
 
   async #check(beliefs: readonly Belief[] | undefined): Promise<string> {
     const { admin, situations } = this.#scene
-    const saga = await admin.saga(this.#id)
+    const saga = await admin.workItem(this.#id)
     const { state = 'missing', why = '', cause, timeline = [] } = saga ?? {}
     this.#history.push(
       `${state}: ${why}; ${timeline.map(({ step, status }) => `${step} ${status}`).join(', ')}`,
@@ -173,15 +173,15 @@ class Life {
     const { admin, situations } = this.#scene
     const filter = { ids: [this.#id] }
     const calls =
-      (await admin.saga(this.#id))?.timeline.filter(
+      (await admin.workItem(this.#id))?.timeline.filter(
         ({ kind }) => kind !== 'compensate' && kind !== 'confirm',
       ) ?? []
     const call = this.#pick(calls)
     const from = call?.kind === 'child' && this.#random() < 0.5 ? `${call.step}/work` : call?.step
-    const retry = { action: 'sagas.retry', filter } as const
+    const retry = { action: 'work.retry', filter } as const
     const overrides = [
-      { action: 'sagas.skip', filter, result: BY_HAND },
-      { action: 'sagas.compensate', filter },
+      { action: 'work.skip', filter, result: BY_HAND },
+      { action: 'work.compensate', filter },
     ] as const
     const request = this.#pick<ActionRequest>([
       ...(state === 'completed' ? [] : [retry, retry]),
@@ -201,8 +201,8 @@ class Life {
     if (ids.length === 0) return
     // Only the named effects are exempt from now on.
     for (const { step, token } of before) if (repeats.includes(step)) this.#writtenOff.add(token)
-    if (request.action === 'sagas.compensate') this.#wasAsked = true
-    if (request.action !== 'sagas.retry') return
+    if (request.action === 'work.compensate') this.#wasAsked = true
+    if (request.action !== 'work.retry') return
     if (state === 'cancelled') this.#isCancelled = false
     situations.add(request.from === undefined ? 'retry' : 'retry from')
     if (isAccepted) situations.add('accepted repeat')

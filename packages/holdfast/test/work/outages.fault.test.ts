@@ -78,7 +78,7 @@ it.each(storeKinds)(
         await s.receive('end') // the next run replays the whole program
         return value
       })
-      const worker = hf.worker([saga], { sagas: { alwaysReplay: name === 'always replayed' } })
+      const worker = hf.worker([saga], { alwaysReplay: name === 'always replayed' })
       return { saga, upShare, drain: () => worker.drain({ timeoutMs: 600_000 }) }
     })
     const forEach = (

@@ -39,15 +39,15 @@ const PROGRAMS_PER_ROUND = 125
 
 /** The failpoints at which a process is killed, or paused until its leases expire. */
 const FAILPOINTS = [
-  'saga.journal.before',
-  'saga.journal.after',
-  'saga.step.before',
-  'saga.step.after',
-  'saga.step.recorded',
-  'saga.turn',
-  'saga.compensated',
-  'saga.claimed',
-  'saga.takeover',
+  'work.journal.before',
+  'work.journal.after',
+  'work.step.before',
+  'work.step.after',
+  'work.step.recorded',
+  'work.turn',
+  'work.compensated',
+  'work.claimed',
+  'work.takeover',
   'participant.recorded',
   'participant.worked',
   'store.commit.before',
@@ -223,7 +223,7 @@ function launch(at: ProgramAddresses, settings: RunnerSettings) {
 async function hasEnded(stores: ProgramStores): Promise<boolean> {
   const own = storeOf(stores.own)
   const rows = await own.read(
-    sql`select 1 from ${own.table('saga')} where ended_at_ms is null and state <> 'stuck' limit 1`,
+    sql`select 1 from ${own.table('work')} where ended_at_ms is null and state <> 'stuck' limit 1`,
   )
   return rows.length === 0
 }

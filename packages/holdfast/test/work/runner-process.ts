@@ -21,14 +21,12 @@ const recovery = stores.twoPhase === undefined ? [] : [stores.twoPhase.recovery]
 const worker = stores.own.worker([toSaga(stores, version), toChild(stores), ...recovery], {
   owner,
   ttlMs,
-  sagas: {
-    pollIntervalMs: 25,
-    parkDelayMs: 5,
-    // This limit is longer than any wait for the database. An `s.step` that is still running after the limit
-    // could be compensated twice.
-    abandonTimeoutMs: 10_000,
-    concurrency: 32,
-  },
+  pollIntervalMs: 25,
+  parkDelayMs: 5,
+  // This limit is longer than any wait for the database. An `s.step` that is still running after the limit
+  // could be compensated twice.
+  abandonTimeoutMs: 10_000,
+  concurrency: 32,
 })
 await worker.start()
 process.stdout.write('{"ready":true}\n')

@@ -4,8 +4,8 @@ import { freshStore, type StoreKind, storeKinds } from '#support/stores'
 import { deferred } from '../../src/core/time/deferred.ts'
 import { sql } from '../../src/store/sql/sql.ts'
 import type { Store } from '../../src/store/store.ts'
-import type { AnySaga } from '../../src/work/definition/definition.ts'
-import type { SagaRunner } from '../../src/work/runner/runner.ts'
+import type { ResolvedDefinition } from '../../src/work/definition/definition.ts'
+import type { WorkRunner } from '../../src/work/runner/runner.ts'
 import { type RunnerOptions, sagaRunner } from './engine.ts'
 
 export interface OpenedStore extends StoreAt {
@@ -44,9 +44,9 @@ export const stores: readonly { readonly name: StoreKind; open(): Promise<Opened
 /** Starts a runner that polls often and parks immediately, and waits until it is ready. */
 export async function startRunner(
   store: Store,
-  sagas: readonly AnySaga[],
+  sagas: readonly ResolvedDefinition[],
   options: Partial<RunnerOptions> = {},
-): Promise<SagaRunner> {
+): Promise<WorkRunner> {
   const runner = sagaRunner(store, { sagas, pollIntervalMs: 20, parkDelayMs: 0, ttlMs: 5_000, ...options })
   await runner.ready
   return runner
@@ -70,8 +70,8 @@ const STAGES = ['begun', '', ' compensated', ' confirmed']
 /** The calls of a saga in the order in which they began, such as `charge done compensated`. */
 export async function journalOf(store: Store, id: string): Promise<string[]> {
   const rows = await store.query<{ step: string; kind: string; stage: unknown; outcome: string | null }>(
-    sql`select step, kind, stage, outcome from ${store.table('saga_call')}
-      where incarnation = (select incarnation from ${store.table('saga')} where id = ${id}) order by begin_order`,
+    sql`select step, kind, stage, outcome from ${store.table('work_call')}
+      where incarnation = (select incarnation from ${store.table('work')} where id = ${id}) order by begin_order`,
   )
   return rows.map(({ step, kind, stage, outcome }) =>
     Number(stage) === 0 ? `${step || kind} begun` : `${step || kind} ${outcome}${STAGES[Number(stage)]}`,

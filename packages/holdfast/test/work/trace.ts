@@ -26,10 +26,10 @@ export async function recordTrace(hf: Holdfast<OwnTransaction>): Promise<void> {
       when,
       `insert into trace (${COLUMNS}) values (${values})`,
     )
-  await add('call_inserted', 'holdfast_saga_call', 'insert', '', ROW)
-  await add('call_updated', 'holdfast_saga_call', 'update', '', ROW)
+  await add('call_inserted', 'holdfast_work_call', 'insert', '', ROW)
+  await add('call_updated', 'holdfast_work_call', 'update', '', ROW)
   const ended = 'when (new.ended_at_ms is not null and old.ended_at_ms is null)'
-  await add('saga_ended', 'holdfast_saga', 'update', ended, END)
+  await add('saga_ended', 'holdfast_work', 'update', ended, END)
 }
 
 /** Records an attempt. Skips attempts with a stale epoch, because their participant rejects them. */
@@ -43,7 +43,7 @@ export async function traceAttempt(
 }
 
 function insertAttempt({ table }: Store, { saga, step, epoch }: AttemptContext, phase: string) {
-  return sql`insert into trace (incarnation, type, step, kind) select s.incarnation, 'attempt', ${step}, ${phase} from ${table('saga')} as s
+  return sql`insert into trace (incarnation, type, step, kind) select s.incarnation, 'attempt', ${step}, ${phase} from ${table('work')} as s
     where s.id = ${saga} and s.epoch = ${epoch}`
 }
 
@@ -67,7 +67,7 @@ interface TraceRow extends Omit<Extract<TraceEvent, { type: 'row' }>, 'type' | '
 
 export async function readTrace(store: Store, id: string): Promise<TraceEvent[]> {
   const rows = await store.query<TraceRow>(
-    sql`select * from trace where incarnation = (select incarnation from ${store.table('saga')} where id = ${id}) order by n`,
+    sql`select * from trace where incarnation = (select incarnation from ${store.table('work')} where id = ${id}) order by n`,
   )
   return rows.map((row): TraceEvent => {
     const { type, kind } = row

@@ -17,7 +17,7 @@ import {
   parseRunOptions,
   parseScheduleQuery,
   parseTextInput,
-  SAGAS,
+  WORK_FILTER,
 } from './input.ts'
 import type { Admin } from './model.ts'
 import type { ResolvedAdmin } from './options.ts'
@@ -34,9 +34,9 @@ import { readDelivery, readNow } from './queries/now.ts'
 import { pageConflicts, readConflict, readReplica } from './queries/replicas.ts'
 import { listSchedules } from './queries/schedules.ts'
 import { readTransactions } from './queries/two-phase.ts'
-import { groupSagas } from './queries/work-counts.ts'
-import { readSagaDetails } from './queries/work-details.ts'
-import { readSagaPage } from './queries/work-list.ts'
+import { groupWork } from './queries/work-counts.ts'
+import { readWorkDetails } from './queries/work-details.ts'
+import { readWorkPage } from './queries/work-list.ts'
 import { readWorkers } from './queries/workers.ts'
 
 /** Returns the queries and actions for operators. The object has no state and does not need to be closed. */
@@ -61,9 +61,9 @@ export function adminOf(store: Store, options: ResolvedAdmin): Admin {
     deadLetters: async (query) =>
       read(listDeadLetters, ...parseQuery('admin.deadLetters', DEAD_LETTERS, query)),
     deadLetter: async (id) => read(showDeadLetter, parseTextInput('admin.deadLetter', id)),
-    sagaGroups: () => read(groupSagas),
-    sagas: async (query) => read(readSagaPage, ...parseQuery('admin.sagas', SAGAS, query)),
-    saga: async (id) => read(readSagaDetails, parseTextInput('admin.saga', id)),
+    workGroups: () => read(groupWork),
+    work: async (query) => read(readWorkPage, ...parseQuery('admin.work', WORK_FILTER, query)),
+    workItem: async (id) => read(readWorkDetails, parseTextInput('admin.workItem', id)),
     workers: () => read(readWorkers),
     kinds: () => read(readKinds),
     schedules: async (query) => read(listSchedules, parseScheduleQuery(query)),

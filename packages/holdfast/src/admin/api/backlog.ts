@@ -24,14 +24,14 @@ export function selectBacklogs({ table, dialect }: Store): Sql {
   // Each ORDER BY keeps the planner on its index, also if most rows of the table match.
   const ofKind = (state: string, range: Sql) =>
     count(
-      sql`${table('saga')} as s where s.state = ${sql.raw(`'${state}'`)} and s.name = r.name and ${range}`,
+      sql`${table('work')} as s where s.state = ${sql.raw(`'${state}'`)} and s.name = r.name and ${range}`,
     )
   const all = sql`${inIndex('state')} order by s.started_at_ms`
   const due = sql`${IS_TIMED} and s.poll_at_ms <= (select ${dialect.nowMs}) order by s.poll_at_ms`
   return sql`select scope, sum(n) as backlog from (
-      select 'saga/' || r.name as scope,
+      select 'work/' || r.name as scope,
           ${ofKind('queued', all)} + ${ofKind('retrying', all)} + ${ofKind('scheduled', due)} + ${ofKind('waiting', due)} as n
-        from (select name from ${table('saga_runner')} where owner = '' limit ${KINDS_MAX}) as r
+        from (select name from ${table('work_runner')} where owner = '' limit ${KINDS_MAX}) as r
       union all select 'inbox/' || g.group_name || '/' || g.topic,
           ${count(sql`${table('queue_pending')} where group_id = g.id order by partition_no, log_offset`)}
         from (select * from ${table('queue_group')} limit ${KINDS_MAX}) as g

@@ -12,8 +12,8 @@ import {
   storedName,
   valueThat,
 } from '../../core/validation/option-schemas.ts'
-import { SAGA_STATES, SAGA_WAITS } from '../../work/rows/states.ts'
-import { encodeSagaValue } from '../../work/rows/value.ts'
+import { WORK_STATES, WORK_WAITS } from '../../work/rows/states.ts'
+import { encodeWorkValue } from '../../work/rows/value.ts'
 import { isReply } from '../../work/saga/message-step.ts'
 import type {
   ActionName,
@@ -21,7 +21,7 @@ import type {
   ConflictSelection,
   DeadLetterViewFilter,
   MessageQuery,
-  SagaSelection,
+  WorkSelection,
 } from './model.ts'
 import type { PageRequest } from './paging/scan.ts'
 
@@ -52,7 +52,7 @@ export const MESSAGES: EntriesOf<MessageQuery['filter']> = {
   search: field,
 }
 export const CONFLICTS: EntriesOf<ConflictSelection> = { collection: field, key: field }
-export const SAGAS: EntriesOf<SagaSelection> = {
+export const WORK_FILTER: EntriesOf<WorkSelection> = {
   ids,
   name: field,
   types: v.optional(
@@ -62,8 +62,8 @@ export const SAGAS: EntriesOf<SagaSelection> = {
   ),
   key: field,
   cause: field,
-  state: v.optional(oneOf(...SAGA_STATES)),
-  waitsFor: v.optional(oneOf(...SAGA_WAITS)),
+  state: v.optional(oneOf(...WORK_STATES)),
+  waitsFor: v.optional(oneOf(...WORK_WAITS)),
   olderThanMs,
   search: field,
 }
@@ -174,24 +174,24 @@ const ACTION_ENTRIES: Readonly<Record<ActionName, readonly [filter: Entries, oth
   'two-phase.forget': [{ ids }],
   'dead-letters.retry': [{ ...DEAD_LETTERS, all }],
   'dead-letters.purge': [{ ...DEAD_LETTERS, all }],
-  'sagas.retry': [
-    { ...SAGAS, all },
+  'work.retry': [
+    { ...WORK_FILTER, all },
     { from: field, acceptRepeats },
   ],
-  'sagas.skip': [
-    { ...SAGAS, all },
+  'work.skip': [
+    { ...WORK_FILTER, all },
     { step: field, result: anything, acceptRepeats },
   ],
-  'sagas.run': [{ ...SAGAS, all }],
-  'sagas.abandon': [{ ...SAGAS, all }],
-  'sagas.compensate': [{ ...SAGAS, all }],
-  'sagas.cancel': [{ ...SAGAS, all }],
+  'work.run': [{ ...WORK_FILTER, all }],
+  'work.abandon': [{ ...WORK_FILTER, all }],
+  'work.compensate': [{ ...WORK_FILTER, all }],
+  'work.cancel': [{ ...WORK_FILTER, all }],
   'sagas.signal': [
-    { ...SAGAS, all },
+    { ...WORK_FILTER, all },
     { name: signalName, payload: anything },
   ],
-  'sagas.purge': [{ ...SAGAS, all }],
-  'data.erase': [{ messageKey: field, topic: field, sagaId: field, sagaKey: field, onceScope: field }],
+  'work.purge': [{ ...WORK_FILTER, all }],
+  'data.erase': [{ messageKey: field, topic: field, workId: field, workKey: field, onceScope: field }],
   'locks.release': [{ name: v.optional(storedName()), holder: field, search: field, all }],
   'two-phase.recover': [{ ids, all }],
 }
@@ -218,10 +218,10 @@ export function parseRequest(call: string, given: ActionRequest): ActionRequest 
     filter.all === undefined || fields.length === 1 || '{ all: true } cannot be combined with other fields',
     !(given as { acceptRepeats?: unknown[] }).acceptRepeats?.length ||
       filter.ids !== undefined ||
-      'repeats can be accepted only for sagas that are selected by their ids',
+      'repeats can be accepted only for work that is selected by its ids',
   )
-  if ('payload' in request) encodeSagaValue('the payload', request.payload)
-  if ('result' in request) encodeSagaValue('the result', request.result)
+  if ('payload' in request) encodeWorkValue('the payload', request.payload)
+  if ('result' in request) encodeWorkValue('the result', request.result)
   return { ...request, filter } as ActionRequest
 }
 

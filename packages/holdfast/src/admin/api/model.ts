@@ -19,7 +19,7 @@ import type {
   ScheduleView,
   WorkerView,
 } from './model/work.ts'
-import type { ListedSaga, SagaDetailsView, SagaGroup, SagaSelection } from './model/work-items.ts'
+import type { ListedWork, WorkDetailsView, WorkGroup, WorkSelection } from './model/work-items.ts'
 
 export type * from './model/actions.ts'
 export type { Content, ContentOrigin, ErrorView, Redact } from './model/content.ts'
@@ -63,21 +63,21 @@ export interface Admin {
     readonly after?: string
   }): Promise<RetainedEvents | null>
 
-  /** Groups dead letters, stuck sagas and failed sagas by their innermost cause. */
+  /** Groups dead letters, and stuck and failed work, by their innermost cause. */
   gaveUp(): Promise<Groups<FailureGroup> | null>
   /** Lists dead letters, newest first. */
   deadLetters(query?: Query<DeadLetterViewFilter>): Promise<Page<DeadLetterSummary> | null>
   /** Returns one dead letter with its payload and error. */
   deadLetter(id: string): Promise<DeadLetterDetails | null>
 
-  /** Counts the sagas in groups. */
-  sagaGroups(): Promise<Groups<SagaGroup> | null>
-  /** Lists sagas, newest first. */
-  sagas(query?: Query<SagaSelection>): Promise<Page<ListedSaga> | null>
-  /** Returns one saga with its timeline. */
-  saga(id: string): Promise<SagaDetailsView | null>
+  /** Counts jobs and other work items in groups. */
+  workGroups(): Promise<Groups<WorkGroup> | null>
+  /** Lists jobs and other work items, newest first. */
+  work(query?: Query<WorkSelection>): Promise<Page<ListedWork> | null>
+  /** Returns one work item with its timeline. */
+  workItem(id: string): Promise<WorkDetailsView | null>
 
-  /** Lists the consumers and the kinds of sagas, with their processes. */
+  /** Lists the consumers and the kinds of work, with their processes. */
   workers(): Promise<readonly WorkerView[] | null>
   /** Like `workers`, with the counts of each state and the latest throughput. Includes kinds that no worker has ever run. */
   kinds(): Promise<readonly KindView[] | null>

@@ -40,8 +40,8 @@ export function jsonReply(status: number, value: unknown): StudioReply {
 const CLIENT_ERRORS: ReadonlyMap<string, number> = new Map([
   ['PAYLOAD_INVALID', 400],
   ['NAME_UNKNOWN', 404],
-  ['SAGA_NOT_FOUND', 404],
-  ['SAGA_STATE', 409],
+  ['WORK_NOT_FOUND', 404],
+  ['WORK_STATE', 409],
 ])
 
 /** Converts an error to a reply. Unknown errors are logged but not sent, because they may contain secrets. */

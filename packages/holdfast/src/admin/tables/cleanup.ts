@@ -9,13 +9,13 @@ import { replicaExpiries } from '../../replication/replica/tables.ts'
 import type { Store } from '../../store/store.ts'
 import { abortExpiry } from '../../two-phase/tables.ts'
 import { windowExpiry } from '../../work/claim/rates.ts'
-import { sagaExpiry } from '../../work/runner/retention.ts'
+import { workExpiry } from '../../work/runner/retention.ts'
 import { auditExpiries } from '../api/actions/audit.ts'
 import { historyExpiry } from '../api/history.ts'
 
 const EXPIRIES = [
   recordExpiry,
-  sagaExpiry,
+  workExpiry,
   windowExpiry,
   attemptExpiry,
   memberExpiry,

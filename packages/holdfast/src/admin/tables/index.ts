@@ -17,7 +17,7 @@ import type { Migration } from '../../store/migrations/migration-sql.ts'
 import { placementTables } from '../../store/migrations/placement-tables.ts'
 import { twoPhaseTables } from '../../two-phase/tables.ts'
 import { startRequestTable } from '../../work/rows/start-request-table.ts'
-import { sagaTables } from '../../work/rows/tables.ts'
+import { workTables } from '../../work/rows/tables.ts'
 
 /** The tables of version 1, in creation order. Each part defines them in its own `tables.ts`. */
 const FIRST_TABLES = [
@@ -32,7 +32,7 @@ const FIRST_TABLES = [
   twoPhaseTables,
   lockTables,
   idTables,
-  sagaTables,
+  workTables,
   startRequestTable,
   replicaTables,
   replicaSumTables,

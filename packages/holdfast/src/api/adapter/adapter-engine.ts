@@ -165,7 +165,7 @@ export class AdapterEngine<Tx> implements Engine {
 
   /**
    * Limits the transactions of callbacks. One connection stays free, so that lease renewals do not wait behind a
-   * hundred sagas, and so that a callback can read outside its `tx`.
+   * hundred work items, and so that a callback can read outside its `tx`.
    */
   get #permits(): PrioritySemaphore | undefined {
     const pool = this.callbackPool

@@ -1,6 +1,6 @@
 /**
  * A transaction that the application's library opens, as a session of the store. Retries, time limits, the
- * saga journal and the inbox therefore work on it unchanged.
+ * work journal and the inbox therefore work on it unchanged.
  *
  * Libraries take a callback, but a session has `commit` and `rollback`. So the library's callback stays open
  * until the store has decided: it resolves for COMMIT, and rejects for ROLLBACK. session-states.ts has the states and

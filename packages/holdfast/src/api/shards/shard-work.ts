@@ -56,19 +56,21 @@ function hasBroker(work: DefinedWork | undefined): boolean {
 /** Returns the list for the worker of one store. */
 export function workOf(set: StoreSet, member: Member): WorkDefinition[] {
   const { internals, shard } = member
-  const sagas = new Set(shard.work.flatMap((one) => (one?.[WORK]?.schedule ? [] : one?.[WORK]?.saga)))
+  const definitions = new Set(
+    shard.work.flatMap((one) => (one?.[WORK]?.schedule ? [] : one?.[WORK]?.definition)),
+  )
   internals.wrapBroker = (broker) => brokerFor(set, member, broker)
   return shard.work.flatMap((definition) => {
     const work = definition?.[WORK]
     if (work === undefined || work.runsIn === 'every store') return definition
-    const { owner, consumer, saga, schedule, runsIn } = work
+    const { owner, consumer, definition: resolved, schedule, runsIn } = work
     if (consumer && hasBroker(work))
       return { [WORK]: { ...work, consumer: forOwnEvents(set, member, consumer, runsIn) } }
     if (internals.home === internals || (schedule === undefined && runsIn !== 'home')) return definition
-    // The application can also start the saga of a schedule, in any store.
-    if (saga === undefined || sagas.has(saga)) return []
-    sagas.add(saga)
-    return { [WORK]: { owner, saga } }
+    // The application can also start the job or saga of a schedule, in any store.
+    if (resolved === undefined || definitions.has(resolved)) return []
+    definitions.add(resolved)
+    return { [WORK]: { owner, definition: resolved } }
   })
 }
 

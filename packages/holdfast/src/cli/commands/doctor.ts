@@ -16,7 +16,7 @@ import { judgeReplicaSums } from '../doctor/replica-sums.ts'
 import { judgeSequences } from '../doctor/sequences.ts'
 import { judgeSqlite, readSqliteFacts } from '../doctor/sqlite-findings.ts'
 import { judgeUnattended } from '../doctor/unattended.ts'
-import { judgeSagas, readSagaFacts } from '../doctor/work.ts'
+import { judgeWork, readWorkFacts } from '../doctor/work.ts'
 import { withEveryStore } from '../every-store.ts'
 import { type OpenedStore, STORE_OPTIONS } from '../open-store.ts'
 import { wholeNumber } from '../whole-number.ts'
@@ -87,14 +87,14 @@ async function examine(opened: OpenedStore, plan: Plan): Promise<DoctorFinding[]
   const schema = [...(await judgeSchema(store)), ...(await judgeIdentity(opened))]
   const clock = [judgeClock(await measureClock(store)), ...(await findFutureRows(store))]
   const unattended = judgeUnattended(await readUnattended(store))
-  const sagas = judgeSagas(await readSagaFacts(store))
+  const work = judgeWork(await readWorkFacts(store))
   const sums = await judgeReplicaSums(store)
   if (opened.kind === 'sqlite') {
     return [
       ...schema,
       ...clock,
       ...unattended,
-      ...sagas,
+      ...work,
       ...sums,
       ...judgeSqlite(await readSqliteFacts(store, opened.path)),
     ]
@@ -112,7 +112,7 @@ async function examine(opened: OpenedStore, plan: Plan): Promise<DoctorFinding[]
     ...schema,
     ...clock,
     ...unattended,
-    ...sagas,
+    ...work,
     ...sums,
     ...(await judgePlacement(opened)),
     ...(await judgeSequences(store)),

@@ -13,8 +13,12 @@ export const eraseCommand: Command = {
     ...STORE_OPTIONS,
     'message-key': { type: 'string', value: 'KEY', summary: 'the finished events with this key' },
     topic: { type: 'string', value: 'NAME', summary: 'with --message-key: only in this topic' },
-    'saga-id': { type: 'string', value: 'ID', summary: 'this saga, with its children and messages' },
-    'saga-key': { type: 'string', value: 'KEY', summary: 'each saga whose option `key` returned this' },
+    'work-id': {
+      type: 'string',
+      value: 'ID',
+      summary: 'this job or other work, with its children and messages',
+    },
+    'work-key': { type: 'string', value: 'KEY', summary: 'all work whose option `key` returned this' },
     'once-scope': { type: 'string', value: 'SCOPE', summary: 'the results of `once` and `idempotent`' },
     'dry-run': DRY_RUN,
   },
@@ -27,12 +31,12 @@ export const eraseCommand: Command = {
   run(invocation) {
     const keys = {
       messageKey: textValue(invocation, 'message-key'),
-      sagaId: textValue(invocation, 'saga-id'),
-      sagaKey: textValue(invocation, 'saga-key'),
+      workId: textValue(invocation, 'work-id'),
+      workKey: textValue(invocation, 'work-key'),
       onceScope: textValue(invocation, 'once-scope'),
     }
     if (Object.values(keys).every((key) => key === undefined))
-      throw usageError('pass --message-key, --saga-id, --saga-key or --once-scope')
+      throw usageError('pass --message-key, --work-id, --work-key or --once-scope')
     return withAdmin(invocation, async (admin) => {
       const filter = { ...keys, topic: textValue(invocation, 'topic') }
       const { ids, skipped, warnings = [] } = await runAs(invocation, admin, { action: 'data.erase', filter })

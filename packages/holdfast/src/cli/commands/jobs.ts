@@ -1,12 +1,10 @@
-import { isHoldfastError } from '../../core/errors/errors.ts'
-import { CliError } from '../cli-error.ts'
-import { type Command, EXIT, listValue } from '../command.ts'
+import { type Command, listValue } from '../command.ts'
 import { STORE_OPTIONS } from '../open-store.ts'
 import { DRY_RUN } from '../with-admin.ts'
 import { bulkOptions } from '../work/filters.ts'
-import { actOnOneSaga, bulkCommand, listCommand, purgeSagas, showSaga } from '../work/shared-commands.ts'
+import { actOnOneItem, bulkCommand, listCommand, purgeWork, showItem } from '../work/shared-commands.ts'
 
-const commands: readonly Command[] = [
+export const jobCommands: readonly Command[] = [
   listCommand('job', [
     { line: 'holdfast jobs list --key customer-17', does: 'list the jobs of one key' },
     { line: 'holdfast jobs list --search ada@example.com', does: 'find the jobs that mention an address' },
@@ -20,12 +18,12 @@ const commands: readonly Command[] = [
     examples: [
       { line: 'holdfast jobs show mail-17', does: 'show the time, worker and error of each attempt' },
     ],
-    run: showSaga,
+    run: showItem,
   },
   bulkCommand('job', {
     name: 'jobs run',
     summary: 'end the delay of scheduled jobs',
-    request: () => ({ action: 'sagas.run' }),
+    request: () => ({ action: 'work.run' }),
     done: 'ended the delay of',
     examples: [{ line: 'holdfast jobs run --name remind --key customer-17', does: 'send a reminder now' }],
   }),
@@ -42,7 +40,7 @@ If its onFailure has committed a transaction, such as a refund, the retry is ref
       },
     },
     request: (invocation) => ({
-      action: 'sagas.retry',
+      action: 'work.retry',
       acceptRepeats: listValue(invocation, 'accept-repeat'),
     }),
     done: 'requested a retry of',
@@ -54,7 +52,7 @@ If its onFailure has committed a transaction, such as a refund, the retry is ref
   bulkCommand('job', {
     name: 'jobs cancel',
     summary: 'abort jobs, or keep them from beginning',
-    request: () => ({ action: 'sagas.cancel' }),
+    request: () => ({ action: 'work.cancel' }),
     done: 'requested the cancellation of',
     examples: [
       { line: 'holdfast jobs cancel --name remind --dry-run', does: 'list the jobs that would be cancelled' },
@@ -67,7 +65,7 @@ If its onFailure has committed a transaction, such as a refund, the retry is ref
     options: { ...STORE_OPTIONS, 'dry-run': DRY_RUN },
     examples: [{ line: 'holdfast jobs skip mail-17', does: 'continue after you have done the work by hand' }],
     run: (invocation) =>
-      actOnOneSaga(invocation, { action: 'sagas.skip' }, 'skipped the failed attempt', 'job'),
+      actOnOneItem(invocation, { action: 'work.skip' }, 'skipped the failed attempt', 'job'),
   },
   {
     name: 'jobs abandon',
@@ -75,7 +73,7 @@ If its onFailure has committed a transaction, such as a refund, the retry is ref
     positionals: ['ID'],
     options: { ...STORE_OPTIONS, 'dry-run': DRY_RUN },
     examples: [{ line: 'holdfast jobs abandon mail-17', does: 'end a job whose code no longer exists' }],
-    run: (invocation) => actOnOneSaga(invocation, { action: 'sagas.abandon' }, 'abandoned', 'job'),
+    run: (invocation) => actOnOneItem(invocation, { action: 'work.abandon' }, 'abandoned', 'job'),
   },
   {
     name: 'jobs purge',
@@ -88,21 +86,6 @@ If its onFailure has committed a transaction, such as a refund, the retry is ref
         does: 'delete only jobs that succeeded',
       },
     ],
-    run: (invocation) => purgeSagas(invocation, 'job'),
+    run: (invocation) => purgeWork(invocation, 'job'),
   },
 ]
-
-export const jobCommands = commands.map(
-  (command): Command => ({ ...command, run: (invocation) => command.run(invocation).catch(rethrowForJobs) }),
-)
-
-/** The engine calls everything a saga, and cannot know the type of an id that it does not find. */
-function rethrowForJobs(error: unknown): never {
-  if (!isHoldfastError(error, 'SAGA_NOT_FOUND')) throw error
-  throw new CliError(
-    error.code,
-    EXIT.problem,
-    `there is no job "${error.details.sagaId}"; check the id and the store`,
-    { cause: error },
-  )
-}

@@ -120,7 +120,7 @@ const findCommand: Command = {
           page.next === null || events.length >= 50 ? null : await admin.events({ key, after: page.next })
       }
       const text = [
-        ...found.sagas.flatMap(({ id, type, name, state, why }) => [
+        ...found.work.flatMap(({ id, type, name, state, why }) => [
           `${type} ${name}  ${id}  ${state}`,
           `  ${why}`,
         ]),

@@ -1,4 +1,4 @@
-import { findSagas } from '../../admin/api/actions/named-work.ts'
+import { findWork } from '../../admin/api/actions/named-work.ts'
 import { hasUnsafeInteger } from '../../core/text/large-integers.ts'
 import { checkUpgrade } from '../../work/operator/check-upgrade.ts'
 import { usageError } from '../cli-error.ts'
@@ -8,7 +8,7 @@ import { indentStoredText } from '../terminal-text.ts'
 import { runAs, withAdmin } from '../with-admin.ts'
 import { bulkOptions } from '../work/filters.ts'
 import { loadSagas } from '../work/load-module.ts'
-import { actOnOneSaga, bulkCommand, listCommand, purgeSagas, showSaga } from '../work/shared-commands.ts'
+import { actOnOneItem, bulkCommand, listCommand, purgeWork, showItem } from '../work/shared-commands.ts'
 
 const list = listCommand('saga', [
   { line: 'holdfast sagas list --store sqlite:shop.db', does: 'list the first 50 sagas' },
@@ -26,13 +26,13 @@ const showCommand: Command = {
       does: 'show steps, attempts, waits and compensations',
     },
   ],
-  run: showSaga,
+  run: showItem,
 }
 
 const run = bulkCommand('saga', {
   name: 'sagas run',
   summary: 'end the delay of scheduled sagas',
-  request: () => ({ action: 'sagas.run' }),
+  request: () => ({ action: 'work.run' }),
   done: 'ended the delay of',
   examples: [{ line: 'holdfast sagas run renewal-17', does: 'begin one saga now' }],
 })
@@ -52,7 +52,7 @@ const signalCommand: Command = {
     const [id = '', name = '', json] = invocation.positionals
     const payload = json === undefined ? undefined : parseJson(json)
     return withAdmin(invocation, async (admin, store) => {
-      await findSagas(store, [id])
+      await findWork(store, [id])
       const { ids } = await runAs(invocation, admin, {
         action: 'sagas.signal',
         filter: { ids: [id] },
@@ -72,7 +72,7 @@ const signalCommand: Command = {
 const cancel = bulkCommand('saga', {
   name: 'sagas cancel',
   summary: 'stop sagas and compensate their steps, unless they have begun their pivot',
-  request: () => ({ action: 'sagas.cancel' }),
+  request: () => ({ action: 'work.cancel' }),
   done: 'requested the cancellation of',
   examples: [
     { line: 'holdfast sagas cancel order-17', does: 'cancel one saga' },
@@ -103,7 +103,7 @@ The calls after one that runs again are dropped. If one of them has an effect, t
     'accept-repeat': ACCEPT_REPEAT,
   },
   request: (invocation) => ({
-    action: 'sagas.retry',
+    action: 'work.retry',
     from: textValue(invocation, 'from'),
     acceptRepeats: listValue(invocation, 'accept-repeat'),
   }),
@@ -141,9 +141,9 @@ To correct the result of a skipped step, skip it again.`,
     const text = textValue(invocation, 'result')
     const result = text === undefined ? undefined : parseJson(text)
     const [step, acceptRepeats] = [textValue(invocation, 'step'), listValue(invocation, 'accept-repeat')]
-    return actOnOneSaga(
+    return actOnOneItem(
       invocation,
-      { action: 'sagas.skip', step, result, acceptRepeats },
+      { action: 'work.skip', step, result, acceptRepeats },
       'skipped the failed call',
     )
   },
@@ -158,7 +158,7 @@ const compensateCommand: Command = {
   examples: [
     { line: 'holdfast sagas compensate order-17', does: 'reverse all steps that have a compensation' },
   ],
-  run: (invocation) => actOnOneSaga(invocation, { action: 'sagas.compensate' }, 'compensation requested'),
+  run: (invocation) => actOnOneItem(invocation, { action: 'work.compensate' }, 'compensation requested'),
 }
 
 const abandonCommand: Command = {
@@ -169,7 +169,7 @@ const abandonCommand: Command = {
   positionals: ['ID'],
   options: { ...STORE_OPTIONS, 'dry-run': NAME_EFFECTS },
   examples: [{ line: 'holdfast sagas abandon order-17 --dry-run', does: 'list the effects that would stay' }],
-  run: (invocation) => actOnOneSaga(invocation, { action: 'sagas.abandon' }, 'abandoned'),
+  run: (invocation) => actOnOneItem(invocation, { action: 'work.abandon' }, 'abandoned'),
 }
 
 const purgeCommand: Command = {
@@ -184,7 +184,7 @@ const purgeCommand: Command = {
       does: 'delete only sagas that succeeded',
     },
   ],
-  run: (invocation) => purgeSagas(invocation, 'saga'),
+  run: (invocation) => purgeWork(invocation, 'saga'),
 }
 
 const checkUpgradeCommand: Command = {
@@ -208,9 +208,9 @@ const checkUpgradeCommand: Command = {
   async run(invocation) {
     const path = textValue(invocation, 'module')
     if (path === undefined) throw usageError('--module FILE is missing')
-    const sagas = await loadSagas(path, textValue(invocation, 'shard'))
+    const definitions = await loadSagas(path, textValue(invocation, 'shard'))
     return withStore(invocation, async ({ store }) => {
-      const report = await checkUpgrade(store, sagas)
+      const report = await checkUpgrade(store, definitions)
       const text = [
         ...report.problems.flatMap((p) => [
           `${p.id} (${p.name}), ${p.state}`,

@@ -36,12 +36,12 @@ export const statusCommand: Command = {
     'max-stuck': {
       type: 'string',
       value: 'N',
-      summary: 'exit with 1 if more than N jobs and sagas are stuck or have no worker',
+      summary: 'exit with 1 if more than N jobs or other work items are stuck or have no worker',
     },
     'max-dead': {
       type: 'string',
       value: 'N',
-      summary: 'exit with 1 if more than N dead letters, stuck sagas and failed jobs gave up',
+      summary: 'exit with 1 if more than N dead letters and stuck or failed work items gave up',
     },
   },
   examples: [
@@ -114,7 +114,7 @@ function readBounds(invocation: Invocation): Bounds {
 export function exceededLimits(found: Status, { maxLagMs, maxDead, maxStuck }: Bounds): string[] {
   const lags = new Map<string, number>()
   for (const { subject, lagMs } of found.lags) lags.set(subject, Math.max(lagMs, lags.get(subject) ?? 0))
-  const { stuck, unheld, overdue } = found.sagas ?? { stuck: 0, unheld: 0, overdue: 0 }
+  const { stuck, unheld, overdue } = found.work ?? { stuck: 0, unheld: 0, overdue: 0 }
   const dead = found.gaveUp.reduce((sum, { count }) => sum + count.value, 0)
   return [
     ...[...lags]

@@ -1,6 +1,6 @@
 /** The commands that retry, pause and resume work, and that show what the workers do. */
 
-import { describeEntry, NOUNS } from '../../admin/api/model/kinds.ts'
+import { NOUNS } from '../../admin/api/model/kinds.ts'
 import type { ActionReport, ActionRequest, Admin, ConsumerFilter } from '../../admin/api/model.ts'
 import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
 import { printAge } from '../../core/text/print-age.ts'
@@ -13,13 +13,13 @@ import { changeCommand, DRY_RUN, describeChange, describeDetails, runAs, withAdm
 
 const retryCommand: Command = {
   name: 'retry',
-  summary: 'run again what gave up: dead letters, stuck sagas and failed jobs',
+  summary: 'run again what gave up: dead letters, and stuck or failed work',
   description:
-    '"holdfast status" lists what gave up, grouped by cause. A saga that ended with a business refusal is not retried.',
+    '"holdfast status" lists what gave up, grouped by cause. Work that ended with a business refusal is not retried.',
   options: {
     ...STORE_OPTIONS,
     cause: { type: 'string', value: 'ID', summary: 'only this cause, as "holdfast status" prints it' },
-    name: { type: 'string', value: 'NAME', summary: 'only this topic, or the jobs or sagas of this name' },
+    name: { type: 'string', value: 'NAME', summary: 'only this topic, or the work of this name' },
     all: { type: 'boolean', summary: 'select everything that gave up; required if you pass no filter' },
     'dry-run': DRY_RUN,
   },
@@ -34,21 +34,21 @@ const retryCommand: Command = {
     const filterBy = (field: string) =>
       all ? { all } : { ...(cause !== undefined && { cause }), ...(name !== undefined && { [field]: name }) }
     return withAdmin(invocation, async (admin) => {
-      // A name is that of a topic or of a saga, and rarely both.
+      // A name is that of a topic or of a kind of work, and rarely both.
       const unknown: ActionReport = { ids: [], skipped: [] }
       const run = (request: ActionRequest) =>
         runAs(invocation, admin, request).catch((error) =>
           isHoldfastError(error, 'NAME_UNKNOWN') ? unknown : Promise.reject(error),
         )
       const letters = await run({ action: 'dead-letters.retry', filter: filterBy('topic') })
-      const sagas = await run({ action: 'sagas.retry', filter: filterBy('name') })
-      if (letters === unknown && sagas === unknown)
-        throw new HoldfastError('NAME_UNKNOWN', { kind: 'topic or saga', name: String(name) })
-      const counts = { 'dead letter': letters.ids.length, [await nounOf(admin, sagas.ids)]: sagas.ids.length }
+      const work = await run({ action: 'work.retry', filter: filterBy('name') })
+      if (letters === unknown && work === unknown)
+        throw new HoldfastError('NAME_UNKNOWN', { kind: 'topic or kind of work', name: String(name) })
+      const counts = { 'dead letter': letters.ids.length, [await nounOf(admin, work.ids)]: work.ids.length }
       const lines = Object.entries(counts).flatMap(([noun, count]) =>
         count === 0 ? [] : describeChange(invocation, 'requested a retry of', count, noun),
       )
-      const skipped = [...letters.skipped, ...sagas.skipped]
+      const skipped = [...letters.skipped, ...work.skipped]
       return {
         exitCode: skipped.length > 0 ? EXIT.problem : EXIT.ok,
         text: [
@@ -57,13 +57,13 @@ const retryCommand: Command = {
                 `nothing was changed${skipped.length > 0 ? '' : ': nothing that matches is waiting for a retry'}`,
               ]
             : lines),
-          ...[letters, sagas].flatMap(describeDetails),
+          ...[letters, work].flatMap(describeDetails),
         ],
         data: {
           deadLetters: letters.ids.length,
-          sagas: sagas.ids.length,
+          work: work.ids.length,
           skipped,
-          warnings: sagas.warnings,
+          warnings: work.warnings,
           dryRun: hasFlag(invocation, 'dry-run'),
         },
       }
@@ -73,7 +73,7 @@ const retryCommand: Command = {
 
 /** Names the retried items after the types of the first 200. */
 async function nounOf(admin: Admin, ids: readonly string[]): Promise<string> {
-  const page = ids.length === 0 ? null : await admin.sagas({ filter: { ids: ids.slice(0, 200) }, limit: 200 })
+  const page = ids.length === 0 ? null : await admin.work({ filter: { ids: ids.slice(0, 200) }, limit: 200 })
   const [only, ...others] = new Set(page?.items.map(({ type }) => NOUNS[type]))
   return only === undefined || others.length > 0 ? 'item' : only
 }
@@ -87,7 +87,7 @@ function pausing(verb: 'pause' | 'resume', summary: string): Command {
     examples: [
       {
         line: `holdfast workers ${verb} tickets`,
-        does: `${verb} a consumer group, or the jobs or sagas of this name`,
+        does: `${verb} a consumer group, or the work of this name`,
       },
       {
         line: `holdfast workers ${verb} inbox/tickets/orders`,
@@ -96,7 +96,7 @@ function pausing(verb: 'pause' | 'resume', summary: string): Command {
     ],
     run(invocation) {
       const name = invocation.positionals[0] as string
-      const filter = /^(?:inbox|saga)\//.test(name) ? { ids: [name] } : { name }
+      const filter = /^(?:inbox|work)\//.test(name) ? { ids: [name] } : { name }
       return changeCommand(
         invocation,
         { action: `workers.${verb}`, filter },
@@ -225,10 +225,10 @@ const timeOf = (atMs: number | null | undefined): string =>
 const LIMIT = { limit: { type: 'string', value: 'N', summary: 'show the latest N; default 30' } } as const
 const HISTORY = {
   ...LIMIT,
-  name: { type: 'string', value: 'NAME', summary: 'only this job, saga or consumer' },
+  name: { type: 'string', value: 'NAME', summary: 'only this kind of work, or this consumer' },
 } as const
 const SCHEDULE_PAGE = {
-  name: { type: 'string', value: 'NAME', summary: 'only those that start this job or saga' },
+  name: { type: 'string', value: 'NAME', summary: 'only those that start this kind of work' },
   after: { type: 'string', value: 'SCHEDULE', summary: 'continue after this schedule' },
   limit: { type: 'string', value: 'N', summary: 'show at most N; default 100' },
 } as const
@@ -249,7 +249,7 @@ async function idOfKind(admin: Admin, name: string | undefined): Promise<string 
 export const workCommands: readonly Command[] = [
   retryCommand,
   listing(
-    { name: 'workers list', summary: 'list the consumers, and the kinds of jobs and sagas' },
+    { name: 'workers list', summary: 'list the consumers, and the kinds of work' },
     (admin) => admin.workers(),
     {
       id: ({ id, type, name, formerNames }) =>
@@ -260,8 +260,8 @@ export const workCommands: readonly Command[] = [
         pausedBy === null ? (processes > 0 ? 'running' : 'not running') : `paused by ${pausedBy}`,
     },
   ),
-  pausing('pause', 'stop a consumer, a job or a saga in all processes, after its work in flight'),
-  pausing('resume', 'continue a paused consumer, job or saga'),
+  pausing('pause', 'stop a consumer or a kind of work in all processes, after its work in flight'),
+  pausing('resume', 'continue a paused consumer or kind of work'),
   ...consumerCommands,
   listing(
     { name: 'schedules', summary: 'list the schedules with their last and next run', options: SCHEDULE_PAGE },
@@ -325,8 +325,8 @@ export const workCommands: readonly Command[] = [
     async (admin, invocation) => (await admin.audit({ limit: readLimit(invocation, 30) }))?.items,
     {
       when: ({ atMs }) => timeOf(atMs),
-      action: (entry) => describeEntry(entry).action,
-      details: (entry) => `${entry.totals.done} done by ${entry.actor}: ${describeEntry(entry).filter}`,
+      action: (entry) => entry.action,
+      details: (entry) => `${entry.totals.done} done by ${entry.actor}: ${entry.filter}`,
     },
   ),
 ]

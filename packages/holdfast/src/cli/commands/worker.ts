@@ -23,7 +23,7 @@ export const workerCommand: Command = {
     timeout: { type: 'string', value: 'AGE', summary: 'the time limit of --drain; default 30s' },
   },
   examples: [
-    { line: 'holdfast worker', does: 'run consumers, sagas and schedules' },
+    { line: 'holdfast worker', does: 'run jobs, consumers and all other work' },
     { line: 'holdfast worker --drain --timeout 5m', does: 'do the due work from a scheduled job' },
   ],
   async run(invocation) {

@@ -39,15 +39,15 @@ export const STORED_TIMES: Readonly<Record<string, StoredTimes>> = {
   two_phase_log: { key: ['name'], past: ['pruned_before_ms'] },
   two_phase_receipt: { key: ['id', 'participant'], past: ['begun_at_ms'] },
   two_phase_pruned: { key: ['log', 'participant'], past: ['before_ms'] },
-  saga: {
+  item: {
     key: ['id'],
     past: ['started_at_ms', 'claimed_at_ms', 'parked_at_ms', 'ended_at_ms', 'mismatched_at_ms'],
   },
-  saga_call: { key: ['incarnation', 'step'], past: ['began_at_ms', 'settled_at_ms', 'finished_at_ms'] },
-  saga_signal: { key: ['saga_id', 'name'], past: ['sent_at_ms'] },
-  saga_schedule: { key: ['name'], past: ['last_tick_ms', 'requested_at_ms'] },
-  saga_request: { key: ['request_id'], past: ['requested_at_ms'] },
-  saga_rate_window: { key: ['rate_key'], past: ['window_at_ms'] },
+  work_call: { key: ['incarnation', 'step'], past: ['began_at_ms', 'settled_at_ms', 'finished_at_ms'] },
+  work_signal: { key: ['work_id', 'name'], past: ['sent_at_ms'] },
+  work_schedule: { key: ['name'], past: ['last_tick_ms', 'requested_at_ms'] },
+  work_request: { key: ['request_id'], past: ['requested_at_ms'] },
+  work_rate_window: { key: ['rate_key'], past: ['window_at_ms'] },
   replica_record: { key: ['collection', 'record_key'], past: ['changed_at_ms'] },
   replica_member: {
     key: ['replica'],

@@ -19,7 +19,7 @@ import { sendThriftStep } from '../../participant/thrift/call-thrift-step.ts'
 import { missingHandler } from '../../participant/unanswered.ts'
 import type { Store } from '../../store/store.ts'
 import type { AttemptContext } from '../../work/attempts/single-attempt.ts'
-import type { AnySaga, SagaContext } from '../../work/definition/definition.ts'
+import type { ResolvedDefinition, SagaContext } from '../../work/definition/definition.ts'
 import type { SagaHooks } from '../../work/definition/hooks.ts'
 import { SERVICE_NAME } from './config.ts'
 import { endEventOf, resultsJson } from './end-event.ts'
@@ -89,7 +89,7 @@ export function defineDeclaredTransaction<Tx>(
   endpoints: ReadonlyMap<string, Endpoint>,
   otherStores: readonly Store[],
 ): WorkDefinition {
-  const { owner, saga } = hf.saga(
+  const { owner, definition } = hf.saga(
     'transaction',
     async (s, { steps }: Declared) => {
       const results: string[] = []
@@ -116,7 +116,7 @@ export function defineDeclaredTransaction<Tx>(
       return event && (async (tx) => void (await owner.outbox.publish(tx, event)))
     },
   }
-  return { [WORK]: { owner, saga: { ...(saga as AnySaga), hooks } } }
+  return { [WORK]: { owner, definition: { ...(definition as ResolvedDefinition), hooks } } }
 }
 
 function isJson(text: unknown): text is string {

@@ -7,20 +7,20 @@ import { parseJsonOr } from '../../core/validation/json.ts'
 import { firstLine } from '../../integrations/thrift-server/exceptions.ts'
 import { EncodedPayload, type OutboundMessage } from '../../messaging/outbox/message.ts'
 import { readRefusedStart } from '../../work/rows/refused-start.ts'
-import { type SagaEnd, type SagaRow, sagaIdentity } from '../../work/rows/rows.ts'
+import { type WorkEnd, type WorkRow, workIdentity } from '../../work/rows/rows.ts'
 import { MESSAGE_HEADERS, replyKey } from '../../work/saga/message-step.ts'
 
 /** Larger results are left out, because consumers would refuse the event. */
 const MAX_RESULTS_BYTES = 900_000
 
 /** The event's type is the final state. Returns undefined if the transaction has not asked for an event. */
-export function endEventOf({ id, incarnation, input }: SagaRow, end: SagaEnd): OutboundMessage | undefined {
+export function endEventOf({ id, incarnation, input }: WorkRow, end: WorkEnd): OutboundMessage | undefined {
   const topic = topicOf(input)
   if (topic === undefined) return undefined
   const data = end.state === 'completed' ? successJson(id, end) : failureJson(id, end)
   const payload = new EncodedPayload(`{"type":"${end.state}","data":${data}}`, 'publish')
   // The event has a copy of the results. An erasure of the saga finds it by this header.
-  const headers = { [MESSAGE_HEADERS.saga]: sagaIdentity(id, incarnation) }
+  const headers = { [MESSAGE_HEADERS.saga]: workIdentity(id, incarnation) }
   // The journal may send its commit twice. Consumers then recognize the id.
   return { id: randomUUID(), topic, key: replyKey(id), payload, headers }
 }
@@ -38,12 +38,12 @@ function topicOf(input: string | null): string | undefined {
   return isName('publishTo', publishTo, 100) === true ? publishTo : undefined
 }
 
-function successJson(id: string, { output }: SagaEnd): string {
+function successJson(id: string, { output }: WorkEnd): string {
   const results = resultsJson(decodeResult(output) as string[])
   return `{"id":${JSON.stringify(id)},"results":${Buffer.byteLength(results) > MAX_RESULTS_BYTES ? null : results}}`
 }
 
-function failureJson(id: string, end: SagaEnd): string {
+function failureJson(id: string, end: WorkEnd): string {
   const { message, step = null, reason = null, details = {} } = parseError(end.reason ?? '')
   return JSON.stringify({ id, message: firstLine(message).toWellFormed(), step, reason, details })
 }

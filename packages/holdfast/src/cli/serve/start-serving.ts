@@ -8,7 +8,7 @@ import { feistel } from '../../id/feistel.ts'
 import { serveThrift, type ThriftServer } from '../../integrations/thrift-server/index.ts'
 import { background } from '../../primitives/worker/background.ts'
 import { every } from '../../primitives/worker/every.ts'
-import type { AnySaga } from '../../work/definition/definition.ts'
+import type { ResolvedDefinition } from '../../work/definition/definition.ts'
 import { startRequested } from '../../work/start/start-requests.ts'
 import { parseLocksAddress } from '../locks/locks-address.ts'
 import { openLockEngine } from '../locks/open-locks.ts'
@@ -72,9 +72,9 @@ export async function startServing(
     others.map((other) => other.hf[INTERNALS].store),
   )
   const slots = endpoints.reduce((sum, [, { steps }]) => sum + steps.limit, SPARE_SLOTS)
-  const sagas = { concurrency: Math.min(slots, SLOTS_MAX) }
+  const concurrency = Math.min(slots, SLOTS_MAX)
   const databases = [
-    { name: 'store', hf, worker: hf.worker([transaction, ...deliveriesFrom(hf)], { ttlMs, sagas }) },
+    { name: 'store', hf, worker: hf.worker([transaction, ...deliveriesFrom(hf)], { ttlMs, concurrency }) },
     ...others.map((other) => {
       // A broker brings the events of all databases to the consumers of the store.
       const work = [defineStartsFrom(other.hf, transaction), ...(broker ? [] : deliveriesFrom(other.hf))]
@@ -89,7 +89,7 @@ export async function startServing(
   const server = await serveThrift(hf, {
     ...listen,
     tls,
-    sagas: [transaction],
+    work: [transaction],
     lockEngine: locks?.engine,
     ids,
   })
@@ -111,7 +111,7 @@ function defineStartsFrom(
     background({ name, clock: store.clock, log, drainTimeoutMs: 1_000 }, (life) =>
       every(life, { name: `start ${name}`, intervalMs: REQUEST_POLL_MS }, async (signal) => {
         life.started()
-        await startRequested(route, transaction.saga as AnySaga, signal)
+        await startRequested(route, transaction.definition as ResolvedDefinition, signal)
       }),
     )
   return { [WORK]: { owner, part: { name, create } } }

@@ -2,7 +2,7 @@ import stringWidth from 'string-width'
 import { describeLimits, describeTrend, lagsOf } from '../../admin/api/model/kinds.ts'
 import type { Count, KindView, Lag } from '../../admin/api/model.ts'
 import { printAge } from '../../core/text/print-age.ts'
-import { SAGA_STATES } from '../../work/rows/states.ts'
+import { WORK_STATES } from '../../work/rows/states.ts'
 import { alignColumns } from '../text-table.ts'
 
 const WIDTH = 80
@@ -17,7 +17,7 @@ interface Column {
 /** Prints a row for each kind. Empty columns are left out, and those that do not fit continue in a further table. */
 export function printKinds(kinds: readonly KindView[], lags: readonly Lag[]): string[] {
   if (kinds.length === 0) return []
-  const counts = SAGA_STATES.map(
+  const counts = WORK_STATES.map(
     (state): Column => ({ title: state, cell: (kind) => printCount(kind.counts[state]) }),
   )
   const others: Column[] = [

@@ -87,7 +87,7 @@ function printGaveUp(groups: Status['gaveUp'], store: string): string[] {
 }
 
 function printLag(
-  { name, subject, lagMs, why, sagaId }: Lag,
+  { name, subject, lagMs, why, workId }: Lag,
   kinds: Status['kinds'],
   store: string,
 ): string[] {
@@ -95,7 +95,7 @@ function printLag(
   return [
     `LAG: work of ${subject} has waited for ${printAge(lagMs)}`,
     `  ${truncateToLine(why, 300)}`,
-    ...(sagaId === null ? [] : [`  details: holdfast ${commands} show${store} ${sagaId}`]),
+    ...(workId === null ? [] : [`  details: holdfast ${commands} show${store} ${workId}`]),
   ]
 }
 
@@ -117,16 +117,16 @@ function warningsOf(status: Status): string[] {
   ]
 }
 
-function printStepTimes({ kinds, sagas }: Status): string[] {
-  const stepMs = kinds.some(({ type }) => type === 'saga') && sagas?.stepMs
+function printStepTimes({ kinds, work }: Status): string[] {
+  const stepMs = kinds.some(({ type }) => type === 'saga') && work?.stepMs
   return stepMs
     ? [`a step of a saga takes ${printAge(stepMs.p50)} (95th percentile: ${printAge(stepMs.p95)})`]
     : []
 }
 
 /** Returns warnings about jobs and sagas that no runner handles. */
-function runnerWarnings({ sagas, kinds }: Status): string[] {
-  return (sagas?.withoutWorker ?? []).map((name) => {
+function runnerWarnings({ work, kinds }: Status): string[] {
+  return (work?.withoutWorker ?? []).map((name) => {
     const { type = 'saga', processes = 0 } = kindNamed(kinds, name) ?? {}
     return processes === 0
       ? `no worker runs the ${type} "${name}": start a worker that has it in its list`

@@ -1,11 +1,11 @@
-import { findSagas } from '../../admin/api/actions/named-work.ts'
+import { findWork } from '../../admin/api/actions/named-work.ts'
 import { STATES_OF_ACTION } from '../../admin/api/actions/targets.ts'
 import type { ActionRequest } from '../../admin/api/model/actions.ts'
-import type { SagaAction, SagaSelection } from '../../admin/api/model/work-items.ts'
+import type { WorkAction, WorkSelection } from '../../admin/api/model/work-items.ts'
 import type { Admin } from '../../admin/api/model.ts'
 import { HoldfastError } from '../../core/errors/errors.ts'
 import type { Store } from '../../store/store.ts'
-import { SAGA_STATES, type SagaState } from '../../work/rows/states.ts'
+import { WORK_STATES, type WorkState } from '../../work/rows/states.ts'
 import { parseAge } from '../age.ts'
 import { usageError } from '../cli-error.ts'
 import { hasFlag, type Invocation, type OptionSpec, textValue } from '../command.ts'
@@ -19,7 +19,7 @@ export function filterOptions(noun: Noun): Readonly<Record<string, OptionSpec>> 
   return {
     name: { type: 'string', value: 'NAME', summary: `filter by ${noun} name` },
     key: { type: 'string', value: 'KEY', summary: 'filter by the key, unique key or debounce key' },
-    state: { type: 'string', value: 'STATE', summary: `filter by state: ${SAGA_STATES.join(', ')}` },
+    state: { type: 'string', value: 'STATE', summary: `filter by state: ${WORK_STATES.join(', ')}` },
     cause: {
       type: 'string',
       value: 'ID',
@@ -42,47 +42,47 @@ export function bulkOptions(noun: Noun): Readonly<Record<string, OptionSpec>> {
   }
 }
 
-/** Applies the action to the selected sagas. */
-export function changeSagas(
+/** Applies the action to the selected items. */
+export function changeWork(
   invocation: Invocation,
   admin: Admin,
-  request: SagaCommand,
-  filter: SagaSelection,
+  request: WorkCommand,
+  filter: WorkSelection,
 ) {
   const selected = Object.keys(filter).length === 0 ? { all: true } : filter
   return runAs(invocation, admin, { ...request, filter: selected } as ActionRequest)
 }
 
 /** A request without its filter. */
-export interface SagaCommand {
-  readonly action: SagaAction
+export interface WorkCommand {
+  readonly action: WorkAction
   readonly [value: string]: unknown
 }
 
 /**
- * Checks the sagas that the user selected by id.
- * @throws SAGA_NOT_FOUND if a saga does not exist
- * @throws SAGA_STATE if a saga's state does not allow the action
+ * Checks the items that the user selected by id.
+ * @throws WORK_NOT_FOUND if an item does not exist
+ * @throws WORK_STATE if an item's state does not allow the action
  */
 export async function checkSelectedIds(
   store: Store,
-  action: SagaAction,
-  { ids }: SagaSelection,
+  action: WorkAction,
+  { ids }: WorkSelection,
   noun: Noun,
 ): Promise<void> {
   if (ids === undefined) return
   const states = STATES_OF_ACTION[action]
-  for (const { id, state } of await findSagas(store, ids)) {
+  for (const { id, state } of await findWork(store, ids)) {
     if (!states.includes(state))
-      throw new HoldfastError('SAGA_STATE', {
+      throw new HoldfastError('WORK_STATE', {
         reason: `${noun} "${id}" is ${state}, not ${states.join(' or ')}`,
       })
   }
 }
 
 /** Reads the filter of a bulk command. Requires either a filter or --all, to prevent accidents. */
-export function readBulkFilter(invocation: Invocation, noun: Noun): SagaSelection {
-  const filter = readSagaFilter(invocation, noun)
+export function readBulkFilter(invocation: Invocation, noun: Noun): WorkSelection {
+  const filter = readWorkFilter(invocation, noun)
   const isEmpty = Object.keys(filter).every((field) => field === 'types')
   const all = hasFlag(invocation, 'all')
   if (isEmpty && !all)
@@ -91,14 +91,14 @@ export function readBulkFilter(invocation: Invocation, noun: Noun): SagaSelectio
   return filter
 }
 
-export function readSagaFilter(invocation: Invocation, noun: Noun): SagaSelection {
+export function readWorkFilter(invocation: Invocation, noun: Noun): WorkSelection {
   const name = textValue(invocation, 'name')
   const key = textValue(invocation, 'key')
   const state = textValue(invocation, 'state')
   const cause = textValue(invocation, 'cause')
   const olderThan = textValue(invocation, 'older-than')
-  if (state !== undefined && !SAGA_STATES.includes(state as SagaState))
-    throw usageError(`--state must be one of ${SAGA_STATES.join(', ')}, got "${state}"`)
+  if (state !== undefined && !WORK_STATES.includes(state as WorkState))
+    throw usageError(`--state must be one of ${WORK_STATES.join(', ')}, got "${state}"`)
   return {
     ...(invocation.positionals.length > 0
       ? { ids: invocation.positionals }
@@ -106,7 +106,7 @@ export function readSagaFilter(invocation: Invocation, noun: Noun): SagaSelectio
     ...(name !== undefined && { name }),
     ...(key !== undefined && { key }),
     ...(cause !== undefined && { cause }),
-    ...(state !== undefined && { state: state as SagaState }),
+    ...(state !== undefined && { state: state as WorkState }),
     ...(olderThan !== undefined && { olderThanMs: parseAge('older-than', olderThan) }),
   }
 }

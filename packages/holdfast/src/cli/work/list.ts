@@ -1,13 +1,13 @@
-import type { ListedSaga, SagaGroup } from '../../admin/api/model/work-items.ts'
+import type { ListedWork, WorkGroup } from '../../admin/api/model/work-items.ts'
 import { plural } from '../../core/text/plural.ts'
 import { printAge } from '../../core/text/print-age.ts'
-import { hasEnded, SAGA_STATES } from '../../work/rows/states.ts'
+import { hasEnded, WORK_STATES } from '../../work/rows/states.ts'
 import { truncateToLine } from './one-line.ts'
 
-/** Prints what tells the items apart. A line explains the state only if something is wrong, or if a saga waits. */
-export function printSagaList(sagas: readonly ListedSaga[], nowMs: number): string[] {
-  return sagas.flatMap(
-    ({ id, name, state, key, attempts, durationMs, startedAtMs, dueAtMs, inputStart, ...saga }) => {
+/** Prints what tells the items apart. A line explains the state only if something is wrong, or if an item waits. */
+export function printWorkList(work: readonly ListedWork[], nowMs: number): string[] {
+  return work.flatMap(
+    ({ id, name, state, key, attempts, durationMs, startedAtMs, dueAtMs, inputStart, ...item }) => {
       const facts = [
         key !== null && `key ${key}`,
         attempts > 0 && plural(attempts, 'attempt'),
@@ -15,7 +15,7 @@ export function printSagaList(sagas: readonly ListedSaga[], nowMs: number): stri
         dueAtMs !== null && dueAtMs > nowMs && `next in ${printAge(dueAtMs - nowMs)}`,
         inputStart?.text != null && `input ${inputStart.text}`,
       ].filter(Boolean)
-      const reason = saga.problem ?? (state === 'waiting' ? saga.why : null)
+      const reason = item.problem ?? (state === 'waiting' ? item.why : null)
       return [
         `${id}  ${name}  ${state}  ${printAge(Math.max(0, nowMs - startedAtMs))}`,
         ...(facts.length === 0 ? [] : [`  ${truncateToLine(facts.join(', '), 78)}`]),
@@ -26,8 +26,8 @@ export function printSagaList(sagas: readonly ListedSaga[], nowMs: number): stri
 }
 
 /** Returns one line with the number of items per state, and the age of the oldest unfinished one. */
-export function printSagaCounts(groups: readonly SagaGroup[], noun: string): string {
-  const counts = SAGA_STATES.flatMap((state) => {
+export function printWorkCounts(groups: readonly WorkGroup[], noun: string): string {
+  const counts = WORK_STATES.flatMap((state) => {
     const n = groups.reduce((sum, group) => sum + (group.state === state ? group.count.value : 0), 0)
     return n === 0 ? [] : [`${n} ${state}`]
   })

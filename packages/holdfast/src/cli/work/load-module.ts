@@ -1,7 +1,7 @@
 import { WORK } from '../../api/internals.ts'
 import type { StoreSet } from '../../api/shards/store-set.ts'
 import { SHARDS } from '../../core/validation/private-keys.ts'
-import type { AnySaga } from '../../work/definition/definition.ts'
+import type { ResolvedDefinition } from '../../work/definition/definition.ts'
 import { usageError } from '../cli-error.ts'
 import { importModule } from '../loader/import-module.ts'
 
@@ -9,16 +9,16 @@ import { importModule } from '../loader/import-module.ts'
  * Returns the sagas that a user's module exports. For a result of `createShards` or its worker, these are the sagas
  * of the store `shard`, or else of the home store. Throws if the module cannot be imported or has no sagas.
  */
-export async function loadSagas(path: string, shard: string | undefined): Promise<AnySaga[]> {
+export async function loadSagas(path: string, shard: string | undefined): Promise<ResolvedDefinition[]> {
   const values = exportsOf(await importModule(path))
   const set: StoreSet | undefined = values.find((value) => value?.[SHARDS]?.members)?.[SHARDS]
   if (set !== undefined) {
     const { home } = await set.open()
     values.push(...set.named('--shard', shard ?? home).shard.work)
   }
-  const sagas: AnySaga[] = values.flatMap((value) => value?.[WORK]?.saga ?? [])
-  if (sagas.length === 0) throw usageError(`${path} exports no saga`)
-  return [...new Map(sagas.map((saga) => [saga.name, saga])).values()]
+  const definitions: ResolvedDefinition[] = values.flatMap((value) => value?.[WORK]?.item ?? [])
+  if (definitions.length === 0) throw usageError(`${path} exports no saga`)
+  return [...new Map(definitions.map((definition) => [definition.name, definition])).values()]
 }
 
 // biome-ignore lint/suspicious/noExplicitAny: a user's module can export anything

@@ -1,10 +1,10 @@
 /** The parts that `holdfast jobs` and `holdfast sagas` share. */
 
 import type { ActionRequest } from '../../admin/api/model/actions.ts'
-import type { SagaSelection } from '../../admin/api/model/work-items.ts'
+import type { WorkSelection } from '../../admin/api/model/work-items.ts'
 import { type BoundedReader, exactReader } from '../../admin/api/paging/reader.ts'
-import { readSagaDetails } from '../../admin/api/queries/work-details.ts'
-import { countSagas, listSagas, listSagasById, searchAllSagas } from '../../admin/api/queries/work-list.ts'
+import { readWorkDetails } from '../../admin/api/queries/work-details.ts'
+import { countWork, listWork, listWorkById, searchAllWork } from '../../admin/api/queries/work-list.ts'
 import { HoldfastError } from '../../core/errors/errors.ts'
 import { printable } from '../../core/text/printable.ts'
 import { actorOf } from '../actor.ts'
@@ -16,16 +16,16 @@ import { readLimit } from '../whole-number.ts'
 import { describeChange, describeDetails, runAs, withAdmin } from '../with-admin.ts'
 import {
   bulkOptions,
-  changeSagas,
+  changeWork,
   checkSelectedIds,
   filterOptions,
   type Noun,
   readBulkFilter,
-  readSagaFilter,
-  type SagaCommand,
+  readWorkFilter,
+  type WorkCommand,
 } from './filters.ts'
-import { printSagaCounts, printSagaList } from './list.ts'
-import { printSagaTimeline } from './timeline.ts'
+import { printWorkCounts, printWorkList } from './list.ts'
+import { printWorkTimeline } from './timeline.ts'
 
 export function listCommand(noun: Noun, examples: Command['examples']): Command {
   return {
@@ -43,57 +43,57 @@ export function listCommand(noun: Noun, examples: Command['examples']): Command 
     },
     examples,
     run(invocation) {
-      const filter = readSagaFilter(invocation, noun)
+      const filter = readWorkFilter(invocation, noun)
       const search = textValue(invocation, 'search')
       if (search === '') throw usageError('--search needs a text')
       const limit = readLimit(invocation, 50)
       return withStore(invocation, async ({ store }) => {
         const reader = await exactReader(store)
-        const { sagas, groups, note } = await (search === undefined ? readList : readMatches)(
+        const { work, groups, note } = await (search === undefined ? readList : readMatches)(
           reader,
           { ...filter, ...(search && { search }) },
           limit,
         )
-        const head = [printSagaCounts(groups, noun), ...(note === null ? [] : [note])]
+        const head = [printWorkCounts(groups, noun), ...(note === null ? [] : [note])]
         return {
           exitCode: EXIT.ok,
-          text: sagas.length === 0 ? head : [...head, '', ...printSagaList(sagas, reader.nowMs)],
-          data: { [`${noun}s`]: sagas, groups, ...(note !== null && { note }) },
+          text: work.length === 0 ? head : [...head, '', ...printWorkList(work, reader.nowMs)],
+          data: { [`${noun}s`]: work, groups, ...(note !== null && { note }) },
         }
       })
     },
   }
 }
 
-async function readList(reader: BoundedReader, filter: SagaSelection, limit: number) {
+async function readList(reader: BoundedReader, filter: WorkSelection, limit: number) {
   return {
-    sagas: await listSagas(reader, filter, limit),
-    groups: await countSagas(reader, filter),
+    work: await listWork(reader, filter, limit),
+    groups: await countWork(reader, filter),
     note: null,
   }
 }
 
-async function readMatches(reader: BoundedReader, filter: SagaSelection, limit: number) {
-  const { ids, note } = await searchAllSagas(reader, filter)
+async function readMatches(reader: BoundedReader, filter: WorkSelection, limit: number) {
+  const { ids, note } = await searchAllWork(reader, filter)
   const shown = ids.slice(0, limit).map((id) => ({ id }))
-  return { sagas: await listSagasById(reader, shown), groups: await countSagas(reader, { ids }), note }
+  return { work: await listWorkById(reader, shown), groups: await countWork(reader, { ids }), note }
 }
 
-export function showSaga(invocation: Invocation): Promise<Report> {
+export function showItem(invocation: Invocation): Promise<Report> {
   return withStore(invocation, async ({ store }) => {
-    const sagaId = invocation.positionals[0] as string
-    const saga = await readSagaDetails(await exactReader(store), sagaId)
-    if (saga === null) throw new HoldfastError('SAGA_NOT_FOUND', { sagaId })
-    const text = [...printSagaTimeline(saga), ...(saga.error ? ['', ...printCauses(saga.error)] : [])]
-    return { exitCode: EXIT.ok, text, data: saga }
+    const id = invocation.positionals[0] as string
+    const item = await readWorkDetails(await exactReader(store), id)
+    if (item === null) throw new HoldfastError('WORK_NOT_FOUND', { id })
+    const text = [...printWorkTimeline(item), ...(item.error ? ['', ...printCauses(item.error)] : [])]
+    return { exitCode: EXIT.ok, text, data: item }
   })
 }
 
-export function purgeSagas(invocation: Invocation, noun: Noun): Promise<Report> {
+export function purgeWork(invocation: Invocation, noun: Noun): Promise<Report> {
   const filter = readBulkFilter(invocation, noun)
   return withAdmin(invocation, async (admin) => {
     const dryRun = hasFlag(invocation, 'dry-run')
-    const { ids, unlisted = 0 } = await changeSagas(invocation, admin, { action: 'sagas.purge' }, filter)
+    const { ids, unlisted = 0 } = await changeWork(invocation, admin, { action: 'work.purge' }, filter)
     const count = ids.length + unlisted
     return {
       exitCode: EXIT.ok,
@@ -103,9 +103,9 @@ export function purgeSagas(invocation: Invocation, noun: Noun): Promise<Report> 
   })
 }
 
-export function actOnOneSaga(
+export function actOnOneItem(
   invocation: Invocation,
-  request: SagaCommand,
+  request: WorkCommand,
   done: string,
   noun: Noun = 'saga',
 ): Promise<Report> {
@@ -121,7 +121,7 @@ export function actOnOneSaga(
       dryRun: true,
     })
     if (refused !== undefined)
-      throw new HoldfastError('SAGA_STATE', { reason: `${noun} "${id}" ${refused.reason}` })
+      throw new HoldfastError('WORK_STATE', { reason: `${noun} "${id}" ${refused.reason}` })
     if (hasFlag(invocation, 'dry-run'))
       return {
         exitCode: EXIT.ok,
@@ -131,7 +131,7 @@ export function actOnOneSaga(
     for (const warning of warnings) invocation.io.err(`${printable(warning)}\n`)
     const { ids, skipped } = await runAs(invocation, admin, { ...request, filter } as ActionRequest)
     if (ids.length === 0)
-      throw new HoldfastError('SAGA_STATE', {
+      throw new HoldfastError('WORK_STATE', {
         reason: skipped[0]?.reason ?? `${noun} "${id}" has changed meanwhile`,
       })
     return { exitCode: EXIT.ok, text: [`${id}: ${done}`], data: { id } }
@@ -148,7 +148,7 @@ export function bulkCommand(
   }: Pick<Command, 'name' | 'summary' | 'description' | 'examples'> & {
     readonly options?: Command['options']
     readonly done: string
-    request(invocation: Invocation): SagaCommand
+    request(invocation: Invocation): WorkCommand
   },
 ): Command {
   return {
@@ -160,7 +160,7 @@ export function bulkCommand(
       const dryRun = hasFlag(invocation, 'dry-run')
       return withAdmin(invocation, async (admin, store) => {
         await checkSelectedIds(store, request(invocation).action, filter, noun)
-        const report = await changeSagas(invocation, admin, request(invocation), filter)
+        const report = await changeWork(invocation, admin, request(invocation), filter)
         const { ids, skipped, warnings } = report
         const sample = dryRun && ids.length > 0 ? `: ${ids.slice(0, 20).join(', ')}` : ''
         const text = [describeChange(invocation, done, ids.length, noun) + sample, ...describeDetails(report)]

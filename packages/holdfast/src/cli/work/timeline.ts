@@ -1,4 +1,4 @@
-import type { AttemptView, SagaDetailsView, TimelineEntry } from '../../admin/api/model/work-items.ts'
+import type { AttemptView, TimelineEntry, WorkDetailsView } from '../../admin/api/model/work-items.ts'
 import { plural } from '../../core/text/plural.ts'
 import { printAge } from '../../core/text/print-age.ts'
 import { alignColumns } from '../text-table.ts'
@@ -16,37 +16,37 @@ const MARKS: Readonly<Record<string, string>> = {
   compensate: '↩',
 }
 
-/** Formats a saga as a summary followed by one line per call. Times are relative to the saga's start. */
-export function printSagaTimeline(saga: SagaDetailsView): string[] {
-  const { state } = saga
+/** Formats an item as a summary followed by one line per call. Times are relative to the item's start. */
+export function printWorkTimeline(item: WorkDetailsView): string[] {
+  const { state } = item
   const head = alignColumns([
-    [saga.type, saga.name],
-    ['id', saga.id],
-    ...(saga.key === null ? [] : [['key', saga.key]]),
-    ['state', `${state}${saga.cancelRequested && saga.endedAtMs === null ? ' (cancel requested)' : ''}`],
-    [saga.type === 'saga' ? 'started' : 'created', new Date(saga.startedAtMs).toISOString()],
-    ...(saga.endedAtMs === null ? [] : [['ended', `${new Date(saga.endedAtMs).toISOString()}`]]),
-    ...(saga.parentId === null ? [] : [['child of', saga.parentId]]),
-    ['input', truncateToLine(saga.input?.text ?? '-', 70)],
-    ...(saga.output === null ? [] : [['output', truncateToLine(saga.output.text ?? '-', 70)]]),
-    ['why', saga.why],
+    [item.type, item.name],
+    ['id', item.id],
+    ...(item.key === null ? [] : [['key', item.key]]),
+    ['state', `${state}${item.cancelRequested && item.endedAtMs === null ? ' (cancel requested)' : ''}`],
+    [item.type === 'saga' ? 'started' : 'created', new Date(item.startedAtMs).toISOString()],
+    ...(item.endedAtMs === null ? [] : [['ended', `${new Date(item.endedAtMs).toISOString()}`]]),
+    ...(item.parentId === null ? [] : [['child of', item.parentId]]),
+    ['input', truncateToLine(item.input?.text ?? '-', 70)],
+    ...(item.output === null ? [] : [['output', truncateToLine(item.output.text ?? '-', 70)]]),
+    ['why', item.why],
   ])
-  const isSaga = saga.type === 'saga'
+  const isSaga = item.type === 'saga'
   // The attempts of a job are its only call.
-  const entries = saga.timeline.filter(
+  const entries = item.timeline.filter(
     ({ kind }) => isSaga || kind === 'job-transaction' || kind === 'compensate',
   )
   const lines = entries.map((row) => [
-    `+${printAge(Math.max(0, row.beganAtMs - saga.startedAtMs))}`,
+    `+${printAge(Math.max(0, row.beganAtMs - item.startedAtMs))}`,
     markOf(row),
     `${'  '.repeat(Math.max(0, row.step.split('/').length - 1))}${describeCall(row, isSaga)}`,
   ])
-  const unread = saga.endedAtMs === null ? 'not received yet' : 'never received'
-  const waiting = saga.signals
+  const unread = item.endedAtMs === null ? 'not received yet' : 'never received'
+  const waiting = item.signals
     .filter((s) => !s.received)
     .map((s) => (s.refusal ? `set aside: signal "${s.name}": ${s.refusal}` : `${unread}: signal "${s.name}"`))
   const story = [
-    ...saga.latestAttempts.flatMap((attempt) => printAttempt(attempt, saga.nowMs)),
+    ...item.latestAttempts.flatMap((attempt) => printAttempt(attempt, item.nowMs)),
     ...alignColumns(lines, [0]),
   ]
   return [

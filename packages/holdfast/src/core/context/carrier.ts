@@ -1,6 +1,6 @@
 import { encodeJson } from '../validation/json.ts'
 
-/** Carries a tenant or a trace from the code that publishes a message or starts a saga to its callbacks. */
+/** Carries a tenant or a trace from the code that publishes a message or starts a work item to its callbacks. */
 export interface ContextCarrier<Value = unknown> {
   /**
    * Returns the value to store, as plain JSON of at most 4,096 bytes, or undefined for none. Runs in the
@@ -9,7 +9,7 @@ export interface ContextCarrier<Value = unknown> {
   capture(): Value | undefined
   /**
    * Calls `run` in a context with `value`, and returns its result. Runs around each attempt of a handler or
-   * step, before its transaction begins, and around the code of a saga. Is not called if no value was stored.
+   * step, before its transaction begins, and around the code of a work item. Is not called if no value was stored.
    */
   restore(value: Value, run: () => Promise<unknown>): unknown
 }

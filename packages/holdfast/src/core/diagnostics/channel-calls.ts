@@ -48,10 +48,12 @@ export interface ChannelCalls {
     /** The attempt number, starting at 1. Undefined if the application calls `consumer.handle` directly. */
     readonly attempt: number | undefined
   }
-  'holdfast:saga:step': Call & {
-    /** The name of the saga's definition. */
-    readonly saga: string
+  'holdfast:work:attempt': Call & {
+    readonly type: 'job' | 'saga' | 'schedule'
+    /** The name of the definition. */
+    readonly name: string
     readonly id: string
+    /** The name of a saga's step, or else `run`. */
     readonly step: string
     readonly phase: 'do' | 'compensate' | 'try' | 'confirm' | 'cancel'
     readonly attempt: number

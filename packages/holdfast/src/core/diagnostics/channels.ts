@@ -99,7 +99,7 @@ export const channels = {
   publish: new Tracing('holdfast:publish'),
   relay: new Tracing('holdfast:relay'),
   handle: new Tracing('holdfast:handle'),
-  sagaStep: new Tracing('holdfast:saga:step'),
+  workAttempt: new Tracing('holdfast:work:attempt'),
   lock: new Tracing('holdfast:lock'),
   twoPhase: new Tracing('holdfast:two-phase'),
   fence: new Tracing('holdfast:fence'),

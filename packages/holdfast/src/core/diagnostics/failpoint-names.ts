@@ -66,28 +66,28 @@ export const failpointNames: readonly string[] = [
   'store-queue.sweep.deleted',
   // After a group's new NATS consumer is created, while the old consumer still exists.
   'nats.subscribe.created',
-  // After due sagas are picked, before the same transaction claims them.
-  'saga.picked',
-  // After sagas are claimed, before they run.
-  'saga.claimed',
-  // After signals and cancellations for sagas in memory are read, before they are marked as read.
-  'saga.events',
-  // After a runner acquires a partition, before it releases the sagas that the previous runner claimed.
-  'saga.takeover',
+  // After due work items are picked, before the same transaction claims them.
+  'work.picked',
+  // After work items are claimed, before they run.
+  'work.claimed',
+  // After signals and cancellations for work items in memory are read, before they are marked as read.
+  'work.events',
+  // After a runner acquires a partition, before it releases the work items that the previous runner claimed.
+  'work.takeover',
   // Before a step runs.
-  'saga.step.before',
+  'work.step.before',
   // After a step has run, before its result is recorded.
-  'saga.step.after',
+  'work.step.after',
   // After a step's result is passed to the journal; the result may not be committed yet.
-  'saga.step.recorded',
+  'work.step.recorded',
   // Before a batch of journal entries commits.
-  'saga.journal.before',
-  // After that batch commits, before its sagas continue.
-  'saga.journal.after',
-  // After a saga decides to compensate, before the first compensation runs.
-  'saga.turn',
+  'work.journal.before',
+  // After that batch commits, before its work items continue.
+  'work.journal.after',
+  // After a work item decides to compensate, before the first compensation runs.
+  'work.turn',
   // After a step is compensated.
-  'saga.compensated',
+  'work.compensated',
   // After the call's transaction begins, before its barrier rows are inserted.
   'participant.begun',
   // After the barrier rows are inserted, before the work starts.

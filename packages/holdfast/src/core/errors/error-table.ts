@@ -68,7 +68,7 @@ const generalErrors = {
     message: (d: { readonly kind: string; readonly name: string }) =>
       `nothing was changed: this store knows no ${d.kind} named "${d.name}"`,
     cause:
-      "An operator's action names a consumer, a saga, a schedule or a topic that this store does not know.",
+      "An operator's action names a consumer, a kind of work, a schedule or a topic that this store does not know.",
     remedy:
       'Check the spelling and the store. `holdfast workers list` and `holdfast schedules` show the names.',
   },
@@ -203,7 +203,7 @@ const storeErrors = {
       'the callback has sent its own COMMIT or ROLLBACK, so some of its writes may have committed',
     cause: 'A callback ended its transaction with SQL that the database library hides from Holdfast.',
     remedy:
-      'Remove the statement, and check the rows before you retry. An unfinished event becomes a dead letter, and a saga stuck.',
+      'Remove the statement, and check the rows before you retry. An unfinished event becomes a dead letter, and unfinished work stuck.',
   },
   TRANSACTION_STATE: {
     outcome: 'not-applied',
@@ -402,7 +402,7 @@ const messageErrors = {
     message: (d: { readonly deadlineMs: number; readonly state: string }) =>
       `the worker was not idle within ${d.deadlineMs} ms: ${d.state}`,
     cause: '`advance` reached its deadline while work was still due.',
-    remedy: 'Look for a handler or saga that keeps failing or never ends.',
+    remedy: 'Look for a handler or other work that keeps failing or never ends.',
   },
   ROUTE_CHANGED: {
     outcome: 'not-applied',
@@ -643,44 +643,47 @@ const causalityErrors = {
   },
 } as const satisfies Record<string, ErrorKind>
 
-interface OfSaga {
-  /** The id of the saga or job. */
-  readonly sagaId: string
-  readonly isJob?: boolean | undefined
+interface OfWork {
+  readonly id: string
+  /** What the work item is. A run of the function of `hf.cron` is a `schedule`. */
+  readonly type: 'job' | 'saga' | 'schedule'
 }
 
-const nounOf = ({ isJob }: OfSaga): string => (isJob ? 'job' : 'saga')
-
-const sagaErrors = {
-  SAGA_FAILED: {
+const workErrors = {
+  WORK_FAILED: {
     outcome: 'not-applied',
-    message: (d: OfSaga & { readonly error: ErrorRecord }) =>
-      `${nounOf(d)} "${d.sagaId}" failed: ${d.error.headline}`,
-    cause: 'The saga function threw `error` or timed out, and its completed steps were compensated.',
-    remedy: 'Fix the cause, then run `holdfast sagas retry`.',
+    message: (d: OfWork & { readonly error: ErrorRecord }) =>
+      `${d.type} "${d.id}" failed: ${d.error.headline}`,
+    cause:
+      'A job has given up with `error`. Its attempts may have had effects, so the outcome is `unknown`. ' +
+      'Or the function of a saga threw `error` or timed out, and its completed steps were compensated.',
+    remedy: 'Fix the cause. `holdfast status` then shows how to retry the work.',
   },
-  SAGA_CANCELLED: {
+  WORK_CANCELLED: {
     outcome: 'not-applied',
-    message: (d: OfSaga & { readonly reason: string }) =>
-      d.reason.startsWith(`${nounOf(d)} "`) ? d.reason : `${nounOf(d)} "${d.sagaId}": ${d.reason}`,
-    cause: 'Somebody has cancelled the saga. If an operator has abandoned it, the outcome is `unknown`.',
-    remedy: 'No action is needed. The completed steps are compensated, unless the saga was abandoned.',
+    message: (d: OfWork & { readonly reason: string }) =>
+      d.reason.startsWith(`${d.type} "`) ? d.reason : `${d.type} "${d.id}": ${d.reason}`,
+    cause:
+      'Somebody has cancelled the work. The outcome is `unknown` if it was a job that had begun, or if an operator has abandoned it. ' +
+      'Otherwise a saga has compensated its completed steps.',
+    remedy: 'If the outcome is `unknown`, check which effects the work has had.',
   },
-  SAGA_TIMEOUT: {
+  WORK_TIMEOUT: {
     outcome: 'not-applied',
     message: (d: { readonly lastError: string | undefined }) =>
       `it did not end within its time limit${d.lastError === undefined ? '' : `; before that, ${d.lastError}`}`,
     cause:
-      'The `timeoutMs` of a saga or the `totalTimeoutMs` of a job has passed. Time spent waiting counts. `result` reports this as the error of SAGA_FAILED.',
+      'The `totalTimeoutMs` of a job or the `timeoutMs` of a saga has passed. Time spent waiting counts. `result` reports this as the error of WORK_FAILED.',
     remedy:
-      'Fix the last error, or raise that time or the limits that made it wait. Then run `holdfast sagas retry`.',
+      'Fix the last error, or raise that time or the limits that made it wait. `holdfast status` shows how to retry the work.',
   },
-  SAGA_STUCK: {
+  WORK_STUCK: {
     outcome: 'unknown',
-    message: (d: OfSaga & { readonly reason: string }) =>
-      `${nounOf(d)} "${d.sagaId}" is stuck: ${d.reason}; see "holdfast sagas show"`,
-    cause: 'The saga can neither complete nor compensate without an operator.',
-    remedy: 'Fix the cause, then run `holdfast sagas retry`.',
+    message: (d: OfWork & { readonly reason: string }) =>
+      `${d.type} "${d.id}" is stuck: ${d.reason}; see "holdfast ${d.type === 'saga' ? 'sagas' : 'jobs'} show"`,
+    cause:
+      'The work cannot end without an operator. For example, a compensation or `onFailure` has given up, or the work keeps crashing its worker.',
+    remedy: 'Fix the cause. `holdfast status` then shows how to retry the work.',
   },
   RESULT_DROPPED: {
     outcome: 'applied',
@@ -692,36 +695,36 @@ const sagaErrors = {
     remedy:
       'Do not start the job again. Make it return only the fields that you need, such as `response.data`.',
   },
-  SAGA_NOT_FOUND: {
+  WORK_NOT_FOUND: {
     outcome: 'not-applied',
-    message: (d: OfSaga) => `there is no ${d.isJob === undefined ? 'job or saga' : nounOf(d)} "${d.sagaId}"`,
+    message: (d: { readonly id: string; readonly type?: OfWork['type'] | undefined }) =>
+      `there is no ${d.type ?? 'work with the id'} "${d.id}"`,
     cause:
-      'The saga was never started or has been deleted, or the transaction that starts it has not committed.',
+      'The job or saga was never started or has been deleted, or the transaction that starts it has not committed.',
     remedy: 'Check the id and the store.',
   },
-  SAGA_ID_TAKEN: {
+  WORK_ID_TAKEN: {
     outcome: 'not-applied',
-    message: (d: OfSaga & { readonly reason: string }) =>
-      `${nounOf(d)} id "${d.sagaId}" is taken: ${d.reason}`,
-    cause: 'A saga with this id already exists, but has a different name or input.',
+    message: (d: OfWork & { readonly reason: string }) => `${d.type} id "${d.id}" is taken: ${d.reason}`,
+    cause: 'A job or a saga with this id already exists, but has a different name or input.',
     remedy: 'Use another id.',
   },
-  SAGA_STATE: {
+  WORK_STATE: {
     outcome: 'not-applied',
     message: (d: { readonly reason: string }) => d.reason,
-    cause: 'The state of the saga does not allow the command.',
-    remedy: 'Check the state with `holdfast sagas show`.',
+    cause: 'The state of the job or saga does not allow the command.',
+    remedy: 'Check the state of the work with `holdfast find`.',
   },
   SAGA_CHANGED: {
     outcome: 'not-applied',
     message: (
-      d: OfSaga & {
+      d: OfWork & {
         readonly place: string
         readonly recorded: string
         readonly called: string
       },
     ) =>
-      `the code of ${nounOf(d)} "${d.sagaId}" no longer matches its journal at ${d.place}:\n- journal: ${d.recorded}\n+ code:    ${d.called}`,
+      `the code of ${d.type} "${d.id}" no longer matches its journal at ${d.place}:\n- journal: ${d.recorded}\n+ code:    ${d.called}`,
     cause:
       'During replay, the code made different calls than the journal recorded. The saga waits for matching code.',
     remedy: 'Deploy the old code, or use `s.patched`.',
@@ -918,7 +921,7 @@ export const ERROR_SECTIONS = {
   Ids: idErrors,
   Replicas: replicaErrors,
   'Values that merge': causalityErrors,
-  Sagas: sagaErrors,
+  'Jobs and sagas': workErrors,
   Participants: participantErrors,
   'Two-phase commit': twoPhaseErrors,
   Thrift: thriftErrors,
@@ -936,7 +939,7 @@ export const ERRORS = {
   ...idErrors,
   ...replicaErrors,
   ...causalityErrors,
-  ...sagaErrors,
+  ...workErrors,
   ...participantErrors,
   ...twoPhaseErrors,
   ...thriftErrors,

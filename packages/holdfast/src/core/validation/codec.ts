@@ -60,7 +60,7 @@ export function encodeResult(subject: string, value: unknown, maxBytes: number):
 }
 
 /**
- * Encodes a value whose reader expects the same type, such as the input of a saga. Nothing has happened yet,
+ * Encodes a value whose reader expects the same type, such as the input of a work item. Nothing has happened yet,
  * so this function refuses the parts that `encodeResult` would replace or drop.
  * @throws PAYLOAD_INVALID, also for a function, a symbol, an object with `toJSON`, or an object whose data
  * cannot be read

@@ -36,7 +36,7 @@ import { HOLDFAST, HOLDFAST_WORKER } from './tokens.ts'
 import { combineWorkers, type ModuleWorkers } from './workers.ts'
 
 interface WorkerSettings {
-  /** If false, this process only publishes and starts sagas, until you start the worker. Default true. */
+  /** If false, this process only publishes and starts work, until you start the worker. Default true. */
   readonly autostart?: boolean | undefined
   /** How long the shutdown waits for running callbacks. Default 25,000. */
   readonly drainTimeoutMs?: number | undefined
@@ -80,7 +80,7 @@ const LIFECYCLE = Symbol('HoldfastLifecycle')
  * Provides `HOLDFAST`, `HOLDFAST_WORKER` and `HoldfastHealthIndicator` globally, and runs one worker. Import
  * it once.
  *
- * The worker runs every consumer, saga, schedule and leader that is a provider, or a field of a singleton
+ * The worker runs every job, consumer, schedule and other definition that is a provider, or a field of a singleton
  * provider or controller. It cannot see `#private` fields. A worker in such a field keeps its definitions
  * and its limits, and the module starts and stops it with its own.
  *

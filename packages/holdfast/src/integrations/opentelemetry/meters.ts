@@ -15,7 +15,7 @@ export function recordMetrics(api: Api, onError: (error: unknown) => void): () =
   const sending = histogram('messaging.client.operation.duration', DURATION_BUCKETS)
   const handling = histogram('messaging.process.duration', DURATION_BUCKETS)
   const latency = histogram('holdfast.message.latency', WAIT_BUCKETS)
-  const steps = histogram('holdfast.saga.step.duration', WAIT_BUCKETS)
+  const steps = histogram('holdfast.work.attempt.duration', WAIT_BUCKETS)
   const waits = histogram('holdfast.lock.wait', WAIT_BUCKETS)
   const observers: Observers = {
     'holdfast:relay': (call) => (seconds) => {
@@ -31,10 +31,10 @@ export function recordMetrics(api: Api, onError: (error: unknown) => void): () =
       handling.record(seconds, attributes)
       for (const value of latenciesOf(call)) latency.record(value, attributes)
     },
-    'holdfast:saga:step': (call) => (seconds) =>
+    'holdfast:work:attempt': (call) => (seconds) =>
       steps.record(seconds, {
-        'holdfast.saga.name': call.saga,
-        'holdfast.saga.phase': call.phase,
+        'holdfast.work.name': call.name,
+        'holdfast.work.phase': call.phase,
         ...errorType(call),
       }),
     'holdfast:lock': (call) => (seconds) =>

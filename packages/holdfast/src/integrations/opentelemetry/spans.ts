@@ -1,7 +1,7 @@
 /**
  * Turns calls into spans, and decides in which context each call runs.
  *
- * Internal work, such as polling, runs in an empty context that suppresses tracing. Handlers, saga steps and
+ * Internal work, such as polling, runs in an empty context that suppresses tracing. Handlers, jobs, steps and
  * callbacks leave that context. They continue the trace of their message, or start a new trace.
  */
 
@@ -43,15 +43,15 @@ export function recordSpans(api: Api, onError: (error: unknown) => void): () => 
       })
       return () => end(span, call, { 'holdfast.transaction.attempts': call.attempts })
     },
-    'holdfast:saga:step'(call) {
+    'holdfast:work:attempt'(call) {
       const attributes = {
-        'holdfast.saga.name': call.saga,
-        'holdfast.saga.id': call.id,
-        'holdfast.saga.step': call.step,
-        'holdfast.saga.phase': call.phase,
+        'holdfast.work.name': call.name,
+        'holdfast.work.id': call.id,
+        'holdfast.work.step': call.step,
+        'holdfast.work.phase': call.phase,
         'holdfast.attempt': call.attempt,
       }
-      const span = enter(call, `saga ${call.saga} ${call.phase}`, attributes)
+      const span = enter(call, `${call.type} ${call.name} ${call.phase}`, attributes)
       return () => end(span, call)
     },
     'holdfast:lock'(call) {

@@ -78,8 +78,8 @@ function countInto(registry: Registry): Observers {
     WAIT_BUCKETS,
   )
   const steps = registry.histogram(
-    'holdfast_saga_step_duration_seconds',
-    'Duration of one attempt of a saga step.',
+    'holdfast_work_attempt_duration_seconds',
+    'Duration of one attempt of a job or a step.',
     WAIT_BUCKETS,
   )
   const waits = registry.histogram(
@@ -102,8 +102,8 @@ function countInto(registry: Registry): Observers {
       if (result?.handled !== 0) duration({ topic, group }, seconds)
       for (const value of latenciesOf(call)) latency({ topic, group }, value)
     },
-    'holdfast:saga:step': (call) => (seconds) =>
-      steps({ saga: call.saga, phase: call.phase, outcome: 'error' in call ? 'failed' : 'done' }, seconds),
+    'holdfast:work:attempt': (call) => (seconds) =>
+      steps({ name: call.name, phase: call.phase, outcome: 'error' in call ? 'failed' : 'done' }, seconds),
     'holdfast:lock': (call) => (seconds) =>
       waits({ engine: call.engine, mode: call.mode, outcome: lockOutcomeOf(call) }, seconds),
   }

@@ -7,7 +7,7 @@ import { BLOCKED, PARKED, READY } from '../../admin/api/queries/delivery.ts'
 import { FAILURES } from '../../admin/api/queries/gave-up.ts'
 import { readLags } from '../../admin/api/queries/lag.ts'
 import { readWatchedSchedules } from '../../admin/api/queries/schedules.ts'
-import { groupSagas, UNFINISHED } from '../../admin/api/queries/work-counts.ts'
+import { groupWork, UNFINISHED } from '../../admin/api/queries/work-counts.ts'
 import { readGroupStats } from '../../messaging/queue/stats.ts'
 import { selectNames } from '../../store/select-names.ts'
 import { sql } from '../../store/sql/sql.ts'
@@ -43,21 +43,21 @@ export const GAUGES = {
   deadLetters: { name: 'holdfast.dead_letters', help: 'Stored dead letters.' },
   gaveUp: {
     name: 'holdfast.gave_up',
-    help: 'Dead letters, stuck sagas and failed sagas that wait for an operator.',
+    help: 'Dead letters, and stuck and failed work items, that wait for an operator.',
   },
-  sagas: { name: 'holdfast.sagas', help: 'Sagas that have not ended.' },
-  mismatchedSagas: {
-    name: 'holdfast.sagas_mismatched',
-    help: 'Sagas that wait for code that matches their journal.',
+  work: { name: 'holdfast.work', help: 'Work items that have not ended.' },
+  mismatchedWork: {
+    name: 'holdfast.work_mismatched',
+    help: 'Work items that wait for code that matches their journal.',
   },
   overdue: {
     name: 'holdfast.schedule.overdue',
     help: '1 if a tick of the schedule is due and has not started.',
   },
   scheduleLag: { name: 'holdfast.schedule.lag', help: 'Time since the first missed tick.', unit: 's' },
-  endedSagas: {
-    name: 'holdfast.sagas_recently_ended',
-    help: 'Sagas that have ended in the last five minutes.',
+  endedWork: {
+    name: 'holdfast.work_recently_ended',
+    help: 'Work items that have ended in the last five minutes.',
   },
 } satisfies Record<string, Gauge>
 
@@ -150,28 +150,28 @@ export const SOURCES: readonly Source[] = [
     })),
   },
   {
-    name: 'sagas_that_gave_up',
+    name: 'work_that_gave_up',
     count: GAUGES.gaveUp,
-    read: counting(FAILURES.sagas.grouping, ({ name }) => ({ kind: 'sagas', name })),
+    read: counting(FAILURES.work.grouping, ({ name }) => ({ kind: 'work', name })),
   },
   {
-    name: 'sagas',
-    count: GAUGES.sagas,
+    name: 'work',
+    count: GAUGES.work,
     read: async (reader) => {
-      const { groups, hasMore } = await groupSagas(reader, UNFINISHED)
+      const { groups, hasMore } = await groupWork(reader, UNFINISHED)
       return {
-        amounts: groups.map(({ name, state, ...amount }) => ({ labels: { saga: name, state }, ...amount })),
+        amounts: groups.map(({ name, state, ...amount }) => ({ labels: { name, state }, ...amount })),
         hasMore,
       }
     },
   },
   {
-    name: 'mismatched_sagas',
-    count: GAUGES.mismatchedSagas,
+    name: 'mismatched_work',
+    count: GAUGES.mismatchedWork,
     read: counting(
-      { table: 'saga', columns: ['name'], partial: inIndex('mismatched'), time: 'mismatched_at_ms' },
+      { table: 'work', columns: ['name'], partial: inIndex('mismatched'), time: 'mismatched_at_ms' },
       ({ name }) => ({
-        saga: name,
+        name,
       }),
     ),
   },
@@ -188,12 +188,12 @@ export const SOURCES: readonly Source[] = [
     }),
   },
   {
-    name: 'ended_sagas',
-    count: GAUGES.endedSagas,
+    name: 'ended_work',
+    count: GAUGES.endedWork,
     read(reader) {
       const partial = sql`ended_at_ms > ${reader.nowMs - 300_000}`
-      const recent = { table: 'saga', columns: ['name', 'state'], time: 'ended_at_ms', partial } as const
-      return counting(recent, ({ name, state }) => ({ saga: name, state }))(reader)
+      const recent = { table: 'work', columns: ['name', 'state'], time: 'ended_at_ms', partial } as const
+      return counting(recent, ({ name, state }) => ({ name, state }))(reader)
     },
   },
 ]

@@ -7,7 +7,7 @@ const SHOWN = new Map<string, keyof Exceptions>([
   ['UNAUTHORIZED', 'unauthorized'],
   ['CONFIG_INVALID', 'invalid'],
   ['PAYLOAD_INVALID', 'invalid'],
-  ['SAGA_NOT_FOUND', 'notFound'],
+  ['WORK_NOT_FOUND', 'notFound'],
   ['LOCK_NOT_ACQUIRED', 'conflict'],
   ['LOCK_QUEUE_FULL', 'conflict'],
   ['LOCK_LOST', 'conflict'],
@@ -33,10 +33,10 @@ export function exceptionOf(error: unknown): Exceptions {
   if (isHoldfastError(error)) {
     const { code } = error
     const outcome = error.outcome === 'not-applied' ? error.outcome : 'unknown'
-    // Replace the message, because it can reveal the name of a saga that clients must not see.
-    if (code === 'SAGA_ID_TAKEN')
+    // Replace the message, because it can reveal the name of a work item that clients must not see.
+    if (code === 'WORK_ID_TAKEN')
       return {
-        conflict: { code, message: 'a saga with this id already exists, with a different name or input' },
+        conflict: { code, message: 'work with this id already exists, with a different name or input' },
       }
     const field = SHOWN.get(code)
     if (field !== undefined)

@@ -39,10 +39,10 @@ const Options = v.object({
    */
   allowPlaintext: v.optional(flag, false),
   /**
-   * The only sagas that clients can start, read, signal and cancel. The server does not run them: a worker
+   * The only jobs and sagas that clients can start, read, signal and cancel. The server does not run them: a worker
    * does. Default: none.
    */
-  sagas: v.optional(valueThat<readonly WorkDefinition[]>('an array', Array.isArray), []),
+  work: v.optional(valueThat<readonly WorkDefinition[]>('an array', Array.isArray), []),
   /** The engine that stores the clients' locks. By default, locks are kept in the store. */
   lockEngine: v.optional(objectWith<LockEngine>('a lock engine', 'enqueue', 'renew', 'release')),
   /** The id generator. The default uses the database's counter, instance 0 and publicly known permutation keys. */
@@ -51,7 +51,7 @@ const Options = v.object({
   maxPayloadBytes: v.optional(count(4_096, 100_000_000), 2_000_000),
   /**
    * At this limit, a new connection replaces an unauthenticated one or is closed. Half of the connections can
-   * wait for a lock or a saga. Default 500.
+   * wait for a lock or a work item. Default 500.
    */
   maxConnections: v.optional(count(1, 100_000), 500),
   /** The maximum number of locks that clients hold or wait for through this server. Default 10,000. */

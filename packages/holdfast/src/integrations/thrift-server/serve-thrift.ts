@@ -1,5 +1,5 @@
-import { findSagas } from '../../admin/api/actions/named-work.ts'
-import { sagasIn } from '../../api/admin.ts'
+import { findWork } from '../../admin/api/actions/named-work.ts'
+import { definitionsIn } from '../../api/admin.ts'
 import { createIdGenerator } from '../../api/ids.ts'
 import { type AnyHoldfast, internalsOf } from '../../api/internals.ts'
 import { storeLocks } from '../../concurrency/lock/store/store-engine.ts'
@@ -22,7 +22,7 @@ import { handler } from './handler.ts'
 import { listenOnSocket } from './listener.ts'
 import { resolveSettings, type ServeThriftOptions } from './options.ts'
 import { RemoteLocks } from './remote-locks.ts'
-import { sagaHandlers } from './work-handlers.ts'
+import { workHandlers } from './work-handlers.ts'
 
 /** A running server. `stop` does not release locks, because clients may still be using them. */
 export interface ThriftServer extends Background {
@@ -34,20 +34,20 @@ const IDS_MAX = 10_000
 const PROBE_LIMIT_MS = 5_000
 
 /**
- * Serves sagas, locks and ids as the service `Holdfast` of holdfast.thrift. Resolves when the server is
+ * Serves jobs, sagas, locks and ids as the service `Holdfast` of holdfast.thrift. Resolves when the server is
  * listening. Its `ready` promise resolves when the database and the lock engine are usable too.
  *
  * @throws CONFIG_INVALID if an option is invalid or the port is in use
  * @example
  * ```ts
- * const server = await serveThrift(hf, { port: 9090, sagas: [checkout] })
+ * const server = await serveThrift(hf, { port: 9090, work: [checkout] })
  * ```
  */
 export async function serveThrift(hf: AnyHoldfast, options: ServeThriftOptions): Promise<ThriftServer> {
   const internals = internalsOf('serveThrift', hf)
   const { store } = internals
   const settings = resolveSettings(options, internals.log)
-  const sagas = sagasIn('serveThrift', settings.sagas)
+  const definitions = definitionsIn('serveThrift', settings.work)
   if (settings.lockEngine === undefined) internals.requireBackground('serveThrift')
   const { host, log, drainTimeoutMs, lockEngine = storeLocks((internals.home ?? internals).store) } = settings
   const locks = new RemoteLocks(lockEngine, settings.maxLocks)
@@ -62,13 +62,13 @@ export async function serveThrift(hf: AnyHoldfast, options: ServeThriftOptions):
 
   async function probe(): Promise<void> {
     await lockEngine.show('health')
-    if (sagas.length > 0) await findSagas(store, [])
+    if (definitions.length > 0) await findWork(store, [])
   }
 
   const listener = await listenOnSocket(settings, [
     // Anyone can call `health` without a token, so it must not query the store.
     handler(health, async () => part.health().state === 'working'),
-    ...sagaHandlers(store, sagas),
+    ...workHandlers(store, definitions),
     handler(acquireLock, (args, signal) => locks.acquire(args, signal)),
     handler(renewLock, ({ held }) => locks.renew(held)),
     handler(releaseLock, ({ held }) => locks.release(held)),

@@ -5,7 +5,7 @@ import type { Expiry } from '../worker/expiry.ts'
 export const RECORD_RETENTION_MS = 7 * 86_400_000
 
 /** Begins the scope of a saga's own barrier. Its rows may belong to an unfinished saga of another database. */
-const SAGA_BARRIER = 'participant/saga/'
+const WORK_BARRIER = 'participant/work/'
 const EXPIRES = 'recorded_at_ms + retention_ms'
 
 /** One row per idempotency record. Its writer sets `retention_ms`. */
@@ -21,24 +21,24 @@ export const idempotencyTables: Ddl = ({ table, index }, { bigint, clustered }) 
   primary key (scope, id, phase)
 )${clustered}`,
   `create index ${index('idempotency_record_expiry')} on ${table('idempotency_record')} ((${EXPIRES}))
-  where scope not like '${SAGA_BARRIER}%'`,
+  where scope not like '${WORK_BARRIER}%'`,
   `create index ${index('idempotency_record_barrier')} on ${table('idempotency_record')} (scope, (${EXPIRES}))
-  where scope like '${SAGA_BARRIER}%'`,
+  where scope like '${WORK_BARRIER}%'`,
 ]
 
 /** A duplicate is no longer detected after its idempotency record was deleted. */
 export const recordExpiry: Expiry = {
   table: 'idempotency_record',
   key: 'scope, id, phase',
-  where: () => sql.raw(`scope not like '${SAGA_BARRIER}%'`),
+  where: () => sql.raw(`scope not like '${WORK_BARRIER}%'`),
   order: EXPIRES,
   afterMs: 0,
 }
 
 /** The barrier rows of one kind of saga. */
-export function barrierExpiry(saga: string): Expiry {
+export function barrierExpiry(name: string): Expiry {
   return {
     ...recordExpiry,
-    where: () => sql`scope = ${SAGA_BARRIER + saga} and ${sql.raw(`scope like '${SAGA_BARRIER}%'`)}`,
+    where: () => sql`scope = ${WORK_BARRIER + name} and ${sql.raw(`scope like '${WORK_BARRIER}%'`)}`,
   }
 }

@@ -1,5 +1,5 @@
 /**
- * The one loop per store that reads and renews leases. Consumers, sagas and relays each have a keeper
+ * The one loop per store that reads and renews leases. Consumers, work items and relays each have a keeper
  * (keeper-loop.ts), but the keepers send no separate polls.
  *
  * A keeper asks for the next poll, and says how long it can wait. When the first keeper is due, one statement

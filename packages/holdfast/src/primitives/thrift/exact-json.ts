@@ -24,10 +24,10 @@ export function parseExactJson(subject: string, text: string): unknown {
   return value
 }
 
-/** Parses the input or a signal of a saga. @throws PAYLOAD_INVALID */
+/** Parses the input of a work item, or a signal. @throws PAYLOAD_INVALID */
 export function parseOptionalJson(subject: string, json: string | undefined): unknown {
   if (json === undefined) return undefined
   const value = parseExactJson(subject, json)
-  encodeJson(subject, value, Number.POSITIVE_INFINITY) // a saga would accept 1e999 as Infinity
+  encodeJson(subject, value, Number.POSITIVE_INFINITY) // the engine would accept 1e999 as Infinity
   return value
 }

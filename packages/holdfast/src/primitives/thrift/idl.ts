@@ -71,7 +71,7 @@ export const holdfastEvent = method(
   bool,
 )
 
-const sagaStruct = struct(
+const workStruct = struct(
   { id: [1, string], name: [2, string], state: [3, string] },
   {
     outputJson: [4, string],
@@ -89,27 +89,27 @@ const lockStruct = struct({
   ttlMs: [5, i32],
   validMs: [6, i32],
 })
-export type WireSaga = ThriftValueOf<typeof sagaStruct>
+export type WireWork = ThriftValueOf<typeof workStruct>
 export type WireLock = ThriftValueOf<typeof lockStruct>
 
 export const authenticate = method('authenticate', struct({}, { token: [1, string] }))
 export const health = method('health', struct({}), bool)
-export const startSaga = method(
-  'startSaga',
+export const startWork = method(
+  'startWork',
   struct({ name: [1, string] }, { id: [2, string], inputJson: [3, string], timeoutMs: [4, i64] }),
   string,
 )
-export const readSaga = method(
-  'readSaga',
+export const readWork = method(
+  'readWork',
   struct({ id: [1, string] }, { waitTimeoutMs: [2, i32] }),
-  sagaStruct,
+  workStruct,
 )
 export const signalSaga = method(
   'signalSaga',
   struct({ id: [1, string], name: [2, string] }, { signalId: [3, string], payloadJson: [4, string] }),
   bool,
 )
-export const cancelSaga = method('cancelSaga', struct({ id: [1, string] }), bool)
+export const cancelWork = method('cancelWork', struct({ id: [1, string] }), bool)
 export const acquireLock = method(
   'acquireLock',
   struct({ name: [1, string] }, { ttlMs: [2, i32], waitTimeoutMs: [3, i32], owner: [4, string] }),

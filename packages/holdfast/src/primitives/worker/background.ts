@@ -1,5 +1,5 @@
 /**
- * The lifecycle of all background parts: relays, consumers, saga runners, elections, recovery and pruning.
+ * The lifecycle of all background parts: relays, consumers, work runners, elections, recovery and pruning.
  *
  * A part supplies one function, `run`. It works until `life.stopping` aborts, and then finishes its work in
  * flight. This file adds retries, health reporting, logging and shutdown. A part has five states:

@@ -1,5 +1,5 @@
 /**
- * After a callback has returned, Holdfast writes its own records, such as a saga's journal, and commits. Work that the
+ * After a callback has returned, Holdfast writes its own records, such as a work item's journal, and commits. Work that the
  * callback did not await can silently undo these writes. A nested transaction rolls back to an earlier savepoint, or a
  * failed statement turns the COMMIT into a ROLLBACK. Such a transaction must fail as a whole.
  */

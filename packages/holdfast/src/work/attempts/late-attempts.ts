@@ -1,6 +1,6 @@
 /**
  * An attempt can outlive the wait for it: it ignores its abort signal after a time-out, a lost lease or a stop. This
- * file remembers such *late* attempts for the whole process, because a `SagaRun` is discarded when its saga leaves memory.
+ * file remembers such *late* attempts for the whole process, because a `WorkRun` is discarded when its item leaves memory.
  *
  * The retry loop uses them for two rules:
  * - No attempt begins while an earlier one of the same call is running within its time limit.
@@ -17,7 +17,7 @@ export interface Attempt {
   /** See `attemptKey`. */
   readonly key: string
   readonly call: CallRow
-  /** The epoch of the saga when the attempt began. */
+  /** The epoch of the item when the attempt began. */
   readonly epoch: bigint
   /** The end of its time limit, on the monotonic clock. */
   readonly limitAtMs: number
@@ -78,7 +78,7 @@ export class OpenAttempts extends Map<string, Attempt> {
     })
   }
 
-  /** Leaves the attempts to the saga's next run in this process. */
+  /** Leaves the attempts to the item's next run in this process. */
   handOver(): void {
     for (const attempt of this.values()) rememberAttempt(attempt)
   }

@@ -8,7 +8,7 @@ import { isAnswer } from '../../participant/errors.ts'
 
 /**
  * Controls the retries of a job, a step or a compensation. Each of those documents its defaults. An attempt does not count towards
- * `maxAttempts` if your error has `isUnavailable: true`. In a saga, it does not count either if a participant or the database is
+ * `maxAttempts` if your error has `isUnavailable: true`. For a step, it does not count either if a participant or the database is
  * unavailable. If an error has a `retryAfterMs` that is longer
  * than the delay, that wins, up to twelve hours.
  */
@@ -57,9 +57,9 @@ const FINAL_CODES: ReadonlySet<string> = new Set([
   'TRANSACTION_ENDED',
   'SCHEMA_VERSION_MISMATCH',
   'WAIT_TIMEOUT',
-  'SAGA_FAILED',
+  'WORK_FAILED',
   'RESULT_DROPPED',
-  'SAGA_ID_TAKEN',
+  'WORK_ID_TAKEN',
 ])
 
 export function isFinal(error: unknown, policy: ResolvedPolicy): boolean {

@@ -39,7 +39,7 @@ export function laterContext<Input>(context: AttemptContext, input: Input, resul
 
 /** The async context of an attempt. It lets Holdfast refuse calls inside the attempt, and keeps what `judgeReturn` needs. */
 export class RunningStep {
-  /** The run of its saga. */
+  /** The run of its item. */
   readonly run: AttemptLimits['run']
   /** The number of ids and random numbers that the step has generated. */
   drawn = 0
@@ -73,7 +73,7 @@ export class RunningStep {
     return store === this.run.env.store
   }
 
-  get sagaId(): string {
+  get workId(): string {
     return this.#subject.saga
   }
 
@@ -87,7 +87,7 @@ export class RunningStep {
     return forwardOf(phase) === phase ? undefined : idempotencyKey(caller, step, 'do')
   }
 
-  /** How long after its end an operator can still retry the saga. */
+  /** How long after its end an operator can still retry the item. */
   get retryMs(): number {
     return this.run.retryMs
   }
@@ -105,6 +105,7 @@ interface AttemptLimits {
     describe(phase: AttemptPhase, step: string): string
     readonly retryMs: number
     readonly isJob: boolean
+    readonly subject: { readonly type: 'job' | 'saga' | 'schedule' }
     readonly env: { readonly store: Store }
   }
 }
@@ -112,7 +113,7 @@ interface AttemptLimits {
 /** Describes an attempt. `idempotencyKey` is read only if it is needed, because it costs a hash. */
 export type AttemptSubject = Omit<AttemptContext, 'signal'> & {
   readonly phase: AttemptPhase
-  readonly sagaName: string
+  readonly workName: string
 }
 
 /**
@@ -127,7 +128,7 @@ export async function attemptOnce<T>(
 ): Promise<T> {
   const { signal } = limits
   signal.throwIfAborted()
-  const { phase: _phase, sagaName: _sagaName, ...identity } = subject
+  const { phase: _phase, workName: _workName, ...identity } = subject
   const attempt = new SingleAttempt<T>(subject, limits, async (own) =>
     work({ ...identity, signal: own.signal }),
   )
@@ -196,14 +197,14 @@ export class SingleAttempt<T> {
   }
 
   async #run(work: (attempt: SingleAttempt<T>) => Promise<T>): Promise<T> {
-    const { sagaName, saga, step, phase, attempt } = this.#subject
+    const { workName, saga, step, phase, attempt } = this.#subject
     try {
-      await failpoint('saga.step.before')
-      const call = { saga: sagaName, id: saga, step, phase, attempt }
+      await failpoint('work.step.before')
+      const call = { type: this.#limits.run.subject.type, name: workName, id: saga, step, phase, attempt }
       const value = await this.#limits.run.inContext(() =>
-        channels.sagaStep.trace(call, () => this.#begin(work)),
+        channels.workAttempt.trace(call, () => this.#begin(work)),
       )
-      await failpoint('saga.step.after')
+      await failpoint('work.step.after')
       return value
     } catch (error) {
       if (

@@ -9,10 +9,10 @@ import { isUnavailable } from './retry-policy.ts'
 const ranks = new WeakMap<object, number>()
 let lastRank = 0
 
-/** The turns of one runner's kinds of sagas, and the connections that their steps have lost. */
+/** The turns of one runner's kinds of work, and the connections that their steps have lost. */
 export class StepTransactions {
   readonly #turns = new Map<object, Map<string, PoolTurns>>()
-  /** By idempotency key. A `SagaRun` cannot keep them, because the saga may be parked between its attempts. */
+  /** By idempotency key. A `WorkRun` cannot keep them, because the item may be parked between its attempts. */
   readonly #losses = new LostConnections()
   #life: Life | undefined
 

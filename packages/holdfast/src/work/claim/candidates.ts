@@ -1,10 +1,10 @@
 /**
- * Reads the due sagas among which the scheduler chooses. A *lane* is an index range whose sagas are sorted by
+ * Reads the due items among which the scheduler chooses. A *lane* is an index range whose items are sorted by
  * due time: one urgency of one kind, or of one key. The statements find the lanes with one index lookup each,
- * and read only their heads. Their cost therefore does not grow with the number of waiting sagas.
+ * and read only their heads. Their cost therefore does not grow with the number of waiting items.
  *
  * If the keys at a kind's head are at their limit, the claim walks the lanes of its keys. That walk must not visit a key whose
- * sagas are due next week, so it covers only *ready* sagas. A saga is ready if it was due at its start. `markReady` adds the
+ * items are due next week, so it covers only *ready* items. An item is ready if it was due at its start. `markReady` adds the
  * others when they are due, and only if a walk is needed. They are in the lanes of their kind all along.
  *
  * @see https://wiki.postgresql.org/wiki/Loose_indexscan
@@ -13,17 +13,17 @@
 import { constantLimit, evaluatedOnce, hiddenLimit, unindexed } from '../../store/sql/planner.ts'
 import { type Sql, sql } from '../../store/sql/sql.ts'
 import type { Store, Transaction } from '../../store/store.ts'
-import type { AnySaga } from '../definition/definition.ts'
+import type { ResolvedDefinition } from '../definition/definition.ts'
 import { canRun } from '../rows/can-run.ts'
 import { columns, rowsOf } from '../rows/columns.ts'
-import { selectHeldSagas } from '../rows/holders.ts'
+import { selectHeldWork } from '../rows/holders.ts'
 import { mayMatch } from '../rows/mismatches.ts'
 import { inIndex } from '../rows/tables.ts'
 import type { DueKind } from './poll.ts'
 import { hasRate, hasRoomInWindow, isRatedUrgency, usedInWindow } from './rates.ts'
 import { type Candidate, freeSlots, type Usage } from './scheduler.ts'
 
-/** How many sagas of a kind are read in their exact order, before the claim walks the keys. */
+/** How many items of a kind are read in their exact order, before the claim walks the keys. */
 export const DEEP_HEAD = 200
 /** One walk stops after this many keys that are below their limits. The next one continues there. */
 const KEYS_MAX = 200
@@ -34,11 +34,11 @@ const TOP = sql`100000`
 
 export interface Search {
   readonly owner: string
-  /** The number of sagas to read from each lane. */
+  /** The number of items to read from each lane. */
   readonly room: number
-  /** Sagas with this many crashes are left out. */
+  /** Items with this many crashes are left out. */
   readonly crashesRefused: number
-  /** The ids of sagas to leave out. */
+  /** The ids of items to leave out. */
   readonly locked: readonly string[]
   /** Locks the heads, so that competing runners read different ones. Each lock is a write. */
   readonly locksHeads?: boolean
@@ -53,7 +53,7 @@ export function readHeads(
   tx: Transaction,
   kinds: readonly Kind[],
   search: Search,
-  limited?: AnySaga,
+  limited?: ResolvedDefinition,
 ): Promise<Candidate[]> {
   const { store } = tx
   const heads = headsOf(store, sql`lanes`, sql`${IN_LANE} and ${isWanted(store, search)}`, search)
@@ -61,7 +61,7 @@ export function readHeads(
 }
 
 /**
- * PostgreSQL: selects and locks the most urgent sagas of the kind `u.kind`, from `u.due_at_ms` on. The lanes come in descending
+ * PostgreSQL: selects and locks the most urgent items of the kind `u.kind`, from `u.due_at_ms` on. The lanes come in descending
  * order, and the lateral join stops at the limit, so no other row is locked. The query `limit` runs first.
  */
 export function lockMostUrgent(store: Store, search: Wanted, limit: Sql, minRank: Sql): Sql {
@@ -71,10 +71,10 @@ export function lockMostUrgent(store: Store, search: Wanted, limit: Sql, minRank
     locksHeads: true,
   })
   return sql`with recursive ${lanesFrom(store, sql`(select u.kind, u.due_at_ms) as g`)}
-    select s.id, s.begun, s.urgency, s.saga_key from ${heads} limit (${limit})`
+    select s.id, s.begun, s.urgency, s.work_key from ${heads} limit (${limit})`
 }
 
-/** Selects the highest rank of a due saga of these kinds. See `rankOf` in scheduler.ts. */
+/** Selects the highest rank of a due item of these kinds. See `rankOf` in scheduler.ts. */
 export function selectTopRank(store: Store, kinds: readonly Kind[], search: Wanted): Sql {
   const heads = headsOf(store, sql`lanes`, sql`${IN_LANE} and ${isWanted(store, search)}`, { room: 1 })
   return sql`with recursive ${lanesOf(store, kinds)} select max(s.urgency / 2) as rank from ${heads}`
@@ -90,28 +90,28 @@ function lanesOf(store: Store, kinds: readonly Kind[]): Sql {
 /** Defines `lanes`, with one row for each urgency of each kind. `given` has the alias `g` and the columns `KIND`. */
 function lanesFrom({ table }: Store, given: Sql): Sql {
   const below = (urgency: Sql) =>
-    sql`(select urgency from ${table('saga')} where name = g.kind and urgency < ${urgency} and ${inIndex('urgency')}
+    sql`(select urgency from ${table('work')} where name = g.kind and urgency < ${urgency} and ${inIndex('urgency')}
       order by urgency desc limit 1)`
   return sql`lanes as (select g.kind, g.due_at_ms as since_ms, ${below(TOP)} as urgency from ${given}
     union all select g.kind, g.since_ms, ${below(sql`g.urgency`)} from lanes as g where g.urgency is not null)`
 }
 
-/** A saga that has begun may have been released since the poll. It must not be hidden, or a later saga of its key would overtake it. */
+/** An item that has begun may have been released since the poll. It must not be hidden, or a later item of its key would overtake it. */
 const IN_LANE = sql`name = lane.kind and urgency = lane.urgency and ${inIndex('urgency')}
   and poll_at_ms >= case when lane.urgency % 2 = 1 then 0 else lane.since_ms end`
 
-/** Makes the next due sagas of a kind ready. Skips locked rows. */
+/** Makes the next due items of a kind ready. Skips locked rows. */
 export async function markReady(tx: Transaction, name: string): Promise<void> {
   const { table, dialect } = tx.store
   const due = sql`select id from ${unreadyFrom(tx.store, name)}
     order by poll_at_ms ${constantLimit(MARKED_MAX)}${dialect.forUpdate({ skipLocked: dialect.skipLocked })}`
   // With a join on the id, PostgreSQL could read the whole table.
   const isDue = dialect.name === 'postgres' ? sql`id = any(array(${due}))` : sql`id in (${due})`
-  await tx.execute(sql`update ${table('saga')} set is_ready = 1 where ${isDue}`)
+  await tx.execute(sql`update ${table('work')} set is_ready = 1 where ${isDue}`)
 }
 
 function unreadyFrom({ table, dialect }: Store, name: string): Sql {
-  return sql`${table('saga')} where name = ${name} and ${inIndex('unready')} and poll_at_ms <= ${evaluatedOnce(dialect.nowMs)}`
+  return sql`${table('work')} where name = ${name} and ${inIndex('unready')} and poll_at_ms <= ${evaluatedOnce(dialect.nowMs)}`
 }
 
 /**
@@ -120,7 +120,7 @@ function unreadyFrom({ table, dialect }: Store, name: string): Sql {
  */
 export async function readHeadsOfKeys(
   tx: Transaction,
-  saga: AnySaga,
+  definition: ResolvedDefinition,
   usage: Usage,
   search: Search,
   firstKey: string,
@@ -129,12 +129,12 @@ export async function readHeadsOfKeys(
   const { concurrencyPerKey = Infinity, held } = usage
   const full = [...held].filter(([, count]) => count >= concurrencyPerKey).map(([key]) => key)
   const room = Math.min(search.room, freeSlots(usage), concurrencyPerKey)
-  const where = sql`${inLaneOfKey(saga.name)} and ${isWanted(store, search)}`
-  const walk = sql`with recursive ${freeKeysOf(store, saga, full, firstKey)}`
+  const where = sql`${inLaneOfKey(definition.name)} and ${isWanted(store, search)}`
+  const walk = sql`with recursive ${freeKeysOf(store, definition, full, firstKey)}`
   const rows = await tx.query<StoredCandidate & { last_key: string | null }>(
     sql`${walk} select ${COLUMNS}, s.is_rated, s.used, walked.last_key
-      from (select case when count(*) = ${KEYS_MAX} then max(saga_key) end as last_key from free) as walked
-      left join (${select(store, headsOf(store, sql`free`, where, { ...search, room }), KEY_HEADS_MAX, saga)}) as s on true`,
+      from (select case when count(*) = ${KEYS_MAX} then max(work_key) end as last_key from free) as walked
+      left join (${select(store, headsOf(store, sql`free`, where, { ...search, room }), KEY_HEADS_MAX, definition)}) as s on true`,
   )
   return {
     heads: rows.filter(({ id }) => id !== null).map(toCandidate),
@@ -142,52 +142,57 @@ export async function readHeadsOfKeys(
   }
 }
 
-/** Defines `free`, with the first lanes of ready sagas whose key is neither `full` nor at its rate. */
-function freeKeysOf(store: Store, saga: AnySaga, full: readonly string[], firstKey: string): Sql {
-  const { name, options } = saga
-  const ready = sql`${store.table('saga')} where name = ${name} and ${inIndex('ready')}`
+/** Defines `free`, with the first lanes of ready items whose key is neither `full` nor at its rate. */
+function freeKeysOf(
+  store: Store,
+  definition: ResolvedDefinition,
+  full: readonly string[],
+  firstKey: string,
+): Sql {
+  const { name, options } = definition
+  const ready = sql`${store.table('work')} where name = ${name} and ${inIndex('ready')}`
   const below = (urgency: Sql) =>
     sql`(select urgency from ${ready} and urgency < ${urgency} order by urgency desc limit 1)`
   const key = (range: Sql) =>
-    sql`(select saga_key from ${ready} and urgency = g.urgency and ${range} order by saga_key limit 1)`
+    sql`(select work_key from ${ready} and urgency = g.urgency and ${range} order by work_key limit 1)`
   return sql`urgencies as (select ${below(TOP)} as urgency
       union all select ${below(sql`g.urgency`)} from urgencies as g where g.urgency is not null),
-    keys as (select g.urgency, ${key(sql`saga_key >= ${firstKey}`)} as saga_key from urgencies as g where g.urgency is not null
-      union all select g.urgency, ${key(sql`saga_key > g.saga_key`)} from keys as g where g.saga_key is not null),
-    free as (select urgency, saga_key from keys as g
-      where g.saga_key is not null and not (${store.dialect.isOneOf(sql`g.saga_key`, 'text', full)})
-        and (not ${isRatedUrgency(saga, sql`g.urgency`)} or ${hasRoomInWindow(store, name, options.ratePerKey, sql`g.saga_key`)})
+    keys as (select g.urgency, ${key(sql`work_key >= ${firstKey}`)} as work_key from urgencies as g where g.urgency is not null
+      union all select g.urgency, ${key(sql`work_key > g.work_key`)} from keys as g where g.work_key is not null),
+    free as (select urgency, work_key from keys as g
+      where g.work_key is not null and not (${store.dialect.isOneOf(sql`g.work_key`, 'text', full)})
+        and (not ${isRatedUrgency(definition, sql`g.urgency`)} or ${hasRoomInWindow(store, name, options.ratePerKey, sql`g.work_key`)})
       ${constantLimit(KEYS_MAX)})`
 }
 
 function inLaneOfKey(name: string): Sql {
-  return sql`name = ${name} and urgency = lane.urgency and saga_key = lane.saga_key and ${inIndex('ready')}`
+  return sql`name = ${name} and urgency = lane.urgency and work_key = lane.work_key and ${inIndex('ready')}`
 }
 
 /**
- * Returns queries of which one finds a row if a claim could take a saga of this kind within `withinMs`, once it has a slot.
+ * Returns queries of which one finds a row if a claim could take an item of this kind within `withinMs`, once it has a slot.
  * They read what a claim reads, so a drain does not pass the backlog behind a rate.
  */
-export function selectClaimable(store: Store, given: AnySaga, withinMs: number): Sql[] {
+export function selectClaimable(store: Store, given: ResolvedDefinition, withinMs: number): Sql[] {
   const { name } = given
   const isDue = canRun(store, { withinMs })
   if (!hasRate(given))
     return [
-      sql`select 1 from ${store.table('saga')} as s where name = ${name} and ${inIndex('poll')} and ${isDue}`,
+      sql`select 1 from ${store.table('work')} as s where name = ${name} and ${inIndex('poll')} and ${isDue}`,
     ]
   // A window that ends within that time counts as over.
   const [rate, ratePerKey] = [given.options.rate, given.options.ratePerKey].map(
     (one) => one && { ...one, perMs: one.perMs - withinMs },
   )
-  const saga = { ...given, options: { ratePerKey } }
+  const definition = { ...given, options: { ratePerKey } }
   const kindHasRoom = hasRoomInWindow(store, name, rate)
   const heads = sql`with recursive ${lanesOf(store, [{ name, sinceMs: 0 }])}
     select 1 from ${headsOf(store, sql`lanes`, sql`${IN_LANE} and ${isDue}`, { room: ratePerKey ? DEEP_HEAD : 1 })}
-    where not ${isRatedUrgency(saga, sql`s.urgency`)} or (${kindHasRoom} and ${hasRoomInWindow(store, name, ratePerKey, sql`s.saga_key`)})`
+    where not ${isRatedUrgency(definition, sql`s.urgency`)} or (${kindHasRoom} and ${hasRoomInWindow(store, name, ratePerKey, sql`s.work_key`)})`
   if (ratePerKey === undefined) return [heads]
   return [
     heads,
-    sql`with recursive ${freeKeysOf(store, saga, [], '')}
+    sql`with recursive ${freeKeysOf(store, definition, [], '')}
       select 1 from ${headsOf(store, sql`free`, sql`${inLaneOfKey(name)} and ${isDue}`, { room: 1 })} where ${kindHasRoom}`,
     sql`select 1 from ${unreadyFrom(store, name)} and ${kindHasRoom}`,
   ]
@@ -195,7 +200,7 @@ export function selectClaimable(store: Store, given: AnySaga, withinMs: number):
 
 /** A statement with `select *` would not be prepared. */
 const COLUMNS = sql.raw(
-  's.id, s.name, s.saga_key, s.urgency, s.poll_at_ms, s.place, s.begun, s.cancel, s.crashes',
+  's.id, s.name, s.work_key, s.urgency, s.poll_at_ms, s.place, s.begun, s.cancel, s.crashes',
 )
 
 function isWanted(store: Store, { owner, crashesRefused, locked }: Wanted): Sql {
@@ -204,24 +209,24 @@ function isWanted(store: Store, { owner, crashesRefused, locked }: Wanted): Sql 
   return sql`${canRun(store)} and ${mayMatch(store, owner)} and crashes < ${crashesRefused}${isUnlocked}`
 }
 
-/** Returns a FROM clause with the first sagas of each lane that meet `where`, under the alias `s`. */
+/** Returns a FROM clause with the first items of each lane that meet `where`, under the alias `s`. */
 function headsOf(
   { dialect, table }: Store,
   lanes: Sql,
   where: Sql,
   { room, locksHeads }: Pick<Search, 'locksHeads'> & { readonly room: number | Sql },
 ): Sql {
-  const first = sql`from ${table('saga')} as s where ${where} order by poll_at_ms, place ${hiddenLimit(room)}`
+  const first = sql`from ${table('work')} as s where ${where} order by poll_at_ms, place ${hiddenLimit(room)}`
   return dialect.lateral
     ? sql`${lanes} as lane cross join lateral (select ${COLUMNS} ${first}${locksHeads ? dialect.forUpdate({ skipLocked: true }) : sql``}) as s`
-    : sql`${lanes} as lane cross join ${table('saga')} as s on s.rowid in (select rowid ${first})`
+    : sql`${lanes} as lane cross join ${table('work')} as s on s.rowid in (select rowid ${first})`
 }
 
 /** `limit` applies to each definition, so that one definition cannot hide the others. */
-function select(store: Store, heads: Sql, limit: number, limited: AnySaga | undefined): Sql {
+function select(store: Store, heads: Sql, limit: number, limited: ResolvedDefinition | undefined): Sql {
   const isRated = limited && hasRate(limited) ? isRatedUrgency(limited, sql`s.urgency`) : sql`false`
   return sql`select ${COLUMNS}, case when ${isRated} then 1 else 0 end as is_rated,
-      ${usedInWindow(store, limited?.name ?? '', limited?.options.ratePerKey, sql`s.saga_key`)} as used
+      ${usedInWindow(store, limited?.name ?? '', limited?.options.ratePerKey, sql`s.work_key`)} as used
     from (select ${COLUMNS}, row_number() over (partition by s.name order by s.urgency desc, s.poll_at_ms, s.place) as n from ${heads}) as s
     where n <= ${limit}`
 }
@@ -233,7 +238,7 @@ interface StoredCandidate
   > {
   readonly id: string
   readonly name: string
-  readonly saga_key: string | null
+  readonly work_key: string | null
 }
 
 async function read(tx: Transaction, statement: Sql): Promise<Candidate[]> {
@@ -244,7 +249,7 @@ function toCandidate(row: StoredCandidate): Candidate {
   return {
     id: row.id,
     name: row.name,
-    key: row.saga_key ?? '',
+    key: row.work_key ?? '',
     urgency: Number(row.urgency),
     dueAtMs: Number(row.poll_at_ms),
     place: Number(row.place),
@@ -256,11 +261,11 @@ function toCandidate(row: StoredCandidate): Candidate {
   }
 }
 
-/** Counts the sagas of a definition that any runner holds, and what its rate still allows. */
-export async function readUsage(tx: Transaction, { name, options }: AnySaga): Promise<Usage> {
-  const held = selectHeldSagas(tx.store, sql`coalesce(saga_key, '') as saga_key`, sql`name = ${name}`)
-  const rows = await tx.query<{ saga_key: string; n: unknown }>(
-    sql`select saga_key, count(*) as n from (${held}) as held group by saga_key`,
+/** Counts the items of a definition that any runner holds, and what its rate still allows. */
+export async function readUsage(tx: Transaction, { name, options }: ResolvedDefinition): Promise<Usage> {
+  const held = selectHeldWork(tx.store, sql`coalesce(work_key, '') as work_key`, sql`name = ${name}`)
+  const rows = await tx.query<{ work_key: string; n: unknown }>(
+    sql`select work_key, count(*) as n from (${held}) as held group by work_key`,
   )
   const { rate } = options
   const [window] = rate
@@ -268,7 +273,7 @@ export async function readUsage(tx: Transaction, { name, options }: AnySaga): Pr
     : []
   return {
     ...options,
-    held: new Map(rows.map(({ saga_key, n }) => [saga_key, Number(n)])),
+    held: new Map(rows.map(({ work_key, n }) => [work_key, Number(n)])),
     leftInWindow: (rate?.limit ?? Infinity) - Number(window?.used ?? 0),
   }
 }

@@ -3,21 +3,21 @@
  * passes the time, executes each plan, and reports what it has got.
  *
  * The runner is in one of two states:
- * - *polling*: each claim follows a poll, which has counted the due sagas of each kind.
- * - *backlog*: the latest poll has found more sagas than it counts. Claims then follow each other without a poll. The state ends when a
+ * - *polling*: each claim follows a poll, which has counted the due items of each kind.
+ * - *backlog*: the latest poll has found more items than it counts. Claims then follow each other without a poll. The state ends when a
  *   claim gets less than it has asked for, a notice arrives, or `BACKLOG_POLL_MS` have passed.
  *
  * Each kind is in one of three states:
- * - *heads*: the quota claim takes its first sagas, in the statement that ends others.
- * - *scheduled*: the scheduler chooses its sagas, in a transaction. That is needed for rates and suspects, and after the limits of a
+ * - *heads*: the quota claim takes its first items, in the statement that ends others.
+ * - *scheduled*: the scheduler chooses its items, in a transaction. That is needed for rates and suspects, and after the limits of a
  *   kind have left slots free, because only the scheduler looks behind a blocked key.
- * - *resting*: the scheduler has found less than it had slots for. The kind is left out until one of its sagas leaves its slot, a
+ * - *resting*: the scheduler has found less than it had slots for. The kind is left out until one of its items leaves its slot, a
  *   notice names it, or `BACKLOG_POLL_MS` have passed. Otherwise one job that waits for its rate would add a transaction to each claim of
  *   the other kinds.
  *
  * Invariant: nothing here hides work for longer than `BACKLOG_POLL_MS`, or the poll interval if that is shorter.
  */
-import type { AnySaga } from '../definition/definition.ts'
+import type { ResolvedDefinition } from '../definition/definition.ts'
 import { FairShare } from './fair-share.ts'
 import { COUNT_MAX, type DueKind } from './poll.ts'
 import { CLAIMED_MAX, type Quota } from './quota-claim.ts'
@@ -28,7 +28,7 @@ import type { SlotShares } from './slot-shares.ts'
 const BACKLOG_POLL_MS = 200
 
 interface PlannerOptions {
-  readonly known: ReadonlyMap<string, AnySaga>
+  readonly known: ReadonlyMap<string, ResolvedDefinition>
   /** The kinds that declared schedules start. Their runs need no free slot. */
   readonly ticking: ReadonlySet<string>
   readonly shares: SlotShares
@@ -41,7 +41,7 @@ interface Situation {
   readonly nowMs: number
   /** The number of other runners that have one of the kinds. */
   readonly peers: number
-  /** How many sagas may begin now. See slow-start.ts. */
+  /** How many items may begin now. See slow-start.ts. */
   readonly room: number
 }
 
@@ -54,19 +54,19 @@ export interface ClaimPlan {
   readonly scheduled: readonly PlannedKind[]
   /** True if the kinds compete for the runner's slots, so that their priorities decide. */
   readonly isContested: boolean
-  /** The most sagas that both claims together may take. */
+  /** The most items that both claims together may take. */
   readonly maxCount: number
-  /** The runner's share of the due sagas. */
+  /** The runner's share of the due items. */
   readonly share: number
 }
 
-/** The number of sagas that were claimed, by kind. */
+/** The number of items that were claimed, by kind. */
 export type Claimed = ReadonlyMap<string, number>
 
 export class ClaimPlanner {
   readonly #options: PlannerOptions
   readonly #share = new FairShare()
-  /** The due sagas of the latest poll that no claim has taken yet. A count above `countLimit` is Infinity. */
+  /** The due items of the latest poll that no claim has taken yet. A count above `countLimit` is Infinity. */
   #due: readonly DueKind[] = []
   /** True once a claim has used the latest poll. */
   #isRepeated = false
@@ -74,7 +74,7 @@ export class ClaimPlanner {
   #backlogUntilMs = 0
   /** True if a notice has arrived since the latest poll began. */
   #hasNotice = false
-  /** The kinds whose latest claim has got all that it asked for, although limits or priorities might have held sagas back. */
+  /** The kinds whose latest claim has got all that it asked for, although limits or priorities might have held items back. */
   readonly #unhindered = new Set<string>()
   readonly #restsUntilMs = new Map<string, number>()
 
@@ -87,7 +87,7 @@ export class ClaimPlanner {
     return nowMs < this.#backlogUntilMs
   }
 
-  /** True if the store may have due sagas that a free slot would let the runner claim. */
+  /** True if the store may have due items that a free slot would let the runner claim. */
   isBehind(nowMs: number): boolean {
     return this.#claimable(nowMs).length > 0
   }
@@ -101,13 +101,13 @@ export class ClaimPlanner {
     for (const name of this.#restsUntilMs.keys()) if (concerns(name)) this.#restsUntilMs.delete(name)
   }
 
-  /** The runner has room again. If a saga has left its slot or has ended, pass its kind. Returns true if that has ended the kind's rest. */
+  /** The runner has room again. If an item has left its slot or has ended, pass its kind. Returns true if that has ended the kind's rest. */
   slotFreed(name: string | undefined): boolean {
     this.#share.slotFreed()
     return name !== undefined && this.#restsUntilMs.delete(name)
   }
 
-  /** Call it before a poll. Returns the number up to which the poll must count the due sagas of a kind. */
+  /** Call it before a poll. Returns the number up to which the poll must count the due items of a kind. */
   beginPoll(peers: number): number {
     this.#backlogUntilMs = 0
     this.#hasNotice = false
@@ -120,7 +120,7 @@ export class ClaimPlanner {
       ...kind,
       count: kind.count < countLimit ? kind.count : Infinity,
       // A start can commit after this poll with an earlier due time. A later start of its key must not overtake it.
-      sinceMs: this.#sagaOf(kind).options.concurrencyPerKey === undefined ? kind.sinceMs : 0,
+      sinceMs: this.#definitionOf(kind).options.concurrencyPerKey === undefined ? kind.sinceMs : 0,
     }))
     if (!this.#hasNotice && this.#due.some(({ count }) => count === Infinity))
       this.#backlogUntilMs = nowMs + this.#pauseMs
@@ -143,8 +143,8 @@ export class ClaimPlanner {
 
   /** Returns the kinds for the scheduler, once the quota claim has run. Limits or priorities may have kept that one from taking any. */
   forScheduler({ heads, scheduled, isContested }: ClaimPlan, claimed: Claimed): PlannedKind[] {
-    const gotNone = ({ name, saga }: PlannedKind): boolean =>
-      isContested ? claimed.size === 0 : saga.isLimited && !claimed.has(name)
+    const gotNone = ({ name, definition }: PlannedKind): boolean =>
+      isContested ? claimed.size === 0 : definition.isLimited && !claimed.has(name)
     return [...scheduled, ...heads.filter(gotNone)]
   }
 
@@ -157,7 +157,7 @@ export class ClaimPlanner {
       const isHindered = isShort && (plan.isContested || (claimed.get(kind.name) ?? 0) < kind.count)
       if (isHindered) this.#unhindered.delete(kind.name)
       else if (kind.count > 0) this.#unhindered.add(kind.name)
-      const mayRest = kind.saga.isLimited || this.#options.ticking.has(kind.name)
+      const mayRest = kind.definition.isLimited || this.#options.ticking.has(kind.name)
       const isExhausted = isHindered || (kind.count === 0 && !claimed.has(kind.name))
       if (mayRest && isExhausted && scheduled.includes(kind))
         this.#restsUntilMs.set(kind.name, nowMs + this.#pauseMs)
@@ -173,7 +173,7 @@ export class ClaimPlanner {
       return this.#share.pauseMs(nowMs)
     }
     this.#share.leftNone()
-    // If the claim has got all that it asked for, the free slots are those of sagas that have ended meanwhile.
+    // If the claim has got all that it asked for, the free slots are those of items that have ended meanwhile.
     const hasRunDry = planned.some(
       (kind) => !this.#isResting(kind, nowMs) && (claimed.get(kind.name) ?? 0) < kind.count,
     )
@@ -188,24 +188,24 @@ export class ClaimPlanner {
     const counts = divideSlots(asked, { shares, maxCount: Math.min(maxCount, CLAIMED_MAX) })
     const kinds = wanted.map((kind) => ({
       ...kind,
-      saga: this.#sagaOf(kind),
+      definition: this.#definitionOf(kind),
       count: counts.get(kind.name) as number,
     }))
     const competing = kinds.filter(({ name }) => (asked.get(name) as number) > 0)
     const isContested =
       competing.length > 1 && competing.some(({ name, count }) => count < (asked.get(name) as number))
-    const needsScheduler = ({ name, saga, crashes }: PlannedKind): boolean =>
+    const needsScheduler = ({ name, definition, crashes }: PlannedKind): boolean =>
       !hasQuotaClaim ||
-      hasRate(saga) ||
+      hasRate(definition) ||
       crashes >= SUSPECT_CRASHES ||
-      ((saga.isLimited || isContested) && !this.#unhindered.has(name))
+      ((definition.isLimited || isContested) && !this.#unhindered.has(name))
     // One claim must decide between the priorities of kinds that compete.
     const heads =
       isContested && competing.some(needsScheduler) ? [] : competing.filter((kind) => !needsScheduler(kind))
     return { heads, scheduled: kinds.filter((kind) => !heads.includes(kind)), isContested, maxCount }
   }
 
-  /** A cancelled saga bypasses the limits of its kind, and the run of a schedule needs no slot. The first claim after a poll looks for those. */
+  /** A cancelled item bypasses the limits of its kind, and the run of a schedule needs no slot. The first claim after a poll looks for those. */
   #isWanted(kind: DueKind, nowMs: number): boolean {
     if (this.#roomFor(kind) > 0) return true
     const { shares, ticking } = this.#options
@@ -218,13 +218,13 @@ export class ClaimPlanner {
 
   /** A kind without limits rests only from looking for the runs of its schedules. */
   #claimable(nowMs: number): DueKind[] {
-    return this.#due.filter((kind) => !(this.#sagaOf(kind).isLimited && this.#isResting(kind, nowMs)))
+    return this.#due.filter((kind) => !(this.#definitionOf(kind).isLimited && this.#isResting(kind, nowMs)))
   }
 
-  /** Returns the runner's free slots for a kind, as far as its own sagas have not used up the kind's `concurrency`. */
+  /** Returns the runner's free slots for a kind, as far as its own items have not used up the kind's `concurrency`. */
   #roomFor(kind: DueKind): number {
     const { shares } = this.#options
-    const { concurrency = Infinity } = this.#sagaOf(kind).options
+    const { concurrency = Infinity } = this.#definitionOf(kind).options
     return Math.max(0, Math.min(shares.roomFor(kind.name), concurrency - shares.activeOf(kind.name)))
   }
 
@@ -242,8 +242,8 @@ export class ClaimPlanner {
     return Math.min(BACKLOG_POLL_MS, this.#options.pollIntervalMs)
   }
 
-  #sagaOf({ name }: DueKind): AnySaga {
-    return this.#options.known.get(name) as AnySaga
+  #definitionOf({ name }: DueKind): ResolvedDefinition {
+    return this.#options.known.get(name) as ResolvedDefinition
   }
 }
 

@@ -1,5 +1,5 @@
 /**
- * Claims due sagas: marks them as held by this runner, raises their epochs, and reads their journals.
+ * Claims due items: marks them as held by this runner, raises their epochs, and reads their journals.
  *
  * `claimScheduled` lets the scheduler choose among all candidates, in a transaction. It is the only claim on SQLite, and for
  * rates, suspects and the keys behind a blocked head. quota-claim.ts takes the heads of a backlog with one statement.
@@ -9,13 +9,13 @@ import { failpoint } from '../../core/diagnostics/failpoint.ts'
 import { PLAN_BY_INDEX, unindexed } from '../../store/sql/planner.ts'
 import { type Sql, sql } from '../../store/sql/sql.ts'
 import type { Store, Transaction } from '../../store/store.ts'
-import type { AnySaga } from '../definition/definition.ts'
+import type { ResolvedDefinition } from '../definition/definition.ts'
 import { markUnknown, readCalls } from '../rows/call-statements.ts'
 import { AWAITS_ITS_TURN } from '../rows/debounce.ts'
 import { type Holder, isCurrent } from '../rows/holders.ts'
-import type { CallRow, SagaRow } from '../rows/rows.ts'
+import type { CallRow, WorkRow } from '../rows/rows.ts'
 import { readSignals, type Signal } from '../rows/signals.ts'
-import { SAGA_COLUMNS, type StoredSaga, toSagaRow } from '../rows/work-columns.ts'
+import { type StoredItem, toWorkRow, WORK_COLUMNS } from '../rows/work-columns.ts'
 import { DEEP_HEAD, markReady, readHeads, readHeadsOfKeys, readUsage, type Search } from './candidates.ts'
 import type { DueKind } from './poll.ts'
 import { countClaims } from './rates.ts'
@@ -28,11 +28,11 @@ import {
   type Usage,
 } from './scheduler.ts'
 
-export interface ClaimedSaga {
-  readonly row: SagaRow
+export interface ClaimedItem {
+  readonly row: WorkRow
   readonly calls: readonly CallRow[]
   readonly signals: readonly Signal[]
-  /** True if the runner has taken the saga back without asking its limits. */
+  /** True if the runner has taken the item back without asking its limits. */
   readonly isUncounted?: boolean
 }
 
@@ -41,13 +41,13 @@ interface ClaimOptions extends Capacity {
   readonly due: readonly DueKind[]
   /** For each kind, the key at which the next walk begins. Each claim moves it on, so that all keys get their turn. */
   readonly walks: Map<string, string>
-  readonly known: ReadonlyMap<string, AnySaga>
+  readonly known: ReadonlyMap<string, ResolvedDefinition>
   /** Keeps this many of the runner's slots for the claim. */
   reserve(count: number): void
 }
 
-/** Claims the sagas that the scheduler picks, the most urgent first. */
-export function claimScheduled(store: Store, options: ClaimOptions): Promise<ClaimedSaga[]> {
+/** Claims the items that the scheduler picks, the most urgent first. */
+export function claimScheduled(store: Store, options: ClaimOptions): Promise<ClaimedItem[]> {
   return store.transaction(
     async (tx) => {
       await prepare(tx, limitedOf(options))
@@ -55,11 +55,11 @@ export function claimScheduled(store: Store, options: ClaimOptions): Promise<Cla
       if (rows.length === 0) return []
       const ids = new Set(rows.map(({ id }) => id))
       const rated = picked.filter(({ id, isRated }) => isRated && ids.has(id))
-      for (const saga of limitedOf(options))
+      for (const definition of limitedOf(options))
         await countClaims(
           tx,
-          saga,
-          rated.flatMap(({ name, key }) => (name === saga.name ? key : [])),
+          definition,
+          rated.flatMap(({ name, key }) => (name === definition.name ? key : [])),
         )
       return withJournals(tx, rows)
     },
@@ -67,11 +67,11 @@ export function claimScheduled(store: Store, options: ClaimOptions): Promise<Cla
   )
 }
 
-/** Claims sagas that this runner held under a former lease, unless another runner has released them. Skips locked rows. */
-export function claimOwn(store: Store, holder: Holder, ids: readonly string[]): Promise<ClaimedSaga[]> {
+/** Claims items that this runner held under a former lease, unless another runner has released them. Skips locked rows. */
+export function claimOwn(store: Store, holder: Holder, ids: readonly string[]): Promise<ClaimedItem[]> {
   const { dialect, table } = store
   const isFormer = sql`holder = ${holder.owner} and held_epoch < ${holder.leaseEpoch} and ended_at_ms is null`
-  const isOwn = sql`id in (select id from ${table('saga')} where ${dialect.isOneOf(sql`id`, 'text', ids)} and ${unindexed(isFormer)}
+  const isOwn = sql`id in (select id from ${table('work')} where ${dialect.isOneOf(sql`id`, 'text', ids)} and ${unindexed(isFormer)}
     ${dialect.forUpdate({ skipLocked: dialect.skipLocked })})`
   return store.transaction(
     async (tx) => {
@@ -81,7 +81,7 @@ export function claimOwn(store: Store, holder: Holder, ids: readonly string[]): 
         tx,
         rows.map((row) => ({ ...row, had_begun: 1 })),
       )
-      return claimed.map((saga) => ({ ...saga, isUncounted: true }))
+      return claimed.map((item) => ({ ...item, isUncounted: true }))
     },
     { isolation: 'read-committed', urgent: true },
   )
@@ -89,7 +89,7 @@ export function claimOwn(store: Store, holder: Holder, ids: readonly string[]): 
 
 const PICKS_MAX = 20
 
-/** Picks again if other runners or the application have locked all picked sagas, so that they do not hide those behind them. */
+/** Picks again if other runners or the application have locked all picked items, so that they do not hide those behind them. */
 async function pickUnlocked(tx: Transaction, options: ClaimOptions) {
   const locked: Candidate[] = []
   for (let picks = 1; ; picks++) {
@@ -97,7 +97,7 @@ async function pickUnlocked(tx: Transaction, options: ClaimOptions) {
     const picked = await pick(tx, options, locked)
     options.reserve(picked.length)
     if (picked.length === 0) return { picked, rows: [] }
-    await failpoint('saga.picked')
+    await failpoint('work.picked')
     const rows = await markHeld(tx, picked, options)
     if (rows.length > 0 || picks === PICKS_MAX) return { picked, rows }
     locked.push(...picked)
@@ -118,12 +118,12 @@ async function pick(
     locked: locked.map(({ id }) => id),
     owner: holder.owner,
   }
-  const sagaOf = ({ name }: DueKind) => known.get(name) as AnySaga
-  const unlimited = due.filter((kind) => !sagaOf(kind).isLimited)
+  const definitionOf = ({ name }: DueKind) => known.get(name) as ResolvedDefinition
+  const unlimited = due.filter((kind) => !definitionOf(kind).isLimited)
   const candidates = new Map<string, Candidate>()
   const usages = new Map<string, Usage>()
   const add = (found: readonly Candidate[]): number => {
-    for (const saga of found) candidates.set(saga.id, saga)
+    for (const item of found) candidates.set(item.id, item)
     return found.length
   }
   const choose = () => schedule([...candidates.values()], usages, options)
@@ -131,25 +131,33 @@ async function pick(
   const isBlocked = ({ name }: DueKind): boolean => {
     const { picked, blockedByKey } = choose()
     const wanted = Math.min(room, shares.roomFor(name), freeSlots(usages.get(name) as Usage))
-    return blockedByKey.has(name) && picked.filter((saga) => saga.name === name).length < wanted
+    return blockedByKey.has(name) && picked.filter((item) => item.name === name).length < wanted
   }
   if (unlimited.length > 0) add(await readHeads(tx, unlimited, { ...search, locksHeads: locked.length > 0 }))
-  for (const kind of due.filter((one) => sagaOf(one).isLimited)) {
-    const saga = sagaOf(kind)
-    const begun = locked.filter(({ name, hasBegun }) => name === saga.name && hasBegun)
-    const usage = withPlacesOf(begun, await readUsage(tx, saga))
-    usages.set(saga.name, usage)
-    // Read the heads even if no slot is free, because cancelled sagas need none.
-    add(await readHeads(tx, [kind], { ...search, room: Math.max(1, Math.min(room, freeSlots(usage))) }, saga))
+  for (const kind of due.filter((one) => definitionOf(one).isLimited)) {
+    const definition = definitionOf(kind)
+    const begun = locked.filter(({ name, hasBegun }) => name === definition.name && hasBegun)
+    const usage = withPlacesOf(begun, await readUsage(tx, definition))
+    usages.set(definition.name, usage)
+    // Read the heads even if no slot is free, because cancelled items need none.
+    add(
+      await readHeads(
+        tx,
+        [kind],
+        { ...search, room: Math.max(1, Math.min(room, freeSlots(usage))) },
+        definition,
+      ),
+    )
     if (!isBlocked(kind)) continue
-    await markReady(tx, saga.name)
-    const isComplete = add(await readHeads(tx, [kind], { ...search, room: DEEP_HEAD }, saga)) < DEEP_HEAD
-    if (!isComplete && isBlocked(kind)) add(await walkKeys(tx, saga, usage, search, walks))
+    await markReady(tx, definition.name)
+    const isComplete =
+      add(await readHeads(tx, [kind], { ...search, room: DEEP_HEAD }, definition)) < DEEP_HEAD
+    if (!isComplete && isBlocked(kind)) add(await walkKeys(tx, definition, usage, search, walks))
   }
   return choose().picked
 }
 
-/** A locked saga that has begun keeps its place in its key, but takes no slot of its kind. */
+/** A locked item that has begun keeps its place in its key, but takes no slot of its kind. */
 function withPlacesOf(begun: readonly Candidate[], usage: Usage): Usage {
   const held = new Map(usage.held)
   for (const { key } of begun) held.set(key, (held.get(key) ?? 0) + 1)
@@ -159,28 +167,30 @@ function withPlacesOf(begun: readonly Candidate[], usage: Usage): Usage {
 /** Continues the kind's walk. If it reaches the last key, it begins again at the first. */
 async function walkKeys(
   tx: Transaction,
-  saga: AnySaga,
+  definition: ResolvedDefinition,
   usage: Usage,
   search: Search,
   walks: Map<string, string>,
 ): Promise<Candidate[]> {
-  const firstKey = walks.get(saga.name) ?? ''
-  const { heads, lastKey } = await readHeadsOfKeys(tx, saga, usage, search, firstKey)
-  walks.set(saga.name, lastKey ?? '')
+  const firstKey = walks.get(definition.name) ?? ''
+  const { heads, lastKey } = await readHeadsOfKeys(tx, definition, usage, search, firstKey)
+  walks.set(definition.name, lastKey ?? '')
   return lastKey !== undefined || firstKey === ''
     ? heads
-    : [...heads, ...(await walkKeys(tx, saga, usage, search, walks))]
+    : [...heads, ...(await walkKeys(tx, definition, usage, search, walks))]
 }
 
-function limitedOf({ due, known }: ClaimOptions): AnySaga[] {
-  return due.map(({ name }) => known.get(name) as AnySaga).filter((saga) => saga.isLimited)
+function limitedOf({ due, known }: ClaimOptions): ResolvedDefinition[] {
+  return due
+    .map(({ name }) => known.get(name) as ResolvedDefinition)
+    .filter((definition) => definition.isLimited)
 }
 
 /**
  * Locks the limits, so that two runners cannot take the last slot. An advisory lock costs no write if nothing is picked.
  * Also sets the planner, which would otherwise plan and compile the reads in candidates.ts each time.
  */
-async function prepare(tx: Transaction, limited: readonly AnySaga[]): Promise<void> {
+async function prepare(tx: Transaction, limited: readonly ResolvedDefinition[]): Promise<void> {
   const { dialect } = tx.store
   if (dialect.lockIds === undefined) return
   await tx.query(
@@ -188,18 +198,19 @@ async function prepare(tx: Transaction, limited: readonly AnySaga[]): Promise<vo
   )
 }
 
-const lockIds = new WeakMap<AnySaga, bigint>()
+const lockIds = new WeakMap<ResolvedDefinition, bigint>()
 
 /** Returns the id of the advisory lock of a definition's limits. */
-export function lockIdOf(saga: AnySaga): bigint {
+export function lockIdOf(definition: ResolvedDefinition): bigint {
   const id =
-    lockIds.get(saga) ?? createHash('sha256').update(`holdfast saga\n${saga.name}`).digest().readBigInt64BE()
-  lockIds.set(saga, id)
+    lockIds.get(definition) ??
+    createHash('sha256').update(`holdfast work\n${definition.name}`).digest().readBigInt64BE()
+  lockIds.set(definition, id)
   return id
 }
 
 /**
- * Marks the sagas as held, and returns them in the given order. Skips locked rows, and sagas that a debounced
+ * Marks the items as held, and returns them in the given order. Skips locked rows, and items that a debounced
  * start has postponed or another runner has loaded since they were picked.
  */
 async function markHeld(
@@ -211,7 +222,7 @@ async function markHeld(
   const ids = picked.map(({ id }) => id)
   const begun = picked.filter(({ hasBegun }) => hasBegun).map(({ id }) => id)
   const isUnchanged = sql`poll_at_ms <= ${dialect.nowMs} and (begun = 0 or ${dialect.isOneOf(sql`id`, 'text', begun)})`
-  const isPicked = sql`id in (select id from ${table('saga')} where ${dialect.isOneOf(sql`id`, 'text', ids)} and ${unindexed(isUnchanged)}
+  const isPicked = sql`id in (select id from ${table('work')} where ${dialect.isOneOf(sql`id`, 'text', ids)} and ${unindexed(isUnchanged)}
     ${dialect.forUpdate({ skipLocked: dialect.skipLocked })})`
   const rows = await tx.query<HeldRow>(hold(tx.store, holder, isPicked))
   const byId = new Map(rows.map((row) => [row.id, row]))
@@ -220,33 +231,33 @@ async function markHeld(
   )
 }
 
-export interface HeldRow extends StoredSaga, Record<'had_begun' | 'has_journal', unknown> {}
+export interface HeldRow extends StoredItem, Record<'had_begun' | 'has_journal', unknown> {}
 
 /** `isPicked` must lock its rows FOR UPDATE, which conflicts with the writes of a former holder. */
 export function hold(store: Store, holder: Holder, isPicked: Sql): Sql {
   const { table, dialect } = store
   const hasJournal = dialect.singleWriter
     ? sql`1`
-    : sql`(epoch > 1 or (select 1 from ${table('saga_signal')} as e where e.incarnation = s.incarnation limit 1) is not null)::integer`
-  return sql`update ${table('saga')} as s set begun = 1, events = 0, claimed_at_ms = ${dialect.nowMs},
+    : sql`(epoch > 1 or (select 1 from ${table('work_signal')} as e where e.incarnation = s.incarnation limit 1) is not null)::integer`
+  return sql`update ${table('work')} as s set begun = 1, events = 0, claimed_at_ms = ${dialect.nowMs},
       parked_at_ms = null, waits_for = null, waits = null,
       deadline_at_ms = deadline_at_ms + case when ${AWAITS_ITS_TURN} then ${dialect.nowMs} - due_at_ms else 0 end,
       epoch = epoch + 1, holder = ${holder.owner}, held_epoch = ${holder.leaseEpoch}
-    where ${isPicked} and ${isCurrent(store, holder)} returning ${SAGA_COLUMNS}, ${hasJournal} as has_journal`
+    where ${isPicked} and ${isCurrent(store, holder)} returning ${WORK_COLUMNS}, ${hasJournal} as has_journal`
 }
 
-/** Needs a snapshot from after the claim, which has all writes of the former holder. New sagas cost no read. */
+/** Needs a snapshot from after the claim, which has all writes of the former holder. New items cost no read. */
 export async function withJournals(
   tx: Pick<Transaction, 'store' | 'query'>,
   rows: readonly HeldRow[],
-): Promise<ClaimedSaga[]> {
+): Promise<ClaimedItem[]> {
   const incarnations = rows
     .filter((row) => Number(row.has_journal) === 1)
     .map((row) => Number(row.incarnation))
   const calls = await readCalls(tx, incarnations)
   const signals = await readSignals(tx, incarnations)
   return rows.map((stored) => {
-    const row = { ...toSagaRow(stored), hasBegun: Number(stored.had_begun) === 1 }
+    const row = { ...toWorkRow(stored), hasBegun: Number(stored.had_begun) === 1 }
     return { row, calls: calls.get(row.incarnation) ?? [], signals: signals.get(row.incarnation) ?? [] }
   })
 }

@@ -19,12 +19,12 @@ import {
 
 /**
  * Returns the SQL after WHERE for the unread events of the kind `g.kind`, oldest first. An event is for the holder of
- * its saga, or for any runner if the saga is parked. With `=` instead of BETWEEN, the planner could drop `unread_in` from the
+ * its item, or for any runner if the item is parked. With `=` instead of BETWEEN, the planner could drop `unread_in` from the
  * order, and choose another index.
  */
 export function unreadFor({ table }: Store, owner: string): Sql {
   return sql`unread_in between g.kind and g.kind
-    and (select s.held_epoch is not null and s.holder <> ${owner} from ${table('saga')} as s where s.id = saga_id) is not true
+    and (select s.held_epoch is not null and s.holder <> ${owner} from ${table('work')} as s where s.id = work_id) is not true
     order by unread_in, number`
 }
 
@@ -37,17 +37,17 @@ export async function readEvents(store: Store, kinds: readonly string[], owner: 
   const oldest = sql`${unreadFor(store, owner)} ${hiddenLimit(EVENTS_MAX)}`
   const heads = dialect.lateral
     ? sql`${given} cross join lateral (${selectSignals(store, oldest)}) as e`
-    : sql`${given} cross join ${table('saga_signal')} as e on e.number in (select number from ${table('saga_signal')} where ${oldest})`
+    : sql`${given} cross join ${table('work_signal')} as e on e.number in (select number from ${table('work_signal')} where ${oldest})`
   return (
     await store.read<SignalRow>(
-      sql`select e.number, e.saga_id, e.incarnation, e.name, e.id, e.payload, e.sent_at_ms from ${heads} order by e.number limit ${EVENTS_MAX}`,
+      sql`select e.number, e.work_id, e.incarnation, e.name, e.id, e.payload, e.sent_at_ms from ${heads} order by e.number limit ${EVENTS_MAX}`,
     )
   ).map(toSignal)
 }
 
 /**
- * Marks events as read. Returns their number, and the `others` that have woken no saga. `delivered` are those that sagas in memory have received.
- * The sagas of the `others` are woken. An event stays unread if its saga is locked or is still marked as held,
+ * Marks events as read. Returns their number, and the `others` that have woken no item. `delivered` are those that items in memory have received.
+ * The items of the `others` are woken. An event stays unread if its item is locked or is still marked as held,
  * for example while it is being parked.
  */
 export async function markRead(
@@ -57,10 +57,10 @@ export async function markRead(
 ): Promise<{ count: number; missed: readonly Signal[] }> {
   const { dialect, table } = store
   const all = [...delivered, ...others]
-  const among = (column: string, signals: readonly Signal[], field: 'number' | 'incarnation' | 'sagaId') =>
+  const among = (column: string, signals: readonly Signal[], field: 'number' | 'incarnation' | 'workId') =>
     dialect.isOneOf(
       sql.ident(column),
-      field === 'sagaId' ? 'text' : 'bigint',
+      field === 'workId' ? 'text' : 'bigint',
       signals.map((signal) => signal[field]),
     )
   // Numbers can repeat, so the whole key must match.
@@ -69,14 +69,14 @@ export async function markRead(
     'text',
     all.map(({ incarnation, number, name, id }) => `${incarnation}/${number}/${name}/${id}`),
   )
-  // A restored store may have lost that a saga is held.
+  // A restored store may have lost that an item is held.
   const mark = (woken: readonly Signal[]) =>
-    sql`update ${table('saga_signal')} as e set unread_in = null
+    sql`update ${table('work_signal')} as e set unread_in = null
       where ${among('number', all, 'number')} and ${among('incarnation', all, 'incarnation')} and ${isRead} 
       and ${unindexed(sql`unread_in is not null`)}
       and (${among('incarnation', woken, 'incarnation')} or (select s.incarnation = e.incarnation and s.ended_at_ms is null
         and (s.held_epoch is null or s.holder <> ${owner} or s.held_epoch <> ${leaseEpoch} or not (${among('incarnation', delivered, 'incarnation')}))
-        from ${table('saga')} as s where s.id = e.saga_id) is not true)`
+        from ${table('work')} as s where s.id = e.work_id) is not true)`
   if (others.length === 0)
     return { count: await store.autocommitExecute(mark([]), { urgent: true }), missed: [] }
   const isCancelled = among(
@@ -89,11 +89,11 @@ export async function markRead(
   return store.transaction(
     async (tx) => {
       const woken = await tx.query<{ incarnation: unknown }>(
-        sql`update ${table('saga')} set events = case when ${isWoken} then 1 else events end,
+        sql`update ${table('work')} set events = case when ${isWoken} then 1 else events end,
             due_at_ms = case when (${isWoken}) and coalesce(due_at_ms > ${dialect.nowMs}, true) then ${dialect.nowMs} else due_at_ms end,
             epoch = ${dialect.greatest}(epoch, 1),
             cancel = case when ${isCancelled} then 1 else cancel end
-          where id in (select id from ${table('saga')} where ${among('id', others, 'sagaId')} and ${unindexed(sql`held_epoch is null and ended_at_ms is null`)}
+          where id in (select id from ${table('work')} where ${among('id', others, 'workId')} and ${unindexed(sql`held_epoch is null and ended_at_ms is null`)}
             ${dialect.forUpdate({ skipLocked: dialect.skipLocked })})
           returning incarnation`,
       )
@@ -105,13 +105,13 @@ export async function markRead(
   )
 }
 
-/** Logs the signals that were committed while their saga was ending, so that its run has never seen them. */
+/** Logs the signals that were committed while their item was ending, so that its run has never seen them. */
 export async function logTooLate(store: Store, log: Log, missed: readonly Signal[]): Promise<void> {
   const signals = missed.filter(isForReceive)
   if (signals.length === 0) return
-  const ids = signals.map(({ sagaId }) => sagaId)
+  const ids = signals.map(({ workId }) => workId)
   const ended = await store.read<{ name: string; incarnation: unknown }>(
-    sql`select name, incarnation from ${store.table('saga')}
+    sql`select name, incarnation from ${store.table('work')}
       where ${store.dialect.isOneOf(sql`id`, 'text', ids)} and ${unindexed(sql`ended_at_ms is not null`)}`,
   )
   for (const { name, incarnation } of ended) {

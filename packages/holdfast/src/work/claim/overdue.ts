@@ -6,19 +6,19 @@ import { inIndex } from '../rows/tables.ts'
 
 const BATCH = 1_000
 
-/** Returns the SQL after FROM for the waiting sagas of one kind that have timed out before their pivot, as `s`. */
+/** Returns the SQL after FROM for the waiting items of one kind that have timed out before their pivot, as `s`. */
 export function overdueFrom(store: Store, name: string): Sql {
-  return sql`${store.table('saga')} as s where name = ${name} and ${inIndex('deadline')}
+  return sql`${store.table('work')} as s where name = ${name} and ${inIndex('deadline')}
     and deadline_at_ms <= ${evaluatedOnce(store.dialect.nowMs)} and not ${isPastNoReturn(store, sql`s`)}`
 }
 
-/** Lets the overdue sagas bypass their limits, as cancelled ones do. Skips locked rows. */
+/** Lets the overdue items bypass their limits, as cancelled ones do. Skips locked rows. */
 export async function markOverdue(store: Store, name: string): Promise<void> {
   const { dialect, table } = store
   const overdue = sql`select id from ${overdueFrom(store, name)}
     order by deadline_at_ms ${constantLimit(BATCH)}${dialect.forUpdate({ skipLocked: dialect.skipLocked })}`
   await store.autocommitExecute(
-    byIndex(sql`update ${table('saga')} set cancel = 1 where id in (${overdue})`),
+    byIndex(sql`update ${table('work')} set cancel = 1 where id in (${overdue})`),
     { urgent: true },
   )
 }

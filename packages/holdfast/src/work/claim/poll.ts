@@ -19,7 +19,7 @@ export interface Wanted {
 }
 
 interface Poll extends Wanted {
-  /** The due sagas of a kind are counted up to this number. */
+  /** The due items of a kind are counted up to this number. */
   readonly maxCount: number
 }
 
@@ -27,9 +27,9 @@ export interface DueKind {
   readonly name: string
   /** The loader replaces the highest count that a poll can return by Infinity. */
   readonly count: number
-  /** The due time of the first saga. A claim need not look before it; the next poll finds a saga that arrives there. */
+  /** The due time of the first item. A claim need not look before it; the next poll finds an item that arrives there. */
   readonly sinceMs: number
-  /** The most crashes of a counted saga. Sagas that a crash has interrupted are counted first. */
+  /** The most crashes of a counted item. Items that a crash has interrupted are counted first. */
   readonly crashes: number
 }
 
@@ -62,8 +62,8 @@ interface PollRow
 
 export async function pollKinds(store: Store, poll: Poll): Promise<PollResult> {
   const { dialect, table } = store
-  // Starting at the first due saga skips the dead rows that an open snapshot keeps before it.
-  const due = sql`select crashes from ${table('saga')} where name = found.kind and ${inIndex('poll')}
+  // Starting at the first due item skips the dead rows that an open snapshot keeps before it.
+  const due = sql`select crashes from ${table('work')} where name = found.kind and ${inIndex('poll')}
     and poll_at_ms between found.due_at_ms and now_ms order by poll_at_ms ${hiddenLimit(poll.maxCount)}`
   // The second limit keeps the estimate low for drivers that cannot send the settings of `byIndex`.
   const ofDue = (aggregate: Sql) =>
@@ -72,8 +72,8 @@ export async function pollKinds(store: Store, poll: Poll): Promise<PollResult> {
   const rows = await store.read<PollRow>(
     byIndex(sql`with fleet as materialized (select ${dialect.nowMs} as now_ms,
         (select count(*) from ${table('lease')} as l where scope = ${RUNNERS} and until_ms > 0 and l.name <> ${poll.owner}
-          and (select 1 from ${table('saga_runner')} as r where r.owner = l.name and ${dialect.isOneOf(sql`r.name`, 'text', poll.kinds)} limit 1) = 1) as peers,
-        (select 1 from ${table('saga_runner')} where owner = ${poll.owner} limit 1) as is_registered,
+          and (select 1 from ${table('work_runner')} as r where r.owner = l.name and ${dialect.isOneOf(sql`r.name`, 'text', poll.kinds)} limit 1) = 1) as peers,
+        (select 1 from ${table('work_runner')} where owner = ${poll.owner} limit 1) as is_registered,
         case when ${hasExpiredRunner(store)} then 1 else 0 end as has_expired)
       select now_ms, peers, is_registered, has_expired, kind, due_at_ms, tick_at_ms, unread, requested, is_paused,
         ${ofDue(sql`count(*)`)} as due, ${ofDue(sql`max(crashes)`)} as crashes
@@ -114,15 +114,15 @@ export async function pollKinds(store: Store, poll: Poll): Promise<PollResult> {
 /** Bounds `maxCount`. */
 export const COUNT_MAX = 200
 
-/** A table expression with the first waiting saga, tick, unread event and requested start of each kind. */
+/** A table expression with the first waiting item, tick, unread event and requested start of each kind. */
 export function firstWork(store: Store, { kinds, owner, declared }: Wanted): Sql {
   const { dialect, table } = store
   return sql`(select g.kind,
-      (select poll_at_ms from ${table('saga')} where name = g.kind and ${inIndex('poll')} order by poll_at_ms limit 1) as due_at_ms,
-      (select next_at_ms from ${table('saga_schedule')} where saga_name = g.kind and ${IS_ARMED}
+      (select poll_at_ms from ${table('work')} where name = g.kind and ${inIndex('poll')} order by poll_at_ms limit 1) as due_at_ms,
+      (select next_at_ms from ${table('work_schedule')} where work_name = g.kind and ${IS_ARMED}
         and (is_declared = 0 or ${dialect.isOneOf(sql`name`, 'text', declared)}) order by next_at_ms limit 1) as tick_at_ms,
-      (select number from ${table('saga_signal')} where ${unreadFor(store, owner)} limit 1) as unread,
-      (select number from ${table('saga_request')} where name = g.kind order by number limit 1) as requested,
+      (select number from ${table('work_signal')} where ${unreadFor(store, owner)} limit 1) as unread,
+      (select number from ${table('work_request')} where name = g.kind order by number limit 1) as requested,
       case when ${isKindPaused(store, sql`g.kind`)} then 1 else 0 end as is_paused
     from ${kindsAs(dialect, kinds)} limit ${kinds.length}) as found`
 }

@@ -2,7 +2,7 @@
  * PostgreSQL: claims a quota of each due kind with one statement. If the journal has writes waiting, that is their statement,
  * so a backlog costs one round trip for the ends of some jobs and the claim of the next.
  *
- * It takes only sagas that the scheduler would pick too, but may take fewer. It knows no rates and no suspects, and does not
+ * It takes only items that the scheduler would pick too, but may take fewer. It knows no rates and no suspects, and does not
  * look behind the heads that a key blocks. The loader then calls `claimScheduled`.
  */
 
@@ -11,20 +11,20 @@ import { byIndex, constantLimit, evaluatedOnce, unindexed } from '../../store/sq
 import { type Sql, sql } from '../../store/sql/sql.ts'
 import type { Store } from '../../store/store.ts'
 import { limitReply } from '../../store/transaction/idle-limit.ts'
-import type { AnySaga } from '../definition/definition.ts'
+import type { ResolvedDefinition } from '../definition/definition.ts'
 import type { Journal } from '../journal/journal.ts'
 import type { CarriedClaim } from '../journal/journal-statements.ts'
 import { columns, rowsOf } from '../rows/columns.ts'
-import { type Holder, selectHeldSagas } from '../rows/holders.ts'
+import { type Holder, selectHeldWork } from '../rows/holders.ts'
 import { inIndex } from '../rows/tables.ts'
-import { SAGA_COLUMNS } from '../rows/work-columns.ts'
+import { WORK_COLUMNS } from '../rows/work-columns.ts'
 import { lockMostUrgent, selectTopRank } from './candidates.ts'
-import { type ClaimedSaga, type HeldRow, hold, lockIdOf, withJournals } from './claim.ts'
+import { type ClaimedItem, type HeldRow, hold, lockIdOf, withJournals } from './claim.ts'
 import type { DueKind } from './poll.ts'
 import { SUSPECT_CRASHES } from './scheduler.ts'
 
 export interface Quota extends Pick<DueKind, 'name' | 'sinceMs'> {
-  readonly saga: AnySaga
+  readonly definition: ResolvedDefinition
   readonly count: number
 }
 
@@ -42,17 +42,17 @@ export async function claimQuotas(
   store: Store,
   journal: Journal,
   options: QuotaClaim,
-): Promise<ClaimedSaga[]> {
+): Promise<ClaimedItem[]> {
   const query = <R extends object>(statement: Sql | string) =>
     store.autocommit<R>(statement as Sql, { urgent: true })
   const claim: CarriedClaim = {
     expressions: (afterWrites) => expressionsOf(store, options, afterWrites),
     columns: CLAIMED,
   }
-  // The store counts a saga towards its limits until its end has committed.
-  const isLimited = options.quotas.some(({ saga }) => saga.isLimited)
+  // The store counts an item towards its limits until its end has committed.
+  const isLimited = options.quotas.some(({ definition }) => definition.isLimited)
   if (isLimited) await journal.answered()
-  await failpoint('saga.picked')
+  await failpoint('work.picked')
   let rows = (await journal.carry(claim)) as readonly ClaimedRow[] | undefined
   if (rows === undefined && isLimited) await journal.answered()
   rows ??= await query<ClaimedRow>(
@@ -65,36 +65,43 @@ export async function claimQuotas(
 }
 
 interface ClaimedRow extends HeldRow {
-  /** The place of the saga among those of its kind, the most urgent first. */
+  /** The place of the item among those of its kind, the most urgent first. */
   readonly turn: unknown
 }
 
-const CLAIMED = sql`${SAGA_COLUMNS}, has_journal, had_begun, turn`
+const CLAIMED = sql`${WORK_COLUMNS}, has_journal, had_begun, turn`
 const QUOTA = columns('kind due_at_ms quota lock_id concurrency concurrency_per_key')
 const NO_LIMIT = Number.MAX_SAFE_INTEGER
 
-/** `usage` has a row for each kind. Its `keys` are those of the held sagas, or null if the limits could not be locked. */
+/** `usage` has a row for each kind. Its `keys` are those of the held items, or null if the limits could not be locked. */
 function expressionsOf(store: Store, { holder, quotas, isContested }: QuotaClaim, afterWrites: Sql): Sql {
   const search = { owner: holder.owner, crashesRefused: SUSPECT_CRASHES, locked: [] }
-  const given = inLockOrder(quotas).map(({ name, sinceMs, count, saga }) => {
-    const { concurrency = NO_LIMIT, concurrencyPerKey = NO_LIMIT } = saga.options
-    return [name, sinceMs, count, saga.isLimited ? lockIdOf(saga) : null, concurrency, concurrencyPerKey]
+  const given = inLockOrder(quotas).map(({ name, sinceMs, count, definition }) => {
+    const { concurrency = NO_LIMIT, concurrencyPerKey = NO_LIMIT } = definition.options
+    return [
+      name,
+      sinceMs,
+      count,
+      definition.isLimited ? lockIdOf(definition) : null,
+      concurrency,
+      concurrencyPerKey,
+    ]
   })
-  // The limit reads `keys`, so that a kind's limits are locked before any of its sagas is.
+  // The limit reads `keys`, so that a kind's limits are locked before any of its items is.
   const limit = sql`select case when u.keys is null then 0 else greatest(0, least(u.quota, u.concurrency - cardinality(u.keys))) end`
   const top = isContested ? sql`top as materialized (${selectTopRank(store, quotas, search)}),` : sql``
   const heads = lockMostUrgent(store, search, limit, isContested ? sql`(select rank from top)` : sql`0`)
-  const hasKeyLimit = quotas.some(({ saga }) => saga.options.concurrencyPerKey !== undefined)
+  const hasKeyLimit = quotas.some(({ definition }) => definition.options.concurrencyPerKey !== undefined)
   const fitting = hasKeyLimit ? withinKeyLimits(store) : ALL_PICKED
-  const ofOthers = selectHeldSagas(store, sql`id`, sql`name = g.kind and holder <> ${holder.owner}`)
+  const ofOthers = selectHeldWork(store, sql`id`, sql`name = g.kind and holder <> ${holder.owner}`)
   const seenHeld = hasKeyLimit ? sql`array(${ofOthers})` : sql`cast('{}' as text[])`
   return sql`usage as materialized (select g.kind, g.due_at_ms, g.quota, g.concurrency, g.concurrency_per_key,
       case when not (${afterWrites}) then null when g.lock_id is null then cast('{}' as text[])
-        else ${store.table('saga_lock_limits')}(g.kind, g.lock_id, ${seenHeld}) end as keys
+        else ${store.table('work_lock_limits')}(g.kind, g.lock_id, ${seenHeld}) end as keys
       from ${rowsOf(store.dialect, 'g', QUOTA, given)} where ${limitReply(store)}),${top}
     picked as materialized (select s.id, s.begun as had_begun, s.urgency, s.turn, u.kind as of_kind, s.key,
         u.concurrency_per_key - cardinality(array_positions(u.keys, s.key)) as room_of_key
-      from usage as u cross join lateral (select id, begun, urgency, coalesce(saga_key, '') as key, row_number() over () as turn from (${heads}) as heads) as s
+      from usage as u cross join lateral (select id, begun, urgency, coalesce(work_key, '') as key, row_number() over () as turn from (${heads}) as heads) as s
       ${constantLimit(CLAIMED_MAX)}),
     taken as (${hold(store, holder, sql`id = any(array(${fitting}))`)}),
     claimed as (select ${CLAIMED} from taken join picked using (id))`
@@ -102,11 +109,11 @@ function expressionsOf(store: Store, { holder, quotas, isContested }: QuotaClaim
 
 const ALL_PICKED = sql`select id from picked`
 
-/** A due saga that has begun, and that the claim has skipped because its row is locked, keeps its place in its key. */
+/** A due item that has begun, and that the claim has skipped because its row is locked, keeps its place in its key. */
 function withinKeyLimits({ table, dialect }: Store): Sql {
-  const skipped = sql`select count(*) from ${table('saga')} as s
+  const skipped = sql`select count(*) from ${table('work')} as s
     where name = p.of_kind and urgency = p.urgency + 1 and ${inIndex('urgency')} and poll_at_ms <= ${evaluatedOnce(dialect.nowMs)}
-      and coalesce(saga_key, '') = p.key and ${unindexed(sql`not (id = any(array(${ALL_PICKED})))`)}`
+      and coalesce(work_key, '') = p.key and ${unindexed(sql`not (id = any(array(${ALL_PICKED})))`)}`
   return sql`select id from (select id, had_begun, urgency, of_kind, key, room_of_key,
       row_number() over (partition by of_kind, key order by turn) as n from picked) as p
     where n <= room_of_key - case when had_begun = 1 then 0 else (${skipped}) end`
@@ -114,5 +121,5 @@ function withinKeyLimits({ table, dialect }: Store): Sql {
 
 /** All claims lock the limits in one order, so they cannot deadlock. */
 function inLockOrder(quotas: readonly Quota[]): Quota[] {
-  return quotas.toSorted((a, b) => Number(lockIdOf(a.saga) - lockIdOf(b.saga)))
+  return quotas.toSorted((a, b) => Number(lockIdOf(a.definition) - lockIdOf(b.definition)))
 }

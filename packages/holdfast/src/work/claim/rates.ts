@@ -1,5 +1,5 @@
 /**
- * The windows of rate limits. `saga_rate_window` has one row for each kind with a `rate`, and one for each key with a `ratePerKey`.
+ * The windows of rate limits. `work_rate_window` has one row for each kind with a `rate`, and one for each key with a `ratePerKey`.
  *
  * Only a claim counts. So that every attempt of a job counts, such a job is parked before each retry, and claimed again.
  */
@@ -7,11 +7,11 @@ import { CLOCK_TOLERANCE_MS } from '../../core/time/clock-tolerance.ts'
 import type { Expiry } from '../../primitives/worker/expiry.ts'
 import { type Sql, sql } from '../../store/sql/sql.ts'
 import type { Store, Transaction } from '../../store/store.ts'
-import type { AnySaga, ResolvedSagaOptions } from '../definition/definition.ts'
+import type { ResolvedDefinition, ResolvedWorkOptions } from '../definition/definition.ts'
 
-type Rate = NonNullable<ResolvedSagaOptions['rate']>
+type Rate = NonNullable<ResolvedWorkOptions['rate']>
 
-export function hasRate({ options }: AnySaga): boolean {
+export function hasRate({ options }: ResolvedDefinition): boolean {
   return (options.rate ?? options.ratePerKey) !== undefined
 }
 
@@ -19,7 +19,7 @@ export function hasRate({ options }: AnySaga): boolean {
  * Returns the SQL condition that a claim counts towards the rates, for a value of the column `urgency`. From 10,000 on, the work only
  * has to end. An odd value means that it has begun, which frees a saga, but not a job.
  */
-export function isRatedUrgency({ kind }: AnySaga, urgency: Sql): Sql {
+export function isRatedUrgency({ kind }: ResolvedDefinition, urgency: Sql): Sql {
   return kind === 'job' ? sql`${urgency} < 10000` : sql`(${urgency} < 10000 and ${urgency} % 2 = 0)`
 }
 
@@ -27,7 +27,7 @@ export function isRatedUrgency({ kind }: AnySaga, urgency: Sql): Sql {
 export function usedInWindow(store: Store, name: string, rate: Rate | undefined, key?: Sql): Sql {
   if (rate === undefined) return sql`0`
   const rateKey = key === undefined ? sql`${name}` : sql`${`${name}\n`} || coalesce(${key}, '')`
-  return sql`coalesce((select f.used from ${store.table('saga_rate_window')} as f
+  return sql`coalesce((select f.used from ${store.table('work_rate_window')} as f
     where f.rate_key = ${rateKey} and ${isCurrent(store, rate)}), 0)`
 }
 
@@ -39,7 +39,7 @@ export function hasRoomInWindow(store: Store, name: string, rate: Rate | undefin
 /** Counts claims towards the rates of their kind. `keys` has one entry per claim. */
 export async function countClaims(
   tx: Transaction,
-  { name, options }: AnySaga,
+  { name, options }: ResolvedDefinition,
   keys: readonly string[],
 ): Promise<void> {
   if (keys.length === 0) return
@@ -66,7 +66,7 @@ async function addToWindows(tx: Transaction, rate: Rate, rateKeys: readonly stri
   )
   const current = isCurrent(tx.store, rate)
   await tx.execute(
-    sql`insert into ${table('saga_rate_window')} as f (rate_key, window_at_ms, window_ms, used)
+    sql`insert into ${table('work_rate_window')} as f (rate_key, window_at_ms, window_ms, used)
       select g.rate_key, ${dialect.nowMs}, cast(${Math.ceil(rate.perMs)} as bigint), count(*) from ${rows} where 1 = 1 group by g.rate_key
       on conflict (rate_key) do update set window_ms = excluded.window_ms, (window_at_ms, used) = (select
         case when is_current then f.window_at_ms else excluded.window_at_ms end,
@@ -80,7 +80,7 @@ function isCurrent({ dialect }: Store, { perMs }: Rate): Sql {
 }
 
 export const windowExpiry: Expiry = {
-  table: 'saga_rate_window',
+  table: 'work_rate_window',
   key: 'rate_key',
   order: 'window_at_ms + window_ms',
   afterMs: 0,

@@ -1,4 +1,4 @@
-/** Finds and releases sagas that are marked as held, although no runner has them in memory. */
+/** Finds and releases items that are marked as held, although no runner has them in memory. */
 import { fromHeartbeat, isLeased, unlockedHeartbeats } from '../../primitives/lease/heartbeat.ts'
 import { unindexed } from '../../store/sql/planner.ts'
 import { type Sql, sql } from '../../store/sql/sql.ts'
@@ -6,12 +6,12 @@ import type { Store } from '../../store/store.ts'
 import { markUnknown } from '../rows/call-statements.ts'
 import { columns } from '../rows/columns.ts'
 import { recordInterruptions } from '../rows/failed-attempts.ts'
-import { type Holder, leaseOf, RUNNERS, selectHeldSagas } from '../rows/holders.ts'
+import { type Holder, leaseOf, RUNNERS, selectHeldWork } from '../rows/holders.ts'
 import { setWoken, wakeRunner } from '../rows/wake-runners.ts'
 
 interface Sweep {
   readonly hasExpiredRunner: boolean
-  /** If true, the sagas of other runners stay held, because those may be alive. */
+  /** If true, the items of other runners stay held, because those may be alive. */
   readonly isAfterOutage: boolean
   /** If false, the runner itself is to blame for the loss of its former lease. */
   readonly wasLostInOutage: boolean
@@ -19,10 +19,10 @@ interface Sweep {
 }
 
 /**
- * Releases the sagas of dead runners, and those that this runner has dropped from memory. Returns their number, and the sagas
+ * Releases the items of dead runners, and those that this runner has dropped from memory. Returns their number, and the items
  * that an outage has taken from this runner. It must claim those again, because their attempts may still run in its process.
  *
- * Reads the store before checking memory. In the opposite order, a newly started saga could be released by mistake.
+ * Reads the store before checking memory. In the opposite order, a newly started item could be released by mistake.
  */
 export async function sweep(
   store: Store,
@@ -50,11 +50,11 @@ export async function sweep(
   return { released, own }
 }
 
-/** Returns the sagas that the store lists for this runner, or for a runner without a live lease. */
+/** Returns the items that the store lists for this runner, or for a runner without a live lease. */
 function readHeld(store: Store, { owner, leaseEpoch }: Holder) {
   const live = sql`select name from ${store.table('lease')} where scope = ${RUNNERS} and ${isLeased(store)}`
   return store.read<{ id: string; holder: string; is_former: unknown }>(
-    selectHeldSagas(
+    selectHeldWork(
       store,
       sql`id, holder, case when held_epoch <> ${leaseEpoch} and ended_at_ms is null then 1 else 0 end as is_former`,
       sql`(holder = ${owner} or holder not in (${live}))`,
@@ -74,20 +74,20 @@ async function revoke(store: Store, owners: readonly string[]): Promise<void> {
     sql`update ${table('lease')} set epoch = epoch + 1, until_ms = 0, heartbeat = null where scope = ${RUNNERS} and name in (select name from ${table('lease')}
       where scope = ${RUNNERS} and until_ms <= ${dialect.nowMs} and case when until_ms = 0 then ${dialect.isOneOf(sql`name`, 'text', owners)}
         else (select 1 ${fromHeartbeat(store, sql`heartbeat`)}) is null end${dialect.forUpdate({ skipLocked: dialect.skipLocked })})`,
-    sql`delete from ${table('saga_runner')} as r where r.owner > '' and not exists (select 1 from ${leaseOf(store, sql`r.owner`)} and until_ms > 0)`,
+    sql`delete from ${table('work_runner')} as r where r.owner > '' and not exists (select 1 from ${leaseOf(store, sql`r.owner`)} and until_ms > 0)`,
   ])
     await store.autocommitExecute(statement, { urgent: true })
 }
 
-/** An orderly stop, with the step that it has aborted in each saga. */
+/** An orderly stop, with the step that it has aborted in each item. */
 interface Stop {
   readonly steps: ReadonlyMap<string, string | null>
   readonly signal: AbortSignal
 }
 
 /**
- * Makes sagas available for loading again after their runner has crashed or dropped them. Marks the outcome
- * of their unfinished calls as unknown. Without `own`, releases only sagas whose lease was revoked. A saga that has
+ * Makes items available for loading again after their runner has crashed or dropped them. Marks the outcome
+ * of their unfinished calls as unknown. Without `own`, releases only items whose lease was revoked. An item that has
  * ended only stops counting towards its limits.
  */
 export async function release(
@@ -105,7 +105,7 @@ export async function release(
       'text',
       rows.map(({ id }) => id),
     )
-  // A holder that has a lease again takes its sagas back itself.
+  // A holder that has a lease again takes its items back itself.
   const isLost = own
     ? sql`holder = ${own.owner} and held_epoch <= ${own.leaseEpoch}`
     : sql`(select l.epoch > s.held_epoch and not ${isLeased(store)} from ${leaseOf(store, sql`s.holder`)}) is not false`
@@ -113,12 +113,12 @@ export async function release(
     async (tx) => {
       // Lock first. In one statement, the lease of a newer holder could be missing from the snapshot.
       const locked = await tx.query<{ id: string }>(
-        sql`select id from ${table('saga')} where ${dialect.isOneOf(sql`id`, 'text', ids)}${dialect.forUpdate({ skipLocked: dialect.skipLocked })}`,
+        sql`select id from ${table('work')} where ${dialect.isOneOf(sql`id`, 'text', ids)}${dialect.forUpdate({ skipLocked: dialect.skipLocked })}`,
       )
-      // A saga that was started in this process can reach its runner after the sweep has read its row.
+      // An item that was started in this process can reach its runner after the sweep has read its row.
       const absent = locked.filter(({ id }) => !isInMemory(id))
       const rows = await tx.query<{ id: string; name: string; incarnation: unknown; ended_at_ms: unknown }>(
-        sql`select id, name, incarnation, ended_at_ms from ${table('saga')} as s
+        sql`select id, name, incarnation, ended_at_ms from ${table('work')} as s
           where ${among(absent)} and ${unindexed(sql`held_epoch is not null`)} and ${isLost}`,
       )
       for (const name of new Set(rows.map((row) => row.name))) tx.afterCommit(() => wakeRunner(store, name))
@@ -127,7 +127,7 @@ export async function release(
         rows.filter((row) => row.ended_at_ms === null),
       ]
       if (ended.length > 0)
-        await tx.execute(sql`update ${table('saga')} set held_epoch = null where ${among(ended)}`)
+        await tx.execute(sql`update ${table('work')} set held_epoch = null where ${among(ended)}`)
       if (open.length === 0) return ended.length
       await markUnknown(tx, open)
       await recordInterruptions(
@@ -135,7 +135,7 @@ export async function release(
         open.map(({ id }) => id),
       )
       await tx.execute(
-        sql`update ${table('saga')} as s set held_epoch = null, epoch = epoch + 1, ${setWoken(store)}, mismatched_at_ms = null${countOf(store, after)}
+        sql`update ${table('work')} as s set held_epoch = null, epoch = epoch + 1, ${setWoken(store)}, mismatched_at_ms = null${countOf(store, after)}
           where ${among(open)}`,
       )
       return rows.length
@@ -144,9 +144,9 @@ export async function release(
   )
 }
 
-/** Returns the assignments that count the interruption. An outage of the store says nothing about the saga. */
+/** Returns the assignments that count the interruption. An outage of the store says nothing about the item. */
 function countOf({ dialect }: Store, after: 'crash' | 'outage' | Stop): Sql {
   if (typeof after === 'string') return after === 'crash' ? sql`, crashes = crashes + 1` : sql``
   return sql`, interruptions = interruptions + 1,
-    interrupted_step = (select g.step from ${dialect.rowsAs('g', columns('saga_id step'), [...after.steps])} where g.saga_id = s.id)`
+    interrupted_step = (select g.step from ${dialect.rowsAs('g', columns('work_id step'), [...after.steps])} where g.work_id = s.id)`
 }

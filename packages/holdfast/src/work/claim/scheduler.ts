@@ -1,13 +1,13 @@
 /**
- * Decides which due sagas run next. Uses no clock and no I/O. See docs/design/work-scheduling.md.
+ * Decides which due items run next. Uses no clock and no I/O. See docs/design/work-scheduling.md.
  *
- * A saga occupies a slot of its concurrency limits only while a runner has it in memory. It counts towards a
- * rate when it begins, and a job does so with each attempt. Cancelled sagas bypass all limits, so that they can end without delay.
+ * An item occupies a slot of its concurrency limits only while a runner has it in memory. It counts towards a
+ * rate when it begins, and a job does so with each attempt. Cancelled items bypass all limits, so that they can end without delay.
  *
- * Within one priority, the kinds of sagas take turns (slot-shares.ts). The run of a schedule comes first, and
+ * Within one priority, the kinds of work take turns (slot-shares.ts). The run of a schedule comes first, and
  * needs no free slot of the runner.
  */
-import type { ResolvedSagaOptions } from '../definition/definition.ts'
+import type { ResolvedWorkOptions } from '../definition/definition.ts'
 import { TICK_PRIORITY } from '../rows/rows.ts'
 import type { SlotShares } from './slot-shares.ts'
 
@@ -27,8 +27,8 @@ export interface Candidate {
   readonly usedByKey: number
 }
 
-/** The limits of one definition, and the number of its sagas that all runners have in memory, by key. */
-export interface Usage extends Pick<ResolvedSagaOptions, 'concurrency' | 'concurrencyPerKey' | 'ratePerKey'> {
+/** The limits of one definition, and the number of its items that all runners have in memory, by key. */
+export interface Usage extends Pick<ResolvedWorkOptions, 'concurrency' | 'concurrencyPerKey' | 'ratePerKey'> {
   readonly held: ReadonlyMap<string, number>
   /** How many more claims the current window of `rate` allows. */
   readonly leftInWindow: number
@@ -36,9 +36,9 @@ export interface Usage extends Pick<ResolvedSagaOptions, 'concurrency' | 'concur
 
 export interface Capacity {
   readonly shares: SlotShares
-  /** The crash counts of the active sagas that are suspected of causing crashes. */
+  /** The crash counts of the active items that are suspected of causing crashes. */
   readonly suspects: readonly number[]
-  /** The most sagas to pick. See fair-share.ts. */
+  /** The most items to pick. See fair-share.ts. */
   readonly maxCount: number
 }
 
@@ -48,12 +48,12 @@ export interface Schedule {
   readonly blockedByKey: ReadonlySet<string>
 }
 
-/** After this many runner crashes in a row, a saga is suspected of causing them. */
+/** After this many runner crashes in a row, an item is suspected of causing them. */
 export const SUSPECT_CRASHES = 2
 /** How many suspects may run together. The groups shrink with each crash, until the cause runs alone. */
 const SUSPECTS_TOGETHER = [Infinity, Infinity, 50, 7]
 
-/** Returns the lowest crash count with which no saga can join these suspects. */
+/** Returns the lowest crash count with which no item can join these suspects. */
 export function crashesRefused(suspects: readonly number[]): number {
   if (suspects.length === 0) return 2 ** 31 - 1
   const fits = (crashes: number): boolean => suspects.length < (SUSPECTS_TOGETHER[crashes] ?? 1)
@@ -77,21 +77,21 @@ export function schedule(
   const sorted = candidates.toSorted(
     (a, b) => b.urgency - a.urgency || a.dueAtMs - b.dueAtMs || a.place - b.place,
   )
-  for (const saga of inTurns(sorted, shares)) {
+  for (const item of inTurns(sorted, shares)) {
     if (picked.length >= capacity.maxCount) break
-    if (shares.roomFor(saga.name) === 0 && rankOf(saga) !== TICK_PRIORITY) continue
-    if (saga.crashes >= crashesRefused(suspects)) continue
-    if (!saga.isCancelled && slots.get(saga.name)?.take(saga) === false) continue
-    picked.push(saga)
-    shares.change(saga.name, 1)
-    if (saga.crashes >= SUSPECT_CRASHES) suspects.push(saga.crashes)
+    if (shares.roomFor(item.name) === 0 && rankOf(item) !== TICK_PRIORITY) continue
+    if (item.crashes >= crashesRefused(suspects)) continue
+    if (!item.isCancelled && slots.get(item.name)?.take(item) === false) continue
+    picked.push(item)
+    shares.change(item.name, 1)
+    if (item.crashes >= SUSPECT_CRASHES) suspects.push(item.crashes)
   }
   const blocked = [...slots].filter(([, { isBlockedByKey }]) => isBlockedByKey)
   return { picked, blockedByKey: new Set(blocked.map(([name]) => name)) }
 }
 
 /**
- * Divides the free slots among kinds, in the turns that `schedule` gives to sagas of one priority. `wanted` has the most sagas
+ * Divides the free slots among kinds, in the turns that `schedule` gives to items of one priority. `wanted` has the most items
  * that each kind can take.
  */
 export function divideSlots(
@@ -113,7 +113,7 @@ export function divideSlots(
   return counts
 }
 
-/** Returns the saga's priority, or a higher number if it is cancelled. See the column `urgency`. */
+/** Returns the item's priority, or a higher number if it is cancelled. See the column `urgency`. */
 function rankOf({ urgency }: Candidate): number {
   return Math.floor(urgency / 2)
 }
@@ -121,7 +121,7 @@ function rankOf({ urgency }: Candidate): number {
 /** Interleaves the kinds, and keeps the order within each kind. The caller changes `shares` as it picks. */
 function* inTurns(sorted: readonly Candidate[], shares: SlotShares): Generator<Candidate> {
   const names = [...new Set(sorted.map(({ name }) => name))]
-  const stacks = new Map(names.map((name) => [name, sorted.filter((saga) => saga.name === name).reverse()]))
+  const stacks = new Map(names.map((name) => [name, sorted.filter((item) => item.name === name).reverse()]))
   for (;;) {
     const heads = [...stacks.values()].flatMap((stack) => stack.at(-1) ?? [])
     const [next] = heads.sort((a, b) => rankOf(b) - rankOf(a) || shares.compare(a.name, b.name))

@@ -1,10 +1,10 @@
-import type { AnySaga, ResolvedSagaOptions } from '../definition/definition.ts'
+import type { ResolvedDefinition, ResolvedWorkOptions } from '../definition/definition.ts'
 
 /**
- * Shares the slots of one runner among the kinds of sagas.
+ * Shares the slots of one runner among the kinds of work.
  *
- * The kind with the fewest active sagas is next, and among those the kind whose last turn is longest ago. Turns
- * do not help while long jobs fill every slot, so one slot stays free for each kind without an active saga, up
+ * The kind with the fewest active items is next, and among those the kind whose last turn is longest ago. Turns
+ * do not help while long jobs fill every slot, so one slot stays free for each kind without an active item, up
  * to a tenth of all slots.
  */
 export class SlotShares {
@@ -40,7 +40,7 @@ export class SlotShares {
     return this.#of(name).active
   }
 
-  /** Returns the number of further sagas of this kind that may become active. */
+  /** Returns the number of further items of this kind that may become active. */
   roomFor(name: string): number {
     const { active } = this.#of(name)
     const own = active === 0 ? 1 : 0
@@ -56,7 +56,7 @@ export class SlotShares {
     return first.active - second.active || first.turn - second.turn
   }
 
-  /** Records that a saga has taken a slot (1), or has given it up (-1). */
+  /** Records that an item has taken a slot (1), or has given it up (-1). */
   change(name: string, by: 1 | -1): void {
     const { active, turn } = this.#of(name)
     this.#kinds.set(name, { active: active + by, turn: by === 1 ? ++this.#turns : turn })
@@ -79,16 +79,16 @@ export class SlotShares {
 }
 
 /** A job often computes. A saga mostly waits for other services, and ten slow calls must not stop the rest of its kind. */
-const SLOTS_PER_KIND = { job: 10, saga: 100 }
+const SLOTS_PER_KIND = { job: 10, saga: 100, schedule: 100 }
 
-/** The limits of one kind in one worker. Operators read them from `saga_runner`. */
+/** The limits of one kind in one worker. Operators read them from `work_runner`. */
 export interface Limits
-  extends Pick<ResolvedSagaOptions, 'concurrency' | 'concurrencyPerKey' | 'rate' | 'ratePerKey'> {
+  extends Pick<ResolvedWorkOptions, 'concurrency' | 'concurrencyPerKey' | 'rate' | 'ratePerKey'> {
   readonly concurrencyPerWorker: number
 }
 
 /** A kind has the default number of slots, unless the application has set a larger limit for it or for the worker. */
-export function limitsOf({ kind, options }: AnySaga, ofWorker: number | undefined): Limits {
+export function limitsOf({ kind, options }: ResolvedDefinition, ofWorker: number | undefined): Limits {
   const { concurrency, concurrencyPerKey, rate, ratePerKey } = options
   const {
     concurrencyPerWorker = Math.max(
@@ -101,8 +101,13 @@ export function limitsOf({ kind, options }: AnySaga, ofWorker: number | undefine
   return { concurrency, concurrencyPerKey, concurrencyPerWorker, rate, ratePerKey }
 }
 
-export function sharesOf(sagas: readonly AnySaga[], ofWorker: number | undefined): SlotShares {
-  const limits = new Map(sagas.map((saga) => [saga.name, limitsOf(saga, ofWorker).concurrencyPerWorker]))
+export function sharesOf(
+  definitions: readonly ResolvedDefinition[],
+  ofWorker: number | undefined,
+): SlotShares {
+  const limits = new Map(
+    definitions.map((definition) => [definition.name, limitsOf(definition, ofWorker).concurrencyPerWorker]),
+  )
   return new SlotShares(ofWorker ?? [...limits.values()].reduce((sum, limit) => sum + limit, 0), limits)
 }
 

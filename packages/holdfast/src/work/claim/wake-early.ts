@@ -1,6 +1,6 @@
 /**
  * Wakes work before its time, but only on evidence. Each search reads an index range that is usually empty, so its cost
- * does not depend on the waiting work. If a due time was correct after all, the replay parks the saga again.
+ * does not depend on the waiting work. If a due time was correct after all, the replay parks the item again.
  */
 import { CLOCK_TOLERANCE_MS } from '../../core/time/clock-tolerance.ts'
 import { byIndex, constantLimit, evaluatedOnce, unindexed } from '../../store/sql/planner.ts'
@@ -16,18 +16,18 @@ export async function wakeEarly(store: Store, ...names: string[]): Promise<void>
   const { nowMs } = dialect
   const future = evaluatedOnce(sql`${nowMs} + ${sql.raw(String(CLOCK_TOLERANCE_MS))}`)
   const isOwn = dialect.isOneOf(sql`name`, 'text', names)
-  const sagas = (range: Sql) =>
-    sql`select id from ${table('saga')} where ${range} and ${unindexed(sql`poll_at_ms > ${nowMs}`)}`
-  const wake = sql`update ${table('saga')} set due_at_ms = ${nowMs}, parked_at_ms = null where id in`
+  const items = (range: Sql) =>
+    sql`select id from ${table('work')} where ${range} and ${unindexed(sql`poll_at_ms > ${nowMs}`)}`
+  const wake = sql`update ${table('work')} set due_at_ms = ${nowMs}, parked_at_ms = null where id in`
   // The last tick is rewound to slightly before now, so that a tick that has just become due is not skipped.
-  const rewind = sql`update ${table('saga_schedule')} set last_tick_ms = ${nowMs} - ${CLOCK_TOLERANCE_MS}, next_at_ms = ${nowMs} where name in`
+  const rewind = sql`update ${table('work_schedule')} set last_tick_ms = ${nowMs} - ${CLOCK_TOLERANCE_MS}, next_at_ms = ${nowMs} where name in`
   const repairs: [select: Sql, update: Sql][] = [
     // A new runner may have the matching code.
-    [sagas(sql`${inIndex('mismatched')} and ${isOwn}`), wake],
+    [items(sql`${inIndex('mismatched')} and ${isOwn}`), wake],
     // The others were started without a delay, were parked, or have ticked, while the clock was ahead.
-    [sagas(sql`state = 'queued' and ${isOwn} and started_at_ms > ${future}`), wake],
-    [sagas(sql`parked_at_ms > ${future} and ${unindexed(isOwn)}`), wake],
-    [sql`select name from ${table('saga_schedule')} where last_tick_ms > ${future}`, rewind],
+    [items(sql`state = 'queued' and ${isOwn} and started_at_ms > ${future}`), wake],
+    [items(sql`parked_at_ms > ${future} and ${unindexed(isOwn)}`), wake],
+    [sql`select name from ${table('work_schedule')} where last_tick_ms > ${future}`, rewind],
   ]
   const probes = repairs.map(([select], i) => sql`(${select} limit 1) as ${sql.ident(`found${i}`)}`)
   const [found] = await store.read(byIndex(sql`select ${sql.join(probes)}`))

@@ -1,7 +1,7 @@
 /**
  * The types and guarantees of a saga definition, and of `s`, the first argument of its code. They share a
  * file because each refers to the other. It has no code, and most of its length is the documentation that
- * editors show. api/work-definition.ts builds the definition, and saga/ implements `s`.
+ * editors show. api/saga.ts builds the definition, and saga/ implements `s`.
  */
 
 import type { Stored } from '../../core/validation/codec.ts'
@@ -19,14 +19,12 @@ import type { Guard } from '../journal/journal-statements.ts'
 import type { SagaHooks } from './hooks.ts'
 import type { JobWork } from './job-context.ts'
 
-/** A saga definition, as the engine needs it: a named durable function and its checked options. */
-export interface AnySaga {
+/** A job, a saga or the function of `hf.cron`, as the engine needs it: named code and its checked options. */
+export interface ResolvedDefinition {
   readonly name: string
-  /** What operators call it. */
-  readonly kind: 'saga' | 'job'
-  /** Set if it only runs the function of `hf.cron`. */
-  readonly isSchedule?: true
-  readonly options: ResolvedSagaOptions
+  /** What users and operators call it. The function of `hf.cron` is a `schedule`, and runs as a saga with one transaction. */
+  readonly kind: 'job' | 'saga' | 'schedule'
+  readonly options: ResolvedWorkOptions
   /** True if the definition has a concurrency or rate limit. */
   readonly isLimited: boolean
   readonly hooks?: SagaHooks
@@ -37,7 +35,7 @@ export interface AnySaga {
 // biome-ignore lint/suspicious/noExplicitAny: sagas of any input
 export type SagaCode = (s: SagaContext, input: any) => Promise<unknown>
 
-export interface ResolvedSagaOptions {
+export interface ResolvedWorkOptions {
   readonly retentionMs?: number | undefined
   readonly failureRetentionMs?: number | undefined
   readonly timeoutMs?: number | undefined
@@ -168,7 +166,7 @@ export interface TwoPhaseStepOptions<Txs, Result, Name extends string = string>
 
 /** A result of `hf.saga`, as far as its parent needs it. */
 export interface ChildSaga<Input, Output> {
-  readonly [WORK]?: { readonly owner: { readonly store: Store }; readonly saga?: AnySaga }
+  readonly [WORK]?: { readonly owner: { readonly store: Store }; readonly definition?: ResolvedDefinition }
   start(tx: never, input: Input): Promise<{ result(): Promise<Output> }>
 }
 
@@ -499,7 +497,7 @@ export interface SagaContext<Tx = OwnTransaction, Signals extends SignalSchemas 
    */
   child<Input, Output>(
     name: string,
-    saga: ChildSaga<Input, Output>,
+    item: ChildSaga<Input, Output>,
     input: NoInfer<Input>,
     options?: ChildOptions<Input, Output>,
   ): Promise<Output>
@@ -598,5 +596,5 @@ export interface ForwardContext<Tx = OwnTransaction, Signals extends SignalSchem
   /**
    * Like `s.child`, without a compensation. Starts another saga once, waits for it, and returns its output.
    */
-  child<Input, Output>(name: string, saga: ChildSaga<Input, Output>, input: NoInfer<Input>): Promise<Output>
+  child<Input, Output>(name: string, item: ChildSaga<Input, Output>, input: NoInfer<Input>): Promise<Output>
 }

@@ -1,5 +1,5 @@
 import type { Store, Transaction } from '../../store/store.ts'
-import type { SagaEnd, SagaRow } from '../rows/rows.ts'
+import type { WorkEnd, WorkRow } from '../rows/rows.ts'
 
 /** What the declared transaction of `holdfast serve` needs beyond the options of `hf.saga`. */
 export interface SagaHooks {
@@ -10,5 +10,5 @@ export interface SagaHooks {
   /** Writes the output for a client in another language. */
   outputJson(output: never): string
   /** Returns the writes that commit with the saga's end, if it has any. A stuck saga has not ended. */
-  atEnd(row: SagaRow, end: SagaEnd): ((tx: Transaction) => Promise<void>) | undefined
+  atEnd(row: WorkRow, end: WorkEnd): ((tx: Transaction) => Promise<void>) | undefined
 }

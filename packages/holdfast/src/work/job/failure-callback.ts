@@ -7,13 +7,13 @@ import { restoreError } from '../../core/error-record.ts'
 import { decodeResult } from '../../core/validation/codec.ts'
 import { COMPENSATION_RETRY } from '../attempts/retry-policy.ts'
 import type { CompensationCause } from '../replay/cancellation.ts'
-import type { SagaRun } from '../replay/work-run.ts'
+import type { WorkRun } from '../replay/work-run.ts'
 import { readRefusedStart } from '../rows/refused-start.ts'
 import { runJobAttempt } from './job-attempt.ts'
 
 const TIMEOUT_MS = 900_000
 
-export function registerFailureCallback(run: SagaRun): void {
+export function registerFailureCallback(run: WorkRun): void {
   const { code } = run.env.definition
   const onFailure = typeof code === 'function' ? undefined : code.onFailure
   // The callback relies on its input's schema.

@@ -17,13 +17,13 @@ import {
   SingleAttempt,
 } from '../attempts/single-attempt.ts'
 import type { JobWork } from '../definition/job-context.ts'
-import type { SagaRun } from '../replay/work-run.ts'
+import type { WorkRun } from '../replay/work-run.ts'
 import { encodeJobResult } from '../rows/job-result.ts'
 import { begunJobRow, type CallRow, JOB_CALL, STAGE } from '../rows/rows.ts'
 import { runJobAttempt } from './job-attempt.ts'
 
 /** True if a job has nothing to replay, and no time limit besides that of its attempt. On Citus, an attempt may have to wait. */
-export function isFreshJob(run: SagaRun): boolean {
+export function isFreshJob(run: WorkRun): boolean {
   const { row, env } = run
   return (
     run.isJob &&
@@ -35,7 +35,7 @@ export function isFreshJob(run: SagaRun): boolean {
 }
 
 /** Completes a fresh job, or else calls `execute`. Never rejects. */
-export async function runFirstAttempt(run: SagaRun, job: JobWork, execute: () => void): Promise<void> {
+export async function runFirstAttempt(run: WorkRun, job: JobWork, execute: () => void): Promise<void> {
   run.enter()
   if (!run.writer.isDurable) await run.durable()
   const first = new FirstAttempt(run)
@@ -44,7 +44,7 @@ export async function runFirstAttempt(run: SagaRun, job: JobWork, execute: () =>
   if (!run.isYielding && !run.idle && !run.isCancelRequested && !hasEarlier) {
     try {
       const result = await first.begin(job)
-      await failpoint('saga.step.recorded')
+      await failpoint('work.step.recorded')
       if (!run.over && !run.isCancelRequested) return void first.complete(result)
     } catch {
       // The retry loop gets the error from `ended`.
@@ -62,21 +62,21 @@ class FirstAttempt implements AttemptSubject, AttemptContext, BegunAttempt {
   readonly phase = 'do'
   readonly attempt = 1
   readonly saga: string
-  readonly sagaName: string
+  readonly workName: string
   readonly caller: string
   readonly epoch: bigint
   readonly call: CallRow
   limitAtMs = 0
   /** The job's function and its encoded result. Unlike `ended`, it stays pending if the attempt is abandoned. */
   running!: Promise<string | null>
-  readonly #run: SagaRun
+  readonly #run: WorkRun
   #single!: SingleAttempt<string | null>
   #idempotencyKey: string | undefined
 
-  constructor(run: SagaRun) {
+  constructor(run: WorkRun) {
     this.#run = run
     this.saga = run.id
-    this.sagaName = run.row.name
+    this.workName = run.row.name
     this.caller = run.identity
     this.epoch = run.env.guard.epoch
     this.call = begunJobRow(run.env.nowMs(), null)

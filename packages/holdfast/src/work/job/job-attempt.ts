@@ -27,9 +27,9 @@ import { type AttemptContext, type RunningStep, runningStep } from '../attempts/
 import type { JobContext, JobTransactionOptions } from '../definition/job-context.ts'
 import { commitWithRow } from '../replay/commit-with-row.ts'
 import { type Begin, withSimulatedCrashes } from '../replay/simulated-crashes.ts'
-import type { SagaRun } from '../replay/work-run.ts'
+import type { WorkRun } from '../replay/work-run.ts'
 import { type CallRow, markerRow, STAGE } from '../rows/rows.ts'
-import { encodeSagaResult } from '../rows/value.ts'
+import { encodeWorkResult } from '../rows/value.ts'
 
 const NAME_MAX = 400
 
@@ -43,7 +43,7 @@ const leftOpen = new Map<string, Set<Promise<unknown>>>()
 
 /** Calls `work` with its context, and waits for the transactions that it has left open. `call` is the row of the attempt. */
 export function runJobAttempt(
-  run: SagaRun,
+  run: WorkRun,
   call: CallRow,
   attempt: AttemptContext,
   work: (context: JobContext<unknown>) => unknown,
@@ -80,7 +80,7 @@ export function runJobAttempt(
 }
 
 class JobTransactions {
-  readonly #run: SagaRun
+  readonly #run: WorkRun
   readonly #call: CallRow
   readonly #attempt: AttemptContext
   readonly #running = runningStep.getStore() as RunningStep
@@ -89,7 +89,7 @@ class JobTransactions {
   readonly #open = new Set<Promise<unknown>>()
   #end: 'returned' | 'threw' | undefined
 
-  constructor(run: SagaRun, call: CallRow, attempt: AttemptContext) {
+  constructor(run: WorkRun, call: CallRow, attempt: AttemptContext) {
     this.#run = run
     this.#call = call
     this.#attempt = attempt
@@ -188,7 +188,7 @@ class JobTransactions {
       }
       return commitWithRow(run, recorded, async (tx) => {
         const value = await supervisor.call([tx], () => work(applicationTx(tx)))
-        const result = encodeSagaResult(`result of transaction "${name}"`, value)
+        const result = encodeWorkResult(`result of transaction "${name}"`, value)
         return { ...row, result, settledAtMs: env.nowMs() }
       })
     })

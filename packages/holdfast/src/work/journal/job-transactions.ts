@@ -12,9 +12,9 @@ import { columns, rowsOf } from '../rows/columns.ts'
 import { leaseOf } from '../rows/holders.ts'
 import { type CallRow, ON_FAILURE_PATH, STAGE } from '../rows/rows.ts'
 import { REFUSED_CALL } from '../rows/tables.ts'
-import { CallRefused, type Premise, type SagaWrites } from './journal-statements.ts'
+import { CallRefused, type Premise, type WorkWrites } from './journal-statements.ts'
 
-type Author = Pick<SagaWrites, 'guard' | 'id' | 'incarnation' | 'premises'>
+type Author = Pick<WorkWrites, 'guard' | 'id' | 'incarnation' | 'premises'>
 
 const PREMISE = columns('position stage attempts delivery_order')
 const FIXED_VALUES = sql.raw(`${STAGE.settled}, 'job-transaction', 'done', 0, 0, 0`)
@@ -24,7 +24,7 @@ export async function writeJobTransaction(tx: Transaction, author: Author, row: 
   const { store } = tx
   const held = selectJob(store, author, row)
   const insert = (from: Sql): Sql =>
-    sql`insert into ${store.table('saga_call')} (incarnation, position, step, begin_order, result, began_at_ms, settled_at_ms,
+    sql`insert into ${store.table('work_call')} (incarnation, position, step, begin_order, result, began_at_ms, settled_at_ms,
         stage, kind, outcome, ids_drawn, attempts, failures)
       select incarnation, ${row.position}, ${row.step}, ${row.beginOrder}, ${row.result}, ${row.beganAtMs}, ${row.settledAtMs}, ${FIXED_VALUES}
       from ${from} where true on conflict do nothing returning 1 as one`
@@ -34,7 +34,7 @@ export async function writeJobTransaction(tx: Transaction, author: Author, row: 
     return
   }
   const write = sql`with held as (${held}), written as (${insert(sql`held`)})
-    select ${store.table('saga_assert')}((select count(*) from held), (select count(*) from written)) as is_written,
+    select ${store.table('work_assert')}((select count(*) from held), (select count(*) from written)) as is_written,
       ${shortenIdleLimit(store)}`
   tx.beforeCommit(async () => write, undefined)
 }
@@ -45,7 +45,7 @@ export async function writeJobTransaction(tx: Transaction, author: Author, row: 
  */
 function selectJob(store: Store, { id, incarnation, guard, premises }: Author, { position }: CallRow): Sql {
   const isOpen = position.startsWith(ON_FAILURE_PATH) ? sql`s.ended_at_ms is null` : sql`s.phase = 'forward'`
-  return sql`select s.incarnation from ${store.table('saga')} as s
+  return sql`select s.incarnation from ${store.table('work')} as s
     where s.id = ${id} and s.incarnation = ${incarnation} and s.epoch = ${guard.epoch} and s.holder = ${guard.owner} and ${isOpen}
       and (select l.epoch from ${leaseOf(store, guard.owner)}) = ${guard.leaseEpoch}${hasPremises(store, premises)}${store.dialect.forShare}`
 }
@@ -58,5 +58,5 @@ function hasPremises(store: Store, premises: readonly Premise[]): Sql {
   if (rows.length === 0) return sql``
   return sql` and not exists (select 1 from ${rowsOf(store.dialect, 'p', PREMISE, rows)}
     where (select (c.stage, c.attempts, c.delivery_order) >= (p.stage, p.attempts, p.delivery_order)
-      from ${store.table('saga_call')} as c where c.incarnation = s.incarnation and c.position = p.position) is not true)`
+      from ${store.table('work_call')} as c where c.incarnation = s.incarnation and c.position = p.position) is not true)`
 }

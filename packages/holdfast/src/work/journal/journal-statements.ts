@@ -1,4 +1,4 @@
-/** The writes of a runner. They take effect only while it holds its lease and the saga. */
+/** The writes of a runner. They take effect only while it holds its lease and the item. */
 
 import { isHoldfastError } from '../../core/errors/errors.ts'
 import { byIndex } from '../../store/sql/planner.ts'
@@ -8,53 +8,53 @@ import { shortenIdleLimit } from '../../store/transaction/idle-limit.ts'
 import { CALL, callValues, insertCallsFrom, upsertCallsFrom } from '../rows/call-statements.ts'
 import { type Column, columns, columnsOf, rowsOf } from '../rows/columns.ts'
 import { type Holder, leaseOf } from '../rows/holders.ts'
-import type { CallRow, NewSaga, SagaChange } from '../rows/rows.ts'
+import type { CallRow, NewItem, WorkChange } from '../rows/rows.ts'
 import { CANCEL } from '../rows/signals.ts'
 import { insertStartsFrom, START, startValues } from '../rows/start-statements.ts'
-import { SAGA_WAITS } from '../rows/states.ts'
+import { WORK_WAITS } from '../rows/states.ts'
 import { REFUSED_CALL } from '../rows/tables.ts'
 
 /**
  * Identifies the claim under which a runner writes. Each write checks all three parts, and the model in the tests
  * shows why:
  * - the lease, so that nothing commits after the runner was declared dead;
- * - the saga's epoch, so that a late copy of a write cannot change a later claim of the same runner;
+ * - the item's epoch, so that a late copy of a write cannot change a later claim of the same runner;
  * - the holder, because a store that has lost a claim can give the same epoch to another runner.
  */
 export interface Guard extends Holder {
-  /** The epoch of the saga. */
+  /** The epoch of the item. */
   readonly epoch: bigint
 }
 
 /**
- * Describes an earlier write of a saga. The next write is rejected if the store has lost this earlier write,
+ * Describes an earlier write of an item. The next write is rejected if the store has lost this earlier write,
  * for example in a failover. The value is a version of a call's row, or `held` for the write that assigned
- * the saga to its runner.
+ * the item to its runner.
  */
 export type Premise = Pick<CallRow, 'position' | 'stage' | 'attempts' | 'deliveryOrder'> | 'held'
 
-/** The writes of one saga within a batch. */
-export interface SagaWrites {
+/** The writes of one item within a batch. */
+export interface WorkWrites {
   readonly guard: Guard
   readonly id: string
   readonly name: string
   readonly incarnation: number
   readonly premises: readonly Premise[]
-  /** If true, the writes are refused if the saga was asked to cancel. See `cancelIfPossible`. */
+  /** If true, the writes are refused if the item was asked to cancel. See `cancelIfPossible`. */
   readonly isDecisive?: boolean
-  readonly start: NewSaga | undefined
+  readonly start: NewItem | undefined
   readonly calls: readonly CallRow[]
   /** The positions of the calls that are not expected to have a row yet. */
   readonly newCalls: ReadonlySet<string>
-  readonly change: SagaChange | undefined
+  readonly change: WorkChange | undefined
 }
 
 export interface BatchResult {
   /** True if the lease was still valid. The batch skips all writes under a lost lease. */
   holds(guard: Guard): boolean
-  /** The sagas that this batch has started, identified by their `incarnation` numbers. */
+  /** The items that this batch has started, identified by their `incarnation` numbers. */
   readonly started: ReadonlySet<number>
-  /** The sagas (by `incarnation`) that were skipped, because they have another claim, have lost earlier writes, or were cancelled. */
+  /** The items (by `incarnation`) that were skipped, because they have another claim, have lost earlier writes, or were cancelled. */
   readonly ahead: ReadonlySet<number>
   /** The rows that the batch's `claim` has returned. */
   readonly claimed: readonly object[]
@@ -82,15 +82,15 @@ const CHANGE = columns(
 )
 const CHANGE_NAMES = columnsOf(CHANGE, '')
 const CHANGE_COLUMNS = columnsOf(CHANGE)
-/** This column contains the saga's id if the same batch also starts the saga. Otherwise it is null. */
+/** This column contains the item's id if the same batch also starts the item. Otherwise it is null. */
 const STARTS = columns('starts')
 const COMPLETION = columns('id incarnation epoch ended_at_ms output position stage')
 const COMPLETION_COLUMNS = columnsOf(COMPLETION)
 const PREMISE = columns('id incarnation epoch holder is_decisive position stage attempts delivery_order')
 
-function changeValues({ id, incarnation, name, guard, change }: SagaWrites): SqlValue[] {
-  const { phase, held, dueAtMs, endedAtMs, output, reason, cause, parked } = change as SagaChange
-  const waitsFor = parked && SAGA_WAITS.find((wait) => parked.waits.some((one) => one.for === wait))
+function changeValues({ id, incarnation, name, guard, change }: WorkWrites): SqlValue[] {
+  const { phase, held, dueAtMs, endedAtMs, output, reason, cause, parked } = change as WorkChange
+  const waitsFor = parked && WORK_WAITS.find((wait) => parked.waits.some((one) => one.for === wait))
   const heldEpoch = held ? guard.leaseEpoch : null
   return [
     id,
@@ -117,22 +117,22 @@ function changeValues({ id, incarnation, name, guard, change }: SagaWrites): Sql
 /**
  * Writes everything in one statement, which is also one commit and one round trip.
  *
- * The lease and the sagas are read FOR KEY SHARE, so no revocation, release or claim overlaps the batch. If one of
- * them came first, the batch finds a different epoch and writes nothing. The next holder of a saga therefore
+ * The lease and the items are read FOR KEY SHARE, so no revocation, release or claim overlaps the batch. If one of
+ * them came first, the batch finds a different epoch and writes nothing. The next holder of an item therefore
  * sees every write of the previous epoch.
  *
  * The statement is idempotent, so a batch that got no reply can be resent: a call's row never returns to an
- * earlier stage, and a saga's row changes only while it is marked as held by a runner. Except in `complete`,
+ * earlier stage, and an item's row changes only while it is marked as held by a runner. Except in `complete`,
  * updates use INSERT … ON CONFLICT, which always uses the primary key, even if the planner's statistics are out of date.
  * The rows of `newCalls` use a plain INSERT, which is cheaper but fails if they exist. A resent batch has none.
  *
- * A claim runs after the writes, so it gets the places of the sagas that end. Both commit together. A place that was
+ * A claim runs after the writes, so it gets the places of the items that end. Both commit together. A place that was
  * freed earlier would let a crash run the jobs of one key in the order 1, 2, 1.
  */
 function batchStatement(
   store: Store,
-  all: readonly SagaWrites[],
-  completions: readonly SagaWrites[],
+  all: readonly WorkWrites[],
+  completions: readonly WorkWrites[],
   { lockTimeoutMs, claim }: BatchMode,
 ): Sql {
   const parts: Sql[] = [
@@ -174,8 +174,8 @@ function listOf(name: 'started' | 'ahead' | 'missed', exists: boolean): Sql {
   return sql.raw(`${exists ? `(select string_agg(incarnation::text, ',') from ${name})` : 'null'} as ${name}`)
 }
 
-/** True if the saga only completes, and one lookup at most shows that its earlier writes are still there. That is how most jobs end. */
-function isOnlyCompletion({ start, calls, change, premises, isDecisive }: SagaWrites): boolean {
+/** True if the item only completes, and one lookup at most shows that its earlier writes are still there. That is how most jobs end. */
+function isOnlyCompletion({ start, calls, change, premises, isDecisive }: WorkWrites): boolean {
   const [premise] = premises
   const isPlain = premise === 'held' || (premise?.attempts === 0 && premise.deliveryOrder === 0)
   const isOnlyChange = start === undefined && calls.length === 0 && premises.length === 1 && isPlain
@@ -186,8 +186,8 @@ function isOnlyCompletion({ start, calls, change, premises, isDecisive }: SagaWr
  * Defines `completed` and `missed`. One UPDATE checks what `selectAhead` checks, and so saves a lookup and a row lock. It
  * finds its rows with `id = any(…)`, because a join on the id would let the planner scan the whole index.
  */
-function complete(store: Store, completions: readonly SagaWrites[]): Sql {
-  const saga = store.table('saga')
+function complete(store: Store, completions: readonly WorkWrites[]): Sql {
+  const item = store.table('work')
   const rows = guarded(
     store,
     COMPLETION,
@@ -198,27 +198,27 @@ function complete(store: Store, completions: readonly SagaWrites[]): Sql {
     },
   )
   return sql`completions as materialized (select ${COMPLETION_COLUMNS}, g.guard from ${rows}${HELD}),
-    completed as (update ${saga} as s set phase = 'completed', held_epoch = null, ended_at_ms = g.ended_at_ms, output = g.output,
+    completed as (update ${item} as s set phase = 'completed', held_epoch = null, ended_at_ms = g.ended_at_ms, output = g.output,
         due_at_ms = null, is_ready = 0, crashes = 0, interruptions = 0, mismatched_at_ms = null, mismatched_by = null
       from completions as g where s.id = any(array(select id from completions)) and ${IS_SAME_CLAIM}
         and s.held_epoch is not null and ${isNotCancelled(store)}
-        and (g.position is null or (select c.stage >= g.stage from ${store.table('saga_call')} as c
+        and (g.position is null or (select c.stage >= g.stage from ${store.table('work_call')} as c
           where c.incarnation = g.incarnation and c.position = g.position)) returning s.incarnation),
     missed as (select incarnation from completions as g where incarnation <> all (array(select incarnation from completed))
-      and (select s.held_epoch is null from ${saga} as s where s.id = g.id and ${IS_SAME_CLAIM}) is not true)`
+      and (select s.held_epoch is null from ${item} as s where s.id = g.id and ${IS_SAME_CLAIM}) is not true)`
 }
 
 const IS_SAME_CLAIM = sql.raw('s.incarnation = g.incarnation and s.epoch = g.epoch and s.holder = g.guard')
 
 /**
- * Builds a query that finds sagas with another claim, with lost writes, or with a cancellation that
- * forbids their writes. A saga that is no longer held was ended by an earlier copy of the batch.
+ * Builds a query that finds items with another claim, with lost writes, or with a cancellation that
+ * forbids their writes. An item that is no longer held was ended by an earlier copy of the batch.
  *
  * Each entry of `premises` costs two primary key lookups. Returns undefined if there is nothing to check.
  */
 function selectAhead(
   store: Store,
-  batch: readonly Pick<SagaWrites, 'guard' | 'id' | 'incarnation' | 'premises' | 'isDecisive'>[],
+  batch: readonly Pick<WorkWrites, 'guard' | 'id' | 'incarnation' | 'premises' | 'isDecisive'>[],
   further = NOTHING,
 ): Sql | undefined {
   const { dialect, table } = store
@@ -243,14 +243,14 @@ function selectAhead(
   return sql`select p.incarnation from ${rowsOf(dialect, 'p', PREMISE, rows)} where (select
       s.incarnation = p.incarnation and s.epoch = p.epoch and s.holder = p.holder${further}
       and (p.position is null or (select (c.stage, c.attempts, c.delivery_order) >= (p.stage, p.attempts, p.delivery_order)
-        from ${table('saga_call')} as c where c.incarnation = p.incarnation and c.position = p.position))
+        from ${table('work_call')} as c where c.incarnation = p.incarnation and c.position = p.position))
       and (p.is_decisive = 0 or s.held_epoch is null or ${isNotCancelled(store)})
-    from ${table('saga')} as s where s.id = p.id${dialect.forKeyShare}) is not true`
+    from ${table('work')} as s where s.id = p.id${dialect.forKeyShare}) is not true`
 }
 
-/** A condition on the held saga `s`. See `cancelIfPossible`. */
+/** A condition on the held item `s`. See `cancelIfPossible`. */
 function isNotCancelled({ table }: Store): Sql {
-  return sql`(s.events = 0 and (select 1 from ${table('saga_signal')} as e where e.incarnation = s.incarnation and e.name = ${CANCEL} limit 1) is null)`
+  return sql`(s.events = 0 and (select 1 from ${table('work_signal')} as e where e.incarnation = s.incarnation and e.name = ${CANCEL} limit 1) is null)`
 }
 
 async function readIncarnations(tx: Transaction, statement: Sql | undefined): Promise<Set<number>> {
@@ -275,16 +275,16 @@ function ownerOf(batch: readonly { readonly guard: Guard }[]): string {
   return batch.at(-1)?.guard.owner ?? ''
 }
 
-function insertStarts(store: Store, starts: readonly SagaWrites[], join: Sql): Sql {
-  const rows = guarded(store, START, starts, ({ start }) => [startValues(start as NewSaga)])
+function insertStarts(store: Store, starts: readonly WorkWrites[], join: Sql): Sql {
+  const rows = guarded(store, START, starts, ({ start }) => [startValues(start as NewItem)])
   return insertStartsFrom(store, sql`${rows}${join}`)
 }
 
 /** Returns the table expression of the calls that match, or undefined if there are none. */
 function callRows(
   store: Store,
-  batch: readonly SagaWrites[],
-  matches: (written: SagaWrites, row: CallRow) => boolean,
+  batch: readonly WorkWrites[],
+  matches: (written: WorkWrites, row: CallRow) => boolean,
 ): Sql | undefined {
   if (!batch.some((written) => written.calls.some((row) => matches(written, row)))) return undefined
   return guarded(store, [...STARTS, ...CALL], batch, (written) =>
@@ -295,12 +295,12 @@ function callRows(
 }
 
 /**
- * Updates a saga's row only while a runner holds the saga. For example, once a batch has parked a saga, a
+ * Updates an item's row only while a runner holds the item. For example, once a batch has parked an item, a
  * duplicate of that batch cannot change the row.
  */
-function upsertChanges(store: Store, changes: readonly SagaWrites[], join: Sql): Sql {
+function upsertChanges(store: Store, changes: readonly WorkWrites[], join: Sql): Sql {
   const rows = guarded(store, CHANGE, changes, (written) => [changeValues(written)])
-  return sql`insert into ${store.table('saga')} as current (${CHANGE_NAMES})
+  return sql`insert into ${store.table('work')} as current (${CHANGE_NAMES})
     select ${CHANGE_COLUMNS} from ${rows}${join} where 1 = 1 on conflict (id) do update set phase = excluded.phase,
     cause = excluded.cause, parked_at_ms = excluded.parked_at_ms, waits_for = excluded.waits_for, waits = excluded.waits, is_ready = 0,
     held_epoch = excluded.held_epoch, ended_at_ms = excluded.ended_at_ms,
@@ -314,8 +314,8 @@ function upsertChanges(store: Store, changes: readonly SagaWrites[], join: Sql):
 function guarded(
   store: Store,
   list: readonly Column[],
-  batch: readonly SagaWrites[],
-  valuesOf: (written: SagaWrites) => readonly SqlValue[][],
+  batch: readonly WorkWrites[],
+  valuesOf: (written: WorkWrites) => readonly SqlValue[][],
 ): Sql {
   const rows = batch.flatMap((written) =>
     valuesOf(written).map((values) => [written.guard.owner, written.guard.leaseEpoch, ...values]),
@@ -325,13 +325,13 @@ function guarded(
 
 type StoredEpoch = string | number | bigint
 
-/** A batch returns one row, or one for each saga that it has claimed. */
+/** A batch returns one row, or one for each item that it has claimed. */
 interface ResultRow extends Record<'started' | 'ahead' | 'missed', string | null> {
   readonly lease_epoch: StoredEpoch | null
   readonly id?: string | null
 }
 
-function toResult(batch: readonly SagaWrites[], rows: readonly ResultRow[]): BatchResult {
+function toResult(batch: readonly WorkWrites[], rows: readonly ResultRow[]): BatchResult {
   const { lease_epoch, started, ahead, missed } = rows[0] as ResultRow
   const parse = (list: string | null): number[] => list?.split(',').map(Number) ?? []
   return {
@@ -343,14 +343,14 @@ function toResult(batch: readonly SagaWrites[], rows: readonly ResultRow[]): Bat
 }
 
 /** `stored` is the result of `selectHeld`. */
-function holdsUnder(batch: readonly SagaWrites[], stored: StoredEpoch | null): BatchResult['holds'] {
+function holdsUnder(batch: readonly WorkWrites[], stored: StoredEpoch | null): BatchResult['holds'] {
   const epoch = stored === null ? undefined : BigInt(stored)
   return ({ owner, leaseEpoch }) => leaseEpoch === epoch && owner === ownerOf(batch)
 }
 
 export async function commitBatch(
   store: Store,
-  batch: readonly SagaWrites[],
+  batch: readonly WorkWrites[],
   mode = SHARED_BATCH,
 ): Promise<BatchResult> {
   const { urgent } = mode
@@ -361,7 +361,7 @@ export async function commitBatch(
 
 export async function writeBatch(
   tx: Transaction,
-  batch: readonly SagaWrites[],
+  batch: readonly WorkWrites[],
   mode = SHARED_BATCH,
 ): Promise<BatchResult> {
   const { store } = tx
@@ -391,7 +391,7 @@ export class CallRefused extends Error {}
 
 /**
  * Returns `conflict` if another transaction has already advanced the row of `writeCall` to this stage. Returns
- * `stale` if the saga has a different holder or epoch, or if the store has lost an earlier write of the saga.
+ * `stale` if the item has a different holder or epoch, or if the store has lost an earlier write of the item.
  * @throws any other error
  */
 export function refusalOf(error: unknown): 'conflict' | 'stale' {
@@ -407,7 +407,7 @@ export function refusalOf(error: unknown): 'conflict' | 'stale' {
 /** Writes the row of one call, on PostgreSQL together with COMMIT. Pass the transaction's error to `refusalOf`. */
 export async function writeCall(
   tx: Transaction,
-  author: Pick<SagaWrites, 'guard' | 'id' | 'incarnation' | 'premises'>,
+  author: Pick<WorkWrites, 'guard' | 'id' | 'incarnation' | 'premises'>,
   row: CallRow,
 ): Promise<void> {
   const { store } = tx
@@ -426,7 +426,7 @@ export async function writeCall(
     return
   }
   const write = sql`with held as (${held}${dialect.forKeyShare}), written as (${insert(sql.raw(' cross join held'))})
-    select ${store.table('saga_assert')}((select count(*) from held), (select count(*) from written)) as is_written,
+    select ${store.table('work_assert')}((select count(*) from held), (select count(*) from written)) as is_written,
       ${shortenIdleLimit(store)}`
   tx.beforeCommit(async () => write, undefined)
 }

@@ -1,7 +1,7 @@
 /**
- * Group commit for the saga journal: the writes of many sagas share one statement and one commit.
+ * Group commit for the work journal: the writes of many items share one statement and one commit.
  *
- * Each run (a saga in memory) has a `JournalWriter`. Its writes are first *pending*, then *in flight* as part
+ * Each run (an item in memory) has a `JournalWriter`. Its writes are first *pending*, then *in flight* as part
  * of a batch, and finally durable or rejected. While `maxInFlight` batches are in flight, writes collect for
  * the next batch.
  *
@@ -10,11 +10,11 @@
  *   cannot keep a later step and lose the result of an earlier step.
  * - After a write is rejected, all later writes of that run are rejected, because they may depend on it.
  * - A batch that got no reply is resent until the lease expires.
- * - If the database rejects a batch, or a row stays locked, each saga is retried alone. These retries do not
- *   count towards `maxInFlight`, so that one saga cannot block the others.
+ * - If the database rejects a batch, or a row stays locked, each item is retried alone. These retries do not
+ *   count towards `maxInFlight`, so that one item cannot block the others.
  * - After a lock, these retries share one connection and are not urgent, so that they cannot delay a lease's
- *   renewal. Their sagas give up their slots while they wait.
- * - A batch can carry the runner's next claim, but only in its first attempt. A repeated claim would take further sagas.
+ *   renewal. Their items give up their slots while they wait.
+ * - A batch can carry the runner's next claim, but only in its first attempt. A repeated claim would take further items.
  */
 
 import { asBackgroundWork } from '../../core/diagnostics/channels.ts'
@@ -25,7 +25,7 @@ import { backoffMs } from '../../core/time/backoff.ts'
 import { type Deferred, deferred } from '../../core/time/deferred.ts'
 import { PrioritySemaphore } from '../../store/priority-semaphore.ts'
 import type { Store, Transaction } from '../../store/store.ts'
-import type { CallRow, NewSaga, SagaChange } from '../rows/rows.ts'
+import type { CallRow, NewItem, WorkChange } from '../rows/rows.ts'
 import {
   type BatchMode,
   type BatchResult,
@@ -33,23 +33,23 @@ import {
   commitBatch,
   type Guard,
   type Premise,
-  type SagaWrites,
   SHARED_BATCH,
+  type WorkWrites,
   writeBatch,
 } from './journal-statements.ts'
 
-/** One saga's writes for the next commit. */
+/** One item's writes for the next commit. */
 export class PendingWrites {
-  start: NewSaga | undefined
+  start: NewItem | undefined
   /** The newest version of each call, by position. */
   readonly calls = new Map<string, CallRow>()
-  /** See `SagaWrites`. */
+  /** See `WorkWrites`. */
   readonly newCalls = new Set<string>()
-  change: SagaChange | undefined
+  change: WorkChange | undefined
   /** Additional statements that run in the same transaction. */
   readonly statements: ((tx: Transaction) => Promise<unknown>)[] = []
   /**
-   * Set if the writes take the saga to its point of no return. If a cancellation has committed first, this function
+   * Set if the writes take the item to its point of no return. If a cancellation has committed first, this function
    * removes the decisive part, and the other writes are sent again.
    */
   ifCancelled: (() => void) | undefined
@@ -66,9 +66,9 @@ export class PendingWrites {
   }
 }
 
-type Author = Pick<SagaWrites, 'guard' | 'id' | 'name' | 'incarnation'>
+type Author = Pick<WorkWrites, 'guard' | 'id' | 'name' | 'incarnation'>
 
-/** Keeps the writes of one saga in order. */
+/** Keeps the writes of one item in order. */
 export class JournalWriter {
   readonly author: Author
   /** Called when a write starts to wait for a lock, and when the write has ended. */
@@ -114,7 +114,7 @@ export class JournalWriter {
     return writes
   }
 
-  /** True if the pending writes complete the saga. */
+  /** True if the pending writes complete the item. */
   get isCompleting(): boolean {
     return this.#pending?.change?.phase === 'completed'
   }
@@ -130,7 +130,7 @@ export class JournalWriter {
   }
 
   /**
-   * Takes the pending writes for a batch. Returns undefined if there are none, or if this saga already has
+   * Takes the pending writes for a batch. Returns undefined if there are none, or if this item already has
    * writes in flight.
    */
   send(): PendingWrites | undefined {
@@ -166,7 +166,7 @@ export interface JournalStats {
 
 interface JournalOptions {
   readonly maxInFlight: number
-  /** The maximum number of sagas in one batch. */
+  /** The maximum number of items in one batch. */
   readonly maxBatch: number
   readonly log: Log
   /** True if the runner will claim in this turn of the event loop. The next batch then waits, so that it can carry the claim. */
@@ -191,12 +191,12 @@ interface Sent {
   readonly premises: readonly Premise[]
 }
 
-/** The saga was not started, because a saga with the same id already exists. */
+/** The item was not started, because an item with the same id already exists. */
 export class AlreadyStarted extends Error {}
 
-/** The store has another claim of the saga, or has lost an earlier write, so the saga must be loaded again. */
+/** The store has another claim of the item, or has lost an earlier write, so the item must be loaded again. */
 export class AheadOfStore extends Error {
-  override readonly message = 'the store does not have the latest writes of the saga or job'
+  override readonly message = 'the store does not have the latest writes of this work'
 }
 
 /** The lease expired before the store replied, so the outcome of the write is unknown. */
@@ -211,7 +211,7 @@ export class Journal {
   readonly #waiting = new Set<JournalWriter>()
   /** Each promise resolves when its batch has ended. */
   readonly #inFlight = new Set<Promise<void>>()
-  /** The number of sagas that are being retried alone. */
+  /** The number of items that are being retried alone. */
   #alone = 0
   readonly #afterLock = new PrioritySemaphore(1)
   #scheduled = false
@@ -237,7 +237,7 @@ export class Journal {
     await new Promise<void>((resolve) => this.#idle.push(resolve))
   }
 
-  /** Resolves when the batches in flight have ended, or are retried saga by saga. */
+  /** Resolves when the batches in flight have ended, or are retried item by item. */
   async answered(): Promise<void> {
     if (this.#inFlight.size > 0) await Promise.all(this.#inFlight)
   }
@@ -362,11 +362,11 @@ export class Journal {
       batch = this.#endStaleWrites(batch, failures)
       if (batch.length === 0) return
       try {
-        await failpoint('saga.journal.before')
+        await failpoint('work.journal.before')
         const result = await (alone?.isLocked
           ? this.#commitAfterLock(batch, attempt)
           : this.#commit(batch, mode))
-        await failpoint('saga.journal.after')
+        await failpoint('work.journal.after')
         for (const sent of batch) this.#settle(sent, refusalOf(sent, result, failures > 0), failures)
         carried?.rows.resolve(result.claimed)
         return
@@ -379,12 +379,12 @@ export class Journal {
         }
         carried?.rows.reject(error)
         mode = SHARED_BATCH
-        if (isRejection(error)) return this.#end(batch[0] as Sent, error) // the saga is alone by now
+        if (isRejection(error)) return this.#end(batch[0] as Sent, error) // the item is alone by now
         failures += Number(!isLocked)
-        log.warn('could not write the journal of sagas and jobs; retrying', {
+        log.warn('could not write the journal; retrying', {
           error,
           failures: attempt,
-          sagas: batch.length,
+          items: batch.length,
         })
         await clock.sleep(backoffMs(attempt, RETRY, clock))
       }
@@ -399,7 +399,7 @@ export class Journal {
     return batch.filter(({ writer }) => this.#isHeld(writer.author.guard))
   }
 
-  /** First attempts go first, because most sagas of a batch are not the ones whose rows are locked. */
+  /** First attempts go first, because most items of a batch are not the ones whose rows are locked. */
   async #commitAfterLock(batch: readonly Sent[], attempt: number): Promise<BatchResult> {
     const leave = await this.#afterLock.enter(undefined, { urgent: attempt === 1 })
     try {
@@ -416,7 +416,7 @@ export class Journal {
   }
 
   async #commit(batch: readonly Sent[], mode: BatchMode): Promise<BatchResult> {
-    const written = batch.map(({ writer: { author }, writes, premises }): SagaWrites => {
+    const written = batch.map(({ writer: { author }, writes, premises }): WorkWrites => {
       return {
         ...author,
         premises,
@@ -448,7 +448,7 @@ export class Journal {
 }
 
 /**
- * Returns an error if the batch skipped this saga's writes. If a resent batch finds the lease lost, the
+ * Returns an error if the batch skipped this item's writes. If a resent batch finds the lease lost, the
  * outcome is unknown, because an earlier attempt might have committed.
  */
 function refusalOf(

@@ -2,23 +2,23 @@ import { silentLog } from '../../core/diagnostics/log.ts'
 import { type Sql, sql } from '../../store/sql/sql.ts'
 import type { Store } from '../../store/store.ts'
 import { StepTransactions } from '../attempts/step-transactions.ts'
-import type { AnySaga } from '../definition/definition.ts'
+import type { ResolvedDefinition } from '../definition/definition.ts'
 import { Journal } from '../journal/journal.ts'
 import { Barriers } from '../replay/barriers.ts'
 import { BranchPosition } from '../replay/branch-position.ts'
-import { SagaRun } from '../replay/work-run.ts'
+import { WorkRun } from '../replay/work-run.ts'
 import { readCalls } from '../rows/call-statements.ts'
 import { currentState } from '../rows/current-state.ts'
-import type { CallRow, SagaRow } from '../rows/rows.ts'
-import type { SagaState } from '../rows/states.ts'
-import { SAGA_COLUMNS, type StoredSaga, toSagaRow } from '../rows/work-columns.ts'
+import type { CallRow, WorkRow } from '../rows/rows.ts'
+import type { WorkState } from '../rows/states.ts'
+import { type StoredItem, toWorkRow, WORK_COLUMNS } from '../rows/work-columns.ts'
 import { executeCode } from '../runner/execute-code.ts'
 
 export interface UpgradeProblem {
   readonly id: string
   readonly name: string
   /** `completed` for a child that its parent may compensate. `failed` matters only if you retry the saga. */
-  readonly state: SagaState
+  readonly state: WorkState
   readonly problem: string
 }
 
@@ -35,27 +35,30 @@ const BATCH = 200
  * descendants, which are replayed to compensate them. Runs no steps and writes nothing: each replay stops at the
  * first new call.
  */
-export async function checkUpgrade(store: Store, sagas: readonly AnySaga[]): Promise<UpgradeReport> {
-  const known = new Map(sagas.map((saga) => [saga.name, saga]))
+export async function checkUpgrade(
+  store: Store,
+  definitions: readonly ResolvedDefinition[],
+): Promise<UpgradeReport> {
+  const known = new Map(definitions.map((resolved) => [resolved.name, resolved]))
   const problems: UpgradeProblem[] = []
   let checked = 0
   let after = ''
   for (;;) {
-    const rows = await store.read<StoredSaga & { state: SagaState }>(
-      sql`select ${SAGA_COLUMNS}, ${currentState(store)} as state from ${store.table('saga')} as s
+    const rows = await store.read<StoredItem & { state: WorkState }>(
+      sql`select ${WORK_COLUMNS}, ${currentState(store)} as state from ${store.table('work')} as s
         where ${isReplayable(store)} and is_erased = 0 and id > ${after} order by id limit ${BATCH}`,
     )
     if (rows.length === 0) return { checked, problems }
-    after = (rows.at(-1) as StoredSaga).id
-    const sagas = rows.map((row) => ({ ...toSagaRow(row), state: row.state }))
-    const incarnations = sagas.map(({ incarnation }) => incarnation)
+    after = (rows.at(-1) as StoredItem).id
+    const items = rows.map((row) => ({ ...toWorkRow(row), state: row.state }))
+    const incarnations = items.map(({ incarnation }) => incarnation)
     const calls = await store.transaction((tx) => readCalls(tx, incarnations), { readOnly: true })
-    for (const row of sagas) {
+    for (const row of items) {
       checked += 1
       const definition = known.get(row.name)
       const problem =
         definition === undefined
-          ? `the module has no saga "${row.name}"`
+          ? `the module has no definition "${row.name}"`
           : await replay(store, definition, row, calls.get(row.incarnation) ?? [])
       if (problem !== undefined) problems.push({ id: row.id, name: row.name, state: row.state, problem })
     }
@@ -65,18 +68,18 @@ export async function checkUpgrade(store: Store, sagas: readonly AnySaga[]): Pro
 function isReplayable({ table }: Store): Sql {
   const isOpen = sql`(ended_at_ms is null or cause is not null)`
   return sql`(${isOpen} or (state = 'completed' and parent_id is not null and exists (with recursive above as (
-      select parent_id, ended_at_ms, cause from ${table('saga')} where id = s.parent_id
-      union select p.parent_id, p.ended_at_ms, p.cause from above join ${table('saga')} as p on p.id = above.parent_id
+      select parent_id, ended_at_ms, cause from ${table('work')} where id = s.parent_id
+      union select p.parent_id, p.ended_at_ms, p.cause from above join ${table('work')} as p on p.id = above.parent_id
     ) select 1 from above where ${isOpen})))`
 }
 
 async function replay(
   store: Store,
-  definition: AnySaga,
-  row: SagaRow,
+  definition: ResolvedDefinition,
+  row: WorkRow,
   calls: readonly CallRow[],
 ): Promise<string | undefined> {
-  const run = new SagaRun(
+  const run = new WorkRun(
     row,
     {
       store,

@@ -1,8 +1,8 @@
 /**
- * The actions with which an operator continues or ends a saga.
+ * The actions with which an operator continues or ends an item.
  *
  * Each action first decides from the journal what it would do. A preview shows that decision. The action itself
- * locks the saga's row, decides again, and applies the decision in the same transaction.
+ * locks the item's row, decides again, and applies the decision in the same transaction.
  */
 
 import { type ErrorRecord, parseError } from '../../core/error-record.ts'
@@ -20,13 +20,13 @@ import { insertDecision, recordJobAttempts } from '../rows/call-statements.ts'
 import { ABANDONED, type CallRow, STAGE } from '../rows/rows.ts'
 import { announceAbandonment, announceEnd } from '../rows/signals.ts'
 import { NOT_PARKED } from '../rows/tables.ts'
-import { encodeSagaResult } from '../rows/value.ts'
+import { encodeWorkResult } from '../rows/value.ts'
 import { setWoken, wakeRunner } from '../rows/wake-runners.ts'
 
 export type OperatorRequest = { readonly acceptRepeats?: readonly string[] | undefined } & (
-  | { readonly action: 'sagas.retry'; readonly from?: string | undefined }
-  | { readonly action: 'sagas.skip'; readonly step?: string | undefined; readonly result?: unknown }
-  | { readonly action: 'sagas.compensate' | 'sagas.abandon' }
+  | { readonly action: 'work.retry'; readonly from?: string | undefined }
+  | { readonly action: 'work.skip'; readonly step?: string | undefined; readonly result?: unknown }
+  | { readonly action: 'work.compensate' | 'work.abandon' }
 )
 
 export type Decision = Refusal | Approval
@@ -43,62 +43,62 @@ interface Approval {
   apply(tx: Transaction): Promise<void>
 }
 
-/** @throws SAGA_NOT_FOUND, or SAGA_STATE if the action is refused. Nothing has changed then. */
-export async function actOnSaga(tx: Transaction, id: string, request: OperatorRequest): Promise<void> {
+/** @throws WORK_NOT_FOUND, or WORK_STATE if the action is refused. Nothing has changed then. */
+export async function actOnItem(tx: Transaction, id: string, request: OperatorRequest): Promise<void> {
   const decision = decide(await lockTree(tx, id), request)
-  if ('refusal' in decision) throw new HoldfastError('SAGA_STATE', { reason: decision.refusal })
+  if ('refusal' in decision) throw new HoldfastError('WORK_STATE', { reason: decision.refusal })
   await decision.apply(tx)
 }
 
-export function decide(saga: JournalTree, request: OperatorRequest): Decision {
-  if (saga.isErased) return { refusal: 'cannot run again, because its data was erased' }
+export function decide(item: JournalTree, request: OperatorRequest): Decision {
+  if (item.isErased) return { refusal: 'cannot run again, because its data was erased' }
   switch (request.action) {
-    case 'sagas.retry':
-      return decideRetry(saga, request.from, request.acceptRepeats)
-    case 'sagas.skip':
-      return decideSkip(saga, request)
-    case 'sagas.compensate':
-      return decideCompensation(saga)
-    case 'sagas.abandon':
-      return decideAbandonment(saga)
+    case 'work.retry':
+      return decideRetry(item, request.from, request.acceptRepeats)
+    case 'work.skip':
+      return decideSkip(item, request)
+    case 'work.compensate':
+      return decideCompensation(item)
+    case 'work.abandon':
+      return decideAbandonment(item)
   }
 }
 
 async function lockTree(tx: Transaction, id: string): Promise<JournalTree> {
   const { table, dialect } = tx.store
-  await tx.query(sql`select 1 from ${table('saga')} where id = ${id}${dialect.forUpdate()}`)
-  const [saga] = await readTrees(tx, [id])
-  if (saga === undefined) throw new HoldfastError('SAGA_NOT_FOUND', { sagaId: id })
-  return saga
+  await tx.query(sql`select 1 from ${table('work')} where id = ${id}${dialect.forUpdate()}`)
+  const [item] = await readTrees(tx, [id])
+  if (item === undefined) throw new HoldfastError('WORK_NOT_FOUND', { id })
+  return item
 }
 
 // --- retry -------------------------------------------------------------------------------------------------
 
-function decideRetry(saga: JournalTree, from: string | undefined, accepted?: readonly string[]): Decision {
-  if (saga.hasEnded && saga.parentId !== null) return refuseEndedChild(saga, from)
-  if (saga.state === 'cancelled' && saga.calls.every(({ step }) => step === ''))
+function decideRetry(item: JournalTree, from: string | undefined, accepted?: readonly string[]): Decision {
+  if (item.hasEnded && item.parentId !== null) return refuseEndedChild(item, from)
+  if (item.state === 'cancelled' && item.calls.every(({ step }) => step === ''))
     return { refusal: 'is cancelled, and has made no call; start it again instead' }
   if (from !== undefined)
-    return saga.hasEnded || saga.state === 'stuck' || saga.waitsForCode
-      ? approveRestart(planRetry(saga, { from }), accepted)
-      : { refusal: `is ${saga.state}; it can go back only if it has ended, is stuck or waits for code` }
-  if (saga.state === 'stuck') {
-    const { code, during } = parseError(saga.reason ?? '')
+    return item.hasEnded || item.state === 'stuck' || item.waitsForCode
+      ? approveRestart(planRetry(item, { from }), accepted)
+      : { refusal: `is ${item.state}; it can go back only if it has ended, is stuck or waits for code` }
+  if (item.state === 'stuck') {
+    const { code, during } = parseError(item.reason ?? '')
     // No key protects the writes that a callback has committed by itself.
     return code === 'TRANSACTION_ENDED'
       ? {
           refusal: `cannot be retried: ${during} may have committed by itself, in which case you must skip it`,
         }
-      : { warnings: [], apply: (tx) => resume(tx, saga) }
+      : { warnings: [], apply: (tx) => resume(tx, item) }
   }
-  if (saga.hasGivenUp) return approveRestart(planRetry(saga), accepted)
-  if (saga.hasEnded || saga.waitsForCode) {
-    const state = saga.hasEnded ? `is ${saga.state}, and has not given up` : 'waits for matching code'
+  if (item.hasGivenUp) return approveRestart(planRetry(item), accepted)
+  if (item.hasEnded || item.waitsForCode) {
+    const state = item.hasEnded ? `is ${item.state}, and has not given up` : 'waits for matching code'
     return { refusal: `${state}; to run it again, name the first step with --from` }
   }
-  if (failingCalls(saga).length === 0)
-    return { refusal: `is ${saga.state}, and none of its calls is failing` }
-  return saga.isHeld ? ATTEMPT_RUNS : { warnings: [], apply: (tx) => tryNow(tx, saga) }
+  if (failingCalls(item).length === 0)
+    return { refusal: `is ${item.state}, and none of its calls is failing` }
+  return item.isHeld ? ATTEMPT_RUNS : { warnings: [], apply: (tx) => tryNow(tx, item) }
 }
 
 /** The parent has received the child's outcome, so the two can only go back together. */
@@ -117,7 +117,7 @@ const ATTEMPT_RUNS: Refusal = {
 const STAYS_REVERSED = "neither that nor the job's committed transactions will run again"
 
 function approveRestart(plan: RetryPlan, accepted: readonly string[] = []): Decision {
-  const { saga, refusal, repeats, reversals } = plan
+  const { item, refusal, repeats, reversals } = plan
   if (refusal !== undefined) return { refusal: `cannot be retried: ${refusal}` }
   const unaccepted = (steps: readonly string[]): string =>
     steps.flatMap((step) => (accepted.includes(step) ? [] : `"${step}"`)).join(', ')
@@ -136,12 +136,12 @@ function approveRestart(plan: RetryPlan, accepted: readonly string[] = []): Deci
   ]
   for (const step of plan.reusers)
     warnings.push(`"${step}" was compensated, and runs again with the ids that were drawn before a kept call`)
-  if (saga.isJob && repeats.length > 0)
+  if (item.isJob && repeats.length > 0)
     warnings.push(
       'keeps its idempotency key, and repeats none of its transactions; start a new job if you need that',
     )
-  // An unfinished saga keeps its place before the newer sagas of its key.
-  if (saga.isDeduplicated && saga.hasEnded)
+  // An unfinished item keeps its place before the newer items of its key.
+  if (item.isDeduplicated && item.hasEnded)
     warnings.push(
       'is debounced or unique, but runs with its old input, and may overlap or overwrite the work of a newer start',
     )
@@ -152,22 +152,22 @@ function approveRestart(plan: RetryPlan, accepted: readonly string[] = []): Deci
 async function tryNow(tx: Transaction, { id, incarnation, name }: JournalTree): Promise<void> {
   const { table } = tx.store
   await tx.execute(
-    sql`update ${table('saga_call')} set due_at_ms = null where incarnation = ${incarnation} and attempts > 0`,
+    sql`update ${table('work_call')} set due_at_ms = null where incarnation = ${incarnation} and attempts > 0`,
   )
-  await tx.execute(sql`update ${table('saga')} set ${setWoken(tx.store)} where id = ${id}`)
+  await tx.execute(sql`update ${table('work')} set ${setWoken(tx.store)} where id = ${id}`)
   wakeAfter(tx, () => wakeRunner(tx.store, name))
 }
 
-/** Gives the calls of a stuck saga their attempts back. */
-async function resume(tx: Transaction, saga: JournalTree): Promise<void> {
+/** Gives the calls of a stuck item their attempts back. */
+async function resume(tx: Transaction, item: JournalTree): Promise<void> {
   const { table } = tx.store
-  const { id, incarnation } = saga
-  await tryNow(tx, saga)
+  const { id, incarnation } = item
+  await tryNow(tx, item)
   await tx.execute(
-    sql`update ${table('saga_call')} set attempts = 0, failures = 0 where incarnation = ${incarnation} and attempts > 0`,
+    sql`update ${table('work_call')} set attempts = 0, failures = 0 where incarnation = ${incarnation} and attempts > 0`,
   )
   await tx.execute(
-    sql`update ${table('saga')} set reason = null, cause = null, crashes = 0, phase = case when exists (select 1 from ${table('saga_call')}
+    sql`update ${table('work')} set reason = null, cause = null, crashes = 0, phase = case when exists (select 1 from ${table('work_call')}
       where incarnation = ${incarnation} and kind = 'compensate') then 'compensating' else 'forward' end where id = ${id}`,
   )
 }
@@ -182,7 +182,7 @@ interface FailingCall {
   readonly phase: AttemptPhase
 }
 
-/** Returns the call on which the saga is stuck, or the calls that it is still retrying. */
+/** Returns the call on which the item is stuck, or the calls that it is still retrying. */
 export function failingCalls({ state, hasEnded, reason, calls }: JournalTree): FailingCall[] {
   if (hasEnded) return []
   if (state === 'stuck') {
@@ -195,16 +195,16 @@ export function failingCalls({ state, hasEnded, reason, calls }: JournalTree): F
 }
 
 function decideSkip(
-  saga: JournalTree,
-  { step, result, acceptRepeats }: Extract<OperatorRequest, { action: 'sagas.skip' }>,
+  item: JournalTree,
+  { step, result, acceptRepeats }: Extract<OperatorRequest, { action: 'work.skip' }>,
 ): Decision {
   const isNamed = (row: CallRow): boolean => row.step === (step ?? row.step)
-  const text = encodeSagaResult('the result of a skipped step', result)
-  const [failing, ...others] = failingCalls(saga).filter(({ row }) => isNamed(row))
+  const text = encodeWorkResult('the result of a skipped step', result)
+  const [failing, ...others] = failingCalls(item).filter(({ row }) => isNamed(row))
   if (failing === undefined) {
-    const skipped = saga.calls.findLast((row) => row.error === SKIPPED && isNamed(row))
-    if (skipped !== undefined && (step !== undefined || saga.hasGivenUp))
-      return decideCorrection(saga, { ...skipped, result: text }, acceptRepeats)
+    const skipped = item.calls.findLast((row) => row.error === SKIPPED && isNamed(row))
+    if (skipped !== undefined && (step !== undefined || item.hasGivenUp))
+      return decideCorrection(item, { ...skipped, result: text }, acceptRepeats)
     const call = step === undefined ? 'a failed call' : `a failed call named "${step}"`
     return { refusal: `does not have ${call} to skip` }
   }
@@ -212,41 +212,41 @@ function decideSkip(
     const names = [failing, ...others].map(({ row }) => `"${row.step}"`).join(', ')
     return { refusal: `has several failing calls; choose one of ${names} with --step` }
   }
-  if (saga.isHeld) return ATTEMPT_RUNS
+  if (item.isHeld) return ATTEMPT_RUNS
   const { row, phase } = failing
   const risk =
     row.stage === STAGE.begun
       ? 'counts as done, whether or not it took effect'
       : `keeps its effect, without its ${phase}`
   return {
-    warnings: (row.stage === STAGE.begun ? [row.step] : effectsOf(saga, row)).map(
+    warnings: (row.stage === STAGE.begun ? [row.step] : effectsOf(item, row)).map(
       (name) => `"${name}" ${risk}`,
     ),
     async apply(tx) {
-      await markSkipped(tx, saga, failing, text)
-      await (saga.state === 'stuck' ? resume(tx, saga) : tryNow(tx, saga))
+      await markSkipped(tx, item, failing, text)
+      await (item.state === 'stuck' ? resume(tx, item) : tryNow(tx, item))
     },
   }
 }
 
-function markSkipped(tx: Transaction, saga: JournalTree, { row, phase }: FailingCall, result: string | null) {
+function markSkipped(tx: Transaction, item: JournalTree, { row, phase }: FailingCall, result: string | null) {
   const { table, dialect } = tx.store
   const outcome =
     row.stage === STAGE.begun
       ? sql`stage = ${STAGE.settled}, outcome = 'done', result = ${result}, error = ${SKIPPED}, settled_at_ms = ${dialect.nowMs}`
       : sql`stage = ${phase === 'confirm' ? STAGE.confirmed : STAGE.compensated}, failure = ${SKIPPED}, finished_at_ms = ${dialect.nowMs}`
   return tx.execute(
-    sql`update ${table('saga_call')} set ${outcome}, attempts = 0, failures = 0, due_at_ms = null
-      where incarnation = ${saga.incarnation} and position = ${row.position}`,
+    sql`update ${table('work_call')} set ${outcome}, attempts = 0, failures = 0, due_at_ms = null
+      where incarnation = ${item.incarnation} and position = ${row.position}`,
   )
 }
 
 /** Replaces the result of an earlier skip. The calls that the code has made with the wrong result are dropped. */
-function decideCorrection(saga: JournalTree, corrected: CallRow, accepted?: readonly string[]): Decision {
-  if (saga.hasEnded && saga.parentId !== null) return refuseEndedChild(saga, corrected.step)
-  if (saga.isHeld) return ATTEMPT_RUNS
-  const calls = saga.calls.map((row) => (row.position === corrected.position ? corrected : row))
-  const plan = planRetry({ ...saga, calls }, { corrected })
+function decideCorrection(item: JournalTree, corrected: CallRow, accepted?: readonly string[]): Decision {
+  if (item.hasEnded && item.parentId !== null) return refuseEndedChild(item, corrected.step)
+  if (item.isHeld) return ATTEMPT_RUNS
+  const calls = item.calls.map((row) => (row.position === corrected.position ? corrected : row))
+  const plan = planRetry({ ...item, calls }, { corrected })
   if (plan.refusal === undefined && !plan.kept.some(({ position }) => position === corrected.position))
     return {
       refusal: `has compensated "${corrected.step}" or an earlier call since the skip; retry it instead`,
@@ -259,57 +259,57 @@ function decideCorrection(saga: JournalTree, corrected: CallRow, accepted?: read
 // --- compensate and abandon --------------------------------------------------------------------------------
 
 /** Makes a stuck saga compensate, even if it has passed its pivot. */
-function decideCompensation(saga: JournalTree): Decision {
-  if (saga.state !== 'stuck') return { refusal: `is ${saga.state}, not stuck` }
-  if (saga.calls.some(({ kind }) => kind === 'compensate'))
+function decideCompensation(item: JournalTree): Decision {
+  if (item.state !== 'stuck') return { refusal: `is ${item.state}, not stuck` }
+  if (item.calls.some(({ kind }) => kind === 'compensate'))
     return { refusal: 'is already compensating; retry it instead' }
-  const pivot = saga.calls.find(({ kind, outcome }) => kind === 'pivot' && outcome !== 'refused')
+  const pivot = item.calls.find(({ kind, outcome }) => kind === 'pivot' && outcome !== 'refused')
   const riskOf = ({ beginOrder, stage }: CallRow): string =>
     beginOrder >= (pivot?.beginOrder ?? Infinity) || stage === STAGE.confirmed
       ? 'keeps its effect'
       : 'keeps its effect unless it has a compensation'
   return {
-    warnings: saga.calls.flatMap((row) => effectsOf(saga, row).map((step) => `"${step}" ${riskOf(row)}`)),
+    warnings: item.calls.flatMap((row) => effectsOf(item, row).map((step) => `"${step}" ${riskOf(row)}`)),
     async apply(tx) {
-      const error = byOperator('Operator', 'an operator forced the saga to compensate')
+      const error = byOperator('Operator', 'an operator forced it to compensate')
       await insertDecision(
         tx,
-        saga.incarnation,
+        item.incarnation,
         JSON.stringify({ kind: 'cancelled', error } satisfies CompensationCause),
       )
-      await resume(tx, saga)
+      await resume(tx, item)
     },
   }
 }
 
-/** Ends a saga without its code. This is the exit from every state, also if the code no longer exists. */
-function decideAbandonment(saga: JournalTree): Decision {
-  if (saga.hasEnded) return { refusal: `is already ${saga.state}` }
-  const effects = saga.calls.flatMap((row) => effectsOf(saga, row))
+/** Ends an item without its code. This is the exit from every state, also if the code no longer exists. */
+function decideAbandonment(item: JournalTree): Decision {
+  if (item.hasEnded) return { refusal: `is already ${item.state}` }
+  const effects = item.calls.flatMap((row) => effectsOf(item, row))
   return {
     warnings: [
       ...effects.map((step) => `"${step}" is not compensated, and keeps any effect that it has`),
-      ...(saga.isHeld ? ['is in the memory of a worker, whose current attempt may still take effect'] : []),
+      ...(item.isHeld ? ['is in the memory of a worker, whose current attempt may still take effect'] : []),
     ],
-    apply: (tx) => abandon(tx, saga),
+    apply: (tx) => abandon(tx, item),
   }
 }
 
 /**
- * The new epoch rejects the writes of a runner that has the saga in memory. The saga stays held, and so counts towards
+ * The new epoch rejects the writes of a runner that has the item in memory. The item stays held, and so counts towards
  * its limits, until that runner's attempts have ended.
  */
-async function abandon(tx: Transaction, saga: JournalTree): Promise<void> {
+async function abandon(tx: Transaction, item: JournalTree): Promise<void> {
   const { table, dialect } = tx.store
   const reason = JSON.stringify(byOperator(ABANDONED, 'an operator abandoned it without compensating'))
   await tx.execute(
-    sql`update ${table('saga')} set phase = 'cancelled', reason = ${reason}, cause = null, ended_at_ms = ${dialect.nowMs}, epoch = epoch + 1,
-      ${NOT_PARKED} where id = ${saga.id}`,
+    sql`update ${table('work')} set phase = 'cancelled', reason = ${reason}, cause = null, ended_at_ms = ${dialect.nowMs}, epoch = epoch + 1,
+      ${NOT_PARKED} where id = ${item.id}`,
   )
-  if (saga.isHeld) await recordJobAttempts(tx, [saga])
-  await announceAbandonment(tx, saga.id)
-  await announceEnd(tx, saga, { state: 'cancelled', output: null, reason })
-  for (const { id } of [...saga.children.values()].filter(({ hasEnded }) => !hasEnded)) {
+  if (item.isHeld) await recordJobAttempts(tx, [item])
+  await announceAbandonment(tx, item.id)
+  await announceEnd(tx, item, { state: 'cancelled', output: null, reason })
+  for (const { id } of [...item.children.values()].filter(({ hasEnded }) => !hasEnded)) {
     const child = await lockTree(tx, id)
     if (!child.hasEnded) await abandon(tx, child)
   }

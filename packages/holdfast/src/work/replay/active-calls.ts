@@ -13,14 +13,14 @@ interface WaitingCall {
 
 interface ActivityEvents {
   nowMs(): number
-  /** Called when no call of the saga has been active for one turn of the event loop. */
+  /** Called when no call of the item has been active for one turn of the event loop. */
   onQuiet(): void
   /** Called when a call becomes active again after `becomeIdle`. */
   onBusy(): void
 }
 
 /**
- * Tracks which calls of one saga are active and which are waiting. A saga can be parked only if none of its
+ * Tracks which calls of one item are active and which are waiting. An item can be parked only if none of its
  * calls is active.
  */
 export class ActiveCalls {
@@ -40,7 +40,7 @@ export class ActiveCalls {
     return this.#idle
   }
 
-  /** True if the saga has an active or waiting call besides the current call. */
+  /** True if the item has an active or waiting call besides the current call. */
   get hasOthers(): boolean {
     return this.#busy > 1 || this.#waits.size > 0
   }

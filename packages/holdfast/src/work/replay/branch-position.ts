@@ -9,7 +9,7 @@ import { type CallKind, type CallRow, STAGE } from '../rows/rows.ts'
 import { never } from './active-calls.ts'
 import { noteNotRun } from './calls-not-run.ts'
 import { LostReceives } from './lost-receives.ts'
-import type { SagaRun } from './work-run.ts'
+import type { WorkRun } from './work-run.ts'
 
 /** One call that a saga's code makes, such as `s.step(…)`, with its position in the journal. */
 export interface PositionedCall {
@@ -62,7 +62,7 @@ interface BranchPositionOptions {
  * row in the journal.
  */
 export class BranchPosition {
-  readonly run: SagaRun
+  readonly run: WorkRun
   readonly path: string
   readonly signal: AbortSignal
   readonly forward: boolean
@@ -76,7 +76,7 @@ export class BranchPosition {
   /** Rejects the calls whose outcome the code has not received, by position. */
   readonly #undelivered = new Map<string, (reason: unknown) => void>()
 
-  constructor(run: SagaRun, { path, signal, forward, lastMs }: BranchPositionOptions) {
+  constructor(run: WorkRun, { path, signal, forward, lastMs }: BranchPositionOptions) {
     this.run = run
     this.path = path
     this.signal = signal

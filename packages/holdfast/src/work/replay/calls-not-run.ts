@@ -3,14 +3,14 @@
  * from one in a `catch` that has swallowed the abort, so it does not run. The log, the timeline and the saga's error show it.
  */
 import { markerRow, type Reason } from '../rows/rows.ts'
-import type { SagaRun } from './work-run.ts'
+import type { WorkRun } from './work-run.ts'
 
 const PATH = '#not-run/'
 const NAMED_MAX = 20
 
 export const NOT_RUN_ADVICE = 'to clean up, use the option compensate of the earlier step'
 
-export function noteNotRun(run: SagaRun, step: string): void {
+export function noteNotRun(run: WorkRun, step: string): void {
   const position = `${PATH}${step}`
   if (run.env.dry || run.calls.get(position) !== undefined || namesIn(run).length >= NAMED_MAX) return
   run.env.log.warn(
@@ -29,7 +29,7 @@ export function nameOfNotRun({ position }: { readonly position: string }): strin
 }
 
 export function withCallsNotRun<Error extends Pick<Reason, 'message' | 'headline'>>(
-  run: SagaRun,
+  run: WorkRun,
   error: Error,
 ): Error {
   const names = namesIn(run)
@@ -38,6 +38,6 @@ export function withCallsNotRun<Error extends Pick<Reason, 'message' | 'headline
   return { ...error, message: error.message + note, headline: error.headline + note }
 }
 
-function namesIn({ calls }: SagaRun): string[] {
+function namesIn({ calls }: WorkRun): string[] {
   return [...calls].filter(({ kind }) => kind === 'not-run').map(nameOfNotRun)
 }

@@ -5,7 +5,7 @@
  *   be unsafe, because the pivot might still succeed and cannot be undone.
  * - `passed`: the pivot has succeeded, or the saga has begun to confirm. Requests are ignored.
  *
- * A request may be on its way while the run decides, so the store has the last word: see `SagaRun.decide`.
+ * A request may be on its way while the run decides, so the store has the last word: see `WorkRun.decide`.
  * The compensation itself is in compensate.ts.
  */
 
@@ -26,7 +26,7 @@ export interface CompensationCause {
 type Request = 'cancellation' | 'time-out'
 
 /** Names the saga or job in an error. */
-export type Subject = Omit<ErrorDetails<'SAGA_CANCELLED'>, 'reason'>
+export type Subject = Omit<ErrorDetails<'WORK_CANCELLED'>, 'reason'>
 
 export class Cancellation {
   readonly #subject: Subject
@@ -51,7 +51,7 @@ export class Cancellation {
     }
   }
 
-  /** Aborts when the saga must compensate, becomes stuck, or loses its lease. */
+  /** Aborts when the item must compensate, becomes stuck, or loses its lease. */
   get signal(): AbortSignal {
     if (this.#signal === undefined) {
       this.#signal = this.#controller.signal
@@ -60,7 +60,7 @@ export class Cancellation {
     return this.#signal
   }
 
-  /** The reason why the saga must compensate. Undefined if the saga can continue. */
+  /** The reason why the item must compensate. Undefined if the item can continue. */
   get cause(): CompensationCause | undefined {
     const row = this.#calls.compensationDecision
     return row === undefined ? this.#cancelled : (JSON.parse(row.result ?? '{}') as CompensationCause)
@@ -89,11 +89,11 @@ export class Cancellation {
 
   /** Aborts the calls of a replay, if an earlier run has already decided to compensate. */
   repeatAbort({ error }: CompensationCause): void {
-    this.abortCalls(error.code === 'SAGA_TIMEOUT' ? restoreError(error) : this.#cancelledError(error.message))
+    this.abortCalls(error.code === 'WORK_TIMEOUT' ? restoreError(error) : this.#cancelledError(error.message))
   }
 
   #cancelledError(reason: string): Error {
-    return new HoldfastError('SAGA_CANCELLED', { ...this.#subject, reason })
+    return new HoldfastError('WORK_CANCELLED', { ...this.#subject, reason })
   }
 
   /** If a call was being retried, its last error is the cause. */
@@ -101,7 +101,7 @@ export class Cancellation {
     const failure = [...this.#calls].findLast(({ attempts, failure }) => attempts > 0 && failure)?.failure
     const last = failure === undefined ? undefined : parseError(failure)
     return new HoldfastError(
-      'SAGA_TIMEOUT',
+      'WORK_TIMEOUT',
       { lastError: last?.headline },
       last && { cause: restoreError(last) },
     )
@@ -122,7 +122,7 @@ export class Cancellation {
     if (!isPassed && this.#deferred !== undefined) this.request(this.#deferred)
   }
 
-  /** Aborts the run's attempts and waits, without marking the saga as cancelled. */
+  /** Aborts the run's attempts and waits, without marking the item as cancelled. */
   abortCalls(reason: unknown): void {
     this.#controller.abort(reason)
     this.#onAbort(reason)

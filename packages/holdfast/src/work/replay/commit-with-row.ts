@@ -6,7 +6,7 @@ import { staleEpochError } from '../journal/journal.ts'
 import { refusalOf, writeCall } from '../journal/journal-statements.ts'
 import { readCalls } from '../rows/call-statements.ts'
 import type { CallRow } from '../rows/rows.ts'
-import type { SagaRun } from './work-run.ts'
+import type { WorkRun } from './work-run.ts'
 
 interface RecordedTransaction extends Pick<CallRow, 'position' | 'stage'> {
   /** True if an earlier attempt may have committed. The row is then read first, so that the work does not run in vain. */
@@ -21,7 +21,7 @@ interface RecordedTransaction extends Pick<CallRow, 'position' | 'stage'> {
  * attempts write the same row. A duplicate attempt rolls back and returns the stored row.
  */
 export async function commitWithRow(
-  run: SagaRun,
+  run: WorkRun,
   { position, stage, mayExist, options, hasAttemptEnded }: RecordedTransaction,
   work: (tx: BegunTransaction) => Promise<CallRow>,
 ): Promise<CallRow> {
@@ -53,7 +53,7 @@ export async function commitWithRow(
 }
 
 export async function readCall(
-  { env: { store }, row }: SagaRun,
+  { env: { store }, row }: WorkRun,
   position: string,
 ): Promise<CallRow | undefined> {
   const calls = await readCalls({ store, query: store.read }, [row.incarnation], position)

@@ -1,8 +1,8 @@
 /**
- * Compensation: runs the `compensate` functions of a saga's calls, starting with the newest call.
+ * Compensation: runs the `compensate` functions of an item's calls, starting with the newest call.
  *
- * A saga compensates in three situations:
- * - Before its pivot, its code throws or the saga is cancelled. execute.ts calls `compensateSaga`.
+ * An item compensates in three situations:
+ * - Before its pivot, its code throws or the saga is cancelled. execute.ts calls `compensateRun`.
  * - A branch of `s.race` loses to a competing branch. saga/branches.ts calls `compensate` for the calls of
  *   that branch.
  * - A step, message or child saga fails, but may have taken effect. Its file in calls/ compensates that call,
@@ -10,10 +10,10 @@
  *   calls that remain.
  *
  * If the code throws after the pivot, the saga does not compensate. It becomes stuck and waits for an
- * operator, who can retry the saga or force its compensation.
+ * operator, who can retry the item or force its compensation.
  *
  * Compensations are not stored. Each call registers its compensation in `run.reversals` when the code reaches
- * the call, so a saga that resumes after a crash first replays its code and then continues to compensate.
+ * the call, so an item that resumes after a crash first replays its code and then continues to compensate.
  *
  * Invariants:
  * - A call's row is durable in stage `settled` before its compensation starts. Otherwise a crash after the
@@ -36,16 +36,16 @@ import { never } from './active-calls.ts'
 import type { CompensationCause } from './cancellation.ts'
 import { attemptWithRetries } from './retry-loop.ts'
 import type { Reversal } from './reversal.ts'
-import type { SagaRun } from './work-run.ts'
+import type { WorkRun } from './work-run.ts'
 
 /** The signal for work that must not be cancelled. It is not shared, because workerd ties it to one request. */
 export const neverAborted = (): AbortSignal => new AbortController().signal
 
 /** Records the decision to compensate, then compensates all calls. Returns false if it could not finish. */
-export async function compensateSaga(run: SagaRun, cause: CompensationCause): Promise<boolean> {
+export async function compensateRun(run: WorkRun, cause: CompensationCause): Promise<boolean> {
   decideToCompensate(run, cause)
   abandonOpenCalls(run)
-  await failpoint('saga.turn')
+  await failpoint('work.turn')
   return (
     (await compensateCalls(run, [...run.calls], { includeSucceeded: true })) &&
     (await awaitCompensations(run))
@@ -53,15 +53,15 @@ export async function compensateSaga(run: SagaRun, cause: CompensationCause): Pr
 }
 
 /** Records the decision to compensate. From now on no new call begins, even in a replay. */
-function decideToCompensate(run: SagaRun, cause: CompensationCause): void {
+function decideToCompensate(run: WorkRun, cause: CompensationCause): void {
   if (run.calls.compensationDecision !== undefined) return
   run.put(run.calls.newDecision('compensate', JSON.stringify(cause), run.env.nowMs()))
   const writes = run.writer.pending()
   if (writes.start === undefined) writes.change = run.change({})
 }
 
-/** Compensates all calls with an unknown outcome. Returns false if the saga left memory in the meantime. */
-export async function compensateUnknownCalls(run: SagaRun): Promise<boolean> {
+/** Compensates all calls with an unknown outcome. Returns false if the item left memory in the meantime. */
+export async function compensateUnknownCalls(run: WorkRun): Promise<boolean> {
   if (!run.cancellation.pivotPassed) abandonOpenCalls(run)
   return (
     (await compensateCalls(run, [...run.calls], { includeSucceeded: false })) &&
@@ -70,14 +70,14 @@ export async function compensateUnknownCalls(run: SagaRun): Promise<boolean> {
 }
 
 /** Records an unknown outcome for calls that were unfinished when the saga's code ended. */
-function abandonOpenCalls(run: SagaRun): void {
+function abandonOpenCalls(run: WorkRun): void {
   for (const row of [...run.calls])
     if (row.stage === STAGE.begun && run.reversals.has(row.position))
       run.put({ ...row, stage: STAGE.settled, outcome: 'failed', attempts: 0, failures: 0, dueAtMs: null })
 }
 
 /** Returns a copy of the row in its final stage, without retry state. */
-export function finishedAs(run: SagaRun, position: string, stage: 'compensated' | 'confirmed'): CallRow {
+export function finishedAs(run: WorkRun, position: string, stage: 'compensated' | 'confirmed'): CallRow {
   const row = run.calls.get(position) as CallRow
   return {
     ...row,
@@ -89,13 +89,13 @@ export function finishedAs(run: SagaRun, position: string, stage: 'compensated' 
   }
 }
 
-function needsCompensation(run: SagaRun, row: CallRow, includeSucceeded: boolean): boolean {
+function needsCompensation(run: WorkRun, row: CallRow, includeSucceeded: boolean): boolean {
   if (run.reversals.get(row.position)?.compensate === undefined || row.stage !== STAGE.settled) return false
   return row.outcome === 'failed' || (includeSucceeded && row.outcome === 'done')
 }
 
 export function owesCompensation(
-  run: SagaRun,
+  run: WorkRun,
   rows: readonly CallRow[],
   { includeSucceeded }: { readonly includeSucceeded: boolean },
 ): boolean {
@@ -103,16 +103,16 @@ export function owesCompensation(
 }
 
 /** Returns all calls in the branches with these paths, including nested branches. */
-export function callsUnder(run: SagaRun, paths: readonly string[]): CallRow[] {
+export function callsUnder(run: WorkRun, paths: readonly string[]): CallRow[] {
   return [...run.calls].filter(({ position }) => paths.some((path) => position.startsWith(path)))
 }
 
 /**
  * Compensates calls one at a time, newest first. Skips successful calls unless `includeSucceeded` is set.
- * Returns false if the saga became stuck or was parked.
+ * Returns false if the item became stuck or was parked.
  */
 export async function compensateCalls(
-  run: SagaRun,
+  run: WorkRun,
   rows: readonly CallRow[],
   { includeSucceeded }: { readonly includeSucceeded: boolean },
 ): Promise<boolean> {
@@ -129,12 +129,12 @@ export async function compensateCalls(
 }
 
 /** Waits for all compensations, including those that run in the background because of `compensateLater`. */
-async function awaitCompensations(run: SagaRun): Promise<boolean> {
+async function awaitCompensations(run: WorkRun): Promise<boolean> {
   for (const compensation of run.compensations.values()) if (!(await run.pause(compensation))) return false
   return !run.over
 }
 
-function begin(run: SagaRun, position: string): Promise<boolean> {
+function begin(run: WorkRun, position: string): Promise<boolean> {
   run.enter()
   const compensation = compensateOne(run, position)
     .catch((error: unknown) => {
@@ -146,7 +146,7 @@ function begin(run: SagaRun, position: string): Promise<boolean> {
   return compensation
 }
 
-async function compensateOne(run: SagaRun, position: string): Promise<boolean> {
+async function compensateOne(run: WorkRun, position: string): Promise<boolean> {
   const reversal = run.reversals.get(position) as Reversal
   const { phase, compensate, prepare } = reversal
   if (run.parkIfYielding()) return never()
@@ -174,14 +174,14 @@ async function compensateOne(run: SagaRun, position: string): Promise<boolean> {
     }
     if (tried.value !== undefined) {
       run.adopt(tried.value)
-      await failpoint('saga.compensated')
+      await failpoint('work.compensated')
       return true
     }
   }
   row = run.calls.get(position) as CallRow
   run.put(finishedAs(run, position, 'compensated'))
   for (const { running } of abandoned) void compensateAgain(run, row, reversal, running)
-  await failpoint('saga.compensated')
+  await failpoint('work.compensated')
   return true
 }
 
@@ -190,7 +190,7 @@ async function compensateOne(run: SagaRun, position: string): Promise<boolean> {
  * have taken effect after the first compensation.
  */
 async function compensateAgain(
-  run: SagaRun,
+  run: WorkRun,
   row: CallRow,
   { phase, compensate, timeoutMs }: Reversal,
   running: Promise<unknown>,
@@ -208,7 +208,7 @@ async function compensateAgain(
   await attemptOnce(
     {
       saga: id,
-      sagaName: run.row.name,
+      workName: run.row.name,
       step,
       caller,
       phase,
@@ -232,9 +232,9 @@ async function compensateAgain(
 
 /**
  * Confirms all successful try-confirm-cancel calls. Once confirmation starts, the saga can no longer be
- * cancelled. Returns false if the saga has left memory.
+ * cancelled. Returns false if the item has left memory.
  */
-export async function confirmAll(run: SagaRun): Promise<boolean> {
+export async function confirmAll(run: WorkRun): Promise<boolean> {
   if (run.env.dry || run.cancellation.cause !== undefined) return true
   const open = [...run.calls].filter(({ kind, stage }) => kind === 'tcc' && stage === STAGE.settled)
   const tried = open.filter(({ outcome }) => outcome === 'done').sort((a, b) => a.beginOrder - b.beginOrder)

@@ -3,14 +3,14 @@ import { anySignal } from '../../core/time/abort.ts'
 import { type Attempt, forgetAttempt, lateAttempts } from '../attempts/late-attempts.ts'
 import { type CallRow, STAGE } from '../rows/rows.ts'
 import { never } from './active-calls.ts'
-import type { SagaRun } from './work-run.ts'
+import type { WorkRun } from './work-run.ts'
 
 export class EarlierAttempts {
-  readonly #run: SagaRun
+  readonly #run: WorkRun
   readonly #key: string
   readonly #call: CallRow
 
-  constructor(run: SagaRun, key: string, call: CallRow) {
+  constructor(run: WorkRun, key: string, call: CallRow) {
     this.#run = run
     this.#key = key
     this.#call = call

@@ -2,14 +2,14 @@ import { setImmediate as nextTurn } from 'node:timers/promises'
 import { isRefusal, recordError } from '../../core/error-record.ts'
 import { HoldfastError } from '../../core/errors/errors.ts'
 import type { Reason } from '../rows/rows.ts'
-import { encodeSagaResult } from '../rows/value.ts'
+import { encodeWorkResult } from '../rows/value.ts'
 import type { BranchPosition } from './branch-position.ts'
 import { withCallsNotRun } from './calls-not-run.ts'
 import type { CompensationCause } from './cancellation.ts'
-import { compensateSaga, compensateUnknownCalls, confirmAll } from './compensate.ts'
-import type { SagaRun } from './work-run.ts'
+import { compensateRun, compensateUnknownCalls, confirmAll } from './compensate.ts'
+import type { WorkRun } from './work-run.ts'
 
-/** A saga becomes stuck if its runner crashes this many times in a row while the saga makes no progress. */
+/** An item becomes stuck if its runner crashes this many times in a row while the item makes no progress. */
 const CRASHES_MAX = 6
 
 type Settled =
@@ -17,8 +17,8 @@ type Settled =
   | { readonly kind: 'threw'; readonly error: unknown }
 
 /** Runs the saga's code, then completes or compensates the saga. Never rejects. */
-export async function executeSaga(
-  run: SagaRun,
+export async function executeRun(
+  run: WorkRun,
   root: BranchPosition,
   code: () => Promise<unknown>,
 ): Promise<void> {
@@ -38,7 +38,7 @@ export async function executeSaga(
 }
 
 /** Checks for repeated crashes, cancellation and timeout. Returns false if the saga's code must not run. */
-function prepare(run: SagaRun): boolean {
+function prepare(run: WorkRun): boolean {
   const { crashes, deadlineAtMs, hasBegun } = run.row
   if (crashes >= CRASHES_MAX) {
     const died = `its runner died, or lost its lease, ${crashes} times in a row while the ${run.env.definition.kind} ran`
@@ -67,7 +67,7 @@ function prepare(run: SagaRun): boolean {
   return true
 }
 
-async function runCode(run: SagaRun, code: () => Promise<unknown>): Promise<Settled> {
+async function runCode(run: WorkRun, code: () => Promise<unknown>): Promise<Settled> {
   const running = (async (): Promise<Settled> => {
     try {
       return { kind: 'returned', output: await code() }
@@ -98,7 +98,7 @@ async function runCode(run: SagaRun, code: () => Promise<unknown>): Promise<Sett
  * Waits for the steps that the code has left open, with their retries and with the steps that follow them. A cancellation and the time
  * limit abort them, and so end the wait. Returns the first failure that has no handler, or else `returned`.
  */
-async function afterReturn(run: SagaRun, returned: Settled): Promise<Settled> {
+async function afterReturn(run: WorkRun, returned: Settled): Promise<Settled> {
   const { promises } = run
   // A replay can reach the end of the code before the timeline has released a cancellation.
   if (run.isCancelRequested) run.cancellation.request('cancellation')
@@ -119,7 +119,7 @@ async function afterReturn(run: SagaRun, returned: Settled): Promise<Settled> {
 }
 
 async function finish(
-  run: SagaRun,
+  run: WorkRun,
   ended: Settled,
   { hasReturned }: { hasReturned: boolean },
 ): Promise<void> {
@@ -132,7 +132,7 @@ async function finish(
   const abortsCalls = run.hasOtherCalls && (hasReturned || !run.cancellation.pivotPassed)
   if (abortsCalls) {
     run.cancellation.abortCalls(
-      new HoldfastError('SAGA_CANCELLED', {
+      new HoldfastError('WORK_CANCELLED', {
         ...run.subject,
         reason: `the ${run.env.definition.kind} function has ended`,
       }),
@@ -166,7 +166,7 @@ async function finish(
 const CAUSES_MAX = 10
 
 /** Records the error, with the call that has thrown it or one of its causes. A retry continues at that call. */
-function reasonOf({ thrownBy }: SagaRun, thrown: unknown): Reason {
+function reasonOf({ thrownBy }: WorkRun, thrown: unknown): Reason {
   const record = recordError(thrown)
   for (let error = thrown, depth = 0; error instanceof Error && depth < CAUSES_MAX; depth++) {
     const position = thrownBy.get(error)
@@ -177,23 +177,23 @@ function reasonOf({ thrownBy }: SagaRun, thrown: unknown): Reason {
 }
 
 function encodeOutput(
-  { id, env }: SagaRun,
+  { id, env }: WorkRun,
   output: unknown,
 ): { readonly text: string | null } | { readonly error: unknown } {
   try {
-    return { text: encodeSagaResult(`output of ${env.definition.kind} "${id}"`, output) }
+    return { text: encodeWorkResult(`output of ${env.definition.kind} "${id}"`, output) }
   } catch (error) {
     return { error }
   }
 }
 
-async function compensateAndEnd(run: SagaRun, cause: CompensationCause): Promise<void> {
-  if (await compensateSaga(run, cause)) await endCompensated(run, cause)
+async function compensateAndEnd(run: WorkRun, cause: CompensationCause): Promise<void> {
+  if (await compensateRun(run, cause)) await endCompensated(run, cause)
 }
 
-function endCompensated(run: SagaRun, { kind, error: cause }: CompensationCause): Promise<void> {
+function endCompensated(run: WorkRun, { kind, error: cause }: CompensationCause): Promise<void> {
   const error = withCallsNotRun(run, cause)
-  // Only a saga whose error has a group counts as one that gave up. See the column `cause`.
+  // Only an item whose error has a group counts as one that gave up. See the column `cause`.
   const { group: _, ...quiet } = error
   return run.end({
     state: kind === 'cancelled' ? 'cancelled' : 'failed',

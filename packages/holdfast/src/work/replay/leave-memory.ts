@@ -1,4 +1,4 @@
-/** The last write of a run, after which the runner removes the saga from memory. */
+/** The last write of a run, after which the runner removes the item from memory. */
 
 import type { Log, LogFields } from '../../core/diagnostics/log.ts'
 import {
@@ -18,13 +18,13 @@ import {
   WriteOutcomeUnknown,
 } from '../journal/journal.ts'
 import { markUnknown } from '../rows/call-statements.ts'
-import { JOB_CALL, type SagaChange, type SagaEnd, type SagaRow } from '../rows/rows.ts'
+import { JOB_CALL, type WorkChange, type WorkEnd, type WorkRow } from '../rows/rows.ts'
 import { announceEnd, type Signal } from '../rows/signals.ts'
 import type { RecordedCalls } from './recorded-calls.ts'
 import type { RunEnvironment } from './run-environment.ts'
 
 interface LeavingRun {
-  readonly row: SagaRow
+  readonly row: WorkRow
   readonly identity: string
   readonly logFields: LogFields
   readonly env: RunEnvironment
@@ -35,18 +35,18 @@ interface LeavingRun {
 }
 
 /**
- * Writes `change` to the saga's row. If `ifCancelled` is set and a cancellation has committed first, writes that
- * change instead, and the saga has not ended. Returns whether the saga has ended or become stuck.
+ * Writes `change` to the item's row. If `ifCancelled` is set and a cancellation has committed first, writes that
+ * change instead, and the item has not ended. Returns whether the item has ended or become stuck.
  */
 export async function leaveMemory(
   run: LeavingRun,
-  change: SagaChange,
-  given: SagaEnd | undefined,
-  ifCancelled?: SagaChange,
+  change: WorkChange,
+  given: WorkEnd | undefined,
+  ifCancelled?: WorkChange,
 ): Promise<boolean> {
   let ended = given
   try {
-    // One statement cannot both insert and update the saga's row, so a pending start must commit first.
+    // One statement cannot both insert and update the item's row, so a pending start must commit first.
     const pending = run.writer.pending()
     if (pending.start !== undefined) await pending.durable
     const writes = run.writer.pending()
@@ -72,7 +72,7 @@ export async function leaveMemory(
 }
 
 /**
- * Marks the saga as stuck after the journal has rejected a write. Uses a new writer, because the old writer
+ * Marks the item as stuck after the journal has rejected a write. Uses a new writer, because the old writer
  * now rejects all writes.
  */
 export async function writeStuck(run: LeavingRun, error: unknown): Promise<void> {
@@ -88,8 +88,8 @@ export async function writeStuck(run: LeavingRun, error: unknown): Promise<void>
   )
 }
 
-/** Returns the change with which a saga becomes stuck. An end also needs its time. */
-export function changeOf({ parentId }: SagaRow, { state, output, reason }: SagaEnd): SagaChange {
+/** Returns the change with which an item becomes stuck. An end also needs its time. */
+export function changeOf({ parentId }: WorkRow, { state, output, reason }: WorkEnd): WorkChange {
   const givesUp = state === 'stuck' || (state === 'failed' && parentId === null)
   const cause = givesUp ? parseError(reason ?? '').group : undefined
   return { phase: state, held: false, dueAtMs: null, endedAtMs: null, output, reason, cause }
@@ -107,7 +107,7 @@ export function logFailed(
   const fields = { ...logFields, reason: record.headline }
   // The parent receives the failure of a child, and may handle it.
   if (isRefusal(record) || row.parentId !== null)
-    log.debug(definition.kind === 'job' ? 'job has failed' : 'saga was compensated', fields)
+    log.debug(definition.kind === 'saga' ? 'saga was compensated' : `${definition.kind} has failed`, fields)
   else
     log.error(`${definition.kind} failed and gave up; "holdfast status" shows how to retry it`, {
       ...fields,
@@ -116,26 +116,26 @@ export function logFailed(
 }
 
 /** The sender was told that the saga would get this signal. */
-export function logUnread(log: Log, name: string, { sagaId, name: signal, id }: Signal): void {
-  log.warn('a saga has ended without receiving a signal', { saga: sagaId, name, signal, signalId: id })
+export function logUnread(log: Log, name: string, { workId, name: signal, id }: Signal): void {
+  log.warn('a saga has ended without receiving a signal', { saga: workId, name, signal, signalId: id })
 }
 
 const REPLAY_DELAY = { minMs: 5_000, maxMs: 300_000 }
 
 /**
- * Logs a new mismatch, and returns the change that parks the saga. The delay is the age of the mismatch, so it
- * doubles with each replay. The saga's deadline does not shorten it, because compensating needs the code too.
+ * Logs a new mismatch, and returns the change that parks the item. The delay is the age of the mismatch, so it
+ * doubles with each replay. The item's deadline does not shorten it, because compensating needs the code too.
  */
 export function awaitMatchingCode(
   { env, row }: LeavingRun,
   error: HoldfastError<'SAGA_CHANGED'>,
-): Partial<SagaChange> {
+): Partial<WorkChange> {
   const { place, recorded, called } = error.details
   const nowMs = env.nowMs()
   const ageMs = nowMs - (row.mismatchedAtMs ?? nowMs)
   if (row.mismatchedAtMs === null)
     env.log.warn(`${env.definition.kind} waits for a worker whose code matches its journal`, {
-      saga: row.id,
+      [env.definition.kind]: row.id,
       name: row.name,
       error,
     })
@@ -152,8 +152,8 @@ export function awaitMatchingCode(
 function writeChange(
   { row, env }: LeavingRun,
   writes: PendingWrites,
-  change: SagaChange,
-  ended: SagaEnd | undefined,
+  change: WorkChange,
+  ended: WorkEnd | undefined,
 ): Promise<void> {
   writes.change = change
   if (ended !== undefined && row.parentId !== null)
@@ -165,11 +165,11 @@ function writeChange(
 
 const LOGGED_CALLS_MAX = 20
 
-/** Removes the saga from memory without a write. */
+/** Removes the item from memory without a write. */
 export function drop(run: LeavingRun, reason: unknown): void {
   const { env } = run
   run.attempts.handOver()
-  // If the store has lost the saga, this log entry is the only record of its calls.
+  // If the store has lost the item, this log entry is the only record of its calls.
   const calls = [...run.calls].slice(-LOGGED_CALLS_MAX).map(({ step }) => step)
   const level = reason instanceof AlreadyStarted ? 'info' : 'warn'
   env.log[level](`the runner has dropped a ${env.definition.kind} from memory`, {
@@ -182,7 +182,7 @@ export function drop(run: LeavingRun, reason: unknown): void {
   env.onOver(undefined)
 }
 
-/** True if a rejected write means that the saga must be loaded again. */
+/** True if a rejected write means that the item must be loaded again. */
 export function isLost(error: unknown): boolean {
   const { code } = (error ?? {}) as { code?: string }
   return (

@@ -178,7 +178,7 @@ async function recordBegin(
     run.cancellation.request('cancellation')
     // If the code has ended without awaiting the pivot, the run takes no more requests.
     run.cancellation.abortCalls(
-      new HoldfastError('SAGA_CANCELLED', { ...run.subject, reason: 'it was cancelled' }),
+      new HoldfastError('WORK_CANCELLED', { ...run.subject, reason: 'it was cancelled' }),
     )
   }
   if (!branch.signal.aborted) return row
@@ -245,7 +245,7 @@ async function attemptUntilSettled(
   } else run.put(settledAs(branch, current, attempted.unknown ? 'failed' : 'refused', attempted.error))
   const settled = run.calls.get(position) as CallRow
   if (isPivot) run.cancellation.endPivot(settled.outcome === 'done')
-  await failpoint('saga.step.recorded')
+  await failpoint('work.step.recorded')
   return settled
 }
 

@@ -1,7 +1,7 @@
 import { type KeptDraws, readKeptDraws } from '../rows/drawn-values.ts'
 import { type CallRow, markerRow, STAGE } from '../rows/rows.ts'
 
-/** The in-memory copy of one saga's call rows, by position. Includes rows that are not durable yet. */
+/** The in-memory copy of one item's call rows, by position. Includes rows that are not durable yet. */
 export class RecordedCalls {
   readonly #rows = new Map<string, CallRow>()
   /** The positions of loaded calls that the replay has not reached yet. */
@@ -34,7 +34,7 @@ export class RecordedCalls {
     return this.#rows.get(position)
   }
 
-  /** Changes only the in-memory copy. Use `SagaRun.put` to write a row to the journal. */
+  /** Changes only the in-memory copy. Use `WorkRun.put` to write a row to the journal. */
   set(given: CallRow): CallRow {
     // A compensation in the background works on a copy from before the delivery.
     const deliveryOrder = this.#rows.get(given.position)?.deliveryOrder ?? 0

@@ -24,7 +24,7 @@ import {
   type AttemptSubject,
   attemptOnce,
 } from '../attempts/single-attempt.ts'
-import type { AnySaga } from '../definition/definition.ts'
+import type { ResolvedDefinition } from '../definition/definition.ts'
 import { withFailedAttempt } from '../rows/failed-attempts.ts'
 import { type CallRow, PLAIN_KINDS, STAGE } from '../rows/rows.ts'
 import { never } from './active-calls.ts'
@@ -32,7 +32,7 @@ import { EarlierAttempts } from './earlier-attempts.ts'
 import { retryStatement } from './retry-statement.ts'
 import { SimulatedCrash } from './simulated-crashes.ts'
 import { REPLAYED } from './timeline.ts'
-import type { SagaRun } from './work-run.ts'
+import type { WorkRun } from './work-run.ts'
 
 export type RetryLoopResult<T> =
   | { readonly kind: 'done'; readonly value: T }
@@ -57,7 +57,7 @@ interface RetryLimits {
  * recorded in the call's row, so that the attempt count and the retry time survive a crash.
  */
 export async function attemptWithRetries<T>(
-  run: SagaRun,
+  run: WorkRun,
   given: CallRow,
   phase: AttemptPhase,
   limits: RetryLimits,
@@ -69,7 +69,7 @@ export async function attemptWithRetries<T>(
   const caller = given.caller ?? run.identity
   const about = {
     saga: run.id,
-    sagaName: run.row.name,
+    workName: run.row.name,
     caller,
     step,
     phase,
@@ -116,7 +116,7 @@ export async function attemptWithRetries<T>(
 
 /** Waits until an attempt may begin. Returns a result if a late success or an abort has made it unnecessary. */
 async function beforeAttempt<T>(
-  run: SagaRun,
+  run: WorkRun,
   row: CallRow,
   limits: RetryLimits,
   { rules, earlier, unknown }: { rules: RetryRules; earlier: EarlierAttempts; unknown: boolean },
@@ -134,14 +134,14 @@ async function beforeAttempt<T>(
 }
 
 /** True if the attempt counts towards a rate, which only a claim can grant. See claim/rates.ts. */
-function needsClaim({ isJob, hasUnusedClaim, env }: SagaRun, { stage }: CallRow): boolean {
+function needsClaim({ isJob, hasUnusedClaim, env }: WorkRun, { stage }: CallRow): boolean {
   const { rate, ratePerKey } = env.definition.options
   return isJob && stage === STAGE.begun && !hasUnusedClaim && (rate ?? ratePerKey) !== undefined
 }
 
 /** Waits for the delay before an attempt, unless an earlier one succeeds meanwhile, and then for a slot. */
 async function untilDue(
-  run: SagaRun,
+  run: WorkRun,
   row: CallRow,
   { policy, signal }: RetryLimits,
   earlier: EarlierAttempts,
@@ -153,7 +153,7 @@ async function untilDue(
 }
 
 /** Returns an `ErrorRecord` with the phase, and with the time of the first of the failures in a row. */
-function describeFailure(run: SagaRun, row: CallRow, phase: AttemptPhase, error: unknown): string {
+function describeFailure(run: WorkRun, row: CallRow, phase: AttemptPhase, error: unknown): string {
   const sinceMs =
     row.attempts > 0 && row.failure ? JSON.parse(row.failure).sinceMs : Math.floor(run.env.nowMs())
   return JSON.stringify({ ...recordError(error, run.describe(phase, row.step)), phase, sinceMs })
@@ -165,13 +165,13 @@ interface AttemptTimes {
   readonly retryAtMs?: number
 }
 
-function addAttempt(run: SagaRun, row: CallRow, times: AttemptTimes, error: unknown): string {
+function addAttempt(run: WorkRun, row: CallRow, times: AttemptTimes, error: unknown): string {
   const attempt = { ...times, endedAtMs: run.env.nowMs(), worker: run.env.guard.owner }
   return withFailedAttempt(row.failedAttempts, attempt, recordError(error))
 }
 
 /** The caller writes the row of a step, with its outcome. The row of a compensation that gives up has no further write. */
-function noteLastAttempt(run: SagaRun, row: CallRow, times: AttemptTimes, error: unknown): void {
+function noteLastAttempt(run: WorkRun, row: CallRow, times: AttemptTimes, error: unknown): void {
   const noted = {
     ...(run.calls.get(row.position) ?? row),
     failedAttempts: addAttempt(run, row, times, error),
@@ -190,7 +190,7 @@ type AttemptOutcome<T> = { value: T } | { error: unknown; unknown: boolean; coun
 
 /** Returns undefined if the job has made no attempt before its retry loop. */
 function outcomeOfFirst<T>(
-  run: SagaRun,
+  run: WorkRun,
   first: BegunAttempt | undefined,
 ): Promise<AttemptOutcome<T>> | undefined {
   return first?.ended.then(
@@ -205,7 +205,7 @@ function outcomeOfFirst<T>(
 
 /** Makes one attempt. Returns undefined if the run or the call was stopped while it waited for a connection, and after a simulated crash. */
 async function attemptInTurn<T>(
-  run: SagaRun,
+  run: WorkRun,
   call: CallRow,
   context: AttemptSubject,
   { stores, timeoutMs, signal }: RetryLimits,
@@ -259,7 +259,7 @@ async function attemptInTurn<T>(
  * A job may have had its effect before a connection broke, so only its own error can say that the attempt is free. Its next
  * attempt waits for the journal, so an outage of the store costs it at most one.
  */
-function countsAsAttempt({ isJob }: SagaRun, error: unknown): boolean {
+function countsAsAttempt({ isJob }: WorkRun, error: unknown): boolean {
   return isJob ? Object(error).isUnavailable !== true : !isUnavailable(error)
 }
 
@@ -280,13 +280,13 @@ function checkEpoch(error: unknown, { step, epoch }: Pick<AttemptContext, 'step'
 interface RetryRules {
   /** True if an attempt of an earlier run may have taken effect. */
   readonly startsUnknown: boolean
-  /** Returns true if the saga has parked, so that no attempt may start. */
+  /** Returns true if the item has parked, so that no attempt may start. */
   parkIfYielding(): boolean
   reportRetry(error: unknown, counts: boolean, attempt: number): void
   failureColumns(row: CallRow, error: unknown, unknown: boolean): Pick<CallRow, 'error' | 'outcome'>
 }
 
-function stepRules(run: SagaRun, row: CallRow): RetryRules {
+function stepRules(run: WorkRun, row: CallRow): RetryRules {
   return {
     startsUnknown: row.outcome === 'failed',
     parkIfYielding: () => false,
@@ -297,7 +297,7 @@ function stepRules(run: SagaRun, row: CallRow): RetryRules {
         log[attempt === 1 ? 'warn' : 'debug']('job failed; retrying', { ...run.logFields, attempt, error })
       } else if (!counts)
         log.warn('could not run a step; retrying without counting the attempt', {
-          saga: run.id,
+          [definition.kind]: run.id,
           step: row.step,
           error,
         })
@@ -310,7 +310,7 @@ function stepRules(run: SagaRun, row: CallRow): RetryRules {
 }
 
 /** These rules also apply to confirmations. */
-function compensationRules(run: SagaRun, { step }: CallRow, phase: AttemptPhase): RetryRules {
+function compensationRules(run: WorkRun, { step }: CallRow, phase: AttemptPhase): RetryRules {
   return {
     startsUnknown: false,
     parkIfYielding: () => run.parkIfYielding(),
@@ -326,7 +326,7 @@ function compensationRules(run: SagaRun, { step }: CallRow, phase: AttemptPhase)
 }
 
 function failureOf(
-  run: SagaRun,
+  run: WorkRun,
   call: CallRow,
   thrown: unknown,
 ): { error: unknown; unknown: boolean; isRunning?: boolean } {
@@ -336,7 +336,7 @@ function failureOf(
 }
 
 /** Decides whether an error speaks for the whole attempt. */
-function provesNoEffect({ kind, hooks }: AnySaga, call: CallRow, error: unknown): boolean {
+function provesNoEffect({ kind, hooks }: ResolvedDefinition, call: CallRow, error: unknown): boolean {
   // A job may have committed its transactions before it refuses.
   if (kind === 'job') return false
   // In a declared transaction, each plain step is one call that Holdfast makes.
@@ -346,10 +346,10 @@ function provesNoEffect({ kind, hooks }: AnySaga, call: CallRow, error: unknown)
 
 /**
  * Ends the run and returns true if a participant has seen a newer epoch. Usually another runner has taken
- * over the saga. But the store might also have lost commits and returned to an older epoch. To recover
- * from that loss, this function raises the saga's epoch.
+ * over the item. But the store might also have lost commits and returned to an older epoch. To recover
+ * from that loss, this function raises the item's epoch.
  */
-async function isSuperseded(run: SagaRun, error: unknown): Promise<boolean> {
+async function isSuperseded(run: WorkRun, error: unknown): Promise<boolean> {
   if (!isHoldfastError(error, 'STALE_EPOCH') || error.details.current === undefined) return false
   // Ignore errors about other leases. The step's own code might use a lease too.
   if (error.details.presented !== run.env.guard.epoch) return false

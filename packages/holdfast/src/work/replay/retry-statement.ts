@@ -3,7 +3,7 @@ import { never } from './active-calls.ts'
 import type { RunEnvironment } from './run-environment.ts'
 
 /**
- * Retries an internal statement until it succeeds or the run has ended. Its errors must not reach the saga's
+ * Retries an internal statement until it succeeds or the run has ended. Its errors must not reach the item's
  * code, which would mistake them for the failure of a step.
  */
 export async function retryStatement<T>(

@@ -10,7 +10,7 @@ export interface Reversal {
   readonly timeoutMs: number
   /** The stores on which each attempt opens a transaction. */
   readonly stores?: readonly Store[]
-  /** If true, a call with an unknown outcome is compensated in the background while the saga continues. */
+  /** If true, a call with an unknown outcome is compensated in the background while the item continues. */
   readonly compensateLater: boolean
   /** True if no barrier protects the call. A late attempt can then take effect after the compensation. */
   readonly lacksBarrier: boolean

@@ -1,13 +1,13 @@
 import type { Log } from '../../core/diagnostics/log.ts'
 import type { Store } from '../../store/store.ts'
 import type { StepTransactions } from '../attempts/step-transactions.ts'
-import type { AnySaga } from '../definition/definition.ts'
+import type { ResolvedDefinition } from '../definition/definition.ts'
 import type { Journal } from '../journal/journal.ts'
 import type { Guard } from '../journal/journal-statements.ts'
-import type { SagaEnd } from '../rows/rows.ts'
+import type { WorkEnd } from '../rows/rows.ts'
 import type { Barriers } from './barriers.ts'
 
-/** The services, settings and callbacks that a runner provides to a `SagaRun`. */
+/** The services, settings and callbacks that a runner provides to a `WorkRun`. */
 export interface RunEnvironment {
   readonly store: Store
   readonly journal: Journal
@@ -15,20 +15,20 @@ export interface RunEnvironment {
   readonly barriers: Barriers
   readonly transactions: StepTransactions
   readonly log: Log
-  readonly definition: AnySaga
+  readonly definition: ResolvedDefinition
   readonly parkDelayMs: number
   readonly abandonTimeoutMs: number
-  /** Parks the saga after each call, so that the code is replayed each time. For tests. */
+  /** Parks the item after each call, so that the code is replayed each time. For tests. */
   readonly alwaysReplay: boolean
   /** If true, the run only checks that the code matches the journal. It runs no steps and writes nothing. */
   readonly dry: boolean
   /** Returns the current time on the store's clock. */
   nowMs(): number
-  /** Makes the saga's next epoch greater than `above`, if this runner still holds the saga. */
+  /** Makes the item's next epoch greater than `above`, if this runner still holds the item. */
   raiseEpoch(above: bigint): Promise<void>
-  /** Called when the saga has left memory. The saga has not necessarily ended: it can resume later. */
-  onOver(ended: SagaEnd | undefined): void
-  /** Called if the saga leaves memory without a successful write. Its row might still need to be released. */
+  /** Called when the item has left memory. The item has not necessarily ended: it can resume later. */
+  onOver(ended: WorkEnd | undefined): void
+  /** Called if the item leaves memory without a successful write. Its row might still need to be released. */
   onDropped(): void
   /** Called when an attempt has failed, and another will follow. */
   onRetry(): void

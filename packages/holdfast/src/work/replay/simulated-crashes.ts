@@ -8,7 +8,7 @@
 import { HoldfastError } from '../../core/errors/errors.ts'
 import type { CallRow } from '../rows/rows.ts'
 import { never } from './active-calls.ts'
-import type { SagaRun } from './work-run.ts'
+import type { WorkRun } from './work-run.ts'
 
 /** The function `transaction` of a job's context. */
 export type Begin = (name: string, work: (tx: unknown) => unknown, options?: unknown) => Promise<unknown>
@@ -28,11 +28,11 @@ interface Progress {
 }
 
 /** By the position of the call, because `onFailure` is interrupted separately. */
-const progressOf = new WeakMap<SagaRun, Map<string, Progress>>()
+const progressOf = new WeakMap<WorkRun, Map<string, Progress>>()
 
 /** Calls `work` like a process that crashes. Its code gets no further outcome, and so runs no `catch` or `finally`. */
 export function withSimulatedCrashes(
-  run: SagaRun,
+  run: WorkRun,
   { position }: CallRow,
   begin: Begin,
   work: (transaction: Begin) => unknown,
@@ -82,7 +82,7 @@ export function withSimulatedCrashes(
   })
 }
 
-function changingNames({ row }: SagaRun, example: string | undefined): Error {
+function changingNames({ row }: WorkRun, example: string | undefined): Error {
   const problem =
     `its transactions have new names in each attempt, such as "${example}", so a crash would repeat them; ` +
     "put the item's id into each name, and no time or random value"

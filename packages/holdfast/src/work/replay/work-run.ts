@@ -1,19 +1,19 @@
 /**
- * A `SagaRun` represents a saga from the moment a runner loads it until it leaves the runner's memory. A saga
+ * A `WorkRun` represents an item from the moment a runner loads it until it leaves the runner's memory. An item
  * can last for months and outlive many processes, so it usually has several runs. Each run executes the code
  * from the start and replays the calls that the journal has recorded.
  *
  * States:
  * - active: at least one call is working. The run counts towards the runner's `concurrency`.
  * - idle: all calls are waiting. A timer or an event makes the run active again. If that does not happen
- *   within `parkDelayMs`, the saga is parked. It is also parked if its next attempt finds no free slot.
+ *   within `parkDelayMs`, the item is parked. It is also parked if its next attempt finds no free slot.
  * - yielding: the runner is stopping, or the kind is paused. Active calls finish, no new call begins, and then the
- *   saga is parked.
+ *   item is parked.
  * - over: the final state, after a call of `end`, `park`, `stuck` or `lose`.
  *
  * Invariants:
  * - `put` only queues a write. Callers await `durable` before they start an effect.
- * - `end`, `park` and `stuck` write the saga's row before the run leaves memory. `lose` cannot write, so the
+ * - `end`, `park` and `stuck` write the item's row before the run leaves memory. `lose` cannot write, so the
  *   runner's periodic cleanup (see loader.ts) or another runner releases the row.
  * - Once the run has ended, its calls never settle, and the suspended code is garbage-collected. Throwing
  *   would be wrong: the saga's code could catch the error and take a path that no replay takes.
@@ -36,11 +36,11 @@ import {
   type CallRow,
   callerOf,
   type Reason,
-  SAGA_RETENTION_MS,
-  type SagaChange,
-  type SagaEnd,
-  type SagaRow,
   STAGE,
+  WORK_RETENTION_MS,
+  type WorkChange,
+  type WorkEnd,
+  type WorkRow,
 } from '../rows/rows.ts'
 import { ABANDON, CANCEL, readUnreadOf, type Signal } from '../rows/signals.ts'
 import type { Wait } from '../rows/states.ts'
@@ -66,17 +66,17 @@ import type { Reversal } from './reversal.ts'
 import type { RunEnvironment } from './run-environment.ts'
 import { CAUGHT_UP, type REPLAYED, Timeline, type TimelineEvent } from './timeline.ts'
 
-/** The content of the `reason` column of a stuck saga. Operator commands read it. */
+/** The content of the `reason` column of a stuck item. Operator commands read it. */
 export interface StuckReason extends Reason {
-  /** Undefined if the saga is not stuck on a particular call. */
+  /** Undefined if the item is not stuck on a particular call. */
   readonly phase?: AttemptPhase
 }
 
-/** How often a saga that cannot be parked looks for a free slot. */
+/** How often an item that cannot be parked looks for a free slot. */
 const SLOT_POLL_MS = 50
 
-export class SagaRun {
-  readonly row: SagaRow
+export class WorkRun {
+  readonly row: WorkRow
   readonly env: RunEnvironment
   /** Identifies the saga to participants. */
   readonly identity: string
@@ -116,9 +116,9 @@ export class SagaRun {
   #parkTimer: NodeJS.Timeout | undefined
   /** Counts wake-ups, so that a call can detect an event that arrived while it was reading from the store. */
   wakeCount = 0
-  /** The time at which the saga is due after `park`. */
+  /** The time at which the item is due after `park`. */
   parkedUntilMs = Infinity
-  /** The attempts that still ran, within their time limits, when the saga ended. It keeps its slots for them. */
+  /** The attempts that still ran, within their time limits, when the item ended. It keeps its slots for them. */
   outlasting: readonly Attempt[] = []
   /** A job's attempt that has begun before its retry loop, until that loop takes it. */
   firstAttempt: BegunAttempt | undefined
@@ -130,7 +130,7 @@ export class SagaRun {
   changed: HoldfastError<'SAGA_CHANGED'> | undefined
 
   constructor(
-    row: SagaRow,
+    row: WorkRow,
     env: RunEnvironment,
     found: {
       readonly calls: readonly CallRow[]
@@ -221,10 +221,10 @@ export class SagaRun {
     return this.#yielding && !this.env.alwaysReplay
   }
 
-  /** How long after its end an operator can still retry the saga, at most. */
+  /** How long after its end an operator can still retry the item, at most. */
   get retryMs(): number {
     const { retentionMs = 0, failureRetentionMs = 0 } = this.env.definition.options
-    return Math.max(retentionMs, failureRetentionMs, SAGA_RETENTION_MS)
+    return Math.max(retentionMs, failureRetentionMs, WORK_RETENTION_MS)
   }
 
   /** Identifies the saga or the job in a log line. */
@@ -234,7 +234,7 @@ export class SagaRun {
 
   /** Names a phase of a call in a message. A job has no steps that its author knows of. */
   describe(phase: AttemptPhase, step: string): string {
-    if (this.env.definition.kind === 'saga') return describePhase(phase, step)
+    if (this.env.definition.kind !== 'job') return describePhase(phase, step)
     return phase === 'do' ? 'an attempt' : 'onFailure'
   }
 
@@ -302,7 +302,7 @@ export class SagaRun {
   }
 
   /**
-   * Writes a row that takes the saga to its point of no return, unless a cancellation has committed first. Returns
+   * Writes a row that takes the item to its point of no return, unless a cancellation has committed first. Returns
    * whether it did.
    */
   async decide(row: CallRow): Promise<boolean> {
@@ -335,7 +335,7 @@ export class SagaRun {
     if (this.#hasProgress) return
     this.#hasProgress = true
     const pending = writes ?? this.writer.pending()
-    pending.change ??= this.change({}) // any change of the saga's row resets its crash count
+    pending.change ??= this.change({}) // any change of the item's row resets its crash count
   }
 
   /** Adds a statement to the transaction that commits the pending rows. */
@@ -359,8 +359,8 @@ export class SagaRun {
     if (this.#over) await never()
   }
 
-  /** Completes a change of the saga's row. */
-  change(change: Partial<SagaChange>): SagaChange {
+  /** Completes a change of the item's row. */
+  change(change: Partial<WorkChange>): WorkChange {
     const cause = this.calls.compensationDecision && this.cancellation.cause
     const phase = cause === undefined ? 'forward' : 'compensating'
     const reason = cause === undefined ? null : JSON.stringify(cause.error)
@@ -378,7 +378,7 @@ export class SagaRun {
   }
 
   /**
-   * Waits until `untilMs` or until an event arrives. The saga may be parked during the wait.
+   * Waits until `untilMs` or until an event arrives. The item may be parked during the wait.
    * @throws the signal's reason if the signal aborts
    */
   async wait(untilMs: number | undefined, what: Wait | undefined, signal: AbortSignal): Promise<void> {
@@ -392,7 +392,7 @@ export class SagaRun {
     if (this.#over) return never()
   }
 
-  /** Awaits other calls of the saga. The caller is not active during the wait, so the saga may be parked. */
+  /** Awaits other calls of the item. The caller is not active during the wait, so the item may be parked. */
   async pause<T>(others: Promise<T>): Promise<T> {
     this.leave()
     try {
@@ -402,7 +402,7 @@ export class SagaRun {
     }
   }
 
-  /** True if the saga has an active or waiting call besides the current call. */
+  /** True if the item has an active or waiting call besides the current call. */
   get hasOtherCalls(): boolean {
     return this.#activity.hasOthers
   }
@@ -423,7 +423,7 @@ export class SagaRun {
     this.watch(attempt)
   }
 
-  /** Keeps the saga in memory while a late attempt runs, and wakes it afterwards. */
+  /** Keeps the item in memory while a late attempt runs, and wakes it afterwards. */
   watch(attempt: Attempt): void {
     this.#late.add(attempt)
     const onEnded = (): void => {
@@ -439,7 +439,7 @@ export class SagaRun {
       return
     }
     const activity = this.#activity
-    if (!activity.isWaiting) return // the code awaits a promise that is not a saga call
+    if (!activity.isWaiting) return // the code awaits a promise that is no call of the saga
     activity.becomeIdle()
     this.#onActivity()
     if (this.#hasLateAttempt()) return
@@ -450,14 +450,14 @@ export class SagaRun {
     const { parkDelayMs } = this.env
     const { dueMs } = activity
     if (dueMs !== undefined && dueMs - this.env.nowMs() <= parkDelayMs) return
-    // No event shortens the delay of a retry, and an operator can act on the call only while the saga is parked.
+    // No event shortens the delay of a retry, and an operator can act on the call only while the item is parked.
     const delayMs = activity.waits[0]?.for === 'retry' ? 0 : parkDelayMs
     this.#parkTimer = setTimeout(() => {
       if (activity.idle && !this.#over) void this.park(dueMs)
     }, delayMs)
   }
 
-  /** Only this process learns the outcome of a late attempt, so the saga must not move while that matters. */
+  /** Only this process learns the outcome of a late attempt, so the item must not move while that matters. */
   #hasLateAttempt(): boolean {
     return [...this.#late].some(({ call: { position } }) => {
       const { stage = STAGE.compensated } = this.calls.get(position) ?? {}
@@ -483,7 +483,7 @@ export class SagaRun {
 
   /**
    * Resolves when the run has a slot again after a wait, or when `signal` has aborted. If its runner has none, the
-   * saga is parked, so that any runner can claim it.
+   * item is parked, so that any runner can claim it.
    */
   async regainSlot(signal: AbortSignal): Promise<void> {
     this.#reportIdle()
@@ -495,7 +495,7 @@ export class SagaRun {
     this.#lacksSlot = false
   }
 
-  /** Asks the saga to stop. The saga is parked before its next call begins. */
+  /** Asks the item to stop. The item is parked before its next call begins. */
   yield(): void {
     this.#yielding = true
     if (this.#activity.idle) void this.park(this.env.nowMs())
@@ -509,7 +509,7 @@ export class SagaRun {
 
   /**
    * Resolves if a call is allowed to begin, or if `signal` has aborted. Never settles if the run has ended,
-   * if the saga is about to be parked, or in a dry run.
+   * if the item is about to be parked, or in a dry run.
    */
   async mayBegin(after: typeof REPLAYED | typeof CAUGHT_UP, signal: AbortSignal): Promise<void> {
     if (after === CAUGHT_UP || this.timeline.awaited !== undefined) await this.turn({ atMs: after, signal })
@@ -523,7 +523,7 @@ export class SagaRun {
     await never()
   }
 
-  /** If the saga was asked to stop (see `yield`), parks it and returns true. Called between compensations. */
+  /** If the item was asked to stop (see `yield`), parks it and returns true. Called between compensations. */
   parkIfYielding(): boolean {
     if (!this.isYielding) return false
     void this.park(this.env.nowMs())
@@ -532,7 +532,7 @@ export class SagaRun {
 
   // --- how a run ends --------------------------------------------------------------------------------------
 
-  #leaveWith(change: SagaChange, ended: SagaEnd | undefined): Promise<boolean> {
+  #leaveWith(change: WorkChange, ended: WorkEnd | undefined): Promise<boolean> {
     this.#stop()
     // Completing is a point of no return too. If a cancellation has committed first, the replay finds it.
     const isDecisive = ended?.state === 'completed' && !this.cancellation.pivotPassed
@@ -540,7 +540,7 @@ export class SagaRun {
     return leaveMemory(this, change, ended, ifCancelled)
   }
 
-  /** Parks the saga. Any runner claims it when it is due, or when an event arrives. */
+  /** Parks the item. Any runner claims it when it is due, or when an event arrives. */
   async park(dueAtMs: number | undefined): Promise<void> {
     if (this.#over) return
     const { deadlineAtMs } = this.row
@@ -554,13 +554,13 @@ export class SagaRun {
     )
   }
 
-  async end(ended: SagaEnd): Promise<void> {
+  async end(ended: WorkEnd): Promise<void> {
     if (this.#over) return
     this.#noteOutlasting(this.#late)
     const isOutlasted = this.outlasting.length > 0
     const held = isOutlasted && this.env.definition.isLimited
     const change = { ...changeOf(this.row, ended), held, endedAtMs: this.env.nowMs() }
-    // The next claim can share a statement with this write. Until then, the store counts the saga towards its limits.
+    // The next claim can share a statement with this write. Until then, the store counts the item towards its limits.
     if (!isOutlasted && this.env.mayEndWithoutSlot()) this.#setIdle(true)
     if (!(await this.#leaveWith(change, ended))) return
     // Often nobody awaits the result, so a bug in the saga's code would otherwise go unnoticed.
@@ -573,12 +573,12 @@ export class SagaRun {
     this.outlasting = [...attempts].filter(({ limitAtMs }) => limitAtMs > nowMs)
   }
 
-  /** Runs application code with the context that the saga was started in, and with no other context. */
+  /** Runs application code with the context that the item was started in, and with no other context. */
   inContext<T>(run: () => Promise<T>): Promise<T> {
     return asApplicationWork(() => restoreContext(this.env.store.context, this.row.context, run))
   }
 
-  /** Marks the saga as stuck until an operator acts. `at` identifies the failed call, if there is one. */
+  /** Marks the item as stuck until an operator acts. `at` identifies the failed call, if there is one. */
   stuck(error: unknown, at: { readonly position: string; readonly phase: AttemptPhase } | undefined): void {
     if (this.#over) return
     const step = at && this.calls.get(at.position)?.step
@@ -612,7 +612,7 @@ export class SagaRun {
     }
   }
 
-  /** Ends the run without writing, for example after a lost lease. The saga is loaded again later. */
+  /** Ends the run without writing, for example after a lost lease. The item is loaded again later. */
   lose(reason: unknown): void {
     if (this.#over) return
     this.#stop()
@@ -635,7 +635,7 @@ export class SagaRun {
   }
 
   get subject(): Subject {
-    return { sagaId: this.id, ...(this.env.definition.kind === 'job' && { isJob: true }) }
+    return { id: this.id, type: this.env.definition.kind }
   }
 
   // --- events ----------------------------------------------------------------------------------------------
@@ -644,7 +644,7 @@ export class SagaRun {
     if (signals.some(({ name }) => name === ABANDON)) {
       this.#noteOutlasting([...this.attempts.values(), ...this.#late])
       const reason = 'an operator has abandoned it'
-      this.lose(new HoldfastError('SAGA_CANCELLED', { ...this.subject, reason }, { outcome: 'unknown' }))
+      this.lose(new HoldfastError('WORK_CANCELLED', { ...this.subject, reason }, { outcome: 'unknown' }))
       return
     }
     this.mailbox.put(signals)
@@ -675,7 +675,7 @@ export class SagaRun {
   }
 
   /**
-   * Disables cancellation and clears the park timer. Called when the saga's function has ended or the saga
+   * Disables cancellation and clears the park timer. Called when the item's function has ended or the item
    * leaves memory.
    */
   disarm(): void {
@@ -683,7 +683,7 @@ export class SagaRun {
     clearTimeout(this.#parkTimer)
   }
 
-  /** Parks the saga, because another process may have the code that matches its journal. */
+  /** Parks the item, because another process may have the code that matches its journal. */
   codeChanged(place: string, recorded: string, called: string): void {
     const error = new HoldfastError('SAGA_CHANGED', { ...this.subject, place, recorded, called })
     this.changed ??= error

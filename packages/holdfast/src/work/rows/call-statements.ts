@@ -39,7 +39,7 @@ export function callValues(incarnation: number, row: CallRow): SqlValue[] {
 
 /** `from` has the alias `g` and the columns `CALL`, and ends with a WHERE clause. */
 export function insertCallsFrom({ table }: Store, from: Sql): Sql {
-  return sql`insert into ${table('saga_call')} as current (${CALL_NAMES}) select ${CALL_COLUMNS} from ${from}`
+  return sql`insert into ${table('work_call')} as current (${CALL_NAMES}) select ${CALL_COLUMNS} from ${from}`
 }
 
 /**
@@ -62,47 +62,47 @@ const CALL_COLUMNS = columnsOf(CALL)
 
 type Identified = Readonly<{ id: string; incarnation: unknown }>
 
-/** Records that the unfinished calls of these sagas may have taken effect. */
-export async function markUnknown(tx: Transaction, sagas: readonly Identified[]): Promise<void> {
+/** Records that the unfinished calls of these items may have taken effect. */
+export async function markUnknown(tx: Transaction, items: readonly Identified[]): Promise<void> {
   const { table, dialect } = tx.store
-  const incarnations = sagas.map(({ incarnation }) => Number(incarnation))
+  const incarnations = items.map(({ incarnation }) => Number(incarnation))
   await tx.execute(
-    sql`update ${table('saga_call')} set outcome = 'failed' where stage = ${STAGE.begun}
+    sql`update ${table('work_call')} set outcome = 'failed' where stage = ${STAGE.begun}
       and ${dialect.isOneOf(sql.ident('incarnation'), 'bigint', incarnations)}`,
   )
-  await recordJobAttempts(tx, sagas)
+  await recordJobAttempts(tx, items)
 }
 
 /**
  * The first attempt of a job has no call row, because a held job is known to be running it. A statement that takes a job from its
  * holder must therefore call this. It adds the row, with an unknown outcome.
  */
-export async function recordJobAttempts(tx: Transaction, sagas: readonly Identified[]): Promise<void> {
+export async function recordJobAttempts(tx: Transaction, items: readonly Identified[]): Promise<void> {
   const { table, dialect } = tx.store
   const { position, kind, step } = JOB_CALL
-  const ids = sagas.map(({ id }) => id)
+  const ids = items.map(({ id }) => id)
   // The code of a job whose start was refused does not run.
   const isRefused = sql`substr(coalesce(input, ''), 1, ${sql.raw(String(REFUSED_START_PREFIX.length))}) = ${REFUSED_START_PREFIX}`
   await tx.execute(
-    sql`insert into ${table('saga_call')} (incarnation, position, begin_order, stage, kind, step, ids_drawn, outcome, attempts, failures, began_at_ms)
+    sql`insert into ${table('work_call')} (incarnation, position, begin_order, stage, kind, step, ids_drawn, outcome, attempts, failures, began_at_ms)
       select incarnation, ${position}, 1, ${sql.raw(String(STAGE.begun))}, ${kind}, ${step}, 0, 'failed', 0, 0, coalesce(claimed_at_ms, started_at_ms)
-      from ${table('saga')} as s where ${dialect.isOneOf(sql`id`, 'text', ids)} and kind = 'job' and not ${isRefused}
-        and (select 1 from ${table('saga_call')} where incarnation = s.incarnation and ${IS_REPLAYED} limit 1) is null`,
+      from ${table('work')} as s where ${dialect.isOneOf(sql`id`, 'text', ids)} and kind = 'job' and not ${isRefused}
+        and (select 1 from ${table('work_call')} where incarnation = s.incarnation and ${IS_REPLAYED} limit 1) is null`,
   )
 }
 
-/** Records the decision to compensate a saga that no runner has in memory. */
+/** Records the decision to compensate an item that no runner has in memory. */
 export async function insertDecision(tx: Transaction, incarnation: number, cause: string): Promise<void> {
   const { table, dialect } = tx.store
   await tx.execute(
-    sql`insert into ${table('saga_call')} (incarnation, position, begin_order, stage, kind, step, ids_drawn, outcome, result,
+    sql`insert into ${table('work_call')} (incarnation, position, begin_order, stage, kind, step, ids_drawn, outcome, result,
         attempts, failures, began_at_ms, settled_at_ms)
-      values (${incarnation}, '#compensate', (select coalesce(max(begin_order), 0) + 1 from ${table('saga_call')} where incarnation = ${incarnation}),
+      values (${incarnation}, '#compensate', (select coalesce(max(begin_order), 0) + 1 from ${table('work_call')} where incarnation = ${incarnation}),
         ${STAGE.settled}, 'compensate', '', 0, 'done', ${cause}, 0, 0, ${dialect.nowMs}, ${dialect.nowMs})`,
   )
 }
 
-/** Copies calls to another saga. */
+/** Copies calls to another item. */
 export async function insertCalls(
   tx: Transaction,
   incarnation: number,
@@ -110,7 +110,7 @@ export async function insertCalls(
 ): Promise<void> {
   if (rows.length === 0) return
   const values = rows.map((row) => callValues(incarnation, row))
-  await tx.execute(tx.store.dialect.insertRows(tx.store.table('saga_call'), CALL, values))
+  await tx.execute(tx.store.dialect.insertRows(tx.store.table('work_call'), CALL, values))
 }
 
 interface StoredCall {
@@ -143,7 +143,7 @@ const numberOrNull = (value: unknown): number | null => (value === null ? null :
 /** Excludes the named transactions of jobs. Each is read when it is called, and no retry removes it. */
 export const IS_REPLAYED = sql.raw("kind <> 'job-transaction'")
 
-/** Returns the calls of each saga, oldest first. The map's key is the saga's `incarnation`. */
+/** Returns the calls of each item, oldest first. The map's key is the item's `incarnation`. */
 export async function readCalls(
   tx: Pick<TransactionBase, 'store' | 'query'>,
   incarnations: readonly number[],
@@ -153,7 +153,7 @@ export async function readCalls(
   const found = new Map<number, CallRow[]>(incarnations.map((incarnation) => [incarnation, []]))
   if (incarnations.length === 0) return found
   const rows = await tx.query<StoredCall>(
-    sql`select ${sql.names(CALL)} from ${store.table('saga_call')}
+    sql`select ${sql.names(CALL)} from ${store.table('work_call')}
       where ${store.dialect.isOneOf(sql.ident('incarnation'), 'bigint', incarnations)}
       and ${position === undefined ? IS_REPLAYED : sql`position = ${position}`} order by incarnation, begin_order`,
   )

@@ -1,10 +1,10 @@
 /**
- * The one definition of "this saga can run", for the claim, for `drain` and for the operator's views.
+ * The one definition of "this item can run", for the claim, for `drain` and for the operator's views.
  *
- * A saga can run if
+ * An item can run if
  * - it has neither ended nor is stuck, and no runner holds it,
  * - it is due, or an event has woken it,
- * - no earlier saga with its debounce key is unfinished, and
+ * - no earlier item with its debounce key is unfinished, and
  * - no operator has paused its kind.
  *
  * It then waits only for a slot: of a runner, and of its own limits. claim/scheduler.ts hands those out.
@@ -16,12 +16,12 @@ import { type Sql, sql } from '../../store/sql/sql.ts'
 import type { Store } from '../../store/store.ts'
 import { isFirstOfKey } from './debounce.ts'
 
-/** Returns the condition for the saga with the alias `s`. With `withinMs`, the saga may also become due that soon. */
+/** Returns the condition for the item with the alias `s`. With `withinMs`, the item may also become due that soon. */
 export function canRun(store: Store, { withinMs = 0 } = {}): Sql {
   const untilMs = evaluatedOnce(sql`${store.dialect.nowMs} + ${sql.raw(String(withinMs))}`)
   return sql`s.poll_at_ms <= ${untilMs} and ${isFirstOfKey(store)} and ${unindexed(sql`not ${isKindPaused(store, sql`s.name`)}`)}`
 }
 
 export function isKindPaused(store: Store, name: Sql): Sql {
-  return isPaused(store, sql`'saga/' || ${name}`)
+  return isPaused(store, sql`'work/' || ${name}`)
 }

@@ -76,7 +76,7 @@ export function rowsOf(
 
 const COMMA: SqlPart = { kind: 'text', text: ', ' }
 
-/** Builds the table expression `g`, which has the names of sagas in its column `kind`. */
+/** Builds the table expression `g`, which has the names of kinds in its column `kind`. */
 export function kindsAs(dialect: Dialect, kinds: readonly string[]): Sql {
   return dialect.rowsAs(
     'g',

@@ -1,34 +1,34 @@
 /**
- * Debounce: a burst of starts with one key runs one saga, with the latest input.
+ * Debounce: a burst of starts with one key runs one item, with the latest input.
  *
- * The unique index `saga_dedup` allows one *open* saga per key: it has not `begun`, and its burst is not closed. A
- * start inserts that saga or updates it. The saga's row lock orders a start and the runner that begins the saga:
+ * The unique index `work_dedup` allows one *open* item per key: it has not `begun`, and its burst is not closed. A
+ * start inserts that item or updates it. The item's row lock orders a start and the runner that begins the item:
  * - If the start is first, the runner skips the locked row. After the commit, it checks the due time again.
- * - If the runner is first, the row no longer conflicts, so the start inserts a new saga.
+ * - If the runner is first, the row no longer conflicts, so the start inserts a new item.
  *
  * On a busy key, some start always has the lock. So the start that finds the time limit passed *closes* the burst, and
- * later starts leave that row alone. It does that only if no earlier saga is unfinished. Otherwise an outage would
- * leave one saga for each `timeoutMs`.
+ * later starts leave that row alone. It does that only if no earlier item is unfinished. Otherwise an outage would
+ * leave one item for each `timeoutMs`.
  *
- * The new saga begins only after the earlier saga has ended. A limit per key would not be enough: it frees its
- * slot while a saga waits for a retry, and that retry would then overwrite the effect of the newer input.
+ * The new item begins only after the earlier item has ended. A limit per key would not be enough: it frees its
+ * slot while an item waits for a retry, and that retry would then overwrite the effect of the newer input.
  */
 
 import { type Sql, sql } from '../../store/sql/sql.ts'
 import type { Store, Transaction } from '../../store/store.ts'
 import { query, type Steps } from '../../store/transaction/steps.ts'
-import type { NewSaga } from './rows.ts'
+import type { NewItem } from './rows.ts'
 import { inChunks, START_NAMES, selectStarts, startRows } from './start-statements.ts'
 import { inIndex, TAKES_STARTS } from './tables.ts'
 
 /**
- * Inserts sagas of one definition, or gives their inputs to the open sagas of their keys. Of several sagas with one
- * key, the last counts. Returns the id of the saga that waits, by key.
+ * Inserts items of one definition, or gives their inputs to the open items of their keys. Of several items with one
+ * key, the last counts. Returns the id of the item that waits, by key.
  */
-export function* startDebounced(tx: Transaction, sagas: readonly NewSaga[]): Steps<Map<string, string>> {
-  const latest = new Map(sagas.map((saga) => [saga.debounce?.key as string, saga]))
+export function* startDebounced(tx: Transaction, items: readonly NewItem[]): Steps<Map<string, string>> {
+  const latest = new Map(items.map((item) => [item.debounce?.key as string, item]))
   // Transactions that lock their keys in one order cannot deadlock.
-  const sorted = [...latest.keys()].sort().map((key) => latest.get(key) as NewSaga)
+  const sorted = [...latest.keys()].sort().map((key) => latest.get(key) as NewItem)
   const ids = new Map<string, string>()
   for (const chunk of inChunks(sorted))
     for (const row of yield* query<{ id: string; dedup_key: string }>(tx, upsert(tx.store, chunk)))
@@ -36,26 +36,26 @@ export function* startDebounced(tx: Transaction, sagas: readonly NewSaga[]): Ste
   return ids
 }
 
-function upsert(store: Store, sagas: readonly NewSaga[]): Sql {
-  const timeoutMs = sagas[0]?.debounce?.timeoutMs
+function upsert(store: Store, items: readonly NewItem[]): Sql {
+  const timeoutMs = items[0]?.debounce?.timeoutMs
   const latest = timeoutMs === undefined ? sql`excluded.due_at_ms` : sql`s.started_at_ms + ${timeoutMs}`
   const due = sql`case when excluded.due_at_ms < ${latest} then excluded.due_at_ms else ${latest} end`
   const closes =
     timeoutMs === undefined ? sql`1 = 0` : sql`${latest} <= ${store.dialect.nowMs} and ${isFirstOfKey(store)}`
-  return sql`insert into ${store.table('saga')} as s (${START_NAMES}) ${selectStarts(store, startRows(store, sagas))}
+  return sql`insert into ${store.table('work')} as s (${START_NAMES}) ${selectStarts(store, startRows(store, items))}
     on conflict (name, dedup_key, ${sql.raw(TAKES_STARTS)}) where ${inIndex('dedup')}
     do update set input = excluded.input, input_hash = excluded.input_hash, context = excluded.context,
-      priority = excluded.priority, saga_key = excluded.saga_key, due_at_ms = ${due}, is_ready = 0,
+      priority = excluded.priority, work_key = excluded.work_key, due_at_ms = ${due}, is_ready = 0,
       deadline_at_ms = ${due} + excluded.deadline_at_ms - excluded.due_at_ms, dedup = case when ${closes} then 'closed' else 'debounce' end
     returning id, dedup_key`
 }
 
-/** Returns an SQL condition that is false if the saga with the alias `s` waits behind a saga of its key. */
+/** Returns an SQL condition that is false if the item with the alias `s` waits behind an item of its key. */
 export function isFirstOfKey({ table }: Pick<Store, 'table'>): Sql {
-  return sql`(coalesce(s.dedup, '') <> 'debounce' or s.begun + s.cancel > 0 or (select 1 from ${table('saga')} as ahead
+  return sql`(coalesce(s.dedup, '') <> 'debounce' or s.begun + s.cancel > 0 or (select 1 from ${table('work')} as ahead
     where ahead.name = s.name and ahead.dedup_key = s.dedup_key and ${inIndex('dedup')}
       and (ahead.begun = 1 or ahead.dedup = 'closed') limit 1) is null)`
 }
 
-/** True for a debounced saga that has not begun. Its time limit begins with its claim, so that the last change is never dropped. */
+/** True for a debounced item that has not begun. Its time limit begins with its claim, so that the last change is never dropped. */
 export const AWAITS_ITS_TURN = sql.raw("(dedup in ('debounce', 'closed') and begun = 0)")

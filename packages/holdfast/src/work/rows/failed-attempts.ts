@@ -54,13 +54,13 @@ interface OpenCall extends Record<'position' | 'kind' | 'holder', string> {
   readonly now_ms: unknown
 }
 
-/** Records the attempts that the holders of these sagas have left unfinished. The caller has locked the sagas. */
+/** Records the attempts that the holders of these items have left unfinished. The caller has locked the items. */
 export async function recordInterruptions(tx: Transaction, ids: readonly string[]): Promise<void> {
   const { table, dialect } = tx.store
   const calls = await tx.query<OpenCall>(
     sql`select c.incarnation, c.position, c.kind, c.failed_attempts, s.holder, ${dialect.nowMs} as now_ms,
         ${dialect.greatest}(c.began_at_ms, coalesce(c.due_at_ms, 0), coalesce(s.claimed_at_ms, 0)) as since_ms
-      from ${table('saga')} as s join ${table('saga_call')} as c on c.incarnation = s.incarnation
+      from ${table('work')} as s join ${table('work_call')} as c on c.incarnation = s.incarnation
       where ${dialect.isOneOf(sql`s.id`, 'text', ids)} and c.stage = ${STAGE.begun} and coalesce(c.due_at_ms, 0) <= ${dialect.nowMs}
         and c.kind in ('step', 'transaction', 'two-phase', 'http', 'thrift', 'tcc', 'pivot')`,
   )
@@ -76,7 +76,7 @@ export async function recordInterruptions(tx: Transaction, ids: readonly string[
     }),
   ])
   await tx.execute(
-    sql`update ${table('saga_call')} as c set failed_attempts = g.failed_attempts
+    sql`update ${table('work_call')} as c set failed_attempts = g.failed_attempts
       from ${dialect.rowsAs('g', columns('incarnation position failed_attempts'), rows)}
       where c.incarnation = g.incarnation and c.position = g.position`,
   )

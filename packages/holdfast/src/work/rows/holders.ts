@@ -1,11 +1,11 @@
-/** Each runner has one lease. A held saga names that lease in `holder` and `held_epoch`. */
+/** Each runner has one lease. A held item names that lease in `holder` and `held_epoch`. */
 import { isLeased } from '../../primitives/lease/heartbeat.ts'
 import { type Sql, sql } from '../../store/sql/sql.ts'
 import type { Store } from '../../store/store.ts'
 import { inIndex } from './tables.ts'
 
 /** The suffix makes the cleanup delete the leases of former runners. */
-export const RUNNERS = 'saga-runners/members'
+export const RUNNERS = 'work-runners/members'
 
 export interface Holder {
   readonly owner: string
@@ -22,13 +22,13 @@ export function isCurrent(store: Store, { owner, leaseEpoch }: Holder): Sql {
   return sql`exists (select 1 from ${leaseOf(store, owner)} and l.epoch = ${leaseEpoch}${store.dialect.forKeyShare})`
 }
 
-/** Selects from the sagas that are marked as held, which are in two index ranges. `where` can use the alias `s`. */
-export function selectHeldSagas({ table }: Store, columns: Sql, where: Sql): Sql {
-  const select = sql`select ${columns} from ${table('saga')} as s where ${where}`
+/** Selects from the items that are marked as held, which are in two index ranges. `where` can use the alias `s`. */
+export function selectHeldWork({ table }: Store, columns: Sql, where: Sql): Sql {
+  const select = sql`select ${columns} from ${table('work')} as s where ${where}`
   return sql`${select} and state = 'running' union all ${select} and ${inIndex('held')}`
 }
 
 /** Returns the SQL after FROM that selects the live runners, as `r`. Continue it with a condition on `r.name`. */
 export function liveRunnersFrom(store: Store): Sql {
-  return sql`${store.table('saga_runner')} as r where exists (select 1 from ${leaseOf(store, sql`r.owner`)} and ${isLeased(store)})`
+  return sql`${store.table('work_runner')} as r where exists (select 1 from ${leaseOf(store, sql`r.owner`)} and ${isLeased(store)})`
 }

@@ -7,19 +7,19 @@ import { wakeAfter } from '../../store/orm/call-in.ts'
 import { type Sql, sql } from '../../store/sql/sql.ts'
 import type { Store, Transaction } from '../../store/store.ts'
 import { liveRunnersFrom } from './holders.ts'
-import type { SagaRow } from './rows.ts'
+import type { WorkRow } from './rows.ts'
 import { wakeRunner } from './wake-runners.ts'
 
 /** The runners that have not tried may stop meanwhile, so the others try again after this time. */
 const EXCLUDED_MS = 60_000
 
 /** Call it in the transaction that parks the saga. */
-export async function offerToOtherRunners(tx: Transaction, { id, name }: SagaRow): Promise<void> {
+export async function offerToOtherRunners(tx: Transaction, { id, name }: WorkRow): Promise<void> {
   const { store } = tx
   const tried = sql`(coalesce(s.mismatched_by, '') || ${entryOf(sql`s.holder`)})`
   const hasOthers = sql`exists (select 1 from ${liveRunnersFrom(store)} and r.name = s.name and not ${lists(tried, sql`r.owner`)})`
   await tx.execute(
-    sql`update ${store.table('saga')} as s set mismatched_by = case when ${hasOthers} then ${tried} end,
+    sql`update ${store.table('work')} as s set mismatched_by = case when ${hasOthers} then ${tried} end,
         due_at_ms = case when ${hasOthers} then ${store.dialect.nowMs} else due_at_ms end
       where id = ${id}`,
   )

@@ -1,9 +1,9 @@
-/** The column `input` of a saga whose requested start was refused. See start-requests.ts. */
+/** The column `input` of an item whose requested start was refused. See start-requests.ts. */
 
 export interface RefusedStart {
   /** The input as the caller wrote it. No schema has accepted it. */
   readonly json: string | null
-  /** The requested id, if it belongs to another saga. */
+  /** The requested id, if it belongs to another item. */
   readonly takenId?: string
   /** The caller's options that a definition can refuse. */
   readonly options: { readonly id?: string | undefined; readonly delayMs?: number | undefined }

@@ -1,44 +1,44 @@
 /** The row types of the journal, and the constants and naming rules that all processes must share. */
 import { createHash, randomInt } from 'node:crypto'
 import type { ErrorRecord } from '../../core/error-record.ts'
-import type { FORWARD_STATES, SagaState, Wait } from './states.ts'
+import type { FORWARD_STATES, Wait, WorkState } from './states.ts'
 
-/** Participants accept 400 characters. This limit leaves room for the suffix that `sagaIdentity` adds. */
-export const SAGA_ID_LENGTH_MAX = 380
+/** Participants accept 400 characters. This limit leaves room for the suffix that `workIdentity` adds. */
+export const WORK_ID_LENGTH_MAX = 380
 
-/** Replaces the `reason` of an erased saga, whatever its state. */
+/** Replaces the `reason` of an erased item, whatever its state. */
 export const ERASED_REASON = '{"name":"Erased","message":"an operator has erased its data"}'
 
-/** The name of the error with which a saga ends if an operator abandons it. */
+/** The name of the error with which an item ends if an operator abandons it. */
 export const ABANDONED = 'Abandoned'
 
-/** The name of the error with which a saga ends if it is cancelled before a runner has claimed it. */
+/** The name of the error with which an item ends if it is cancelled before a runner has claimed it. */
 export const NEVER_BEGUN = 'Cancelled'
 
 /** A delay or a wait can last up to 100 years. */
 export const WAIT_MAX_MS = 3_155_760_000_000
 
-export const SAGA_RETENTION_MS = 30 * 86_400_000
+export const WORK_RETENTION_MS = 30 * 86_400_000
 /**
  * The default for a job whose start has not named an id. In the row of a job, this value always means that default, which
  * applies only if the job completes. See `RETENTION`.
  */
 export const JOB_RETENTION_MS = 86_400_000
 
-/** The name under which a kind of saga is paused or drained. */
+/** The name under which a kind of work is paused or drained. */
 export function scopeOf(name: string): string {
-  return `saga/${name}`
+  return `work/${name}`
 }
 
 /** The priority of a schedule's run. It is above all priorities that applications can set. */
 export const TICK_PRIORITY = 1_001
 
-/** What the engine has decided about a saga. Only `forward` is no `SagaState`: it covers all states before the next decision. */
-export type SagaPhase = 'forward' | Exclude<SagaState, (typeof FORWARD_STATES)[number]>
+/** What the engine has decided about an item. Only `forward` is no `WorkState`: it covers all states before the next decision. */
+export type WorkPhase = 'forward' | Exclude<WorkState, (typeof FORWARD_STATES)[number]>
 
 /** The content of the column `reason`. */
 export interface Reason extends ErrorRecord {
-  /** The position of the call on which the saga is stuck, or whose error has made its code fail. */
+  /** The position of the call on which the item is stuck, or whose error has made its code fail. */
   readonly position?: string
 }
 
@@ -57,11 +57,11 @@ export type CallKind =
   | 'all'
   | 'race'
   | 'patch'
-  /** The decision of the saga to compensate, with its cause. */
+  /** The decision of the item to compensate, with its cause. */
   | 'compensate'
   /** The decision of the saga to confirm its try-confirm-cancel calls. */
   | 'confirm'
-  /** What the retries of the saga have kept of its drawn values. See drawn-values.ts. */
+  /** What the retries of the item have kept of its drawn values. See drawn-values.ts. */
   | 'seeds'
   /** A call that the code has made after an abort. See replay/calls-not-run.ts. */
   | 'not-run'
@@ -140,21 +140,21 @@ export interface CallRow {
   readonly caller: string | null
 }
 
-/** The columns of a saga's row that a runner needs. */
-export interface SagaRow {
+/** The columns of an item's row that a runner needs. */
+export interface WorkRow {
   readonly id: string
-  /** Distinguishes this saga from an earlier one with the same id. */
+  /** Distinguishes this item from an earlier one with the same id. */
   readonly incarnation: number
   readonly name: string
-  /** Rises with each claim and each release. Participants see it. While it is 0, the saga has no journal. */
+  /** Rises with each claim and each release. Participants see it. While it is 0, the item has no journal. */
   readonly epoch: bigint
   /** True if it was started as a job. A deploy may have changed the definition since. */
   readonly isJob: boolean
-  /** True if an earlier run has executed the saga's code. */
+  /** True if an earlier run has executed the item's code. */
   readonly hasBegun: boolean
-  /** How many times in a row the saga was interrupted by a runner crash or a lost lease. */
+  /** How many times in a row the item was interrupted by a runner crash or a lost lease. */
   readonly crashes: number
-  /** How many times in a row an orderly stop has aborted the saga's step. */
+  /** How many times in a row an orderly stop has aborted the item's step. */
   readonly interruptions: number
   /** Since when the journal does not match the code, or null. */
   readonly mismatchedAtMs: number | null
@@ -168,19 +168,19 @@ export interface SagaRow {
   readonly context: string | null
 }
 
-export interface SagaEnd {
-  readonly state: Exclude<SagaPhase, 'forward' | 'compensating'>
+export interface WorkEnd {
+  readonly state: Exclude<WorkPhase, 'forward' | 'compensating'>
   readonly output: string | null
   readonly reason: string | null
 }
 
-export interface NewSaga {
+export interface NewItem {
   readonly id: string
   readonly incarnation: number
   readonly name: string
   readonly epoch: bigint
   readonly holder: string | null
-  /** The lease epoch of the runner that has the saga in memory, or null. */
+  /** The lease epoch of the runner that has the item in memory, or null. */
   readonly heldEpoch: bigint | null
   readonly priority: number
   /** If null, the store uses the time of the insert. */
@@ -191,7 +191,7 @@ export interface NewSaga {
   readonly timeoutMs: number | null
   readonly parentId: string | null
   readonly parentIncarnation: number | null
-  /** True if the saga must be claimed, because its definition has limits. */
+  /** True if the item must be claimed, because its definition has limits. */
   readonly isLimited: boolean
   readonly inputHash: string | null
   readonly input: string | null
@@ -208,22 +208,22 @@ export interface NewSaga {
   readonly kind: 'job' | 'schedule' | 'declared' | null
   readonly key: string | null
   readonly uniqueKey: string | null
-  /** Set if the start replaces the waiting saga of this key. See debounce.ts. */
+  /** Set if the start replaces the waiting item of this key. See debounce.ts. */
   readonly debounce?: { readonly key: string; readonly timeoutMs: number | undefined }
 }
 
-export interface SagaChange {
-  readonly phase: SagaPhase
-  /** False if the saga leaves the memory of its runner. */
+export interface WorkChange {
+  readonly phase: WorkPhase
+  /** False if the item leaves the memory of its runner. */
   readonly held: boolean
-  /** The time at which the saga resumes. Null if it waits for an event. */
+  /** The time at which the item resumes. Null if it waits for an event. */
   readonly dueAtMs: number | null
   readonly endedAtMs: number | null
   readonly output: string | null
   readonly reason: string | null
-  /** Set if the saga gives up. See the column `cause`. */
+  /** Set if the item gives up. See the column `cause`. */
   readonly cause?: string | undefined
-  /** Set if the saga is parked. */
+  /** Set if the item is parked. */
   readonly parked?: { readonly atMs: number; readonly waits: readonly Wait[] }
 }
 
@@ -236,33 +236,33 @@ export function newIncarnation(): number {
  * keeps its idempotency keys if it is started again after data loss.
  */
 export function incarnationOfChild(parentIncarnation: number, id: string): number {
-  return createHash('sha256').update(sagaIdentity(id, parentIncarnation)).digest().readUIntBE(0, 6)
+  return createHash('sha256').update(workIdentity(id, parentIncarnation)).digest().readUIntBE(0, 6)
 }
 
 /** Identifies the child that a saga starts with the call `step`. */
 export function childOf(
-  parent: Pick<SagaRow, 'id' | 'incarnation'>,
+  parent: Pick<WorkRow, 'id' | 'incarnation'>,
   step: string,
-): Pick<SagaRow, 'id' | 'incarnation'> {
+): Pick<WorkRow, 'id' | 'incarnation'> {
   const id = `${parent.id}/${step}`
   return { id, incarnation: incarnationOfChild(parent.incarnation, id) }
 }
 
-/** Returns the string that identifies a saga to participants. It is unique even if the id is reused. */
-export function sagaIdentity(id: string, incarnation: number): string {
+/** Returns the string that identifies an item in its idempotency keys, and to participants. It is unique even if the id is reused. */
+export function workIdentity(id: string, incarnation: number): string {
   return `${id}~${incarnation.toString(36)}`
 }
 
-/** Returns the identity under which a saga makes new calls. A retry changes it, and with it their idempotency keys. */
+/** Returns the identity under which an item makes new calls. A retry changes it, and with it their idempotency keys. */
 export function callerOf({
   id,
   incarnation,
   retryId,
-}: Pick<SagaRow, 'id' | 'incarnation' | 'retryId'>): string {
-  return sagaIdentity(id, retryId ?? incarnation)
+}: Pick<WorkRow, 'id' | 'incarnation' | 'retryId'>): string {
+  return workIdentity(id, retryId ?? incarnation)
 }
 
-/** The inverse of `sagaIdentity`. Returns undefined if the text has no incarnation suffix. */
+/** The inverse of `workIdentity`. Returns undefined if the text has no incarnation suffix. */
 export function parseIdentity(
   text: string,
 ): { readonly id: string; readonly incarnation: number } | undefined {
@@ -272,8 +272,8 @@ export function parseIdentity(
     : { id, incarnation: Number.parseInt(incarnation, 36) }
 }
 
-/** Whether a new saga may begin immediately. */
-export function isReady({ isLimited, delayMs, notBeforeMs }: NewSaga): boolean {
+/** Whether a new item may begin immediately. */
+export function isReady({ isLimited, delayMs, notBeforeMs }: NewItem): boolean {
   return !isLimited && delayMs === 0 && notBeforeMs === null
 }
 

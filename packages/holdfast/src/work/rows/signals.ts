@@ -1,5 +1,5 @@
 /**
- * Events reach a saga as rows of `saga_signal`. The sender only inserts, so an open transaction delays no
+ * Events reach an item as rows of `work_signal`. The sender only inserts, so an open transaction delays no
  * runner. Names that begin with `/` are Holdfast's own events: a cancellation, or news of a child.
  */
 
@@ -10,17 +10,17 @@ import { type Sql, sql } from '../../store/sql/sql.ts'
 import { NOW_US } from '../../store/sql/store-time.ts'
 import type { Store, Transaction } from '../../store/store.ts'
 import { AWAITS_ITS_TURN } from './debounce.ts'
-import { NEVER_BEGUN, parseIdentity, type SagaEnd, type SagaRow, STAGE, sagaIdentity } from './rows.ts'
+import { NEVER_BEGUN, parseIdentity, STAGE, type WorkEnd, type WorkRow, workIdentity } from './rows.ts'
 import { NOT_PARKED } from './tables.ts'
 import { wakeRunner } from './wake-runners.ts'
 
 export interface Signal {
   /**
-   * Defines the order of a saga's signals. Use `key` to identify a signal, because numbers can repeat.
+   * Defines the order of an item's signals. Use `key` to identify a signal, because numbers can repeat.
    */
   readonly number: number
   readonly key: string
-  readonly sagaId: string
+  readonly workId: string
   readonly incarnation: number
   readonly name: string
   readonly id: string
@@ -29,7 +29,7 @@ export interface Signal {
 }
 
 export const CANCEL = '/cancel'
-/** Tells a runner that an operator has ended a saga that it has in memory. */
+/** Tells a runner that an operator has ended an item that it has in memory. */
 export const ABANDON = '/abandon'
 
 /** The name of the event that tells a parent how its child has ended. */
@@ -43,12 +43,12 @@ export function isForReceive({ name }: Pick<Signal, 'name'>): boolean {
   return !name.startsWith('/') && !name.startsWith('reply:')
 }
 
-/** Returns an SQL condition that is true if the saga with the alias `s` was asked to cancel. */
+/** Returns an SQL condition that is true if the item with the alias `s` was asked to cancel. */
 export function isCancelRequested({ table }: Pick<Store, 'table'>): Sql {
-  return sql`exists (select 1 from ${table('saga_signal')} as e where e.incarnation = s.incarnation and e.name = ${CANCEL})`
+  return sql`exists (select 1 from ${table('work_signal')} as e where e.incarnation = s.incarnation and e.name = ${CANCEL})`
 }
 
-export function isSaga(id: string, name: string | undefined): Sql {
+export function isItem(id: string, name: string | undefined): Sql {
   return name === undefined ? sql`id = ${id}` : sql`id = ${id} and ${unindexed(sql`name = ${name}`)}`
 }
 
@@ -60,48 +60,48 @@ interface NewSignal {
   readonly payload: string | null
 }
 
-/** Stores an event of Holdfast. Returns false if the saga does not exist or has ended. */
+/** Stores an event of Holdfast. Returns false if the item does not exist or has ended. */
 export function insertSignal(
   tx: Transaction,
-  signal: NewSignal & { readonly sagaId: string },
+  signal: NewSignal & { readonly workId: string },
 ): Promise<boolean> {
-  return insertOrFind(tx, sql`id = ${signal.sagaId} and ended_at_ms is null`, signal)
+  return insertOrFind(tx, sql`id = ${signal.workId} and ended_at_ms is null`, signal)
 }
 
 /**
- * Stores a signal of the application. Returns false if the saga does not exist, or if its code can no longer receive the signal: it has
+ * Stores a signal of the application. Returns false if the item does not exist, or if its code can no longer receive the signal: it has
  * ended or compensates, or an earlier cancellation or deadline will abort it first.
  */
 export function insertIfReceivable(
   tx: Transaction,
-  signal: NewSignal & { readonly sagaId: string; readonly sagaName?: string | undefined },
+  signal: NewSignal & { readonly workId: string; readonly workName?: string | undefined },
 ): Promise<boolean> {
   const { table, dialect } = tx.store
-  const saga = table('saga')
-  const compensates = sql`exists (select 1 from ${table('saga_call')} as c where c.incarnation = ${saga}.incarnation and c.position = '#compensate')`
-  const isCancelled = sql`exists (select 1 from ${table('saga_signal')} as e where e.incarnation = ${saga}.incarnation and e.name = ${CANCEL})`
+  const item = table('work')
+  const compensates = sql`exists (select 1 from ${table('work_call')} as c where c.incarnation = ${item}.incarnation and c.position = '#compensate')`
+  const isCancelled = sql`exists (select 1 from ${table('work_signal')} as e where e.incarnation = ${item}.incarnation and e.name = ${CANCEL})`
   const isOverdue = sql`coalesce(deadline_at_ms < ${dialect.nowMs} and ${AWAITS_ITS_TURN} is not true, false)`
   return insertOrFind(
     tx,
-    sql`${isSaga(signal.sagaId, signal.sagaName)} and ended_at_ms is null and not ${compensates}
-      and (not (${isCancelled} or ${isOverdue}) or ${isPastNoReturn(tx.store, saga)})`,
+    sql`${isItem(signal.workId, signal.workName)} and ended_at_ms is null and not ${compensates}
+      and (not (${isCancelled} or ${isOverdue}) or ${isPastNoReturn(tx.store, item)})`,
     signal,
   )
 }
 
 async function insertOrFind(tx: Transaction, receiver: Sql, signal: NewSignal): Promise<boolean> {
   if ((await insertFor(tx, receiver, signal)) > 0) return true
-  return (await tx.query(sql`select 1 from ${tx.store.table('saga')} where ${receiver}`)).length > 0
+  return (await tx.query(sql`select 1 from ${tx.store.table('work')} where ${receiver}`)).length > 0
 }
 
 /** Returns the name of the reply to a call. After a retry, it names the caller, so that no stale reply matches. */
-export function replyName(saga: Pick<SagaRow, 'incarnation'>, caller: string, step: string): string {
-  const number = parseIdentity(caller)?.incarnation ?? saga.incarnation
-  return number === saga.incarnation ? `reply:${step}` : sagaIdentity(`reply:${step}`, number)
+export function replyName(item: Pick<WorkRow, 'incarnation'>, caller: string, step: string): string {
+  const number = parseIdentity(caller)?.incarnation ?? item.incarnation
+  return number === item.incarnation ? `reply:${step}` : workIdentity(`reply:${step}`, number)
 }
 
 /**
- * Stores the reply to a command of `caller`. It reaches no later saga with the same id. A failed saga stores it
+ * Stores the reply to a command of `caller`. It reaches no later item with the same id. A failed saga stores it
  * too, because it may be retried and the participant will not reply again.
  */
 export async function insertReply(
@@ -114,7 +114,7 @@ export async function insertReply(
   const { id = caller, incarnation: number } = parseIdentity(caller) ?? {}
   const isCaller =
     number === undefined ? sql`retry_id is null` : sql`coalesce(retry_id, incarnation) = ${number}`
-  const isAwaited = sql`exists (select 1 from ${table('saga_call')} as c where c.incarnation = ${table('saga')}.incarnation
+  const isAwaited = sql`exists (select 1 from ${table('work_call')} as c where c.incarnation = ${table('work')}.incarnation
     and c.step = ${step} and c.stage < ${STAGE.compensated} and (c.caller = ${caller} or (c.caller is null and ${isCaller})))`
   const name = `reply:${step}`
   return insertOrFind(
@@ -126,24 +126,24 @@ export async function insertReply(
       name:
         number === undefined
           ? name
-          : sql`case when incarnation = ${number} then cast(${name} as text) else ${sagaIdentity(name, number)} end`,
+          : sql`case when incarnation = ${number} then cast(${name} as text) else ${workIdentity(name, number)} end`,
     },
   )
 }
 
 /** Returns an SQL condition that is true if this saga has begun its pivot, or has decided to confirm. */
-export function isPastNoReturn({ table }: Pick<Store, 'table'>, saga: Sql): Sql {
-  return sql`exists (select 1 from ${table('saga_call')} as c where c.incarnation = ${saga}.incarnation
+export function isPastNoReturn({ table }: Pick<Store, 'table'>, item: Sql): Sql {
+  return sql`exists (select 1 from ${table('work_call')} as c where c.incarnation = ${item}.incarnation
     and c.kind in ('pivot', 'confirm') and coalesce(c.outcome, '') <> 'refused')`
 }
 
 /**
- * Cancels a saga, unless it has ended or reached its point of no return. Returns whether it did.
+ * Cancels an item, unless it has ended or reached its point of no return. Returns whether it did.
  *
- * A saga that has not begun ends at once, which frees its id (see insert-starts.ts). Any other gets a signal.
+ * An item that has not begun ends at once, which frees its id (see insert-starts.ts). Any other gets a signal.
  *
- * The write that takes a saga to that point checks for cancellations (see `SagaWrites.isDecisive`). If the two
- * overlap, each could miss the other. `isExact` prevents that with the saga's row: the lock waits for a write in
+ * The write that takes an item to that point checks for cancellations (see `WorkWrites.isDecisive`). If the two
+ * overlap, each could miss the other. `isExact` prevents that with the item's row: the lock waits for a write in
  * flight, and a later write reads the changed row, whatever its snapshot. The application's transactions do
  * without it, because they would delay the runner for as long as they stay open.
  */
@@ -156,19 +156,19 @@ export async function cancelIfPossible(
   }: { readonly id: string; readonly name?: string | undefined; readonly isExact: boolean },
 ): Promise<boolean> {
   const { table, dialect } = tx.store
-  const isPossible = sql`${isSaga(id, name)} and ended_at_ms is null and not ${isPastNoReturn(tx.store, table('saga'))}`
-  // Between two statements, another transaction may replace the saga by one that has not begun. A signal would leave
+  const isPossible = sql`${isItem(id, name)} and ended_at_ms is null and not ${isPastNoReturn(tx.store, table('work'))}`
+  // Between two statements, another transaction may replace the item by one that has not begun. A signal would leave
   // that one's id taken, so that a start after this cancellation did nothing.
   for (;;) {
-    if (await endBeforeBegin(tx, isSaga(id, name))) return true
-    if (isExact) await tx.query(sql`select 1 from ${table('saga')} where id = ${id}${dialect.forUpdate()}`)
+    if (await endBeforeBegin(tx, isItem(id, name))) return true
+    if (isExact) await tx.query(sql`select 1 from ${table('work')} where id = ${id}${dialect.forUpdate()}`)
     if ((await insertFor(tx, sql`${isPossible} and not (${CAN_END_AT_ONCE})`, CANCELLATION)) > 0) break
-    if ((await tx.query(sql`select 1 from ${table('saga')} where ${isPossible}`)).length === 0) return false
+    if ((await tx.query(sql`select 1 from ${table('work')} where ${isPossible}`)).length === 0) return false
   }
-  // Otherwise a start with this key would be skipped in favor of a saga that will not complete.
-  await tx.execute(sql`update ${table('saga')} set dedup = null where id = ${id} and dedup = 'unique'`)
+  // Otherwise a start with this key would be skipped in favor of an item that will not complete.
+  await tx.execute(sql`update ${table('work')} set dedup = null where id = ${id} and dedup = 'unique'`)
   if (isExact)
-    await tx.execute(sql`update ${table('saga')} set events = 1 where id = ${id} and held_epoch is not null`)
+    await tx.execute(sql`update ${table('work')} set events = 1 where id = ${id} and held_epoch is not null`)
   return true
 }
 
@@ -182,19 +182,19 @@ async function endBeforeBegin(tx: Transaction, isChosen: Sql): Promise<boolean> 
   const { table, dialect } = tx.store
   const reason = JSON.stringify({ name: NEVER_BEGUN, message: 'it was cancelled before it began' })
   const ended = await tx.execute(
-    sql`update ${table('saga')} set phase = 'cancelled', reason = ${reason}, ended_at_ms = ${dialect.nowMs}, ${NOT_PARKED}
+    sql`update ${table('work')} set phase = 'cancelled', reason = ${reason}, ended_at_ms = ${dialect.nowMs}, ${NOT_PARKED}
       where ${isChosen} and ${CAN_END_AT_ONCE}`,
   )
   return ended > 0
 }
 
 /** Stores a parent's cancellation. It also takes effect if the child's pivot is running, and then fails. */
-export function cancelChild(tx: Transaction, sagaId: string): Promise<boolean> {
-  return insertSignal(tx, { sagaId, ...CANCELLATION })
+export function cancelChild(tx: Transaction, workId: string): Promise<boolean> {
+  return insertSignal(tx, { workId, ...CANCELLATION })
 }
 
-export async function announceAbandonment(tx: Transaction, sagaId: string): Promise<void> {
-  await insertFor(tx, sql`id = ${sagaId} and held_epoch is not null`, { name: ABANDON, payload: null })
+export async function announceAbandonment(tx: Transaction, workId: string): Promise<void> {
+  await insertFor(tx, sql`id = ${workId} and held_epoch is not null`, { name: ABANDON, payload: null })
 }
 
 /** Each request gets a random id. With a fixed id, it would wait for an open transaction with another one. */
@@ -203,8 +203,8 @@ const CANCELLATION = { name: CANCEL, payload: null }
 /** Tells the parent, if there is one, that its child has ended or is stuck. */
 export function announceEnd(
   tx: Transaction,
-  child: Pick<SagaRow, 'incarnation' | 'parentId'>,
-  end: SagaEnd,
+  child: Pick<WorkRow, 'incarnation' | 'parentId'>,
+  end: WorkEnd,
 ): Promise<number> {
   const signal =
     end.state === 'stuck'
@@ -226,13 +226,13 @@ async function insertFor(
   // A signal follows the earlier ones even if the clock went back. SQLite's row id does that by itself.
   const number = dialect.singleWriter
     ? sql`null`
-    : sql`greatest(${sql.raw(NOW_US)}, (select e.number + 1 from ${table('saga_signal')} as e
-        where e.incarnation = ${table('saga')}.incarnation order by e.number desc limit 1))`
+    : sql`greatest(${sql.raw(NOW_US)}, (select e.number + 1 from ${table('work_signal')} as e
+        where e.incarnation = ${table('work')}.incarnation order by e.number desc limit 1))`
   const rows = await tx.query<{ unread_in: string }>(
     dialect.insertSelect(
-      table('saga_signal'),
-      ['number', 'saga_id', 'incarnation', 'unread_in', 'name', 'id', 'payload', 'sent_at_ms'],
-      sql`select ${number}, id, incarnation, name, ${name}, ${id}, ${payload}, ${sentAt} from ${table('saga')} where ${receiver}`,
+      table('work_signal'),
+      ['number', 'work_id', 'incarnation', 'unread_in', 'name', 'id', 'payload', 'sent_at_ms'],
+      sql`select ${number}, id, incarnation, name, ${name}, ${id}, ${payload}, ${sentAt} from ${table('work')} where ${receiver}`,
       { skipExisting: '(incarnation, name, id)', returning: ['unread_in'] },
     ),
   )
@@ -246,26 +246,26 @@ export function noteRefusal(
   { incarnation, name, id }: Signal,
   refusal: string,
 ): Promise<number> {
-  return tx.execute(sql`update ${tx.store.table('saga_signal')} set refusal = ${refusal}
+  return tx.execute(sql`update ${tx.store.table('work_signal')} set refusal = ${refusal}
       where incarnation = ${incarnation} and name = ${name} and id = ${id} and refusal is null`)
 }
 
 export interface SignalRow extends Record<'number' | 'incarnation' | 'sent_at_ms', unknown> {
-  readonly saga_id: string
+  readonly work_id: string
   readonly id: string
   readonly name: string
   readonly payload: string | null
 }
 
 export function selectSignals({ table }: Store, where: Sql): Sql {
-  return sql`select number, saga_id, incarnation, name, id, payload, sent_at_ms from ${table('saga_signal')} where ${where}`
+  return sql`select number, work_id, incarnation, name, id, payload, sent_at_ms from ${table('work_signal')} where ${where}`
 }
 
-export function toSignal({ number, saga_id, incarnation, name, id, payload, sent_at_ms }: SignalRow): Signal {
+export function toSignal({ number, work_id, incarnation, name, id, payload, sent_at_ms }: SignalRow): Signal {
   return {
     number: Number(number),
     key: signalKey(name, id),
-    sagaId: saga_id,
+    workId: work_id,
     incarnation: Number(incarnation),
     name,
     id,
@@ -274,7 +274,7 @@ export function toSignal({ number, saga_id, incarnation, name, id, payload, sent
   }
 }
 
-/** Returns the signals of each saga. The map's key is the saga's `incarnation`. */
+/** Returns the signals of each item. The map's key is the item's `incarnation`. */
 export async function readSignals(
   tx: Pick<Transaction, 'store' | 'query'>,
   incarnations: readonly number[],
@@ -287,14 +287,14 @@ export async function readSignals(
   return found
 }
 
-/** Returns the signals of one saga that no poll has handed over yet. */
+/** Returns the signals of one item that no poll has handed over yet. */
 export async function readUnreadOf(store: Store, incarnation: number): Promise<Signal[]> {
   const where = sql`incarnation = ${incarnation} and ${unindexed(sql`unread_in is not null`)}`
   return (await store.read<SignalRow>(selectSignals(store, where))).map(toSignal)
 }
 
 /**
- * Returns a function that checks whether the saga has received a signal. Replies are matched by step name,
+ * Returns a function that checks whether the item has received a signal. Replies are matched by step name,
  * because `s.message` does not record the key of its reply.
  */
 export async function readReceived(
@@ -302,7 +302,7 @@ export async function readReceived(
   incarnation: number,
 ): Promise<(signal: { readonly name: string; readonly id: string }) => boolean> {
   const rows = await tx.query<{ receipt: string }>(
-    sql`select case when kind = 'message' then 'reply:' || step else input_hash end as receipt from ${tx.store.table('saga_call')}
+    sql`select case when kind = 'message' then 'reply:' || step else input_hash end as receipt from ${tx.store.table('work_call')}
       where incarnation = ${incarnation} and kind in ('receive', 'message') and outcome = 'done'`,
   )
   const receipts = new Set(rows.map(({ receipt }) => receipt))

@@ -1,7 +1,7 @@
 import { TEN_YEARS_MS } from '../../core/validation/option-schemas.ts'
 import { type Ddl, quoteBody } from '../../store/migrations/ddl.ts'
 import { NOW_MS } from '../../store/sql/store-time.ts'
-import { SAGA_ID_LENGTH_MAX } from './rows.ts'
+import { WORK_ID_LENGTH_MAX } from './rows.ts'
 import { SIGNAL_NUMBER } from './tables.ts'
 import { MAX_INPUT_BYTES } from './value.ts'
 
@@ -18,9 +18,9 @@ const parameters = (input: string): string => `(
 )`
 
 /**
- * `saga_request`: one row per start that SQL or Python has requested, until a worker carries it out. See
+ * `work_request`: one row per start that SQL or Python has requested, until a worker carries it out. See
  * start-requests.ts. The Python package inserts these rows itself.
- * - `request_id`: random. It becomes the saga's id if the caller has given no `id`.
+ * - `request_id`: random. It becomes the item's id if the caller has given no `id`.
  * - `number`: orders the requests of one name.
  * - `input`: plain JSON, which no schema has checked.
  *
@@ -28,19 +28,19 @@ const parameters = (input: string): string => `(
  * The function `start` sends no NOTIFY, which would serialize commits and forbid two-phase commit.
  */
 export const startRequestTable: Ddl = ({ table, index, nameOf }, { dialect, bigint }) => [
-  `create table ${table('saga_request')} (
+  `create table ${table('work_request')} (
   number ${SIGNAL_NUMBER[dialect]},
   request_id text not null ${dialect === 'postgres' ? 'primary key' : 'unique'},
   requested_at_ms ${bigint} not null default (${NOW_MS[dialect]}),
   name text not null constraint name_has_1_to_150_characters check (length(name) between 1 and 150),
-  id text constraint id_has_1_to_${SAGA_ID_LENGTH_MAX}_characters check (length(id) between 1 and ${SAGA_ID_LENGTH_MAX}),
+  id text constraint id_has_1_to_${WORK_ID_LENGTH_MAX}_characters check (length(id) between 1 and ${WORK_ID_LENGTH_MAX}),
   input text constraint input_has_at_most_1_mib check (${INPUT_BYTES[dialect]} <= ${MAX_INPUT_BYTES}),
   priority integer constraint priority_is_0_to_1000 check (priority between 0 and 1000),
   delay_ms ${bigint} constraint delay_is_at_most_10_years check (delay_ms <= ${TEN_YEARS_MS}),
   timeout_ms ${bigint} constraint timeout_is_1_ms_to_10_years check (timeout_ms between 1 and ${TEN_YEARS_MS})
 )`,
-  `create index ${index('saga_request_order')} on ${table('saga_request')} (name, number)`,
-  `create index ${index('saga_request_id')} on ${table('saga_request')} ((coalesce(id, request_id)))`,
+  `create index ${index('work_request_order')} on ${table('work_request')} (name, number)`,
+  `create index ${index('work_request_id')} on ${table('work_request')} ((coalesce(id, request_id)))`,
   ...(dialect === 'postgres'
     ? [
         `create function ${nameOf('start')} ${parameters('jsonb')} returns text language plpgsql as ${quoteBody(`declare
@@ -51,7 +51,7 @@ begin
     raise 'pass either delay_ms or due_at' using errcode = 'invalid_parameter_value';
   end if;
   delay_ms := coalesce(delay_ms, ceil(date_part('epoch', due_at) * 1000)::bigint - now_ms);
-  insert into ${table('saga_request')} (request_id, requested_at_ms, name, id, input, priority, delay_ms, timeout_ms)
+  insert into ${table('work_request')} (request_id, requested_at_ms, name, id, input, priority, delay_ms, timeout_ms)
     values (random_id, now_ms, name, id, input::text, priority, delay_ms, timeout_ms);
   return coalesce(id, random_id);
 end`)}`,

@@ -1,47 +1,47 @@
-/** The statements that insert sagas. */
+/** The statements that insert items. */
 
 import { wakeAfter } from '../../store/orm/call-in.ts'
 import { type Sql, type SqlValue, sql } from '../../store/sql/sql.ts'
 import type { Store, Transaction } from '../../store/store.ts'
 import { query, type Steps } from '../../store/transaction/steps.ts'
 import { columns, columnsOf, rowsOf } from './columns.ts'
-import type { NewSaga } from './rows.ts'
+import type { NewItem } from './rows.ts'
 import { wakeRunner } from './wake-runners.ts'
 
 /** These columns are stored as they are given. */
 const GIVEN = [
   'id incarnation name epoch holder held_epoch priority place parent_id parent_incarnation retry_id',
-  'input_hash input context retention_ms failure_retention_ms kind saga_key dedup_key dedup',
+  'input_hash input context retention_ms failure_retention_ms kind work_key dedup_key dedup',
 ].join(' ')
 
 export const START = columns(`${GIVEN} started_at_ms after_ms not_before_ms timeout_ms`)
 
-export function startValues(saga: NewSaga): SqlValue[] {
+export function startValues(item: NewItem): SqlValue[] {
   return [
-    saga.id,
-    saga.incarnation,
-    saga.name,
-    saga.epoch,
-    saga.holder,
-    saga.heldEpoch,
-    saga.priority,
-    saga.place,
-    saga.parentId,
-    saga.parentIncarnation,
-    saga.retryId,
-    saga.inputHash,
-    saga.input,
-    saga.context,
-    saga.retentionMs,
-    saga.failureRetentionMs,
-    saga.kind,
-    saga.key,
-    saga.uniqueKey ?? saga.debounce?.key ?? null,
-    saga.uniqueKey !== null ? 'unique' : saga.debounce ? 'debounce' : null,
-    saga.startedAtMs,
-    saga.delayMs,
-    saga.notBeforeMs,
-    saga.timeoutMs,
+    item.id,
+    item.incarnation,
+    item.name,
+    item.epoch,
+    item.holder,
+    item.heldEpoch,
+    item.priority,
+    item.place,
+    item.parentId,
+    item.parentIncarnation,
+    item.retryId,
+    item.inputHash,
+    item.input,
+    item.context,
+    item.retentionMs,
+    item.failureRetentionMs,
+    item.kind,
+    item.key,
+    item.uniqueKey ?? item.debounce?.key ?? null,
+    item.uniqueKey !== null ? 'unique' : item.debounce ? 'debounce' : null,
+    item.startedAtMs,
+    item.delayMs,
+    item.notBeforeMs,
+    item.timeoutMs,
   ]
 }
 
@@ -49,8 +49,8 @@ export const START_NAMES = sql`${columnsOf(columns(GIVEN), '')}, phase, begun, c
 const GIVEN_COLUMNS = columnsOf(columns(GIVEN))
 
 /**
- * Selects the rows of new sagas. The start time defaults to the current time on the store's clock. The clock is
- * read once for the statement: a saga that is due after its start counts as delayed, and `place` orders only equal times.
+ * Selects the rows of new items. The start time defaults to the current time on the store's clock. The clock is
+ * read once for the statement: an item that is due after its start counts as delayed, and `place` orders only equal times.
  */
 export function selectStarts({ dialect: { nowMs, greatest } }: Store, from: Sql): Sql {
   const startedAtMs = sql`coalesce(g.started_at_ms, clock.now_ms)`
@@ -62,77 +62,77 @@ export function selectStarts({ dialect: { nowMs, greatest } }: Store, from: Sql)
 }
 
 /**
- * If a batch is sent twice, the saga's row already exists. The update changes nothing, but makes RETURNING
- * include that row. No row is returned if the id belongs to another saga.
+ * If a batch is sent twice, the item's row already exists. The update changes nothing, but makes RETURNING
+ * include that row. No row is returned if the id belongs to another item.
  */
 const UNLESS_TAKEN = sql.raw(`on conflict (id) do update set incarnation = current.incarnation
   where current.incarnation = excluded.incarnation returning id, incarnation, started_at_ms`)
 
 /** `rows` has the alias `g` and the columns `START`. */
 export function insertStartsFrom(store: Store, rows: Sql): Sql {
-  return sql`insert into ${store.table('saga')} as current (${START_NAMES}) ${selectStarts(store, rows)} ${UNLESS_TAKEN}`
+  return sql`insert into ${store.table('work')} as current (${START_NAMES}) ${selectStarts(store, rows)} ${UNLESS_TAKEN}`
 }
 
-/** Inserts sagas and returns their start times by id. Omits ids that belong to other sagas. */
-export async function insertSagas(
+/** Inserts items and returns their start times by id. Omits ids that belong to other items. */
+export async function insertWork(
   tx: Transaction,
-  sagas: readonly NewSaga[],
+  items: readonly NewItem[],
 ): Promise<ReadonlyMap<string, number>> {
   const rows = await tx.query<{ id: string; started_at_ms: unknown }>(
-    insertStartsFrom(tx.store, startRows(tx.store, sagas)),
+    insertStartsFrom(tx.store, startRows(tx.store, items)),
   )
-  for (const { name } of sagas) wakeAfter(tx, () => wakeRunner(tx.store, name))
+  for (const { name } of items) wakeAfter(tx, () => wakeRunner(tx.store, name))
   return new Map(rows.map((row) => [row.id, Number(row.started_at_ms)]))
 }
 
 /**
- * Inserts the sagas whose id and unique key are free, and returns their start times. Of several with one id or key,
- * the first is inserted. Unlike `UNLESS_TAKEN`, this locks no existing saga until the application's transaction ends.
+ * Inserts the items whose id and unique key are free, and returns their start times. Of several with one id or key,
+ * the first is inserted. Unlike `UNLESS_TAKEN`, this locks no existing item until the application's transaction ends.
  */
-export function* insertUnlessTaken(tx: Transaction, sagas: readonly NewSaga[]): Steps<Map<NewSaga, number>> {
+export function* insertUnlessTaken(tx: Transaction, items: readonly NewItem[]): Steps<Map<NewItem, number>> {
   const { store } = tx
-  const inserted = new Map<NewSaga, number>()
-  const isSorted = sagas.length > 1 && sagas.some(({ isNamed, uniqueKey }) => isNamed || uniqueKey !== null)
-  const places = new Map(sagas.map((saga, place) => [saga, isSorted ? place : 0]))
+  const inserted = new Map<NewItem, number>()
+  const isSorted = items.length > 1 && items.some(({ isNamed, uniqueKey }) => isNamed || uniqueKey !== null)
+  const places = new Map(items.map((item, place) => [item, isSorted ? place : 0]))
   let nowMs: number | null = null
-  for (const chunk of inChunks(isSorted ? inLockOrder(sagas) : sagas)) {
+  for (const chunk of inChunks(isSorted ? inLockOrder(items) : items)) {
     // With one time for all chunks, `place` keeps the order of the items.
-    const given = chunk.map((saga) => ({
-      ...saga,
-      place: places.get(saga) ?? 0,
-      startedAtMs: saga.startedAtMs ?? nowMs,
+    const given = chunk.map((item) => ({
+      ...item,
+      place: places.get(item) ?? 0,
+      startedAtMs: item.startedAtMs ?? nowMs,
     }))
     const rows = yield* query<{ incarnation: unknown; started_at_ms: unknown }>(
       tx,
-      sql`insert into ${store.table('saga')} (${START_NAMES}) ${selectStarts(store, startRows(store, given))}
+      sql`insert into ${store.table('work')} (${START_NAMES}) ${selectStarts(store, startRows(store, given))}
         on conflict do nothing returning incarnation, started_at_ms`,
     )
     const times = new Map(rows.map((row) => [Number(row.incarnation), Number(row.started_at_ms)]))
-    for (const saga of chunk)
-      if (times.has(saga.incarnation)) inserted.set(saga, times.get(saga.incarnation) as number)
+    for (const item of chunk)
+      if (times.has(item.incarnation)) inserted.set(item, times.get(item.incarnation) as number)
     if (isSorted) nowMs ??= times.values().next().value ?? null
   }
   return inserted
 }
 
 /** An insert waits for an open transaction with the same id or key. Transactions that insert in one order cannot deadlock. */
-function inLockOrder(sagas: readonly NewSaga[]): NewSaga[] {
-  const keyOf = ({ id, uniqueKey }: NewSaga): string => uniqueKey ?? id
-  return sagas.toSorted((a, b) => Number(keyOf(a) > keyOf(b)) - Number(keyOf(a) < keyOf(b)))
+function inLockOrder(items: readonly NewItem[]): NewItem[] {
+  const keyOf = ({ id, uniqueKey }: NewItem): string => uniqueKey ?? id
+  return items.toSorted((a, b) => Number(keyOf(a) > keyOf(b)) - Number(keyOf(a) < keyOf(b)))
 }
 
-export function startRows({ dialect }: Store, sagas: readonly NewSaga[]): Sql {
-  return rowsOf(dialect, 'g', START, sagas.map(startValues))
+export function startRows({ dialect }: Store, items: readonly NewItem[]): Sql {
+  return rowsOf(dialect, 'g', START, items.map(startValues))
 }
 
 const CHUNK_MAX = { rows: 2_000, characters: 16_000_000 }
 
-/** Divides sagas into the rows of single statements. */
-export function* inChunks(sagas: readonly NewSaga[]): Generator<NewSaga[]> {
-  let [chunk, characters]: [NewSaga[], number] = [[], 0]
-  for (const saga of sagas) {
-    chunk.push(saga)
-    characters += saga.input?.length ?? 0
+/** Divides items into the rows of single statements. */
+export function* inChunks(items: readonly NewItem[]): Generator<NewItem[]> {
+  let [chunk, characters]: [NewItem[], number] = [[], 0]
+  for (const item of items) {
+    chunk.push(item)
+    characters += item.input?.length ?? 0
     if (chunk.length < CHUNK_MAX.rows && characters < CHUNK_MAX.characters) continue
     yield chunk
     ;[chunk, characters] = [[], 0]

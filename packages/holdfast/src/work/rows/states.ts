@@ -1,6 +1,6 @@
 /** The one vocabulary of states. It imports nothing, because the studio's browser app uses it too. */
 
-export const SAGA_STATES = [
+export const WORK_STATES = [
   'scheduled',
   'queued',
   'running',
@@ -14,58 +14,58 @@ export const SAGA_STATES = [
 ] as const
 
 /**
- * The state of a job or a saga:
+ * The state of a job or another work item:
  * - `scheduled`: the delay of its start has not ended.
  * - `queued`: it is due, and waits for a worker, a limit, or the end of a pause.
- * - `running`: a worker runs an attempt. A saga also spends a wait of up to `parkDelayMs` in this state.
+ * - `running`: a worker runs an attempt, or keeps the item in memory during a wait of up to `parkDelayMs`.
  * - `retrying`: an attempt has failed, and the next one has not begun.
- * - `waiting`: a saga sleeps, or waits for a signal, a reply, a child, or code that matches its journal.
- * - `compensating`: a saga runs or retries its compensations, or a job its `onFailure`.
+ * - `waiting`: it sleeps, or waits for a signal, a reply, a child, or code that matches its journal.
+ * - `compensating`: it runs or retries its `onFailure` or its compensations.
  * - `stuck`: it needs an operator.
  * - `completed` (final): the code has returned.
- * - `failed` (final): it has given up or was refused. A saga has compensated.
+ * - `failed` (final): it has given up or was refused. Its `onFailure` or its compensations have run.
  * - `cancelled` (final): somebody has cancelled or abandoned it.
  */
-export type SagaState = (typeof SAGA_STATES)[number]
+export type WorkState = (typeof WORK_STATES)[number]
 
-export const ENDED_STATES = ['completed', 'failed', 'cancelled'] as const satisfies readonly SagaState[]
+export const ENDED_STATES = ['completed', 'failed', 'cancelled'] as const satisfies readonly WorkState[]
 
-/** In these states, a saga is still on its way to its result, and can be cancelled. */
+/** In these states, an item is still on its way to its result, and can be cancelled. */
 export const FORWARD_STATES = [
   'scheduled',
   'queued',
   'running',
   'retrying',
   'waiting',
-] as const satisfies readonly SagaState[]
+] as const satisfies readonly WorkState[]
 
-export function hasEnded(state: SagaState): boolean {
+export function hasEnded(state: WorkState): boolean {
   return ENDED_STATES.some((ended) => ended === state)
 }
 
-export function isForward(state: SagaState): boolean {
+export function isForward(state: WorkState): boolean {
   return FORWARD_STATES.some((forward) => forward === state)
 }
 
-/** True if the saga continues without an operator. */
-export function isInFlight(state: SagaState): boolean {
+/** True if the item continues without an operator. */
+export function isInFlight(state: WorkState): boolean {
   return isForward(state) || state === 'compensating'
 }
 
-/** If a saga has several waits, the first in this list is the one that operators see. */
-export const SAGA_WAITS = ['code', 'retry', 'reply', 'signal', 'child', 'timer'] as const
+/** If an item has several waits, the first in this list is the one that operators see. */
+export const WORK_WAITS = ['code', 'retry', 'reply', 'signal', 'child', 'timer'] as const
 
 /**
- * What a saga waits for. The less obvious values are:
- * - `code`: the journal does not match the code, so the saga waits for a worker with another version.
+ * What an item waits for. The less obvious values are:
+ * - `code`: the journal does not match the code, so the item waits for a worker with another version.
  * - `retry`: a call or a compensation has failed, and will be retried.
  * - `reply`: the saga has sent a message.
  */
-export type SagaWait = (typeof SAGA_WAITS)[number]
+export type WorkWait = (typeof WORK_WAITS)[number]
 
 /** One entry of the column `waits`. */
 export interface Wait {
-  readonly for: SagaWait
+  readonly for: WorkWait
   /** The name of the call or the signal, the id of the child, or the difference between journal and code. */
   readonly name: string
 }

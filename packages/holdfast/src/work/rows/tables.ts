@@ -1,7 +1,7 @@
 import { type Ddl, quoteBody } from '../../store/migrations/ddl.ts'
 import { type Sql, sql } from '../../store/sql/sql.ts'
 import { NOW_US } from '../../store/sql/store-time.ts'
-import { JOB_RETENTION_MS, SAGA_RETENTION_MS } from './rows.ts'
+import { JOB_RETENTION_MS, WORK_RETENTION_MS } from './rows.ts'
 
 /** A sequence would begin again after a move by logical replication. */
 export const SIGNAL_NUMBER = {
@@ -9,12 +9,12 @@ export const SIGNAL_NUMBER = {
   sqlite: 'integer primary key',
 }
 
-/** Null unless the saga still takes the starts of its `dedup_key`. A unique index lets nulls repeat. */
+/** Null unless the item still takes the starts of its `dedup_key`. A unique index lets nulls repeat. */
 export const TAKES_STARTS =
   "(case when dedup = 'unique' then 0 when dedup = 'debounce' and begun = 0 then 1 end)"
 
 /**
- * The conditions of the partial indexes of `saga`. A statement repeats one to use its index.
+ * The conditions of the partial indexes of `work`. A statement repeats one to use its index.
  *
  * Some have a part that is always true. It keeps the planner from using the index for any other statement. The statistics of a
  * queue are usually wrong, and with the wrong index a statement would pass a whole backlog.
@@ -22,73 +22,73 @@ export const TAKES_STARTS =
 const INDEXED = {
   poll: 'poll_at_ms is not null and urgency >= 0',
   urgency: 'poll_at_ms is not null and priority >= 0',
-  ready: 'poll_at_ms is not null and saga_key is not null and is_ready = 1',
-  unready: 'poll_at_ms is not null and saga_key is not null and is_ready = 0',
+  ready: 'poll_at_ms is not null and work_key is not null and is_ready = 1',
+  unready: 'poll_at_ms is not null and work_key is not null and is_ready = 0',
   deadline:
     "deadline_at_ms is not null and poll_at_ms is not null and cancel = 0 and (begun = 1 or coalesce(dedup, 'unique') = 'unique')",
   state: 'state is not null',
   timed: "state in ('scheduled', 'waiting')",
   held: "held_epoch is not null and phase <> 'forward'",
-  key: "saga_key > ''",
+  key: "work_key > ''",
   dedupKey: "dedup_key > ''",
   dedup: 'dedup is not null and ended_at_ms is null',
   mismatched: 'mismatched_at_ms is not null',
   interrupted: 'interruptions >= 3',
 }
 
-/** Returns the condition that selects a partial index of `saga`. */
+/** Returns the condition that selects a partial index of `work`. */
 export function inIndex(name: keyof typeof INDEXED): Sql {
   return sql.raw(INDEXED[name])
 }
 
 /**
- * `saga`: one row per saga. docs/design/work-row.md has the reason for each column and index.
- * - `phase`: see `SagaPhase`. `state` is generated from it; current-state.ts adds what time changes.
- * - `due_at_ms`: the time at which the saga resumes. Null if it waits for an event.
- * - `waits`: the `Wait`s of a parked saga, as JSON. `waits_for` is the first of them.
+ * `work`: one row per item. docs/design/work-row.md has the reason for each column and index.
+ * - `phase`: see `WorkPhase`. `state` is generated from it; current-state.ts adds what time changes.
+ * - `due_at_ms`: the time at which the item resumes. Null if it waits for an event.
+ * - `waits`: the `Wait`s of a parked item, as JSON. `waits_for` is the first of them.
  * - `parked_at_ms`, `claimed_at_ms`: when a runner parked it, while it is parked, and when one last loaded it.
- * - `events`: 1 if an event has woken the parked saga. A signal does not wake a saga that has not `begun`.
- *   In a held saga, it is 1 after a cancellation. See `cancelIfPossible`.
- * - `cancel`: 1 if that event was a cancellation, or the saga has timed out. Both bypass limits.
+ * - `events`: 1 if an event has woken the parked item. A signal does not wake an item that has not `begun`.
+ *   In a held item, it is 1 after a cancellation. See `cancelIfPossible`.
+ * - `cancel`: 1 if that event was a cancellation, or the item has timed out. Both bypass limits.
  *   2 if a job runs its `onFailure`, which bypasses only rates.
- * - `epoch` and `retry_id`: see `SagaRow`. `holder` is the runner that loaded the saga last.
- * - `held_epoch`: the lease epoch of the runner that has the saga in memory, or still runs an attempt after its end. Otherwise null.
+ * - `epoch` and `retry_id`: see `WorkRow`. `holder` is the runner that loaded the item last.
+ * - `held_epoch`: the lease epoch of the runner that has the item in memory, or still runs an attempt after its end. Otherwise null.
  * - `context`: the value that the application's `context.capture` returned at the start, as JSON.
- * - `is_erased`: 1 if the data of the saga or of a descendant was erased, so that it cannot be replayed.
+ * - `is_erased`: 1 if the data of the item or of a descendant was erased, so that it cannot be replayed.
  * - `kept_ms`: how long the cleanup has extended the retention, because an ancestor was still kept.
  * - `kind`: `job`, `schedule` for the function of `hf.cron`, `declared` for a transaction of `holdfast serve`, or null.
- * - `saga_key`: the result of the option `key` at the start.
+ * - `work_key`: the result of the option `key` at the start.
  * - `dedup_key`: the unique key or the debounce key of the start. `dedup` is `unique` (insert-starts.ts), `debounce` or `closed`
  *   (debounce.ts), or null if the key no longer acts.
- * - `is_ready`: 1 if the saga is known to be due. See claim/candidates.ts.
- * - `place`: orders the sagas of one `startMany`.
+ * - `is_ready`: 1 if the item is known to be due. See claim/candidates.ts.
+ * - `place`: orders the items of one `startMany`.
  * - `mismatched_at_ms`: since when the journal does not match the code of the runners that have replayed it.
- * - `mismatched_by`: the runners that leave the saga to others for that reason. See mismatches.ts.
+ * - `mismatched_by`: the runners that leave the item to others for that reason. See mismatches.ts.
  * - `interruptions`: how many orderly stops in a row have aborted `interrupted_step`. Only operators read it.
- * - `urgency`: among due sagas, the highest value is loaded first.
- * - `poll_at_ms`: the time at which a runner must load the saga.
- * - `reason`: the error with which the saga compensates, is stuck or has ended. See `Reason`.
- * - `cause`: the group of that error if the saga gave up: it is stuck, or has failed without a business refusal.
+ * - `urgency`: among due items, the highest value is loaded first.
+ * - `poll_at_ms`: the time at which a runner must load the item.
+ * - `reason`: the error with which the item compensates, is stuck or has ended. See `Reason`.
+ * - `cause`: the group of that error if the item gave up: it is stuck, or has failed without a business refusal.
  *   The failure of a child belongs to its parent.
  *
- * `saga_call`: one row per call of a saga's code (see `CallRow`).
- * `saga_signal`: the events sent to sagas. `unread_in` is the saga's name until a runner has seen it.
+ * `work_call`: one row per call of a saga's code, and per transaction or retried attempt of a job (see `CallRow`).
+ * `work_signal`: the events sent to items. `unread_in` is the item's name until a runner has seen it.
  * `refusal` tells operators why a call has set the signal aside.
- * `saga_runner`: the kinds of sagas that each runner has, with their `kind` as in `saga`, and their `limits` as JSON.
+ * `work_runner`: the kinds of work that each runner has, with their `kind` as in `work`, and their `limits` as JSON.
  * A row without an owner records that a kind has ever run.
- * `saga_rate_window`: the current window of each kind with a `rate`, and of each key with a `ratePerKey`.
- * `saga_schedule`: the current expression of each schedule, and its latest run. See schedule-rows.ts.
+ * `work_rate_window`: the current window of each kind with a `rate`, and of each key with a `ratePerKey`.
+ * `work_schedule`: the current expression of each schedule, and its latest run. See schedule-rows.ts.
  *
  * Columns that never change come first. If an update stays on its page, PostgreSQL does not log that prefix.
  */
-export const sagaTables: Ddl = ({ table, index, nameOf }, { dialect, bigint, clustered, updated }) => [
-  `create table ${table('saga')} (
+export const workTables: Ddl = ({ table, index, nameOf }, { dialect, bigint, clustered, updated }) => [
+  `create table ${table('work')} (
   incarnation ${bigint} not null,
   started_at_ms ${bigint} not null,
   deadline_at_ms ${bigint},
   parent_incarnation ${bigint},
   retry_id ${bigint},
-  retention_ms ${bigint} not null default ${SAGA_RETENTION_MS},
+  retention_ms ${bigint} not null default ${WORK_RETENTION_MS},
   failure_retention_ms ${bigint},
   kept_ms ${bigint} not null default 0,
   priority integer not null default 0,
@@ -97,7 +97,7 @@ export const sagaTables: Ddl = ({ table, index, nameOf }, { dialect, bigint, clu
   name text not null,
   kind text,
   parent_id text,
-  saga_key text,
+  work_key text,
   dedup_key text,
   input_hash text,
   input text,
@@ -143,27 +143,27 @@ export const sagaTables: Ddl = ({ table, index, nameOf }, { dialect, bigint, clu
   ...[
     ['poll', 'name, poll_at_ms', INDEXED.poll],
     ['urgency', 'name, urgency, poll_at_ms, place', INDEXED.urgency],
-    ['ready', 'name, urgency, saga_key, poll_at_ms, place', INDEXED.ready],
+    ['ready', 'name, urgency, work_key, poll_at_ms, place', INDEXED.ready],
     ['unready', 'name, poll_at_ms', INDEXED.unready],
     ['deadline', 'name, deadline_at_ms', INDEXED.deadline],
     ['state', 'state, name, started_at_ms, id', INDEXED.state],
     ['timed', 'state, name, poll_at_ms', INDEXED.timed],
     ['held', 'name', INDEXED.held],
-    ['key', 'saga_key, started_at_ms, id', INDEXED.key],
+    ['key', 'work_key, started_at_ms, id', INDEXED.key],
     ['dedup_key', 'dedup_key, started_at_ms, id', INDEXED.dedupKey],
     ['parked', 'parked_at_ms', 'parked_at_ms is not null'],
     ['mismatched', 'name', INDEXED.mismatched],
     ['interrupted', 'name', INDEXED.interrupted],
     ['cause', 'name, cause, started_at_ms, id', 'cause is not null'],
     ['ended', 'ended_at_ms', 'ended_at_ms is not null'],
-    ['expiry', `(${SAGA_EXPIRES})`, `${SAGA_EXPIRES} is not null`],
+    ['expiry', `(${WORK_EXPIRES})`, `${WORK_EXPIRES} is not null`],
   ].map(
     ([name, columns, where]) =>
-      `create index ${index(`saga_${name}`)} on ${table('saga')} (${columns})\n  where ${where}`,
+      `create index ${index(`work_${name}`)} on ${table('work')} (${columns})\n  where ${where}`,
   ),
-  `create unique index ${index('saga_dedup')} on ${table('saga')} (name, dedup_key, ${TAKES_STARTS})
+  `create unique index ${index('work_dedup')} on ${table('work')} (name, dedup_key, ${TAKES_STARTS})
   where ${INDEXED.dedup}`,
-  `create table ${table('saga_call')} (
+  `create table ${table('work_call')} (
   incarnation ${bigint} not null,
   began_at_ms ${bigint} not null,
   begin_order integer not null,
@@ -188,9 +188,9 @@ export const sagaTables: Ddl = ({ table, index, nameOf }, { dialect, bigint, clu
   finished_at_ms ${bigint},
   primary key (incarnation, position)
 )${updated}`,
-  `create table ${table('saga_signal')} (
+  `create table ${table('work_signal')} (
   number ${SIGNAL_NUMBER[dialect]},
-  saga_id text not null,
+  work_id text not null,
   incarnation ${bigint} not null,
   unread_in text,
   name text not null,
@@ -200,49 +200,49 @@ export const sagaTables: Ddl = ({ table, index, nameOf }, { dialect, bigint, clu
   refusal text,
   ${dialect === 'postgres' ? 'primary key' : 'unique'} (incarnation, name, id)
 )`,
-  `create index ${index('saga_signal_order')} on ${table('saga_signal')} (incarnation, number)`,
-  `create index ${index('saga_signal_unread')} on ${table('saga_signal')} (unread_in, number) where unread_in is not null`,
-  `create table ${table('saga_schedule')} (
+  `create index ${index('work_signal_order')} on ${table('work_signal')} (incarnation, number)`,
+  `create index ${index('work_signal_unread')} on ${table('work_signal')} (unread_in, number) where unread_in is not null`,
+  `create table ${table('work_schedule')} (
   name text primary key,
   last_tick_ms ${bigint} not null,
   cron text not null,
   timezone text not null,
-  saga_name text not null default '',
+  work_name text not null default '',
   runners text not null default '[]',
   run_id text,
   requested_at_ms ${bigint},
   next_at_ms ${bigint},
   paused_by text,
   is_declared smallint not null default 1,
-  saga_key text,
+  work_key text,
   input text,
   context text
 )`,
-  `create index ${index('saga_schedule_next')} on ${table('saga_schedule')} (saga_name, next_at_ms) where ${ARMED}`,
-  `create index ${index('saga_schedule_kind')} on ${table('saga_schedule')} (saga_name, name)`,
-  `create index ${index('saga_schedule_declared')} on ${table('saga_schedule')} (name) where is_declared = 1`,
-  `create index ${index('saga_schedule_tick')} on ${table('saga_schedule')} (last_tick_ms)`,
-  `create table ${table('saga_runner')} (
+  `create index ${index('work_schedule_next')} on ${table('work_schedule')} (work_name, next_at_ms) where ${ARMED}`,
+  `create index ${index('work_schedule_kind')} on ${table('work_schedule')} (work_name, name)`,
+  `create index ${index('work_schedule_declared')} on ${table('work_schedule')} (name) where is_declared = 1`,
+  `create index ${index('work_schedule_tick')} on ${table('work_schedule')} (last_tick_ms)`,
+  `create table ${table('work_runner')} (
   name text not null,
   owner text not null,
   kind text,
   limits text not null default '{}',
   primary key (name, owner)
 )${clustered}`,
-  `create index ${index('saga_runner_owner')} on ${table('saga_runner')} (owner)`,
-  `create table ${table('saga_rate_window')} (
+  `create index ${index('work_runner_owner')} on ${table('work_runner')} (owner)`,
+  `create table ${table('work_rate_window')} (
   rate_key text primary key,
   window_at_ms ${bigint} not null,
   window_ms ${bigint} not null,
   used integer not null
 )${clustered}`,
-  `create index ${index('saga_rate_window_expiry')} on ${table('saga_rate_window')} ((window_at_ms + window_ms))`,
+  `create index ${index('work_rate_window_expiry')} on ${table('work_rate_window')} ((window_at_ms + window_ms))`,
   ...(dialect === 'postgres'
     ? [
-        `create function ${nameOf('saga_assert')} (held bigint, written bigint) returns integer
+        `create function ${nameOf('work_assert')} (held bigint, written bigint) returns integer
 language plpgsql as ${quoteBody(ASSERT)}`,
-        `create function ${nameOf('saga_lock_limits')} (saga_name text, lock_id bigint, seen_held text[]) returns text[]
-language plpgsql as ${quoteBody(lockLimits(table('saga')))}`,
+        `create function ${nameOf('work_lock_limits')} (work_name text, lock_id bigint, seen_held text[]) returns text[]
+language plpgsql as ${quoteBody(lockLimits(table('work')))}`,
       ]
     : []),
 ]
@@ -253,12 +253,12 @@ language plpgsql as ${quoteBody(lockLimits(table('saga')))}`,
  */
 const VACUUM_EARLY = ' with (autovacuum_vacuum_scale_factor = 0.05, vacuum_index_cleanup = on)'
 
-/** The SQLSTATEs with which `saga_assert` stops the COMMIT that follows it. */
+/** The SQLSTATEs with which `work_assert` stops the COMMIT that follows it. */
 export const REFUSED_CALL = { stale: '55H01', conflict: '55H02' }
 
 const ASSERT = `begin
   if held = 0 then
-    raise 'the saga belongs to another runner now' using errcode = '${REFUSED_CALL.stale}';
+    raise 'the work belongs to another runner now' using errcode = '${REFUSED_CALL.stale}';
   end if;
   if written = 0 then
     raise 'another attempt has finished the step' using errcode = '${REFUSED_CALL.conflict}';
@@ -267,13 +267,13 @@ const ASSERT = `begin
 end`
 
 /**
- * Locks the limits of a definition, and returns the key of each saga that a runner holds. Unlike the calling statement,
+ * Locks the limits of a definition, and returns the key of each item that a runner holds. Unlike the calling statement,
  * a function gets a new snapshot after its wait for the lock. Returns null, and so leaves the claim to the scheduler,
  * - if the isolation level prevents that snapshot,
  * - after the `lock_timeout` of a batch, whose writes must commit even if a frozen runner has the lock, and
- * - if one of the sagas `seen_held` has been released or parked. The calling statement would miss it, and take a later saga of its key.
+ * - if one of the items `seen_held` has been released or parked. The calling statement would miss it, and take a later item of its key.
  */
-const lockLimits = (saga: string): string => `declare
+const lockLimits = (table: string): string => `declare
   keys text[];
 begin
   if current_setting('transaction_isolation') <> 'read committed' then
@@ -285,38 +285,38 @@ begin
     return null;
   end;
   keys := array(
-    select coalesce(saga_key, '') from ${saga} where state = 'running' and name = saga_name
-    union all select coalesce(saga_key, '') from ${saga} where ${INDEXED.held} and name = saga_name
+    select coalesce(work_key, '') from ${table} where state = 'running' and name = work_name
+    union all select coalesce(work_key, '') from ${table} where ${INDEXED.held} and name = work_name
   );
-  if (select count(poll_at_ms) > 0 from ${saga} where id = any(seen_held)) then
+  if (select count(poll_at_ms) > 0 from ${table} where id = any(seen_held)) then
     return null;
   end if;
   return keys;
 end`
 
 /**
- * How long an ended saga is kept. One that gave up has its own time, which by default is at least 30 days. A job that was
+ * How long an ended item is kept. One that gave up has its own time, which by default is at least 30 days. A job that was
  * refused or cancelled does not get the short default of completed jobs.
  */
 export const RETENTION = `(case when cause is null then
-    case when kind = 'job' and retention_ms = ${JOB_RETENTION_MS} and phase <> 'completed' then ${SAGA_RETENTION_MS} else retention_ms end
+    case when kind = 'job' and retention_ms = ${JOB_RETENTION_MS} and phase <> 'completed' then ${WORK_RETENTION_MS} else retention_ms end
   when failure_retention_ms is not null then failure_retention_ms
-  when retention_ms > ${SAGA_RETENTION_MS} then retention_ms else ${SAGA_RETENTION_MS} end)`
+  when retention_ms > ${WORK_RETENTION_MS} then retention_ms else ${WORK_RETENTION_MS} end)`
 
-export const SAGA_EXPIRES = `ended_at_ms + ${RETENTION} + kept_ms`
+export const WORK_EXPIRES = `ended_at_ms + ${RETENTION} + kept_ms`
 
 const ARMED = 'next_at_ms is not null and paused_by is null'
 
-/** Matches the schedules that will run again. Uses the index `saga_schedule_next`. */
+/** Matches the schedules that will run again. Uses the index `work_schedule_next`. */
 export const IS_ARMED = sql.raw(ARMED)
 
-/** Matches the sagas whose state becomes `queued` at their due time. */
+/** Matches the items whose state becomes `queued` at their due time. */
 export const IS_TIMED = inIndex('timed')
 
-/** Matches the sagas that a runner executes or must load, now or later. */
+/** Matches the items that a runner executes or must load, now or later. */
 export const IS_IN_FLIGHT = sql.raw("phase in ('forward', 'compensating')")
 
-/** The assignments for a saga that ends outside a runner. */
+/** The assignments for an item that ends outside a runner. */
 export const NOT_PARKED = sql.raw(
   'due_at_ms = null, parked_at_ms = null, waits_for = null, waits = null, mismatched_at_ms = null, interruptions = 0',
 )

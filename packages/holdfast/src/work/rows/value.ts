@@ -21,12 +21,12 @@ const MAX_RESULT_BYTES = 16 * 1_048_576
  * Encodes an input or a signal, or returns null if it is `undefined`.
  * @throws PAYLOAD_INVALID, outcome `not-applied`
  */
-export function encodeSagaValue(subject: string, value: unknown): string | null {
+export function encodeWorkValue(subject: string, value: unknown): string | null {
   return encodeInput(subject, value, MAX_INPUT_BYTES)
 }
 
-/** Encodes the result of a step or a saga. @throws PAYLOAD_INVALID if it is too large or cannot be read */
-export function encodeSagaResult(subject: string, value: unknown): string | null {
+/** Encodes the result of a step or an item. @throws PAYLOAD_INVALID if it is too large or cannot be read */
+export function encodeWorkResult(subject: string, value: unknown): string | null {
   return encodeResult(subject, value, MAX_RESULT_BYTES)
 }
 
@@ -45,7 +45,7 @@ export class UnstorableResult extends Error {
 
 export function encodeStepResult(step: string, value: unknown): string | null {
   try {
-    return encodeSagaResult(`result of step "${step}"`, value)
+    return encodeWorkResult(`result of step "${step}"`, value)
   } catch (cause) {
     throw new UnstorableResult(errorText(cause), { cause })
   }

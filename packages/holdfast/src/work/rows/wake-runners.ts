@@ -1,4 +1,4 @@
-/** Tells runners that sagas have work. A notice about sagas lists their names. */
+/** Tells runners that items have work. A notice about items lists their names. */
 
 import { Announcer, type Listening, listen } from '../../store/notifications.ts'
 import { type Sql, sql } from '../../store/sql/sql.ts'
@@ -10,12 +10,12 @@ type Waker = (matches: (name: string) => boolean) => boolean
 const states = new WeakMap<Store, { readonly wakers: Set<Waker>; readonly announcer: Announcer }>()
 
 function stateOf(store: Store) {
-  const state = states.get(store) ?? { wakers: new Set<Waker>(), announcer: new Announcer(store, 'sagas') }
+  const state = states.get(store) ?? { wakers: new Set<Waker>(), announcer: new Announcer(store, 'work') }
   states.set(store, state)
   return state
 }
 
-/** The assignments that make a parked saga due, whatever the clock does afterwards. */
+/** The assignments that make a parked item due, whatever the clock does afterwards. */
 export function setWoken({ dialect }: Store): Sql {
   return sql`events = 1, due_at_ms = ${dialect.nowMs}`
 }
@@ -32,7 +32,7 @@ export function receiveWakeUps(store: Store, wake: Waker, isListening: boolean):
   const { wakers } = stateOf(store)
   const onNotice = (notice: string | undefined) =>
     wake((kind) => !notice || `,${notice},`.includes(`,${kind},`))
-  const listener = isListening ? listen(store, 'sagas', { onNotice }) : undefined
+  const listener = isListening ? listen(store, 'work', { onNotice }) : undefined
   wakers.add(wake)
   return {
     get working() {

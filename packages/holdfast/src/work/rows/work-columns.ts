@@ -1,8 +1,8 @@
-/** Reads the columns of `SagaRow`. */
+/** Reads the columns of `WorkRow`. */
 import { sql } from '../../store/sql/sql.ts'
-import type { SagaRow } from './rows.ts'
+import type { WorkRow } from './rows.ts'
 
-export interface StoredSaga {
+export interface StoredItem {
   readonly id: string
   readonly incarnation: unknown
   readonly name: string
@@ -21,12 +21,12 @@ export interface StoredSaga {
   readonly context: string | null
 }
 
-export const SAGA_COLUMNS = sql.raw(
+export const WORK_COLUMNS = sql.raw(
   'id, incarnation, name, kind, epoch, begun, crashes, interruptions, mismatched_at_ms, priority, started_at_ms, deadline_at_ms, ' +
     'parent_id, input, retry_id, context',
 )
 
-export function toSagaRow(row: StoredSaga): SagaRow {
+export function toWorkRow(row: StoredItem): WorkRow {
   return {
     id: row.id,
     incarnation: Number(row.incarnation),

@@ -1,37 +1,37 @@
 import { orAbort } from '../../core/time/abort.ts'
 import type { Life } from '../../primitives/worker/background.ts'
-import type { AnySaga } from '../definition/definition.ts'
+import type { ResolvedDefinition } from '../definition/definition.ts'
 
-/** Starts sagas that a poll has found to be wanted. Works beside the poll, so that a backlog delays no claim and no other kind. */
+/** Starts items that a poll has found to be wanted. Works beside the poll, so that a backlog delays no claim and no other kind. */
 export class BesidePoll {
   readonly #life: Life
   readonly #description: string
-  readonly #work: (saga: AnySaga) => Promise<void>
-  readonly #running = new Set<AnySaga>()
+  readonly #work: (definition: ResolvedDefinition) => Promise<void>
+  readonly #running = new Set<ResolvedDefinition>()
 
-  constructor(life: Life, description: string, work: (saga: AnySaga) => Promise<void>) {
+  constructor(life: Life, description: string, work: (definition: ResolvedDefinition) => Promise<void>) {
     this.#life = life
     this.#description = description
     this.#work = work
   }
 
-  /** Call it whenever a poll has found work for `saga`. */
-  found(saga: AnySaga): void {
-    if (this.#running.has(saga)) return
-    this.#running.add(saga)
-    void this.#retry(saga).finally(() => this.#running.delete(saga))
+  /** Call it whenever a poll has found work for `definition`. */
+  found(definition: ResolvedDefinition): void {
+    if (this.#running.has(definition)) return
+    this.#running.add(definition)
+    void this.#retry(definition).finally(() => this.#running.delete(definition))
   }
 
-  async #retry(saga: AnySaga): Promise<void> {
+  async #retry(definition: ResolvedDefinition): Promise<void> {
     const { stopping, clock } = this.#life
     const activity = this.#life.activity(
-      `${this.#description} "${saga.name}"`,
+      `${this.#description} "${definition.name}"`,
       { maxDelayMs: 2_000 },
       { delaysReady: false },
     )
     while (!stopping.aborted) {
       try {
-        await orAbort(this.#work(saga), stopping)
+        await orAbort(this.#work(definition), stopping)
         activity.succeeded()
         break
       } catch (error) {

@@ -2,13 +2,13 @@
 import { callJob } from '../job/call-job.ts'
 import { registerFailureCallback } from '../job/failure-callback.ts'
 import type { BranchPosition } from '../replay/branch-position.ts'
-import { executeSaga } from '../replay/execute.ts'
+import { executeRun } from '../replay/execute.ts'
 import { callSaga } from '../saga/context-of.ts'
 
 /** Runs the code of the definition, or else `code`, and then ends the run. Never rejects. */
 export function executeCode(root: BranchPosition, code = () => callCode(root)): Promise<void> {
   registerFailureCallback(root.run)
-  return executeSaga(root.run, root, code)
+  return executeRun(root.run, root, code)
 }
 
 function callCode(root: BranchPosition): Promise<unknown> {

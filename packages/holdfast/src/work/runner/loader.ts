@@ -4,7 +4,7 @@ import { CLOCK_TOLERANCE_MS } from '../../core/time/clock-tolerance.ts'
 import { WATCH_MS } from '../../primitives/worker/idle-watch.ts'
 import { type Sql, sql } from '../../store/sql/sql.ts'
 import type { Store } from '../../store/store.ts'
-import { type ClaimedSaga, claimOwn, claimScheduled } from '../claim/claim.ts'
+import { type ClaimedItem, claimOwn, claimScheduled } from '../claim/claim.ts'
 import { type ClaimPlan, ClaimPlanner } from '../claim/claim-planner.ts'
 import { EVENTS_MAX, logTooLate, markRead, readEvents } from '../claim/events.ts'
 import { markOverdue } from '../claim/overdue.ts'
@@ -20,52 +20,52 @@ import { claimQuotas } from '../claim/quota-claim.ts'
 import { sweep } from '../claim/release.ts'
 import { SUSPECT_CRASHES } from '../claim/scheduler.ts'
 import { wakeEarly } from '../claim/wake-early.ts'
-import type { AnySaga } from '../definition/definition.ts'
+import type { ResolvedDefinition } from '../definition/definition.ts'
 import type { Journal } from '../journal/journal.ts'
 import type { Guard } from '../journal/journal-statements.ts'
-import type { SagaRun } from '../replay/work-run.ts'
+import type { WorkRun } from '../replay/work-run.ts'
 import type { Holder } from '../rows/holders.ts'
 import { scopeOf } from '../rows/rows.ts'
 import type { Signal } from '../rows/signals.ts'
 import type { DeclaredSchedule } from '../schedules/declared-schedules.ts'
 import type { RunnerLease } from './runner-lease.ts'
-import type { SagasInMemory } from './work-in-memory.ts'
+import type { WorkInMemory } from './work-in-memory.ts'
 
 interface LoaderOptions {
   readonly store: Store
-  readonly known: ReadonlyMap<string, AnySaga>
+  readonly known: ReadonlyMap<string, ResolvedDefinition>
   readonly log: Log
   readonly lease: RunnerLease
   readonly stopping: AbortSignal
-  readonly runs: SagasInMemory
+  readonly runs: WorkInMemory
   readonly journal: Journal
   readonly pollIntervalMs: number
   readonly schedules: readonly DeclaredSchedule[]
   onRegistered(): void
-  onRequested(saga: AnySaga): void
+  onRequested(definition: ResolvedDefinition): void
   /** Called if a schedule of this kind may be due. */
-  onTick(saga: AnySaga): void
-  start(claimed: ClaimedSaga, guard: Guard): SagaRun | undefined
+  onTick(definition: ResolvedDefinition): void
+  start(claimed: ClaimedItem, guard: Guard): WorkRun | undefined
 }
 
-/** How often to search for dropped sagas. These are assigned to this runner but missing from its memory. */
+/** How often to search for dropped items. These are assigned to this runner but missing from its memory. */
 const SWEEP_MS = 5_000
 const SWEEP_AFTER_OUTAGE_MS = 500
-/** How often to search for sagas that have timed out behind a limit. */
+/** How often to search for items that have timed out behind a limit. */
 const OVERDUE_MS = 1_000
 
-/** Polls for a runner, delivers events to the sagas that it holds, and executes the claims that its `ClaimPlanner` decides on. */
-export class SagaLoader {
+/** Polls for a runner, delivers events to the items that it holds, and executes the claims that its `ClaimPlanner` decides on. */
+export class WorkLoader {
   /** The result of the latest poll. */
   seen: PollResult | undefined
-  /** Resolves when the latest claim has failed, or its sagas are in memory. */
+  /** Resolves when the latest claim has failed, or its items are in memory. */
   loaded: Promise<unknown> = Promise.resolve()
   readonly planner: ClaimPlanner
   readonly #parts: LoaderOptions
   readonly #wanted: Wanted
   /** The store's clock minus the monotonic clock of this process. Undefined before the first poll. */
   #offsetMs: number | undefined
-  #suspects: SagaRun[] = []
+  #suspects: WorkRun[] = []
   readonly #walks = new Map<string, string>()
   /** The epoch of the lease under which the runner has listed its kinds. */
   #registeredEpoch: bigint | undefined
@@ -78,7 +78,7 @@ export class SagaLoader {
     const { store, known, lease, runs, schedules, pollIntervalMs } = parts
     this.planner = new ClaimPlanner({
       known,
-      ticking: new Set(schedules.map(({ saga }) => saga.name)),
+      ticking: new Set(schedules.map(({ definition }) => definition.name)),
       shares: runs.shares,
       hasQuotaClaim: store.dialect.writableCte,
       pollIntervalMs,
@@ -105,7 +105,7 @@ export class SagaLoader {
     return Math.floor(this.#offsetMs === undefined ? clock.now() : clock.monotonic() + this.#offsetMs)
   }
 
-  /** Makes the next poll sweep. Call it if a saga might have left memory without being released. */
+  /** Makes the next poll sweep. Call it if an item might have left memory without being released. */
   sweepSoon(): void {
     this.#sweepAtMs = 0
   }
@@ -142,8 +142,8 @@ export class SagaLoader {
     if (holder === undefined) return Infinity
     if (await this.#recover(holder, seen)) return 0
     const { due, unread, ticking } = seen
-    for (const name of ticking) this.#parts.onTick(this.#parts.known.get(name) as AnySaga)
-    // Events can make sagas due, so the next poll follows immediately.
+    for (const name of ticking) this.#parts.onTick(this.#parts.known.get(name) as ResolvedDefinition)
+    // Events can make items due, so the next poll follows immediately.
     const hasMoreEvents = unread.length > 0 && (await this.#deliverEvents(holder, unread))
     if (due.length > 0 && clock.monotonic() >= this.#overdueAtMs)
       await this.#markOverdue(due.map(({ name }) => name))
@@ -171,18 +171,18 @@ export class SagaLoader {
     return waitMs
   }
 
-  /** Claims due sagas and runs them. Returns the same as `poll`. */
+  /** Claims due items and runs them. Returns the same as `poll`. */
   async #load(holder: Holder, plan: ClaimPlan): Promise<number> {
     const { store, runs, journal } = this.#parts
     const claimed = new Map<string, number>()
     let left = plan.maxCount
-    const startAll = async (sagas: readonly ClaimedSaga[]): Promise<void> => {
-      await failpoint('saga.claimed')
-      for (const saga of sagas) {
-        claimed.set(saga.row.name, (claimed.get(saga.row.name) ?? 0) + 1)
-        this.#start(holder, saga)
+    const startAll = async (items: readonly ClaimedItem[]): Promise<void> => {
+      await failpoint('work.claimed')
+      for (const item of items) {
+        claimed.set(item.row.name, (claimed.get(item.row.name) ?? 0) + 1)
+        this.#start(holder, item)
       }
-      left -= sagas.length
+      left -= items.length
       runs.shares.claimed = 0
     }
     try {
@@ -193,8 +193,8 @@ export class SagaLoader {
       }
       const scheduled = left > 0 ? this.planner.forScheduler(plan, claimed) : []
       if (scheduled.length > 0) {
-        // The store counts a saga towards its limits until its end has committed.
-        if (scheduled.some(({ saga }) => saga.isLimited)) await journal.flush()
+        // The store counts an item towards its limits until its end has committed.
+        if (scheduled.some(({ definition }) => definition.isLimited)) await journal.flush()
         await startAll(await this.#claimScheduled(holder, scheduled, left))
       }
       return this.planner.claimed(plan, scheduled, claimed, store.clock.monotonic())
@@ -226,7 +226,7 @@ export class SagaLoader {
     this.#offsetMs = offsetMs
     const before = this.seen?.paused ?? []
     this.seen = found
-    for (const name of found.requested) this.#parts.onRequested(known.get(name) as AnySaga)
+    for (const name of found.requested) this.#parts.onRequested(known.get(name) as ResolvedDefinition)
     for (const name of before)
       if (!found.paused.includes(name)) log.info('resumed by an operator', { scope: scopeOf(name) })
     for (const name of found.paused) {
@@ -236,13 +236,13 @@ export class SagaLoader {
     return found
   }
 
-  /** Repairs what a crash, a lost lease, a failover or a jump of the clock has left. Returns true if sagas may now be due. */
+  /** Repairs what a crash, a lost lease, a failover or a jump of the clock has left. Returns true if items may now be due. */
   async #recover(holder: Holder, { isRegistered, hasExpiredRunner }: PollResult): Promise<boolean> {
     const { store, known, lease, stopping } = this.#parts
     if (stopping.aborted) return false
     const isNew = !isRegistered || this.#registeredEpoch !== holder.leaseEpoch
     let released = 0
-    if (isNew) await failpoint('saga.takeover')
+    if (isNew) await failpoint('work.takeover')
     if (isNew || hasExpiredRunner || store.clock.monotonic() >= this.#sweepAtMs)
       released = await this.#sweep(holder, hasExpiredRunner)
     if (!isNew && !this.#wasClockSetBack) return released > 0
@@ -254,7 +254,7 @@ export class SagaLoader {
     return true
   }
 
-  /** Returns the number of released sagas. */
+  /** Returns the number of released items. */
   async #sweep(holder: Holder, hasExpiredRunner: boolean): Promise<number> {
     const { store, runs, lease } = this.#parts
     const { isAfterOutage, wasLostInOutage } = lease
@@ -276,17 +276,17 @@ export class SagaLoader {
   }
 
   /**
-   * Hands events to the sagas in memory, and wakes the other sagas. Returns true if another poll may find
+   * Hands events to the items in memory, and wakes the other items. Returns true if another poll may find
    * more work.
    */
   async #deliverEvents(holder: Holder, names: readonly string[]): Promise<boolean> {
     const { store, runs } = this.#parts
     const events = await readEvents(store, names, holder.owner)
-    await failpoint('saga.events')
-    const byRun = new Map<SagaRun, Signal[]>()
+    await failpoint('work.events')
+    const byRun = new Map<WorkRun, Signal[]>()
     const others: Signal[] = []
     for (const event of events) {
-      const run = runs.get(event.sagaId)
+      const run = runs.get(event.workId)
       if (run === undefined || run.over || run.row.incarnation !== event.incarnation) others.push(event)
       else byRun.set(run, [...(byRun.get(run) ?? []), event])
     }
@@ -297,7 +297,7 @@ export class SagaLoader {
     return marked > delivered.length || (marked > 0 && events.length === EVENTS_MAX)
   }
 
-  #claimScheduled(holder: Holder, due: readonly DueKind[], maxCount: number): Promise<ClaimedSaga[]> {
+  #claimScheduled(holder: Holder, due: readonly DueKind[], maxCount: number): Promise<ClaimedItem[]> {
     const { store, known, runs } = this.#parts
     const { shares } = runs
     this.#suspects = this.#suspects.filter((run) => !run.over)
@@ -315,7 +315,7 @@ export class SagaLoader {
     })
   }
 
-  #start(holder: Holder, claimed: ClaimedSaga): void {
+  #start(holder: Holder, claimed: ClaimedItem): void {
     const run = this.#parts.start(claimed, { ...holder, epoch: claimed.row.epoch })
     if (run === undefined) this.sweepSoon()
     else if (claimed.row.crashes >= SUSPECT_CRASHES) this.#suspects.push(run)

@@ -1,27 +1,31 @@
 /** A runner's part in the starts that SQL or Python have requested. See start-requests.ts. */
 import { HoldfastError } from '../../core/errors/errors.ts'
 import { sql } from '../../store/sql/sql.ts'
-import type { AnySaga } from '../definition/definition.ts'
+import type { ResolvedDefinition } from '../definition/definition.ts'
 import { never } from '../replay/active-calls.ts'
-import type { SagaRun } from '../replay/work-run.ts'
+import type { WorkRun } from '../replay/work-run.ts'
 import type { RefusedStart } from '../rows/refused-start.ts'
 import { checkRequest } from '../start/start-requests.ts'
 
 /**
- * Runs in place of the code of a saga whose start was refused, and throws the reason. If the definition accepts
- * the input by now, as in a retry after a deploy, the saga gets that input and begins again under its limits.
+ * Runs in place of the code of an item whose start was refused, and throws the reason. If the definition accepts
+ * the input by now, as in a retry after a deploy, the item gets that input and begins again under its limits.
  */
-export async function runRefusedStart(run: SagaRun, saga: AnySaga, refused: RefusedStart): Promise<never> {
+export async function runRefusedStart(
+  run: WorkRun,
+  definition: ResolvedDefinition,
+  refused: RefusedStart,
+): Promise<never> {
   if (refused.takenId !== undefined) {
     const reason = 'it was started with another name or input'
-    throw new HoldfastError('SAGA_ID_TAKEN', { ...run.subject, sagaId: refused.takenId, reason })
+    throw new HoldfastError('WORK_ID_TAKEN', { ...run.subject, id: refused.takenId, reason })
   }
   const { store } = run.env
-  const { input, inputHash, key } = await checkRequest(store, saga, refused)
+  const { input, inputHash, key } = await checkRequest(store, definition, refused)
   if (run.over) return never()
   run.addStatement((tx) =>
-    tx.execute(sql`update ${store.table('saga')}
-      set input = ${input}, input_hash = ${inputHash}, saga_key = ${key}, begun = 0
+    tx.execute(sql`update ${store.table('work')}
+      set input = ${input}, input_hash = ${inputHash}, work_key = ${key}, begun = 0
       where id = ${run.id}`),
   )
   await run.park(Math.max(run.env.nowMs(), run.row.startedAtMs + (refused.options.delayMs ?? 0)))

@@ -3,25 +3,25 @@ import { Cleanup, type Expiry } from '../../primitives/worker/expiry.ts'
 import { replanned } from '../../store/sql/planner.ts'
 import { type Sql, sql } from '../../store/sql/sql.ts'
 import type { Store, Transaction } from '../../store/store.ts'
-import type { AnySaga } from '../definition/definition.ts'
+import type { ResolvedDefinition } from '../definition/definition.ts'
 import { barrierStoresOf } from '../replay/barriers.ts'
 import { columns } from '../rows/columns.ts'
-import { hasEnded, SAGA_STATES } from '../rows/states.ts'
-import { inIndex, RETENTION, SAGA_EXPIRES } from '../rows/tables.ts'
+import { hasEnded, WORK_STATES } from '../rows/states.ts'
+import { inIndex, RETENTION, WORK_EXPIRES } from '../rows/tables.ts'
 
-export const sagaExpiry: Expiry = {
-  table: 'saga',
+export const workExpiry: Expiry = {
+  table: 'work',
   key: 'id',
-  where: () => sql.raw(`${SAGA_EXPIRES} is not null`),
-  order: SAGA_EXPIRES,
+  where: () => sql.raw(`${WORK_EXPIRES} is not null`),
+  order: WORK_EXPIRES,
   afterMs: 0,
   async remove(tx, from) {
-    const rows = await tx.query<EndedSaga & { is_needed: unknown }>(
+    const rows = await tx.query<EndedItem & { is_needed: unknown }>(
       replanned(
         sql`select id, incarnation, case when ${hasAncestor(tx.store, sql`expired`, isKept(tx.store))} then 1 else 0 end as is_needed from ${from}`,
       ),
     )
-    await removeSagas(
+    await removeWork(
       tx,
       rows.filter((row) => !Number(row.is_needed)),
     )
@@ -33,27 +33,30 @@ export const sagaExpiry: Expiry = {
   },
 }
 
-/** Keeps sagas for a minute and a tenth of their age. Otherwise each cleanup would read them again. */
+/** Keeps items for a minute and a tenth of their age. Otherwise each cleanup would read them again. */
 async function postpone(tx: Transaction, ids: readonly string[]): Promise<void> {
   if (ids.length === 0) return
   const { table, dialect } = tx.store
   await tx.execute(
-    sql`update ${table('saga')} set kept_ms = (${dialect.nowMs} - ended_at_ms) * 11 / 10 + 60000 - ${sql.raw(RETENTION)}
+    sql`update ${table('work')} set kept_ms = (${dialect.nowMs} - ended_at_ms) * 11 / 10 + 60000 - ${sql.raw(RETENTION)}
       where ${dialect.isOneOf(sql`id`, 'text', ids)}`,
   )
 }
 
 /**
- * Returns the cleanup of the barriers of `sagas`, which may be in other databases. To each lifetime, it adds the
- * age of the oldest unfinished saga, because unfinished sagas still need their rows. Without its row, a step
+ * Returns the cleanup of the barriers of `definitions`, which may be in other databases. To each lifetime, it adds the
+ * age of the oldest unfinished item, because unfinished items still need their rows. Without its row, a step
  * would not be compensated. The workers of the barrier's own database cannot know that age.
  */
-export function createBarrierCleanup(store: Store, sagas: readonly AnySaga[]): Pick<Cleanup, 'run'> {
-  const expiries = sagas.map(({ name }) => barrierExpiry(name))
+export function createBarrierCleanup(
+  store: Store,
+  definitions: readonly ResolvedDefinition[],
+): Pick<Cleanup, 'run'> {
+  const expiries = definitions.map(({ name }) => barrierExpiry(name))
   const cleanups = new Map<Store, Cleanup>()
   return {
     async run(signal) {
-      for (const other of sagas.flatMap(barrierStoresOf))
+      for (const other of definitions.flatMap(barrierStoresOf))
         if (!cleanups.has(other)) cleanups.set(other, new Cleanup(other, expiries))
       if (cleanups.size === 0) return false
       const heldMs = await readOldestAgeMs(store)
@@ -63,10 +66,10 @@ export function createBarrierCleanup(store: Store, sagas: readonly AnySaga[]): P
 }
 
 async function readOldestAgeMs(store: Store): Promise<number> {
-  // Walks the index `saga_state`, with one lookup per state and name.
+  // Walks the index `work_state`, with one lookup per state and name.
   const first = (column: string, where: Sql) =>
-    sql`(select ${sql.ident(column)} from ${store.table('saga')} where state = g.state and ${where} order by ${sql.ident(column)} limit 1)`
-  const unfinished = SAGA_STATES.filter((state) => !hasEnded(state)).map((state) => [state])
+    sql`(select ${sql.ident(column)} from ${store.table('work')} where state = g.state and ${where} order by ${sql.ident(column)} limit 1)`
+  const unfinished = WORK_STATES.filter((state) => !hasEnded(state)).map((state) => [state])
   const [oldest] = await store.read<{ age_ms: unknown }>(
     sql`with recursive names as (select g.state, ${first('name', inIndex('state'))} as name from ${store.dialect.rowsAs('g', columns('state'), unfinished)}
         union all select g.state, ${first('name', sql`name > g.name`)} from names as g where g.name is not null)
@@ -80,46 +83,46 @@ function isKept({ dialect }: Store): Sql {
   return sql`ended_at_ms is null or ended_at_ms + ${sql.raw(RETENTION)} > ${dialect.nowMs}`
 }
 
-/** Returns an SQL condition that is true if the saga with this alias has an ancestor that meets `condition`. */
-export function hasAncestor({ table }: Store, saga: Sql, condition: Sql): Sql {
-  return sql`(${saga}.parent_id is not null and exists (with recursive above as (
-      select parent_id, ended_at_ms, retention_ms, failure_retention_ms, cause, kind, phase from ${table('saga')} where id = ${saga}.parent_id
+/** Returns an SQL condition that is true if the item with this alias has an ancestor that meets `condition`. */
+export function hasAncestor({ table }: Store, item: Sql, condition: Sql): Sql {
+  return sql`(${item}.parent_id is not null and exists (with recursive above as (
+      select parent_id, ended_at_ms, retention_ms, failure_retention_ms, cause, kind, phase from ${table('work')} where id = ${item}.parent_id
       union select p.parent_id, p.ended_at_ms, p.retention_ms, p.failure_retention_ms, p.cause, p.kind, p.phase
-      from above join ${table('saga')} as p on p.id = above.parent_id
+      from above join ${table('work')} as p on p.id = above.parent_id
     ) select 1 from above where ${condition}))`
 }
 
-/** Deletes ended sagas together with their descendants. */
-export async function removeWithChildren(tx: Transaction, sagas: readonly EndedSaga[]): Promise<void> {
-  if (sagas.length === 0) return
+/** Deletes ended items together with their descendants. */
+export async function removeWithChildren(tx: Transaction, items: readonly EndedItem[]): Promise<void> {
+  if (items.length === 0) return
   const { table, dialect } = tx.store
-  const ids = sagas.map(({ id }) => id)
-  const children = await tx.query<EndedSaga>(
-    sql`select child.id, child.incarnation from ${table('saga')} as s
-      join ${table('saga_call')} as c on c.incarnation = s.incarnation and c.kind = 'child'
-      join ${table('saga')} as child on child.id = s.id || '/' || c.step and child.parent_incarnation = s.incarnation
+  const ids = items.map(({ id }) => id)
+  const children = await tx.query<EndedItem>(
+    sql`select child.id, child.incarnation from ${table('work')} as s
+      join ${table('work_call')} as c on c.incarnation = s.incarnation and c.kind = 'child'
+      join ${table('work')} as child on child.id = s.id || '/' || c.step and child.parent_incarnation = s.incarnation
       where ${dialect.isOneOf(sql`s.id`, 'text', ids)} and child.ended_at_ms is not null`,
   )
   await removeWithChildren(tx, children)
-  await removeSagas(tx, sagas)
+  await removeWork(tx, items)
 }
 
-export interface EndedSaga {
+export interface EndedItem {
   readonly id: string
   readonly incarnation: unknown
 }
 
-export async function removeSagas(tx: Transaction, sagas: readonly EndedSaga[]): Promise<void> {
-  if (sagas.length === 0) return
+export async function removeWork(tx: Transaction, items: readonly EndedItem[]): Promise<void> {
+  if (items.length === 0) return
   const { isOneOf } = tx.store.dialect
   const { table } = tx.store
-  const ids = sagas.map(({ id }) => id)
-  const incarnations = sagas.map(({ incarnation }) => Number(incarnation))
+  const ids = items.map(({ id }) => id)
+  const incarnations = items.map(({ incarnation }) => Number(incarnation))
   await tx.execute(
-    sql`delete from ${table('saga_call')} where ${isOneOf(sql.ident('incarnation'), 'bigint', incarnations)}`,
+    sql`delete from ${table('work_call')} where ${isOneOf(sql.ident('incarnation'), 'bigint', incarnations)}`,
   )
   await tx.execute(
-    sql`delete from ${table('saga_signal')} where ${isOneOf(sql.ident('incarnation'), 'bigint', incarnations)}`,
+    sql`delete from ${table('work_signal')} where ${isOneOf(sql.ident('incarnation'), 'bigint', incarnations)}`,
   )
-  await tx.execute(sql`delete from ${table('saga')} where ${isOneOf(sql.ident('id'), 'text', ids)}`)
+  await tx.execute(sql`delete from ${table('work')} where ${isOneOf(sql.ident('id'), 'text', ids)}`)
 }

@@ -14,14 +14,14 @@ import type { ResolvedRunner } from './runner-options.ts'
 
 interface LeaseEvents {
   onGained(): void
-  /** Resolves when all sagas have left memory. */
+  /** Resolves when all items have left memory. */
   onDrain(): Promise<void>
   onLost(lease: HeldLease): void
 }
 
 const SPARE_MAX_MS = 5_000
 
-/** The one lease of a runner, and its rows in `saga_runner`. */
+/** The one lease of a runner, and its rows in `work_runner`. */
 export class RunnerLease {
   readonly owner: string
   readonly #store: Store
@@ -61,7 +61,7 @@ export class RunnerLease {
 
   run(life: Life, { onGained, onDrain, onLost }: LeaseEvents): Promise<void> {
     const { owner } = this
-    const unregister = sql`delete from ${this.#store.table('saga_runner')} where owner = ${owner}`
+    const unregister = sql`delete from ${this.#store.table('work_runner')} where owner = ${owner}`
     return new KeptLeases({ ...life, started() {} }, this.#store, {
       scope: RUNNERS,
       names: [owner],
@@ -96,16 +96,19 @@ export class RunnerLease {
   /** Lists the runner's kinds. The rows without an owner record that a kind has ever run. */
   async register(): Promise<void> {
     const { dialect, table } = this.#store
-    const { sagas, concurrency } = this.#options
+    const { definitions, concurrency } = this.#options
     const facts = new Map(
-      sagas.map((saga) => [saga.name, [storedKindOf(saga), JSON.stringify(limitsOf(saga, concurrency))]]),
+      definitions.map((definition) => [
+        definition.name,
+        [storedKindOf(definition), JSON.stringify(limitsOf(definition, concurrency))],
+      ]),
     )
     const names = [...facts.keys()].sort()
     const rows = ['', this.owner].flatMap((owner) =>
       names.map((name) => [name, owner, ...(facts.get(name) ?? [])]),
     )
     await this.#store.autocommitExecute(
-      sql`insert into ${table('saga_runner')} as r (name, owner, kind, limits)
+      sql`insert into ${table('work_runner')} as r (name, owner, kind, limits)
         select g.name, g.owner, g.kind, g.limits from ${dialect.rowsAs('g', columns('name owner kind limits'), rows)} where 1 = 1
         on conflict (name, owner) do update set kind = excluded.kind, limits = excluded.limits
         where r.limits <> excluded.limits or coalesce(r.kind, '') <> coalesce(excluded.kind, '')`,

@@ -12,19 +12,19 @@ import { sql } from '../../store/sql/sql.ts'
 import type { Store } from '../../store/store.ts'
 import { untilEnded } from '../attempts/late-attempts.ts'
 import { StepTransactions } from '../attempts/step-transactions.ts'
-import type { ClaimedSaga } from '../claim/claim.ts'
+import type { ClaimedItem } from '../claim/claim.ts'
 import { release } from '../claim/release.ts'
 import { sharesOf } from '../claim/slot-shares.ts'
-import type { AnySaga } from '../definition/definition.ts'
+import type { ResolvedDefinition } from '../definition/definition.ts'
 import { isFreshJob, runFirstAttempt } from '../job/first-attempt.ts'
 import { AlreadyStarted, Journal, type JournalStats, WriteOutcomeUnknown } from '../journal/journal.ts'
 import type { Guard } from '../journal/journal-statements.ts'
 import { Barriers } from '../replay/barriers.ts'
 import { BranchPosition } from '../replay/branch-position.ts'
 import type { RunEnvironment } from '../replay/run-environment.ts'
-import { SagaRun } from '../replay/work-run.ts'
+import { WorkRun } from '../replay/work-run.ts'
 import { readRefusedStart } from '../rows/refused-start.ts'
-import { isReady, type NewSaga, type SagaEnd, type SagaRow, TICK_PRIORITY } from '../rows/rows.ts'
+import { isReady, type NewItem, TICK_PRIORITY, type WorkEnd, type WorkRow } from '../rows/rows.ts'
 import { receiveWakeUps, wakeRunner } from '../rows/wake-runners.ts'
 import { DeclaredSchedules } from '../schedules/declared-schedules.ts'
 import { startDueRuns } from '../schedules/due-schedules.ts'
@@ -33,15 +33,15 @@ import { announceResult } from '../start/results.ts'
 import { startRequested } from '../start/start-requests.ts'
 import { BesidePoll } from './beside-poll.ts'
 import { executeCode } from './execute-code.ts'
-import { SagaLoader } from './loader.ts'
+import { WorkLoader } from './loader.ts'
 import { runRefusedStart } from './requests.ts'
 import { RunnerLease } from './runner-lease.ts'
 import type { ResolvedRunner } from './runner-options.ts'
 import { SlowStart } from './slow-start.ts'
-import { SagasInMemory } from './work-in-memory.ts'
+import { WorkInMemory } from './work-in-memory.ts'
 
-export interface SagaRunnerStats extends JournalStats {
-  /** The number of sagas in memory, including those counted in `waiting`. */
+export interface WorkRunnerStats extends JournalStats {
+  /** The number of items in memory, including those counted in `waiting`. */
   readonly inMemory: number
   readonly waiting: number
   readonly completed: number
@@ -52,54 +52,54 @@ export interface SagaRunnerStats extends JournalStats {
 
 /** While notifications arrive, an idle runner waits for this many poll intervals, but less than a second. */
 const IDLE_POLLS = 5
-/** A runner answers a notice later for each active saga, so that the least busy runner claims first. */
+/** A runner answers a notice later for each active item, so that the least busy runner claims first. */
 const BUSY_DELAY_MS = { each: 10, max: 50 }
 /** A poll or a claim that takes this long is reported. */
 const SLOW_POLL_MS = 3_000
-/** How long a stop tries to release the sagas that it has interrupted. Otherwise the next holder counts a crash. */
+/** How long a stop tries to release the items that it has interrupted. Otherwise the next holder counts a crash. */
 const HAND_BACK_MS = 2_000
 
 /**
- * Runs sagas from `start` until `stop`. Any number of processes can run sagas; each claims any due saga for
+ * Runs work items from `start` until `stop`. Any number of processes can run items; each claims any due item for
  * which it has a free slot.
  *
- * Guarantee: only one runner at a time runs a saga. If a paused runner loses its lease, its later writes are
- * rejected. After a crash, other runners resume its sagas within `ttlMs` + 1 s + `pollIntervalMs`.
- * `stop` waits up to `drainTimeoutMs` for each saga to finish its current step.
+ * Guarantee: only one runner at a time runs an item. If a paused runner loses its lease, its later writes are
+ * rejected. After a crash, other runners resume its items within `ttlMs` + 1 s + `pollIntervalMs`.
+ * `stop` waits up to `drainTimeoutMs` for each item to finish its current step.
  */
-export class SagaRunner extends BackgroundPart implements LocalRunner {
+export class WorkRunner extends BackgroundPart implements LocalRunner {
   readonly #store: Store
   readonly #options: ResolvedRunner
-  readonly #known: ReadonlyMap<string, AnySaga>
+  readonly #known: ReadonlyMap<string, ResolvedDefinition>
   readonly #journal: Journal
   readonly #barriers: Barriers
-  readonly #runs: SagasInMemory
+  readonly #runs: WorkInMemory
   readonly #transactions = new StepTransactions()
   readonly #wakeup = new Wakeup()
   readonly #createdAtMs: number
   #refill: NodeJS.Immediate | undefined
   /** Undefined until the runner has checked its tables, and after it has stopped. */
   #working:
-    | { readonly lease: RunnerLease; readonly stopping: AbortSignal; readonly loader: SagaLoader }
+    | { readonly lease: RunnerLease; readonly stopping: AbortSignal; readonly loader: WorkLoader }
     | undefined
-  /** A stop keeps its lease until it has released the interrupted sagas. */
+  /** A stop keeps its lease until it has released the interrupted items. */
   #handedBack: Promise<void> | undefined
 
   constructor(store: Store, options: ResolvedRunner) {
     const { log } = options
-    super({ name: 'saga worker', clock: store.clock, log, drainTimeoutMs: DRAIN_TIMEOUT_MS }, (life) =>
+    super({ name: 'work runner', clock: store.clock, log, drainTimeoutMs: DRAIN_TIMEOUT_MS }, (life) =>
       this.#run(life),
     )
     this.#store = store
     this.#options = options
     this.#createdAtMs = store.clock.monotonic()
-    this.#known = new Map(options.sagas.map((saga) => [saga.name, saga]))
-    this.#barriers = new Barriers(options.sagas)
+    this.#known = new Map(options.definitions.map((definition) => [definition.name, definition]))
+    this.#barriers = new Barriers(options.definitions)
     const slowStart = new SlowStart(store.clock, {
       onRoom: () => this.#slotFreed(undefined),
       countWriting: () => this.#runs.all().filter(({ writer }) => !writer.isDurable).length,
     })
-    this.#runs = new SagasInMemory(sharesOf(options.sagas, options.concurrency), slowStart)
+    this.#runs = new WorkInMemory(sharesOf(options.definitions, options.concurrency), slowStart)
     this.#journal = new Journal(store, (guard) => this.#working?.lease.holds(guard) === true, {
       maxInFlight: store.dialect.singleWriter ? 1 : 2,
       maxBatch: 500,
@@ -109,7 +109,7 @@ export class SagaRunner extends BackgroundPart implements LocalRunner {
     })
   }
 
-  stats(): SagaRunnerStats {
+  stats(): WorkRunnerStats {
     return {
       ...this.#journal.stats,
       inMemory: this.#runs.size,
@@ -118,7 +118,7 @@ export class SagaRunner extends BackgroundPart implements LocalRunner {
     }
   }
 
-  get countsByKind(): SagasInMemory['countsByKind'] {
+  get countsByKind(): WorkInMemory['countsByKind'] {
     return this.#runs.countsByKind
   }
 
@@ -139,7 +139,7 @@ export class SagaRunner extends BackgroundPart implements LocalRunner {
     await this.#handedBack
   }
 
-  /** Includes the sagas of a claim in flight. If they stayed held, the next holder would count a crash. */
+  /** Includes the items of a claim in flight. If they stayed held, the next holder would count a crash. */
   async #park(): Promise<void> {
     await this.#working?.loader.loaded
     const runs = this.#runs.all()
@@ -152,7 +152,7 @@ export class SagaRunner extends BackgroundPart implements LocalRunner {
   room(name: string): Guard | undefined {
     const { loader } = this.#working ?? {}
     const runs = this.#runs
-    // A local start skips the claim, so it must not overtake due sagas, or keep a burst from the other runners.
+    // A local start skips the claim, so it must not overtake due items, or keep a burst from the other runners.
     const overtakes =
       runs.isBehind && loader?.seen?.due.some((kind) => !this.#known.get(kind.name)?.isLimited)
     const isNext = !overtakes && (this.#isAlone || runs.shares.active === 0)
@@ -173,17 +173,17 @@ export class SagaRunner extends BackgroundPart implements LocalRunner {
     return !this.#isStopping && this.#known.has(name) && !this.#working?.loader.seen?.paused.includes(name)
   }
 
-  async startSaga(saga: NewSaga, guard: Guard): Promise<'started' | 'exists' | 'rejected' | 'unknown'> {
-    const other = this.#runs.get(saga.id)
+  async startWork(item: NewItem, guard: Guard): Promise<'started' | 'exists' | 'rejected' | 'unknown'> {
+    const other = this.#runs.get(item.id)
     if (other !== undefined) {
-      // A saga with this id is in memory, but its row might not be in the store. Return `rejected`, so that
+      // An item with this id is in memory, but its row might not be in the store. Return `rejected`, so that
       // the caller checks the store in a transaction.
       await other.writer.durable()?.catch(() => {})
       return 'rejected'
     }
     try {
-      if (!isReady(saga) || this.room(saga.name) === undefined) await this.#insert(saga, guard)
-      else if (!(await this.#startHeld(saga, guard))) return 'rejected'
+      if (!isReady(item) || this.room(item.name) === undefined) await this.#insert(item, guard)
+      else if (!(await this.#startHeld(item, guard))) return 'rejected'
       return 'started'
     } catch (error) {
       if (error instanceof AlreadyStarted) return 'exists'
@@ -193,13 +193,13 @@ export class SagaRunner extends BackgroundPart implements LocalRunner {
     }
   }
 
-  /** Starts a saga and runs it immediately, so that its start and its first call share one commit. */
-  async #startHeld(given: NewSaga, guard: Guard): Promise<boolean> {
+  /** Starts an item and runs it immediately, so that its start and its first call share one commit. */
+  async #startHeld(given: NewItem, guard: Guard): Promise<boolean> {
     const { owner, leaseEpoch, epoch } = guard
-    const saga = { ...given, epoch, holder: owner, heldEpoch: leaseEpoch, startedAtMs: this.#nowMs() }
-    const run = this.#open({ row: rowOf(saga), calls: [], signals: [] }, guard)
+    const item = { ...given, epoch, holder: owner, heldEpoch: leaseEpoch, startedAtMs: this.#nowMs() }
+    const run = this.#open({ row: rowOf(item), calls: [], signals: [] }, guard)
     if (run === undefined) return false
-    const started = run.startWith(saga)
+    const started = run.startWith(item)
     this.#execute(run)
     try {
       await started
@@ -210,23 +210,23 @@ export class SagaRunner extends BackgroundPart implements LocalRunner {
     }
   }
 
-  /** Inserts a saga that begins later. */
-  async #insert(saga: NewSaga, guard: Guard): Promise<void> {
-    const { id, name, incarnation } = saga
+  /** Inserts an item that begins later. */
+  async #insert(item: NewItem, guard: Guard): Promise<void> {
+    const { id, name, incarnation } = item
     const writes = this.#journal.writer({ guard, id, name, incarnation }).pending()
-    writes.start = saga
+    writes.start = item
     await writes.durable
     this.#runs.isBehind = true
     wakeRunner(this.#store, name)
   }
 
-  offer(saga: NewSaga, guard: Guard): void {
-    const claimed = { row: rowOf(saga), calls: [], signals: [] }
-    const isFull = this.room(saga.name) === undefined
+  offer(item: NewItem, guard: Guard): void {
+    const claimed = { row: rowOf(item), calls: [], signals: [] }
+    const isFull = this.room(item.name) === undefined
     if (guard.owner !== this.#working?.lease.owner) return
     const run = this.#open(claimed, guard)
     if (run === undefined) this.#working.loader.sweepSoon()
-    // Another saga has taken the slot while the transaction was open.
+    // Another item has taken the slot while the transaction was open.
     else if (isFull) void run.park(this.#nowMs())
     else {
       // A sweep may have released the row since its commit.
@@ -250,14 +250,14 @@ export class SagaRunner extends BackgroundPart implements LocalRunner {
     const [store, options] = [this.#store, this.#options]
     const { stopping, aborting } = life
     const lease = new RunnerLease(store, options, this.#createdAtMs)
-    const requests = new BesidePoll(life, 'start requested sagas and jobs', (saga) =>
-      startRequested({ source: store, target: store }, saga, stopping),
+    const requests = new BesidePoll(life, 'start requested work', (definition) =>
+      startRequested({ source: store, target: store }, definition, stopping),
     )
-    const ticks = new BesidePoll(life, 'start the scheduled runs of', (saga) =>
-      startDueRuns(store, saga, { ...options, signal: stopping }),
+    const ticks = new BesidePoll(life, 'start the scheduled runs of', (definition) =>
+      startDueRuns(store, definition, { ...options, signal: stopping }),
     )
     const schedules = new DeclaredSchedules(store, options, lease.owner)
-    const loader = new SagaLoader({
+    const loader = new WorkLoader({
       store,
       known: this.#known,
       log: life.log,
@@ -268,8 +268,8 @@ export class SagaRunner extends BackgroundPart implements LocalRunner {
       pollIntervalMs: options.pollIntervalMs,
       schedules: options.schedules,
       onRegistered: () => schedules.runnerBecameLive(),
-      onRequested: (saga) => requests.found(saga),
-      onTick: (saga) => ticks.found(saga),
+      onRequested: (definition) => requests.found(definition),
+      onTick: (definition) => ticks.found(definition),
       start: (claimed, guard) => this.#start(claimed, guard),
     })
     this.#working = { lease, loader, stopping }
@@ -325,9 +325,9 @@ export class SagaRunner extends BackgroundPart implements LocalRunner {
     }
   }
 
-  async #poll(life: Life, loader: SagaLoader, wakeUps: Listening, hasStarted: () => boolean): Promise<void> {
+  async #poll(life: Life, loader: WorkLoader, wakeUps: Listening, hasStarted: () => boolean): Promise<void> {
     const { stopping } = life
-    const polling = life.activity('poll for sagas and jobs', { maxDelayMs: 2_000 })
+    const polling = life.activity('poll for work', { maxDelayMs: 2_000 })
     const loop = { store: this.#store, mayHaveWork: () => loader.needsPoll(), wake: () => this.wake() }
     while (!stopping.aborted) {
       let waitMs = this.#options.pollIntervalMs
@@ -353,7 +353,7 @@ export class SagaRunner extends BackgroundPart implements LocalRunner {
   }
 
   /** A runner that cannot claim must not look healthy, even if nothing has failed yet. */
-  async #pollOnce(loader: SagaLoader, polling: Activity): Promise<number> {
+  async #pollOnce(loader: WorkLoader, polling: Activity): Promise<number> {
     const report = (problem: string) => void polling.failed(new Error(problem))
     const slow = after(this.#store.clock, SLOW_POLL_MS, () =>
       report(`the store has not answered for ${SLOW_POLL_MS} ms`),
@@ -364,21 +364,21 @@ export class SagaRunner extends BackgroundPart implements LocalRunner {
     return moreInMs
   }
 
-  /** Runs a claimed saga. Returns undefined if its lease has expired or the saga is already in memory. */
-  #start(claimed: ClaimedSaga, guard: Guard): SagaRun | undefined {
+  /** Runs a claimed item. Returns undefined if its lease has expired or the item is already in memory. */
+  #start(claimed: ClaimedItem, guard: Guard): WorkRun | undefined {
     const run = this.#open(claimed, guard)
     if (run !== undefined) this.#execute(run)
     return run
   }
 
-  #open(claimed: ClaimedSaga, guard: Guard): SagaRun | undefined {
+  #open(claimed: ClaimedItem, guard: Guard): WorkRun | undefined {
     const { row } = claimed
-    // A claim can overtake the reply to the write that has parked the saga.
+    // A claim can overtake the reply to the write that has parked the item.
     const former = this.#runs.get(row.id)
     if (former?.over) this.#runs.remove(former, undefined)
     if (this.#working?.lease.holds(guard) !== true || !this.#known.has(row.name) || this.#runs.has(row.id))
       return undefined
-    const run: SagaRun = new SagaRun(
+    const run: WorkRun = new WorkRun(
       row,
       this.#environment(row, guard, (ended) => this.#over(run, ended)),
       claimed,
@@ -388,14 +388,14 @@ export class SagaRunner extends BackgroundPart implements LocalRunner {
     return run
   }
 
-  #execute(run: SagaRun): void {
+  #execute(run: WorkRun): void {
     const { code } = run.env.definition
     if (typeof code !== 'function' && isFreshJob(run) && readRefusedStart(run.row.input) === undefined)
       void asBackgroundWork(() => runFirstAttempt(run, code, () => this.#executeCode(run)))
     else this.#executeCode(run)
   }
 
-  #executeCode(run: SagaRun): void {
+  #executeCode(run: WorkRun): void {
     const { name, input, startedAtMs } = run.row
     const root = new BranchPosition(run, {
       path: '',
@@ -403,16 +403,16 @@ export class SagaRunner extends BackgroundPart implements LocalRunner {
       forward: false,
       lastMs: startedAtMs,
     })
-    const saga = this.#known.get(name) as AnySaga
+    const definition = this.#known.get(name) as ResolvedDefinition
     const refused = readRefusedStart(input)
-    const refuse = refused && (() => runRefusedStart(run, saga, refused))
+    const refuse = refused && (() => runRefusedStart(run, definition, refused))
     const execute = () => asOwnWork(() => executeCode(root, refuse))
     // `executeCode` never rejects, so an error means that the context could not be restored.
     run.inContext(execute).catch((error: unknown) => run.stuck(error, undefined))
   }
 
   #environment(
-    { id, name, priority }: SagaRow,
+    { id, name, priority }: WorkRow,
     guard: Guard,
     onOver: RunEnvironment['onOver'],
   ): RunEnvironment {
@@ -427,12 +427,12 @@ export class SagaRunner extends BackgroundPart implements LocalRunner {
       parkDelayMs,
       abandonTimeoutMs,
       alwaysReplay,
-      definition: this.#known.get(name) as AnySaga,
+      definition: this.#known.get(name) as ResolvedDefinition,
       dry: false,
       nowMs: () => this.#nowMs(),
       raiseEpoch: async (above) => {
         await this.#store.execute(
-          sql`update ${this.#store.table('saga')} set epoch = ${above}
+          sql`update ${this.#store.table('work')} set epoch = ${above}
             where id = ${id} and holder = ${guard.owner} and epoch = ${guard.epoch} and epoch < ${above}`,
         )
       },
@@ -448,7 +448,7 @@ export class SagaRunner extends BackgroundPart implements LocalRunner {
     }
   }
 
-  #over(run: SagaRun, ended: SagaEnd | undefined): void {
+  #over(run: WorkRun, ended: WorkEnd | undefined): void {
     if (!this.#runs.remove(run, ended)) return
     const { id, name, crashes } = run.row
     const { isLimited, options } = run.env.definition
@@ -457,13 +457,13 @@ export class SagaRunner extends BackgroundPart implements LocalRunner {
     else if (run.parkedUntilMs <= this.#nowMs()) wakeRunner(this.#store, name)
     if (!run.idle) this.#slotFreed(name)
     else this.#working?.loader.planner.slotFreed(name) // its place under the limits is free only now
-    // Poll now, because this saga might be due again, or other sagas might be waiting for its place.
+    // Poll now, because this item might be due again, or other items might be waiting for its place.
     if (ended === undefined) this.wake()
     else if (isLimited || crashes > 0 || options.debounce) this.#claimSoon()
   }
 
-  /** The sweep releases the saga's row, which has counted towards the limits of all runners until then. */
-  async #outlast(run: SagaRun): Promise<void> {
+  /** The sweep releases the item's row, which has counted towards the limits of all runners until then. */
+  async #outlast(run: WorkRun): Promise<void> {
     await this.#runs.keepSlot(run, untilEnded(run.outlasting, this.#store.clock))
     this.#working?.loader.sweepSoon()
     this.#slotFreed(run.row.name)
@@ -475,7 +475,7 @@ export class SagaRunner extends BackgroundPart implements LocalRunner {
     if (hasRested || this.#runs.isBehind) this.#claimSoon()
   }
 
-  /** The sagas of one commit end in the same turn of the event loop, and one claim replaces them all. */
+  /** The items of one commit end in the same turn of the event loop, and one claim replaces them all. */
   #claimSoon(): void {
     this.#refill ??= setImmediate(() => {
       this.#refill = undefined
@@ -485,14 +485,14 @@ export class SagaRunner extends BackgroundPart implements LocalRunner {
 
   // --- shutdown --------------------------------------------------------------------------------------------
 
-  /** Parks each saga before its next step. The lease is released once they have left memory. */
+  /** Parks each item before its next step. The lease is released once they have left memory. */
   #leave(removeRunner: () => void): void {
     removeRunner()
     for (const run of this.#runs.all()) run.yield()
     this.#wakeup.notify()
   }
 
-  /** Aborts the steps that outlast a stop, and releases their sagas while the lease is still held. */
+  /** Aborts the steps that outlast a stop, and releases their items while the lease is still held. */
   async #interrupt({ aborting, log }: Life, { holder }: RunnerLease): Promise<void> {
     const steps = new Map(
       this.#runs.all().map(({ id, attempts }) => [id, [...attempts.values()].at(-1)?.call.step ?? null]),
@@ -506,7 +506,7 @@ export class SagaRunner extends BackgroundPart implements LocalRunner {
       }
       await orAbort(this.#park(), signal)
     } catch (error) {
-      log.warn('could not release interrupted sagas and jobs; the next runner will assume a crash', { error })
+      log.warn('could not release interrupted work; the next runner will assume a crash', { error })
     }
   }
 
@@ -515,9 +515,9 @@ export class SagaRunner extends BackgroundPart implements LocalRunner {
   }
 }
 
-function rowOf(saga: NewSaga): SagaRow {
-  const startedAtMs = saga.startedAtMs as number
-  const { id, incarnation, name, epoch, priority, timeoutMs, delayMs, parentId, input } = saga
+function rowOf(item: NewItem): WorkRow {
+  const startedAtMs = item.startedAtMs as number
+  const { id, incarnation, name, epoch, priority, timeoutMs, delayMs, parentId, input } = item
   const deadlineAtMs = timeoutMs === null ? null : startedAtMs + delayMs + timeoutMs
   const fixed = {
     hasBegun: false,
@@ -533,9 +533,9 @@ function rowOf(saga: NewSaga): SagaRow {
     priority,
     parentId,
     input,
-    isJob: saga.kind === 'job',
-    retryId: saga.retryId,
-    context: saga.context,
+    isJob: item.kind === 'job',
+    retryId: item.retryId,
+    context: item.context,
     startedAtMs,
     deadlineAtMs,
     ...fixed,

@@ -1,13 +1,13 @@
 /**
- * Limits how many sagas a runner begins at once, so that a backlog cannot block its event loop for long.
+ * Limits how many items a runner begins at once, so that a backlog cannot block its event loop for long.
  *
  * Work that has begun together also computes together. A hundred jobs that each compute for 150 ms fill one turn of the
  * event loop for 15 s. No lease is renewed in that time, so other workers run the jobs again. Limits per kind do not
  * prevent that, because a worker can have many kinds, and the application can raise each limit.
  *
- * So only a *window* of sagas may begin in each period, and one more for each that has finished. The window grows while it
+ * So only a *window* of items may begin in each period, and one more for each that has finished. The window grows while it
  * is used up and the period's timer is on time. It falls back if the timer is late, or if the runner has begun nothing.
- * Work that waits, and work that is cheap, therefore reaches any limit within a second or two. A saga that waits for the
+ * Work that waits, and work that is cheap, therefore reaches any limit within a second or two. An item that waits for the
  * journal has its work still ahead, so it counts in the next period too.
  *
  * @see Jacobson, "Congestion avoidance and control" (1988)
@@ -22,7 +22,7 @@ const LATE_MS = 250
 interface Runner {
   /** Called at the end of a period in which the window was used up. */
   onRoom(): void
-  /** Counts the sagas that wait for a commit. */
+  /** Counts the items that wait for a commit. */
   countWriting(): number
 }
 
@@ -30,7 +30,7 @@ export class SlowStart {
   readonly #clock: Clock
   readonly #runner: Runner
   #window = FIRST_WINDOW
-  /** The sagas that have begun in this period, less those that have finished. */
+  /** The items that have begun in this period, less those that have finished. */
   #recent = 0
   #wasFull = false
   #wasUsed = false
@@ -42,7 +42,7 @@ export class SlowStart {
     this.#runner = runner
   }
 
-  /** The number of sagas that may begin now. */
+  /** The number of items that may begin now. */
   get room(): number {
     return Math.max(0, (this.#isLate ? FIRST_WINDOW : this.#window) - this.#recent)
   }
@@ -74,7 +74,7 @@ export class SlowStart {
     const writing = Math.min(this.#recent, this.#runner.countWriting())
     if (isLate || !this.#wasUsed) this.#window = FIRST_WINDOW
     else if (this.#recent >= this.#window && writing < this.#window / 2) this.#window *= 2
-    // After a late period, the sagas that have not finished may still have their computation ahead.
+    // After a late period, the items that have not finished may still have their computation ahead.
     this.#recent = Math.max(writing, isLate ? Math.floor(this.#recent / 2) : 0)
     this.#endsAtMs = undefined
     if (this.#wasUsed || this.#recent > 0) this.#beginPeriod()

@@ -1,22 +1,22 @@
 import type { SlotShares } from '../claim/slot-shares.ts'
-import type { SagaRun } from '../replay/work-run.ts'
-import type { SagaEnd } from '../rows/rows.ts'
+import type { WorkRun } from '../replay/work-run.ts'
+import type { WorkEnd } from '../rows/rows.ts'
 import type { SlowStart } from './slow-start.ts'
 
-/** The sagas that one runner has in memory. Only active sagas count towards its concurrency limit. */
-export class SagasInMemory {
-  readonly #held = new Map<string, SagaRun>()
-  /** The sagas that have left memory, but keep their slots for an attempt that still runs. */
-  readonly #outlasted = new Set<SagaRun>()
-  /** The ids of the sagas that have given up their slots, although their ends have not committed. */
+/** The items that one runner has in memory. Only active items count towards its concurrency limit. */
+export class WorkInMemory {
+  readonly #held = new Map<string, WorkRun>()
+  /** The items that have left memory, but keep their slots for an attempt that still runs. */
+  readonly #outlasted = new Set<WorkRun>()
+  /** The ids of the items that have given up their slots, although their ends have not committed. */
   readonly #ending = new Set<string>()
   readonly shares: SlotShares
   readonly slowStart: SlowStart
   #onRemoved: (() => void)[] = []
-  /** True if the store may contain due sagas that the runner has not claimed. */
+  /** True if the store may contain due items that the runner has not claimed. */
   isBehind = false
   readonly counts = { completed: 0, failed: 0, cancelled: 0, stuck: 0 }
-  /** For the history: the completed sagas, the retries and the sagas that gave up, by name. */
+  /** For the history: the completed items, the retries and the items that gave up, by name. */
   readonly countsByKind = new Map<string, { handled: number; retried: number; failed: number }>()
 
   constructor(shares: SlotShares, slowStart: SlowStart) {
@@ -46,13 +46,13 @@ export class SagasInMemory {
     return this.#held.has(id)
   }
 
-  /** True if the saga's row must stay marked as held. */
+  /** True if the item's row must stay marked as held. */
   keeps(id: string): boolean {
     return this.has(id) || [...this.#outlasted].some((run) => run.id === id)
   }
 
-  /** Keeps a slot for a removed saga until `ended` resolves. */
-  async keepSlot(run: SagaRun, ended: Promise<void>): Promise<void> {
+  /** Keeps a slot for a removed item until `ended` resolves. */
+  async keepSlot(run: WorkRun, ended: Promise<void>): Promise<void> {
     this.#outlasted.add(run)
     this.shares.change(run.row.name, 1)
     await ended
@@ -60,26 +60,26 @@ export class SagasInMemory {
     this.shares.change(run.row.name, -1)
   }
 
-  get(id: string): SagaRun | undefined {
+  get(id: string): WorkRun | undefined {
     return this.#held.get(id)
   }
 
-  all(): SagaRun[] {
+  all(): WorkRun[] {
     return [...this.#held.values()]
   }
 
-  of(name: string): SagaRun[] {
+  of(name: string): WorkRun[] {
     return this.all().filter((run) => run.row.name === name)
   }
 
-  add(run: SagaRun): void {
+  add(run: WorkRun): void {
     this.#held.set(run.id, run)
     this.slowStart.begun()
     this.shares.change(run.row.name, 1)
   }
 
   /**
-   * Returns true if a saga may end without its slot. A crash repeats such jobs, so their number is limited. Otherwise a runner
+   * Returns true if an item may end without its slot. A crash repeats such jobs, so their number is limited. Otherwise a runner
    * that can claim, but cannot record ends, would run a whole backlog.
    */
   admitEnd(id: string): boolean {
@@ -94,10 +94,10 @@ export class SagasInMemory {
   }
 
   /**
-   * Removes a saga from memory. Returns false if it was already removed. `ended` is undefined if the saga was
+   * Removes an item from memory. Returns false if it was already removed. `ended` is undefined if the item was
    * parked or dropped, for example because the runner lost its lease.
    */
-  remove(run: SagaRun, ended: SagaEnd | undefined): boolean {
+  remove(run: WorkRun, ended: WorkEnd | undefined): boolean {
     if (this.#held.get(run.id) !== run) return false
     this.#held.delete(run.id)
     this.#ending.delete(run.id)
@@ -111,7 +111,7 @@ export class SagasInMemory {
   }
 
   /** Resolves when these runs have left memory. */
-  async left(runs: readonly SagaRun[]): Promise<void> {
+  async left(runs: readonly WorkRun[]): Promise<void> {
     for (const run of runs)
       while (this.#held.get(run.id) === run)
         await new Promise<void>((resolve) => this.#onRemoved.push(resolve))

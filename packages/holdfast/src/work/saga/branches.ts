@@ -18,7 +18,7 @@ import {
 import { callsUnder } from '../replay/compensate.ts'
 import { compensateFirst, settledAs } from '../replay/perform.ts'
 import { REPLAYED } from '../replay/timeline.ts'
-import type { SagaRun } from '../replay/work-run.ts'
+import type { WorkRun } from '../replay/work-run.ts'
 import { STAGE } from '../rows/rows.ts'
 import { hashValue } from '../rows/value.ts'
 
@@ -148,7 +148,7 @@ async function checkReplayed({ run, path, signal }: BranchPosition, running: Pro
 }
 
 /** Waits for the attempts of closed branches. Their code is not awaited, because it can no longer act. */
-async function awaitCallsUnder(run: SagaRun, paths: readonly string[]): Promise<void> {
+async function awaitCallsUnder(run: WorkRun, paths: readonly string[]): Promise<void> {
   for (const [position, ended] of run.openCalls)
     if (paths.some((path) => position.startsWith(path))) await run.pause(ended)
 }

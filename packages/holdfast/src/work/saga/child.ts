@@ -5,7 +5,7 @@ import { checkArguments } from '../../core/validation/arguments.ts'
 import { resolveOptions } from '../../core/validation/option-schemas.ts'
 import { WORK } from '../../core/validation/private-keys.ts'
 import type { Transaction } from '../../store/store.ts'
-import type { AnySaga, ChildOptions, ChildSaga } from '../definition/definition.ts'
+import type { ChildOptions, ChildSaga, ResolvedDefinition } from '../definition/definition.ts'
 import { never } from '../replay/active-calls.ts'
 import type { BranchPosition, PositionedCall } from '../replay/branch-position.ts'
 import {
@@ -19,12 +19,12 @@ import {
 } from '../replay/perform.ts'
 import { NEVER_STARTED } from '../replay/restart/journal-tree.ts'
 import { removeFormerChild } from '../replay/restart/restart.ts'
-import type { SagaRun } from '../replay/work-run.ts'
+import type { WorkRun } from '../replay/work-run.ts'
 import { decodeOutput } from '../rows/job-result.ts'
-import { type CallRow, childOf, type NewSaga, type SagaEnd, STAGE } from '../rows/rows.ts'
+import { type CallRow, childOf, type NewItem, STAGE, type WorkEnd } from '../rows/rows.ts'
 import { endOfChild, insertSignal } from '../rows/signals.ts'
-import { insertSagas } from '../rows/start-statements.ts'
-import { encodeSagaValue, hashValue } from '../rows/value.ts'
+import { insertWork } from '../rows/start-statements.ts'
+import { encodeWorkValue, hashValue } from '../rows/value.ts'
 import { wakeRunners } from '../start/local-runners.ts'
 import { prepareStart } from '../start/start.ts'
 import { type Child, reverseChild } from './reverse-child.ts'
@@ -42,14 +42,14 @@ export function callChild(
 ): Promise<unknown> {
   return branch.begin('child', name, async (call) => {
     const { run } = branch
-    const { saga, owner } = definition?.[WORK] ?? {}
+    const { definition: resolved, owner } = definition?.[WORK] ?? {}
     checkNames(`child "${name}"`, options, ['compensate', 'compensateRetry', 'compensateLater'])
     const { compensate = !branch.forward, ...given } = options
     const { compensateRetry, compensateLater } = resolveOptions(`child "${name}"`, Compensation, given)
     checkArguments(
       `child "${name}"`,
-      saga !== undefined || 'the child must be a result of hf.saga',
-      (saga?.options.debounce ?? saga?.options.uniqueKey) === undefined ||
+      resolved !== undefined || 'the child must be a result of hf.saga',
+      (resolved?.options.debounce ?? resolved?.options.uniqueKey) === undefined ||
         'the child must not have debounce or uniqueKey',
       owner === undefined ||
         owner.store === run.env.store ||
@@ -58,9 +58,9 @@ export function callChild(
       ['boolean', 'function'].includes(typeof compensate) || 'compensate must be a function or a boolean',
     )
     let { row } = call
-    const child = { ...childOf(run.row, call.step), isJob: saga?.kind === 'job' }
+    const child = { ...childOf(run.row, call.step), isJob: resolved?.kind === 'job' }
     const reopens = compensate === true && !child.isJob // a job has no compensations of its own
-    const text = encodeSagaValue(`input of saga "${child.id}"`, input)
+    const text = encodeWorkValue(`input of saga "${child.id}"`, input)
     if (!branch.isSameInput(call, hashValue(text))) return never()
     const instead = typeof compensate === 'function' ? wrapCompensation(compensate, input) : undefined
     run.reversals.set(call.position, {
@@ -74,7 +74,7 @@ export function callChild(
       prepare: (row) => reverseChild(run, child, row, { reopens }),
     })
     row ??= await beginChild(branch, call, {
-      saga: saga as AnySaga,
+      definition: resolved as ResolvedDefinition,
       id: child.id,
       input,
       inputHash: hashValue(text),
@@ -90,12 +90,17 @@ export function callChild(
 async function beginChild(
   branch: BranchPosition,
   call: PositionedCall,
-  { saga, id, input, inputHash }: { saga: AnySaga; id: string; input: unknown; inputHash: string | null },
+  {
+    definition,
+    id,
+    input,
+    inputHash,
+  }: { definition: ResolvedDefinition; id: string; input: unknown; inputHash: string | null },
 ): Promise<CallRow> {
   const { run } = branch
-  let start: NewSaga | { readonly error: unknown }
+  let start: NewItem | { readonly error: unknown }
   try {
-    start = await prepareStart(run.env.store, saga, input, { id, parent: run.row })
+    start = await prepareStart(run.env.store, definition, input, { id, parent: run.row })
   } catch (error) {
     start = { error }
   }
@@ -115,16 +120,17 @@ async function beginChild(
 }
 
 /** If the id is taken, the parent receives that as the failure of its child. */
-async function startChild(tx: Transaction, { row }: SagaRun, child: NewSaga): Promise<void> {
+async function startChild(tx: Transaction, { row }: WorkRun, child: NewItem): Promise<void> {
   const epoch = child.retryId === null ? 0n : await removeFormerChild(tx, child)
-  if ((await insertSagas(tx, [{ ...child, epoch }])).size > 0) return
-  const error = new HoldfastError('SAGA_ID_TAKEN', {
-    sagaId: child.id,
+  if ((await insertWork(tx, [{ ...child, epoch }])).size > 0) return
+  const error = new HoldfastError('WORK_ID_TAKEN', {
+    id: child.id,
+    type: 'saga',
     reason: 'another saga already uses the id of this child saga',
   })
-  const end: SagaEnd = { state: 'failed', output: NEVER_STARTED, reason: errorJson(error) }
+  const end: WorkEnd = { state: 'failed', output: NEVER_STARTED, reason: errorJson(error) }
   const name = endOfChild(child.incarnation)
-  await insertSignal(tx, { sagaId: row.id, name, id: end.state, payload: JSON.stringify(end) })
+  await insertSignal(tx, { workId: row.id, name, id: end.state, payload: JSON.stringify(end) })
 }
 
 async function awaitEnd(
@@ -142,7 +148,7 @@ async function awaitEnd(
     run.put(settledAs(branch, row, 'failed', error))
     throw error
   })
-  const end = JSON.parse(signal?.payload as string) as SagaEnd
+  const end = JSON.parse(signal?.payload as string) as WorkEnd
   if (end.state === 'completed') return run.put({ ...settledAs(branch, row, 'done'), result: end.output })
   // A saga has compensated its own effects, but a job keeps them.
   const mayHaveEffect = child.isJob && end.output !== NEVER_STARTED

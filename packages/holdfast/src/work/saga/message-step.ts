@@ -11,9 +11,9 @@ import type { OutboundMessage } from '../../messaging/outbox/message.ts'
 import type { Transaction } from '../../store/store.ts'
 import type { AttemptPhase } from '../attempts/single-attempt.ts'
 import type { PositionedCall } from '../replay/branch-position.ts'
-import type { SagaRun } from '../replay/work-run.ts'
+import type { WorkRun } from '../replay/work-run.ts'
 import { insertReply } from '../rows/signals.ts'
-import { encodeSagaResult } from '../rows/value.ts'
+import { encodeWorkResult } from '../rows/value.ts'
 
 /** The headers of a saga's message, and of the reply to it. */
 export const MESSAGE_HEADERS = {
@@ -32,7 +32,7 @@ export interface MessageExtras {
 }
 
 export function stepMessage(
-  run: SagaRun,
+  run: WorkRun,
   { step, row }: PositionedCall,
   phase: AttemptPhase,
   message: OutboundMessage,
@@ -111,7 +111,7 @@ export async function deliverReply(
   return insertReply(tx, saga, step, {
     id: message.id,
     sentAtMs: message.publishedAtMs,
-    payload: encodeSagaResult(
+    payload: encodeWorkResult(
       'a reply',
       message.headers[TAGGED.header] === TAGGED.value ? reviveResult(data) : data,
     ),

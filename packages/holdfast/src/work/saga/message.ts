@@ -7,10 +7,10 @@ import type { CommandTopic, MessageOptions, Schemas } from '../definition/defini
 import { never } from '../replay/active-calls.ts'
 import type { BranchPosition, PositionedCall } from '../replay/branch-position.ts'
 import { CALL_DEFAULTS, checkNames, compensateFirst, mayBegin, settledAs } from '../replay/perform.ts'
-import type { SagaRun } from '../replay/work-run.ts'
+import type { WorkRun } from '../replay/work-run.ts'
 import { type CallRow, STAGE } from '../rows/rows.ts'
 import { replyName } from '../rows/signals.ts'
-import { encodeSagaResult, hashValue } from '../rows/value.ts'
+import { encodeWorkResult, hashValue } from '../rows/value.ts'
 import { type MessageExtras, stepMessage } from './message-step.ts'
 import { endOfWait, nextSignal, ReplyWait, received, waitTimeoutError } from './wait.ts'
 
@@ -63,7 +63,7 @@ async function publishAndWait(
 ): Promise<unknown> {
   const { run } = branch
   const { command, reply } = message
-  const inputHash = hashValue(encodeSagaResult(`data of step "${name}"`, command.data))
+  const inputHash = hashValue(encodeWorkResult(`data of step "${name}"`, command.data))
   if (!branch.isSameInput(call, inputHash)) return never()
   registerCompensation(branch, call, message)
   let { row } = call
@@ -157,7 +157,7 @@ interface Prepared {
 
 /** Also validates the compensation, so that a command is never sent if it cannot be reversed. */
 async function checkBoth(
-  run: SagaRun,
+  run: WorkRun,
   call: PositionedCall,
   { command, reversal, reply }: MessageCall,
 ): Promise<Prepared | { readonly error: unknown }> {
@@ -172,7 +172,7 @@ async function checkBoth(
 
 /** Validates a command, and returns the statement that publishes it. */
 async function prepare(
-  run: SagaRun,
+  run: WorkRun,
   call: PositionedCall,
   phase: 'do' | 'compensate',
   { topic, type, data }: Command,

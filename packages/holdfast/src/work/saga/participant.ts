@@ -6,7 +6,7 @@ import type { AttemptContext } from '../attempts/single-attempt.ts'
 import type { HttpCall, ThriftCall } from '../definition/definition.ts'
 import type { BranchPosition } from '../replay/branch-position.ts'
 import { commonSpec, perform } from '../replay/perform.ts'
-import { encodeSagaResult } from '../rows/value.ts'
+import { encodeWorkResult } from '../rows/value.ts'
 
 type Phase = Pick<StepCall, 'phase' | 'applied'>
 
@@ -33,7 +33,7 @@ function callParticipant<Options extends HttpCall<unknown> | ThriftCall<unknown>
   send: (options: Options, phase: Phase, context: AttemptContext) => Promise<unknown>,
 ): Promise<unknown> {
   return branch.begin(kind, name, async (call) => {
-    const input = encodeSagaResult(`input of step "${name}"`, options.input)
+    const input = encodeWorkResult(`input of step "${name}"`, options.input)
     const common = commonSpec(call.kind, name, options, input, NAMES[kind], 'boolean')
     if ('tls' in options) resolveOptions(`step "${name}"`, TlsOption, { tls: options.tls })
     return perform(branch, call, {

@@ -5,12 +5,12 @@ import type { Store, Transaction } from '../../store/store.ts'
 import type { CompensationCause } from '../replay/cancellation.ts'
 import { neverAborted } from '../replay/compensate.ts'
 import { retryStatement } from '../replay/retry-statement.ts'
-import type { SagaRun } from '../replay/work-run.ts'
+import type { WorkRun } from '../replay/work-run.ts'
 import { insertDecision } from '../rows/call-statements.ts'
 import { decodeOutputIfKept } from '../rows/job-result.ts'
 import { type CallRow, JOB_CALL } from '../rows/rows.ts'
 import { cancelChild } from '../rows/signals.ts'
-import { isForward, type SagaState } from '../rows/states.ts'
+import { isForward, type WorkState } from '../rows/states.ts'
 import { setWoken } from '../rows/wake-runners.ts'
 import { wakeRunners } from '../start/local-runners.ts'
 
@@ -27,7 +27,7 @@ export interface Child {
  * @throws if the child is stuck or cannot be compensated. The parent then becomes stuck.
  */
 export async function reverseChild(
-  run: SagaRun,
+  run: WorkRun,
   child: Child,
   row: CallRow,
   { reopens }: { readonly reopens: boolean },
@@ -71,13 +71,13 @@ function remainsOf({ isJob }: Child, found?: { readonly effects: unknown }): fal
 
 async function readChild(store: Store, { id, incarnation }: Child) {
   const [found] = await store.read<
-    { state: SagaState; output: string | null } & Record<'pivots' | 'effects', unknown>
+    { state: WorkState; output: string | null } & Record<'pivots' | 'effects', unknown>
   >(
-    sql`select state, output, (select count(*) from ${store.table('saga_call')} as c where c.incarnation = s.incarnation
+    sql`select state, output, (select count(*) from ${store.table('work_call')} as c where c.incarnation = s.incarnation
         and kind in ('pivot', 'confirm') and outcome = 'done') as pivots,
-        (select count(*) from ${store.table('saga_call')} as c where c.incarnation = s.incarnation
+        (select count(*) from ${store.table('work_call')} as c where c.incarnation = s.incarnation
           and position = ${JOB_CALL.position} and outcome <> 'refused') as effects
-      from ${store.table('saga')} as s where id = ${id} and incarnation = ${incarnation}`,
+      from ${store.table('work')} as s where id = ${id} and incarnation = ${incarnation}`,
   )
   return found
 }
@@ -85,7 +85,7 @@ async function readChild(store: Store, { id, incarnation }: Child) {
 async function reopen(tx: Transaction, { id, incarnation }: Child): Promise<void> {
   const error = { name: 'Parent', message: 'its parent has compensated it' }
   const changed = await tx.execute(
-    sql`update ${tx.store.table('saga')} set phase = 'compensating', ended_at_ms = null, output = null, ${setWoken(tx.store)}, cancel = 1,
+    sql`update ${tx.store.table('work')} set phase = 'compensating', ended_at_ms = null, output = null, ${setWoken(tx.store)}, cancel = 1,
       reason = ${JSON.stringify(error)} where id = ${id} and incarnation = ${incarnation} and phase = 'completed'`,
   )
   const cause: CompensationCause = { kind: 'cancelled', error: { ...error, headline: error.message } }

@@ -4,7 +4,7 @@ import type { AttemptContext } from '../attempts/single-attempt.ts'
 import type { StepOptions } from '../definition/definition.ts'
 import type { BranchPosition } from '../replay/branch-position.ts'
 import { commonSpec, perform, wrapCompensation } from '../replay/perform.ts'
-import { encodeSagaResult } from '../rows/value.ts'
+import { encodeWorkResult } from '../rows/value.ts'
 
 type StepFunction = (context: AttemptContext & { input: unknown }) => unknown
 
@@ -31,7 +31,7 @@ export function callPlainStep(
         call.kind,
         name,
         options,
-        declared ? encodeSagaResult(`input of step "${name}"`, input) : null,
+        declared ? encodeWorkResult(`input of step "${name}"`, input) : null,
         ['compensate'],
       ),
       lacksBarrier: true,

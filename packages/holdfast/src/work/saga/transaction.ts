@@ -16,9 +16,9 @@ import { commitWithRow, readCall } from '../replay/commit-with-row.ts'
 import { finishedAs } from '../replay/compensate.ts'
 import { commonSpec, perform, RecordedByAttempt, settledAs } from '../replay/perform.ts'
 import { retryStatement } from '../replay/retry-statement.ts'
-import type { SagaRun } from '../replay/work-run.ts'
+import type { WorkRun } from '../replay/work-run.ts'
 import { type CallRow, STAGE } from '../rows/rows.ts'
-import { encodeSagaResult } from '../rows/value.ts'
+import { encodeWorkResult } from '../rows/value.ts'
 
 type TransactionFunction = (tx: BegunTransaction, context: AttemptContext) => Promise<unknown>
 
@@ -77,7 +77,7 @@ export function callTransaction(
       attempt: (context, row, supervisor) =>
         withRow(run, context, supervisor, work, (value) => ({
           ...settledAs(branch, run.calls.get(row.position) ?? row, 'done'),
-          result: encodeSagaResult(`result of step "${row.step}"`, value),
+          result: encodeWorkResult(`result of step "${row.step}"`, value),
           deliveryOrder: isAlone(run) ? run.timeline.nextOrder() : 0,
         })),
       close: (refused) => close(run, refused),
@@ -94,7 +94,7 @@ export function callTransaction(
 }
 
 /** True if no other outcome can be delivered before this call's, so that its row can include its number. */
-function isAlone(run: SagaRun): boolean {
+function isAlone(run: WorkRun): boolean {
   return run.openCalls.size === 1 && run.timeline.isEmpty && run.writer.isDurable
 }
 
@@ -125,7 +125,7 @@ async function throughBarrier(
 
 /** Runs `work` and writes the call's journal row in one transaction. */
 async function withRow(
-  run: SagaRun,
+  run: WorkRun,
   context: AttemptContext,
   supervisor: Supervisor,
   work: TransactionFunction,
@@ -145,7 +145,7 @@ async function withRow(
  * Records the call as refused, which prevents any attempt in flight from committing. If an attempt has
  * already committed, returns that attempt's row instead.
  */
-function close(run: SagaRun, refused: CallRow): Promise<CallRow> {
+function close(run: WorkRun, refused: CallRow): Promise<CallRow> {
   return retryStatement(run, 'find out how a transaction ended', async () => {
     const author = { ...run.writer.author, premises: run.writer.premises }
     const outcome = await run.env.store

@@ -8,7 +8,7 @@ import type { ReceiveOptions } from '../definition/definition.ts'
 import { type BranchPosition, isDelivered, type PositionedCall } from '../replay/branch-position.ts'
 import { mayBegin, settledAs } from '../replay/perform.ts'
 import { REPLAYED } from '../replay/timeline.ts'
-import type { SagaRun } from '../replay/work-run.ts'
+import type { WorkRun } from '../replay/work-run.ts'
 import { type CallRow, STAGE, WAIT_MAX_MS } from '../rows/rows.ts'
 import { noteRefusal, type Signal } from '../rows/signals.ts'
 import type { Wait } from '../rows/states.ts'
@@ -59,7 +59,7 @@ export function callSleep(branch: BranchPosition, name: string, length: number |
  * Holds a sleep or a receive while its saga, which has returned, waits for its open steps. The abort comes after them, because no
  * call runs after an abort.
  */
-async function untilAborted(run: SagaRun, signal: AbortSignal): Promise<never> {
+async function untilAborted(run: WorkRun, signal: AbortSignal): Promise<never> {
   for (;;) await run.wait(undefined, undefined, signal)
 }
 

@@ -13,7 +13,7 @@ import { Wakeup } from '../../core/time/wakeup.ts'
 import { checkArguments } from '../../core/validation/arguments.ts'
 import type { Life } from '../../primitives/worker/background.ts'
 import type { Store, Transaction } from '../../store/store.ts'
-import type { AnySaga } from '../definition/definition.ts'
+import type { ResolvedDefinition } from '../definition/definition.ts'
 import {
   liveRunners,
   lockSchedule,
@@ -24,17 +24,17 @@ import {
   writeSchedule,
 } from './schedule-rows.ts'
 
-/** A saga that starts on a schedule. Each scheduled time is called a tick. */
+/** Work that starts on a schedule. Each scheduled time is called a tick. */
 export interface DeclaredSchedule {
-  /** The schedule's name, which must be unique in the database. It is the prefix of the sagas' ids. */
+  /** The schedule's name, which must be unique in the database. It is the prefix of the ids of its runs. */
   readonly name: string
   /** A cron expression with five or six fields, or a shortcut such as `@daily`. */
   readonly cron: string
   /** An IANA time zone, such as `Europe/Berlin`. Default: UTC. */
   readonly timezone?: string | undefined
-  /** The saga receives the tick as its input. */
-  readonly saga: AnySaga
-  /** True if the saga only runs the schedule's function, as the transaction `run`. */
+  /** Each run receives the tick as its input. */
+  readonly definition: ResolvedDefinition
+  /** True if the definition only runs the schedule's function, as the transaction `run`. */
   readonly isFunction?: boolean
 }
 
@@ -144,7 +144,7 @@ class OwnSchedule {
     let row = await lockSchedule(tx, this.name, me)
     checkArguments(
       `schedule "${this.name}"`,
-      row.isDeclared || `a schedule of "${row.saga}" already has this name`,
+      row.isDeclared || `a schedule of "${row.workName}" already has this name`,
     )
     if (!this.#isListed(row)) {
       const live = await liveRunners(this.#store, row.runners, tx)
@@ -169,10 +169,10 @@ class OwnSchedule {
   }
 }
 
-/** Returns the versions of those of `schedules` that start this kind of saga. */
-export function versionsFor(saga: AnySaga, schedules: readonly DeclaredSchedule[]) {
+/** Returns the versions of those of `schedules` that start this kind of work. */
+export function versionsFor(definition: ResolvedDefinition, schedules: readonly DeclaredSchedule[]) {
   return schedules.flatMap((one) =>
-    one.saga.name === saga.name ? { name: one.name, ...versionOf(one) } : [],
+    one.definition.name === definition.name ? { name: one.name, ...versionOf(one) } : [],
   )
 }
 
@@ -180,8 +180,8 @@ export function isStoredAs(schedule: DeclaredSchedule, row: ScheduleRow): boolea
   return row.name === schedule.name && isSameVersion(versionOf(schedule), row) && row.lastTickMs <= row.nowMs
 }
 
-function versionOf({ cron, timezone = 'UTC', saga }: DeclaredSchedule): ScheduleVersion {
-  return { cron, timezone, saga: saga.name }
+function versionOf({ cron, timezone = 'UTC', definition }: DeclaredSchedule): ScheduleVersion {
+  return { cron, timezone, workName: definition.name }
 }
 
 function hasSameTicks(a: ScheduleVersion, b: ScheduleVersion): boolean {
@@ -189,5 +189,5 @@ function hasSameTicks(a: ScheduleVersion, b: ScheduleVersion): boolean {
 }
 
 function isSameVersion(a: ScheduleVersion, b: ScheduleVersion): boolean {
-  return hasSameTicks(a, b) && a.saga === b.saga
+  return hasSameTicks(a, b) && a.workName === b.workName
 }

@@ -12,12 +12,12 @@ import { wakeAfter } from '../../store/orm/call-in.ts'
 import { sql } from '../../store/sql/sql.ts'
 import type { Store, Transaction } from '../../store/store.ts'
 import { runSteps } from '../../store/transaction/steps.ts'
-import type { AnySaga } from '../definition/definition.ts'
+import type { ResolvedDefinition } from '../definition/definition.ts'
 import { columns } from '../rows/columns.ts'
-import { type NewSaga, TICK_PRIORITY } from '../rows/rows.ts'
+import { type NewItem, TICK_PRIORITY } from '../rows/rows.ts'
 import { insertUnlessTaken } from '../rows/start-statements.ts'
 import { wakeRunner } from '../rows/wake-runners.ts'
-import { newSaga, prepareStart } from '../start/start.ts'
+import { newItem, prepareStart } from '../start/start.ts'
 import { type DeclaredSchedule, versionsFor } from './declared-schedules.ts'
 import {
   dueSchedulesFrom,
@@ -43,21 +43,21 @@ interface Pass {
 }
 
 /** What a schedule that was set at run time passes to its runs. */
-interface StoredStart extends Record<'input' | 'context' | 'saga_key', string | null> {
+interface StoredStart extends Record<'input' | 'context' | 'work_key', string | null> {
   readonly name: string
 }
 
 interface Advance {
   readonly row: ScheduleRow
   readonly nextAtMs: number | null
-  readonly start?: NewSaga
+  readonly start?: NewItem
 }
 
-/** Starts the due runs of one kind of saga. */
-export async function startDueRuns(store: Store, saga: AnySaga, pass: Pass): Promise<void> {
+/** Starts the due runs of one kind of work. */
+export async function startDueRuns(store: Store, definition: ResolvedDefinition, pass: Pass): Promise<void> {
   const { clock, dialect } = store
   const { signal } = pass
-  const due = dueSchedulesFrom(store, saga.name, versionsFor(saga, pass.schedules))
+  const due = dueSchedulesFrom(store, definition.name, versionsFor(definition, pass.schedules))
   const searchedAtMs = clock.monotonic()
   if ((await store.read(sql`select 1 as found from ${due} limit 1`)).length === 0)
     return clock.sleep(
@@ -65,11 +65,11 @@ export async function startDueRuns(store: Store, saga: AnySaga, pass: Pass): Pro
       signal,
     )
   // Skips the rows that another runner is advancing, or that an open transaction of the application has changed.
-  const lock = sql`select name, input, context, saga_key from ${due}
+  const lock = sql`select name, input, context, work_key from ${due}
     order by next_at_ms limit ${sql.raw(String(BATCH_MAX))}${dialect.forUpdate({ skipLocked: dialect.skipLocked })}`
   for (let count = BATCH_MAX; count === BATCH_MAX; )
     count = await store.transaction(
-      async (tx) => advanceAll(tx, saga, await tx.query<StoredStart>(lock), pass),
+      async (tx) => advanceAll(tx, definition, await tx.query<StoredStart>(lock), pass),
       {
         isolation: 'read-committed',
         urgent: true,
@@ -81,7 +81,7 @@ export async function startDueRuns(store: Store, saga: AnySaga, pass: Pass): Pro
 /** Returns the number of schedules that it has advanced. */
 async function advanceAll(
   tx: Transaction,
-  saga: AnySaga,
+  definition: ResolvedDefinition,
   locked: readonly StoredStart[],
   { log }: Pass,
 ): Promise<number> {
@@ -93,7 +93,7 @@ async function advanceAll(
   const advances: Advance[] = []
   for (const row of rows.filter((one) => !one.isPaused && !hasOpenRun(one))) {
     try {
-      advances.push(await advance(store, saga, row, starts.get(row.name) as StoredStart))
+      advances.push(await advance(store, definition, row, starts.get(row.name) as StoredStart))
     } catch (error) {
       log.warn('could not start the run of a schedule; retrying', { schedule: row.name, error })
       advances.push({ row, nextAtMs: row.nowMs + REFUSED_MS })
@@ -107,18 +107,23 @@ async function advanceAll(
     ),
   )
   await writeAdvances(tx, advances)
-  wakeAfter(tx, () => wakeRunner(store, saga.name))
+  wakeAfter(tx, () => wakeRunner(store, definition.name))
   return advances.length
 }
 
-async function advance(store: Store, saga: AnySaga, due: ScheduleRow, stored: StoredStart): Promise<Advance> {
+async function advance(
+  store: Store,
+  definition: ResolvedDefinition,
+  due: ScheduleRow,
+  stored: StoredStart,
+): Promise<Advance> {
   const isRequested = due.requestedAtMs !== null
   const tick = isRequested ? new Date(due.requestedAtMs) : latestTick(due, due.lastTickMs, due.nowMs)
   if (tick === undefined) return { row: due, nextAtMs: nextAtMsOf(due) }
   const id = runIdOf(due.name, tick)
   const start = due.isDeclared
-    ? await prepareStart(store, saga, tick, { id, priority: TICK_PRIORITY })
-    : await startOf(store, saga, id, stored)
+    ? await prepareStart(store, definition, tick, { id, priority: TICK_PRIORITY })
+    : await startOf(store, definition, id, stored)
   const lastTickMs = isRequested ? due.lastTickMs : tick.getTime()
   const row: ScheduleRow = { ...due, lastTickMs, requestedAtMs: null, run: { id, state: 'queued' } }
   return { row, nextAtMs: nextAtMsOf(row), start }
@@ -127,11 +132,14 @@ async function advance(store: Store, saga: AnySaga, due: ScheduleRow, stored: St
 /** The schema has accepted the stored input. The key is computed again, because a deploy may have changed it. */
 async function startOf(
   store: Store,
-  saga: AnySaga,
+  definition: ResolvedDefinition,
   id: string,
-  { input, context, saga_key }: StoredStart,
-): Promise<NewSaga> {
-  const unchecked = { ...saga, options: { ...saga.options, schema: undefined, debounce: undefined } }
+  { input, context, work_key }: StoredStart,
+): Promise<NewItem> {
+  const unchecked = {
+    ...definition,
+    options: { ...definition.options, schema: undefined, debounce: undefined },
+  }
   try {
     return {
       ...(await prepareStart(store, unchecked, decodeResult(input), { id, hasContext: false })),
@@ -139,7 +147,7 @@ async function startOf(
     }
   } catch {
     // The run then fails where operators see it, if its code cannot use the old input either.
-    return newSaga(saga, id, input, { key: saga_key ?? undefined, context })
+    return newItem(definition, id, input, { key: work_key ?? undefined, context })
   }
 }
 
@@ -157,7 +165,7 @@ async function writeAdvances(tx: Transaction, advances: readonly Advance[]): Pro
   ])
   const names = advances.map(({ row }) => row.name)
   await tx.execute(
-    sql`update ${table('saga_schedule')} as c
+    sql`update ${table('work_schedule')} as c
       set run_id = g.run_id, last_tick_ms = g.last_tick_ms, requested_at_ms = g.requested_at_ms, next_at_ms = g.next_at_ms
       from ${dialect.rowsAs('g', ADVANCE, rows)} where c.name = g.name and ${dialect.isOneOf(sql`c.name`, 'text', names)}`,
   )

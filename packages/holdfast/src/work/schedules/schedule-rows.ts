@@ -1,5 +1,5 @@
 /**
- * The statements on `saga_schedule`, which has one row per schedule. The code declares a schedule with `hf.cron`
+ * The statements on `work_schedule`, which has one row per schedule. The code declares a schedule with `hf.cron`
  * (schedules/declared-schedules.ts), or the application sets it at run time (set-schedule.ts). schedules/due-schedules.ts
  * starts the runs of both.
  */
@@ -11,7 +11,7 @@ import type { Store, Transaction } from '../../store/store.ts'
 import { isKindPaused } from '../rows/can-run.ts'
 import { currentState } from '../rows/current-state.ts'
 import { liveRunnersFrom } from '../rows/holders.ts'
-import { isInFlight, type SagaState } from '../rows/states.ts'
+import { isInFlight, type WorkState } from '../rows/states.ts'
 import { IS_ARMED, IS_IN_FLIGHT } from '../rows/tables.ts'
 import { nextTick } from './ticks.ts'
 
@@ -19,7 +19,7 @@ import { nextTick } from './ticks.ts'
 export interface ScheduleVersion {
   readonly cron: string
   readonly timezone: string
-  readonly saga: string
+  readonly workName: string
 }
 
 export interface ScheduleRunner extends ScheduleVersion {
@@ -35,11 +35,11 @@ export interface ScheduleRow extends ScheduleVersion {
   readonly lastTickMs: number
   /** The runners that have declared the schedule, with the newest version last. Some may have stopped. */
   readonly runners: readonly ScheduleRunner[]
-  /** The latest run, unless its saga was deleted. */
-  readonly run: { readonly id: string; readonly state: SagaState } | null
+  /** The latest run, unless its item was deleted. */
+  readonly run: { readonly id: string; readonly state: WorkState } | null
   /** When an operator asked for a run that has not started yet. */
   readonly requestedAtMs: number | null
-  /** True if an operator has paused the schedule, or its kind of saga. */
+  /** True if an operator has paused the schedule, or its kind of work. */
   readonly isPaused: boolean
   /** False if the application has set the schedule at run time. */
   readonly isDeclared: boolean
@@ -47,9 +47,9 @@ export interface ScheduleRow extends ScheduleVersion {
 }
 
 interface StoredSchedule
-  extends Record<'name' | 'cron' | 'timezone' | 'saga_name' | 'runners' | 'run_id', string>,
+  extends Record<'name' | 'cron' | 'timezone' | 'work_name' | 'runners' | 'run_id', string>,
     Record<'last_tick_ms' | 'requested_at_ms' | 'is_paused' | 'is_declared' | 'now_ms', unknown> {
-  readonly state: SagaState | null
+  readonly state: WorkState | null
 }
 
 export function runIdOf(name: string, tick: Date): string {
@@ -72,7 +72,7 @@ const RUNS_SEARCHED = 100
 export function selectOpenRun({ table }: Store, name: string): Sql {
   const prefix = sql`cast(${`${name}@`} as text)`
   const tickLength = sql.raw(String(new Date(0).toISOString().length))
-  return sql`(select id from (select id, phase from ${table('saga')} where id between ${`${name}@0`} and ${`${name}@9999`}
+  return sql`(select id from (select id, phase from ${table('work')} where id between ${`${name}@0`} and ${`${name}@9999`}
       and substr(id, 1, length(${prefix})) = ${prefix} and length(id) = length(${prefix}) + ${tickLength}
       order by id desc ${constantLimit(RUNS_SEARCHED)}) as runs where ${IS_IN_FLIGHT} limit 1)`
 }
@@ -98,16 +98,16 @@ export async function selectSchedules(
   tx?: Transaction,
 ): Promise<ScheduleRow[]> {
   const { dialect, table } = store
-  const select = sql`select name, cron, timezone, saga_name, runners, run_id, last_tick_ms, requested_at_ms, is_declared,
-      ${dialect.nowMs} as now_ms, (select ${currentState(store)} from ${table('saga')} as s where id = c.run_id) as state,
-      case when paused_by is not null or ${isKindPaused(store, sql`c.saga_name`)} then 1 else 0 end as is_paused
-    from ${table('saga_schedule')} as c where ${selection}`
+  const select = sql`select name, cron, timezone, work_name, runners, run_id, last_tick_ms, requested_at_ms, is_declared,
+      ${dialect.nowMs} as now_ms, (select ${currentState(store)} from ${table('work')} as s where id = c.run_id) as state,
+      case when paused_by is not null or ${isKindPaused(store, sql`c.work_name`)} then 1 else 0 end as is_paused
+    from ${table('work_schedule')} as c where ${selection}`
   const rows = await (tx ? tx.query<StoredSchedule>(select) : store.read<StoredSchedule>(select))
   return rows.map((row) => ({
     name: row.name,
     cron: row.cron,
     timezone: row.timezone,
-    saga: row.saga_name,
+    workName: row.work_name,
     lastTickMs: Number(row.last_tick_ms),
     runners: JSON.parse(row.runners),
     run: row.state === null ? null : { id: row.run_id, state: row.state },
@@ -122,12 +122,12 @@ export async function selectSchedules(
 export async function lockSchedule(
   tx: Transaction,
   name: string,
-  { cron, timezone, saga }: ScheduleVersion,
+  { cron, timezone, workName }: ScheduleVersion,
 ): Promise<ScheduleRow> {
   const { dialect, table } = tx.store
   await tx.query(
-    sql`insert into ${table('saga_schedule')} as c (name, last_tick_ms, cron, timezone, saga_name, run_id)
-      values (${name}, ${dialect.nowMs}, ${cron}, ${timezone}, ${saga}, ${selectOpenRun(tx.store, name)}) on conflict (name) do update set cron = c.cron returning name`,
+    sql`insert into ${table('work_schedule')} as c (name, last_tick_ms, cron, timezone, work_name, run_id)
+      values (${name}, ${dialect.nowMs}, ${cron}, ${timezone}, ${workName}, ${selectOpenRun(tx.store, name)}) on conflict (name) do update set cron = c.cron returning name`,
   )
   return (await readScheduleRows(tx.store, [name], tx))[0] as ScheduleRow
 }
@@ -135,7 +135,7 @@ export async function lockSchedule(
 /** Needs the lock of `lockSchedule`. */
 export async function writeSchedule(tx: Transaction, row: ScheduleRow): Promise<void> {
   await tx.execute(
-    sql`update ${tx.store.table('saga_schedule')} set cron = ${row.cron}, timezone = ${row.timezone}, saga_name = ${row.saga},
+    sql`update ${tx.store.table('work_schedule')} set cron = ${row.cron}, timezone = ${row.timezone}, work_name = ${row.workName},
         last_tick_ms = ${row.lastTickMs}, runners = ${JSON.stringify(row.runners)}, run_id = ${row.run?.id ?? null},
         requested_at_ms = ${row.requestedAtMs}, next_at_ms = ${nextAtMsOf(row)}
       where name = ${row.name}`,
@@ -155,15 +155,15 @@ export function nextAtMsOf(
  */
 export function dueSchedulesFrom(
   store: Store,
-  saga: string,
+  workName: string,
   declared: readonly (ScheduleVersion & { readonly name: string })[],
 ): Sql {
   const { table, dialect } = store
   const versions = declared.map(({ name, cron, timezone }) => `${name}\n${cron}\n${timezone}`)
   const version = sql`(name || ${'\n'} || cron || ${'\n'} || timezone)`
-  return sql`${table('saga_schedule')} as c where saga_name = ${saga} and ${IS_ARMED} and next_at_ms <= (select ${dialect.nowMs})
+  return sql`${table('work_schedule')} as c where work_name = ${workName} and ${IS_ARMED} and next_at_ms <= (select ${dialect.nowMs})
     and (is_declared = 0 or ${dialect.isOneOf(version, 'text', versions)})
-    and (select ${IS_IN_FLIGHT} from ${table('saga')} where id = c.run_id) is not true`
+    and (select ${IS_IN_FLIGHT} from ${table('work')} where id = c.run_id) is not true`
 }
 
 /** Returns the runners that have neither stopped nor lost their leases. */
@@ -173,15 +173,15 @@ export async function liveRunners(
   tx?: Transaction,
 ): Promise<ScheduleRunner[]> {
   if (runners.length === 0) return []
-  const names = runners.map(({ saga }) => saga)
+  const names = runners.map(({ workName }) => workName)
   const select = sql`select r.owner as name from ${liveRunnersFrom(store)} and ${store.dialect.isOneOf(sql`r.name`, 'text', names)}`
   const members = await (tx ? tx.query<{ name: string }>(select) : store.read<{ name: string }>(select))
   return runners.filter(({ owner }) => members.some(({ name }) => name === owner))
 }
 
 /**
- * Call it before an operator continues a saga that gave up. The run of a schedule becomes its open run again.
- * @throws SAGA_STATE if the schedule has another unfinished run
+ * Call it before an operator continues an item that gave up. The run of a schedule becomes its open run again.
+ * @throws WORK_STATE if the schedule has another unfinished run
  */
 export async function reopenRun(tx: Transaction, id: string): Promise<void> {
   const name = parseRunId(id)?.name
@@ -189,7 +189,7 @@ export async function reopenRun(tx: Transaction, id: string): Promise<void> {
   if (found === undefined) return
   const row = await lockSchedule(tx, found.name, found)
   if (hasOpenRun(row) && row.run?.id !== id)
-    throw new HoldfastError('SAGA_STATE', {
+    throw new HoldfastError('WORK_STATE', {
       reason: `the schedule "${name}" has the unfinished run "${row.run?.id}"; try again when that run has ended`,
     })
   await writeSchedule(tx, { ...row, run: { id, state: 'queued' } })

@@ -4,7 +4,7 @@ import { wakeAfter } from '../../store/orm/call-in.ts'
 import { type Sql, sql } from '../../store/sql/sql.ts'
 import type { Transaction } from '../../store/store.ts'
 import { execute, query, type Steps } from '../../store/transaction/steps.ts'
-import type { NewSaga } from '../rows/rows.ts'
+import type { NewItem } from '../rows/rows.ts'
 import { wakeRunner } from '../rows/wake-runners.ts'
 import { nextAtMsOf, selectOpenRun } from './schedule-rows.ts'
 
@@ -24,7 +24,7 @@ interface NewSchedule {
  */
 export function* setSchedule(
   tx: Transaction,
-  start: NewSaga,
+  start: NewItem,
   { id, cron, timezone }: NewSchedule,
 ): Steps<void> {
   const { store } = tx
@@ -36,11 +36,11 @@ export function* setSchedule(
   const hasSameTicks = sql`c.cron = excluded.cron and c.timezone = excluded.timezone`
   const written = yield* execute(
     tx,
-    sql`insert into ${table('saga_schedule')} as c (name, saga_name, is_declared, cron, timezone, last_tick_ms, next_at_ms, saga_key, input, context, run_id)
+    sql`insert into ${table('work_schedule')} as c (name, work_name, is_declared, cron, timezone, last_tick_ms, next_at_ms, work_key, input, context, run_id)
       values (${name}, ${start.name}, 0, ${cron}, ${timezone}, ${lastTickMs}, ${nextAtMs}, ${start.key}, ${start.input}, ${start.context},
         ${selectOpenRun(store, name)})
       on conflict (name) do update set cron = excluded.cron, timezone = excluded.timezone,
-        saga_key = excluded.saga_key, input = excluded.input, context = excluded.context,
+        work_key = excluded.work_key, input = excluded.input, context = excluded.context,
         last_tick_ms = case when ${hasSameTicks} then c.last_tick_ms else ${dialect.greatest}(c.last_tick_ms, excluded.last_tick_ms) end,
         next_at_ms = case when ${hasSameTicks} then c.next_at_ms else coalesce(c.requested_at_ms, excluded.next_at_ms) end
       where ${isOf(start.name)}`,
@@ -50,16 +50,16 @@ export function* setSchedule(
 }
 
 /** Returns false if the schedule did not exist. A run that has started goes on. */
-export function* removeSchedule(tx: Transaction, saga: string, id: string): Steps<boolean> {
-  const remove = sql`delete from ${tx.store.table('saga_schedule')} as c where name = ${nameOf(saga, id)} and ${isOf(saga)}`
+export function* removeSchedule(tx: Transaction, workName: string, id: string): Steps<boolean> {
+  const remove = sql`delete from ${tx.store.table('work_schedule')} as c where name = ${nameOf(workName, id)} and ${isOf(workName)}`
   return (yield* execute(tx, remove)) === 1
 }
 
 /** Each definition has its own ids, so that two jobs can both use that of a customer. */
-function nameOf(saga: string, id: string): string {
-  return `${saga}/${id}`
+function nameOf(workName: string, id: string): string {
+  return `${workName}/${id}`
 }
 
-function isOf(saga: string): Sql {
-  return sql`c.is_declared = 0 and c.saga_name = ${saga}`
+function isOf(workName: string): Sql {
+  return sql`c.is_declared = 0 and c.work_name = ${workName}`
 }

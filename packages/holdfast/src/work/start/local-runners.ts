@@ -1,25 +1,25 @@
 import type { Store } from '../../store/store.ts'
 import type { Guard } from '../journal/journal-statements.ts'
-import type { NewSaga } from '../rows/rows.ts'
+import type { NewItem } from '../rows/rows.ts'
 
-/** Direct access to a runner in this process, so that sagas started here do not wait for a poll. */
+/** Direct access to a runner in this process, so that items started here do not wait for a poll. */
 export interface LocalRunner {
-  /** Returns the guard for a new saga of this kind, or undefined if the runner cannot start one now. */
+  /** Returns the guard for a new item of this kind, or undefined if the runner cannot start one now. */
   holds(name: string): Guard | undefined
-  /** Like `holds`, but returns undefined if the saga must wait for a claim. */
+  /** Like `holds`, but returns undefined if the item must wait for a claim. */
   room(name: string): Guard | undefined
   /**
-   * Starts the saga with the journal's next commit, and runs it if the runner has capacity. Other results:
-   * - `exists`: a saga with this id already exists.
+   * Starts the item with the journal's next commit, and runs it if the runner has capacity. Other results:
+   * - `exists`: an item with this id already exists.
    * - `rejected`: nothing was written, so the caller falls back to a transaction.
    * - `unknown`: the lease expired before the store replied.
    */
-  startSaga(saga: NewSaga, guard: Guard): Promise<'started' | 'exists' | 'rejected' | 'unknown'>
-  /** Offers a new saga to the runner. Call it after the saga's row has committed. */
-  offer(saga: NewSaga, guard: Guard): void
+  startWork(item: NewItem, guard: Guard): Promise<'started' | 'exists' | 'rejected' | 'unknown'>
+  /** Offers a new item to the runner. Call it after the item's row has committed. */
+  offer(item: NewItem, guard: Guard): void
   /** Polls without a delay. */
   wake(): void
-  /** True if the runner has this saga in memory. */
+  /** True if the runner has this item in memory. */
   has(id: string): boolean
 }
 

@@ -1,10 +1,10 @@
-/** Waits for sagas to end. All callers on one store share one poll. */
+/** Waits for items to end. All callers on one store share one poll. */
 import { asBackgroundWork } from '../../core/diagnostics/channels.ts'
 import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
 import { Wakeup } from '../../core/time/wakeup.ts'
 import { sql } from '../../store/sql/sql.ts'
 import type { Store } from '../../store/store.ts'
-import type { SagaEnd } from '../rows/rows.ts'
+import type { WorkEnd } from '../rows/rows.ts'
 import { isInFlight } from '../rows/states.ts'
 import { IS_IN_FLIGHT } from '../rows/tables.ts'
 import { runnersOf } from './local-runners.ts'
@@ -12,36 +12,36 @@ import { runnersOf } from './local-runners.ts'
 /** The interval grows while no new caller arrives. */
 const POLL_MS = { first: 10, longest: 250 }
 const IDS_MAX = 10_000
-/** A saga outlasts a restart or a failover of its database, so its callers wait through one. */
+/** An item outlasts a restart or a failover of its database, so its callers wait through one. */
 const OUTAGE_MAX_MS = 30_000
 const OUTAGE_CODES: ReadonlySet<string> = new Set(['STORE_UNAVAILABLE', 'STORE_BUSY', 'TRANSACTION_TIMEOUT'])
 
 interface Caller {
-  /** The name that the saga must have, until a poll has checked it. */
+  /** The name that the item must have, until a poll has checked it. */
   expectedName: string | undefined
-  resolve(end: SagaEnd): void
+  resolve(end: WorkEnd): void
   reject(error: unknown): void
 }
 
 const polls = new WeakMap<Store, ResultPoll>()
 
 /**
- * Resolves when the saga has ended or is stuck.
- * @throws SAGA_NOT_FOUND, the error of a poll that keeps failing, the signal's reason
+ * Resolves when the item has ended or is stuck.
+ * @throws WORK_NOT_FOUND, the error of a poll that keeps failing, the signal's reason
  */
 export function awaitResult(
   store: Store,
   id: string,
   signal: AbortSignal | undefined,
   expectedName?: string,
-): Promise<SagaEnd> {
+): Promise<WorkEnd> {
   const poll = polls.get(store) ?? new ResultPoll(store)
   polls.set(store, poll)
   return poll.wait(id, signal, expectedName)
 }
 
-/** A runner in this process reports the end of a saga, so that its callers need no poll. */
-export function announceResult(store: Store, id: string, end: SagaEnd): void {
+/** A runner in this process reports the end of an item, so that its callers need no poll. */
+export function announceResult(store: Store, id: string, end: WorkEnd): void {
   for (const caller of polls.get(store)?.callers.get(id) ?? [])
     if (caller.expectedName === undefined) caller.resolve(end)
 }
@@ -58,7 +58,7 @@ class ResultPoll {
     this.#store = store
   }
 
-  wait(id: string, signal: AbortSignal | undefined, expectedName?: string): Promise<SagaEnd> {
+  wait(id: string, signal: AbortSignal | undefined, expectedName?: string): Promise<WorkEnd> {
     return new Promise((resolve, reject) => {
       const callers = this.callers.get(id) ?? new Set()
       const leaving =
@@ -107,16 +107,16 @@ class ResultPoll {
     const store = this.#store
     const asked = ids.flatMap((id) => [...(this.callers.get(id) ?? [])].map((caller) => ({ id, caller })))
     try {
-      const rows = await store.read<SagaEnd & { id: string; name: string }>(
+      const rows = await store.read<WorkEnd & { id: string; name: string }>(
         sql`select id, name, state, output, case when not ${IS_IN_FLIGHT} then reason end as reason
-          from ${store.table('saga')} where ${store.dialect.isOneOf(sql`id`, 'text', ids)}`,
+          from ${store.table('work')} where ${store.dialect.isOneOf(sql`id`, 'text', ids)}`,
       )
       this.#outageStartMs = undefined
       const found = new Map(rows.map((row) => [row.id, row]))
       for (const { id, caller } of asked) {
         const row = found.get(id)
         if (row === undefined || row.name !== (caller.expectedName ?? row.name))
-          caller.reject(new HoldfastError('SAGA_NOT_FOUND', { sagaId: id }))
+          caller.reject(new HoldfastError('WORK_NOT_FOUND', { id }))
         else if (!isInFlight(row.state)) caller.resolve(row)
         else caller.expectedName = undefined
       }

@@ -1,17 +1,17 @@
 /**
- * Turns requested starts into sagas. SQL and Python do not have a saga's definition, so they only insert a row
- * into `saga_request`. A process that has the definition then starts the saga through start.ts, under the same
+ * Turns requested starts into items. SQL and Python do not have an item's definition, so they only insert a row
+ * into `work_request`. A process that has the definition then starts the item through start.ts, under the same
  * rules as any other start. Delay and time limit count from the request.
  *
  * Invariants:
- * - A request is deleted in the transaction that starts its saga. If it is in another database, it is deleted
- *   after that commit, and the saga's id makes a repeat harmless.
+ * - A request is deleted in the transaction that starts its item. If it is in another database, it is deleted
+ *   after that commit, and the item's id makes a repeat harmless.
  * - Requests with the same id or debounce key take effect in their order. Every process reads from the oldest
  *   request, and waits for rows that another process is deleting. With SKIP LOCKED, an older input could replace
  *   a newer input.
  * - A request that cannot be written now, for example behind an open transaction with the same id, holds back
  *   only the requests with its id or key.
- * - The caller has committed, so a refusal cannot be thrown. It becomes a saga that fails with that cause,
+ * - The caller has committed, so a refusal cannot be thrown. It becomes an item that fails with that cause,
  *   without running its code. See `runRefusedStart` in runner/requests.ts.
  */
 import { isHoldfastError } from '../../core/errors/errors.ts'
@@ -20,15 +20,15 @@ import { parseOptionalJson } from '../../primitives/thrift/exact-json.ts'
 import { type Sql, sql } from '../../store/sql/sql.ts'
 import type { Store, Transaction } from '../../store/store.ts'
 import { runSteps } from '../../store/transaction/steps.ts'
-import type { AnySaga } from '../definition/definition.ts'
+import type { ResolvedDefinition } from '../definition/definition.ts'
 import { encodeRefusedStart, type RefusedStart } from '../rows/refused-start.ts'
-import type { NewSaga } from '../rows/rows.ts'
-import { newSaga, prepareStart, startManySteps, startSteps } from './start.ts'
+import type { NewItem } from '../rows/rows.ts'
+import { newItem, prepareStart, startManySteps, startSteps } from './start.ts'
 
 interface Route {
   /** Has the requests. */
   readonly source: Store
-  /** Gets the sagas. */
+  /** Gets the items. */
   readonly target: Store
 }
 
@@ -42,7 +42,7 @@ interface StartRequest {
 
 interface PreparedStart {
   readonly request: StartRequest
-  readonly row: NewSaga
+  readonly row: NewItem
 }
 
 /** Starts that share one INSERT. */
@@ -52,77 +52,90 @@ const SINGLES_MAX = 10
 const HELD_BACK_MAX = 10_000
 
 /**
- * Starts all requested sagas of one definition.
+ * Starts all requested items of one definition.
  * @throws the error of a request that could not be written, after the other requests are done
  */
-export async function startRequested(route: Route, saga: AnySaga, signal?: AbortSignal): Promise<void> {
+export async function startRequested(
+  route: Route,
+  definition: ResolvedDefinition,
+  signal?: AbortSignal,
+): Promise<void> {
   const failures = new Map<string, unknown>()
   const heldBack: string[] = []
   for (let hasMore = true; hasMore && heldBack.length < HELD_BACK_MAX; ) {
     const isHeldBack = route.source.dialect.isOneOf(sql`request_id`, 'text', heldBack)
-    const requests = await readRequests(route.source, sql`name = ${saga.name} and not (${isHeldBack})`)
-    const starts = await Promise.all(requests.map((request) => prepare(route.target, saga, request)))
+    const requests = await readRequests(route.source, sql`name = ${definition.name} and not (${isHeldBack})`)
+    const starts = await Promise.all(requests.map((request) => prepare(route.target, definition, request)))
     for (const { request, row } of starts) if (failures.has(subjectOf(row))) heldBack.push(request.requestId)
     const open = starts.filter(({ row }) => !failures.has(subjectOf(row)))
-    const isDone = saga.options.debounce === undefined && (await startTogether(route, open, signal))
-    const failed = isDone ? undefined : await startSingly(route, saga, open, signal)
+    const isDone = definition.options.debounce === undefined && (await startTogether(route, open, signal))
+    const failed = isDone ? undefined : await startSingly(route, definition, open, signal)
     if (failed !== undefined) failures.set(subjectOf(failed.row), failed.error)
     hasMore = failed !== undefined || requests.length === BATCH_MAX
   }
   for (const error of failures.values()) if (!isHoldfastError(error, 'LOCK_TIMEOUT')) throw error
 }
 
-/** Starts the saga with this id ahead of any backlog, if it was requested with the name of one of `sagas`. */
+/** Starts the item with this id ahead of any backlog, if it was requested with the name of one of `definitions`. */
 export async function startRequestedId(
   route: Route,
-  sagas: ReadonlyMap<string, AnySaga>,
+  definitions: ReadonlyMap<string, ResolvedDefinition>,
   id: string,
 ): Promise<void> {
   const requests = await readRequests(route.source, sql`coalesce(id, request_id) = ${id}`)
-  const request = requests.find(({ name }) => sagas.has(name))
+  const request = requests.find(({ name }) => definitions.has(name))
   if (request === undefined) return
-  const saga = sagas.get(request.name) as AnySaga
-  if (saga.options.debounce !== undefined) return startRequested(route, saga)
-  const failed = await startSingly(route, saga, [await prepare(route.target, saga, request)])
+  const definition = definitions.get(request.name) as ResolvedDefinition
+  if (definition.options.debounce !== undefined) return startRequested(route, definition)
+  const failed = await startSingly(route, definition, [await prepare(route.target, definition, request)])
   if (failed !== undefined) throw failed.error
 }
 
 /** Applies the rules of a start to a request. @throws the reason why the definition refuses it */
 export async function checkRequest(
   store: Store,
-  saga: AnySaga,
+  definition: ResolvedDefinition,
   { json, options }: Pick<StartRequest, 'json' | 'options'>,
-): Promise<NewSaga> {
-  const input = parseOptionalJson(`input of ${saga.kind} "${saga.name}"`, json ?? undefined)
+): Promise<NewItem> {
+  const input = parseOptionalJson(`input of ${definition.kind} "${definition.name}"`, json ?? undefined)
   // The async context of this worker says nothing about the caller.
-  return prepareStart(store, saga, input, { ...options, hasContext: false })
+  return prepareStart(store, definition, input, { ...options, hasContext: false })
 }
 
-async function prepare(store: Store, saga: AnySaga, request: StartRequest): Promise<PreparedStart> {
+async function prepare(
+  store: Store,
+  definition: ResolvedDefinition,
+  request: StartRequest,
+): Promise<PreparedStart> {
   const id = request.options.id ?? request.requestId
-  const row = await checkRequest(store, saga, request).then(
+  const row = await checkRequest(store, definition, request).then(
     (checked) => ({ ...checked, id, startedAtMs: checked.debounce ? null : request.requestedAtMs }),
-    () => refusedRow(saga, id, request),
+    () => refusedRow(definition, id, request),
   )
   return { request, row }
 }
 
-function refusedRow(saga: AnySaga, id: string, request: StartRequest, takenId?: string): NewSaga {
+function refusedRow(
+  definition: ResolvedDefinition,
+  id: string,
+  request: StartRequest,
+  takenId?: string,
+): NewItem {
   const { json, options, requestedAtMs } = request
   const { priority, timeoutMs, ...checked } = options
   const input = encodeRefusedStart({ json, options: checked, ...(takenId !== undefined && { takenId }) })
-  const row = newSaga(saga, id, input, { priority, timeoutMs, context: null })
+  const row = newItem(definition, id, input, { priority, timeoutMs, context: null })
   // It fails at once, and does not wait for its delay or for a limit.
   const limitMs = row.timeoutMs === null ? null : row.timeoutMs + (options.delayMs ?? 0)
   return { ...row, isLimited: false, startedAtMs: requestedAtMs, timeoutMs: limitMs }
 }
 
-function subjectOf({ id, debounce, uniqueKey }: NewSaga): string {
+function subjectOf({ id, debounce, uniqueKey }: NewItem): string {
   const key = debounce?.key ?? uniqueKey
   return key === null ? `id ${id}` : `key ${key}`
 }
 
-/** Starts all sagas or none. Returns false if one of them may have caused a failure. */
+/** Starts all items or none. Returns false if one of them may have caused a failure. */
 async function startTogether(
   route: Route,
   starts: readonly PreparedStart[],
@@ -144,20 +157,20 @@ async function startTogether(
   }
 }
 
-/** Starts the sagas in their order, until a statement fails. Returns the row of that statement. */
+/** Starts the items in their order, until a statement fails. Returns the row of that statement. */
 async function startSingly(
   route: Route,
-  saga: AnySaga,
+  definition: ResolvedDefinition,
   starts: readonly PreparedStart[],
   signal?: AbortSignal,
-): Promise<{ readonly row: NewSaga; readonly error: unknown } | undefined> {
-  let current: NewSaga | undefined
+): Promise<{ readonly row: NewItem; readonly error: unknown } | undefined> {
+  let current: NewItem | undefined
   try {
     for (let from = 0; from < starts.length; from += SINGLES_MAX)
       await takeRequests(route, starts.slice(from, from + SINGLES_MAX), signal, async (tx, taken) => {
         for (const start of taken) {
           current = start.row
-          await startOne(tx, saga, start)
+          await startOne(tx, definition, start)
         }
         current = undefined
       })
@@ -172,7 +185,7 @@ function isOutage(error: unknown): boolean {
   return isHoldfastError(error) && STORE_FAILURES.has(error.code)
 }
 
-/** Deletes the requests that still exist, if `start` commits their sagas in the target. */
+/** Deletes the requests that still exist, if `start` commits their items in the target. */
 async function takeRequests(
   { source, target }: Route,
   starts: readonly PreparedStart[],
@@ -192,12 +205,16 @@ async function takeRequests(
   }, options)
 }
 
-async function startOne(tx: Transaction, saga: AnySaga, { request, row }: PreparedStart): Promise<void> {
+async function startOne(
+  tx: Transaction,
+  definition: ResolvedDefinition,
+  { request, row }: PreparedStart,
+): Promise<void> {
   try {
     await runSteps(startSteps(tx, row))
   } catch (error) {
-    if (!isHoldfastError(error, 'SAGA_ID_TAKEN')) throw error
-    await runSteps(startSteps(tx, refusedRow(saga, request.requestId, request, row.id)))
+    if (!isHoldfastError(error, 'WORK_ID_TAKEN')) throw error
+    await runSteps(startSteps(tx, refusedRow(definition, request.requestId, request, row.id)))
   }
 }
 
@@ -210,7 +227,7 @@ async function deleteRequests(tx: Transaction, starts: readonly PreparedStart[])
     starts.map(({ request }) => request.requestId),
   )
   const rows = await tx.query<{ request_id: string }>(
-    sql`delete from ${table('saga_request')} where ${isGiven} returning request_id`,
+    sql`delete from ${table('work_request')} where ${isGiven} returning request_id`,
   )
   return new Set(rows.map((row) => row.request_id))
 }
@@ -223,7 +240,7 @@ interface RequestRow
 async function readRequests(store: Store, condition: Sql): Promise<StartRequest[]> {
   const rows = await store.read<RequestRow>(
     sql`select request_id, requested_at_ms, name, id, input, priority, delay_ms, timeout_ms
-      from ${store.table('saga_request')} where ${condition} order by number limit ${sql.raw(String(BATCH_MAX))}`,
+      from ${store.table('work_request')} where ${condition} order by number limit ${sql.raw(String(BATCH_MAX))}`,
   )
   // A negative delay means now.
   const amount = (value: unknown) => (value === null ? undefined : Math.max(0, Number(value)))

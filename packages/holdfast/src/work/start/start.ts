@@ -11,26 +11,26 @@ import { sql } from '../../store/sql/sql.ts'
 import type { Store, Transaction } from '../../store/store.ts'
 import { runSteps, type Steps, wait } from '../../store/transaction/steps.ts'
 import { refuseInAttempt } from '../attempts/application-function.ts'
-import type { AnySaga } from '../definition/definition.ts'
+import type { ResolvedDefinition } from '../definition/definition.ts'
 import type { Guard } from '../journal/journal-statements.ts'
 import { leaseOf } from '../rows/holders.ts'
 import {
   incarnationOfChild,
   isReady,
   JOB_RETENTION_MS,
-  type NewSaga,
+  type NewItem,
   newIncarnation,
-  SAGA_RETENTION_MS,
-  type SagaRow,
+  WORK_RETENTION_MS,
+  type WorkRow,
 } from '../rows/rows.ts'
-import { encodeSagaResult, encodeSagaValue, hashValue } from '../rows/value.ts'
+import { encodeWorkResult, encodeWorkValue, hashValue } from '../rows/value.ts'
 import { wakeRunner } from '../rows/wake-runners.ts'
 import { insertStarts, type Started } from './insert-starts.ts'
 import { runnersOf } from './local-runners.ts'
 import { storedKindOf } from './stored-kind.ts'
 
 export interface ResolvedStart {
-  readonly parent?: Pick<SagaRow, 'id' | 'incarnation' | 'retryId' | 'context'>
+  readonly parent?: Pick<WorkRow, 'id' | 'incarnation' | 'retryId' | 'context'>
   /** If false, the application's current context is not captured. */
   readonly hasContext?: boolean
   readonly id?: string | undefined
@@ -39,9 +39,9 @@ export interface ResolvedStart {
   readonly timeoutMs?: number | undefined
 }
 
-/** Builds the row of a new saga that no runner holds yet. */
-export function newSaga(
-  saga: AnySaga,
+/** Builds the row of a new item that no runner holds yet. */
+export function newItem(
+  definition: ResolvedDefinition,
   id: string,
   input: string | null,
   about: Omit<ResolvedStart, 'id'> & {
@@ -49,13 +49,13 @@ export function newSaga(
     readonly context: string | null
     readonly isNamed?: boolean
   },
-): NewSaga {
+): NewItem {
   const { parent, priority = 0, delayMs = 0, key } = about
-  const { timeoutMs = saga.options.timeoutMs } = about
+  const { timeoutMs = definition.options.timeoutMs } = about
   return {
     id,
     incarnation: parent === undefined ? newIncarnation() : incarnationOfChild(parent.incarnation, id),
-    name: saga.name,
+    name: definition.name,
     epoch: 0n,
     holder: null,
     heldEpoch: null,
@@ -66,15 +66,15 @@ export function newSaga(
     timeoutMs: timeoutMs === undefined ? null : Math.floor(timeoutMs),
     parentId: parent?.id ?? null,
     parentIncarnation: parent?.incarnation ?? null,
-    isLimited: saga.isLimited,
+    isLimited: definition.isLimited,
     inputHash: hashValue(input),
     input,
     retryId: parent?.retryId ? incarnationOfChild(parent.retryId, id) : null,
-    retentionMs: retentionOf(saga, about.isNamed === true),
-    failureRetentionMs: saga.options.failureRetentionMs ?? null,
+    retentionMs: retentionOf(definition, about.isNamed === true),
+    failureRetentionMs: definition.options.failureRetentionMs ?? null,
     place: 0,
     isNamed: about.isNamed === true,
-    kind: storedKindOf(saga),
+    kind: storedKindOf(definition),
     key: key ?? null,
     uniqueKey: null,
     context: about.context,
@@ -82,43 +82,43 @@ export function newSaga(
 }
 
 /** An own id rejects duplicates for as long as its row exists. An explicit day is stored as 1 ms more, to differ from the default. */
-function retentionOf(saga: AnySaga, isNamed: boolean): number {
-  const { retentionMs } = saga.options
-  if (storedKindOf(saga) !== 'job') return retentionMs ?? SAGA_RETENTION_MS
-  if (retentionMs === undefined) return isNamed ? SAGA_RETENTION_MS : JOB_RETENTION_MS
+function retentionOf(definition: ResolvedDefinition, isNamed: boolean): number {
+  const { retentionMs } = definition.options
+  if (storedKindOf(definition) !== 'job') return retentionMs ?? WORK_RETENTION_MS
+  if (retentionMs === undefined) return isNamed ? WORK_RETENTION_MS : JOB_RETENTION_MS
   return retentionMs === JOB_RETENTION_MS ? retentionMs + 1 : retentionMs
 }
 
 /**
  * Validates the input, and builds the row. Returns a promise only if the schema is async.
- * @throws PAYLOAD_INVALID, or CONFIG_INVALID if the start does not fit the saga's `debounce`
+ * @throws PAYLOAD_INVALID, or CONFIG_INVALID if the start does not fit the item's `debounce`
  */
 export function prepareStart(
   store: Store,
-  saga: AnySaga,
+  definition: ResolvedDefinition,
   given: unknown,
   { id, ...options }: ResolvedStart,
-): NewSaga | Promise<NewSaga> {
-  const { schema, key, uniqueKey, debounce } = saga.options
-  const call = `start of ${saga.kind} "${saga.name}"`
-  const subject = `input of ${saga.kind} "${saga.name}"`
+): NewItem | Promise<NewItem> {
+  const { schema, key, uniqueKey, debounce } = definition.options
+  const call = `start of ${definition.kind} "${definition.name}"`
+  const subject = `input of ${definition.kind} "${definition.name}"`
   const { parent, hasContext = true } = options
   const context =
     parent === undefined && hasContext ? captureContext(store.context) : (parent?.context ?? null)
-  function make(input: unknown): NewSaga {
-    const text = encodeSagaValue(subject, input)
+  function make(input: unknown): NewItem {
+    const text = encodeWorkValue(subject, input)
     const group = key?.(input as never)
     checkArguments(call, group === undefined || group === '' || isName('the result of key', group, 400))
-    const row = newSaga(saga, id ?? randomUUID(), text, {
+    const row = newItem(definition, id ?? randomUUID(), text, {
       ...options,
       key: group,
       context,
       isNamed: id !== undefined,
     })
-    if (saga.hooks)
+    if (definition.hooks)
       return {
         ...row,
-        inputHash: hashValue(encodeSagaResult(subject, saga.hooks.comparable(input as never))),
+        inputHash: hashValue(encodeWorkResult(subject, definition.hooks.comparable(input as never))),
       }
     if (uniqueKey !== undefined) {
       const unique = uniqueKey(input as never)
@@ -126,10 +126,10 @@ export function prepareStart(
       return { ...row, uniqueKey: unique }
     }
     if (debounce === undefined) return row
-    const debounceKey = debounce.key === undefined ? saga.name : debounce.key(input as never)
+    const debounceKey = debounce.key === undefined ? definition.name : debounce.key(input as never)
     checkArguments(
       call,
-      (id ?? options.delayMs) === undefined || `a ${saga.kind} with debounce takes no id or delayMs`,
+      (id ?? options.delayMs) === undefined || `a ${definition.kind} with debounce takes no id or delayMs`,
       isName('the result of debounce.key', debounceKey, 400),
     )
     return {
@@ -149,18 +149,18 @@ export function prepareStart(
  */
 export function* prepareMany(
   store: Store,
-  saga: AnySaga,
+  definition: ResolvedDefinition,
   items: unknown,
   resolveStart: (subject: string, options: unknown) => ResolvedStart,
-): Steps<NewSaga[]> {
-  const call = `start of ${saga.kind} "${saga.name}"`
+): Steps<NewItem[]> {
+  const call = `start of ${definition.kind} "${definition.name}"`
   checkArguments(call, Array.isArray(items) || 'expected an array of { input, ...options }')
-  const rows: NewSaga[] = []
+  const rows: NewItem[] = []
   for (const [index, item] of (items as { input: unknown }[]).entries()) {
     try {
       checkArguments(call, isObject('the item', item))
       const { input, ...options } = item
-      rows.push(yield* wait(prepareStart(store, saga, input, resolveStart(call, options))))
+      rows.push(yield* wait(prepareStart(store, definition, input, resolveStart(call, options))))
     } catch (error) {
       throw atIndex(error, call, index)
     }
@@ -182,8 +182,8 @@ function atIndex(error: unknown, call: string, index: number): Error {
   )
 }
 
-/** Starts sagas of one definition in the caller's transaction. Any runner can claim them. */
-export function* startManySteps(tx: Transaction, rows: readonly NewSaga[]): Steps<Started[]> {
+/** Starts items of one definition in the caller's transaction. Any runner can claim them. */
+export function* startManySteps(tx: Transaction, rows: readonly NewItem[]): Steps<Started[]> {
   const [first] = rows
   if (first === undefined) return []
   const started = yield* insertStarts(tx, rows)
@@ -192,16 +192,20 @@ export function* startManySteps(tx: Transaction, rows: readonly NewSaga[]): Step
 }
 
 /** Like `startManySteps`, in a transaction of its own. */
-export function startTogether(store: Store, saga: AnySaga, rows: readonly NewSaga[]): Promise<Started[]> {
-  refuseRepeats(store, saga, rows)
+export function startTogether(
+  store: Store,
+  definition: ResolvedDefinition,
+  rows: readonly NewItem[],
+): Promise<Started[]> {
+  refuseRepeats(store, definition, rows)
   return store.transaction(async (tx) => runSteps(startManySteps(tx, rows)), OWN_TRANSACTION)
 }
 
-function refuseRepeats(store: Store, { kind, name }: AnySaga, rows: readonly NewSaga[]): void {
+function refuseRepeats(store: Store, { kind, name }: ResolvedDefinition, rows: readonly NewItem[]): void {
   if (rows.some((row) => !row.isNamed && !hasKey(row))) refuseInAttempt(`start of ${kind} "${name}"`, store)
 }
 
-function hasKey({ debounce, uniqueKey }: NewSaga): boolean {
+function hasKey({ debounce, uniqueKey }: NewItem): boolean {
   return debounce !== undefined || uniqueKey !== null
 }
 
@@ -212,40 +216,40 @@ const OWN_TRANSACTION = { isolation: 'read-committed' } as const
 const hasLocalStart = new WeakSet<Transaction>()
 
 /**
- * Starts a saga in the caller's transaction. If a local runner has capacity, the saga is assigned to that
+ * Starts an item in the caller's transaction. If a local runner has capacity, the item is assigned to that
  * runner and begins right after the commit. If the after-commit hook never runs, the runner's periodic
- * cleanup finds the saga.
+ * cleanup finds the item.
  */
-export function* startSteps(tx: Transaction, row: NewSaga): Steps<Started> {
+export function* startSteps(tx: Transaction, row: NewItem): Steps<Started> {
   const guard = tx.joined || hasLocalStart.has(tx) ? undefined : roomFor(tx.store, row)
   if (tx.joined || guard === undefined) return (yield* startManySteps(tx, [row]))[0] as Started
   hasLocalStart.add(tx)
-  const saga = { ...row, epoch: guard.epoch, holder: guard.owner, heldEpoch: guard.leaseEpoch }
-  const started = (yield* insertStarts(tx, [saga]))[0] as Started
+  const item = { ...row, epoch: guard.epoch, holder: guard.owner, heldEpoch: guard.leaseEpoch }
+  const started = (yield* insertStarts(tx, [item]))[0] as Started
   const { startedAtMs } = started
   if (startedAtMs !== undefined)
     tx.afterCommit(() => {
-      for (const runner of runnersOf(tx.store)) runner.offer({ ...saga, startedAtMs }, guard)
+      for (const runner of runnersOf(tx.store)) runner.offer({ ...item, startedAtMs }, guard)
     })
   return started
 }
 
 /**
- * Starts a saga, and commits the start. If possible, adds the start to a local runner's
+ * Starts an item, and commits the start. If possible, adds the start to a local runner's
  * next journal commit, so that many starts share one commit. Falls back to a separate transaction.
  */
 export async function startAlone(
   store: Store,
-  saga: AnySaga,
+  definition: ResolvedDefinition,
   input: unknown,
   options: ResolvedStart,
 ): Promise<Started> {
-  const row = await prepareStart(store, saga, input, options)
-  refuseRepeats(store, saga, [row])
+  const row = await prepareStart(store, definition, input, options)
+  refuseRepeats(store, definition, [row])
   for (const runner of hasKey(row) ? [] : runnersOf(store)) {
     const guard = runner.holds(row.name)
     if (guard === undefined) continue
-    const outcome = await runner.startSaga(row, guard)
+    const outcome = await runner.startWork(row, guard)
     if (outcome === 'started' || (outcome === 'unknown' && (await findStarted(store, row, guard))))
       return { id: row.id, isNew: true }
     break
@@ -270,18 +274,18 @@ function ownTurn(store: Store): Promise<void> {
 const SEARCH_MS = 10_000
 
 /**
- * Finds out whether a saga was started after its commit got no reply. If the row is missing, keeps polling,
+ * Finds out whether an item was started after its commit got no reply. If the row is missing, keeps polling,
  * because the commit can still arrive until the lease's epoch changes.
  * @throws COMMIT_UNKNOWN
  */
-async function findStarted(store: Store, saga: NewSaga, guard: Guard): Promise<boolean> {
+async function findStarted(store: Store, item: NewItem, guard: Guard): Promise<boolean> {
   const { clock } = store
   const untilMs = clock.monotonic() + SEARCH_MS
   let cause: unknown
   for (let polls = 1; clock.monotonic() < untilMs; polls++) {
     try {
-      const { incarnation, epoch } = await readStart(store, saga.id, guard)
-      if (incarnation !== undefined) return incarnation === saga.incarnation
+      const { incarnation, epoch } = await readStart(store, item.id, guard)
+      if (incarnation !== undefined) return incarnation === item.incarnation
       if (epoch !== guard.leaseEpoch) return false
     } catch (error) {
       cause = error
@@ -291,7 +295,7 @@ async function findStarted(store: Store, saga: NewSaga, guard: Guard): Promise<b
   throw new HoldfastError('COMMIT_UNKNOWN', undefined, { cause })
 }
 
-function roomFor(store: Store, row: NewSaga) {
+function roomFor(store: Store, row: NewItem) {
   if (!isReady(row)) return undefined
   for (const runner of runnersOf(store)) {
     const guard = runner.room(row.name)
@@ -300,14 +304,14 @@ function roomFor(store: Store, row: NewSaga) {
   return undefined
 }
 
-/** Reads the saga's `incarnation` and its lease's epoch. The epoch is 0 if the lease was deleted. */
+/** Reads the item's `incarnation` and its lease's epoch. The epoch is 0 if the lease was deleted. */
 async function readStart(
   store: Store,
   id: string,
   { owner }: Guard,
 ): Promise<{ readonly incarnation: number | undefined; readonly epoch: bigint }> {
   const [row] = await store.read<{ incarnation: unknown; epoch: string | number | bigint | null }>(
-    sql`select (select incarnation from ${store.table('saga')} where id = ${id}) as incarnation, (select epoch from
+    sql`select (select incarnation from ${store.table('work')} where id = ${id}) as incarnation, (select epoch from
       ${leaseOf(store, owner)}) as epoch`,
   )
   const incarnation = row?.incarnation ?? undefined

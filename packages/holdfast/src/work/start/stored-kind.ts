@@ -1,9 +1,8 @@
-import type { AnySaga } from '../definition/definition.ts'
-import type { NewSaga } from '../rows/rows.ts'
+import type { ResolvedDefinition } from '../definition/definition.ts'
+import type { NewItem } from '../rows/rows.ts'
 
-/** Returns the column `kind` of a definition's sagas. */
-export function storedKindOf({ hooks, kind, isSchedule }: AnySaga): NewSaga['kind'] {
+/** Returns the column `kind` of a definition's items. */
+export function storedKindOf({ hooks, kind }: ResolvedDefinition): NewItem['kind'] {
   if (hooks !== undefined) return 'declared'
-  if (isSchedule) return 'schedule'
-  return kind === 'job' ? kind : null
+  return kind === 'saga' ? null : kind
 }

@@ -2,7 +2,7 @@ import { afterEach, describe, expect, it } from 'vitest'
 import { freshStore, inThisRun, storeKinds } from '#support/stores'
 import { previewRecovery } from '../../../src/admin/api/queries/two-phase.ts'
 import { failpoints } from '../../../src/api/testing/index.ts'
-import { acquireLock, readSaga, signalSaga } from '../../../src/primitives/thrift/idl.ts'
+import { acquireLock, readWork, signalSaga } from '../../../src/primitives/thrift/idl.ts'
 import type { Store } from '../../../src/store/store.ts'
 import { holdfast } from '../../cli/run.ts'
 import { clientOf, serve } from '../../integrations/thrift-server/served.ts'
@@ -52,14 +52,14 @@ describe.each(inThisRun(storeKinds))('the command line, the studio and the Thrif
           state: id,
           ...(id === 'waiting' && { waitsFor: 'signal', why: expect.stringContaining('paid') }),
         })
-      const { nowMs: _, ...view } = await ends.api('saga', id)
+      const { nowMs: _, ...view } = await ends.api('workItem', id)
       expect(await ends.json(`sagas show ${id}`)).toEqual({ ...view, nowMs: expect.any(Number) })
       const { name, state, why } = view
       const same = { id, name, state, why }
       expect((await ends.json(`sagas list --state ${id}`)).sagas).toMatchObject([same])
-      expect((await ends.api('sagas', { filter: { state } })).items).toMatchObject([same])
+      expect((await ends.api('work', { filter: { state } })).items).toMatchObject([same])
       expect((await ends.cli(`sagas show ${id}`)).out).toContain(why)
-      const { success } = await client.call(readSaga, { id })
+      const { success } = await client.call(readWork, { id })
       expect(success).toMatchObject({ id, name, state })
       if (id === 'stuck' || id === 'failed') {
         expect(success?.message).toBe(view.error.headline)
@@ -78,7 +78,7 @@ describe.each(inThisRun(storeKinds))('the command line, the studio and the Thrif
     const request = { action: 'sagas.signal', filter: { ids: ['a'] }, name }
     expect((await send(`${ends.url}?do=plan`, {}, request)).status).toBe(400)
     expect((await ends.cli(`sagas signal a ${name}`)).code).toBe(64)
-    expect((await ends.api('saga', 'a')).signals).toEqual([])
+    expect((await ends.api('workItem', 'a')).signals).toEqual([])
   })
 
   it('agree on the holder of a lock', async () => {

@@ -16,7 +16,7 @@ const [ADA, BOB] = [
   { id: 'ada~b', street: 'Other Road' },
 ]
 const ORDERS = { events: { placed: Person }, key: ({ id }: Person) => id }
-const ALL = { messageKey: 'ada', sagaKey: 'ada', onceScope: 'ada' }
+const ALL = { messageKey: 'ada', workKey: 'ada', onceScope: 'ada' }
 const ERASED = { code: 'DATA_ERASED' }
 const retry = { maxAttempts: 1 }
 const fail = ({ street }: Person) => Promise.reject(new Error(`unknown street ${street}`))
@@ -84,11 +84,11 @@ describe.each(inThisRun(storeKinds))('erasing on %s', (kind) => {
       )
     }
     await worker.drain()
-    const again = { action: 'sagas.retry', filter: { ids: ['ada'] }, from: 'ship' } as const
+    const again = { action: 'work.retry', filter: { ids: ['ada'] }, from: 'ship' } as const
     const acceptRepeats = (await admin.run(again, ANN)).skipped[0]?.repeats
     await admin.run({ ...again, acceptRepeats }, ANN)
     const early = await admin.run(
-      { action: 'data.erase', filter: { sagaId: 'ada' } },
+      { action: 'data.erase', filter: { workId: 'ada' } },
       { ...ANN, dryRun: true },
     )
     expect(early.skipped.map(({ id }) => id).sort()).toEqual(['saga ada', 'saga ada/label'])
@@ -98,7 +98,7 @@ describe.each(inThisRun(storeKinds))('erasing on %s', (kind) => {
 
     await admin.run({ action: 'dead-letters.purge', filter: { key: 'ada' } }, ANN)
     const plan = await admin.plan(
-      { action: 'data.erase', filter: { ...ALL, sagaKey: undefined, sagaId: 'ada' } },
+      { action: 'data.erase', filter: { ...ALL, workKey: undefined, workId: 'ada' } },
       ANN,
     )
     expect(plan.sample.toSorted()).toEqual([
@@ -109,7 +109,7 @@ describe.each(inThisRun(storeKinds))('erasing on %s', (kind) => {
     ])
     expect(await columnsWith(db, ADA)).toEqual(before.filter((column) => !column.startsWith('dead_letter')))
     expect(await admin.act(plan, ANN)).toMatchObject({ isDone: true, totals: { done: 4 } })
-    expect(await holdfast(['erase', '--saga-id', 'ada', '--store', bank.url])).toMatchObject({ code: 0 })
+    expect(await holdfast(['erase', '--work-id', 'ada', '--store', bank.url])).toMatchObject({ code: 0 })
     expect([await columnsWith(db, ADA), await columnsWith(bank, ADA)]).toEqual([[], []])
     expect([await columnsWith(db, BOB), await columnsWith(bank, BOB)]).toEqual([
       other,
@@ -124,7 +124,7 @@ describe.each(inThisRun(storeKinds))('erasing on %s', (kind) => {
       ids: [],
       skipped: [{ reason: expect.stringContaining('erased') }],
     })
-    expect(JSON.stringify(await admin.saga('ada'))).toContain('erased')
+    expect(JSON.stringify(await admin.workItem('ada'))).toContain('erased')
     await place(ADA, 'another key')
     await worker.drain()
     expect([mail.mock.calls.length, await columnsWith(bank, ADA)]).toEqual([2, []])
@@ -147,7 +147,7 @@ describe.each(inThisRun(storeKinds))('erasing on %s', (kind) => {
         'debounced',
       )
     for (let i = 0; i < 2; i++) {
-      expect(await admin.run({ action: 'sagas.retry', filter: { ids } }, ANN)).toMatchObject({
+      expect(await admin.run({ action: 'work.retry', filter: { ids } }, ANN)).toMatchObject({
         ids,
         warnings: [expect.stringContaining('old input')],
       })
@@ -177,7 +177,7 @@ describe.each(inThisRun(storeKinds))('erasing on %s', (kind) => {
     await worker.drain()
     await order.cancel()
     await worker.drain()
-    for (const filter of [{ sagaKey: 'ada' }, { messageKey: 'ada' }]) {
+    for (const filter of [{ workKey: 'ada' }, { messageKey: 'ada' }]) {
       const { skipped } = await admin.run({ action: 'data.erase', filter }, ANN)
       expect(skipped.at(-1)?.reason ?? '').toContain('is a dead letter')
     }
@@ -198,11 +198,11 @@ describe.each(inThisRun(storeKinds))('erasing on %s', (kind) => {
     await shop.hf.worker([checkout]).drain()
     const erase = async ({ url }: FreshHoldfast, ...options: string[]) =>
       (await holdfast(['erase', ...options, '--store', url, '--json'])).json().warnings.join('\n')
-    expect(await erase(bank, '--saga-key', 'ada')).toMatch(/no saga in this database.*--saga-id/)
-    expect(await erase(shop, '--saga-key', 'ada')).toContain('holdfast erase --saga-id o7')
-    await createAdmin(shop.hf).run({ action: 'sagas.purge', filter: { ids: ['o7'] } }, ANN)
-    expect(await erase(shop, '--saga-key', 'ada')).toMatch(/no saga in this database.*expired saga/)
-    await erase(bank, '--saga-id', 'o7')
+    expect(await erase(bank, '--work-key', 'ada')).toMatch(/no saga in this database.*--work-id/)
+    expect(await erase(shop, '--work-key', 'ada')).toContain('holdfast erase --work-id o7')
+    await createAdmin(shop.hf).run({ action: 'work.purge', filter: { ids: ['o7'] } }, ANN)
+    expect(await erase(shop, '--work-key', 'ada')).toMatch(/no saga in this database.*expired saga/)
+    await erase(bank, '--work-id', 'o7')
     expect(await columnsWith(bank, ADA)).toEqual([])
   })
 
@@ -212,7 +212,7 @@ describe.each(inThisRun(storeKinds))('erasing on %s', (kind) => {
     await label.start(db.hf, undefined, { id: 'l1' })
     await db.hf.worker([label]).drain()
     const { warnings } = await createAdmin(db.hf).run({ action: 'data.erase', filter: ALL }, ANN)
-    expect(warnings).toContainEqual(expect.stringContaining('holdfast erase --saga-id l1'))
+    expect(warnings).toContainEqual(expect.stringContaining('holdfast erase --work-id l1'))
   })
 
   it('names unfinished work, which then finishes with its data', async () => {
@@ -243,7 +243,7 @@ describe.each(inThisRun(storeKinds))('erasing on %s', (kind) => {
     expect(seen).toEqual([ADA, ADA, ADA])
     expect(await erase()).toMatchObject({
       skipped: [],
-      warnings: [expect.stringMatching(/^p: /), expect.stringContaining('--saga-id')],
+      warnings: [expect.stringMatching(/^p: /), expect.stringContaining('--work-id')],
     })
     expect(await columnsWith(db, ADA)).toEqual([])
   })

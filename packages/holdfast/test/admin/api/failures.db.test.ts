@@ -50,9 +50,9 @@ describe.each(inThisRun(storeKinds))('work that gave up on %s', (kind) => {
 
     const groups = (await admin.now()).gaveUp?.groups ?? []
     const reason = expect.stringMatching(/^step "send" failed: connect ECONNREFUSED 127/)
-    expect(groups).toMatchObject([{ kind: 'sagas', name: 'send-mail', count: exactly(5), reason }])
+    expect(groups).toMatchObject([{ kind: 'work', name: 'send-mail', count: exactly(5), reason }])
     expect(lines.map((line) => line.includes('ECONNREFUSED'))).toEqual(Array(5).fill(true))
-    expect((await admin.saga('mail-1'))?.error?.causes[0]).toMatchObject({ code: 'ECONNREFUSED' })
+    expect((await admin.workItem('mail-1'))?.error?.causes[0]).toMatchObject({ code: 'ECONNREFUSED' })
     expect((await admin.history())?.minutes).toMatchObject([{ handled: 0, failed: 6 }])
     const status = await holdfast(['status', '--max-dead', '0', '--store', url])
     expect([status.code, status.out]).toEqual([1, expect.stringContaining('GAVE UP: 5 sagas of "send-mail"')])
@@ -64,7 +64,7 @@ describe.each(inThisRun(storeKinds))('work that gave up on %s', (kind) => {
     expect([sent.sort(), keys.size]).toEqual([[1, 2, 3, 4, 5], 5])
     expect(await job.get('mail-1').state()).toBe('completed')
     expect((await holdfast(retry)).out).toMatch(/^nothing was changed/)
-    expect((await admin.run({ action: 'sagas.retry', filter: { all: true } }, ANN)).ids).toEqual([])
+    expect((await admin.run({ action: 'work.retry', filter: { all: true } }, ANN)).ids).toEqual([])
   })
 
   it.each(['s.all', 'Promise.all'])(
@@ -98,7 +98,7 @@ describe.each(inThisRun(storeKinds))('work that gave up on %s', (kind) => {
       await order.get('o').signal('approved', 'yes')
       await worker.drain()
       isDown = false
-      const [admin, retry] = [createAdmin(hf), { action: 'sagas.retry', filter: { ids: ['o'] } } as const]
+      const [admin, retry] = [createAdmin(hf), { action: 'work.retry', filter: { ids: ['o'] } } as const]
       const acceptRepeats = ['charge', 'mail'].map((step) =>
         form === 's.all' ? `both/${step}/${step}` : step,
       )
@@ -176,7 +176,7 @@ it('sends the login of a step’s URL as a header, and shows it nowhere', async 
   await job.start(hf, undefined, { id: 'p' })
   await hf.worker([job]).drain()
   expect([...logins]).toEqual([`Basic ${btoa('shop:hunter2')}`])
-  expect(JSON.stringify([await createAdmin(hf).saga('p'), lines])).not.toContain('hunter2')
+  expect(JSON.stringify([await createAdmin(hf).workItem('p'), lines])).not.toContain('hunter2')
 })
 
 it.each([

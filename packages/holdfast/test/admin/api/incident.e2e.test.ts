@@ -25,7 +25,7 @@ async function closeMinute({ hf }: Pick<Shop, 'hf'>): Promise<void> {
   for (const shiftMs of [-1e9, 1e9 - MINUTE_MS])
     await store.execute(sql`update ${store.table('history')} set at_ms = at_ms + ${shiftMs}`)
   await new HistoryWriter(store, () => [
-    { part: {}, scope: 'saga/other', handled: 1, retried: 0, failed: 0 },
+    { part: {}, scope: 'work/other', handled: 1, retried: 0, failed: 0 },
   ]).closeMinute(new AbortController().signal)
 }
 
@@ -51,14 +51,14 @@ describe.each(storeKinds)('on %s', (kind) => {
     expect(growing).toMatchObject({ count: { value: 10_500, isCapped: false }, clearedInMs: null })
     expect(growing?.changePerMinute).toBeGreaterThan(0)
 
-    await store.execute(sql`delete from ${store.table('saga')} where input like '"order 1%'`)
+    await store.execute(sql`delete from ${store.table('work')} where input like '"order 1%'`)
     await closeMinute(shop)
     const shrinking = (await backlogs())?.[1]
     expect(shrinking?.count.value).toBe(8_889)
     // The clock may have passed a minute, which doubles the time between the two counts.
     expect([-1_611, -805.5]).toContain(shrinking?.changePerMinute)
     expect(shrinking?.clearedInMs).toBeCloseTo((-8_889 / Number(shrinking?.changePerMinute)) * MINUTE_MS, -1)
-    const { minutes = [] } = (await admin.history({ id: 'saga/mail' })) ?? {}
+    const { minutes = [] } = (await admin.history({ id: 'work/mail' })) ?? {}
     expect(minutes.flatMap(({ backlog }) => backlog ?? [])).toEqual([0, 10_500, 8_889])
     expect((await cli(['status', '--store', url])).out).toMatch(/job mail .*8889, gone in \d+ min/)
   })
@@ -75,7 +75,7 @@ describe.each(storeKinds)('on %s', (kind) => {
     await Promise.all([close(), close()])
     await mail.startMany(shop.hf, items(3))
     await close()
-    const { minutes = [] } = (await createAdmin(shop.hf).history({ id: 'saga/mail' })) ?? {}
+    const { minutes = [] } = (await createAdmin(shop.hf).history({ id: 'work/mail' })) ?? {}
     expect(minutes.find(({ backlog }) => backlog !== null)?.backlog).toBe(3)
   })
 
@@ -92,9 +92,9 @@ describe.each(storeKinds)('on %s', (kind) => {
     await hf.worker([job]).start()
     await begun.promise
     await store.execute(
-      sql`update ${store.table('saga')} set started_at_ms = started_at_ms - 86400000, claimed_at_ms = claimed_at_ms - 600000`,
+      sql`update ${store.table('work')} set started_at_ms = started_at_ms - 86400000, claimed_at_ms = claimed_at_ms - 600000`,
     )
-    const [listed] = (await createAdmin(hf).sagas({ filter: { state: 'running' } }))?.items ?? []
+    const [listed] = (await createAdmin(hf).work({ filter: { state: 'running' } }))?.items ?? []
     expect(Math.floor(Number(listed?.durationMs) / 600_000)).toBe(1)
     expect((await cli(['jobs', 'list', '--store', url])).out).toMatch(/1 attempt, running for 1\d min/)
   })
@@ -106,10 +106,10 @@ describe.each(storeKinds)('on %s', (kind) => {
     await mail.start(hf, 'to ada, failed', { id: 'failed' })
     await hf.worker([mail]).drain()
     await mail.start(hf, 'to ada, old', { id: 'old' })
-    await store.execute(sql`update ${store.table('saga')} set started_at_ms = started_at_ms - 60000`)
+    await store.execute(sql`update ${store.table('work')} set started_at_ms = started_at_ms - 60000`)
     await mail.startMany(hf, items(10_100))
     await store.execute(
-      sql`update ${store.table('saga')} set phase = 'completed', ended_at_ms = started_at_ms where id <> 'failed'`,
+      sql`update ${store.table('work')} set phase = 'completed', ended_at_ms = started_at_ms where id <> 'failed'`,
     )
     await mail.start(hf, 'to ada, new', { id: 'new' })
 
@@ -117,10 +117,10 @@ describe.each(storeKinds)('on %s', (kind) => {
       createAdmin(hf, PATIENT),
       createAdmin(hf, { ...PATIENT, redact: (value) => value }),
     ]) {
-      expect((await admin.find('to ada')).sagas.map(({ id }) => id)).toEqual(['failed', 'new'])
+      expect((await admin.find('to ada')).work.map(({ id }) => id)).toEqual(['failed', 'new'])
       const [found, totals] = [[] as string[], [] as unknown[]]
       for (let after: string | null | undefined; after !== null; ) {
-        const page = await admin.sagas({ filter: { search: 'to ada' }, limit: 1, ...(after && { after }) })
+        const page = await admin.work({ filter: { search: 'to ada' }, limit: 1, ...(after && { after }) })
         found.push(...(page?.items.map(({ id }) => id) ?? []))
         totals.push(page?.total)
         after = page?.next ?? null

@@ -50,7 +50,7 @@ describe.each(inThisRun(storeKinds))('jobs for operators on %s', (kind) => {
     ])
     expect(kinds[1]?.limits).toMatchObject({ concurrency: 2 })
     expect((await admin.history())?.minutes).toMatchObject([{ handled: 3, failed: 2 }])
-    expect((await admin.history({ id: 'saga/mail' }))?.minutes).toMatchObject([{ handled: 2, failed: 1 }])
+    expect((await admin.history({ id: 'work/mail' }))?.minutes).toMatchObject([{ handled: 2, failed: 1 }])
 
     const status = (await cli('status')).out
     expect(status).toMatch(/^work +scheduled +queued +completed +failed.*\n.*\njob mail +1 +- +2 +1 /m)
@@ -66,7 +66,7 @@ describe.each(inThisRun(storeKinds))('jobs for operators on %s', (kind) => {
     ]
     for (const line of ['status', ...lines]) {
       const { out, err } = await cli(line)
-      expect(out + err, line).toMatch(/job|mail/)
+      expect(out + err, line).toMatch(/job|mail|no work with the id/)
       expect(out + err, line).not.toMatch(/saga/i)
     }
   })
@@ -82,17 +82,17 @@ describe.each(inThisRun(storeKinds))('jobs for operators on %s', (kind) => {
     await hf.worker([mail]).drain()
     await run('update holdfast_history set at_ms = at_ms - 180000')
     await mail.start(hf, undefined)
-    await run('update holdfast_saga set due_at_ms = due_at_ms - 60000 where ended_at_ms is null')
+    await run('update holdfast_work set due_at_ms = due_at_ms - 60000 where ended_at_ms is null')
     const other = hf.job('other', () => {})
     await other.start(hf, undefined)
     const worker = hf.worker([other])
     await worker.start()
     await until(
-      async () => (await admin.sagas({ filter: { name: 'other', state: 'completed' } }))?.items.length,
+      async () => (await admin.work({ filter: { name: 'other', state: 'completed' } }))?.items.length,
     )
     await worker.stop()
 
-    const minutes = (await admin.history({ id: 'saga/mail' }))?.minutes ?? []
+    const minutes = (await admin.history({ id: 'work/mail' }))?.minutes ?? []
     expect(minutes.slice(0, 3)).toMatchObject([
       { handled: 1, lagMs: 0 },
       ...Array(2).fill({ handled: 0, lagMs: null }),
@@ -100,7 +100,7 @@ describe.each(inThisRun(storeKinds))('jobs for operators on %s', (kind) => {
     expect(minutes.at(-1)?.lagMs).toBeGreaterThanOrEqual(60_000)
     await run('update holdfast_history set at_ms = at_ms - 90000000')
     await hf.worker([]).drain()
-    expect(await run("delete from holdfast_history where scope = 'saga/other'")).toBe(0)
+    expect(await run("delete from holdfast_history where scope = 'work/other'")).toBe(0)
   })
 
   it('keep their last ten failed attempts, also across a retry, redacted and erased', async () => {
@@ -118,17 +118,17 @@ describe.each(inThisRun(storeKinds))('jobs for operators on %s', (kind) => {
     const drainUntil = (state: string) =>
       until(() => worker.drain().then(async () => (await job.state()) === state))
     await drainUntil('failed')
-    expect((await admin.sagas())?.items).toMatchObject([
+    expect((await admin.work())?.items).toMatchObject([
       {
         attempts: 12,
         problem: 'Hidden 12',
         inputStart: { text: '{"card":"hidden"}' },
       },
     ])
-    await admin.run({ action: 'sagas.retry', filter: { ids: [job.id] } }, ANN)
+    await admin.run({ action: 'work.retry', filter: { ids: [job.id] } }, ANN)
     await drainUntil('completed')
 
-    const details = await admin.saga(job.id)
+    const details = await admin.workItem(job.id)
     const failed = [3, 4, 5, 6, 7, 8, 9, 10, 11, 12].map((number) => ({
       number,
       outcome: 'failed',
@@ -141,8 +141,8 @@ describe.each(inThisRun(storeKinds))('jobs for operators on %s', (kind) => {
     })
     for (const { worker, beganAtMs, endedAtMs } of details?.latestAttempts ?? [])
       expect([worker.length > 0, Number(endedAtMs) >= beganAtMs]).toEqual([true, true])
-    await admin.run({ action: 'data.erase', filter: { sagaId: job.id } }, ANN)
-    expect(JSON.stringify(await createAdmin(hf).saga(job.id))).not.toContain('secret')
+    await admin.run({ action: 'data.erase', filter: { workId: job.id } }, ANN)
+    expect(JSON.stringify(await createAdmin(hf).workItem(job.id))).not.toContain('secret')
   })
 
   it('record an attempt that a stop has interrupted', async () => {
@@ -157,11 +157,11 @@ describe.each(inThisRun(storeKinds))('jobs for operators on %s', (kind) => {
     await first.start()
     const { id } = await slow.start(hf, undefined)
     await until(() => calls === 1)
-    expect((await admin.saga(id))?.latestAttempts).toMatchObject([{ number: 1, outcome: 'running' }])
+    expect((await admin.workItem(id))?.latestAttempts).toMatchObject([{ number: 1, outcome: 'running' }])
     await first.stop({ drainTimeoutMs: 0 })
     await hf.worker([slow]).start()
     await slow.get(id).result()
-    expect((await admin.saga(id))?.latestAttempts).toMatchObject([
+    expect((await admin.workItem(id))?.latestAttempts).toMatchObject([
       { outcome: 'interrupted' },
       { number: 2, outcome: 'done' },
     ])
@@ -175,11 +175,11 @@ describe.each(inThisRun(storeKinds))('jobs for operators on %s', (kind) => {
     ]
     const job = await remind.start(hf, undefined, { delayMs: HOUR_MS })
     const saga = await renew.start(hf, undefined, { delayMs: HOUR_MS })
-    expect((await admin.saga(job.id))?.actions[0]).toBe('sagas.run')
+    expect((await admin.workItem(job.id))?.actions[0]).toBe('work.run')
     expect((await cli('jobs run --all')).out).toBe('ended the delay of 1 job\n')
     await hf.worker([remind, renew]).drain()
     expect([await job.state(), await saga.state()]).toEqual(['completed', 'scheduled'])
-    expect((await admin.audit())?.items).toMatchObject([{ action: 'sagas.run', totals: { done: 1 } }])
+    expect((await admin.audit())?.items).toMatchObject([{ action: 'work.run', totals: { done: 1 } }])
     expect((await cli(`jobs run ${job.id}`)).err).toContain('is completed, not scheduled')
   })
 
@@ -188,7 +188,7 @@ describe.each(inThisRun(storeKinds))('jobs for operators on %s', (kind) => {
     const remind = hf.job('remind', (_: string) => {}, { key: (customer) => customer })
     const { id } = await remind.start(hf, 'acme')
     const [table, columns] = [
-      kind === 'postgres' ? 'holdfast.holdfast_saga' : 'holdfast_saga',
+      kind === 'postgres' ? 'holdfast.holdfast_work' : 'holdfast_work',
       'id, incarnation, name, phase, started_at_ms',
     ]
     await hf.transaction((tx) =>
@@ -196,11 +196,11 @@ describe.each(inThisRun(storeKinds))('jobs for operators on %s', (kind) => {
         select 'j' || i, i, 'remind', 'forward', 9000000000000 + i from n`),
     )
     expect(await admin.find('acme')).toMatchObject({
-      sagas: [{ id }],
+      work: [{ id }],
       notes: [expect.stringContaining('only some of the inputs')],
     })
     for (const search of ['acme', id])
-      expect(await admin.sagas({ filter: { search } })).toMatchObject({
+      expect(await admin.work({ filter: { search } })).toMatchObject({
         items: [{ id }],
         note: expect.stringContaining('has not reached its end'),
       })
@@ -218,7 +218,7 @@ describe.each(inThisRun(storeKinds))('jobs for operators on %s', (kind) => {
     const { id } = await checkout.start(hf, undefined)
     const rows = async () => {
       await worker.drain()
-      return (await admin.saga(id))?.timeline.map(
+      return (await admin.workItem(id))?.timeline.map(
         ({ kind, step, status, attempts }) => `${kind} ${step}: ${status} ${attempts}`,
       )
     }
@@ -231,7 +231,7 @@ describe.each(inThisRun(storeKinds))('jobs for operators on %s', (kind) => {
     ]
     expect(await rows()).toEqual([...before, 'compensate charge: failing 1'])
     refund = () => {}
-    await admin.run({ action: 'sagas.retry', filter: { ids: [id] } }, ANN)
+    await admin.run({ action: 'work.retry', filter: { ids: [id] } }, ANN)
     expect(await rows()).toEqual([...before, 'compensate charge: done 1'])
   })
 
@@ -244,9 +244,9 @@ describe.each(inThisRun(storeKinds))('jobs for operators on %s', (kind) => {
     const worker = hf.worker([checkout])
     const { id } = await checkout.start(hf, undefined)
     await worker.drain()
-    await admin.run({ action: 'sagas.skip', filter: { ids: [id] } }, ANN)
+    await admin.run({ action: 'work.skip', filter: { ids: [id] } }, ANN)
     await worker.drain()
-    expect((await admin.saga(id))?.timeline).toMatchObject([
+    expect((await admin.workItem(id))?.timeline).toMatchObject([
       { step: 'charge', status: 'done', error: null },
       { step: 'ship' },
       { status: 'decided' },
@@ -261,7 +261,7 @@ describe.each(inThisRun(storeKinds))('jobs for operators on %s', (kind) => {
     await hf.worker([mail]).drain()
     await cli(`jobs skip ${job.id}`)
     await hf.worker([mail]).drain()
-    expect(await admin.saga(job.id)).toMatchObject({
+    expect(await admin.workItem(job.id)).toMatchObject({
       state: 'completed',
       why: expect.stringContaining('skipped'),
       attempts: 1,

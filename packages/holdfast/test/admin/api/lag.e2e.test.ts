@@ -79,10 +79,10 @@ async function openScene(kind: StoreKind) {
         inbox_parked: 'parked_at due_at',
         dead_letter: 'failed_at requested_at',
         saga: 'started_at due_at mismatched_at',
-        saga_call: 'began_at due_at',
-        saga_request: 'requested_at',
-        saga_signal: 'sent_at',
-        saga_schedule: 'last_tick requested_at',
+        work_call: 'began_at due_at',
+        work_request: 'requested_at',
+        work_signal: 'sent_at',
+        work_schedule: 'last_tick requested_at',
         two_phase: 'decided_at',
       }
       for (const [table, columns] of Object.entries(times))
@@ -91,8 +91,8 @@ async function openScene(kind: StoreKind) {
         )
       await execute(
         kind === 'postgres'
-          ? `update @saga_call set failure = jsonb_set(failure::jsonb, '{sinceMs}', to_jsonb((failure::jsonb ->> 'sinceMs')::bigint - ${HOUR_MS}))`
-          : `update @saga_call set failure = json_set(failure, '$.sinceMs', (failure ->> 'sinceMs') - ${HOUR_MS})`,
+          ? `update @work_call set failure = jsonb_set(failure::jsonb, '{sinceMs}', to_jsonb((failure::jsonb ->> 'sinceMs')::bigint - ${HOUR_MS}))`
+          : `update @work_call set failure = json_set(failure, '$.sinceMs', (failure ->> 'sinceMs') - ${HOUR_MS})`,
       )
     },
   }
@@ -175,7 +175,7 @@ const WAITS: Record<
   ],
   'a start from SQL waits for a worker': [
     ['trip', 'A start from SQL'],
-    ({ execute }) => execute("insert into @saga_request (request_id, name) values ('r', 'trip')"),
+    ({ execute }) => execute("insert into @work_request (request_id, name) values ('r', 'trip')"),
   ],
   'a saga waits for a worker': [['trip', 'waits for a worker'], ({ start }) => start(async () => {})],
   'a saga waits for its delay': [null, ({ start }) => start(async () => {}, DAY_MS)],
@@ -193,7 +193,7 @@ const WAITS: Record<
     ['trip', 'waits for a worker'],
     async ({ admin, run }) => {
       await run((s) => s.sleep('nap', DAY_MS))
-      await admin.run({ action: 'sagas.cancel', filter: { ids: ['t'] } }, ANN)
+      await admin.run({ action: 'work.cancel', filter: { ids: ['t'] } }, ANN)
     },
   ],
   'a saga waits for a reply': [
@@ -345,7 +345,7 @@ describe.each(process.env.HOLDFAST_TEST_SHORT ? (['postgres'] as const) : storeK
     await hf.worker([trip]).start()
     await until(() => attempts.length > 5)
     const failure = 'the compensation of step "charge" failed: the key is revoked'
-    expect(await admin.saga('t')).toMatchObject({
+    expect(await admin.workItem('t')).toMatchObject({
       error: { headline: failure },
       timeline: expect.arrayContaining([expect.objectContaining({ error: failure })]),
     })

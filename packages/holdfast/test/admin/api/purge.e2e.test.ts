@@ -10,14 +10,14 @@ describe.each(storeKinds)('on %s', (kind) => {
   it('purges more jobs than a plan can list, but none that has ended since the plan', async () => {
     await using db = await freshHoldfast(kind)
     const { hf } = db
-    const table = kind === 'postgres' ? 'holdfast.holdfast_saga' : 'holdfast_saga'
+    const table = kind === 'postgres' ? 'holdfast.holdfast_work' : 'holdfast_work'
     const late = hf.job('late', () => {})
     await late.start(hf, undefined, { id: 'late' })
     await db.query(`with recursive numbers (n) as (select 1 union all select n + 1 from numbers where n < ${JOBS})
       insert into ${table} (id, incarnation, name, kind, phase, started_at_ms, ended_at_ms)
       select 'job-' || n, n, 'mail-' || n % 2, 'job', 'completed', ${Date.now() - 60_000} + n / 700, ${Date.now() - 30_000} from numbers`)
     const admin = createAdmin(hf)
-    const request = { action: 'sagas.purge', filter: { state: 'completed' } } as const
+    const request = { action: 'work.purge', filter: { state: 'completed' } } as const
     expect(new Set((await admin.run(request, { ...ANN, dryRun: true })).ids).size).toBe(JOBS)
 
     const plan = await admin.plan(request, ANN)

@@ -33,10 +33,10 @@ describe.each(storeKinds)('operations on sagas on %s', (kind) => {
       return s.receive('paid')
     })
     for (const id of ['timer', 'signal', 'child', 'retry-later']) await order.start(store, SECRET, { id })
-    expect((await operations.now()).warnings).toMatchObject([{ kind: 'saga' }])
+    expect((await operations.now()).warnings).toMatchObject([{ kind: 'work' }])
     const parking = await startRunner(store, [order, child])
     const groups = async () =>
-      (await operations.sagaGroups())?.groups.map((g) => `${g.name} ${g.state} ${g.count.value}`)
+      (await operations.workGroups())?.groups.map((g) => `${g.name} ${g.state} ${g.count.value}`)
     const waiting = ['order waiting 3', 'part waiting 1']
     await expect.poll(groups, { timeout: 20_000 }).toEqual(['order retrying 1', ...waiting])
     await parking.stop()
@@ -47,18 +47,18 @@ describe.each(storeKinds)('operations on sagas on %s', (kind) => {
       waitsFor: 'retry',
       why: expect.stringMatching(/^Step ".*" failed: the gate is closed; it is retried$/),
     }
-    expect((await operations.sagas({ filter: { waitsFor: 'retry' } }))?.items).toMatchObject([
+    expect((await operations.work({ filter: { waitsFor: 'retry' } }))?.items).toMatchObject([
       failing,
       failing,
     ])
-    expect((await operations.saga('child'))?.timeline[1]).toMatchObject({ childId: 'child/part' })
-    expect(await operations.saga('signal')).toMatchObject({
+    expect((await operations.workItem('child'))?.timeline[1]).toMatchObject({ childId: 'child/part' })
+    expect(await operations.workItem('signal')).toMatchObject({
       awaitedSignals: ['paid'],
-      actions: ['sagas.signal', 'sagas.cancel', 'sagas.abandon'],
+      actions: ['sagas.signal', 'work.cancel', 'work.abandon'],
     })
-    expect((await operations.find('gate is closed')).sagas).toMatchObject([failing, failing])
-    expect((await operations.find('TIME')).sagas).toMatchObject([{ id: 'timer' }])
-    expect((await operations.find('secret')).sagas).toEqual([])
+    expect((await operations.find('gate is closed')).work).toMatchObject([failing, failing])
+    expect((await operations.find('TIME')).work).toMatchObject([{ id: 'timer' }])
+    expect((await operations.find('secret')).work).toEqual([])
 
     expect(
       await run(operations, {
@@ -71,16 +71,16 @@ describe.each(storeKinds)('operations on sagas on %s', (kind) => {
     expect(await order.get(store, 'signal').result()).toEqual(SECRET)
     expect(
       JSON.stringify([
-        await operations.saga('signal'),
+        await operations.workItem('signal'),
         await store.read('select target, selection from holdfast_audit'),
       ]),
     ).not.toContain('secret')
-    expect(await run(operations, { action: 'sagas.purge', filter: { all: true } })).toEqual(['done'])
-    expect(await run(operations, { action: 'sagas.cancel', filter: { waitsFor: 'retry' } })).toEqual([
+    expect(await run(operations, { action: 'work.purge', filter: { all: true } })).toEqual(['done'])
+    expect(await run(operations, { action: 'work.cancel', filter: { waitsFor: 'retry' } })).toEqual([
       'done',
       'done',
     ])
-    await expect(order.get(store, 'retry').result()).rejects.toMatchObject({ code: 'SAGA_CANCELLED' })
+    await expect(order.get(store, 'retry').result()).rejects.toMatchObject({ code: 'WORK_CANCELLED' })
   })
 
   it('report a reply as received even if its call is too old for the timeline', async () => {
@@ -96,7 +96,7 @@ describe.each(storeKinds)('operations on sagas on %s', (kind) => {
     await using _runner = await startRunner(store, [order], { parkDelayMs: 50 })
     const handle = await order.start(store, undefined, { id: 'o' })
     await expect
-      .poll(() => operations.saga('o'), { timeout: 20_000 })
+      .poll(() => operations.workItem('o'), { timeout: 20_000 })
       .toMatchObject({ waitsFor: 'reply', why: 'It waits for the reply to "cook"', awaitedSignals: [] })
     for (const name of ['other', 'paid']) await handle.signal(name)
     const headers = { 'holdfast-saga': 'o', 'holdfast-step': 'cook' }
@@ -104,7 +104,7 @@ describe.each(storeKinds)('operations on sagas on %s', (kind) => {
       deliverReply(tx, { id: 'r', headers, payload: { type: 'reply', data: 1 } }),
     )
     await handle.result()
-    const shown = await operations.saga('o')
+    const shown = await operations.workItem('o')
     expect(shown?.signals.map(({ received }) => received)).toEqual([false, true, true])
   })
 
@@ -144,16 +144,16 @@ describe.each(storeKinds)('operations on sagas on %s', (kind) => {
       ['reply', 'answers'],
     ] as const) {
       await expect
-        .poll(() => operations.saga(id), { timeout: 20_000 })
+        .poll(() => operations.workItem(id), { timeout: 20_000 })
         .toMatchObject({
           deadLetters: [{ role, topic, step: 'cook' }],
-          actions: ['sagas.cancel', 'sagas.abandon'],
+          actions: ['work.cancel', 'work.abandon'],
         })
       broken.delete(topic)
       await run(operations, { action: 'dead-letters.retry', filter: { topic } })
     }
     await handle.result()
-    expect((await operations.saga(id))?.deadLetters).toEqual([])
+    expect((await operations.workItem(id))?.deadLetters).toEqual([])
   })
 
   it('search the message of an error, but not its other JSON fields', async () => {
@@ -169,7 +169,7 @@ describe.each(storeKinds)('operations on sagas on %s', (kind) => {
       ['secret', 0],
       ['no "soup"', 1],
     ] as const)
-      expect((await operations.sagas({ filter: { search } }))?.total, search).toEqual(exactly(count))
+      expect((await operations.work({ filter: { search } }))?.total, search).toEqual(exactly(count))
   })
 
   it('skip sagas and steps that became stuck after the plan was made', async () => {
@@ -183,18 +183,18 @@ describe.each(storeKinds)('operations on sagas on %s', (kind) => {
     })
     await using _runner = await startRunner(store, [order])
     const stuck = (id: string, step: string) =>
-      until(async () => (await operations.saga(id))?.why.startsWith(`Step "${step}" failed`))
+      until(async () => (await operations.workItem(id))?.why.startsWith(`Step "${step}" failed`))
     const old = await order.start(store, undefined, { id: 'old' })
     await (await order.start(store, undefined, { id: 'new' })).signal('go')
     await stuck('new', 'pack')
-    expect(await operations.saga('new')).toMatchObject({
-      actions: ['sagas.retry', 'sagas.skip', 'sagas.compensate', 'sagas.abandon'],
+    expect(await operations.workItem('new')).toMatchObject({
+      actions: ['work.retry', 'work.skip', 'work.compensate', 'work.abandon'],
       timeline: [{}, { status: 'done' }, { status: 'failing' }],
     })
-    const request = { action: 'sagas.skip', filter: { state: 'stuck' } } as const
+    const request = { action: 'work.skip', filter: { state: 'stuck' } } as const
     const [first, second] = [await operations.plan(request, ANN), await operations.plan(request, ANN)]
-    const compensate = await operations.plan({ ...request, action: 'sagas.compensate' }, ANN)
-    const retry = await operations.plan({ ...request, action: 'sagas.retry' }, ANN)
+    const compensate = await operations.plan({ ...request, action: 'work.compensate' }, ANN)
+    const retry = await operations.plan({ ...request, action: 'work.retry' }, ANN)
     expect(first.count).toEqual(exactly(1))
     await old.signal('go')
     await stuck('old', 'pack')
@@ -202,22 +202,22 @@ describe.each(storeKinds)('operations on sagas on %s', (kind) => {
     await stuck('new', 'ship')
     for (const stale of [second, compensate, retry])
       expect(await finish(operations, stale)).toMatchObject([{ id: 'new', outcome: 'skipped' }])
-    expect(await run(operations, { action: 'sagas.compensate', filter: { ids: ['old'] } })).toEqual(['done'])
-    await expect(old.result()).rejects.toMatchObject({ code: 'SAGA_CANCELLED' })
+    expect(await run(operations, { action: 'work.compensate', filter: { ids: ['old'] } })).toEqual(['done'])
+    await expect(old.result()).rejects.toMatchObject({ code: 'WORK_CANCELLED' })
   })
 
   it('purge more sagas than a report can list', async () => {
     await using opened = await freshStore(kind)
     const { store } = opened
-    await store.execute(`insert into holdfast_saga (id, incarnation, name, phase, started_at_ms, ended_at_ms)
+    await store.execute(`insert into holdfast_work (id, incarnation, name, phase, started_at_ms, ended_at_ms)
       values ('a', 1, 'order', 'completed', 1, 1), ('b', 2, 'order', 'failed', 2, 2), ('c', 3, 'order', 'completed', 3, 3)`)
     const report = await runAction(
       createContext(store, { statementTimeoutMs: 30_000 }),
-      { action: 'sagas.purge', filter: { all: true } },
+      { action: 'work.purge', filter: { all: true } },
       { ...ANN, dryRun: false, maxItems: 2 },
     )
     expect(report).toEqual({ ids: ['a', 'b'], unlisted: 1, skipped: [] })
-    expect(await store.read('select id from holdfast_saga')).toEqual([])
+    expect(await store.read('select id from holdfast_work')).toEqual([])
   })
 
   it('reject a bulk command that would cover only some of the matching sagas', async () => {
@@ -228,11 +228,11 @@ describe.each(storeKinds)('operations on sagas on %s', (kind) => {
     const cancel = (maxItems: number) =>
       runAction(
         createContext(store, { statementTimeoutMs: 30_000 }),
-        { action: 'sagas.cancel', filter: { all: true } },
+        { action: 'work.cancel', filter: { all: true } },
         { ...ANN, dryRun: false, maxItems },
       )
     await expect(cancel(2)).rejects.toThrow('more than 2 items match')
-    expect(await store.read("select id from holdfast_saga_signal where name = '/cancel'")).toEqual([])
+    expect(await store.read("select id from holdfast_work_signal where name = '/cancel'")).toEqual([])
     expect((await cancel(3)).ids).toEqual(['a', 'b', 'c'])
   })
 })
@@ -246,5 +246,5 @@ it('reports no timer for a saga without a delay, although the clock advances dur
     await tx.execute('set local search_path = public, pg_catalog')
     await saga('order', async () => {}).start(tx, undefined)
   })
-  expect((await adminOf(store).sagaGroups())?.groups).toMatchObject([{ state: 'queued' }])
+  expect((await adminOf(store).workGroups())?.groups).toMatchObject([{ state: 'queued' }])
 })

@@ -69,7 +69,7 @@ describe.each(inThisRun(storeKinds))('waits on %s', (kind) => {
     // The saga runners learn of the pause in their own polls, and release no lease.
     const pausedRunners = () =>
       log.info.mock.calls.filter(
-        ([line, fields]) => line === 'paused by an operator' && fields.scope === 'saga/mail',
+        ([line, fields]) => line === 'paused by an operator' && fields.scope === 'work/mail',
       )
     await expect.poll(pausedRunners).toHaveLength(2)
     await process?.job.start(hf, undefined, { id: 'm' })
@@ -79,7 +79,10 @@ describe.each(inThisRun(storeKinds))('waits on %s', (kind) => {
       warnings: [],
       paused: [{ name: 'kitchen', processes: 2 }, { name: 'mail' }],
     })
-    expect([(await admin.saga('m'))?.why, await effects()]).toEqual([expect.stringContaining('paused'), []])
+    expect([(await admin.workItem('m'))?.why, await effects()]).toEqual([
+      expect.stringContaining('paused'),
+      [],
+    ])
     await admin.run({ action: 'workers.resume', filter: { all: true } }, ANN)
     await expect.poll(async () => (await effects()).sort(), { interval: 100 }).toEqual(['mail', 'ticket'])
   })

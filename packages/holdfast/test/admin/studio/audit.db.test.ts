@@ -23,7 +23,7 @@ it('redacts the audit log by the names of the sagas, as on their pages', async (
     payload: 'hidden plan',
   } as const
   await admin.act(await admin.plan(request, ADA), ADA)
-  await admin.run({ action: 'sagas.cancel', filter: { search: 'hidden search' } }, ADA)
+  await admin.run({ action: 'work.cancel', filter: { search: 'hidden search' } }, ADA)
 
   const origins = new Set<string>()
   const redacted = createAdmin(hf, {
@@ -47,5 +47,5 @@ it('answers 404 to an action on an unknown name, and logs nothing', async () => 
   using server = await listen(createStudio(hf, { authorize: () => 'ada', log }))
   const reply = await send(`${server.url}?do=plan`, {}, { action: 'workers.pause', filter: { name: 'mial' } })
   expect([reply.status, reply.json().code, logged]).toEqual([404, 'NAME_UNKNOWN', []])
-  expect((await send(readUrl(server.url, 'sagas', { filter: { name: 'mial' } }))).status).toBe(200)
+  expect((await send(readUrl(server.url, 'work', { filter: { name: 'mial' } }))).status).toBe(200)
 })

@@ -367,9 +367,9 @@ describe('actions', () => {
     await button('Continue').click()
     await confirm('Signal 1 saga')
     await button('Purge').click()
-    expect(await rowsIn(`holdfast.holdfast_saga where id = 'refund-1' and output = '"yes"'`)).toBe(1)
+    expect(await rowsIn(`holdfast.holdfast_work where id = 'refund-1' and output = '"yes"'`)).toBe(1)
     await confirm('Purge 1 saga')
-    expect(await rowsIn("holdfast.holdfast_saga where id = 'refund-1'")).toBe(0)
+    expect(await rowsIn("holdfast.holdfast_work where id = 'refund-1'")).toBe(0)
   })
 
   it('purges only with a filter, counts first, stops between batches and continues', async () => {
@@ -561,7 +561,7 @@ describe('jobs', () => {
       await tx.execute('delete from holdfast_history')
       const last = Math.floor(Date.now() / 60_000)
       for (let ago = 0; ago <= 30; ago++)
-        for (const scope of ['', 'saga/mail'])
+        for (const scope of ['', 'work/mail'])
           await tx.execute(sql`insert into holdfast_history (at_ms, scope, handled, retried, failed, longest_wait, backlog)
             values (${(last - ago) * 60_000}, ${scope}, 1000, 0, 0, 0, ${50_000 + 1_000 * ago})`)
     })

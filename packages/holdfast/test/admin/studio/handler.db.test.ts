@@ -16,7 +16,7 @@ import { type OnStores, studio } from '../on-store.ts'
 import { type HeaderValues, listen, proxyTo, readUrl, send } from './http.ts'
 
 const order = saga('order', async (_, _input: { card: string }) => {})
-const CANCEL = { action: 'sagas.cancel', filter: { ids: ['order-1'] } }
+const CANCEL = { action: 'work.cancel', filter: { ids: ['order-1'] } }
 const ADA = { 'x-user': 'ada' }
 const PATH = '/ops/holdfast'
 
@@ -31,7 +31,7 @@ beforeEach(async () => {
 const serve = (options: Partial<OnStores<StudioOptions>> = {}) =>
   listen(studio(store, { authorize: () => 'ada', ...options }))
 const isCancelled = async () =>
-  (await store.query("select 1 from holdfast_saga where state = 'cancelled'")).length > 0
+  (await store.query("select 1 from holdfast_work where state = 'cancelled'")).length > 0
 
 async function planCancel(url: string, headers: HeaderValues = {}) {
   const reply = await send(`${url}?do=plan`, headers, CANCEL)
@@ -96,15 +96,15 @@ describe('mounting', () => {
     for (const address of [url, `${url}/`]) {
       expect((await send(address)).status).toBe(403)
       expect(await (await fetch(address, { headers: ADA })).text()).toMatch(/^<!doctype html>/)
-      expect((await send(readUrl(address, 'saga', 'order-1'), ADA)).json().state).toBe('queued')
+      expect((await send(readUrl(address, 'workItem', 'order-1'), ADA)).json().state).toBe('queued')
     }
     const large = { ...CANCEL, padding: 'x'.repeat(101_000) }
     expect((await send(`${url}?do=plan`, { ...ADA, 'transfer-encoding': 'chunked' }, large)).status).toBe(413)
     await send(`${url}?do=act`, ADA, await planCancel(url, ADA))
     expect(await isCancelled()).toBe(true)
-    expect((await send(readUrl(url, 'saga', 'order-1'), ADA)).json().state).toBe('cancelled')
+    expect((await send(readUrl(url, 'workItem', 'order-1'), ADA)).json().state).toBe('cancelled')
     expect((await send(readUrl(url, 'audit'), ADA)).json().items).toMatchObject([
-      { actor: 'ada', action: 'sagas.cancel' },
+      { actor: 'ada', action: 'work.cancel' },
     ])
   })
 
@@ -151,7 +151,7 @@ describe('security', () => {
     const plan = await planCancel(server.url)
     denied = plan.action
     expect((await send(`${server.url}?do=act`, {}, plan)).status).toBe(403)
-    expect((await send(`${server.url}?do=act`, {}, { ...plan, action: 'sagas.retry' })).status).toBe(400)
+    expect((await send(`${server.url}?do=act`, {}, { ...plan, action: 'work.retry' })).status).toBe(400)
     expect((await send(`${server.url}?do=act`, {}, { ...plan, action: 'read' })).status).toBe(404)
     expect(await isCancelled()).toBe(false)
   })
@@ -217,10 +217,10 @@ describe('security', () => {
 
   it('redacts data before it leaves the server or is searched', async () => {
     using server = await serve({ redact: () => 'hidden' })
-    const details = await send(readUrl(server.url, 'saga', 'order-1'))
+    const details = await send(readUrl(server.url, 'workItem', 'order-1'))
     expect(details.json().input.text).toContain('hidden')
     expect(details.text).not.toContain('secret-card')
-    expect((await send(readUrl(server.url, 'find', 'secret-card'))).json().sagas).toEqual([])
+    expect((await send(readUrl(server.url, 'find', 'secret-card'))).json().work).toEqual([])
   })
 })
 
@@ -238,6 +238,6 @@ it('shares one database read among ten pages', async () => {
   const clock = { ...store.clock, monotonic: () => 0 }
   const frozen = new Proxy(store, { get: (_, name) => (name === 'clock' ? clock : Reflect.get(store, name)) })
   using server = await listen(studio(frozen, { authorize: () => 'ada', redact }))
-  await Promise.all(Array.from({ length: 10 }, () => send(readUrl(server.url, 'saga', 'order-1'))))
+  await Promise.all(Array.from({ length: 10 }, () => send(readUrl(server.url, 'workItem', 'order-1'))))
   expect(redact).toHaveBeenCalledTimes(1)
 })

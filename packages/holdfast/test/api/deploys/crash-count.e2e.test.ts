@@ -22,10 +22,10 @@ function delayClaim(point: string, ms: number): Promise<void> {
 }
 
 describe.each(storeKinds)('the crash count of a saga on %s', (kind) => {
-  const table = `${kind === 'postgres' ? 'holdfast.' : ''}holdfast_saga`
+  const table = `${kind === 'postgres' ? 'holdfast.' : ''}holdfast_work`
   const crashed = `select id from ${table} where crashes > 0`
 
-  it.each(['saga.picked', 'saga.claimed'])('ignores seven stops at %s', async (point) => {
+  it.each(['work.picked', 'work.claimed'])('ignores seven stops at %s', async (point) => {
     const { hf } = await freshShop(kind)
     let attempts = 0
     const job = hf.saga('export', (s) => s.step('write', () => ++attempts))
@@ -51,7 +51,7 @@ describe.each(storeKinds)('the crash count of a saga on %s', (kind) => {
     void worker.start()
     await until(() => attempts === 1)
     await worker.stop({ drainTimeoutMs: 0 })
-    const claiming = delayClaim('saga.claimed', 100)
+    const claiming = delayClaim('work.claimed', 100)
     void worker.start()
     await claiming
     await worker.stop({ drainTimeoutMs: 0 })
@@ -67,7 +67,7 @@ describe.each(storeKinds)('the crash count of a saga on %s', (kind) => {
       on.saga('export', (s) => s.step('write', async () => ++begun && finish.promise))
     const startWorker = (on: typeof hf) => on.worker([define(on)], { ttlMs: 3_000 }).start()
     await startWorker(openShop(url).hf)
-    const claiming = delayClaim('saga.claimed', 3_000)
+    const claiming = delayClaim('work.claimed', 3_000)
     const job = define(hf)
     await hf.transaction(async (tx) => {
       for (let i = 0; i < 20; i++) await job.start(tx, undefined)

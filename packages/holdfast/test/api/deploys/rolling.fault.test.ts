@@ -59,7 +59,7 @@ it('deploys, rolls back and deploys again under load, with a rename as the only 
   await until(async () => (await all('check')).includes('preorder'), slowly)
   await deploy(1)
   await preorder.signal('in stock')
-  await until(async () => (await admin.sagas({ filter: { waitsFor: 'code' } }))?.items.length, {
+  await until(async () => (await admin.work({ filter: { waitsFor: 'code' } }))?.items.length, {
     ...slowly,
     what: 'a mismatch',
   })

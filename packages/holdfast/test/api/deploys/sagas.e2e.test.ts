@@ -38,7 +38,7 @@ describe.each(storeKinds)('sagas in a deploy on %s', (kind) => {
 
   it('shows a mismatch while it lasts, and continues as soon as matching code starts', async () => {
     const { url, admin, effects, next, order } = await mismatched()
-    expect(await admin.saga('a')).toMatchObject({
+    expect(await admin.workItem('a')).toMatchObject({
       state: 'waiting',
       waitsFor: 'code',
       why: expect.stringContaining('check fraud'),
@@ -55,13 +55,13 @@ describe.each(storeKinds)('sagas in a deploy on %s', (kind) => {
     await order.cancel()
     await advance(old.worker, 7_200_000)
     expect(old.seen.replays).toBeLessThan(10)
-    const { dueAtMs = 0, startedAtMs = 0 } = (await admin.saga('a')) ?? {}
+    const { dueAtMs = 0, startedAtMs = 0 } = (await admin.workItem('a')) ?? {}
     expect(Number(dueAtMs) - startedAtMs).toBeGreaterThan(7_200_000 + 299_000)
   })
 
   it('goes back to a step of a saga whose code never returns', async () => {
     const { admin, effects, old, order } = await mismatched()
-    const retry = { action: 'sagas.retry', filter: { ids: ['a'] }, from: 'check fraud' } as const
+    const retry = { action: 'work.retry', filter: { ids: ['a'] }, from: 'check fraud' } as const
     expect((await admin.run(retry, by)).skipped).toMatchObject([{ repeats: ['check fraud'] }])
     await admin.run({ ...retry, acceptRepeats: ['check fraud'] }, by)
     await old.worker.drain()
@@ -152,7 +152,7 @@ describe.each(storeKinds)('sagas in a deploy on %s', (kind) => {
     const job = hf.saga('export', (s) => s.step('write', () => new Promise(() => end.abort())))
     await job.start(hf, undefined)
     await expect(hf.worker([job]).drain({ signal: end.signal })).rejects.toThrow()
-    const table = `${kind === 'postgres' ? 'holdfast.' : ''}holdfast_saga`
+    const table = `${kind === 'postgres' ? 'holdfast.' : ''}holdfast_work`
     expect(await hf.transaction((tx) => tx.query(`select crashes, held_epoch from ${table}`))).toEqual([
       { crashes: 0, held_epoch: null },
     ])
@@ -178,7 +178,7 @@ describe.each(storeKinds)('sagas in a deploy on %s', (kind) => {
           },
           options,
         )
-        return { hf, job, worker: hf.worker([job], { ttlMs: 60_000, sagas: { concurrency: 100 } }) }
+        return { hf, job, worker: hf.worker([job], { ttlMs: 60_000, concurrency: 100 }) }
       }
       const web = open()
       const start = (name: string, length: number) =>
@@ -228,7 +228,7 @@ describe.each(storeKinds)('sagas in a deploy on %s', (kind) => {
     const define = (name: string) =>
       hf.saga(name, (s) => s.step('work', async () => order.push(name) && gate.promise))
     const [a, b] = [define('a'), define('b')]
-    const worker = hf.worker([a, b], { sagas: { concurrency: 1 } })
+    const worker = hf.worker([a, b], { concurrency: 1 })
     await worker.start()
     for (const saga of [a, a, a, b, b, b]) await saga.start(hf, undefined)
     await a.start(hf, undefined, { priority: 1 })

@@ -55,7 +55,7 @@ describe.each(storeKinds)('schedules on %s', (kind) => {
     const mail = (_: unknown, tick: Date) => void ticks.push(tick.getTime())
     const parities = (fromMs: number) => ticks.filter((ms) => ms > fromMs).map((ms) => (ms / 1_000) % 2)
     await old.worker([old.cron('mail', '0-58/2 * * * * *', mail)]).start()
-    const slowStart = failpoints.arm('saga.takeover', 'pause', { times: 1 })
+    const slowStart = failpoints.arm('work.takeover', 'pause', { times: 1 })
     onTestFinished(() => slowStart.disarm())
     const starting = next.worker([next.cron('mail', '1-59/2 * * * * *', mail)]).start()
     await slowStart.reached
@@ -99,7 +99,7 @@ describe.each(storeKinds)('schedules on %s', (kind) => {
       })
       const worker = hf.worker([hf.cron('daily', dailyIn(12), broken)])
       for (let day = 0; day < 2; day++) await advance(worker, DAY)
-      expect(await createAdmin(hf).run({ action: 'sagas.retry', filter: { state } }, by)).toMatchObject({
+      expect(await createAdmin(hf).run({ action: 'work.retry', filter: { state } }, by)).toMatchObject({
         ids: [expect.any(String)],
         skipped: [{ reason: expect.stringContaining('unfinished run') }],
       })
@@ -118,7 +118,7 @@ describe.each(storeKinds)('schedules on %s', (kind) => {
       await advance(hf.worker([daily]), DAY)
       const admin = createAdmin(hf)
       const { warnings } = await admin.run({ action: 'schedules.retire', filter: { name: 'daily' } }, by)
-      expect((await admin.sagas())?.items).toHaveLength(Number(hasEffect))
+      expect((await admin.work())?.items).toHaveLength(Number(hasEffect))
       expect(warnings).toEqual([expect.stringContaining(hasEffect ? 'stays' : 'is deleted')])
     },
   )
@@ -135,14 +135,14 @@ describe.each(storeKinds)('schedules on %s', (kind) => {
     })
     const daily = hf.cron('daily', dailyIn(12), work === 'saga' ? saga : (tx) => record(tx, 'first'))
     const [worker, admin, filter] = [hf.worker([daily]), createAdmin(hf), { name: 'daily' }]
-    setFailpointHook((name) => (name === 'saga.step.recorded' ? new Promise(() => {}) : undefined))
+    setFailpointHook((name) => (name === 'work.step.recorded' ? new Promise(() => {}) : undefined))
     onTestFinished(() => setFailpointHook(undefined))
     await worker.start()
     await admin.run({ action: 'schedules.run', filter }, by)
     await until(async () => (await effects()).length > 0)
     await worker.stop({ drainTimeoutMs: 0 })
     await admin.run({ action: 'schedules.retire', filter }, by)
-    expect((await admin.sagas())?.items).toMatchObject([{ state }])
+    expect((await admin.work())?.items).toMatchObject([{ state }])
     expect(await effects()).toEqual(['first'])
   })
 
@@ -155,7 +155,7 @@ describe.each(storeKinds)('schedules on %s', (kind) => {
     await advance(hf.worker([hf.cron('daily', dailyIn(12), saga)]), DAY)
     const admin = createAdmin(hf)
     await admin.run({ action: 'schedules.retire', filter: { name: 'daily' } }, by)
-    expect((await admin.sagas())?.items).toMatchObject([{ state: 'retrying' }])
+    expect((await admin.work())?.items).toMatchObject([{ state: 'retrying' }])
   })
 
   it('counts an overdue tick as lag, until an operator retires the schedule', async () => {
@@ -185,7 +185,7 @@ describe.each(storeKinds)('schedules on %s', (kind) => {
       hf.cron(`c${i}`, cron, (tx) => record(tx, `c${i}`)),
     )
     for (let i = 0; i < 5; i++) await bulk.start(hf, undefined, { priority: 1_000 })
-    const worker = hf.worker([bulk, ...schedules], { sagas: { concurrency: 2 } })
+    const worker = hf.worker([bulk, ...schedules], { concurrency: 2 })
     await worker.start()
     expect((await holdfast(['schedules', 'run', 'c0', '--store', url])).code).toBe(0)
     await until(async () => (await effects()).length > 2 && (await effects()).includes('c0'))

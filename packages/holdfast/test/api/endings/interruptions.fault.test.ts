@@ -228,7 +228,7 @@ describe.each(storeKinds)('on %s', (kind) => {
         await until(() => drops >= definitions.length)
       } else if (cause === 'cancellation') {
         for (const handle of handles) await handle.cancel()
-        const unread = sql`select 1 from ${store.table('saga_signal')} where unread_in is not null`
+        const unread = sql`select 1 from ${store.table('work_signal')} where unread_in is not null`
         await until(async () => (await store.read(unread)).length === 0)
       } else {
         proxy?.refuse()

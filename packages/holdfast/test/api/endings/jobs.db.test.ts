@@ -38,10 +38,10 @@ describe.each(inThisRun(storeKinds))('on %s', (kind) => {
       await hf.worker([notify]).start()
       const job = await notify.start(hf, ['ada', 'bad', 'bob'])
       const admin = createAdmin(hf)
-      const retryNow = { action: 'sagas.retry', filter: { ids: [job.id] } } as const
+      const retryNow = { action: 'work.retry', filter: { ids: [job.id] } } as const
       // An operator cannot retry a job that a worker still has in memory.
       const isParked = async () => (await admin.run(retryNow, { ...ADA, dryRun: true })).ids.length > 0
-      await until(async () => (delayMs > 1_000 ? isParked() : (await admin.saga(job.id))?.error))
+      await until(async () => (delayMs > 1_000 ? isParked() : (await admin.workItem(job.id))?.error))
       failed.resolve()
       await until(async () => (await effects()).length === 2, { deadlineMs: 20_000 })
       if (delayMs > 1_000) await admin.run(retryNow, ADA)
@@ -82,7 +82,7 @@ describe.each(inThisRun(storeKinds))('on %s', (kind) => {
       // `onFailure` waits for the open transactions of earlier attempts in its process.
       await hasBegun.promise
       await until(
-        async () => (await createAdmin(hf).sagas())?.items[0]?.state === 'compensating' || failures > 0,
+        async () => (await createAdmin(hf).work())?.items[0]?.state === 'compensating' || failures > 0,
       )
       mayCommit.resolve()
       await result
@@ -129,7 +129,7 @@ describe.each(inThisRun(storeKinds))('on %s', (kind) => {
       ]
       await hf.worker(work).start()
       for (const one of work) await expect(one.run(undefined)).rejects.toThrow("the attempt's idempotencyKey")
-      expect([await effects(), (await createAdmin(other.hf).sagas())?.items]).toEqual([[], []])
+      expect([await effects(), (await createAdmin(other.hf).work())?.items]).toEqual([[], []])
     })
 
     it('accepts an id, a unique key, a debounce and hf.transaction', async () => {
@@ -176,14 +176,14 @@ describe.each(inThisRun(storeKinds))('on %s', (kind) => {
     const states = () => worker.drain().then(() => Promise.all(handles.map((handle) => handle.state())))
 
     for (const filter of [{ all: true as const }, { ids: ['job', 'saga'] }]) {
-      const report = JSON.stringify(await admin.run({ action: 'sagas.retry', filter }, ADA))
+      const report = JSON.stringify(await admin.run({ action: 'work.retry', filter }, ADA))
       expect(report).toContain(
         `\\"refund\\" in onFailure, and neither that nor the job's committed transactions will run again`,
       )
       expect(await states()).toEqual(['failed', 'failed'])
     }
     await admin.run(
-      { action: 'sagas.retry', filter: { ids: ['job', 'saga'] }, acceptRepeats: ['refund', 'render/refund'] },
+      { action: 'work.retry', filter: { ids: ['job', 'saga'] }, acceptRepeats: ['refund', 'render/refund'] },
       ADA,
     )
     expect(await states()).toEqual(['completed', 'completed'])
@@ -298,7 +298,7 @@ describe.each(inThisRun(storeKinds))('on %s', (kind) => {
       const work = (_: unknown, context: JobContext) =>
         attempts.add(context.attempt) && program(shop, context)
       const job = shop.hf.job('import', work, { retry: { maxAttempts: 1 } })
-      await shop.hf.worker([job], { sagas: { alwaysReplay: true } }).start()
+      await shop.hf.worker([job], { alwaysReplay: true }).start()
       if (typeof expected === 'string') await expect(job.run(undefined)).rejects.toThrow(expected)
       else expect(await job.run(undefined).then(shop.effects)).toHaveLength(expected)
       expect([...attempts]).toEqual([1])
@@ -309,7 +309,7 @@ describe.each(inThisRun(storeKinds))('on %s', (kind) => {
       const job = hf.job('import', () => refuse(), {
         onFailure: () => hf.transaction((tx) => record(tx, 'refund')),
       })
-      await hf.worker([job], { sagas: { alwaysReplay: true } }).start()
+      await hf.worker([job], { alwaysReplay: true }).start()
       await expect(job.run(undefined)).rejects.toThrow('no')
       expect(await effects()).toEqual(['refund', 'refund'])
     })
@@ -345,8 +345,8 @@ describe('a connection that breaks inside a transaction', () => {
 })
 
 it.for([
-  ['signal', 'saga_signal'],
-  ['schedule', 'saga_schedule'],
+  ['signal', 'work_signal'],
+  ['schedule', 'work_schedule'],
 ] as const)('runs a job again that has caught an outage in a %s with hf', async ([call, name]) => {
   const { hf } = await freshShop('postgres')
   const table = hf[INTERNALS].store.table(name)

@@ -20,10 +20,10 @@ describe.each(WORLDS)('on $kind, with alwaysReplay $alwaysReplay', ({ kind, alwa
   async function begin(code: (s: SagaContext) => Promise<unknown>, options: { timeoutMs?: number } = {}) {
     const shop = await loggedShop(kind)
     const saga = shop.hf.saga('order', code, options)
-    const worker = shop.hf.worker([saga], { sagas: { alwaysReplay } })
+    const worker = shop.hf.worker([saga], { alwaysReplay })
     const handle = await saga.start(shop.hf, undefined)
     await worker.drain()
-    return { ...shop, worker, handle, details: () => createAdmin(shop.hf).saga(handle.id) }
+    return { ...shop, worker, handle, details: () => createAdmin(shop.hf).workItem(handle.id) }
   }
   const write = (s: SagaContext, name: string) =>
     s.transaction(name, (tx) => record(tx, name), { compensate: (tx) => record(tx, `undo ${name}`) })
@@ -240,7 +240,7 @@ describe.each(WORLDS)('on $kind, with alwaysReplay $alwaysReplay', ({ kind, alwa
         await advance(worker, HOUR)
         await advance(worker, HOUR)
         await expect(handle.result()).rejects.toMatchObject({
-          code: 'SAGA_STUCK',
+          code: 'WORK_STUCK',
           message: expect.stringContaining('s.race'),
         })
       },

@@ -8,7 +8,7 @@ function freeze(): void {
   writeSync(1, '"frozen"\n')
   process.kill(process.pid, 'SIGSTOP')
 }
-const isAtStart = ['saga.takeover', 'lease.keeper.acquired'].includes(failpoint)
+const isAtStart = ['work.takeover', 'lease.keeper.acquired'].includes(failpoint)
 const arm = () => failpoints.arm(failpoint, freeze, { skip: Number(skip) })
 if (isAtStart) arm()
 await busyShop(url, library).worker.start()

@@ -10,9 +10,9 @@ type Case = readonly [library: string, failpoint: string, skip: number]
 
 /** At these points, the worker holds a lock that other work needs. */
 const WITH_LOCKS: Case[] = [
-  ['pg', 'saga.picked', 1],
+  ['pg', 'work.picked', 1],
   ['pg', 'inbox.handle.worked', 0],
-  ['kysely', 'saga.step.recorded', 0],
+  ['kysely', 'work.step.recorded', 0],
 ]
 const OTHERS: Case[] = [
   ...`lease.keeper.acquired saga.takeover saga.claimed saga.events saga.journal.before saga.journal.after saga.step.before saga.step.after

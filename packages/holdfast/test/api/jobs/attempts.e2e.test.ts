@@ -40,13 +40,13 @@ describe.each(storeKinds)('attempts on %s', (kind) => {
     const { hf } = await freshShop(kind)
     const { attempts, work } = stubborn()
     const job = hf.job('import', work)
-    const worker = hf.worker([job], { sagas: { abandonTimeoutMs: 0 } })
+    const worker = hf.worker([job], { abandonTimeoutMs: 0 })
     await worker.start()
     const handle = await job.start(hf, undefined, { id: 'a' })
     await until(() => attempts.length === 1)
     await worker.stop({ drainTimeoutMs: 0 })
     await worker.start()
-    await until(async () => (await createAdmin(hf).saga('a'))?.state === 'running')
+    await until(async () => (await createAdmin(hf).workItem('a'))?.state === 'running')
     // A second job gives the first one time to begin an attempt.
     const probe = await job.start(hf, undefined)
     await until(() => attempts.length >= 2)
@@ -73,7 +73,7 @@ describe.each(storeKinds)('attempts on %s', (kind) => {
       timeoutMs: 50,
       retry: { maxAttempts: 2, initialDelayMs },
     })
-    await hf.worker([job], { sagas: { abandonTimeoutMs: count === 1 ? 0 : 2_000 } }).start()
+    await hf.worker([job], { abandonTimeoutMs: count === 1 ? 0 : 2_000 }).start()
     const handle = await job.start(hf, undefined, { id: 'a' })
     await until(
       async () =>
@@ -88,20 +88,20 @@ describe.each(storeKinds)('attempts on %s', (kind) => {
     const { hf } = await freshShop(kind)
     const { attempts, work } = stubborn()
     const order = hf.saga('order', (s) => s.step('pay', () => {}, { compensate: work }).then(() => fail()))
-    const worker = hf.worker([order], { sagas: { abandonTimeoutMs: 0 } })
+    const worker = hf.worker([order], { abandonTimeoutMs: 0 })
     await worker.start()
     const handle = await order.start(hf, undefined, { id: 'a' })
     await until(() => attempts.length === 1)
     await worker.stop({ drainTimeoutMs: 0 })
     await worker.start()
-    await until(async () => (await createAdmin(hf).saga('a'))?.why.includes('has it in memory'))
+    await until(async () => (await createAdmin(hf).workItem('a'))?.why.includes('has it in memory'))
     await order.start(hf, undefined)
     await until(() => attempts.length >= 2)
     expect(attempts).toHaveLength(2)
     for (const attempt of attempts) attempt.finish('')
     await until(() => attempts.length === 3)
     attempts[2]?.finish('')
-    await expect(handle.result()).rejects.toMatchObject({ code: 'SAGA_FAILED' })
+    await expect(handle.result()).rejects.toMatchObject({ code: 'WORK_FAILED' })
   })
 })
 
@@ -193,14 +193,14 @@ describe.each(storeKinds)('a job on %s', (kind) => {
     const broken = define(hf, true)
     const handle = await broken.start(hf, 'ada', { id: 'a' })
     await advance(hf.worker([broken]), MINUTE)
-    expect((await createAdmin(hf).saga('a'))?.why).toMatch(/^OnFailure failed: down/i)
+    expect((await createAdmin(hf).workItem('a'))?.why).toMatch(/^OnFailure failed: down/i)
 
     const next = openShop(url).hf
     const worker = next.worker([define(next, false)])
     await advance(worker, HOUR)
     await expect(handle.result()).rejects.toThrow('job "a" failed: the mailbox is full (EFULL)')
     expect(await effects()).toEqual(['a ada EFULL the mailbox is full'])
-    expect(await createAdmin(hf).run({ action: 'sagas.retry', filter: { all: true } }, ANN)).toEqual({
+    expect(await createAdmin(hf).run({ action: 'work.retry', filter: { all: true } }, ANN)).toEqual({
       ids: ['a'],
       skipped: [],
     })
@@ -238,7 +238,7 @@ describe.each(storeKinds)('a job on %s', (kind) => {
     await job.start(hf, undefined, { id: 'waiting' })
     await job.get('cancelled').cancel()
     await advance(worker, 2 * HOUR)
-    expect(failures.sort()).toEqual(['failing SAGA_TIMEOUT', 'waiting SAGA_TIMEOUT'])
+    expect(failures.sort()).toEqual(['failing WORK_TIMEOUT', 'waiting WORK_TIMEOUT'])
   })
 
   it('keeps its limit in each worker, and leaves the other slots to other jobs', async () => {

@@ -13,7 +13,7 @@ const inputs = (length: number) => Array.from({ length }, (_, input) => ({ input
 const RECORD_WRITES = `create table written (xid bigint, phase text);
   create function record_write() returns trigger language plpgsql
     as 'begin insert into public.written values (txid_current(), new.phase); return null; end';
-  create trigger record_write after update on holdfast.holdfast_saga for each row execute function record_write()`
+  create trigger record_write after update on holdfast.holdfast_work for each row execute function record_write()`
 
 describe('a backlog of jobs', () => {
   it.each([
@@ -31,7 +31,7 @@ describe('a backlog of jobs', () => {
       const jobs = inputs(kinds).map(({ input }) => hf.job(`mail-${input}`, (n: number) => n, options))
       const handles = []
       for (const job of jobs) handles.push(...(await job.startMany(hf, inputs(300 / kinds))))
-      await hf.worker(jobs, { sagas: { ...(concurrency && { concurrency }) } }).start()
+      await hf.worker(jobs, { ...(concurrency && { concurrency }) }).start()
       await Promise.all(handles.map((handle) => handle.result()))
 
       const [counts] = await hf.transaction((tx) =>
@@ -60,7 +60,7 @@ describe('a backlog of jobs', () => {
     await hf
       .worker(
         [mail, report].flatMap((job) => job ?? []),
-        { sagas: { concurrency: 4 } },
+        { concurrency: 4 },
       )
       .start()
     await Promise.all(handles.map((handle) => handle.result()))
@@ -72,11 +72,11 @@ describe('a backlog of jobs', () => {
     let attempts = 0
     const job = hf.job('mail', (_: number) => void attempts++)
     const handles = await job.startMany(hf, inputs(100))
-    await hf.transaction((tx) => tx.execute(sql`update holdfast.holdfast_saga set epoch = ${2n ** 53n}`))
+    await hf.transaction((tx) => tx.execute(sql`update holdfast.holdfast_work set epoch = ${2n ** 53n}`))
     await hf.worker([job]).start()
     await Promise.all(handles.map((handle) => handle.result()))
     const epochs = await hf.transaction((tx) =>
-      tx.query('select distinct epoch::text from holdfast.holdfast_saga'),
+      tx.query('select distinct epoch::text from holdfast.holdfast_work'),
     )
     expect({ attempts, epochs }).toEqual({ attempts: 100, epochs: [{ epoch: String(2n ** 53n + 1n) }] })
   })
@@ -90,7 +90,7 @@ describe('a backlog of jobs', () => {
     await run(
       "create function refuse() returns trigger language plpgsql as 'begin raise ''the disk is full''; end'",
     )
-    await run(`create trigger refuse before update on holdfast.holdfast_saga
+    await run(`create trigger refuse before update on holdfast.holdfast_work
       for each row when (new.phase = 'completed') execute function refuse()`)
     let begun = 0
     const job = hf.job('mail', (_: number) => void begun++)
@@ -120,20 +120,20 @@ describe('a backlog of jobs', () => {
     const first = await job.start(hf, 0)
     await hf.worker([job]).start()
     const admin = createAdmin(hf)
-    await until(async () => (await admin.sagas({ filter: { state: 'retrying' } }))?.items.length === 1)
+    await until(async () => (await admin.work({ filter: { state: 'retrying' } }))?.items.length === 1)
     const later = await job.startMany(hf, inputs(400).slice(1))
     await until(() => begun.filter((n) => n >= 100).length === 10)
-    await admin.run({ action: 'sagas.retry', filter: { ids: [first.id] } }, { actor: 'ann' })
+    await admin.run({ action: 'work.retry', filter: { ids: [first.id] } }, { actor: 'ann' })
     // Such a lock exists if two workers release the jobs of a crashed one.
     const locking = hf.transaction(async (tx) => {
-      await tx.query(sql`select from holdfast.holdfast_saga where id = ${first.id} for update`)
+      await tx.query(sql`select from holdfast.holdfast_work where id = ${first.id} for update`)
       isLocked.resolve()
       await mayUnlock.promise
     })
     await until(() => begun.includes(399))
     // The claims that follow find no other job.
     let claims = 0
-    setFailpointHook((name) => void (name === 'saga.picked' && claims++))
+    setFailpointHook((name) => void (name === 'work.picked' && claims++))
     onTestFinished(() => setFailpointHook(undefined))
     await until(() => claims > 5)
     mayUnlock.resolve()
@@ -157,7 +157,7 @@ describe('a backlog of jobs', () => {
       mayEnd.resolve()
       await until(
         async () =>
-          (await tx.query("select 1 from holdfast.holdfast_saga where phase = 'completed'")).length === 10,
+          (await tx.query("select 1 from holdfast.holdfast_work where phase = 'completed'")).length === 10,
       )
       expect(begun).toBe(10)
     })

@@ -127,7 +127,7 @@ it('prepares each recurring statement, unless it is marked to be planned anew', 
   })
   let handled = 0
   const consumer = orders.consumer('billing', { placed: () => void handled++ })
-  await hf.worker([...jobs, debounced, saga, consumer], { sagas: { parkDelayMs: 0 } }).start()
+  await hf.worker([...jobs, debounced, saga, consumer], { parkDelayMs: 0 }).start()
   for (let round = 0; round < ROUNDS; round++) {
     const [paid, cancelled] = [
       await saga.start(hf, 1),

@@ -15,7 +15,7 @@ type Shop = Awaited<ReturnType<typeof freshShop>>
 
 function callsOf({ hf }: Shop) {
   const { store } = hf[INTERNALS]
-  return store.read(sql`select step, outcome from ${store.table('saga_call')} where kind = 'step'`)
+  return store.read(sql`select step, outcome from ${store.table('work_call')} where kind = 'step'`)
 }
 
 /** A job whose attempts ignore their signal, and end with the test. */
@@ -41,7 +41,7 @@ describe.each(storeKinds)('the first attempt of a job on %s', (kind) => {
     await (await hf.transaction((tx) => job.start(tx))).result()
 
     expect(await callsOf(shop)).toEqual([])
-    const details = await createAdmin(hf).saga(claimed.id)
+    const details = await createAdmin(hf).workItem(claimed.id)
     expect(details).toMatchObject({
       attempts: 1,
       durationMs: expect.any(Number),
@@ -59,7 +59,7 @@ describe.each(storeKinds)('the first attempt of a job on %s', (kind) => {
     await handle.result()
 
     const admin = createAdmin(hf)
-    const retry = { action: 'sagas.retry', filter: { ids: [handle.id] }, from: 'run' } as const
+    const retry = { action: 'work.retry', filter: { ids: [handle.id] }, from: 'run' } as const
     expect(JSON.stringify(await admin.run(retry, { actor: 'ann', dryRun: true }))).toContain(
       'may repeat the effect of',
     )
@@ -74,7 +74,8 @@ describe.each(storeKinds)('the first attempt of a job on %s', (kind) => {
     const handle = await job.start(shop.hf)
     const worker = shop.hf.worker([job], {
       owner: 'first',
-      sagas: { ttlMs: LONG_TTL_MS, abandonTimeoutMs: 0 },
+      ttlMs: LONG_TTL_MS,
+      abandonTimeoutMs: 0,
     })
     await worker.start()
     await until(() => begun.length === 1)
@@ -88,7 +89,7 @@ describe.each(storeKinds)('the first attempt of a job on %s', (kind) => {
     }
     await until(async () => (await callsOf(shop)).length > 0)
     expect(await callsOf(shop)).toEqual([{ step: 'run', outcome: 'failed' }])
-    const [attempt] = (await createAdmin(hf).saga(handle.id))?.latestAttempts ?? []
+    const [attempt] = (await createAdmin(hf).workItem(handle.id))?.latestAttempts ?? []
     expect(attempt).toMatchObject({
       number: 1,
       outcome: 'interrupted',
@@ -101,12 +102,9 @@ describe.each(storeKinds)('the first attempt of a job on %s', (kind) => {
     const shop = await freshShop(kind)
     const { job, begun } = endlessJob(shop)
     const handle = await job.start(shop.hf)
-    await shop.hf.worker([job], { sagas: { abandonTimeoutMs: 0 } }).start()
+    await shop.hf.worker([job], { abandonTimeoutMs: 0 }).start()
     await until(() => begun.length === 1)
-    await createAdmin(shop.hf).run(
-      { action: 'sagas.abandon', filter: { ids: [handle.id] } },
-      { actor: 'ann' },
-    )
+    await createAdmin(shop.hf).run({ action: 'work.abandon', filter: { ids: [handle.id] } }, { actor: 'ann' })
     expect(await callsOf(shop)).toEqual([{ step: 'run', outcome: 'failed' }])
   })
 
@@ -143,12 +141,12 @@ describe.each(storeKinds)('the first attempt of a job on %s', (kind) => {
     const handle = await job.start(shop.hf)
     let isCancelled: boolean | undefined
     setFailpointHook(async (name) => {
-      if (name === 'saga.journal.before') isCancelled ??= await handle.cancel()
+      if (name === 'work.journal.before') isCancelled ??= await handle.cancel()
     })
     onTestFinished(() => setFailpointHook(undefined))
     await shop.hf.worker([job]).start()
 
-    await expect(handle.result()).rejects.toMatchObject({ code: 'SAGA_CANCELLED' })
+    await expect(handle.result()).rejects.toMatchObject({ code: 'WORK_CANCELLED' })
     expect({ isCancelled, attempts }).toEqual({ isCancelled: true, attempts: 1 })
     expect(await callsOf(shop)).toEqual([{ step: 'run', outcome: 'done' }])
   })

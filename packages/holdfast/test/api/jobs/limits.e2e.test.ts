@@ -21,7 +21,7 @@ describe.each(storeKinds)('limits on %s', (kind) => {
     ['concurrencyPerWorker', { concurrencyPerWorker: 130 }, {}, 130],
     ['concurrencyPerKey', { concurrencyPerKey: 30 }, {}, 30],
     ["the worker's concurrency", {}, { concurrency: 30 }, 30],
-  ])('with %s, a worker runs the expected number of jobs', async (_, limits, sagas, expected) => {
+  ])('with %s, a worker runs the expected number of jobs', async (_, limits, options, expected) => {
     const { hf } = await freshShop(kind)
     let running = 0
     function work(_: number, { signal }: { signal: AbortSignal }) {
@@ -30,7 +30,7 @@ describe.each(storeKinds)('limits on %s', (kind) => {
     }
     const job = hf.job('import', work, limits)
     await job.startMany(hf, inputs(expected + 5))
-    const worker = hf.worker([job], { sagas })
+    const worker = hf.worker([job], options)
     await worker.start()
     await until(() => running >= expected)
     await worker.drain({ timeoutMs: 600 })
@@ -58,7 +58,7 @@ describe.each(storeKinds)('limits on %s', (kind) => {
         events.push('first ends')
       }
       const sync = hf.job('sync', work, limits)
-      const options = { sagas: { abandonTimeoutMs: 0 } }
+      const options = { abandonTimeoutMs: 0 }
       const worker = hf.worker([sync], options)
       await worker.start()
       const first = await sync.start(hf, 'first', ending === 'time-out' ? { totalTimeoutMs: 2_000 } : {})
@@ -69,7 +69,7 @@ describe.each(storeKinds)('limits on %s', (kind) => {
       const second = await sync.start(hf, 'second')
       if (ending === 'cancellation') await first.cancel()
       if (ending === 'abandonment')
-        await createAdmin(hf).run({ action: 'sagas.abandon', filter: { ids: [first.id] } }, ANN)
+        await createAdmin(hf).run({ action: 'work.abandon', filter: { ids: [first.id] } }, ANN)
       await expect(first.result()).rejects.toThrow()
       await until(() => events.length > 1)
       await worker.drain({ timeoutMs: 500 })
@@ -84,7 +84,7 @@ describe.each(storeKinds)('limits on %s', (kind) => {
     let begun = 0
     const work = () => (++begun === 1 ? new Promise(() => {}) : undefined)
     const sync = hf.job('sync', work, { concurrency: 1, timeoutMs: 1_500 })
-    await hf.worker([sync], { sagas: { abandonTimeoutMs: 0 } }).start()
+    await hf.worker([sync], { abandonTimeoutMs: 0 }).start()
     const first = await sync.start(hf, undefined)
     await until(() => begun === 1)
     await first.cancel()
@@ -122,9 +122,9 @@ describe.each(storeKinds)('limits on %s', (kind) => {
     const jobs = await reset.startMany(hf, [{ input: 'ada' }, { input: 'bob' }])
     const states = () => Promise.all(jobs.map((job) => job.state().catch(({ code }) => code)))
     await advance(worker, (days - 1) * DAY)
-    expect(await states()).toEqual(['SAGA_NOT_FOUND', 'failed'])
+    expect(await states()).toEqual(['WORK_NOT_FOUND', 'failed'])
     await advance(worker, 2 * DAY)
-    expect(await states()).toEqual(['SAGA_NOT_FOUND', 'SAGA_NOT_FOUND'])
+    expect(await states()).toEqual(['WORK_NOT_FOUND', 'WORK_NOT_FOUND'])
   })
 
   it('startMany keeps the order of items that have ids', async () => {

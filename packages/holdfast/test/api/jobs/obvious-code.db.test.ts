@@ -127,7 +127,7 @@ describe.each(storeKinds)('on %s', (kind) => {
       throw new Error('sold out')
     })
     await hf.worker([pay]).start()
-    await expect(pay.run()).rejects.toMatchObject({ code: 'SAGA_STUCK' })
+    await expect(pay.run()).rejects.toMatchObject({ code: 'WORK_STUCK' })
   })
 
   it("a job's call of once is still recorded when an operator retries it on the last day", async () => {
@@ -141,7 +141,7 @@ describe.each(storeKinds)('on %s', (kind) => {
     await worker.drain()
     await advance(worker, 29 * 86_400_000)
     isDown = false
-    await createAdmin(hf).run({ action: 'sagas.retry', filter: { ids: [handle.id] } }, { actor: 'ann' })
+    await createAdmin(hf).run({ action: 'work.retry', filter: { ids: [handle.id] } }, { actor: 'ann' })
     await worker.drain()
     expect([await handle.state(), await effects()]).toEqual(['completed', ['written']])
   })

@@ -46,7 +46,7 @@ it('moves no running job to another live worker, and counts no crash', { timeout
   await until(() => workers.every((worker) => worker.health().state === 'working'))
   await sleep(7_000)
   expect(begun).toHaveLength(15)
-  const sagas = (await createAdmin(hf).sagas())?.items ?? []
+  const sagas = (await createAdmin(hf).work())?.items ?? []
   expect(sagas.map(({ state, crashes }) => `${state} ${crashes}`)).toEqual(Array(15).fill('running 0'))
   mayEnd.resolve()
   await Promise.all(handles.map((handle) => handle.result()))
@@ -58,7 +58,7 @@ it('does not report `working` while a claim waits for a lock', async () => {
   const worker = hf.worker([hf.job('mail', () => {})])
   await worker.start()
   await hf.transaction(async (tx) => {
-    await tx.execute('lock table holdfast.holdfast_saga')
+    await tx.execute('lock table holdfast.holdfast_work')
     await until(() => worker.health().state === 'waiting')
   })
   await until(() => worker.health().state === 'working')

@@ -9,7 +9,7 @@ describe.each(inThisRun(storeKinds))('on %s', (kind) => {
   it('keeps a completed job without an id for one day, and other work for 30 days', async () => {
     await using db = await freshHoldfast(kind, { log: silentLog })
     const { hf } = db
-    const table = kind === 'postgres' ? 'holdfast.holdfast_saga' : 'holdfast_saga'
+    const table = kind === 'postgres' ? 'holdfast.holdfast_work' : 'holdfast_work'
     function work(input: string): void {
       if (input.includes('failed')) throw new Error('on purpose')
       if (input.includes('refused')) throw new HoldfastError('STEP_REFUSED', { reason: 'no' })

@@ -134,7 +134,7 @@ describe.each(storeKinds)('schedules at run time on %s', (kind) => {
     expect((await run('pause', 'digest/ada')).code).toBe(0)
     await digest.schedule(hf, 'ada', { id: 'ada', cron: dailyIn(12) })
     expect((await run('retire', 'digest/bob')).code).toBe(0)
-    await admin.run({ action: 'data.erase', filter: { sagaKey: 'user/eve' } }, ANN)
+    await admin.run({ action: 'data.erase', filter: { workKey: 'user/eve' } }, ANN)
     await advance(worker, DAY)
     expect([sent, (await run('--json')).json().items]).toMatchObject([
       [],

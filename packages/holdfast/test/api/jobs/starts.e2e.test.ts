@@ -91,7 +91,7 @@ describe.each(storeKinds)('a start on %s', (kind) => {
     await worker.drain()
     expect(sent).toEqual(['bob 1', 'ada 1', 'ada 3'])
     const found = { key: 'ada', type: 'job' }
-    expect((await admin.sagas({ filter: { key: 'ada' } }))?.items).toMatchObject([found, found])
+    expect((await admin.work({ filter: { key: 'ada' } }))?.items).toMatchObject([found, found])
     expect(
       (await holdfast(['sagas', 'list', '--key', 'bob', '--json', '--store', url])).json().sagas,
     ).toHaveLength(1)
@@ -213,8 +213,8 @@ describe.each(storeKinds)('a start on %s', (kind) => {
     ['PAYLOAD_INVALID', { input: 7 }],
     ['CONFIG_INVALID', { input: 'a', priority: -1 }],
     ['CONFIG_INVALID', { input: 'throws' }],
-    ['SAGA_ID_TAKEN', { input: 'other', id: 'taken' }],
-    ['SAGA_ID_TAKEN', { input: 'other', id: 'first' }],
+    ['WORK_ID_TAKEN', { input: 'other', id: 'taken' }],
+    ['WORK_ID_TAKEN', { input: 'other', id: 'first' }],
   ])('of many jobs is refused as a whole with %s, even if the caller commits', async (code, bad) => {
     const key = (input: string) => (input === 'throws' ? JSON.parse('{') : input)
     const { hf, job, admin } = await scene({ schema: v.string(), key })
@@ -222,7 +222,7 @@ describe.each(storeKinds)('a start on %s', (kind) => {
     const items = [{ input: 'a', id: 'first' }, { input: 'b' }, bad, { input: 'c' }]
     const error = await hf.transaction((tx) => job.startMany(tx, items).catch((thrown) => thrown))
     expect(error).toMatchObject({ code, message: expect.stringContaining('at index 2') })
-    expect((await admin.sagas())?.total.value).toBe(1)
+    expect((await admin.work())?.total.value).toBe(1)
   })
 
   it('of many debounced jobs keeps the last input of each key', async () => {

@@ -6,7 +6,7 @@ import { storeKinds } from '#support/stores'
 import { until } from '#support/wait'
 import { aborted } from '../../../src/core/time/abort.ts'
 import { deferred } from '../../../src/core/time/deferred.ts'
-import { SAGA_STATES } from '../../../src/work/rows/states.ts'
+import { WORK_STATES } from '../../../src/work/rows/states.ts'
 import { holdfast } from '../../cli/run.ts'
 import { freshShop, openShop } from '../messages/shop.ts'
 
@@ -38,14 +38,14 @@ describe.each(storeKinds)('states on %s', (kind) => {
     const states = ['cancelled', 'completed', 'queued', 'retrying', 'running', 'scheduled'] as const
     for (const state of states) {
       expect(await job.get(state).state()).toBe(state)
-      expect(await admin.sagas({ filter: { state } })).toMatchObject({
+      expect(await admin.work({ filter: { state } })).toMatchObject({
         items: [{ id: state, state }],
         total: { value: 1 },
       })
       const { out } = await holdfast(['sagas', 'list', '--state', state, '--store', url])
       expect(out).toMatch(new RegExp(`^${state} +mail +${state} `, 'm'))
     }
-    const groups = (await admin.sagaGroups())?.groups.map(({ state, count }) => `${state} ${count.value}`)
+    const groups = (await admin.workGroups())?.groups.map(({ state, count }) => `${state} ${count.value}`)
     expect(groups?.sort()).toEqual(states.map((state) => `${state} 1`))
     await worker.stop({ drainTimeoutMs: 0 })
   })
@@ -55,7 +55,7 @@ describe.each(storeKinds)('states on %s', (kind) => {
     const handle = await hf.job('mail', () => {}).start(hf, undefined, { delayMs: 50 })
     await until(async () => (await handle.state()) === 'queued')
     const count = async (state: 'queued' | 'scheduled') =>
-      (await createAdmin(hf).sagas({ filter: { state } }))?.total.value
+      (await createAdmin(hf).work({ filter: { state } }))?.total.value
     expect([await count('queued'), await count('scheduled')]).toEqual([1, 0])
   })
 
@@ -66,7 +66,7 @@ describe.each(storeKinds)('states on %s', (kind) => {
       const dunning = hf.saga('dunning', (s) => s.sleep(name, 3 * DAY))
       await dunning.start(hf, undefined, { id: 'a' })
       await hf.worker([dunning]).drain()
-      expect(await createAdmin(hf).saga('a')).toMatchObject({
+      expect(await createAdmin(hf).workItem('a')).toMatchObject({
         state: 'waiting',
         waitsFor: 'timer',
         awaitedSignals: [],
@@ -79,12 +79,12 @@ describe.each(storeKinds)('states on %s', (kind) => {
     const job = hf.job('resize', (_, { signal }) => aborted(signal))
     await job.start(hf, undefined, { id: 'a' })
     await hf.transaction((tx) =>
-      tx.execute(`update ${kind === 'postgres' ? 'holdfast.' : ''}holdfast_saga set crashes = 3`),
+      tx.execute(`update ${kind === 'postgres' ? 'holdfast.' : ''}holdfast_work set crashes = 3`),
     )
     const worker = hf.worker([job])
     await worker.start()
     await until(async () => (await job.get('a').state()) === 'running')
-    expect(await createAdmin(hf).saga('a')).toMatchObject({
+    expect(await createAdmin(hf).workItem('a')).toMatchObject({
       crashes: 3,
       why: expect.stringContaining('suspected of crashing its worker'),
     })
@@ -110,7 +110,7 @@ describe.each(storeKinds)('states on %s', (kind) => {
       }),
     ])
     await oldWorker.start()
-    await until(async () => (await createAdmin(hf).saga('first'))?.waitsFor === 'retry')
+    await until(async () => (await createAdmin(hf).workItem('first'))?.waitsFor === 'retry')
     await oldWorker.stop()
 
     const worker = hf.worker([sync])
@@ -129,6 +129,6 @@ it.each(['_calls.py', 'holdfast.thrift'])('the Python client lists the same stat
     new URL(`../../../../../clients/python/src/holdfast_client/${file}`, import.meta.url),
     'utf8',
   )
-  const list = text.slice(text.indexOf(`"${SAGA_STATES[0]}"`)).split(/\]|\*\//)[0] ?? ''
-  expect([...new Set(list.match(/(?<=")[a-z]+(?=")/g))].sort()).toEqual([...SAGA_STATES].sort())
+  const list = text.slice(text.indexOf(`"${WORK_STATES[0]}"`)).split(/\]|\*\//)[0] ?? ''
+  expect([...new Set(list.match(/(?<=")[a-z]+(?=")/g))].sort()).toEqual([...WORK_STATES].sort())
 })

@@ -5,8 +5,8 @@ import { defineJobs } from './stress-jobs.ts'
 
 const [url, ledger, owner, slots] = process.argv.slice(2) as [string, string, string, string?]
 const hf = holdfast(url, { log: silentLog })
-const sagas = { ttlMs: LONG_TTL_MS, ...(slots && { concurrency: Number(slots) }) }
-const worker = hf.worker(Object.values(defineJobs(hf, ledger)), { owner, sagas })
+const options = { ttlMs: LONG_TTL_MS, ...(slots && { concurrency: Number(slots) }) }
+const worker = hf.worker(Object.values(defineJobs(hf, ledger)), { owner, ...options })
 process.once('SIGTERM', () => void worker.stop().then(() => process.exit()))
 await worker.start()
 console.log(JSON.stringify({ isStarted: true }))

@@ -78,7 +78,7 @@ it('runs each job once and within its limits, while workers are killed and stopp
     ),
   )
   expect(cancelled.size).toBeGreaterThan(0)
-  expect(results).toEqual(NUMBERS.map((n) => (cancelled.has(n) ? 'SAGA_CANCELLED' : n * 2)))
+  expect(results).toEqual(NUMBERS.map((n) => (cancelled.has(n) ? 'WORK_CANCELLED' : n * 2)))
   expect(faultsOf(read())).toEqual([])
   const written = (await query<{ n: number }>('select n from effect order by n')).map(({ n }) => n)
   expect(written).toEqual(NUMBERS.filter((n) => writes(n) && (!cancelled.has(n) || written.includes(n))))

@@ -93,7 +93,7 @@ describe.each(storeKinds)('the transactions of a job on %s', (kind) => {
     for (let retry = 0; retry < 2; retry++) {
       await advance(worker, 29 * DAY)
       await createAdmin(hf).run(
-        { action: 'sagas.retry', filter: { ids: [handle.id] }, acceptRepeats: ['write'] },
+        { action: 'work.retry', filter: { ids: [handle.id] }, acceptRepeats: ['write'] },
         ANN,
       )
     }
@@ -115,8 +115,8 @@ describe.each(storeKinds)('the transactions of a job on %s', (kind) => {
     const worker = hf.worker([job])
     const handle = await job.start(hf, undefined)
     await worker.drain()
-    await expect(handle.result()).rejects.toMatchObject({ code: 'SAGA_FAILED', outcome: 'unknown' })
-    const retry = { action: 'sagas.retry', filter: { ids: [handle.id] }, from: 'run' } as const
+    await expect(handle.result()).rejects.toMatchObject({ code: 'WORK_FAILED', outcome: 'unknown' })
+    const retry = { action: 'work.retry', filter: { ids: [handle.id] }, from: 'run' } as const
     await createAdmin(hf).run({ ...retry, acceptRepeats: ['run'] }, ANN)
     await worker.drain()
     expect(keys).toEqual([keys[0], keys[0]])
@@ -158,14 +158,14 @@ describe.each(storeKinds)('the transactions of a job on %s', (kind) => {
     const worker = hf.worker([job])
     const { id } = await job.start(hf, undefined)
     await worker.drain()
-    expect((await admin.saga(id))?.timeline).toMatchObject([
+    expect((await admin.workItem(id))?.timeline).toMatchObject([
       { step: 'run' },
       { step: 'save', status: 'done' },
     ])
     const stored = () => hf.transaction((tx) => tx.query(`select result from ${calls} where step = 'save'`))
-    const calls = kind === 'postgres' ? 'holdfast.holdfast_saga_call' : 'holdfast_saga_call'
+    const calls = kind === 'postgres' ? 'holdfast.holdfast_work_call' : 'holdfast_work_call'
     expect(await stored()).toEqual([{ result: '"secret"' }])
-    await admin.run({ action: 'data.erase', filter: { sagaId: id } }, ANN)
+    await admin.run({ action: 'data.erase', filter: { workId: id } }, ANN)
     expect(await stored()).toEqual([{ result: null }])
     await advance(worker, 31 * DAY)
     expect(await stored()).toEqual([])
@@ -176,7 +176,7 @@ describe.each(storeKinds)('the transactions of a job on %s', (kind) => {
     const job = hf.job('remind', (_, { startedAt }) => startedAt)
     const handle = await job.start(hf, undefined, { delayMs: DAY })
     await advance(hf.worker([job]), DAY)
-    expect((await handle.result()).getTime()).toBe((await createAdmin(hf).saga(handle.id))?.startedAtMs)
+    expect((await handle.result()).getTime()).toBe((await createAdmin(hf).workItem(handle.id))?.startedAtMs)
   })
 })
 
@@ -193,7 +193,7 @@ it('a transaction of a job cannot commit after the worker has lost the job', asy
   const handle = await zombie.start(hf, undefined)
   await hf.worker([zombie]).start()
   await isInside.promise
-  await createAdmin(hf).run({ action: 'sagas.abandon', filter: { ids: [handle.id] } }, ANN)
+  await createAdmin(hf).run({ action: 'work.abandon', filter: { ids: [handle.id] } }, ANN)
   mayCommit.resolve()
   expect(await hasEnded.promise).toBeInstanceOf(Error)
   expect(await effects()).toEqual([])

@@ -121,7 +121,7 @@ it('refuses bad definitions and lists', () => {
     ['batchSize must be', () => hf.worker([], { relay: { batchSize: 0 } })],
     ['relay must be an object, got null', () => hf.worker([], { relay: null as never })],
     ['queue must be an object, got an array', () => hf.worker([], { queue: [] as never })],
-    ['sagas must be an object, got 5', () => hf.worker([], { sagas: 5 as never })],
+    ['relay must be an object, got 5', () => hf.worker([], { relay: 5 as never })],
     [
       'retry must be an object, got null',
       () => orders.consumer('c', { placed() {} }, { retry: null as never }),

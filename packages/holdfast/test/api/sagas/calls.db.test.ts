@@ -39,7 +39,7 @@ describe.each(inThisRun(storeKinds))('hf.saga on %s', (kind) => {
     })
     const handle = await hf.transaction((tx) => book.start(tx, undefined))
     await hf.worker([book]).drain()
-    await expect(book.get(handle.id).result()).rejects.toMatchObject({ code: 'SAGA_FAILED' })
+    await expect(book.get(handle.id).result()).rejects.toMatchObject({ code: 'WORK_FAILED' })
     expect(await effects()).toEqual(['here', 'release here'])
     expect(await other.effects()).toEqual(['there', 'release there'])
   })

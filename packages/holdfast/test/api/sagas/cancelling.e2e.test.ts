@@ -35,7 +35,7 @@ describe.each(storeKinds)('a cancellation on %s', (kind) => {
     })
     await hf.worker([checkout]).start()
     for (let i = 0; i < 8; i++)
-      await expect(checkout.run(undefined)).rejects.toMatchObject({ code: 'SAGA_CANCELLED' })
+      await expect(checkout.run(undefined)).rejects.toMatchObject({ code: 'WORK_CANCELLED' })
     expect([passed.size, [...compensated.values()]]).toEqual([0, Array(8).fill(true)])
   })
 
@@ -84,9 +84,9 @@ describe.each(storeKinds)('a cancellation on %s', (kind) => {
     await until(() => finish !== undefined)
     expect(await order.cancel()).toBe(false)
     finish?.()
-    await until(async () => (await admin.saga('a'))?.waitsFor === 'signal')
+    await until(async () => (await admin.workItem('a'))?.waitsFor === 'signal')
     expect(await hf.transaction((tx) => order.cancel(tx))).toBe(false)
-    expect(await admin.run({ action: 'sagas.cancel', filter: { ids: ['a'] } }, ANN)).toMatchObject({
+    expect(await admin.run({ action: 'work.cancel', filter: { ids: ['a'] } }, ANN)).toMatchObject({
       ids: [],
       skipped: [{ reason: expect.stringContaining('point of no return') }],
     })
@@ -106,7 +106,7 @@ describe.each(storeKinds)('a cancellation on %s', (kind) => {
     })
     const [worker, order] = [hf.worker([checkout]), await checkout.start(hf, undefined, { id: 'a' })]
     await worker.drain()
-    expect((await createAdmin(hf).run({ action: 'sagas.retry', filter: { all: true } }, ANN)).ids).toEqual([
+    expect((await createAdmin(hf).run({ action: 'work.retry', filter: { all: true } }, ANN)).ids).toEqual([
       'a',
     ])
     await worker.drain()
@@ -137,7 +137,7 @@ describe.each(storeKinds)('a time-out on %s', (kind) => {
       { count: { value: 15 }, reason: expect.stringContaining('time limit') },
     ])
     expect((await holdfast(['status', '--max-stuck', '0', '--max-dead', '0', '--store', url])).code).toBe(1)
-    expect((await admin.run({ action: 'sagas.retry', filter: { all: true } }, ANN)).ids).toHaveLength(15)
+    expect((await admin.run({ action: 'work.retry', filter: { all: true } }, ANN)).ids).toHaveLength(15)
     await worker.drain()
     expect(sent).toBe(10)
     for (let window = 0; window < 2; window++) await advance(worker, 601_000)
@@ -156,12 +156,12 @@ describe.each(storeKinds)('a time-out on %s', (kind) => {
     const [worker, handle] = [hf.worker([mail]), await mail.start(hf, undefined, { id: 'a' })]
     await advance(worker, 200_000)
     await expect(handle.result()).rejects.toMatchObject({
-      code: 'SAGA_FAILED',
-      details: { error: { code: 'SAGA_TIMEOUT', causes: [{ message: 'no route' }] } },
+      code: 'WORK_FAILED',
+      details: { error: { code: 'WORK_TIMEOUT', causes: [{ message: 'no route' }] } },
     })
-    expect((await admin.saga('a'))?.why).toMatch(/time limit.*"send".*no route/)
+    expect((await admin.workItem('a'))?.why).toMatch(/time limit.*"send".*no route/)
     isDown = false
-    await admin.run({ action: 'sagas.retry', filter: { all: true } }, ANN)
+    await admin.run({ action: 'work.retry', filter: { all: true } }, ANN)
     await worker.drain()
     expect([await handle.state(), keys.size]).toEqual(['completed', 1])
   })

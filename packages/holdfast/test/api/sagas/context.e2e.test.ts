@@ -65,7 +65,7 @@ describe.each(inThisRun(storeKinds))('the async context on %s', (kind) => {
         throw new Error('no')
       })
       const told = orders.consumer('told', { placed: (_tx, { id }) => see(id, 'handler') })
-      const worker = hf.worker([parent, child, told], { sagas: { concurrency: 2, parkDelayMs: 0 } })
+      const worker = hf.worker([parent, child, told], { concurrency: 2, parkDelayMs: 0 })
       await worker.start()
       const names = [...'abcdef']
       const start = (name: string, i: number) =>
@@ -108,11 +108,11 @@ it('refuses a context that is not JSON, and keeps a saga whose context cannot be
   captured = 'a'
   await hf.worker([job]).start()
   await expect(job.run(undefined, { id: 'j' })).rejects.toMatchObject({
-    code: 'SAGA_STUCK',
+    code: 'WORK_STUCK',
     message: expect.stringContaining('without calling run'),
   })
   restore = (_value, run) => run()
-  await createAdmin(hf).run({ action: 'sagas.retry', filter: { ids: ['j'] } }, { actor: 'test' })
+  await createAdmin(hf).run({ action: 'work.retry', filter: { ids: ['j'] } }, { actor: 'test' })
   expect(await job.get('j').result()).toBe('done')
 })
 

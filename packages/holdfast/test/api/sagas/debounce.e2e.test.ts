@@ -9,7 +9,7 @@ import type { Holdfast, OwnTransaction, SagaOptions } from '../../../src/index.t
 import { freshShop, openShop } from '../messages/shop.ts'
 
 const MINUTE = 60_000
-const quickly = { sagas: { pollIntervalMs: 10 } }
+const quickly = { pollIntervalMs: 10 }
 const key = (edit: string) => edit.charAt(0)
 
 /** The input is a key of one letter, followed by a version. */
@@ -96,7 +96,7 @@ describe.each(inThisRun(storeKinds))('debounce on %s', (kind) => {
   it('starts a new saga if the runner has claimed the saga, but not run it yet', async () => {
     const { hf, ran, index, worker } = await setUp(kind, 1)
     await index.start(hf, 'a1')
-    const claimed = pauseAt('saga.claimed')
+    const claimed = pauseAt('work.claimed')
     const drained = worker.drain()
     await claimed.reached
     await index.start(hf, 'a2')
@@ -156,7 +156,7 @@ describe('a debounced start and a runner on postgres', () => {
   it('begins the delay again if the start commits after the runner has picked the saga', async () => {
     const { hf, url, ran, index, worker } = await setUp('postgres', 1)
     const { id } = await index.start(hf, 'a1')
-    const picked = pauseAt('saga.picked')
+    const picked = pauseAt('work.picked')
     const drained = worker.drain()
     await picked.reached
     const other = openShop(url).hf
@@ -194,11 +194,11 @@ describe('a debounced start and a runner on postgres', () => {
     await hf.transaction(async (tx) => {
       await tx.execute(`create function hold_claim() returns trigger language plpgsql
         as $$ begin perform pg_advisory_xact_lock(1); return null; end $$`)
-      await tx.execute(`create trigger hold_claim after update on holdfast.holdfast_saga
+      await tx.execute(`create trigger hold_claim after update on holdfast.holdfast_work
         for each row when (old.begun < new.begun) execute function hold_claim()`)
     })
     await index.start(hf, 'a1')
-    const picked = pauseAt('saga.picked')
+    const picked = pauseAt('work.picked')
     const drained = worker.drain()
     await picked.reached
     const started = deferred<unknown>()
@@ -220,7 +220,7 @@ it('refuses what does not fit debounce, and stores nothing', async () => {
   await expect(index.start(hf, 'a', { id: 'x' })).rejects.toThrow('takes no id or delayMs')
   await expect(index.start(hf, 'a', { delayMs: 0 })).rejects.toThrow('takes no id or delayMs')
   await expect(index.start(hf, '')).rejects.toThrow('the result of debounce.key')
-  expect(await hf.transaction((tx) => tx.query('select 1 from holdfast_saga'))).toEqual([])
+  expect(await hf.transaction((tx) => tx.query('select 1 from holdfast_work'))).toEqual([])
   expect(() => define(hf, { debounce: { periodMs: 2, timeoutMs: 1 } }, String)).toThrow('at least')
   expect(() => define(hf, { debounce: { periodMs: 2, timeout: 3 } as never }, String)).toThrow('timeout')
   expect(() => hf.cron('c', '* * * * *', index as never)).toThrow('has debounce')

@@ -37,7 +37,7 @@ async function retryTwice(hf: Hf, program: Program) {
   for (let retry = 0; retry < 2; retry++) {
     await worker.drain()
     const report = await createAdmin(hf).run(
-      { action: 'sagas.retry', filter: { ids: [id] } },
+      { action: 'work.retry', filter: { ids: [id] } },
       { actor: 'ann' },
     )
     warnings.push(...(report.warnings ?? []))
@@ -104,7 +104,7 @@ describe.each(storeKinds)('drawn values on %s', (kind) => {
     const { id, state } = await saga.start(hf, undefined)
     for (let retry = 0; retry < 3; retry++) {
       await worker.drain()
-      await createAdmin(hf).run({ action: 'sagas.retry', filter: { ids: [id] } }, { actor: 'ann' })
+      await createAdmin(hf).run({ action: 'work.retry', filter: { ids: [id] } }, { actor: 'ann' })
     }
     await worker.drain()
     expect(await state()).toBe('completed')

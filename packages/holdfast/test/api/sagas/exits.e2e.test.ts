@@ -1,7 +1,7 @@
 /** An operator can end a saga from every state, with no deploy and no help from the services that it calls. */
 
 import { defineSagaReplies, type SagaContext } from 'holdfast'
-import { type ActionRequest, createAdmin, type SagaAction } from 'holdfast/admin'
+import { type ActionRequest, createAdmin, type WorkAction } from 'holdfast/admin'
 import { advance } from 'holdfast/testing'
 import { describe, expect, it } from 'vitest'
 import { storeKinds } from '#support/stores'
@@ -37,30 +37,30 @@ const refund =
     s.step(label, () => {}, { compensate: fail, compensateRetry }).then(giveUp)
 
 /** The state, the code that leads to it, the action that ends it, and what a deploy does before that. */
-type Row = [state: string, code: Code, exit: SagaAction, deploy?: 'renames a step' | 'removes the saga']
+type Row = [state: string, code: Code, exit: WorkAction, deploy?: 'renames a step' | 'removes the saga']
 const STATES: Row[] = [
-  ['running/null', hang, 'sagas.cancel'],
-  ['retrying/retry', keepFailing, 'sagas.cancel'],
-  ['retrying/retry', keepFailing, 'sagas.skip'],
-  ['waiting/timer', sleep, 'sagas.cancel'],
-  ['waiting/signal', receive, 'sagas.cancel'],
-  ['waiting/reply', ask, 'sagas.cancel'],
-  ['running/null', afterPivot(hang), 'sagas.abandon'],
-  ['retrying/retry', afterPivot(keepFailing), 'sagas.skip'],
-  ['waiting/timer', afterPivot(sleep), 'sagas.abandon'],
+  ['running/null', hang, 'work.cancel'],
+  ['retrying/retry', keepFailing, 'work.cancel'],
+  ['retrying/retry', keepFailing, 'work.skip'],
+  ['waiting/timer', sleep, 'work.cancel'],
+  ['waiting/signal', receive, 'work.cancel'],
+  ['waiting/reply', ask, 'work.cancel'],
+  ['running/null', afterPivot(hang), 'work.abandon'],
+  ['retrying/retry', afterPivot(keepFailing), 'work.skip'],
+  ['waiting/timer', afterPivot(sleep), 'work.abandon'],
   ['waiting/signal', afterPivot(receive), 'sagas.signal'],
-  ['waiting/reply', afterPivot(ask), 'sagas.abandon'],
-  ['waiting/code', renamed, 'sagas.retry', 'renames a step'],
-  ['waiting/code', renamed, 'sagas.abandon', 'renames a step'],
-  ['waiting/signal', receive, 'sagas.abandon', 'removes the saga'],
-  ['compensating/retry', refund(HOURLY), 'sagas.skip'],
-  ['compensating/code', refund(HOURLY), 'sagas.abandon', 'renames a step'],
-  ['stuck/null', refund(ONCE), 'sagas.skip'],
-  ['stuck/null', afterPivot((s) => s.step('a', fail, { retry: ONCE })), 'sagas.compensate'],
-  ['stuck/null', afterPivot(giveUp), 'sagas.compensate'],
+  ['waiting/reply', afterPivot(ask), 'work.abandon'],
+  ['waiting/code', renamed, 'work.retry', 'renames a step'],
+  ['waiting/code', renamed, 'work.abandon', 'renames a step'],
+  ['waiting/signal', receive, 'work.abandon', 'removes the saga'],
+  ['compensating/retry', refund(HOURLY), 'work.skip'],
+  ['compensating/code', refund(HOURLY), 'work.abandon', 'renames a step'],
+  ['stuck/null', refund(ONCE), 'work.skip'],
+  ['stuck/null', afterPivot((s) => s.step('a', fail, { retry: ONCE })), 'work.compensate'],
+  ['stuck/null', afterPivot(giveUp), 'work.compensate'],
 ]
-const FIELDS: Partial<Record<SagaAction, object>> = {
-  'sagas.retry': { from: 'label', acceptRepeats: ['label'] },
+const FIELDS: Partial<Record<WorkAction, object>> = {
+  'work.retry': { from: 'label', acceptRepeats: ['label'] },
   'sagas.signal': { name: 'never' },
 }
 
@@ -81,7 +81,7 @@ describe.each(storeKinds)('an operator on %s', (kind) => {
           return { subject, parent: hf.saga('parent', (s) => s.child('child', subject, undefined)) }
         }
         const stateOf = async (id: string) =>
-          admin.saga(id).then((saga) => `${saga?.state}/${saga?.waitsFor}`)
+          admin.workItem(id).then((saga) => `${saga?.state}/${saga?.waitsFor}`)
         const id = role === 'child' ? 'a/child' : 'a'
         const first = define('label')
         const worker = hf.worker([first.subject, first.parent])
@@ -97,9 +97,9 @@ describe.each(storeKinds)('an operator on %s', (kind) => {
         }
         await until(async () => (await stateOf(id)) === state)
         if (state === 'running/null')
-          await until(async () => (await admin.saga(id))?.timeline.at(-1)?.step === 'a')
+          await until(async () => (await admin.workItem(id))?.timeline.at(-1)?.step === 'a')
 
-        expect((await admin.saga(id))?.actions).toContain(exit)
+        expect((await admin.workItem(id))?.actions).toContain(exit)
         const request = { action: exit, filter: { ids: [id] }, ...FIELDS[exit] } as ActionRequest
         // A skip is refused until the worker has parked the saga.
         await until(async () => (await admin.run(request, ANN)).ids.length === 1)
@@ -117,10 +117,10 @@ describe.each(storeKinds)('an operator on %s', (kind) => {
     await worker.drain()
     await limited.start(hf, undefined, { id: 'a' })
     await hf.saga('unknown', async () => {}).start(hf, undefined, { id: 'b' })
-    await admin.run({ action: 'sagas.cancel', filter: { ids: ['a'] } }, ANN)
-    await admin.run({ action: 'sagas.abandon', filter: { ids: ['b'] } }, ANN)
+    await admin.run({ action: 'work.cancel', filter: { ids: ['a'] } }, ANN)
+    await admin.run({ action: 'work.abandon', filter: { ids: ['b'] } }, ANN)
     await worker.drain()
-    expect([(await admin.saga('a'))?.state, (await admin.saga('b'))?.state]).toEqual([
+    expect([(await admin.workItem('a'))?.state, (await admin.workItem('b'))?.state]).toEqual([
       'cancelled',
       'cancelled',
     ])
@@ -136,12 +136,12 @@ describe.each(storeKinds)('an operator on %s', (kind) => {
     const [admin, worker, filter] = [createAdmin(hf), hf.worker([parent, child]), { ids: ['a'] }]
     const order = await parent.start(hf, undefined, { id: 'a' })
     await worker.drain()
-    const { warnings } = await admin.run({ action: 'sagas.abandon', filter }, ANN)
+    const { warnings } = await admin.run({ action: 'work.abandon', filter }, ANN)
     await worker.drain()
     expect(warnings).toEqual([expect.stringContaining('"child/pay" is not compensated')])
-    await expect(order.result()).rejects.toMatchObject({ code: 'SAGA_CANCELLED', outcome: 'unknown' })
+    await expect(order.result()).rejects.toMatchObject({ code: 'WORK_CANCELLED', outcome: 'unknown' })
     expect([await child.get('a/child').state(), await effects()]).toEqual(['cancelled', ['pay']])
-    expect((await admin.run({ action: 'sagas.retry', filter, from: 'child' }, ANN)).ids).toEqual([])
+    expect((await admin.run({ action: 'work.retry', filter, from: 'child' }, ANN)).ids).toEqual([])
   })
 
   it('tries a failing call now, but not with "retry all" or while an attempt runs', async () => {
@@ -153,11 +153,11 @@ describe.each(storeKinds)('an operator on %s', (kind) => {
     const [admin, worker, filter] = [createAdmin(hf), hf.worker([job]), { ids: ['a'] }]
     const handle = await job.start(hf, undefined, { id: 'a' })
     await worker.drain()
-    expect((await admin.run({ action: 'sagas.retry', filter: { all: true } }, ANN)).ids).toEqual([])
-    expect((await admin.run({ action: 'sagas.retry', filter }, ANN)).ids).toEqual(['a'])
+    expect((await admin.run({ action: 'work.retry', filter: { all: true } }, ANN)).ids).toEqual([])
+    expect((await admin.run({ action: 'work.retry', filter }, ANN)).ids).toEqual(['a'])
     await worker.start()
     await until(() => attempts.length === 1)
-    for (const action of ['sagas.retry', 'sagas.skip'] as const)
+    for (const action of ['work.retry', 'work.skip'] as const)
       expect((await admin.run({ action, filter }, ANN)).skipped).toMatchObject([
         { reason: expect.stringContaining('an attempt that is running') },
       ])
@@ -171,7 +171,7 @@ describe.each(storeKinds)('an operator on %s', (kind) => {
       Promise.all(['a', 'b'].map((name) => s.step(name, fail, { retry: HOURLY }))),
     )
     const [admin, worker] = [createAdmin(hf), hf.worker([job])]
-    const skip = { action: 'sagas.skip', filter: { ids: ['j'] } } as const
+    const skip = { action: 'work.skip', filter: { ids: ['j'] } } as const
     const handle = await job.start(hf, undefined, { id: 'j' })
     await worker.drain()
     expect((await admin.run(skip, ANN)).skipped).toMatchObject([
@@ -196,7 +196,7 @@ describe.each(storeKinds)('an operator on %s', (kind) => {
       await after.receive('packed')
     })
     const [admin, worker] = [createAdmin(hf), hf.worker([order])]
-    const skip = { action: 'sagas.skip', filter: { ids: ['a'] } } as const
+    const skip = { action: 'work.skip', filter: { ids: ['a'] } } as const
     const handle = await order.start(hf, undefined, { id: 'a' })
     for (const result of [undefined, { code: 'wrong' }]) {
       await worker.drain()

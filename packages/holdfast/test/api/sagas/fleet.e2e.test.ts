@@ -45,7 +45,7 @@ async function openFleet(kind: StoreKind) {
     const job = jobOf(hf, members.length - 1, options)
     // All members share one event loop, and each commit on SQLite blocks it until the disk answers.
     const lease = kind === 'sqlite' && { ttlMs: LONG_TTL_MS }
-    await hf.worker([job], { ...lease, sagas: { concurrency: slots } }).start()
+    await hf.worker([job], { ...lease, concurrency: slots }).start()
     return { hf, job }
   }
   const producer = { hf: db.hf, job: jobOf(db.hf) }
@@ -65,7 +65,7 @@ async function openFleet(kind: StoreKind) {
       }),
     perWorker: () => members.map((_, n) => begun.filter(({ worker }) => worker === n).length),
     async count(where: string): Promise<number> {
-      const table = `${kind === 'postgres' ? 'holdfast.' : ''}holdfast_saga`
+      const table = `${kind === 'postgres' ? 'holdfast.' : ''}holdfast_work`
       return (await db.query(`select id from ${table} where ${where}`)).length
     },
   }
@@ -109,7 +109,7 @@ describe.each(['postgres', 'sqlite'] as const)('workers on %s', (kind) => {
     await fleet.startAll(range(9))
     const drains = range(3).map((n) => {
       const hf = fleet.join()
-      return hf.worker([fleet.jobOf(hf, n)], { sagas: { concurrency: 2 } }).drain()
+      return hf.worker([fleet.jobOf(hf, n)], { concurrency: 2 }).drain()
     })
     await expect.poll(fleet.perWorker).toEqual([2, 2, 2])
     fleet.finish()
@@ -172,7 +172,7 @@ describe.each(['postgres', 'sqlite'] as const)('workers on %s', (kind) => {
       throw new Error('sold out')
     })
     await fleet.startAll(range(10))
-    await hf.worker([job], { sagas: { concurrency: 1 } }).start()
+    await hf.worker([job], { concurrency: 1 }).start()
     await until(async () => most > 1 || (most === 1 && (await fleet.count('held_epoch is not null')) === 1))
     fleet.finish()
     await expect.poll(() => fleet.count('ended_at_ms is not null')).toBe(10)
@@ -191,7 +191,7 @@ describe.each(['postgres', 'sqlite'] as const)('workers on %s', (kind) => {
         await s.receive('paid')
       })
       const job = fleet.jobOf(hf)
-      await hf.worker(version === 'new' ? [order, job] : [order], { sagas: { concurrency: 1 } }).start()
+      await hf.worker(version === 'new' ? [order, job] : [order], { concurrency: 1 }).start()
       return { hf, order }
     }
     const { hf, order } = await deploy('new')

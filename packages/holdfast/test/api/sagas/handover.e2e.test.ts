@@ -4,7 +4,7 @@ import { until } from '#support/wait'
 import { deferred } from '../../../src/core/time/deferred.ts'
 import { freshShop, openShop } from '../messages/shop.ts'
 
-const quickly = { sagas: { pollIntervalMs: 10, concurrency: 100 } }
+const quickly = { pollIntervalMs: 10, concurrency: 100 }
 const times = <T>(length: number, make: (i: number) => T) =>
   Promise.all(Array.from({ length }, (_, i) => make(i)))
 

@@ -89,7 +89,7 @@ describe.each(storeKinds)('errors inside a step on %s', (kind) => {
     const { id, state } = await order.start(hf, undefined)
     await worker.drain()
     expect([[...payments.values()], [...outcomes]]).toEqual([['refunded'], ['unknown']])
-    await createAdmin(hf).run({ action: 'sagas.retry', filter: { ids: [id] } }, { actor: 'ann' })
+    await createAdmin(hf).run({ action: 'work.retry', filter: { ids: [id] } }, { actor: 'ann' })
     await worker.drain()
     expect([await state(), [...payments.values()]]).toEqual(['completed', ['refunded', 'paid']])
   })

@@ -10,7 +10,7 @@ import type { SagaContext } from '../../../src/index.ts'
 import { freshShop, openShop, record } from '../messages/shop.ts'
 
 const HOUR_MS = 3_600_000
-const quickly = { sagas: { pollIntervalMs: 10, parkDelayMs: 0 } }
+const quickly = { pollIntervalMs: 10, parkDelayMs: 0 }
 const paid = (s: SagaContext) => s.receive('paid').then(() => 'paid')
 const expired = (s: SagaContext, ms = 400) => s.sleep('deadline', ms).then(() => 'expired')
 
@@ -103,7 +103,7 @@ describe.each(inThisRun(storeKinds))('the order of events on %s', (kind) => {
       const end = await order
         .get(id)
         .result()
-        .catch(({ code, details }) => (details.error?.code === 'SAGA_TIMEOUT' ? 'expired' : code))
+        .catch(({ code, details }) => (details.error?.code === 'WORK_TIMEOUT' ? 'expired' : code))
       expect([id, end]).toEqual([id, isPaid ? 'paid' : 'expired'])
     }
   })
@@ -115,7 +115,7 @@ describe.each(inThisRun(storeKinds))('the order of events on %s', (kind) => {
       await s.step('pay elsewhere', () => openShop(url).hf.saga('order', code).get(s.sagaId).signal('paid'))
       return code(s)
     })
-    await hf.worker([order], { sagas: { pollIntervalMs: HOUR_MS, parkDelayMs: HOUR_MS } }).start()
+    await hf.worker([order], { pollIntervalMs: HOUR_MS, parkDelayMs: HOUR_MS }).start()
     expect(await order.run(undefined)).toBe('paid')
   })
 
@@ -167,7 +167,7 @@ describe.each(inThisRun(storeKinds))('the order of events on %s', (kind) => {
     expect(await checkUpgrade(hf, [trip])).toEqual({ checked: 1, problems: [] })
     await handle.cancel()
     await hf.worker([trip]).drain()
-    await expect(handle.result()).rejects.toMatchObject({ code: 'SAGA_CANCELLED' })
+    await expect(handle.result()).rejects.toMatchObject({ code: 'WORK_CANCELLED' })
     expect(released.sort()).toEqual(['0=0', '40=40'])
   })
 
@@ -213,10 +213,10 @@ describe.each(inThisRun(storeKinds))('the order of events on %s', (kind) => {
       })
     })
     await hf.worker([parent, child], quickly).start()
-    await expect(parent.run(undefined, { id: 'a' })).rejects.toMatchObject({ code: 'SAGA_STUCK' })
+    await expect(parent.run(undefined, { id: 'a' })).rejects.toMatchObject({ code: 'WORK_STUCK' })
     isBroken = false
     await createAdmin(hf).run(
-      { action: 'sagas.retry', filter: { ids: ['a'] }, from: 'both/send/send' },
+      { action: 'work.retry', filter: { ids: ['a'] }, from: 'both/send/send' },
       { actor: 'test' },
     )
     await child.get('a/both/child/c').signal('go', 'gone')

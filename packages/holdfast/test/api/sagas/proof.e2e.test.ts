@@ -41,15 +41,15 @@ describe.each(inThisRun(storeKinds))('compensation on %s', (kind) => {
     const handle = await order.start(hf, undefined, { id: 'a' })
     await advance(worker, 1_800_000)
     await advance(worker, 1_800_000)
-    await expect(handle.result()).rejects.toMatchObject({ code: 'SAGA_FAILED' })
+    await expect(handle.result()).rejects.toMatchObject({ code: 'WORK_FAILED' })
     expect(await effects()).toEqual(['charge card', 'charge fee', 'refund fee', 'refund card'])
     expect(await payment.get('a/pay').state()).toBe('cancelled')
   })
 
   it.each([
-    ['keeps it with `false`', false, false, 'SAGA_FAILED', []],
-    ['calls a function instead', 'function', true, 'SAGA_FAILED', ['voucher']],
-    ['is stuck if the child has passed its pivot', true, true, 'SAGA_STUCK', []],
+    ['keeps it with `false`', false, false, 'WORK_FAILED', []],
+    ['calls a function instead', 'function', true, 'WORK_FAILED', ['voucher']],
+    ['is stuck if the child has passed its pivot', true, true, 'WORK_STUCK', []],
   ] as const)('of a completed child %s', async (_, option, hasPivot, code, after) => {
     const { hf, effects } = await freshShop(kind)
     const payment = hf.saga('payment', async (s) => {
@@ -89,10 +89,7 @@ describe.each(inThisRun(storeKinds))('compensation on %s', (kind) => {
       await handle.cancel()
       for (let i = 0; i < 2; i++) {
         if (i > 0)
-          await createAdmin(hf).run(
-            { action: 'sagas.retry', filter: { ids: [handle.id] } },
-            { actor: 'test' },
-          )
+          await createAdmin(hf).run({ action: 'work.retry', filter: { ids: [handle.id] } }, { actor: 'test' })
         await worker.drain()
         await expect(handle.result()).rejects.toThrow('no record that the step succeeded')
         expect(await handle.state()).toBe('stuck')
@@ -108,7 +105,7 @@ describe.each(inThisRun(storeKinds))('compensation on %s', (kind) => {
       s.transaction(
         'pay',
         () => {
-          failpoints.arm('saga.step.after', () => {
+          failpoints.arm('work.step.after', () => {
             failpoints.reset()
             throw new Error('the reply is lost')
           })
@@ -122,7 +119,7 @@ describe.each(inThisRun(storeKinds))('compensation on %s', (kind) => {
       ),
     )
     await hf.worker([trip]).start()
-    await expect(trip.run(undefined)).rejects.toMatchObject({ code: 'SAGA_FAILED' })
+    await expect(trip.run(undefined)).rejects.toMatchObject({ code: 'WORK_FAILED' })
     expect(await bank.effects()).toEqual(['refund payment-7'])
   })
 })

@@ -10,8 +10,8 @@ import { holdfast } from '../../cli/run.ts'
 import { freshShop, record } from '../messages/shop.ts'
 
 const ONCE = { retry: { maxAttempts: 1 } }
-const RETRY = { action: 'sagas.retry', filter: { all: true } } as const
-const ONE = { action: 'sagas.retry', filter: { ids: ['j'] } } as const
+const RETRY = { action: 'work.retry', filter: { all: true } } as const
+const ONE = { action: 'work.retry', filter: { ids: ['j'] } } as const
 const ANN = { actor: 'ann' }
 const pay = (s: SagaContext, name: string) => s.transaction(name, (tx) => record(tx, name))
 const hold = (s: SagaContext) =>
@@ -309,10 +309,10 @@ describe.each(inThisRun(storeKinds))('a retry on %s', (kind) => {
     const child = hf.saga('child', (s) => pay(s, 'book').then(() => mail(s)), { retentionMs: 600_000 })
     const { retry, worker } = await fail((s) => s.child('child', child, undefined), child)
     await advance(worker, 86_400_000)
-    expect((await admin.run({ action: 'sagas.purge', filter: { name: 'child' } }, ANN)).ids).toEqual([])
+    expect((await admin.run({ action: 'work.purge', filter: { name: 'child' } }, ANN)).ids).toEqual([])
     expect(await retry()).toEqual(['completed', 'book'])
-    await admin.run({ action: 'sagas.purge', filter: { ids: ['j'] } }, ANN)
-    expect(await admin.saga('j/child')).toBeNull()
+    await admin.run({ action: 'work.purge', filter: { ids: ['j'] } }, ANN)
+    expect(await admin.workItem('j/child')).toBeNull()
   })
 
   it('keeps its id, and the signals from before and after it goes back', async () => {

@@ -115,11 +115,11 @@ it('refuses impossible options at once, and shows an unknown name in status', as
 it('an erasure names a start that still waits for a worker', async () => {
   const { url, start } = await open()
   const id = await start(`'mail', '{"to": "ada"}'`)
-  expect(await cli(['erase', '--saga-id', id, '--store', url])).toMatchObject({
+  expect(await cli(['erase', '--work-id', id, '--store', url])).toMatchObject({
     code: 1,
     out: expect.stringContaining(`kept saga ${id}`),
   })
-  expect((await cli(['erase', '--saga-key', 'ada', '--store', url])).out).toContain(
+  expect((await cli(['erase', '--work-key', 'ada', '--store', url])).out).toContain(
     'mail: requested starts have no key yet',
   )
 })
@@ -131,9 +131,9 @@ it('an erasure by key names the sagas whose start was refused, until they are er
   const id = await start(`'mail', '{"to": "ada"}'`)
   await hf.worker([mail]).drain()
   const erase = async (...args: string[]) => (await cli(['erase', ...args, '--store', url])).out
-  expect(await erase('--saga-key', 'ada')).toContain('mail: refused starts have no key')
-  expect(await erase('--saga-id', id)).toContain(`erased saga ${id}`)
-  expect(await erase('--saga-key', 'ada')).not.toContain('refused')
+  expect(await erase('--work-key', 'ada')).toContain('mail: refused starts have no key')
+  expect(await erase('--work-id', id)).toContain(`erased saga ${id}`)
+  expect(await erase('--work-key', 'ada')).not.toContain('refused')
 })
 
 it('needs exactly the rights that the guide grants', async () => {

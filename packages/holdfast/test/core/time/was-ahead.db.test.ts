@@ -45,7 +45,7 @@ describe.each(inThisRun(storeKinds))('after a clock was ahead, on %s', (kind) =>
     store.execute(`update holdfast_${table} set ${column} = ${Date.now() + HOUR_MS} where ${where}`)
   const count = async (rows: string) => (await store.read(`select 1 from holdfast_${rows}`)).length
   const untilEnded = (sagas: number) =>
-    until(async () => (await count('saga where ended_at_ms is not null')) >= sagas)
+    until(async () => (await count('work where ended_at_ms is not null')) >= sagas)
 
   it('the relay retries a parked message, but keeps an intended back-off', async () => {
     const outbox = createOutbox(store)
@@ -94,10 +94,10 @@ describe.each(inThisRun(storeKinds))('after a clock was ahead, on %s', (kind) =>
   it('a schedule continues', async () => {
     const tick = saga('tick', async () => {})
     await store.execute(
-      `insert into holdfast_saga_schedule (name, last_tick_ms, cron, timezone) values ('often', ${Date.now() + HOUR_MS}, '* * * * * *', 'UTC')`,
+      `insert into holdfast_work_schedule (name, last_tick_ms, cron, timezone) values ('often', ${Date.now() + HOUR_MS}, '* * * * * *', 'UTC')`,
     )
     await using _runner = await startRunner(store, [tick], {
-      schedules: [{ name: 'often', cron: '* * * * * *', saga: tick }],
+      schedules: [{ name: 'often', cron: '* * * * * *', definition: tick }],
     })
     await untilEnded(1)
   })
@@ -107,7 +107,7 @@ describe.each(inThisRun(storeKinds))('after a clock was ahead, on %s', (kind) =>
     await using _runner = await startRunner(store, [limited])
     await limited.start(store, undefined)
     await untilEnded(1)
-    await misdate('saga_rate_window', 'window_at_ms')
+    await misdate('work_rate_window', 'window_at_ms')
     await limited.start(store, undefined)
     await untilEnded(2)
   })
@@ -116,8 +116,8 @@ describe.each(inThisRun(storeKinds))('after a clock was ahead, on %s', (kind) =>
     const sleeper = saga('sleeper', (s: SagaContext) => s.sleep('rest', HOUR_MS / 2))
     await sleeper.start(store, undefined, { priority: 1 })
     await sleeper.start(store, undefined)
-    await misdate('saga', 'due_at_ms')
-    await misdate('saga', 'started_at_ms')
+    await misdate('work', 'due_at_ms')
+    await misdate('work', 'started_at_ms')
     await using _runner = await startRunner(store, [sleeper])
     await until(async () => (await count(`saga where begun = 1 and poll_at_ms > ${Date.now()}`)) === 2)
   })
@@ -130,9 +130,9 @@ describe.each(inThisRun(storeKinds))('after a clock was ahead, on %s', (kind) =>
     // Use leases that are longer than the clock jump. Otherwise a takeover could wake the saga.
     await using _runner = await startRunner(store, [retried], { ttlMs: HOUR_MS })
     await retried.start(store, undefined)
-    await until(async () => (await count('saga where begun = 1 and held_epoch is null')) === 1)
-    for (const table of ['saga', 'saga_call']) await misdate(table, 'due_at_ms')
-    await misdate('saga', 'parked_at_ms')
+    await until(async () => (await count('work where begun = 1 and held_epoch is null')) === 1)
+    for (const table of ['work', 'work_call']) await misdate(table, 'due_at_ms')
+    await misdate('work', 'parked_at_ms')
     advance(store, 'monotonic', 300_000) // the runner now sees the store's clock as set back
     await untilEnded(1)
     expect(work).toHaveBeenCalledTimes(2)

@@ -80,7 +80,7 @@ describe.each(variants)('$version $name on $driver with $options', (setup) => {
   const count = async (short: string) => (await on.read(`select 1 as one from ${table(short)}`)).length
   const counts = async (tables: readonly string[]) => Promise.all(tables.map(count))
   const stored = () => counts(['item', 'outbox'])
-  const TABLES = ['item', 'outbox', 'outbox_later', 'saga', 'fence']
+  const TABLES = ['item', 'outbox', 'outbox_later', 'work', 'fence']
 
   beforeAll(async () => {
     place = await freshPlace(setup)
@@ -177,7 +177,7 @@ describe.each(variants)('$version $name on $driver with $options', (setup) => {
       })
 
       it('replaces the input of a debounced saga only if the transaction commits', async () => {
-        const inputs = () => on.read(`select id, input from ${table('saga')}`)
+        const inputs = () => on.read(`select id, input from ${table('work')}`)
         const { id } = await defined.index.start(hf, 1)
         const replace = async (tx: Foreign) => expect((await defined.index.start(tx, 2)).id).toBe(id)
         await expect(open((tx) => replace(tx).then(fail))).rejects.toBe(undo)
@@ -255,7 +255,7 @@ describe.each(variants)('$version $name on $driver with $options', (setup) => {
           void slowly(tx).then(() => publish(tx))
           void defined.trip.start(tx, undefined)
         })
-        expect(await counts(['item', 'outbox', 'saga'])).toEqual([1, 2, 1])
+        expect(await counts(['item', 'outbox', 'work'])).toEqual([1, 2, 1])
       })
 
       it('commits a call that was not awaited and waits behind a statement', async () => {
@@ -370,7 +370,7 @@ describe.each(variants)('$version $name on $driver with $options', (setup) => {
     if (isSqlite) return
     const together = await on.read(
       `select name from marks where xmin::text in (select xmin::text from ${table('idempotency_record')}
-        union select xmin::text from ${table('saga_call')}) order by name`,
+        union select xmin::text from ${table('work_call')}) order by name`,
     )
     // The row of the compensation has replaced that of "later do".
     expect(together.map((row) => row.name)).toEqual(
@@ -591,7 +591,7 @@ describe.each(variants)('$version $name on $driver with $options', (setup) => {
     await db.transaction((tx) => (isSync ? void trip.start(tx, undefined) : trip.start(tx, undefined)))
     await expect(hf.transaction((tx) => trip.start(tx, undefined))).rejects.toThrow('another holdfast()')
     await reloaded.close()
-    expect(await count('saga')).toBe(1)
+    expect(await count('work')).toBe(1)
   })
 
   // Starting a second PGlite takes seconds.
@@ -615,7 +615,7 @@ describe.each(variants)('$version $name on $driver with $options', (setup) => {
       await web.migrate()
       await web.once({ idempotencyKey: 'web' }, (tx) => topic.publish(tx, 'plain', 'k'))
       expect(await (await trip.start(web, undefined)).state()).toBeTypeOf('string')
-      expect(await counts(['outbox', 'saga'])).toEqual([1, 1])
+      expect(await counts(['outbox', 'work'])).toEqual([1, 1])
       const worker = web.worker([trip])
       for (const start of [() => worker.start(), () => worker.drain(), () => createLocks(web).acquire('x')])
         await expect(outcome(start)).rejects.toThrow(/need the option pool.*\n.*\n.*\{ pool \}/)

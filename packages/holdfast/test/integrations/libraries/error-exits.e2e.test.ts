@@ -16,7 +16,7 @@ import { printCommandError } from '../../../src/cli/print-error.ts'
 import { consoleLog } from '../../../src/core/diagnostics/log.ts'
 import { exceptionOf } from '../../../src/integrations/thrift-server/exceptions.ts'
 import { serveThrift } from '../../../src/integrations/thrift-server/serve-thrift.ts'
-import { readSaga } from '../../../src/primitives/thrift/idl.ts'
+import { readWork } from '../../../src/primitives/thrift/idl.ts'
 import { background } from '../../../src/primitives/worker/background.ts'
 import { listen, readUrl, send } from '../../admin/studio/http.ts'
 import { clientOf, TOKEN } from '../thrift-server/served.ts'
@@ -72,12 +72,12 @@ async function exitsOfWork({ hf }: Connected, failures: Failure[]): Promise<Reco
   const admin = createAdmin(hf)
   await until(async () => (await admin.deadLetters())?.items.length === failures.length)
 
-  await using thrift = await serveThrift(hf, { token: TOKEN, log: silentLog, sagas: [job, saga], port: 0 })
+  await using thrift = await serveThrift(hf, { token: TOKEN, log: silentLog, work: [job, saga], port: 0 })
   const client = await clientOf(thrift)
   const states = []
-  for (const { id } of started) states.push(await client.call(readSaga, { id }))
+  for (const { id } of started) states.push(await client.call(readWork, { id }))
   const { store } = internalsOf('test', hf)
-  const tables = ['saga', 'saga_call', 'dead_letter']
+  const tables = ['work', 'work_call', 'dead_letter']
   const failed = spans.getFinishedSpans().filter(({ status }) => status.code === api.SpanStatusCode.ERROR)
   expect(failed.length).toBeGreaterThanOrEqual(3 * failures.length)
   return {
@@ -85,7 +85,7 @@ async function exitsOfWork({ hf }: Connected, failures: Failure[]): Promise<Reco
     'stored errors': await Promise.all(
       tables.map((name) => store.read(sql`select * from ${store.table(name)}`)),
     ),
-    'studio and command line': await Promise.all(started.map(({ id }) => admin.saga(id))),
+    'studio and command line': await Promise.all(started.map(({ id }) => admin.workItem(id))),
     'state over Thrift': states,
     spans: failed.map(({ status, attributes, events }) => ({ status, attributes, events })),
     metrics: await metrics(),

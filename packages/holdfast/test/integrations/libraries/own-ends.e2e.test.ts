@@ -67,7 +67,7 @@ it.each(setups)('$version $name on $driver refuses or notices COMMIT and ROLLBAC
   expect((await createAdmin(hf).gaveUp())?.total.value).toBe(hidden && driver === 'sqlite' ? 3 : 4)
   expect(await job.get('rollback').state()).toBe(hidden ? 'stuck' : 'failed')
   const { skipped } = await createAdmin(hf).run(
-    { action: 'sagas.retry', filter: { all: true } },
+    { action: 'work.retry', filter: { all: true } },
     { actor: 'a' },
   )
   expect(skipped).toHaveLength(hidden ? 2 : 0)

@@ -102,7 +102,7 @@ it.each([true, false])('leaves jobs to the worker in a field, with autostart %s'
         for (const job of [video, audio]) await job.startMany(tx, Array(10).fill({ input: undefined }))
       }),
     )
-    return { upload, video, audio, worker: hf.worker([video, audio], { sagas: { concurrency: 2 } }) }
+    return { upload, video, audio, worker: hf.worker([video, audio], { concurrency: 2 }) }
   }
   const { app, hf } = await start([provider('media', mediaOf)], { autostart })
   const media = app.get<ReturnType<typeof mediaOf>>('media')
@@ -122,7 +122,7 @@ it.each(['constructor', 'onApplicationBootstrap'])(
   async (place) => {
     const hidden = provider('hidden', (hf) => {
       const video = hf.job('video', () => {})
-      const begin = () => hf.worker([video], { sagas: { concurrency: 2 } }).start()
+      const begin = () => hf.worker([video], { concurrency: 2 }).start()
       onTestFinished(() => hf.close())
       return place === 'constructor'
         ? begin().then(() => ({ video }))

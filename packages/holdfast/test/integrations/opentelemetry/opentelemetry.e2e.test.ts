@@ -155,7 +155,7 @@ it('traces application work but not polling, even if a request started the backg
       'messaging.client.sent.messages',
       'messaging.process.duration',
       'holdfast.message.latency',
-      'holdfast.saga.step.duration',
+      'holdfast.work.attempt.duration',
       'holdfast.lock.wait',
       'holdfast.queue.backlog',
     ]),

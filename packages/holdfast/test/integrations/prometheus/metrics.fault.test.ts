@@ -32,7 +32,7 @@ describe.each(storeKinds)('metrics on %s', (kind) => {
     expect(before).toMatchObject({
       store_up: 1,
       'outbox_backlog{outbox="default",state="ready"}': 2,
-      'sagas{saga="trip",state="queued"}': 1,
+      'work{name="trip",state="queued"}': 1,
     })
     expect(before['outbox_lag_seconds{outbox="default",state="ready"}']).toBeGreaterThan(60)
 
@@ -63,8 +63,8 @@ describe.each(storeKinds)('metrics on %s', (kind) => {
       'message_latency_seconds_bucket{topic="t",group="g",le="60"}': 0,
       'message_latency_seconds_bucket{topic="t",group="g",le="3600"}': 1,
       'dead_letters{source="inbox/g"}': 1,
-      'sagas_recently_ended{saga="trip",state="completed"}': 1,
-      'saga_step_duration_seconds_count{saga="trip",phase="do",outcome="done"}': 1,
+      'work_recently_ended{name="trip",state="completed"}': 1,
+      'work_attempt_duration_seconds_count{name="trip",phase="do",outcome="done"}': 1,
       [`lock_wait_seconds_count{${lock},outcome="acquired"}`]: 1,
       [`lock_wait_seconds_count{${lock},outcome="busy"}`]: 1,
     })
@@ -90,13 +90,13 @@ describe.each(storeKinds)('metrics on %s', (kind) => {
     await using db = await freshStore(kind)
     using metrics = createMetrics(hfOn(db.store), { ...FRESH, maxRows: 2 })
     for (const id of 'abcd') await saga('s', async () => {}).start(db.store, undefined, { id })
-    await db.store.execute("update holdfast_saga set phase = 'stuck' where id = 'd'")
+    await db.store.execute("update holdfast_work set phase = 'stuck' where id = 'd'")
     await db.store.execute('drop table holdfast_outbox')
     expect(parse(await metrics())).toMatchObject({
       store_up: 0,
-      'store_truncated{query="sagas"}': 1,
-      'sagas{saga="s",state="queued"}': 2,
-      'sagas{saga="s",state="stuck"}': 1,
+      'store_truncated{query="work"}': 1,
+      'work{name="s",state="queued"}': 2,
+      'work{name="s",state="stuck"}': 1,
     })
   })
 })
@@ -125,7 +125,7 @@ it('returns counters but no stale gauges while the database is unresponsive or d
   await using locks = locksOn(db.store)
   await locks.acquire('a')
   await saga('s', async () => {}).start(db.store, undefined)
-  await expect.poll(metrics).toContain('holdfast_sagas{')
+  await expect.poll(metrics).toContain('holdfast_work{')
   proxy.blackHole()
   const silent = await metrics()
   proxy.refuse()
@@ -133,7 +133,7 @@ it('returns counters but no stale gauges while the database is unresponsive or d
   for (const text of [silent, await metrics()]) {
     expect(parse(text).store_up).toBe(0)
     expect(text).toContain('holdfast_lock_wait_seconds_count{')
-    expect(text).not.toContain('holdfast_sagas{')
+    expect(text).not.toContain('holdfast_work{')
   }
   expect(warn).toHaveBeenCalled()
   proxy.heal()

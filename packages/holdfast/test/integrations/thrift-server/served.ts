@@ -9,7 +9,7 @@ import { encodeThriftMessage, KIND } from '../../../src/primitives/thrift/binary
 import { ClientConnection } from '../../../src/primitives/thrift/client-connection.ts'
 import { authenticate, type Method } from '../../../src/primitives/thrift/idl.ts'
 import type { Store } from '../../../src/store/store.ts'
-import type { AnySaga } from '../../../src/work/definition/definition.ts'
+import type { ResolvedDefinition } from '../../../src/work/definition/definition.ts'
 
 export const TOKEN = 'a token for the tests'
 export const LOGIN = frameOf(authenticate, { token: TOKEN })
@@ -19,14 +19,14 @@ export function serve(
   {
     sagas = [],
     ...options
-  }: Partial<Omit<ServeThriftOptions, 'sagas'>> & { sagas?: readonly AnySaga[] } = {},
+  }: Partial<Omit<ServeThriftOptions, 'work'>> & { sagas?: readonly ResolvedDefinition[] } = {},
 ) {
-  const defined = sagas.map((saga) => ({ [WORK]: { saga } }) as WorkDefinition)
+  const defined = sagas.map((definition) => ({ [WORK]: { definition } }) as WorkDefinition)
   return serveThrift(hfOn(store), {
     token: TOKEN,
     log: silentLog,
     ...options,
-    sagas: defined,
+    work: defined,
     port: options.port ?? 0,
   })
 }

@@ -11,10 +11,10 @@ import {
   authenticate,
   health,
   nextIds,
-  readSaga,
+  readWork,
   renewLock,
   signalSaga,
-  startSaga,
+  startWork,
 } from '../../../src/primitives/thrift/idl.ts'
 import { migrate } from '../../../src/store/migrations/migration-runner.ts'
 import { saga, sagaRunner } from '../../work/engine.ts'
@@ -22,7 +22,7 @@ import { sagaOperations } from '../../work/operator/operations.ts'
 import { clientOf, frameOf, LOGIN, rawSocket, serve } from './served.ts'
 
 const sagas = [saga('offered', async () => {})]
-const START = frameOf(startSaga, { name: 'offered', id: 'a', inputJson: '{"a":[1,"b"]}' })
+const START = frameOf(startWork, { name: 'offered', id: 'a', inputJson: '{"a":[1,"b"]}' })
 /** A timeout that never expires, because it is longer than the time limit of a test. */
 const NEVER_MS = 3_000_000
 const idsBy = (fill: () => Promise<void>) => ({ fill, next: fill }) as never
@@ -52,13 +52,13 @@ it('hides other sagas, and rejects forged replies and integers that would be rou
   await using server = await serve(db.store, { sagas })
   const client = await clientOf(server)
   await saga('private', async () => {}).start(db.store, undefined, { id: 'p' })
-  expect(await client.call(startSaga, { name: 'private', id: 'q' })).toHaveProperty('invalid')
-  expect(await client.call(readSaga, { id: 'p' })).toHaveProperty('notFound')
+  expect(await client.call(startWork, { name: 'private', id: 'q' })).toHaveProperty('invalid')
+  expect(await client.call(readWork, { id: 'p' })).toHaveProperty('notFound')
   expect(await client.call(signalSaga, { id: 'p', name: 'go' })).toHaveProperty('notFound')
-  expect((await client.call(startSaga, { name: 'offered', id: 'p' })).conflict?.message).not.toContain(
+  expect((await client.call(startWork, { name: 'offered', id: 'p' })).conflict?.message).not.toContain(
     'private',
   )
-  const start = (inputJson: string) => client.call(startSaga, { name: 'offered', id: 'a', inputJson })
+  const start = (inputJson: string) => client.call(startWork, { name: 'offered', id: 'a', inputJson })
   for (const json of [
     '[-9007199254740993]',
     '1e999',
@@ -79,7 +79,7 @@ it('returns an output that plain JSON cannot hold', async () => {
   await using _runner = sagaRunner(db.store, { sagas: [count] })
   await using server = await serve(db.store, { sagas: [count] })
   await count.run(db.store, undefined, { id: 'a' })
-  const { success } = await (await clientOf(server)).call(readSaga, { id: 'a' })
+  const { success } = await (await clientOf(server)).call(readWork, { id: 'a' })
   expect(success?.outputJson).toBe('{"n":{"$holdfast":"bigint","value":"1"}}')
 })
 
@@ -183,7 +183,7 @@ it('serves a lock holder while others send mutated frames and stall', async () =
   const seeds = [
     LOGIN,
     START,
-    frameOf(readSaga, { id: 'a' }),
+    frameOf(readWork, { id: 'a' }),
     frameOf(signalSaga, { id: 'a', name: 'go', signalId: 's', payloadJson: '1' }),
     frameOf(acquireLock, { name: 'held', ttlMs: 100, owner: 'o' }),
     frameOf(renewLock, { held }),

@@ -2,7 +2,7 @@ import { expect, it } from 'vitest'
 import { fc } from '#support/random/fast-check'
 import { encodeThriftMessage, KIND } from '../../../src/primitives/thrift/binary.ts'
 import { Frames, inTransport } from '../../../src/primitives/thrift/frames.ts'
-import { health, startSaga } from '../../../src/primitives/thrift/idl.ts'
+import { health, startWork } from '../../../src/primitives/thrift/idl.ts'
 
 it('finds the same frames however the stream is split', () => {
   const bodies = fc.array(fc.uint8Array({ maxLength: 255 }).map((bytes) => Buffer.from(bytes)))
@@ -23,8 +23,8 @@ it('finds the same frames however the stream is split', () => {
 })
 
 it('finds buffered and framed messages however the stream is split', () => {
-  const header = { name: 'startSaga', kind: KIND.call, sequence: 1 }
-  const plain = encodeThriftMessage(header, startSaga.args, { name: 'é', id: '' })
+  const header = { name: 'startWork', kind: KIND.call, sequence: 1 }
+  const plain = encodeThriftMessage(header, startWork.args, { name: 'é', id: '' })
   // An unknown field: a map from a string to a list of structs.
   const map = Buffer.from('0d00630b0f00000001000000016b0c0000000202000101000000', 'hex')
   const nested = Buffer.concat([plain.subarray(0, -1), map])

@@ -15,20 +15,20 @@ import {
   printMigrations,
 } from '../../../src/store/migrations/migration-sql.ts'
 
-const JOBS = 'holdfast.holdfast_saga'
+const JOBS = 'holdfast.holdfast_work'
 const after = (earlier: readonly Migration[], next: Pick<Migration, 'statements' | 'outside'>) => [
   ...earlier,
   { version: earlier.length + 1, readableFrom: 1, ...next },
 ]
 const WITH_COLUMN = after(migrations, {
-  statements: ({ table }) => [`alter table ${table('saga')} add column note text`],
+  statements: ({ table }) => [`alter table ${table('work')} add column note text`],
 })
 const WITHOUT_INDEX = after(WITH_COLUMN, {
-  statements: ({ nameOf }) => [`drop index ${nameOf('saga_parked')}`],
+  statements: ({ nameOf }) => [`drop index ${nameOf('work_parked')}`],
 })
 const WITH_INDEX = after(WITHOUT_INDEX, {
   statements: () => [],
-  outside: (names) => [concurrentIndex(names, { name: 'saga_note', on: 'saga', definition: '(note)' })],
+  outside: (names) => [concurrentIndex(names, { name: 'work_note', on: 'work', definition: '(note)' })],
 })
 
 it('changes the table of jobs during an autovacuum, and blocks no writer while it waits', async () => {
@@ -58,8 +58,8 @@ it('changes the table of jobs during an autovacuum, and blocks no writer while i
 
   // A failed build leaves an invalid index, as a killed one does.
   await expect(
-    pool.query(`create unique index concurrently holdfast_saga_note on ${JOBS} (name)`),
+    pool.query(`create unique index concurrently holdfast_work_note on ${JOBS} (name)`),
   ).rejects.toThrow()
   await vacuumRuns()
-  expect(await migrateAtOnce(WITH_INDEX)).toEqual(['version 4', 'index saga_note'])
+  expect(await migrateAtOnce(WITH_INDEX)).toEqual(['version 4', 'index work_note'])
 })

@@ -26,7 +26,7 @@ it('keeps signals and their order after a move, and doctor prints the remedy for
   await publish(1)
 
   await db.query("select setval(oid, 1, false) from pg_class where relkind = 'S'")
-  await db.query('update holdfast.holdfast_saga_signal set number = number + 60000000') // the old clock was ahead
+  await db.query('update holdfast.holdfast_work_signal set number = number + 60000000') // the old clock was ahead
   expect([await counted.signal('n', 3), await cancelled.cancel()]).toEqual([true, true])
 
   const remedies = async () =>

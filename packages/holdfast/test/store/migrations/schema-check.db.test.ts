@@ -27,7 +27,7 @@ it.each(inThisRun(storeKinds))('refuses every write to tables that are too new o
   ]
   for (const write of writes) await expect(write()).rejects.toMatchObject(REFUSED)
   await expect(hf.transaction((tx) => orders.publish(tx, 'paid', 'a').catch(() => {}))).rejects.toThrow()
-  for (const table of ['outbox', 'saga', 'idempotency_record', 'lock', 'lease'])
+  for (const table of ['outbox', 'work', 'idempotency_record', 'lock', 'lease'])
     expect(await hf.transaction((tx) => tx.query(`select * from ${prefix}_${table}`))).toEqual([])
 
   await db.query(`update ${prefix}_schema set readable_from = 1`)

@@ -11,7 +11,7 @@ const FULL_DISK = (timing: string) => `
   create function fail() returns trigger language plpgsql as $$ begin raise 'no space' using errcode = 'disk_full'; end $$;
   create table item (id integer);
   create constraint trigger fail after insert on item ${timing} for each row execute function fail();
-  create constraint trigger fail after insert on holdfast.holdfast_saga ${timing} for each row execute function fail()`
+  create constraint trigger fail after insert on holdfast.holdfast_work ${timing} for each row execute function fail()`
 
 it.each(['not deferrable', 'initially deferred'])(
   'reports a full disk (%s) as not applied',

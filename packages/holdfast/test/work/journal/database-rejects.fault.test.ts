@@ -15,7 +15,7 @@ it.each(stores)('a saga runs if the reply to its start is lost, on $name', async
   const { store } = opened
   const job = saga('job', (s) => s.step('work', () => 'done'))
   await using _runner = await startRunner(store, [job])
-  failpoints.arm('saga.journal.after', 'throw', { times: 1 })
+  failpoints.arm('work.journal.after', 'throw', { times: 1 })
   const handle = await job.start(store, undefined)
   expect(await handle.result()).toBe('done')
 })
@@ -33,7 +33,7 @@ it.each(stores)(
     await using _runner = await startRunner(store, [job])
     const handles = await Promise.all([1, 2, 3].map(() => job.start(store, undefined)))
     failpoints.arm(
-      'saga.journal.before',
+      'work.journal.before',
       () => {
         throw new HoldfastError('STATEMENT_FAILED', { sqlState: '25006', hint: undefined }, {})
       },

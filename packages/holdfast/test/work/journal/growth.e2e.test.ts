@@ -3,7 +3,7 @@
  */
 
 import { describe, expect, it } from 'vitest'
-import { judgeSagas, readSagaFacts } from '../../../src/cli/doctor/work.ts'
+import { judgeWork, readWorkFacts } from '../../../src/cli/doctor/work.ts'
 import { sql } from '../../../src/store/sql/sql.ts'
 import type { SagaContext } from '../../../src/work/definition/definition.ts'
 import { saga } from '../engine.ts'
@@ -41,9 +41,9 @@ describe.each(stores)('costs on $name', ({ open }) => {
     await using runner = await startRunner(store, [three], { ttlMs: 60_000 })
     await (await store.transaction((tx) => three.start(tx, undefined))).result()
     expect(runner.stats().commits).toBe(4)
-    expect(judgeSagas(await readSagaFacts(store))).toMatchObject([{ check: 'sagas' }])
-    await store.execute(sql`update ${store.table('saga_call')} set stage = 0`)
-    expect(judgeSagas(await readSagaFacts(store))).toMatchObject([{ check: 'sagas-unsettled' }])
+    expect(judgeWork(await readWorkFacts(store))).toMatchObject([{ check: 'work' }])
+    await store.execute(sql`update ${store.table('work_call')} set stage = 0`)
+    expect(judgeWork(await readWorkFacts(store))).toMatchObject([{ check: 'work-unsettled' }])
   })
 
   it('runs waiting sagas after a deploy has removed their limit', async () => {
@@ -51,7 +51,7 @@ describe.each(stores)('costs on $name', ({ open }) => {
     const { store } = opened
     const job = saga('job', async () => 'done')
     const handle = await job.start(store, undefined)
-    await store.execute(sql`update holdfast_saga set saga_key = ''`)
+    await store.execute(sql`update holdfast_work set work_key = ''`)
     await using _runner = await startRunner(store, [job])
     expect(await handle.result()).toBe('done')
   })
@@ -82,7 +82,7 @@ describe.each(stores)('costs on $name', ({ open }) => {
     await using _runner = await startRunner(store, [long], { ttlMs: 60_000 })
     await expect(long.run(store, undefined, { id: 'a' })).rejects.toThrow('limit of 10000 calls')
     await sagaOperations(store).forceCompensate('a')
-    await expect(long.get(store, 'a').result()).rejects.toMatchObject({ code: 'SAGA_CANCELLED' })
+    await expect(long.get(store, 'a').result()).rejects.toMatchObject({ code: 'WORK_CANCELLED' })
     expect(refunds).toBe(1)
   })
 })

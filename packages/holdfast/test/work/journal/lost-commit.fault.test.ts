@@ -112,7 +112,7 @@ it.each([
       const handle = await order.start(direct, undefined, { id })
       cutting.arm(at, mode)
       const ended = await handle.result().catch((error: { code: string }) => error.code)
-      expect(ended, id).toBe(how === 'completes' ? 2 : 'SAGA_FAILED')
+      expect(ended, id).toBe(how === 'completes' ? 2 : 'WORK_FAILED')
       expect((await effectsOf(direct, id)).sort(), id).toEqual(
         how === 'completes' ? ['packed', 'reserved'] : ['packed', 'released', 'reserved', 'unpacked 2'],
       )

@@ -154,7 +154,7 @@ describe.each(stores)('a store that is restored from a backup, on $name', ({ ope
     const goBack = await keepStateAt(at)
     await until(() => handle.signal('item', 'lost', { id: 'lost' }))
     await until(
-      async () => (await store.read(sql`select 1 from holdfast_saga_signal where unread_in is null`)).length,
+      async () => (await store.read(sql`select 1 from holdfast_work_signal where unread_in is null`)).length,
     )
     await goBack()
     slow.open()

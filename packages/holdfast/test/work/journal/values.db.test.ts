@@ -80,7 +80,7 @@ describe.each(inThisRun(stores))('values on $name', ({ open }) => {
     for (const [i, [id, , pattern]] of BAD.entries()) {
       isFixed = false
       await expect(job.run(store, i, { id })).rejects.toMatchObject({
-        code: 'SAGA_STUCK',
+        code: 'WORK_STUCK',
         message: expect.stringMatching(pattern),
       })
       isFixed = true
@@ -140,6 +140,6 @@ describe.each(inThisRun(stores))('values on $name', ({ open }) => {
     for (const input of orders) expect(await job.run(store, input, { id: 'one' })).toBe('done')
     expect(runs).toBeGreaterThan(1)
     const other = job.start(store, { a: 1, b: [{ c: 3, d: 2 }] }, { id: 'one' })
-    await expect(other).rejects.toMatchObject({ code: 'SAGA_ID_TAKEN' })
+    await expect(other).rejects.toMatchObject({ code: 'WORK_ID_TAKEN' })
   })
 })

@@ -4,7 +4,7 @@ import { sqlite } from '#support/store-engines'
 import { inThisRun } from '#support/stores'
 import { until } from '#support/wait'
 import { readInFlight } from '../../../src/admin/api/queries/work-in-flight.ts'
-import { judgeSagas, readSagaFacts } from '../../../src/cli/doctor/work.ts'
+import { judgeWork, readWorkFacts } from '../../../src/cli/doctor/work.ts'
 import { sql } from '../../../src/store/sql/sql.ts'
 import type { Store } from '../../../src/store/store.ts'
 import { saga } from '../engine.ts'
@@ -26,7 +26,7 @@ const busy = saga('busy', (s) =>
 )
 
 const levels = async (store: Store) =>
-  judgeSagas(await readSagaFacts(store)).map(({ level, check }) => `${level} ${check}`)
+  judgeWork(await readWorkFacts(store)).map(({ level, check }) => `${level} ${check}`)
 
 describe.each(inThisRun(stores))('readInFlight on $name', ({ open }) => {
   it('distinguishes running, unheld, overdue and stuck sagas', async () => {
@@ -41,11 +41,11 @@ describe.each(inThisRun(stores))('readInFlight on $name', ({ open }) => {
       overdue: 0,
       withoutWorker: [],
       stepMs: undefined,
-      stuckSagas: [],
+      stuckWork: [],
     })
     await waits.start(store, undefined, { id: 'w' })
     expect(await readInFlight(store)).toMatchObject({ inFlight: 1, unheld: 1, overdue: 0 })
-    expect(await levels(store)).toEqual(['warning sagas-unheld'])
+    expect(await levels(store)).toEqual(['warning work-unheld'])
 
     const runner = await startRunner(store, [fine, stuck, waits])
     await fine.run(store, undefined)
@@ -55,10 +55,10 @@ describe.each(inThisRun(stores))('readInFlight on $name', ({ open }) => {
     })
     const found = await readInFlight(store)
     expect(found).toMatchObject({ inFlight: 1, stuck: 1, unheld: 0, overdue: 0 })
-    expect(found.stuckSagas).toMatchObject([{ id: 's', name: 'stuck' }])
-    expect(found.stuckSagas[0]?.why).toContain('the bank says no')
+    expect(found.stuckWork).toMatchObject([{ id: 's', name: 'stuck' }])
+    expect(found.stuckWork[0]?.why).toContain('the bank says no')
     expect(found.stepMs?.p50).toBeGreaterThanOrEqual(0)
-    expect(await levels(store)).toEqual(['warning sagas-stuck'])
+    expect(await levels(store)).toEqual(['warning work-stuck'])
 
     // A high priority moves the poll time into the past. That alone must not make a saga overdue.
     await runner.stop()
@@ -70,20 +70,20 @@ describe.each(inThisRun(stores))('readInFlight on $name', ({ open }) => {
     })
     expect(await readInFlight(store)).toMatchObject({ inFlight: 3, overdue: 0 })
     await store.execute(
-      sql`update ${store.table('saga')} set started_at_ms = started_at_ms - 120000,
+      sql`update ${store.table('work')} set started_at_ms = started_at_ms - 120000,
         due_at_ms = due_at_ms - 120000 where id = ${'u'}`,
     )
     const late = await readInFlight(store)
     expect(late).toMatchObject({ inFlight: 3, overdue: 1 })
     expect(late.oldestAgeMs).toBeGreaterThanOrEqual(120_000)
-    expect(await levels(store)).toEqual(['warning sagas-stuck', 'warning sagas-overdue'])
+    expect(await levels(store)).toEqual(['warning work-stuck', 'warning work-overdue'])
 
     await full.stop({ drainTimeoutMs: 0 })
     expect(await readInFlight(store)).toMatchObject({ inFlight: 3, unheld: 3, overdue: 0 })
   })
 })
 
-it('readSagaFacts returns undefined for a store without saga tables', async () => {
+it('readWorkFacts returns undefined for a store without saga tables', async () => {
   await using store = sqlite({ open: () => openSqlite(':memory:') })
-  expect(await readSagaFacts(store)).toBeUndefined()
+  expect(await readWorkFacts(store)).toBeUndefined()
 })

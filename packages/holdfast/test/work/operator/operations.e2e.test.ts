@@ -37,7 +37,7 @@ describe.each(stores)('operating sagas on $name', ({ name, open }) => {
     const handles = await Promise.all(
       ['retry', 'skip', 'back'].map((how) => order.start(store, how, { id: how })),
     )
-    for (const handle of handles) await expect(handle.result()).rejects.toMatchObject({ code: 'SAGA_STUCK' })
+    for (const handle of handles) await expect(handle.result()).rejects.toMatchObject({ code: 'WORK_STUCK' })
     const shown = await cli('show', 'retry')
     expect(shown.out).toContain('Step "ship" failed: the gate is closed')
     expect(shown.out).toMatch(
@@ -63,7 +63,7 @@ describe.each(stores)('operating sagas on $name', ({ name, open }) => {
     expect((await cli('skip', 'skip', '--result', '"by hand"')).code).toBe(0)
     expect(await handles[1]?.result()).toBe('by hand')
     expect((await cli('compensate', 'back')).code).toBe(0)
-    await expect(handles[2]?.result()).rejects.toMatchObject({ code: 'SAGA_CANCELLED' })
+    await expect(handles[2]?.result()).rejects.toMatchObject({ code: 'WORK_CANCELLED' })
     expect(log).toEqual(['compensate back'])
     closed = false
     expect((await cli('retry', 'retry')).code).toBe(0)
@@ -75,7 +75,7 @@ describe.each(stores)('operating sagas on $name', ({ name, open }) => {
     expect((await cli('show', 'nobody')).err).toContain('there is no job or saga')
     expect((await cli('purge', '--all')).out).toBe('removed 3 sagas\n')
     const [left] = await store.query<{ n: unknown }>(
-      sql`select count(*) as n from ${store.table('saga_call')}`,
+      sql`select count(*) as n from ${store.table('work_call')}`,
     )
     expect(Number(left?.n)).toBe(0)
   })
@@ -109,7 +109,7 @@ describe.each(stores)('operating sagas on $name', ({ name, open }) => {
     expect(await handle.result()).toEqual([2, 42])
     await ask.start(store, undefined, { id: 'c' })
     expect((await cli('cancel', 'c')).code).toBe(0)
-    await expect(ask.get(store, 'c').result()).rejects.toMatchObject({ code: 'SAGA_CANCELLED' })
+    await expect(ask.get(store, 'c').result()).rejects.toMatchObject({ code: 'WORK_CANCELLED' })
     expect((await cli('list')).out).toMatch(/^1 completed, 1 cancelled\n/)
   })
 
@@ -156,7 +156,7 @@ describe.each(stores)('operating sagas on $name', ({ name, open }) => {
     {
       await using _runner = await startRunner(store, [renamed])
       await renamed.get(store, 'g').signal('go')
-      await until(async () => (await adminOf(store).saga('g'))?.why.includes('code: step "uno"'))
+      await until(async () => (await adminOf(store).workItem('g'))?.why.includes('code: step "uno"'))
     }
     await using _runner = await startRunner(store, [patched])
     expect(await patched.get(store, 'g').result()).toBe('new')
@@ -238,7 +238,7 @@ describe.each(stores)('operating sagas on $name', ({ name, open }) => {
     const { store } = opened
     const ticks: string[] = []
     const tick = saga('tick', async (s, at: Date) => s.step('note', () => void ticks.push(at.toISOString())))
-    const schedules = [{ name: 'every second', cron: '* * * * * *', saga: tick }]
+    const schedules = [{ name: 'every second', cron: '* * * * * *', definition: tick }]
     await using _a = await startRunner(store, [tick], { schedules })
     await using _b = await startRunner(store, [tick], { schedules })
     await until(() => ticks.length >= 2)
@@ -250,17 +250,17 @@ describe.each(stores)('operating sagas on $name', ({ name, open }) => {
     const { store } = opened
     const ticks: string[] = []
     const tick = saga('tick', async (s, at: Date) => s.step('note', () => void ticks.push(at.toISOString())))
-    const schedules = [{ name: 'yearly', cron: '0 0 1 1 *', saga: tick }]
+    const schedules = [{ name: 'yearly', cron: '0 0 1 1 *', definition: tick }]
     const missedSince = Date.UTC(2000, 5, 1)
     await store.execute(
-      sql`insert into ${store.table('saga_schedule')} (name, last_tick_ms, cron, timezone) values ('yearly', ${missedSince}, '0 0 1 1 *', 'UTC')`,
+      sql`insert into ${store.table('work_schedule')} (name, last_tick_ms, cron, timezone) values ('yearly', ${missedSince}, '0 0 1 1 *', 'UTC')`,
     )
     await using _a = await startRunner(store, [tick], { schedules })
     await using _b = await startRunner(store, [tick], { schedules })
     await until(() => ticks.length > 0)
     const lastMs = await until(async () => {
       const [row] = await store.query<{ ms: number }>(
-        sql`select last_tick_ms as ms from ${store.table('saga_schedule')}`,
+        sql`select last_tick_ms as ms from ${store.table('work_schedule')}`,
       )
       return Number(row?.ms) > missedSince ? Number(row?.ms) : undefined
     })

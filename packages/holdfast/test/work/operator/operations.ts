@@ -1,25 +1,25 @@
 /** The operator's functions of the saga engine, without the audit log and the batches of `createAdmin`. */
 
-import type { SagaSelection } from '../../../src/admin/api/model.ts'
+import type { WorkSelection } from '../../../src/admin/api/model.ts'
 import { sql } from '../../../src/store/sql/sql.ts'
 import type { Store } from '../../../src/store/store.ts'
-import { actOnSaga, type OperatorRequest } from '../../../src/work/operator/operator-actions.ts'
+import { actOnItem, type OperatorRequest } from '../../../src/work/operator/operator-actions.ts'
 import { readCalls } from '../../../src/work/rows/call-statements.ts'
-import type { SagaState } from '../../../src/work/rows/states.ts'
-import { sagaHandle } from '../../../src/work/start/handle.ts'
+import type { WorkState } from '../../../src/work/rows/states.ts'
+import { workHandle } from '../../../src/work/start/handle.ts'
 import { adminOf } from '../../admin/on-store.ts'
 
 export function sagaOperations(store: Store) {
   const act = (id: string, request: OperatorRequest) =>
-    store.transaction((tx) => actOnSaga(tx, id, request), { isolation: 'read-committed' })
+    store.transaction((tx) => actOnItem(tx, id, request), { isolation: 'read-committed' })
   return {
-    count: async (filter: SagaSelection = {}) => (await adminOf(store).sagas({ filter }))?.total.value,
+    count: async (filter: WorkSelection = {}) => (await adminOf(store).work({ filter }))?.total.value,
     /** Reads the stored state of a saga, and the rows of its journal. */
     get: (id: string) =>
       store.transaction(
         async (tx) => {
-          const [row] = await tx.query<{ state: SagaState; reason: string | null; incarnation: unknown }>(
-            sql`select state, reason, incarnation from ${store.table('saga')} where id = ${id}`,
+          const [row] = await tx.query<{ state: WorkState; reason: string | null; incarnation: unknown }>(
+            sql`select state, reason, incarnation from ${store.table('work')} where id = ${id}`,
           )
           if (row === undefined) throw new Error(`there is no saga "${id}"`)
           const incarnation = Number(row.incarnation)
@@ -28,12 +28,12 @@ export function sagaOperations(store: Store) {
         { readOnly: true },
       ),
     retry: (id: string, options?: { from: string; acceptRepeats?: string[] }) =>
-      act(id, { action: 'sagas.retry', ...options }),
-    forceCompensate: (id: string) => act(id, { action: 'sagas.compensate' }),
-    cancel: (id: string) => sagaHandle(store, id).cancel(),
-    async purge(given: SagaSelection): Promise<number> {
+      act(id, { action: 'work.retry', ...options }),
+    forceCompensate: (id: string) => act(id, { action: 'work.compensate' }),
+    cancel: (id: string) => workHandle(store, id).cancel(),
+    async purge(given: WorkSelection): Promise<number> {
       const filter = Object.keys(given).length === 0 ? ({ all: true } as const) : given
-      return (await adminOf(store).run({ action: 'sagas.purge', filter }, { actor: 'test' })).ids.length
+      return (await adminOf(store).run({ action: 'work.purge', filter }, { actor: 'test' })).ids.length
     },
   }
 }

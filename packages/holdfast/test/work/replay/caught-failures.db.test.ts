@@ -78,7 +78,7 @@ describe.each(inThisRun(stores))('caught failures on $name', ({ open }) => {
     await using _runner = await startRunner(store, [trip])
     await trip.run(store, true)
     expect(undone).toEqual([])
-    await expect(trip.run(store, false)).rejects.toMatchObject({ code: 'SAGA_FAILED' })
+    await expect(trip.run(store, false)).rejects.toMatchObject({ code: 'WORK_FAILED' })
     expect(undone).toEqual(['flight'])
   })
 
@@ -191,7 +191,7 @@ describe.each(inThisRun(stores))('ids and names on $name', ({ open }) => {
       })
     })
     await using _runner = await startRunner(store, [order])
-    await expect(order.run(store, undefined, { id: 'a' })).rejects.toMatchObject({ code: 'SAGA_FAILED' })
+    await expect(order.run(store, undefined, { id: 'a' })).rejects.toMatchObject({ code: 'WORK_FAILED' })
     courier = true
     await sagaOperations(store).retry('a', { from: 'ship' })
     await order.get(store, 'a').result()
@@ -216,7 +216,7 @@ describe.each(inThisRun(stores))('sagas that wait, on $name', ({ open }) => {
     await remind.run(store, undefined, { timeoutMs: 50 }).catch(() => {})
     expect(began.size).toBe(1)
     await handle.cancel()
-    await expect(handle.result()).rejects.toMatchObject({ code: 'SAGA_CANCELLED' })
+    await expect(handle.result()).rejects.toMatchObject({ code: 'WORK_CANCELLED' })
     expect(began.size).toBe(1)
   })
 
@@ -236,7 +236,7 @@ describe.each(inThisRun(stores))('sagas that wait, on $name', ({ open }) => {
     )
     await using _runner = await startRunner(store, [job])
     await job.start(store, 'sleeps')
-    await expect(job.run(store, 'stuck')).rejects.toMatchObject({ code: 'SAGA_STUCK' })
+    await expect(job.run(store, 'stuck')).rejects.toMatchObject({ code: 'WORK_STUCK' })
     await Promise.all(Array.from({ length: 5 }, () => job.run(store, 'fine')))
   })
 
@@ -273,6 +273,6 @@ describe.each(inThisRun(stores))('sagas that wait, on $name', ({ open }) => {
     await until(async () => ((await last())?.attempts ?? 0) > 3)
     expect((await last())?.error).toMatch(/no answer from http:\/\/[\w.:]+\/pay: .*ECONNREFUSED/)
     await away.cancel()
-    await expect(away.result()).rejects.toMatchObject({ code: 'SAGA_CANCELLED' })
+    await expect(away.result()).rejects.toMatchObject({ code: 'WORK_CANCELLED' })
   })
 })

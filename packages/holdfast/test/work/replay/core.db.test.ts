@@ -37,7 +37,7 @@ describe.each(inThisRun(stores))('sagas on $name', ({ open }) => {
     const again = await add.start(store, { a: 1 }, { id: 'x' })
     expect(await again.result()).toBe(30)
     expect(keys.length).toBe(2)
-    await expect(add.start(store, { a: 2 }, { id: 'x' })).rejects.toMatchObject({ code: 'SAGA_ID_TAKEN' })
+    await expect(add.start(store, { a: 2 }, { id: 'x' })).rejects.toMatchObject({ code: 'WORK_ID_TAKEN' })
   })
 
   it('exist only when the transaction that started them commits', async () => {
@@ -51,7 +51,7 @@ describe.each(inThisRun(stores))('sagas on $name', ({ open }) => {
         throw new Error('no')
       }),
     ).rejects.toThrow('no')
-    await expect(noop.get(store, 'never').result()).rejects.toMatchObject({ code: 'SAGA_NOT_FOUND' })
+    await expect(noop.get(store, 'never').result()).rejects.toMatchObject({ code: 'WORK_NOT_FOUND' })
     const handle = await store.transaction(async (tx) => {
       await note(tx, 'once', 'ordered')
       return noop.start(tx, undefined, { id: 'once' })
@@ -82,7 +82,7 @@ describe.each(inThisRun(stores))('sagas on $name', ({ open }) => {
     await using _runner = await startRunner(store, [book])
     const handle = await book.start(store, undefined, { id: 'trip' })
     await expect(handle.result()).rejects.toMatchObject({
-      code: 'SAGA_FAILED',
+      code: 'WORK_FAILED',
       message: expect.stringContaining('none left'),
     })
     expect(undone).toEqual([[A_KEY, { seat: 7 }]])
@@ -113,7 +113,7 @@ describe.each(inThisRun(stores))('sagas on $name', ({ open }) => {
       )
     })
     await using _runner = await startRunner(store, [pay])
-    await expect(pay.run(store, undefined, { id: 'p' })).rejects.toMatchObject({ code: 'SAGA_FAILED' })
+    await expect(pay.run(store, undefined, { id: 'p' })).rejects.toMatchObject({ code: 'WORK_FAILED' })
     expect(undone).toEqual(['unknown'])
     expect(await journalOf(store, 'p')).toEqual(['charge failed compensated', 'compensate done'])
   })
@@ -161,7 +161,7 @@ describe.each(inThisRun(stores))('sagas on $name', ({ open }) => {
       return dish
     })
     await using _runner = await startRunner(store, [cook])
-    await expect(cook.run(store, undefined, { id: 'a' })).rejects.toMatchObject({ code: 'SAGA_FAILED' })
+    await expect(cook.run(store, undefined, { id: 'a' })).rejects.toMatchObject({ code: 'WORK_FAILED' })
     expect(await effectsOf(kitchen, 'a')).toEqual(['cooked', 'thrown away soup'])
     fail = false
     expect(await cook.run(store, undefined, { id: 'b' })).toEqual({ dish: 'soup' })
@@ -220,10 +220,10 @@ describe.each(inThisRun(stores))('sagas on $name', ({ open }) => {
     const back = await order.start(store, false, { id: 'back' })
     await until(async () => (await journalOf(store, 'back')).includes('long begun'))
     await back.cancel()
-    await expect(back.result()).rejects.toMatchObject({ code: 'SAGA_CANCELLED' })
+    await expect(back.result()).rejects.toMatchObject({ code: 'WORK_CANCELLED' })
     expect(log).toEqual(['compensate a'])
     const late = await order.start(store, false, { id: 'late', timeoutMs: 100 })
-    await expect(late.result()).rejects.toMatchObject({ details: { error: { code: 'SAGA_TIMEOUT' } } })
+    await expect(late.result()).rejects.toMatchObject({ details: { error: { code: 'WORK_TIMEOUT' } } })
     expect(await late.state()).toBe('failed')
     const past = await order.start(store, true, { id: 'past' })
     await until(async () => (await journalOf(store, 'past')).includes('long done'))
@@ -262,7 +262,7 @@ describe.each(inThisRun(stores))('sagas on $name', ({ open }) => {
     })
     await using _runner = await startRunner(store, [courier])
     await courier.run(store, true)
-    await expect(courier.run(store, false)).rejects.toMatchObject({ code: 'SAGA_FAILED' })
+    await expect(courier.run(store, false)).rejects.toMatchObject({ code: 'WORK_FAILED' })
     expect(log).toEqual(['other', 'confirm 3', 'other', 'cancel 3'])
   })
 
@@ -321,7 +321,7 @@ describe.each(inThisRun(stores))('sagas on $name', ({ open }) => {
     })
     await using _runner = await startRunner(store, [book])
     const handle = await book.start(store, undefined, { id: 'both' })
-    await expect(handle.result()).rejects.toMatchObject({ code: 'SAGA_FAILED' })
+    await expect(handle.result()).rejects.toMatchObject({ code: 'WORK_FAILED' })
     expect(undone).toEqual([[A_KEY, undefined]])
   })
 
@@ -406,7 +406,7 @@ describe.each(inThisRun(stores))('sagas on $name', ({ open }) => {
     await using _runner = await startRunner(store, [bad])
     const handle = await bad.start(store, undefined, { id: 's' })
     await expect(handle.result()).rejects.toMatchObject({
-      code: 'SAGA_STUCK',
+      code: 'WORK_STUCK',
       message: expect.stringContaining('compensation of step "a" failed: the bank is closed'),
     })
     expect(await handle.state()).toBe('stuck')

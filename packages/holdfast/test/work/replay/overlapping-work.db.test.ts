@@ -54,7 +54,7 @@ describe.each(inThisRun(stores))('overlapping work on $name', ({ open }) => {
       }),
     )
     await using _runner = await startRunner(store, [pay], { abandonTimeoutMs: 20 })
-    await expect(pay.run(store, undefined)).rejects.toMatchObject({ code: 'SAGA_FAILED' })
+    await expect(pay.run(store, undefined)).rejects.toMatchObject({ code: 'WORK_FAILED' })
     expect(refunds).toBe(1)
     slow.open()
     await until(() => refunds === 2)
@@ -73,7 +73,7 @@ describe.each(inThisRun(stores))('overlapping work on $name', ({ open }) => {
       throw new Error('no')
     })
     await using _runner = await startRunner(store, [pay])
-    await expect(pay.run(store, undefined)).rejects.toMatchObject({ code: 'SAGA_FAILED' })
+    await expect(pay.run(store, undefined)).rejects.toMatchObject({ code: 'WORK_FAILED' })
     expect(undone).toEqual(['b', 'a'])
   })
 
@@ -87,8 +87,8 @@ describe.each(inThisRun(stores))('overlapping work on $name', ({ open }) => {
     const parent = saga('parent', (s) => s.child('c', child, 'ada'))
     await using _runner = await startRunner(store, [child, parent])
     await parent.run(store, undefined)
-    expect(await store.read(sql`select saga_key from holdfast_saga where name = 'child'`)).toEqual([
-      { saga_key: 'ada' },
+    expect(await store.read(sql`select work_key from holdfast_work where name = 'child'`)).toEqual([
+      { work_key: 'ada' },
     ])
   })
 
@@ -111,7 +111,7 @@ describe.each(inThisRun(stores))('overlapping work on $name', ({ open }) => {
       s.step('write', () => Promise.reject(stale), { retry: { maxAttempts: 1 } }),
     )
     await using _runner = await startRunner(store, [pay])
-    await expect(pay.run(store, undefined)).rejects.toMatchObject({ code: 'SAGA_FAILED' })
+    await expect(pay.run(store, undefined)).rejects.toMatchObject({ code: 'WORK_FAILED' })
   })
 
   it('does not shorten the wait for a retry if a signal arrives', async () => {
@@ -160,7 +160,7 @@ describe.each(inThisRun(stores))('overlapping work on $name', ({ open }) => {
       throw new Error('no')
     })
     await using _runner = await startRunner(store, [pay])
-    await expect(pay.run(store, undefined)).rejects.toMatchObject({ code: 'SAGA_FAILED' })
+    await expect(pay.run(store, undefined)).rejects.toMatchObject({ code: 'WORK_FAILED' })
     expect(answers).toEqual([])
   })
 })

@@ -24,7 +24,7 @@ describe.each(inThisRun(stores))('pitfalls on $name', ({ open }) => {
         outcome: 'not-applied',
       })
     }
-    const [row] = await store.query<{ n: unknown }>(sql`select count(*) as n from ${store.table('saga')}`)
+    const [row] = await store.query<{ n: unknown }>(sql`select count(*) as n from ${store.table('work')}`)
     expect([Number(row?.n), ran]).toEqual([0, 0])
     expect(await bad.run(store, undefined)).toBe(1)
     expect(await bad.run(store, 'x'.repeat(900_000))).toBe(2)
@@ -40,7 +40,7 @@ describe.each(inThisRun(stores))('pitfalls on $name', ({ open }) => {
     await using _runner = await startRunner(store, [bad])
     for (let i = 0; i < thrown.length; i++) {
       await expect(bad.run(store, i)).rejects.toMatchObject({
-        code: 'SAGA_FAILED',
+        code: 'WORK_FAILED',
         message: expect.stringContaining('the thrown value is not an Error'),
       })
     }
@@ -75,7 +75,7 @@ describe.each(inThisRun(stores))('pitfalls on $name', ({ open }) => {
       )
     })
     await using _runner = await startRunner(store, [bad])
-    await expect(bad.run(store, undefined)).rejects.toMatchObject({ code: 'SAGA_FAILED' })
+    await expect(bad.run(store, undefined)).rejects.toMatchObject({ code: 'WORK_FAILED' })
   })
 
   it('a step that arrives after its compensation is refused', async () => {
@@ -101,8 +101,8 @@ describe.each(inThisRun(stores))('pitfalls on $name', ({ open }) => {
     const handle = await slow.start(store, undefined, { id: 'n' })
     await until(async () => (await effectsOf(other, 'n')).length === 1)
     gate.resolve()
-    await expect(handle.result()).rejects.toMatchObject({ code: 'SAGA_FAILED' })
-    const participant = createParticipant(other, 'saga/slow')
+    await expect(handle.result()).rejects.toMatchObject({ code: 'WORK_FAILED' })
+    const participant = createParticipant(other, 'work/slow')
     const [call] = await other.query<{ id: string }>(
       "select id from holdfast_idempotency_record where phase = 'book/do'",
     )

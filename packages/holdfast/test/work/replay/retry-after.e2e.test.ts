@@ -4,7 +4,7 @@ import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { until } from '#support/wait'
 import { sql } from '../../../src/store/sql/sql.ts'
 import type { SagaContext } from '../../../src/work/definition/definition.ts'
-import type { SagaRunner } from '../../../src/work/runner/runner.ts'
+import type { WorkRunner } from '../../../src/work/runner/runner.ts'
 import { listen } from '../../participant/listen.ts'
 import { saga } from '../engine.ts'
 import { type OpenedStore, startRunner, stores } from '../stores.ts'
@@ -23,7 +23,7 @@ const call = saga('call', async (s: SagaContext, { url, maxDelayMs = 30_000, fai
 })
 
 let journal: OpenedStore
-let runner: SagaRunner
+let runner: WorkRunner
 beforeAll(async () => {
   journal = await (stores[0] as (typeof stores)[number]).open()
   runner = await startRunner(journal.store, [call])
@@ -90,7 +90,7 @@ describe.concurrent('Retry-After', () => {
     await call.start(journal.store, { url: participant.url }, { id: 'far' })
     const dueAtMs = await until(async () => {
       const [row] = await journal.store.read<{ due_at_ms: number }>(
-        sql`select due_at_ms from ${journal.store.table('saga')} where id = 'far' and held_epoch is null and epoch > 0`,
+        sql`select due_at_ms from ${journal.store.table('work')} where id = 'far' and held_epoch is null and epoch > 0`,
       )
       return row && Number(row.due_at_ms)
     })

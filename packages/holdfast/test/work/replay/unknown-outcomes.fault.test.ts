@@ -43,7 +43,7 @@ describe.each(stores)('unknown outcomes on $name', ({ open }) => {
     }
     // The saga is parked between attempts, so each attempt starts from the stored rows.
     await using _second = await startRunner(store, [pay], { parkDelayMs: 0 })
-    await expect(handle.result()).rejects.toMatchObject({ code: 'SAGA_FAILED' })
+    await expect(handle.result()).rejects.toMatchObject({ code: 'WORK_FAILED' })
     expect(undone).toEqual(['unknown'])
   })
 
@@ -64,11 +64,11 @@ describe.each(stores)('unknown outcomes on $name', ({ open }) => {
     await begun.promise
     await first.stop({ drainTimeoutMs: 0 })
     const second = await startRunner(store, [code('renamed')])
-    await until(async () => (await store.read("select 1 from holdfast_saga where waits_for = 'code'")).length)
+    await until(async () => (await store.read("select 1 from holdfast_work where waits_for = 'code'")).length)
     await second.stop()
     await code('reserve').get(store, 'p').cancel()
     await using _third = await startRunner(store, [code('reserve')])
-    await expect(code('reserve').get(store, 'p').result()).rejects.toMatchObject({ code: 'SAGA_CANCELLED' })
+    await expect(code('reserve').get(store, 'p').result()).rejects.toMatchObject({ code: 'WORK_CANCELLED' })
     expect(undone).toEqual(['charge', 'first'])
   })
 
@@ -99,10 +99,10 @@ describe.each(stores)('unknown outcomes on $name', ({ open }) => {
     })
     await using _runner = await startRunner(store, [pay])
     const handle = await pay.start(store, undefined, { id: 'p' })
-    await expect(handle.result()).rejects.toMatchObject({ code: 'SAGA_STUCK' })
+    await expect(handle.result()).rejects.toMatchObject({ code: 'WORK_STUCK' })
     unship = () => void undone.push('ship')
     await sagaOperations(store).forceCompensate('p')
-    await expect(handle.result()).rejects.toMatchObject({ code: 'SAGA_CANCELLED' })
+    await expect(handle.result()).rejects.toMatchObject({ code: 'WORK_CANCELLED' })
     expect(undone).toEqual(['ship', 'charge'])
   })
 
@@ -119,7 +119,7 @@ describe.each(stores)('unknown outcomes on $name', ({ open }) => {
     })
     await using _runner = await startRunner(store, [cook])
     const handle = await cook.start(store, undefined, { id: 'c' })
-    await expect(handle.result()).rejects.toMatchObject({ code: 'SAGA_STUCK' })
+    await expect(handle.result()).rejects.toMatchObject({ code: 'WORK_STUCK' })
     let tries = 0
     answer = () => {
       tries += 1
@@ -127,7 +127,7 @@ describe.each(stores)('unknown outcomes on $name', ({ open }) => {
     }
     await sagaOperations(store).retry('c')
     await until(() => tries === 1)
-    await expect(handle.result()).rejects.toMatchObject({ code: 'SAGA_STUCK' })
+    await expect(handle.result()).rejects.toMatchObject({ code: 'WORK_STUCK' })
     expect(undone).toEqual([])
   })
 
@@ -155,7 +155,7 @@ describe.each(stores)('unknown outcomes on $name', ({ open }) => {
     await using second = await startRunner(store, [pay], { parkDelayMs: 60_000 })
     await until(() => second.stats().waiting === 1)
     await handle.cancel()
-    await expect(handle.result()).rejects.toMatchObject({ code: 'SAGA_CANCELLED' })
+    await expect(handle.result()).rejects.toMatchObject({ code: 'WORK_CANCELLED' })
     expect(undone).toEqual(['one'])
   })
 
@@ -207,7 +207,7 @@ describe.each(stores)('a child, on $name', ({ open }) => {
     await handle.cancel()
     await until(async () => (await handle.state()) === 'compensating')
     await child.get(store, 'p/c').signal('go', 7)
-    await expect(handle.result()).rejects.toMatchObject({ code: 'SAGA_CANCELLED' })
+    await expect(handle.result()).rejects.toMatchObject({ code: 'WORK_CANCELLED' })
     expect(undone).toEqual([7])
   })
 

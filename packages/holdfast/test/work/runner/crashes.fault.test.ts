@@ -13,9 +13,9 @@ const SETUPS = [
 
 /** The failpoints at which the worker is killed, each with a description. */
 const KILL_POINTS = [
-  ['saga.step.after=kill@10', 'after a step has committed'],
+  ['work.step.after=kill@10', 'after a step has committed'],
   ['participant.worked=kill@10', 'before the commit of a step on another database'],
-  ['saga.compensated=kill@5', 'after a compensation has committed'],
+  ['work.compensated=kill@5', 'after a compensation has committed'],
 ] as const
 
 describe.each(SETUPS)('a killed worker on $name', ({ kind, isKysely }) => {
@@ -29,7 +29,7 @@ describe.each(SETUPS)('a killed worker on $name', ({ kind, isKysely }) => {
         for (const { id, fails } of trips) await trip.start(tx, { fails }, { id })
       })
       expect(await world.launch({ failpoint }).exited).toMatchObject({ signal: 'SIGKILL' })
-      expect((await admin.sagas({ filter: { state: 'running' } }))?.items.length).toBeGreaterThan(0)
+      expect((await admin.work({ filter: { state: 'running' } }))?.items.length).toBeGreaterThan(0)
       await endLeases(hf)
       await Promise.all([world.startWorker(trip), world.startWorker(trip)])
       for (const { id, fails } of trips) {
@@ -37,11 +37,11 @@ describe.each(SETUPS)('a killed worker on $name', ({ kind, isKysely }) => {
           .get(id)
           .result()
           .catch((error: { code: string }) => error.code)
-        expect(ended, id).toBe(fails ? 'SAGA_FAILED' : 'arrived')
+        expect(ended, id).toBe(fails ? 'WORK_FAILED' : 'arrived')
         expect(await world.effectsOf(id), id).toEqual(
           ['own', 'other'].map((step) => (fails ? [`compensate ${step}`, step] : [step])),
         )
-        const calls = (await admin.saga(id))?.timeline.filter(({ step }) => step !== '')
+        const calls = (await admin.workItem(id))?.timeline.filter(({ step }) => step !== '')
         const done = (step: string) => ({ step, status: 'done' })
         const compensated = fails ? ['other', 'own'] : []
         expect(calls, id).toMatchObject([
@@ -53,19 +53,19 @@ describe.each(SETUPS)('a killed worker on $name', ({ kind, isKysely }) => {
   )
 
   it.each([
-    ['in memory', 60_000, 'saga.events=kill'],
-    ['parked', 0, 'saga.claimed=kill@2'],
+    ['in memory', 60_000, 'work.events=kill'],
+    ['parked', 0, 'work.claimed=kill@2'],
   ])('leaves a reply that it has read to the next worker (saga %s)', async (_, parkDelayMs, failpoint) => {
     await using world = await freshTrips(kind, { isKysely })
     const { hf, ask, admin } = world
     const handle = await ask.start(hf, undefined, { id: 'q' })
     // The process is killed after it reads the reply but before it delivers the reply to the saga.
     const killed = world.launch({ parkDelayMs, failpoint })
-    await until(async () => (await admin.saga('q'))?.timeline.length === 1, {
+    await until(async () => (await admin.workItem('q'))?.timeline.length === 1, {
       what: 'the question to be sent',
     })
     if (parkDelayMs === 0)
-      await until(async () => (await admin.saga('q'))?.waitsFor === 'reply', {
+      await until(async () => (await admin.workItem('q'))?.waitsFor === 'reply', {
         what: 'the saga to be parked',
       })
     await world.startWorker(world.answers, world.replies)
@@ -101,7 +101,7 @@ it('a saga that crashes every worker becomes stuck, and the other sagas complete
     await endLeases(hf)
   }
   expect(deaths).toBe(6)
-  expect((await admin.saga('poison'))?.why).toMatch(/died, or lost its lease, 6 times in a row/)
+  expect((await admin.workItem('poison'))?.why).toMatch(/died, or lost its lease, 6 times in a row/)
   for (const id of ids) expect(await trip.get(id).result()).toBe('arrived')
   expect(await world.effectsOf('poison')).toEqual([['own'], []])
 })

@@ -11,7 +11,7 @@ import { startRunner, stores } from '../stores.ts'
 
 async function lowestEpoch(store: Store): Promise<number> {
   const [row] = await store.read<{ epoch: unknown }>(
-    sql`select min(epoch) as epoch from ${store.table('lease')} where scope = 'saga-runners/members'`,
+    sql`select min(epoch) as epoch from ${store.table('lease')} where scope = 'work-runners/members'`,
   )
   return Number(row?.epoch)
 }
@@ -34,7 +34,7 @@ it.each(stores)(
     const handle = await job.start(store, undefined)
     let hasPaused = false
     const ttlMs = 600
-    failpoints.arm('saga.claimed', async () => {
+    failpoints.arm('work.claimed', async () => {
       if (hasPaused) return
       hasPaused = true
       Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ttlMs) // blocks the whole process
@@ -54,7 +54,7 @@ it.each(stores)('a saga is claimed again if the reply to the claim is lost, on $
   await using beside = openStoreAt(at)
   const isHeld = async () => {
     const [row] = await beside.store.read<{ held_epoch: unknown }>(
-      sql`select held_epoch from ${store.table('saga')} where id = 'one'`,
+      sql`select held_epoch from ${store.table('work')} where id = 'one'`,
     )
     return (row?.held_epoch ?? null) !== null
   }

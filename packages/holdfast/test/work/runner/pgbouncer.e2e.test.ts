@@ -29,7 +29,7 @@ describeWith(await pgbouncerServer(), 'sagas behind PgBouncer in transaction mod
     await recordTrace(first.hf)
     const definition = toSaga(places)
     const sagas = [definition, toChild(places)]
-    const options = { sagas: { pollIntervalMs: 20, parkDelayMs: 0 } }
+    const options = { pollIntervalMs: 20, parkDelayMs: 0 }
     await own.hf.worker(sagas, options).start()
     await own.hf.worker(sagas, options).start()
     const programs = Array.from({ length: PROGRAMS }, (_, i) =>
@@ -65,7 +65,7 @@ function behind(proxy: string, url: string) {
 
 async function unfinished(store: Store): Promise<number> {
   const [row] = await store.query<{ n: unknown }>(
-    sql`select count(*) as n from ${store.table('saga')} where ended_at_ms is null and state <> 'stuck'`,
+    sql`select count(*) as n from ${store.table('work')} where ended_at_ms is null and state <> 'stuck'`,
   )
   return Number(row?.n)
 }

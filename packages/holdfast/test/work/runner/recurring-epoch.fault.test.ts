@@ -22,7 +22,7 @@ const UNAWARE = { ttlMs: 600_000, pollIntervalMs: 60_000 }
 
 async function leaseOf(store: Store, id: string): Promise<HeldLease> {
   const [row] = await store.read<HeldLease>(
-    sql`select scope, name, owner, epoch from holdfast_lease where name = (select holder from holdfast_saga where id = ${id})`,
+    sql`select scope, name, owner, epoch from holdfast_lease where name = (select holder from holdfast_work where id = ${id})`,
   )
   return { ...row, epoch: BigInt(row?.epoch ?? 0) } as HeldLease
 }

@@ -32,7 +32,7 @@ const { hf, trip, ask, ticks, close } = openTrips(
   { debug: silent, info: silent, warn: onLost, error: onLost },
 )
 armFailpointsFromEnv(failpoint)
-const options = { owner: 'child', ttlMs, sagas: { pollIntervalMs: 20, parkDelayMs } }
+const options = { owner: 'child', ttlMs, pollIntervalMs: 20, parkDelayMs }
 await hf.worker([trip, ask, ...(given.ticks ? [ticks] : [])], options).start()
 print({ ready: true })
 

@@ -60,10 +60,10 @@ describe.each(inThisRun(stores))('stopping a saga on $name', ({ open }) => {
     const handle = await job.start(store, undefined)
     await until(() => log.length === 1)
     expect(await handle.cancel()).toBe(true)
-    await expect(handle.result()).rejects.toMatchObject({ code: 'SAGA_CANCELLED' })
+    await expect(handle.result()).rejects.toMatchObject({ code: 'WORK_CANCELLED' })
     expect(log).toEqual([
       'running',
-      'SAGA_CANCELLED',
+      'WORK_CANCELLED',
       ['compensate running', undefined],
       ['compensate first', 1],
     ])
@@ -78,7 +78,7 @@ describe.each(inThisRun(stores))('stopping a saga on $name', ({ open }) => {
     const handle = await job.start(store, undefined)
     await handle.cancel()
     await using _runner = await startRunner(store, [job])
-    await expect(handle.result()).rejects.toMatchObject({ code: 'SAGA_CANCELLED' })
+    await expect(handle.result()).rejects.toMatchObject({ code: 'WORK_CANCELLED' })
     expect(ran).toBe(0)
   })
 
@@ -101,7 +101,7 @@ describe.each(inThisRun(stores))('stopping a saga on $name', ({ open }) => {
     const handle = await job.start(store, undefined)
     await until(() => begun)
     await handle.cancel()
-    await expect(handle.result()).rejects.toMatchObject({ code: 'SAGA_CANCELLED' })
+    await expect(handle.result()).rejects.toMatchObject({ code: 'WORK_CANCELLED' })
     expect(undone).toEqual([undefined])
   })
 
@@ -155,7 +155,7 @@ describe.each(inThisRun(stores))('stopping a saga on $name', ({ open }) => {
       expect(await handle.result()).toBe('PIVOT_PASSED')
     }
     await expect(job.run(store, 'error')).rejects.toMatchObject({
-      code: 'SAGA_STUCK',
+      code: 'WORK_STUCK',
       message: expect.stringContaining('too late'),
     })
     expect(log).toEqual([])

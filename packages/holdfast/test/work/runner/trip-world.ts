@@ -34,7 +34,7 @@ export async function freshTrips(kind: StoreKind, given: Omit<TripSettings, 'own
     launch: (options: ProcessSettings = {}) =>
       startFixture<Line>(PROCESS, { args: [JSON.stringify({ ...settings, ...options })] }),
     startWorker: (...definitions: WorkDefinition[]) =>
-      trips.hf.worker(definitions, { ttlMs: 5_000, sagas: { pollIntervalMs: 20, parkDelayMs: 0 } }).start(),
+      trips.hf.worker(definitions, { ttlMs: 5_000, pollIntervalMs: 20, parkDelayMs: 0 }).start(),
     async [Symbol.asyncDispose]() {
       await trips.close()
       for (const database of [own, other]) await database[Symbol.asyncDispose]()

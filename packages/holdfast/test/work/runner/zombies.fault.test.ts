@@ -30,11 +30,11 @@ afterAll(async () => {
 
 /** The failpoints at which the zombie is paused, each with a description. */
 const PAUSE_POINTS = [
-  ['saga.journal.before@3', 'before the last journal write'],
-  ['saga.journal.after@2', 'before it sees the reply to a journal write'],
+  ['work.journal.before@3', 'before the last journal write'],
+  ['work.journal.after@2', 'before it sees the reply to a journal write'],
   ['participant.begun', 'at the start of a participant transaction'],
   ['participant.worked', 'before the commit of a participant transaction'],
-  ['saga.step.after', 'after the first step has committed'],
+  ['work.step.after', 'after the first step has committed'],
   ['trip.send', 'before an HTTP request'],
 ] as const
 
@@ -61,10 +61,10 @@ describe.each(storeKinds)('a zombie on %s', (name) => {
     if (how === 'undid') await handle.cancel()
     await world.startWorker(trip)
     const ended = await handle.result().catch((error: { code: string }) => error.code)
-    expect(ended).toBe(how === 'undid' ? 'SAGA_CANCELLED' : 'arrived')
+    expect(ended).toBe(how === 'undid' ? 'WORK_CANCELLED' : 'arrived')
     const snapshot = async () => {
       const [own, other] = await world.effectsOf(id)
-      const saga = { ...(await admin.saga(id)), nowMs: 0 }
+      const saga = { ...(await admin.workItem(id)), nowMs: 0 }
       return { own, other, account: await readAccount(accounts, id), saga }
     }
     const before = await snapshot()

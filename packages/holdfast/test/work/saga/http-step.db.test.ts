@@ -156,7 +156,7 @@ describe.each(frameworks)('an HTTP step with a participant on %s', (framework) =
     const job = pay('refused', url, { fetch: send, input })
     await using _runner = await startRunner(store, [job])
     const handle = await job.start(store, id('refused'), { id: id('refused') })
-    await expect(handle.result()).rejects.toMatchObject({ code: 'SAGA_FAILED' })
+    await expect(handle.result()).rejects.toMatchObject({ code: 'WORK_FAILED' })
     expect(sent.length).toBe(1)
     expect(await amounts(id('refused'))).toEqual([0, 0])
     expect(await calls(id('refused'))).toEqual(['first/compensate', 'first/do', 'second/do'])
@@ -170,7 +170,7 @@ describe.each(frameworks)('an HTTP step with a participant on %s', (framework) =
     await using _runner = await startRunner(store, [job])
     const handle = await job.start(store, id('lacks'), { id: id('lacks') })
     await expect(handle.result()).rejects.toMatchObject({
-      code: 'SAGA_FAILED',
+      code: 'WORK_FAILED',
       message: expect.stringMatching(/step "second" failed.*receipt/s),
     })
     // The step is not retried, because the response would be the same. The second request is the
@@ -237,7 +237,7 @@ describe('an HTTP step that gets no response', () => {
       compensateRetry: { maxAttempts: 5, ...quick },
     })
     await using _runner = await startRunner(store, [job])
-    await expect(job.run(store, 'gone', { id: 'gone' })).rejects.toMatchObject({ code: 'SAGA_FAILED' })
+    await expect(job.run(store, 'gone', { id: 'gone' })).rejects.toMatchObject({ code: 'WORK_FAILED' })
     expect(sent.map((one) => one.key)).toEqual([
       'gone/second',
       'gone/second',
@@ -258,7 +258,7 @@ describe('an HTTP step that gets no response', () => {
     })
     await using _runner = await startRunner(store, [job])
     await expect(job.run(store, 'down', { id: 'down' })).rejects.toMatchObject({
-      code: 'SAGA_STUCK',
+      code: 'WORK_STUCK',
       message: expect.stringMatching(/compensation of step "second" failed: TypeError: terminated/),
     })
   })

@@ -96,7 +96,7 @@ function describeMessages(name: string, open: () => Promise<World>): void {
       const { topics, order, replies } = orders
       const handle = await order.start(store, { dish: 'soup', patienceMs: 50 }, { id: 'late' })
       await expect(handle.result()).rejects.toMatchObject({
-        code: 'SAGA_FAILED',
+        code: 'WORK_FAILED',
         message: expect.stringContaining('reply:cook'),
       })
       // The kitchen starts only now, so it receives the order and then the compensation.

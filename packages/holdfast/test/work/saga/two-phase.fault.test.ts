@@ -43,7 +43,7 @@ describe.each(PLACES)('a two-phase step (decision log: %s)', (place) => {
     const mine = openTwoPhase(world.at)
     const definition = moveSaga(mine)
     const runner = await startRunner(mine.orders, [definition])
-    failpoints.arm('saga.step.after', 'throw', { times: 2 })
+    failpoints.arm('work.step.after', 'throw', { times: 2 })
     const handle = await definition.start(mine.orders, { fails: false }, { id: 'given' })
     const result = await handle.result()
     expectTypeOf(result).toEqualTypeOf<Moved>()
@@ -58,8 +58,8 @@ describe.each(PLACES)('a two-phase step (decision log: %s)', (place) => {
     const definition = moveSaga(mine)
     const runner = await startRunner(mine.orders, [definition])
     const handle = await definition.start(mine.orders, { fails: true }, { id: 'undone' })
-    failpoints.arm('saga.step.after', 'throw', { skip: 1, times: 2 })
-    await expect(handle.result()).rejects.toMatchObject({ code: 'SAGA_FAILED' })
+    failpoints.arm('work.step.after', 'throw', { skip: 1, times: 2 })
+    await expect(handle.result()).rejects.toMatchObject({ code: 'WORK_FAILED' })
     const both = ['compensate payments', 'do']
     expect(await audit(world, 'undone')).toEqual({ orders: both, payments: both })
     await runner.stop()
@@ -73,7 +73,7 @@ describe.each(PLACES)('a two-phase step (decision log: %s)', (place) => {
     failpoints.arm('two-phase.deciding', 'throw', { times: 1_000 })
     failpoints.arm('two-phase.worked', 'throw', { times: 50 })
     const handle = await definition.start(mine.orders, { fails: false }, { id: 'undecided' })
-    await expect(handle.result()).rejects.toMatchObject({ code: 'SAGA_FAILED' })
+    await expect(handle.result()).rejects.toMatchObject({ code: 'WORK_FAILED' })
     expect(await audit(world, 'undecided')).toEqual({ orders: [], payments: [] })
     const marks = await world.log.read<{ phase: string }>(
       sql`select phase from ${world.log.table('idempotency_record')} where id like 'undecided~%' and phase <> '' order by phase`,
@@ -86,14 +86,14 @@ describe.each(PLACES)('a two-phase step (decision log: %s)', (place) => {
 
 /** The failpoints of the saga step, the coordinator and the barrier. */
 const POINTS = [
-  'saga.step.before',
+  'work.step.before',
   ...COORDINATOR.slice(0, 1),
   'participant.begun',
   'participant.recorded',
   'participant.worked',
   ...COORDINATOR.slice(1),
-  'saga.step.after',
-  'saga.step.recorded',
+  'work.step.after',
+  'work.step.recorded',
 ]
 
 describe.each(['apart', 'orders'] as const)(

@@ -16,5 +16,5 @@ def upgrade(apps: object, schema_editor: Any) -> None:
 
 class Migration(migrations.Migration):
     initial = True
-    # Reversing keeps the tables, because they may hold events and sagas.
+    # Reversing keeps the tables, because they may hold events and unfinished work.
     operations = [migrations.RunPython(upgrade, migrations.RunPython.noop)]

@@ -1,10 +1,10 @@
 /**
- * Runs bulk actions, such as "retry all stuck sagas", in two stages. `planAction` counts the matching items
+ * Runs bulk actions, such as "retry all stuck jobs", in two stages. `planAction` counts the matching items
  * and stores a plan. After the operator has confirmed the count, `actOnBatch` changes one batch per call.
  *
  * An action must change only the items that were counted. Evaluating the filter again would break that rule,
- * because another saga may have become stuck in the meantime. The plan therefore stores the list of items. If
- * more than 10,000 dead letters or sagas to purge match, it stores the time of the count instead, and each batch
+ * because another job may have become stuck in the meantime. The plan therefore stores the list of items. If
+ * more than 10,000 dead letters or work items to purge match, it stores the time of the count instead, and each batch
  * selects items that had failed or ended by then.
  *
  * The plan also stores a cursor. A request claims a batch by advancing the cursor, in the same transaction
@@ -45,7 +45,7 @@ export async function planAction(
   actor: string,
 ): Promise<ActionPlan> {
   const targets = targetsOf(context, request, actor)
-  const { selection, count, sample, note, refused, warned, sagaNames } = await select(
+  const { selection, count, sample, note, refused, warned, workNames } = await select(
     targets,
     context.store,
     request,
@@ -53,7 +53,7 @@ export async function planAction(
   )
   const labels = await targets.labels?.(sample)
   return {
-    id: await openEntry(context.store, entryOf(request, actor, sagaNames), JSON.stringify(selection)),
+    id: await openEntry(context.store, entryOf(request, actor, workNames), JSON.stringify(selection)),
     action: request.action,
     count,
     sample: sample.map((id) => labels?.get(id) ?? id),
@@ -112,7 +112,7 @@ export async function runAction(
   const { store } = context
   if (!dryRun) refuseNesting('admin.run', store)
   const targets = targetsOf(context, request, actor)
-  const { selection, isCut, refused, warned, sagaNames } = await select(
+  const { selection, isCut, refused, warned, workNames } = await select(
     targets,
     store,
     request,
@@ -123,7 +123,7 @@ export async function runAction(
     !isCut ||
       `more than ${maxItems.toLocaleString('en')} items match, so nothing was changed; select fewer, for example with --older-than`,
   )
-  const id = dryRun ? undefined : await openEntry(store, entryOf(request, actor, sagaNames))
+  const id = dryRun ? undefined : await openEntry(store, entryOf(request, actor, workNames))
   const [ids, skipped]: [string[], ItemResult[]] = [[], refused.slice(0, SKIPPED_MAX)]
   let unlisted = 0
   function report(changed: readonly string[]): void {
@@ -156,7 +156,7 @@ async function select(targets: Targets, store: Store, request: ActionRequest, ma
     note,
     refused = [],
     warnings = [],
-    sagaNames = [],
+    workNames = [],
   } = await targets.select({ limit: max + 1 }, asOfMs)
   if (items.length + refused.length === 0) await requireKnownNames(store, request)
   const isOpen = items.length > max && targets.canContinue === true
@@ -165,7 +165,7 @@ async function select(targets: Targets, store: Store, request: ActionRequest, ma
     selection: { request, asOfMs, items: isOpen ? null : items.slice(0, max) } satisfies ActionSelection,
     isCut,
     refused,
-    sagaNames,
+    workNames,
     warned: warnings.length > 0 && { warnings },
     count: capped(isCut ? Math.min(max, items.length) : items.length, max),
     sample: idsOf(items.slice(0, 10)),
@@ -260,7 +260,7 @@ function claimBatch(
   )
 }
 
-function entryOf(request: ActionRequest, actor: string, sagaNames: readonly string[]): NewEntry {
+function entryOf(request: ActionRequest, actor: string, workNames: readonly string[]): NewEntry {
   const value = 'payload' in request ? request.payload : 'result' in request ? request.result : undefined
   return {
     actor,
@@ -272,7 +272,7 @@ function entryOf(request: ActionRequest, actor: string, sagaNames: readonly stri
       ...('from' in request && { from: request.from }),
       ...('step' in request && { step: request.step }),
       ...('acceptRepeats' in request && { acceptRepeats: request.acceptRepeats }),
-      ...(value !== undefined && { sagaNames }),
+      ...(value !== undefined && { workNames }),
     },
     value,
   }

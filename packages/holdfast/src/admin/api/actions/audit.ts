@@ -13,7 +13,7 @@ import { isHoldfastError } from '../../../core/errors/errors.ts'
 import type { Expiry } from '../../../primitives/worker/expiry.ts'
 import { sql } from '../../../store/sql/sql.ts'
 import type { Store } from '../../../store/store.ts'
-import { encodeSagaValue } from '../../../work/rows/value.ts'
+import { encodeWorkValue } from '../../../work/rows/value.ts'
 import type { AuditEntry, Content, ItemResult, Page, Totals } from '../model.ts'
 import { limited, toContent } from '../paging/content.ts'
 import type { BoundedReader } from '../paging/reader.ts'
@@ -44,7 +44,7 @@ export async function openEntry(
   await store.execute(
     sql`insert into ${store.table('audit')} (id, at_ms, actor, action_name, target, state, totals, results, selection, sent)
       values (${id}, ${store.dialect.nowMs}, ${actor}, ${action}, ${JSON.stringify(filter)}, 'planned', ${JSON.stringify(NONE)}, '[]',
-        ${selection}, ${value === undefined ? null : encodeSagaValue('the value', value)})`,
+        ${selection}, ${value === undefined ? null : encodeWorkValue('the value', value)})`,
   )
   return id
 }
@@ -173,19 +173,19 @@ export async function listAudit(reader: BoundedReader, request: PageRequest): Pr
   return { ...page, items }
 }
 
-/** Redacts the value under the name of each saga that received it. If one name hides it, it is hidden. */
+/** Redacts the value under the name of each item that received it. If one name hides it, it is hidden. */
 function sentContent(
   reader: BoundedReader,
   sent: string,
   row: Record<'action_name' | 'target', string>,
 ): Content {
-  const kind = row.action_name === 'sagas.skip' ? 'result' : 'signal'
+  const kind = row.action_name === 'work.skip' ? 'result' : 'signal'
   if (reader.redact === undefined) return toContent(reader, sent, { kind, name: '' })
-  // The names are missing if no saga has matched, or if the filter is too long to show.
-  const { sagaNames = [] } = JSON.parse(row.target) as { sagaNames?: string[] }
+  // The names are missing if no item has matched, or if the filter is too long to show.
+  const { workNames = [] } = JSON.parse(row.target) as { workNames?: string[] }
   let content: Content =
-    sagaNames.length === 0 ? { text: null, withheld: 'redacted' } : { text: sent, withheld: null }
-  for (const name of sagaNames)
+    workNames.length === 0 ? { text: null, withheld: 'redacted' } : { text: sent, withheld: null }
+  for (const name of workNames)
     if (content.text !== null) content = toContent(reader, content.text, { kind, name })
   return content
 }

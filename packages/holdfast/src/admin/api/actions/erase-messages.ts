@@ -13,7 +13,7 @@ export interface StoredMessage {
   readonly topic: string
   readonly id: string
   /** The saga whose command or reply this is. */
-  readonly sagaId: string | undefined
+  readonly workId: string | undefined
   /** Why the message is not finished. */
   readonly obstacle: string | undefined
 }
@@ -47,7 +47,7 @@ export async function findMessages(tx: Transaction, where: Sql): Promise<StoredM
     place,
     topic,
     id: message_id,
-    sagaId: parseIdentity(String(Object(parseJsonOr(headers ?? '{}', {}))[MESSAGE_HEADERS.saga]))?.id,
+    workId: parseIdentity(String(Object(parseJsonOr(headers ?? '{}', {}))[MESSAGE_HEADERS.saga]))?.id,
     obstacle: obstacle ?? undefined,
   }))
 }

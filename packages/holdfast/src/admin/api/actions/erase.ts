@@ -1,5 +1,5 @@
 /**
- * Erases one person's data. The values that prevent a repetition stay: the ids of sagas and of handled events, and
+ * Erases one person's data. The values that prevent a repetition stay: the ids of work items and of handled events, and
  * idempotency keys. Unfinished work is refused and named, because it still needs its data.
  *
  * No index serves these searches, because each would slow down every write. They read whole tables.
@@ -11,7 +11,7 @@ import type { Store, Transaction } from '../../../store/store.ts'
 import type { EraseFilter } from '../model/actions.ts'
 import type { ItemResult } from '../model.ts'
 import { eraseMessages, findMessages, refusalsOf } from './erase-messages.ts'
-import { eraseSagas, selectSagas } from './erase-work.ts'
+import { eraseWork, selectWork } from './erase-work.ts'
 import { type Item, resultsOf, type Selected, type Targets } from './items.ts'
 
 const LIMITS = { isolation: 'read-committed', timeoutMs: 600_000 } as const
@@ -26,7 +26,7 @@ export function erasure(store: Store, filter: EraseFilter): Targets {
 
 async function select(tx: Transaction, filter: EraseFilter): Promise<Selected> {
   const { messageKey, onceScope } = filter
-  const sagas = await selectSagas(tx, filter)
+  const work = await selectWork(tx, filter)
   const messages = messageKey === undefined ? [] : await findMessages(tx, hasKey(filter))
   const finished = messages.filter(({ obstacle }) => obstacle === undefined).length
   const [once] =
@@ -36,15 +36,15 @@ async function select(tx: Transaction, filter: EraseFilter): Promise<Selected> {
           sql`select count(*) as n from ${tx.store.table('idempotency_record')} where ${hasScope(onceScope)}`,
         )
   const results = Number(once?.n ?? 0)
-  const items = [...(await selectSchedules(tx, filter)), ...sagas.items]
+  const items = [...(await selectSchedules(tx, filter)), ...work.items]
   if (finished > 0) items.push([`${plural(finished, 'message')} with the key ${messageKey}`, 'messages'])
   if (results > 0) items.push([`${plural(results, 'result')} of once in the scope ${onceScope}`, 'once'])
-  const refused = new Map([...(sagas.refused ?? []), ...refusalsOf(messages)].map((one) => [one.id, one]))
-  return { ...sagas, items, refused: [...refused.values()] }
+  const refused = new Map([...(work.refused ?? []), ...refusalsOf(messages)].map((one) => [one.id, one]))
+  return { ...work, items, refused: [...refused.values()] }
 }
 
 async function change(tx: Transaction, filter: EraseFilter, items: readonly Item[]): Promise<ItemResult[]> {
-  const done = await eraseSagas(
+  const done = await eraseWork(
     tx,
     items.filter(([, seen]) => !['messages', 'once', 'schedule'].includes(seen)),
   )
@@ -53,7 +53,7 @@ async function change(tx: Transaction, filter: EraseFilter, items: readonly Item
       done.push(id)
     if (seen === 'schedule') {
       const name = id.slice(SCHEDULE_PREFIX.length)
-      if (await tx.execute(sql`delete from ${tx.store.table('saga_schedule')} where name = ${name}`))
+      if (await tx.execute(sql`delete from ${tx.store.table('work_schedule')} where name = ${name}`))
         done.push(id)
     }
     if (seen !== 'once') continue
@@ -68,11 +68,11 @@ async function change(tx: Transaction, filter: EraseFilter, items: readonly Item
 const SCHEDULE_PREFIX = 'schedule '
 
 /** A schedule would copy its input into new jobs, so it is deleted. Its id counts as a key too. */
-async function selectSchedules(tx: Transaction, { sagaKey }: EraseFilter): Promise<Item[]> {
-  if (sagaKey === undefined) return []
+async function selectSchedules(tx: Transaction, { workKey }: EraseFilter): Promise<Item[]> {
+  if (workKey === undefined) return []
   const rows = await tx.query<{ name: string }>(
-    sql`select name from ${tx.store.table('saga_schedule')}
-      where is_declared = 0 and (saga_key = ${sagaKey} or name = saga_name || '/' || ${sagaKey}) order by name`,
+    sql`select name from ${tx.store.table('work_schedule')}
+      where is_declared = 0 and (work_key = ${workKey} or name = work_name || '/' || ${workKey}) order by name`,
   )
   return rows.map(({ name }) => [SCHEDULE_PREFIX + name, 'schedule'])
 }

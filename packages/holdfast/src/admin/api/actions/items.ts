@@ -5,7 +5,7 @@ import type { PageRequest } from '../paging/scan.ts'
  * An item that a bulk action has selected. `seen` is a snapshot from the time of planning, which lets the
  * action skip items that have changed. The snapshot contains:
  * - for a dead letter, the time of the failure
- * - for a saga, its incarnation, which distinguishes it from a later saga with the same id
+ * - for a work item, its incarnation, which distinguishes it from a later item with the same id
  * - for a lock, its holders
  * - for a two-phase transaction, the name of its decision log
  * - for a session, the start of its transaction
@@ -19,8 +19,8 @@ export interface Selected {
   /** The matching items that the action would refuse. They are not among `items`. */
   readonly refused?: readonly ItemResult[]
   readonly warnings?: readonly string[]
-  /** The names of the selected sagas, under which `redact` sees the value that the action sends them. */
-  readonly sagaNames?: readonly string[]
+  /** The names of the selected work items, under which `redact` sees the value that the action sends them. */
+  readonly workNames?: readonly string[]
 }
 
 export interface Targets {

@@ -6,9 +6,9 @@ import type { ActionRequest } from '../model.ts'
 /** The columns in which each kind of name can occur. Small tables come first. */
 const PLACES = {
   consumer: ['consumer.name'],
-  saga: ['saga_runner.name', 'saga.name'],
-  'consumer or saga': ['consumer.name', 'saga_runner.name'],
-  schedule: ['saga_schedule.name'],
+  'kind of work': ['work_runner.name', 'work.name'],
+  'consumer or kind of work': ['consumer.name', 'work_runner.name'],
+  schedule: ['work_schedule.name'],
   topic: [
     'consumer.topic',
     'queue_topic.topic',
@@ -21,8 +21,9 @@ const PLACES = {
 /** The meaning of `filter.name` in each family of actions. */
 const NAMED: Readonly<Record<string, keyof typeof PLACES>> = {
   consumers: 'consumer',
-  sagas: 'saga',
-  workers: 'consumer or saga',
+  work: 'kind of work',
+  sagas: 'kind of work',
+  workers: 'consumer or kind of work',
   schedules: 'schedule',
 }
 

@@ -2,31 +2,32 @@ import { HoldfastError } from '../../../core/errors/errors.ts'
 import { checkArguments } from '../../../core/validation/arguments.ts'
 import { sql } from '../../../store/sql/sql.ts'
 import type { Store, Transaction } from '../../../store/store.ts'
+import type { SignalArguments } from '../../../work/definition/handles.ts'
 import { currentState } from '../../../work/rows/current-state.ts'
 import { isReply } from '../../../work/saga/message-step.ts'
-import { type SignalArguments, sagaHandle } from '../../../work/start/handle.ts'
-import type { SagaSummary } from '../model.ts'
+import { workHandle } from '../../../work/start/handle.ts'
+import type { WorkSummary } from '../model.ts'
 
-export type FoundSaga = Pick<SagaSummary, 'id' | 'name' | 'state'>
+export type FoundWork = Pick<WorkSummary, 'id' | 'name' | 'state'>
 
 /**
- * Returns the sagas in the order of `ids`. Does not read their journals, so it is cheap enough for polling.
- * @throws SAGA_NOT_FOUND if a saga does not exist, or if `names` is set and does not contain its name
+ * Returns the items in the order of `ids`. Does not read their journals, so it is cheap enough for polling.
+ * @throws WORK_NOT_FOUND if an item does not exist, or if `names` is set and does not contain its name
  */
-export async function findSagas(
+export async function findWork(
   store: Store,
   ids: readonly string[],
   names?: readonly string[],
-): Promise<FoundSaga[]> {
-  const rows = await store.read<FoundSaga>(
-    sql`select id, name, ${currentState(store)} as state from ${store.table('saga')} as s where ${store.dialect.isOneOf(sql`id`, 'text', ids)}`,
+): Promise<FoundWork[]> {
+  const rows = await store.read<FoundWork>(
+    sql`select id, name, ${currentState(store)} as state from ${store.table('work')} as s where ${store.dialect.isOneOf(sql`id`, 'text', ids)}`,
   )
-  const found = new Map(rows.map((saga) => [saga.id, saga]))
-  return ids.map((sagaId) => {
-    const saga = found.get(sagaId)
-    if (saga === undefined || names?.includes(saga.name) === false)
-      throw new HoldfastError('SAGA_NOT_FOUND', { sagaId })
-    return saga
+  const found = new Map(rows.map((item) => [item.id, item]))
+  return ids.map((id) => {
+    const item = found.get(id)
+    if (item === undefined || names?.includes(item.name) === false)
+      throw new HoldfastError('WORK_NOT_FOUND', { id })
+    return item
   })
 }
 
@@ -38,6 +39,6 @@ export async function sendSignal(
 ): Promise<boolean> {
   checkArguments('signalSaga', !isReply(name) || 'the name must not begin with "reply:"')
   return 'store' in on
-    ? sagaHandle(on.store, id).signal(on, name, payload, options)
-    : sagaHandle(on, id).signal(name, payload, options)
+    ? workHandle(on.store, id).signal(on, name, payload, options)
+    : workHandle(on, id).signal(name, payload, options)
 }

@@ -10,9 +10,9 @@ import { wakeAfter } from '../../../store/orm/call-in.ts'
 import { unindexed } from '../../../store/sql/planner.ts'
 import { type Sql, sql } from '../../../store/sql/sql.ts'
 import type { BegunTransaction } from '../../../store/store.ts'
-import { actOnSaga, type OperatorRequest } from '../../../work/operator/operator-actions.ts'
+import { actOnItem, type OperatorRequest } from '../../../work/operator/operator-actions.ts'
 import { cancelIfPossible } from '../../../work/rows/signals.ts'
-import { ENDED_STATES, FORWARD_STATES, hasEnded, SAGA_STATES } from '../../../work/rows/states.ts'
+import { ENDED_STATES, FORWARD_STATES, hasEnded, WORK_STATES } from '../../../work/rows/states.ts'
 import { wakeRunner } from '../../../work/rows/wake-runners.ts'
 import { hasAncestor, removeWithChildren } from '../../../work/runner/retention.ts'
 import { reopenRun } from '../../../work/schedules/schedule-rows.ts'
@@ -21,9 +21,9 @@ import type {
   ActionTarget,
   DeadLetterViewFilter,
   LockFilter,
-  SagaAction,
-  SagaSelection,
-  SagaState,
+  WorkAction,
+  WorkSelection,
+  WorkState,
 } from '../model.ts'
 import { allOf, type BoundedReader, type Context } from '../paging/reader.ts'
 import { type PageRequest, type PositionedRow, readRows, type Scan } from '../paging/scan.ts'
@@ -31,7 +31,7 @@ import { applySearch } from '../paging/search.ts'
 import { labelDeadLetters, scanDeadLetters } from '../queries/dead-letters.ts'
 import { selectHolders } from '../queries/locks.ts'
 import { readTransactions, recoverTransaction } from '../queries/two-phase.ts'
-import { isSelected, scanSagas } from '../queries/work-list.ts'
+import { isSelected, scanWork } from '../queries/work-list.ts'
 import { erasure } from './erase.ts'
 import { type Item, resultsOf, type Targets } from './items.ts'
 import {
@@ -44,7 +44,7 @@ import {
 } from './life-cycles.ts'
 import { sendSignal } from './named-work.ts'
 import { failingMessages, fences, openDecisions, sessions, workers } from './waits.ts'
-import { previewSagas, previewSignal } from './work-previews.ts'
+import { previewSignal, previewWork } from './work-previews.ts'
 
 export function targetsOf(context: Context, request: ActionRequest, actor: string): Targets {
   switch (request.action) {
@@ -87,7 +87,7 @@ export function targetsOf(context: Context, request: ActionRequest, actor: strin
     case 'two-phase.recover':
       return transactions(context, fieldsOf(request.filter).ids)
     default:
-      return sagas(context, request)
+      return work(context, request)
   }
 }
 
@@ -129,69 +129,69 @@ function deadLetters(context: Context, verb: 'retry' | 'purge', filter: DeadLett
   }
 }
 
-const UNFINISHED = SAGA_STATES.filter((state) => !hasEnded(state))
+const UNFINISHED = WORK_STATES.filter((state) => !hasEnded(state))
 
 /** The states in which each action can apply. operator-actions.ts has the exact rules. */
-export const STATES_OF_ACTION: Readonly<Record<SagaAction, readonly SagaState[]>> = {
-  'sagas.run': ['scheduled'],
-  'sagas.retry': SAGA_STATES,
-  'sagas.skip': SAGA_STATES,
-  'sagas.compensate': ['stuck'],
-  'sagas.cancel': FORWARD_STATES,
+export const STATES_OF_ACTION: Readonly<Record<WorkAction, readonly WorkState[]>> = {
+  'work.run': ['scheduled'],
+  'work.retry': WORK_STATES,
+  'work.skip': WORK_STATES,
+  'work.compensate': ['stuck'],
+  'work.cancel': FORWARD_STATES,
   'sagas.signal': UNFINISHED,
-  'sagas.abandon': UNFINISHED,
-  'sagas.purge': ENDED_STATES,
+  'work.abandon': UNFINISHED,
+  'work.purge': ENDED_STATES,
 }
 
-type SagaRequest = Extract<ActionRequest, { action: SagaAction }>
+type WorkRequest = Extract<ActionRequest, { action: WorkAction }>
 
-interface SeenSaga extends PositionedRow {
+interface SeenItem extends PositionedRow {
   readonly name: string
   readonly incarnation: unknown
   readonly retry_id: unknown
   readonly failing_on: string | null
 }
 
-function sagas(context: Context, request: SagaRequest): Targets {
+function work(context: Context, request: WorkRequest): Targets {
   const { store } = context
-  const filter = fieldsOf<SagaSelection>(request.filter)
-  const isPurge = request.action === 'sagas.purge'
+  const filter = fieldsOf<WorkSelection>(request.filter)
+  const isPurge = request.action === 'work.purge'
   const decided = isDecidedByJournal(request) ? request : undefined
   const { states, condition } = eligible(request, filter)
-  // A saga might resume after the action is planned, and fail on another call. The action must skip such a saga.
-  // The end of a stuck saga's `reason` identifies its call.
+  // An item might resume after the action is planned, and fail on another call. The action must skip such an item.
+  // The end of a stuck item's `reason` identifies its call.
   const failingOn = decided
     ? sql`case when phase = 'stuck' then substr(reason, ${store.dialect.greatest}(1, length(reason) - 300))
-        when ended_at_ms is null then (select min(c.position || '/' || c.stage) from ${store.table('saga_call')} as c
+        when ended_at_ms is null then (select min(c.position || '/' || c.stage) from ${store.table('work_call')} as c
           where c.incarnation = s.incarnation and c.attempts > 0) end`
     : sql`null`
   const columns = sql`name, incarnation, retry_id, ${failingOn} as failing_on`
-  const seenOf = ({ at_ms, incarnation, retry_id, failing_on }: SeenSaga) =>
+  const seenOf = ({ at_ms, incarnation, retry_id, failing_on }: SeenItem) =>
     `${isPurge ? `${at_ms} ` : ''}${retry_id ?? incarnation}${failing_on === null ? '' : createHash('sha1').update(failing_on).digest('base64url')}`
   const applies = allOf(condition, isPurge && sql`not ${hasAncestor(store, sql`s`, sql`1 = 1`)}`)
   async function scan(reader: BoundedReader, asOfMs: number): Promise<Scan> {
-    const all = await scanSagas(isPurge ? { ...reader, nowMs: asOfMs } : reader, filter, states)
+    const all = await scanWork(isPurge ? { ...reader, nowMs: asOfMs } : reader, filter, states)
     const hadEnded = isPurge && filter.ids === undefined && unindexed(sql`ended_at_ms <= ${asOfMs}`)
     const narrow = (ranges: readonly Sql[] = []) => ranges.map((range) => allOf(range, applies, hadEnded))
     const search = all.search && { ...all.search, exact: narrow(all.search.exact) }
     return { ...all, ranges: narrow(all.ranges), search }
   }
   return {
-    // Change one unfinished saga per transaction. Locking several could deadlock with a runner.
+    // Change one unfinished item per transaction. Locking several could deadlock with a runner.
     sizes: isPurge ? { change: 500, batch: 500 } : { change: 1, batch: 50 },
     canContinue: isPurge,
     async select(page, asOfMs) {
-      const { rows, note } = await selectRows<SeenSaga>(
+      const { rows, note } = await selectRows<SeenItem>(
         context,
         (reader) => scan(reader, asOfMs),
         columns,
         page,
       )
       const items = rows.map((row): Item => [row.id, seenOf(row)])
-      const sagaNames = [...new Set(rows.map((row) => row.name))]
+      const workNames = [...new Set(rows.map((row) => row.name))]
       if (request.action === 'sagas.signal')
-        return { ...(await previewSignal(store, request.name, items)), note, sagaNames }
-      return { ...(decided ? await previewSagas(store, decided, items) : { items }), note, sagaNames }
+        return { ...(await previewSignal(store, request.name, items)), note, workNames }
+      return { ...(decided ? await previewWork(store, decided, items) : { items }), note, workNames }
     },
     async change(items) {
       const seen = new Map(items)
@@ -199,12 +199,12 @@ function sagas(context: Context, request: SagaRequest): Targets {
       try {
         return await store.transaction(
           async (tx) => {
-            const rows = await tx.query<SeenSaga>(
-              sql`select id, started_at_ms as at_ms, ${columns} from ${store.table('saga')} as s where ${where} order by id${store.dialect.forUpdate()}`,
+            const rows = await tx.query<SeenItem>(
+              sql`select id, started_at_ms as at_ms, ${columns} from ${store.table('work')} as s where ${where} order by id${store.dialect.forUpdate()}`,
             )
             const unchanged = rows.filter((row) => seen.get(row.id) === seenOf(row))
             if (isPurge) await removeWithChildren(tx, unchanged)
-            else for (const { id } of unchanged) await applyToSaga(tx, request, id)
+            else for (const { id } of unchanged) await applyToItem(tx, request, id)
             return resultsOf(
               items,
               unchanged.map(({ id }) => id),
@@ -213,22 +213,22 @@ function sagas(context: Context, request: SagaRequest): Targets {
           { isolation: 'read-committed', timeoutMs: 10_000 },
         )
       } catch (error) {
-        if (!isHoldfastError(error, 'SAGA_STATE')) throw error
+        if (!isHoldfastError(error, 'WORK_STATE')) throw error
         return items.map(([id]) => ({ id, outcome: 'skipped', reason: errorText(error) }))
       }
     },
   }
 }
 
-function isDecidedByJournal(request: SagaRequest): request is SagaRequest & OperatorRequest {
-  return !['sagas.run', 'sagas.signal', 'sagas.cancel', 'sagas.purge'].includes(request.action)
+function isDecidedByJournal(request: WorkRequest): request is WorkRequest & OperatorRequest {
+  return !['work.run', 'sagas.signal', 'work.cancel', 'work.purge'].includes(request.action)
 }
 
 /**
- * A retry or a skip can apply in any state, but "retry all" must not reach every saga. So a filter selects only
+ * A retry or a skip can apply in any state, but "retry all" must not reach every item. So a filter selects only
  * those that gave up, unless it asks for others.
  */
-function eligible(request: SagaRequest, { ids, state, waitsFor }: SagaSelection) {
+function eligible(request: WorkRequest, { ids, state, waitsFor }: WorkSelection) {
   const states = STATES_OF_ACTION[request.action]
   if (
     ids !== undefined ||
@@ -237,33 +237,33 @@ function eligible(request: SagaRequest, { ids, state, waitsFor }: SagaSelection)
     ('from' in request && request.from !== undefined)
   )
     return { states }
-  if (request.action === 'sagas.skip') return { states: ['stuck'] as const }
-  if (request.action !== 'sagas.retry') return { states }
+  if (request.action === 'work.skip') return { states: ['stuck'] as const }
+  if (request.action !== 'work.retry') return { states }
   return { states: ['stuck', 'failed'] as const, condition: sql`(phase = 'stuck' or cause is not null)` }
 }
 
-async function applyToSaga(tx: BegunTransaction, request: SagaRequest, id: string): Promise<void> {
+async function applyToItem(tx: BegunTransaction, request: WorkRequest, id: string): Promise<void> {
   if (isDecidedByJournal(request)) {
-    if (request.action === 'sagas.retry' || request.action === 'sagas.skip') await reopenRun(tx, id)
-    await actOnSaga(tx, id, request)
-  } else if (request.action === 'sagas.run') await endDelay(tx, id)
+    if (request.action === 'work.retry' || request.action === 'work.skip') await reopenRun(tx, id)
+    await actOnItem(tx, id, request)
+  } else if (request.action === 'work.run') await endDelay(tx, id)
   else if (request.action === 'sagas.signal') {
     if (!(await sendSignal(tx, id, request.name, request.payload)))
-      throw new HoldfastError('SAGA_STATE', {
+      throw new HoldfastError('WORK_STATE', {
         reason: 'compensates or is about to, and can no longer receive a signal',
       })
   } else if (!(await cancelIfPossible(tx, { id, isExact: true })))
-    throw new HoldfastError('SAGA_STATE', {
+    throw new HoldfastError('WORK_STATE', {
       reason: 'has reached its point of no return, and cannot be cancelled',
     })
 }
 
-/** The caller has locked the saga, and has seen that it is scheduled. Its time limit counts from its due time. */
+/** The caller has locked the item, and has seen that it is scheduled. Its time limit counts from its due time. */
 async function endDelay(tx: BegunTransaction, id: string): Promise<void> {
   const { store } = tx
   const { nowMs } = store.dialect
   const changed = await tx.query<{ name: string }>(
-    sql`update ${store.table('saga')} set due_at_ms = ${nowMs}, deadline_at_ms = deadline_at_ms - due_at_ms + ${nowMs} where id = ${id} returning name`,
+    sql`update ${store.table('work')} set due_at_ms = ${nowMs}, deadline_at_ms = deadline_at_ms - due_at_ms + ${nowMs} where id = ${id} returning name`,
   )
   for (const { name } of changed) wakeAfter(tx, () => wakeRunner(store, name))
 }

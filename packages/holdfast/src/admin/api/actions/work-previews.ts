@@ -1,4 +1,4 @@
-/** Tells an operator beforehand which sagas an action refuses, and which effects it may repeat or leave. */
+/** Tells an operator beforehand which items an action refuses, and which effects it may repeat or leave. */
 
 import { sql } from '../../../store/sql/sql.ts'
 import type { Store } from '../../../store/store.ts'
@@ -10,7 +10,7 @@ import type { Item, Selected } from './items.ts'
 
 const JOURNALS_PER_READ = 100
 
-export async function previewSagas(
+export async function previewWork(
   store: Store,
   request: OperatorRequest,
   items: Item[],
@@ -19,9 +19,9 @@ export async function previewSagas(
   const warnings: string[] = []
   for (let i = 0; i < items.length; i += JOURNALS_PER_READ) {
     const ids = items.slice(i, i + JOURNALS_PER_READ).map(([id]) => id)
-    for (const saga of await readTrees({ store, query: store.read }, ids)) {
-      const { id } = saga
-      const decision = decide(saga, request)
+    for (const item of await readTrees({ store, query: store.read }, ids)) {
+      const { id } = item
+      const decision = decide(item, request)
       if ('refusal' in decision) {
         const { refusal: reason, repeats } = decision
         refused.set(id, { id, outcome: 'skipped', reason, ...(repeats && { repeats }) })
@@ -39,7 +39,7 @@ export async function previewSignal(
 ): Promise<Omit<Selected, 'note'>> {
   const ids = items.map(([id]) => id)
   const rows = await store.read<{ id: string; waits: string | null }>(
-    sql`select id, waits from ${store.table('saga')} where ${store.dialect.isOneOf(sql`id`, 'text', ids)} order by id`,
+    sql`select id, waits from ${store.table('work')} where ${store.dialect.isOneOf(sql`id`, 'text', ids)} order by id`,
   )
   const warnings = rows.flatMap(({ id, waits }) => {
     const awaited = waitsOf(waits).flatMap((wait) => (wait.for === 'signal' ? wait.name : []))

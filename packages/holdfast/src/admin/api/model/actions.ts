@@ -3,7 +3,7 @@ import type { DeadLetterViewFilter } from './dead-letters.ts'
 import type { Count } from './lists.ts'
 import type { LockFilter } from './locks.ts'
 import type { FailingMessageFilter } from './messages.ts'
-import type { SagaSelection } from './work-items.ts'
+import type { WorkSelection } from './work-items.ts'
 
 /** A filter needs at least one field. Only `{ all: true }` selects everything. */
 export type ActionTarget<Filter> = Filter | { readonly all: true }
@@ -26,9 +26,9 @@ export interface EraseFilter {
   /** Limits `messageKey` to one topic. Default: all topics. */
   readonly topic?: string | undefined
   /** This saga with its children, commands and replies, and the results of its steps in this database. */
-  readonly sagaId?: string | undefined
-  /** Does the same for each saga whose option `key`, `uniqueKey` or `debounce.key` has returned this. */
-  readonly sagaKey?: string | undefined
+  readonly workId?: string | undefined
+  /** Does the same for each work item whose option `key`, `uniqueKey` or `debounce.key` has returned this. */
+  readonly workKey?: string | undefined
   /** The results of `once` and `idempotent` in this scope. */
   readonly onceScope?: string | undefined
 }
@@ -49,7 +49,7 @@ export type ActionRequest =
       readonly action: 'messages.retry' | 'messages.give-up'
       readonly filter: ActionTarget<FailingMessageFilter>
     }
-  /** Pausing lets the work in flight finish. `name` is a consumer group or the name of a saga. */
+  /** Pausing lets the work in flight finish. `name` is a consumer group or the name of a kind of work. */
   | {
       readonly action: 'workers.pause' | 'workers.resume'
       readonly filter: ActionTarget<Ids | { readonly name: string }>
@@ -71,15 +71,15 @@ export type ActionRequest =
   /** The ids are a `BlockingSession.id`, the resource of a fence, or the id of a two-phase transaction. */
   | { readonly action: 'sessions.end' | 'fences.reset' | 'two-phase.forget'; readonly filter: Ids }
   /**
-   * Resumes a stuck saga, runs a failed one again, or ends the delay of a call that is being retried. The saga keeps
-   * its id and its signals. Without `ids`, `from`, `state: 'retrying'` or `waitsFor: 'retry'`, the filter selects only sagas that gave up.
+   * Resumes a stuck item, runs a failed one again, or ends the delay of a call that is being retried. The item keeps
+   * its id and its signals. Without `ids`, `from`, `state: 'retrying'` or `waitsFor: 'retry'`, the filter selects only items that gave up.
    */
   | ({
-      readonly action: 'sagas.retry'
-      readonly filter: ActionTarget<SagaSelection>
+      readonly action: 'work.retry'
+      readonly filter: ActionTarget<WorkSelection>
       /**
-       * The first call to run again, such as `label`, or `ship/label` in the child `ship`. The saga must have ended,
-       * be stuck or wait for code. Default: the first call that was compensated or has made the saga fail.
+       * The first call to run again, such as `label`, or `ship/label` in the child `ship`. The item must have ended,
+       * be stuck or wait for code. Default: the first call that was compensated or has made the item fail.
        */
       readonly from?: string | undefined
     } & Repeats)
@@ -92,13 +92,13 @@ export type ActionRequest =
    * `abandon` ends a saga and its children at once, in any state. It runs no code, so nothing is compensated.
    */
   | {
-      readonly action: 'sagas.run' | 'sagas.compensate' | 'sagas.cancel' | 'sagas.abandon' | 'sagas.purge'
-      readonly filter: ActionTarget<SagaSelection>
+      readonly action: 'work.run' | 'work.compensate' | 'work.cancel' | 'work.abandon' | 'work.purge'
+      readonly filter: ActionTarget<WorkSelection>
     }
   /** Treats a failing call as done. Skipping a call a second time corrects its result. */
   | ({
-      readonly action: 'sagas.skip'
-      readonly filter: ActionTarget<SagaSelection>
+      readonly action: 'work.skip'
+      readonly filter: ActionTarget<WorkSelection>
       /** The name of the call. Default: the only failing call, or else the last skipped one. */
       readonly step?: string | undefined
       /** The result that the saga's code receives for the call. Default: none. */
@@ -106,7 +106,7 @@ export type ActionRequest =
     } & Repeats)
   | {
       readonly action: 'sagas.signal'
-      readonly filter: ActionTarget<SagaSelection>
+      readonly filter: ActionTarget<WorkSelection>
       readonly name: string
       /** The value that `s.receive` returns. Default: none. */
       readonly payload?: unknown
@@ -145,7 +145,7 @@ export interface ItemResult {
    */
   readonly outcome: 'done' | 'skipped' | 'failed' | 'unknown'
   readonly reason: string | null
-  /** The calls that the operator must accept with `acceptRepeats`, if that is why the saga was skipped. */
+  /** The calls that the operator must accept with `acceptRepeats`, if that is why the item was skipped. */
   readonly repeats?: readonly string[]
 }
 

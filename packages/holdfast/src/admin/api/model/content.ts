@@ -16,7 +16,7 @@ export interface ContentOrigin {
     | 'conflict'
     | 'error'
     | 'statement'
-  /** The topic, the name of the saga, the collection, or the name of a session's application. */
+  /** The topic, the name of the work, the collection, or the name of a session's application. */
   readonly name: string
 }
 

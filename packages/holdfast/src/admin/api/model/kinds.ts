@@ -1,5 +1,4 @@
 /** The words and the figures of a kind, which the studio and the command line share. */
-import type { AuditEntry } from './actions.ts'
 import type { Lag } from './lag.ts'
 import type { Backlog, WorkerView } from './work.ts'
 import type { WorkType } from './work-items.ts'
@@ -12,7 +11,7 @@ export function lagsOf({ type, id, name }: WorkerView, lags: readonly Lag[]): La
   return lags.filter((lag) =>
     type === 'consumer'
       ? lag.kind === 'consumer' && `inbox/${lag.name}/${lag.topic}` === id
-      : lag.name === name && (lag.kind === 'saga' || (lag.kind === 'schedule' && type === 'schedule')),
+      : lag.name === name && (lag.kind === 'work' || (lag.kind === 'schedule' && type === 'schedule')),
   )
 }
 
@@ -42,12 +41,4 @@ export function describeTrend(
   if (clearedInMs !== null) return `gone in ${printDuration(clearedInMs)}`
   if (changePerMinute === null) return undefined
   return changePerMinute > 0 ? 'growing' : 'unchanged'
-}
-
-/** Returns the action and the filter of an audit entry for people. The actions of sagas also serve jobs, and so do the ids of kinds. */
-export function describeEntry({ action, filter }: Pick<AuditEntry, 'action' | 'filter'>) {
-  return {
-    action: action.replace(/^sagas\./, 'work.'),
-    filter: action.startsWith('workers.') ? filter.replaceAll('"saga/', '"') : filter,
-  }
 }

@@ -2,7 +2,7 @@ import type { MessageState } from './messages.ts'
 
 /** Work that is ready and makes no progress. One subject can have several entries, with different causes. */
 export interface Lag {
-  readonly kind: 'outbox' | 'consumer' | 'topic' | 'saga' | 'schedule' | 'two-phase'
+  readonly kind: 'outbox' | 'consumer' | 'topic' | 'work' | 'schedule' | 'two-phase'
   /** For a consumer, its group. */
   readonly name: string
   /** The topic of a consumer, otherwise null. */
@@ -17,8 +17,8 @@ export interface Lag {
   readonly isFailing: boolean
   /** The list of messages that contains the work, or null. */
   readonly messages: MessageState | null
-  /** The saga that has waited longest, or null. */
-  readonly sagaId: string | null
+  /** The id of the work item that has waited longest, or null. */
+  readonly workId: string | null
 }
 
 /** A healthy store stays below this lag. */

@@ -4,11 +4,11 @@ import type { Count, Groups } from './lists.ts'
 import type { HeldLockView } from './locks.ts'
 import type { DeliveryOverview, WaitingMessage } from './messages.ts'
 import type { BlockingSession, DatabaseView, FailureGroup, WorkerView } from './work.ts'
-import type { ListedSaga } from './work-items.ts'
+import type { ListedWork } from './work-items.ts'
 
 export interface Now extends DeliveryOverview {
   readonly database: DatabaseView
-  /** Dead letters, stuck sagas and failed sagas, largest group first. */
+  /** Dead letters, and stuck and failed work, largest group first. */
   readonly gaveUp: Groups<FailureGroup> | null
   /** All work that is ready and makes no progress, longest lag first. */
   readonly lags: readonly Lag[]
@@ -53,7 +53,7 @@ export interface Warning {
     | 'empty-topic'
     | 'retry'
     | 'two-phase'
-    | 'saga'
+    | 'work'
     | 'mismatch'
     | 'handler'
     | 'start'
@@ -72,7 +72,7 @@ export interface Warning {
 
 /** Search results, at most 20 of each kind. Exact matches come before substring matches. */
 export interface FoundItems {
-  readonly sagas: readonly ListedSaga[]
+  readonly work: readonly ListedWork[]
   readonly deadLetters: readonly DeadLetterSummary[]
   readonly messages: readonly WaitingMessage[]
   readonly locks: readonly HeldLockView[]

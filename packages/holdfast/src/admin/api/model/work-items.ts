@@ -1,18 +1,19 @@
-import type { SagaState, SagaWait } from '../../../work/rows/states.ts'
+import type { WorkState, WorkWait } from '../../../work/rows/states.ts'
 import type { Content, ErrorView } from './content.ts'
 import type { DeadLetterSummary } from './dead-letters.ts'
 import type { Count } from './lists.ts'
 
-export type { SagaState, SagaWait }
+export type { WorkState, WorkWait }
 
 /** The definition behind a run: `hf.job`, `hf.saga`, or the function of `hf.cron`. */
 export type WorkType = 'job' | 'saga' | 'schedule'
 
-export type SagaAction =
-  `sagas.${'run' | 'retry' | 'skip' | 'compensate' | 'cancel' | 'signal' | 'abandon' | 'purge'}`
+export type WorkAction =
+  | `work.${'run' | 'retry' | 'skip' | 'compensate' | 'cancel' | 'abandon' | 'purge'}`
+  | 'sagas.signal'
 
-export interface SagaSelection {
-  /** The ids of the sagas. Default: any. */
+export interface WorkSelection {
+  /** The ids of the items. Default: any. */
   readonly ids?: readonly string[]
   /** The name of the definition. Default: any. */
   readonly name?: string
@@ -23,12 +24,12 @@ export interface SagaSelection {
    */
   readonly key?: string
   /** The current state. Default: any. */
-  readonly state?: SagaState
-  /** The event for which the saga waits. Default: any. */
-  readonly waitsFor?: SagaWait
+  readonly state?: WorkState
+  /** The event for which the item waits. Default: any. */
+  readonly waitsFor?: WorkWait
   /** A value of `FailureGroup.cause`. Default: any. */
   readonly cause?: string
-  /** The minimum time since the start of the saga. Default: any age. */
+  /** The minimum time since the start of the item. Default: any age. */
   readonly olderThanMs?: number
   /**
    * Text to find in the id, key, reason or input. The other filters apply first. A list has exact ids and keys first, then failed,
@@ -38,24 +39,24 @@ export interface SagaSelection {
   readonly search?: string
 }
 
-export interface SagaGroup {
+export interface WorkGroup {
   readonly name: string
-  readonly state: SagaState
+  readonly state: WorkState
   readonly count: Count
   readonly oldestAgeMs: number
 }
 
-export interface SagaSummary {
+export interface WorkSummary {
   readonly id: string
   readonly name: string
   readonly type: WorkType
   /** The result of `key`. Without that option, the unique key or the debounce key. */
   readonly key: string | null
-  readonly state: SagaState
-  readonly waitsFor: SagaWait | null
+  readonly state: WorkState
+  readonly waitsFor: WorkWait | null
   /** How many times in a row its worker has crashed while running it. From 2, it is a suspect, and runs with fewer others. */
   readonly crashes: number
-  /** One sentence that explains the state of the saga. */
+  /** One sentence that explains the state of the item. */
   readonly why: string
   /** The error or the obstacle in one line, if something is wrong. Otherwise null. */
   readonly problem: string | null
@@ -71,11 +72,11 @@ export interface SagaSummary {
   readonly dueAtMs: number | null
   readonly parentId: string | null
   readonly cancelRequested: boolean
-  /** The group of the error if the saga gave up, otherwise null. */
+  /** The group of the error if the item gave up, otherwise null. */
   readonly cause: string | null
 }
 
-export interface ListedSaga extends SagaSummary {
+export interface ListedWork extends WorkSummary {
   /** The first 120 characters of the input, after redaction. */
   readonly inputStart: Content | null
 }
@@ -92,23 +93,23 @@ export interface AttemptView {
   readonly error: string | null
 }
 
-export interface SagaDetailsView extends SagaSummary {
+export interface WorkDetailsView extends WorkSummary {
   /** The last 10 failed attempts of a job or a schedule's run, and the one that runs or has succeeded. Oldest first. Empty for a saga. */
   readonly latestAttempts: readonly AttemptView[]
-  /** The actions that an operator can take in the saga's current state, most useful first. */
-  readonly actions: readonly SagaAction[]
-  /** The names of the signals for which the saga waits. */
+  /** The actions that an operator can take in the item's current state, most useful first. */
+  readonly actions: readonly WorkAction[]
+  /** The names of the signals for which the item waits. */
   readonly awaitedSignals: readonly string[]
   /** Dead letters that keep a step waiting: the step's command or its reply. Covers only this store. */
   readonly deadLetters: readonly SagaDeadLetter[]
-  /** The error with which the saga has failed or is stuck, or for which a call is retried. */
+  /** The error with which the item has failed or is stuck, or for which a call is retried. */
   readonly error: ErrorView | null
   readonly input: Content | null
   readonly output: Content | null
   /** The saga's last 500 calls (steps, sleeps and so on) and their compensations, oldest first. */
   readonly timeline: readonly TimelineEntry[]
   readonly hasEarlierCalls: boolean
-  /** The last 100 signals sent to the saga. */
+  /** The last 100 signals sent to the item. */
   readonly signals: readonly {
     readonly name: string
     readonly sentAtMs: number
@@ -140,7 +141,7 @@ export interface TimelineEntry {
    * `failing`: the call is being retried, or is stuck.
    * `refused`: the call failed without an effect.
    * `failed`: the call failed, but may have taken effect.
-   * `skipped`: an operator has let the saga continue without it.
+   * `skipped`: an operator has let the item continue without it.
    * `not-run`: the code has made the call after an abort, as in a `finally` after a cancellation. Its `kind` is `not-run` too.
    * `decided`: the entry is a decision. `error` is its reason.
    */

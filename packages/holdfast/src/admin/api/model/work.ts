@@ -1,15 +1,15 @@
 import type { Count } from './lists.ts'
-import type { SagaState, WorkType } from './work-items.ts'
+import type { WorkState, WorkType } from './work-items.ts'
 
 /**
- * Work that gave up with the same innermost cause: dead letters of one topic, or stuck and failed sagas of one
+ * Work that gave up with the same innermost cause: dead letters of one topic, or stuck and failed items of one
  * name. A saga that ended with a business refusal has not given up.
  */
 export interface FailureGroup {
-  readonly kind: 'dead-letters' | 'sagas'
+  readonly kind: 'dead-letters' | 'work'
   /** Null for dead letters. */
   readonly type: WorkType | null
-  /** The topic, or the name of the saga. */
+  /** The topic, or the name of the work. */
   readonly name: string
   /** A short hash of the names and codes of the error. Filters accept it. */
   readonly cause: string
@@ -33,10 +33,10 @@ export interface DatabaseView {
 
 /** A consumer, or a kind of job or saga, that some process has run. */
 export interface WorkerView {
-  /** `inbox/<group>/<topic>` or `saga/<name>`. */
+  /** `inbox/<group>/<topic>` or `work/<name>`. */
   readonly id: string
   readonly type: WorkType | 'consumer'
-  /** The consumer group, or the name of the saga. */
+  /** The consumer group, or the name of the work. */
   readonly name: string
   /** The earlier names of a renamed consumer. `id`, metrics and brokers keep the first. */
   readonly formerNames: readonly string[]
@@ -61,7 +61,7 @@ export interface KindView extends WorkerView {
    * Omits the states without work. Of a consumer, `queued` counts the events in the queue in the database, `retrying` the
    * parked events, and `failed` the dead letters.
    */
-  readonly counts: Readonly<Partial<Record<SagaState, Count>>>
+  readonly counts: Readonly<Partial<Record<WorkState, Count>>>
   /** One number for each of the last 30 minutes, oldest first. See `History`. */
   readonly recent: Readonly<Record<'handled' | 'retried' | 'failed', readonly number[]>>
   /** Null if the workers keep up, or if none has counted in the last three minutes. */
@@ -102,8 +102,8 @@ export interface ScheduleView {
   readonly isDeclared: boolean
   readonly cron: string
   readonly timezone: string
-  /** The saga of the latest run. Null before the first tick, and after that saga was deleted. */
-  readonly last: { readonly atMs: number; readonly sagaId: string; readonly state: SagaState } | null
+  /** The item of the latest run. Null before the first tick, and after that item was deleted. */
+  readonly last: { readonly atMs: number; readonly workId: string; readonly state: WorkState } | null
   /** The next tick. It lies in the past if it is overdue. */
   readonly nextAtMs: number | null
   /** For how long the next tick, or a run that an operator has requested, is overdue. Otherwise 0. */

@@ -117,7 +117,7 @@ export async function exactReader(store: Store): Promise<BoundedReader> {
 
 const cappedReaders = new WeakMap<BoundedReader, BoundedReader>()
 
-/** Limits the counts of an exact reader too. Use it for sagas, of which millions can wait while nothing is wrong. */
+/** Limits the counts of an exact reader too. Use it for work items, of which millions can wait while nothing is wrong. */
 export function withCappedCounts(reader: BoundedReader): BoundedReader {
   if (!reader.isExact) return reader
   const limited = cappedReaders.get(reader) ?? { ...reader, isExact: false, maxCount: COUNT_MAX }

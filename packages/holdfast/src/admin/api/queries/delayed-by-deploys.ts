@@ -1,4 +1,4 @@
-/** Finds sagas and schedules that a deploy keeps waiting. None of them has given up. */
+/** Finds work items and schedules that a deploy keeps waiting. None of them has given up. */
 
 import { plural } from '../../../core/text/plural.ts'
 import { printAge } from '../../../core/text/print-age.ts'
@@ -32,7 +32,7 @@ export async function findDelayedByDeploys(reader: BoundedReader): Promise<Delay
 async function findMismatched({ store, nowMs }: BoundedReader): Promise<Delay[]> {
   const rows = await store.read<Record<'name' | 'waits' | 'n' | 'since_ms', string>>(
     sql`select name, min(waits) as waits, count(*) as n, min(mismatched_at_ms) as since_ms
-      from (select name, waits, mismatched_at_ms from ${store.table('saga')} where ${inIndex('mismatched')} and waits_for = 'code' limit ${COUNT_MAX}) as s
+      from (select name, waits, mismatched_at_ms from ${store.table('work')} where ${inIndex('mismatched')} and waits_for = 'code' limit ${COUNT_MAX}) as s
       group by name order by name`,
   )
   return rows.map(({ name, waits, n, since_ms }) => ({
@@ -49,7 +49,7 @@ async function findInterrupted(reader: BoundedReader): Promise<Delay[]> {
   const { store } = reader
   const rows = await store.read<Record<'name' | 'id' | 'times', string> & { step: string | null }>(
     sql`select name, step, min(id) as id, max(interruptions) as times
-      from (select id, name, interrupted_step as step, interruptions from ${store.table('saga')}
+      from (select id, name, interrupted_step as step, interruptions from ${store.table('work')}
         where ${inIndex('interrupted')} limit ${COUNT_MAX}) as s
       group by name, step order by times desc, name limit 10`,
   )
@@ -79,7 +79,7 @@ function describeOverdue(
     !isOpen && !isPaused && drained.includes(isDeclared ? `schedule/${name}` : scopeOf(kind))
   const idle = awaitsDrain ? 'wait for the next drain' : 'start a worker that has it in its list'
   const unpaused = isOpen
-    ? `it waits for the end of its run "${last.sagaId}"`
+    ? `it waits for the end of its run "${last.workId}"`
     : `${idle}, or run "holdfast schedules retire"`
   return {
     kind: 'schedule',

@@ -1,19 +1,19 @@
 import { errorText } from '../../../core/errors/error-text.ts'
 import { isHoldfastError } from '../../../core/errors/errors.ts'
-import { ENDED_STATES, isInFlight, SAGA_STATES } from '../../../work/rows/states.ts'
+import { ENDED_STATES, isInFlight, WORK_STATES } from '../../../work/rows/states.ts'
 import type { FoundItems, Page, WaitingMessage } from '../model.ts'
 import { type BoundedReader, type Context, exactReader } from '../paging/reader.ts'
 import { listDeadLetters } from './dead-letters.ts'
 import { listLocks } from './locks.ts'
 import { listMessages } from './messages.ts'
-import { findSagaIds, listSagasById, searchNewest, TROUBLED } from './work-list.ts'
+import { findWorkIds, listWorkById, searchNewest, TROUBLED } from './work-list.ts'
 
 const PAGE = { limit: 20 }
 /** The row limit of a text search, except for work in trouble. It is low because `find` runs many searches in one request. */
 const SEARCHED_MAX = 1_000
 
 /** The states that are searched after those in trouble: first unfinished work, then ended work. */
-const OTHERS = [SAGA_STATES.filter(isInFlight), ENDED_STATES].map((states) =>
+const OTHERS = [WORK_STATES.filter(isInFlight), ENDED_STATES].map((states) =>
   states.filter((state) => !TROUBLED.includes(state)),
 )
 
@@ -39,8 +39,8 @@ export async function find(context: Context, search: string): Promise<FoundItems
   async function findWork() {
     // A search of the inputs that fails must not lose the exact matches.
     const exact = await collect('jobs', async (reader) => [
-      await findSagaIds(reader, { ids: [search] }, PAGE),
-      await findSagaIds(few(reader), { key: search }, PAGE),
+      await findWorkIds(reader, { ids: [search] }, PAGE),
+      await findWorkIds(few(reader), { key: search }, PAGE),
     ])
     const near = await collect(
       'inputs and errors',
@@ -52,8 +52,8 @@ export async function find(context: Context, search: string): Promise<FoundItems
       },
       'All exact ids and keys were searched, but only some of the inputs and errors. Open the list to search all of them.',
     )
-    const sagas = firstOf([...exact, ...near])
-    return context.read((reader) => listSagasById(reader, sagas)).catch(unreadable('jobs'))
+    const items = firstOf([...exact, ...near])
+    return context.read((reader) => listWorkById(reader, items)).catch(unreadable('jobs'))
   }
 
   async function findMessages() {
@@ -81,7 +81,7 @@ export async function find(context: Context, search: string): Promise<FoundItems
   const locks = matchingLocks(held?.locks ?? [], search)
   const { nowMs } = await exactReader(context.store)
   return {
-    sagas: listed ?? [],
+    work: listed ?? [],
     deadLetters,
     messages: messages.slice(0, PAGE.limit),
     locks,

@@ -18,12 +18,12 @@ export const FAILURES = {
       time: 'failed_at_ms',
     },
   },
-  sagas: {
-    part: 'saga',
+  work: {
+    part: 'work',
     error: sql`reason`,
     definition: sql`kind`,
     grouping: {
-      table: 'saga',
+      table: 'work',
       columns: ['name', 'cause'],
       order: 'started_at_ms',
       time: 'started_at_ms',
@@ -32,10 +32,10 @@ export const FAILURES = {
   },
 } as const
 
-/** Returns null if neither dead letters nor sagas have tables. */
+/** Returns null if neither dead letters nor work have tables. */
 export async function readGaveUp(read: ReadPart): Promise<Groups<FailureGroup> | null> {
   const found: Groups<FailureGroup>[] = []
-  for (const kind of ['dead-letters', 'sagas'] as const) {
+  for (const kind of ['dead-letters', 'work'] as const) {
     const groups = await read((reader) => groupFailures(reader, kind), FAILURES[kind].part)
     if (groups !== null) found.push(groups)
   }
@@ -79,7 +79,7 @@ export async function groupFailures(
       const [name, cause] = [key[lead] as string, key.cause as string]
       return {
         kind,
-        type: kind === 'sagas' ? typeOf(newest.get(place)?.definition) : null,
+        type: kind === 'work' ? typeOf(newest.get(place)?.definition) : null,
         name,
         cause,
         reason: toReason(reader, newest.get(place)?.error ?? '', name),

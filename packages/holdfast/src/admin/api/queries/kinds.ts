@@ -4,11 +4,11 @@ import { type GroupStats, readGroupStats } from '../../../messaging/queue/stats.
 import { sql } from '../../../store/sql/sql.ts'
 import { scopeOf } from '../../../work/rows/rows.ts'
 import { readRecent } from '../history.ts'
-import type { Count, KindView, SagaState, WorkerView } from '../model.ts'
+import type { Count, KindView, WorkerView, WorkState } from '../model.ts'
 import { findKeys } from '../paging/groups.ts'
 import { type BoundedReader, capped, withCappedCounts } from '../paging/reader.ts'
 import { readParkedGroups } from './delivery.ts'
-import { groupSagas } from './work-counts.ts'
+import { groupWork } from './work-counts.ts'
 import { readTypes } from './work-types.ts'
 import { readWorkers } from './workers.ts'
 
@@ -16,12 +16,12 @@ const WITHOUT_WORKER = { formerNames: [], processes: 0, pausedBy: null, limits: 
 
 /** Returns the kinds, ordered by name. */
 export async function readKinds(reader: BoundedReader): Promise<KindView[]> {
-  const { groups } = await groupSagas(withCappedCounts(reader))
+  const { groups } = await groupWork(withCappedCounts(reader))
   const queued = await readGroupStats(reader.store, reader.maxCount + 1)
   const workers = await readWorkers(reader)
   const all = [...workers, ...(await withoutWorker(reader, workers, groups, queued))]
-  const counts = new Map<string, Partial<Record<SagaState, Count>>>()
-  function set(id: string, state: SagaState, count: Count): void {
+  const counts = new Map<string, Partial<Record<WorkState, Count>>>()
+  function set(id: string, state: WorkState, count: Count): void {
     if (count.value > 0) counts.set(id, { ...counts.get(id), [state]: count })
   }
   for (const { name, state, count } of groups) set(scopeOf(name), state, count)
@@ -42,11 +42,11 @@ export async function readKinds(reader: BoundedReader): Promise<KindView[]> {
 async function withoutWorker(
   reader: BoundedReader,
   workers: readonly WorkerView[],
-  sagas: readonly { readonly name: string }[],
+  work: readonly { readonly name: string }[],
   queued: readonly GroupStats[],
 ): Promise<WorkerView[]> {
   const known = new Set(workers.map(({ id }) => id))
-  const names = [...new Set(sagas.map(({ name }) => name))].filter((name) => !known.has(scopeOf(name)))
+  const names = [...new Set(work.map(({ name }) => name))].filter((name) => !known.has(scopeOf(name)))
   const typeOf = await readTypes(reader, names)
   return [
     ...names.map((name) => ({ id: scopeOf(name), type: typeOf(name), name, topic: null })),

@@ -8,7 +8,7 @@
  * - Every other wait is lag, also a pause and a concurrency limit.
  * - Work that gave up has no lag. gave-up.ts counts it.
  *
- * Each outbox, consumer and kind of saga is read on its own, so that one backlog hides no other.
+ * Each outbox, consumer and kind of work is read on its own, so that one backlog hides no other.
  */
 
 import { consumerScope } from '../../../messaging/dead-letters/source.ts'
@@ -19,7 +19,7 @@ import { type Sql, sql } from '../../../store/sql/sql.ts'
 import { leaseOf } from '../../../work/rows/holders.ts'
 import { STAGE } from '../../../work/rows/rows.ts'
 import { IS_IN_FLIGHT, inIndex } from '../../../work/rows/tables.ts'
-import type { Lag, SagaState } from '../model.ts'
+import type { Lag, WorkState } from '../model.ts'
 import { toReason } from '../paging/content.ts'
 import { countGroups, findKeys, keyRows, mergeGroups } from '../paging/groups.ts'
 import type { BoundedReader } from '../paging/reader.ts'
@@ -28,8 +28,8 @@ import { START_REQUESTS } from './missing-code.ts'
 import { readWatchedSchedules } from './schedules.ts'
 import { readPrepared, readTwoPhase } from './two-phase.ts'
 import { REQUESTED, readTopics } from './unattended.ts'
-import { sagasChecked, UNFINISHED } from './work-counts.ts'
-import { summarizeSagas } from './work-summaries.ts'
+import { itemsChecked, UNFINISHED } from './work-counts.ts'
+import { summarizeWork } from './work-summaries.ts'
 import { readTypes } from './work-types.ts'
 import { readPausedScopes } from './workers.ts'
 
@@ -39,8 +39,8 @@ const PARTS = {
   queue: ofQueue,
   inbox: ofParked,
   'dead-letter': ofRequestedRetries,
-  saga: async (reader: BoundedReader) => [
-    ...(await ofSagas(reader)),
+  work: async (reader: BoundedReader) => [
+    ...(await ofWork(reader)),
     ...(await ofRequestedStarts(reader)),
     ...(await ofSchedules(reader)),
   ],
@@ -68,7 +68,7 @@ function lagOf(kind: Lag['kind'], name: string, lagMs: number, why: string, deta
     why,
     isFailing: false,
     messages: null,
-    sagaId: null,
+    workId: null,
     ...details,
   }
 }
@@ -182,7 +182,7 @@ async function ofRequestedStarts(reader: BoundedReader): Promise<Lag[]> {
     groups.map(({ key }) => key.name),
   )
   return groups.map(({ key: { name }, oldestAgeMs }) =>
-    lagOf('saga', name, oldestAgeMs, 'A start from SQL or Python waits for a worker with this definition', {
+    lagOf('work', name, oldestAgeMs, 'A start from SQL or Python waits for a worker with this definition', {
       subject: `${typeOf(name)} "${name}"`,
     }),
   )
@@ -192,20 +192,20 @@ function groupOf(source: string): string {
   return source.slice('inbox/'.length)
 }
 
-/** Returns, for each kind of saga, the saga that has waited longest and the saga that has failed longest. */
-async function ofSagas(reader: BoundedReader): Promise<Lag[]> {
+/** Returns, for each kind of work, the item that has waited longest and the item that has failed longest. */
+async function ofWork(reader: BoundedReader): Promise<Lag[]> {
   const { store, nowMs } = reader
   const { table, dialect } = store
   const keys = (await findKeys(reader, UNFINISHED)).keys
-  const inState = (...states: SagaState[]) => keys.filter(({ state }) => states.includes(state as SagaState))
+  const inState = (...states: WorkState[]) => keys.filter(({ state }) => states.includes(state as WorkState))
   const kinds = [...new Map(keys.map((key) => [key.name, key])).values()]
-  const limit = sagasChecked(reader)
+  const limit = itemsChecked(reader)
   const oldest = sql`s.state = g.state and s.name = g.name order by s.started_at_ms limit ${limit}`
-  const calls = sql`${table('saga_call')} as c where c.incarnation = s.incarnation`
+  const calls = sql`${table('work_call')} as c where c.incarnation = s.incarnation`
   const failure = dialect.name === 'postgres' ? sql`cast(c.failure as json)` : sql`c.failure`
 
   const waiting = await readEarliest(reader, [
-    // An event sets `poll_at_ms` to 0, so woken sagas must not crowd out those that are due by their time.
+    // An event sets `poll_at_ms` to 0, so woken items must not crowd out those that are due by their time.
     ...selectEarliest(
       reader,
       kinds,
@@ -213,12 +213,12 @@ async function ofSagas(reader: BoundedReader): Promise<Lag[]> {
       sql`s.name = g.name and ${inIndex('poll')} and s.poll_at_ms between 1 and ${nowMs} order by s.poll_at_ms limit 1`,
       sql`s.name = g.name and ${inIndex('poll')} and s.poll_at_ms = 0 limit ${limit}`,
     ),
-    // A signal wakes its saga only when a runner reads it.
+    // A signal wakes its item only when a runner reads it.
     ...selectEarliest(
       reader,
       kinds,
-      sql`(select min(e.sent_at_ms) from ${table('saga_signal')} as e where e.incarnation = s.incarnation and ${unindexed(sql`e.unread_in = s.name`)})`,
-      sql`s.id in (select saga_id from ${table('saga_signal')} where unread_in = g.name order by number limit ${limit})
+      sql`(select min(e.sent_at_ms) from ${table('work_signal')} as e where e.incarnation = s.incarnation and ${unindexed(sql`e.unread_in = s.name`)})`,
+      sql`s.id in (select work_id from ${table('work_signal')} where unread_in = g.name order by number limit ${limit})
         and s.begun = 1 and ${IS_IN_FLIGHT}`,
     ),
     ...selectEarliest(
@@ -227,7 +227,7 @@ async function ofSagas(reader: BoundedReader): Promise<Lag[]> {
       sql`s.mismatched_at_ms`,
       sql`s.name = g.name and ${inIndex('mismatched')} and waits_for = 'code' limit ${limit}`,
     ),
-    // A held saga is ready since its runner's lease ended. If the lease is gone, its last call is the best guess.
+    // A held item is ready since its runner's lease ended. If the lease is gone, its last call is the best guess.
     ...selectEarliest(
       reader,
       kinds,
@@ -242,7 +242,7 @@ async function ofSagas(reader: BoundedReader): Promise<Lag[]> {
     from ${calls})`
   const failing = await readEarliest(reader, [
     ...selectEarliest(reader, inState('retrying', 'running', 'compensating'), failingSince, oldest),
-    // Among queued sagas, only a woken one can have failed. The others may be a large backlog.
+    // Among queued items, only a woken one can have failed. The others may be a large backlog.
     ...selectEarliest(
       reader,
       inState('queued'),
@@ -250,30 +250,30 @@ async function ofSagas(reader: BoundedReader): Promise<Lag[]> {
       sql`s.name = g.name and ${inIndex('poll')} and s.poll_at_ms = 0 limit ${limit}`,
     ),
   ])
-  const longest = (sagas: WaitingSaga[]) =>
-    new Map(sagas.sort((a, b) => b.sinceMs - a.sinceMs).map((saga) => [saga.name, saga])).values()
+  const longest = (work: WaitingItem[]) =>
+    new Map(work.sort((a, b) => b.sinceMs - a.sinceMs).map((item) => [item.name, item])).values()
   const found = [...longest(failing), ...longest(waiting)].sort((a, b) => a.sinceMs - b.sinceMs)
-  const summaries = await summarizeSagas(
+  const summaries = await summarizeWork(
     reader,
     found.map(({ id }) => id),
   )
   return summaries.map(({ id, name, why, type }) => {
-    const { sinceMs } = found.find((saga) => saga.id === id) as WaitingSaga
-    return lagOf('saga', name, nowMs - sinceMs, why, {
+    const { sinceMs } = found.find((item) => item.id === id) as WaitingItem
+    return lagOf('work', name, nowMs - sinceMs, why, {
       subject: `${type} "${name}"`,
-      sagaId: id,
-      isFailing: failing.some((saga) => saga.id === id),
+      workId: id,
+      isFailing: failing.some((item) => item.id === id),
     })
   })
 }
 
-interface WaitingSaga {
+interface WaitingItem {
   readonly id: string
   readonly name: string
   readonly sinceMs: number
 }
 
-/** For each key `g` and each range, selects the saga `s` with the earliest `since`, if that time has passed. */
+/** For each key `g` and each range, selects the item `s` with the earliest `since`, if that time has passed. */
 function selectEarliest(
   reader: BoundedReader,
   keys: readonly Readonly<Record<'state' | 'name', string>>[],
@@ -285,13 +285,13 @@ function selectEarliest(
   // A scalar subquery can return only one column.
   return ranges.map(
     (range) => sql`select g.name, (
-        select since_ms || ' ' || id from (select s.id, ${since} as since_ms from ${store.table('saga')} as s where ${range}) as checked
+        select since_ms || ' ' || id from (select s.id, ${since} as since_ms from ${store.table('work')} as s where ${range}) as checked
         where since_ms < ${nowMs} order by since_ms limit 1
       ) as found from ${keyRows(reader, ['state', 'name'], keys)}`,
   )
 }
 
-async function readEarliest({ store }: BoundedReader, selects: readonly Sql[]): Promise<WaitingSaga[]> {
+async function readEarliest({ store }: BoundedReader, selects: readonly Sql[]): Promise<WaitingItem[]> {
   if (selects.length === 0) return []
   const rows = await store.read<{ name: string; found: string | null }>(sql.join(selects, ' union all '))
   return rows.flatMap(({ name, found }) =>

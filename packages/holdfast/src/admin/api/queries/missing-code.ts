@@ -7,7 +7,7 @@ import { liveRunnersFrom } from '../../../work/rows/holders.ts'
 import type { Warning } from '../model.ts'
 import { countGroups, findKeys, type Grouping, keyRows } from '../paging/groups.ts'
 import { type BoundedReader, COUNT_MAX } from '../paging/reader.ts'
-import { sagasChecked, UNFINISHED } from './work-counts.ts'
+import { itemsChecked, UNFINISHED } from './work-counts.ts'
 import { readTypes } from './work-types.ts'
 
 type Wait = Warning & { readonly oldestAgeMs: number }
@@ -24,21 +24,21 @@ export async function findEventsWithoutHandler({ store, nowMs }: BoundedReader):
   return rows.map((row) => toWait(row, 'event', `"${row.name}"`, nowMs))
 }
 
-/** A saga that waits for a retry is in memory at first, so it can also be stored as running. */
+/** An item that waits for a retry is in memory at first, so it can also be stored as running. */
 const MAY_RETRY = ['retrying', 'running', 'compensating']
 
-/** Checks the oldest sagas of each kind and state, so that one backlog hides no other. */
+/** Checks the oldest items of each kind and state, so that one backlog hides no other. */
 export async function findStepsWithoutHandler(reader: BoundedReader): Promise<Wait[]> {
   const { store, nowMs } = reader
   const keys = (await findKeys(reader, UNFINISHED)).keys.filter(({ state }) => MAY_RETRY.includes(state))
   if (keys.length === 0) return []
-  const limit = sagasChecked(reader)
+  const limit = itemsChecked(reader)
   // A scalar subquery can return only one column.
   const rows = await store.read<{ name: string; found: string | null }>(
     sql`select g.name, (select count(*) || ' ' || count(found) || ' ' || min(found) from (
-        select (select began_at_ms || ' ' || failure from ${store.table('saga_call')}
+        select (select began_at_ms || ' ' || failure from ${store.table('work_call')}
           where incarnation = s.incarnation and attempts > 0 and failure like ${LACKS_HANDLER} order by position limit 1) as found
-        from ${store.table('saga')} as s where s.state = g.state and s.name = g.name order by s.started_at_ms limit ${limit}
+        from ${store.table('work')} as s where s.state = g.state and s.name = g.name order by s.started_at_ms limit ${limit}
       ) as checked) as found from ${keyRows(reader, ['state', 'name'], keys)} order by g.name`,
   )
   const groups = rows.flatMap(({ name, found }) => {
@@ -83,7 +83,7 @@ function toWait({ n, error, since_ms }: WaitingRow, noun: string, subject: strin
 }
 
 export const START_REQUESTS: Grouping<'name'> = {
-  table: 'saga_request',
+  table: 'work_request',
   columns: ['name'],
   order: 'number',
   time: 'requested_at_ms',
@@ -112,7 +112,7 @@ export async function findWaitingStarts(reader: BoundedReader): Promise<Wait[]> 
     return [
       {
         kind: 'start',
-        level: !hasRunner && drained.includes(`saga/${name}`) ? 'note' : 'warning',
+        level: !hasRunner && drained.includes(`work/${name}`) ? 'note' : 'warning',
         subject: `${typeOf(name)} "${name}"`,
         found: `no worker has carried out ${starts} of "${name}"`,
         advice: hasRunner

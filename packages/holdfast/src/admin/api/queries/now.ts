@@ -92,7 +92,7 @@ function throwIfFatal(error: unknown): asserts error is HoldfastError {
 async function findUnattended(read: ReadPart): Promise<Warning[]> {
   const found: Warning[] = []
   const unreadable = new Set<string>()
-  for (const [part, find] of [['saga', withoutRunner] as const, ...FINDERS]) {
+  for (const [part, find] of [['work', withoutRunner] as const, ...FINDERS]) {
     const warnings = unreadable.has(part) ? null : await read<Warning[]>(find, part)
     if (warnings === null) unreadable.add(part)
     else found.push(...warnings)
@@ -106,7 +106,7 @@ async function readFigures(read: ReadPart) {
     ...(await readBacklogs(read)),
     blockers: (await read(listBlockers, 'sessions')) ?? [],
     paused: (await read(readWorkers, 'lease'))?.filter(({ pausedBy }) => pausedBy !== null) ?? [],
-    failing: await read(countFailing, 'saga'),
+    failing: await read(countFailing, 'work'),
     lags: await readLags(read),
     gaveUp: await readGaveUp(read),
     conflicts: await read((reader) => countConflictsSince(reader, reader.nowMs - DAY_MS), 'replica'),

@@ -13,7 +13,7 @@ export async function listSchedules(
   { kind, after, limit }: ScheduleQuery & { readonly limit: number },
 ): Promise<ScheduleView[]> {
   const where = allOf(
-    kind !== undefined && sql`saga_name = ${kind}`,
+    kind !== undefined && sql`work_name = ${kind}`,
     after !== undefined && sql`name > ${after}`,
   )
   return (await selectSchedules(store, sql`${where} order by name limit ${limit}`)).map(toView)
@@ -29,17 +29,17 @@ export async function readWatchedSchedules(reader: BoundedReader): Promise<Sched
     store,
     sql`is_declared = 1 and paused_by is null order by name limit ${DECLARED_MAX}`,
   )
-  const { keys } = await findKeys(reader, { table: 'saga_schedule', columns: ['saga_name'] })
-  const earliest = sql`select (select name from ${store.table('saga_schedule')} where saga_name = g.saga_name
-    and ${IS_ARMED} and is_declared = 0 order by next_at_ms limit 1) from ${keyRows(reader, ['saga_name'], keys)}`
+  const { keys } = await findKeys(reader, { table: 'work_schedule', columns: ['work_name'] })
+  const earliest = sql`select (select name from ${store.table('work_schedule')} where work_name = g.work_name
+    and ${IS_ARMED} and is_declared = 0 order by next_at_ms limit 1) from ${keyRows(reader, ['work_name'], keys)}`
   const others =
-    keys.length === 0 ? [] : await selectSchedules(store, sql`name in (${earliest}) order by saga_name`)
+    keys.length === 0 ? [] : await selectSchedules(store, sql`name in (${earliest}) order by work_name`)
   return [...declared, ...others].map(toView)
 }
 
 function toView({
   name,
-  saga,
+  workName,
   cron,
   timezone,
   run,
@@ -50,11 +50,11 @@ function toView({
   const nextAtMs = nextTick(cron, timezone, new Date(row.lastTickMs))?.getTime() ?? null
   return {
     name,
-    kind: saga,
+    kind: workName,
     isDeclared,
     cron,
     timezone,
-    last: run && { atMs: parseRunId(run.id)?.atMs ?? row.lastTickMs, sagaId: run.id, state: run.state },
+    last: run && { atMs: parseRunId(run.id)?.atMs ?? row.lastTickMs, workId: run.id, state: run.state },
     nextAtMs,
     lagMs: Math.max(0, row.nowMs - Math.min(nextAtMs ?? Infinity, row.requestedAtMs ?? Infinity)),
     isPaused,

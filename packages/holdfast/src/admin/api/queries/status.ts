@@ -23,7 +23,7 @@ import { type PreparedStatus, readPrepared, readTwoPhase, type TwoPhaseStatus } 
 import { readUnattended, type Unattended } from './unattended.ts'
 import { unlessDropped } from './unless-dropped.ts'
 import { readUses, usesOrAll } from './uses.ts'
-import { readInFlight, type SagasInFlight } from './work-in-flight.ts'
+import { readInFlight, type WorkInFlight } from './work-in-flight.ts'
 import { readWorkers } from './workers.ts'
 
 interface RetriedGroup {
@@ -49,8 +49,8 @@ export interface Status {
   readonly twoPhase: readonly TwoPhaseStatus[]
   readonly prepared: PreparedStatus
   readonly unattended: readonly Unattended[]
-  /** Undefined if a table of the sagas was dropped. */
-  readonly sagas: SagasInFlight | undefined
+  /** Undefined if a table of the work was dropped. */
+  readonly work: WorkInFlight | undefined
 }
 
 /** @throws SCHEMA_VERSION_MISMATCH if the database was never migrated */
@@ -69,14 +69,14 @@ export async function readStatus(store: Store): Promise<Status> {
     leases: await part(() => listLeases(store)),
     gaveUp: [
       ...(await part(async () => [...(await groupFailures(reader, 'dead-letters')).groups])),
-      ...(await part(async () => [...(await groupFailures(reader, 'sagas')).groups])),
+      ...(await part(async () => [...(await groupFailures(reader, 'work')).groups])),
     ].sort((a, b) => b.count.value - a.count.value),
     blockers: await listBlockers(reader),
     paused: (await part(() => readWorkers(reader))).filter(({ pausedBy }) => pausedBy !== null),
     twoPhase: await part(() => readTwoPhase(store)),
     prepared: await readPrepared(store),
     unattended: await readUnattended(store),
-    sagas: await unlessDropped(() => readInFlight(store)),
+    work: await unlessDropped(() => readInFlight(store)),
   }
 }
 

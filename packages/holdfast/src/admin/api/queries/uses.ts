@@ -9,7 +9,7 @@ type Uses = Pick<Now, 'usesSagas' | 'usesMessages' | 'usesLocks' | 'usesTwoPhase
 
 /** The tables that show each use, with a condition on their rows `s`. Small tables come first. */
 const EVIDENCE: Readonly<Record<keyof Uses, readonly (readonly [table: string, condition?: Sql])[]>> = {
-  usesSagas: [['saga_runner', sql`owner = '' and ${TYPE} = 'saga'`]],
+  usesSagas: [['work_runner', sql`owner = '' and ${TYPE} = 'saga'`]],
   usesMessages: [
     ['queue_head', sql`next_offset > 0 or broker is not null`],
     ['consumer'],

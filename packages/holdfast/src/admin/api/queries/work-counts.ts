@@ -1,10 +1,10 @@
-/** Counts sagas by name and state. The cost does not grow with the number of sagas, so a large count is capped. */
+/** Counts items by name and state. The cost does not grow with the number of items, so a large count is capped. */
 
 import { type Sql, sql } from '../../../store/sql/sql.ts'
 import { currentState, statesOf } from '../../../work/rows/current-state.ts'
 import { hasEnded } from '../../../work/rows/states.ts'
 import { IS_TIMED, inIndex } from '../../../work/rows/tables.ts'
-import type { Groups, Now, SagaGroup, SagaState } from '../model.ts'
+import type { Groups, Now, WorkGroup, WorkState } from '../model.ts'
 import { countGroups, type Group, type Grouping, keyRows, mergeGroups, totalOf } from '../paging/groups.ts'
 import { type BoundedReader, COUNT_MAX, capped } from '../paging/reader.ts'
 
@@ -12,7 +12,7 @@ type GroupColumn = 'state' | 'name'
 
 /** Groups by the column `state`, which lacks the changes that current-state.ts derives. */
 export const BY_STORED_STATE: Grouping<GroupColumn> = {
-  table: 'saga',
+  table: 'work',
   columns: ['state', 'name'],
   order: 'started_at_ms',
   partial: inIndex('state'),
@@ -20,20 +20,20 @@ export const BY_STORED_STATE: Grouping<GroupColumn> = {
 }
 export const UNFINISHED: Grouping<GroupColumn> = {
   ...BY_STORED_STATE,
-  includes: (state) => !hasEnded(state as SagaState),
+  includes: (state) => !hasEnded(state as WorkState),
 }
 
-/** Returns how many of the oldest sagas of each kind and state a read checks for a fact that no index has. */
-export function sagasChecked({ isExact }: BoundedReader): number {
+/** Returns how many of the oldest items of each kind and state a read checks for a fact that no index has. */
+export function itemsChecked({ isExact }: BoundedReader): number {
   return isExact ? COUNT_MAX : 100
 }
 
-export async function groupSagas(
+export async function groupWork(
   reader: BoundedReader,
   grouping = BY_STORED_STATE,
-): Promise<Groups<SagaGroup>> {
+): Promise<Groups<WorkGroup>> {
   const { groups, hasMore } = await countGroups(reader, grouping)
-  const isExact = ({ key }: Group<GroupColumn>): boolean => statesOf(key.state as SagaState).length === 1
+  const isExact = ({ key }: Group<GroupColumn>): boolean => statesOf(key.state as WorkState).length === 1
   const derived = await countDerived(
     reader,
     groups.filter((group) => !isExact(group)),
@@ -42,7 +42,7 @@ export async function groupSagas(
     groups: mergeGroups(reader, [...groups.filter(isExact), ...derived], ['name', 'state']).map(
       ({ key, count, oldestAgeMs }) => ({
         name: key.name,
-        state: key.state as SagaState,
+        state: key.state as WorkState,
         count,
         oldestAgeMs,
       }),
@@ -52,15 +52,15 @@ export async function groupSagas(
   }
 }
 
-/** A saga that spends a short delay in memory is stored as running. */
+/** An item that spends a short delay in memory is stored as running. */
 const MAY_BE_FAILING: Grouping<GroupColumn> = {
   ...BY_STORED_STATE,
   includes: (state) => ['running', 'retrying', 'stuck'].includes(state),
 }
 
 export async function countFailing(reader: BoundedReader): Promise<Now['failing']> {
-  const { groups } = await groupSagas(reader, MAY_BE_FAILING)
-  const countOf = (wanted: SagaState) =>
+  const { groups } = await groupWork(reader, MAY_BE_FAILING)
+  const countOf = (wanted: WorkState) =>
     totalOf(
       reader,
       groups.filter(({ state }) => state === wanted),
@@ -68,7 +68,7 @@ export async function countFailing(reader: BoundedReader): Promise<Now['failing'
   return { retrying: countOf('retrying'), stuck: countOf('stuck') }
 }
 
-/** Counts the sagas of these groups again, by their current state. */
+/** Counts the items of these groups again, by their current state. */
 async function countDerived(
   reader: BoundedReader,
   groups: readonly Group<GroupColumn>[],
@@ -78,14 +78,14 @@ async function countDerived(
   const max = Math.min(maxCount, ...groups.flatMap(({ count }) => (count.isCapped ? count.value : [])))
   const counted: Group<GroupColumn>[] = []
   for (const [storedStates, state, range] of rangesOf(reader)) {
-    const own = groups.filter(({ key }) => storedStates.includes(key.state as SagaState))
+    const own = groups.filter(({ key }) => storedStates.includes(key.state as WorkState))
     if (own.length === 0) continue
     const keys = own.map(({ key }) => key)
     // A scalar subquery can return only one value.
     const rows = await store.read<{ place: number; stats: string | null }>(
       sql`select place, (select ${sql.raw(store.dialect.name === 'postgres' ? 'string_agg' : 'group_concat')}(stats, ',') from (
           select state || ' ' || count(*) || ' ' || min(started_at_ms) as stats from (select ${state} as state, started_at_ms
-            from ${store.table('saga')} as s where s.state = g.state and s.name = g.name ${range} limit ${max + 1}) as counted group by state
+            from ${store.table('work')} as s where s.state = g.state and s.name = g.name ${range} limit ${max + 1}) as counted group by state
         ) as states) as stats from ${keyRows(reader, ['state', 'name'], keys)}`,
     )
     for (const { place, stats } of rows) {
@@ -105,7 +105,7 @@ async function countDerived(
 }
 
 /** Returns the index ranges of a group `g`, each with the stored states that have it, and the current state of its rows. */
-function rangesOf({ store, nowMs }: BoundedReader): [stored: SagaState[], state: Sql, range: Sql][] {
+function rangesOf({ store, nowMs }: BoundedReader): [stored: WorkState[], state: Sql, range: Sql][] {
   const timed = (when: Sql) => sql`and ${IS_TIMED} and ${when} order by poll_at_ms`
   return [
     [['running'], currentState(store), sql``],

@@ -6,11 +6,11 @@ import type { FailedAttempt } from '../../../work/rows/failed-attempts.ts'
 import { callerOf, JOB_CALL, STAGE } from '../../../work/rows/rows.ts'
 import { IS_APPLICATION_SIGNAL, isPastNoReturn, readReceived } from '../../../work/rows/signals.ts'
 import { isForward } from '../../../work/rows/states.ts'
-import type { AttemptView, ContentOrigin, SagaAction, SagaDetailsView, SagaSummary } from '../model.ts'
+import type { AttemptView, ContentOrigin, WorkAction, WorkDetailsView, WorkSummary } from '../model.ts'
 import { CONTENT_BYTES_MAX, limited, toContent, toErrorView, toReason } from '../paging/content.ts'
 import { type BoundedReader, numberOrNull } from '../paging/reader.ts'
 import { type AwaitedReply, findSagaDeadLetters } from './saga-dead-letters.ts'
-import { beginOfAttempt, summarizeSagas, waitsOf } from './work-summaries.ts'
+import { beginOfAttempt, summarizeWork, waitsOf } from './work-summaries.ts'
 import { type Call, failuresOf, toAttemptView, toTimeline } from './work-timeline.ts'
 
 const CALLS_MAX = 500
@@ -25,13 +25,13 @@ interface DetailsRow extends Record<'input' | 'output' | 'reason' | 'waits' | 'h
   readonly is_past_no_return: unknown
 }
 
-export async function readSagaDetails(reader: BoundedReader, id: string): Promise<SagaDetailsView | null> {
-  const [summary] = await summarizeSagas(reader, [id])
+export async function readWorkDetails(reader: BoundedReader, id: string): Promise<WorkDetailsView | null> {
+  const [summary] = await summarizeWork(reader, [id])
   const [row] = await readDetailsRows(reader, id)
   if (summary === undefined || row === undefined) return null
   const content = (kind: ContentOrigin['kind'], text: string | null) =>
     text === null ? null : toContent(reader, text, { kind, name: summary.name })
-  const subject = { reader, saga: summary, reason: row.reason }
+  const subject = { reader, item: summary, reason: row.reason }
   const calls = withImpliedCall(await readLastCalls(reader, row), summary, row)
   const jobCall =
     summary.type === 'saga' ? undefined : calls.find(({ position }) => position === JOB_CALL.position)
@@ -46,7 +46,7 @@ export async function readSagaDetails(reader: BoundedReader, id: string): Promis
       ? calls.find(({ failure, attempts }) => failure !== null && attempts > 0)
       : undefined
   const error = retried?.failure ?? row.reason
-  // Only these sagas have actions that depend on their whole journal.
+  // Only these items have actions that depend on their whole journal.
   const needsJournal = summary.cause !== null || summary.state === 'stuck' || retried !== undefined
   const [tree] = needsJournal ? await readTrees({ store: reader.store, query: reader.store.read }, [id]) : []
   const awaitedReplies: AwaitedReply[] = (isForward(summary.state) ? calls : [])
@@ -84,12 +84,12 @@ export async function readSagaDetails(reader: BoundedReader, id: string): Promis
 }
 
 function actionsOf(
-  { state, waitsFor, cancelRequested, endedAtMs, parentId, type }: SagaSummary,
+  { state, waitsFor, cancelRequested, endedAtMs, parentId, type }: WorkSummary,
   row: DetailsRow,
   tree: JournalTree | undefined,
   awaitedSignals: readonly string[],
-): SagaAction[] {
-  const isOpen = (action: 'sagas.retry' | 'sagas.skip' | 'sagas.compensate'): boolean => {
+): WorkAction[] {
+  const isOpen = (action: 'work.retry' | 'work.skip' | 'work.compensate'): boolean => {
     const decision = tree && decide(tree, { action })
     return decision !== undefined && (!('refusal' in decision) || decision.repeats !== undefined)
   }
@@ -99,23 +99,23 @@ function actionsOf(
     endedAtMs === null
       ? isForward(state) && waitsFor === 'code'
       : parentId === null && Number(row.is_erased) === 0
-  const applies: Record<SagaAction, boolean> = {
-    'sagas.run': state === 'scheduled',
-    'sagas.retry': isOpen('sagas.retry') || isRetrying || mayGoBack,
-    'sagas.skip': isOpen('sagas.skip') || isRetrying,
-    'sagas.compensate': isOpen('sagas.compensate'),
+  const applies: Record<WorkAction, boolean> = {
+    'work.run': state === 'scheduled',
+    'work.retry': isOpen('work.retry') || isRetrying || mayGoBack,
+    'work.skip': isOpen('work.skip') || isRetrying,
+    'work.compensate': isOpen('work.compensate'),
     // While the saga waits for a reply, offer this action only if a parallel branch waits for a signal.
     'sagas.signal':
       isForward(state) && type === 'saga' && (waitsFor !== 'reply' || awaitedSignals.length > 0),
-    'sagas.cancel': isForward(state) && !cancelRequested && Number(row.is_past_no_return) === 0,
-    'sagas.abandon': endedAtMs === null,
-    'sagas.purge': endedAtMs !== null,
+    'work.cancel': isForward(state) && !cancelRequested && Number(row.is_past_no_return) === 0,
+    'work.abandon': endedAtMs === null,
+    'work.purge': endedAtMs !== null,
   }
-  return (Object.keys(applies) as SagaAction[]).filter((action) => applies[action])
+  return (Object.keys(applies) as WorkAction[]).filter((action) => applies[action])
 }
 
 /** Adds the call of a job whose first attempt runs or has succeeded, because it has no row. `calls` are newest first. */
-function withImpliedCall(calls: Call[], { type, state, endedAtMs }: SagaSummary, row: DetailsRow): Call[] {
+function withImpliedCall(calls: Call[], { type, state, endedAtMs }: WorkSummary, row: DetailsRow): Call[] {
   const isStored = calls.some(({ position }) => position === JOB_CALL.position)
   if (type !== 'job' || isStored || (state !== 'running' && state !== 'completed')) return calls
   const progress =
@@ -137,7 +137,7 @@ function withImpliedCall(calls: Call[], { type, state, endedAtMs }: SagaSummary,
 
 /** Returns the attempt of a job that runs or has succeeded. Only the job's own row tells of it. */
 function currentAttempt(
-  { type, state, endedAtMs }: SagaSummary,
+  { type, state, endedAtMs }: WorkSummary,
   { holder, claimed_at_ms }: DetailsRow,
   previous: FailedAttempt | undefined,
   nowMs: number,
@@ -165,7 +165,7 @@ function readDetailsRows(reader: BoundedReader, id: string): Promise<DetailsRow[
   const maxBytes = limitOf(reader, CONTENT_BYTES_MAX)
   return store.read(
     sql`select incarnation, retry_id, is_erased, reason, waits, holder, claimed_at_ms, ${limited('input', maxBytes)}, ${limited('output', maxBytes)},
-      case when ${isPastNoReturn(store, sql`s`)} then 1 else 0 end as is_past_no_return from ${store.table('saga')} as s where id = ${id}`,
+      case when ${isPastNoReturn(store, sql`s`)} then 1 else 0 end as is_past_no_return from ${store.table('work')} as s where id = ${id}`,
   )
 }
 
@@ -174,12 +174,12 @@ function readLastCalls(reader: BoundedReader, { incarnation }: DetailsRow): Prom
   return store.read(
     sql`select position, stage, kind, step, outcome, ${limited('result', limitOf(reader, RESULT_BYTES_MAX))}, error, attempts, caller,
         case when attempts > 0 or failure = ${SKIPPED} then failure end as failure, failed_attempts, due_at_ms, began_at_ms, settled_at_ms, finished_at_ms
-      from ${store.table('saga_call')} where incarnation = ${incarnation} and kind <> 'seeds'
+      from ${store.table('work_call')} where incarnation = ${incarnation} and kind <> 'seeds'
       order by begin_order desc, kind = 'job-transaction' desc, began_at_ms desc limit ${limitOf(reader, CALLS_MAX) + 1}`,
   )
 }
 
-/** Reads a saga's newest signals. `+ 0` keeps the planner from scanning all signals in primary key order. */
+/** Reads an item's newest signals. `+ 0` keeps the planner from scanning all signals in primary key order. */
 function readLastSignals(reader: BoundedReader, id: string) {
   const { store } = reader
   return store.read<{
@@ -189,8 +189,8 @@ function readLastSignals(reader: BoundedReader, id: string) {
     refusal: string | null
     payload: string | null
   }>(
-    sql`select id, name, sent_at_ms, refusal, ${limited('payload', limitOf(reader, RESULT_BYTES_MAX))} from ${store.table('saga_signal')}
-      where incarnation = (select incarnation from ${store.table('saga')} where id = ${id}) and ${IS_APPLICATION_SIGNAL}
+    sql`select id, name, sent_at_ms, refusal, ${limited('payload', limitOf(reader, RESULT_BYTES_MAX))} from ${store.table('work_signal')}
+      where incarnation = (select incarnation from ${store.table('work')} where id = ${id}) and ${IS_APPLICATION_SIGNAL}
       order by number + 0 desc limit ${limitOf(reader, SIGNALS_MAX)}`,
   )
 }

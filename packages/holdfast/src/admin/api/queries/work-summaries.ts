@@ -1,4 +1,4 @@
-/** Reads the state of sagas, and explains it. All lists and views of sagas are built on these summaries. */
+/** Reads the state of items, and explains it. All lists and views of items are built on these summaries. */
 
 import { plural } from '../../../core/text/plural.ts'
 import { isLeased } from '../../../primitives/lease/heartbeat.ts'
@@ -15,7 +15,7 @@ import { STAGE } from '../../../work/rows/rows.ts'
 import { isCancelRequested } from '../../../work/rows/signals.ts'
 import { hasEnded, type Wait } from '../../../work/rows/states.ts'
 import { NOUNS } from '../model/kinds.ts'
-import type { SagaState, SagaSummary, SagaWait } from '../model.ts'
+import type { WorkState, WorkSummary, WorkWait } from '../model.ts'
 import { toReason } from '../paging/content.ts'
 import { type BoundedReader, numberOrNull } from '../paging/reader.ts'
 import { typeOf } from './work-types.ts'
@@ -24,7 +24,7 @@ interface SummaryRow
   extends Record<'id' | 'name', string>,
     Record<
       | 'kind'
-      | 'saga_key'
+      | 'work_key'
       | 'parent_id'
       | 'reason'
       | 'cause'
@@ -41,36 +41,36 @@ interface SummaryRow
       unknown
     >,
     Record<'can_run' | 'is_cancelled' | 'is_paused' | 'is_skipped' | 'compensated', unknown> {
-  readonly state: SagaState
-  readonly waits_for: SagaWait | null
+  readonly state: WorkState
+  readonly waits_for: WorkWait | null
 }
 
-/** Returns the sagas that exist, in the order of `ids`. */
-export async function summarizeSagas(reader: BoundedReader, ids: readonly string[]): Promise<SagaSummary[]> {
+/** Returns the items that exist, in the order of `ids`. */
+export async function summarizeWork(reader: BoundedReader, ids: readonly string[]): Promise<WorkSummary[]> {
   if (ids.length === 0) return []
-  const sagas = await readSummaries(reader, reader.store.dialect.isOneOf(sql`id`, 'text', ids))
-  return sagas.sort((a, b) => ids.indexOf(a.id) - ids.indexOf(b.id))
+  const work = await readSummaries(reader, reader.store.dialect.isOneOf(sql`id`, 'text', ids))
+  return work.sort((a, b) => ids.indexOf(a.id) - ids.indexOf(b.id))
 }
 
-/** `selection` is a condition on the saga table, whose alias is `s`. It can end with ORDER BY and LIMIT. */
-export async function readSummaries(reader: BoundedReader, selection: Sql): Promise<SagaSummary[]> {
+/** `selection` is a condition on the work table, whose alias is `s`. It can end with ORDER BY and LIMIT. */
+export async function readSummaries(reader: BoundedReader, selection: Sql): Promise<WorkSummary[]> {
   const { store, nowMs } = reader
   const rows = await store.read<SummaryRow>(
-    sql`select id, name, kind, coalesce(saga_key, dedup_key) as saga_key, parent_id, reason, cause, waits, crashes,
+    sql`select id, name, kind, coalesce(work_key, dedup_key) as work_key, parent_id, reason, cause, waits, crashes,
         ${currentState(store)} as state, ${currentWait(store)} as waits_for, due_at_ms, held_epoch, started_at_ms, claimed_at_ms, ended_at_ms,
-        (select c.failed_attempts from ${store.table('saga_call')} as c where c.incarnation = s.incarnation and c.failed_attempts is not null
+        (select c.failed_attempts from ${store.table('work_call')} as c where c.incarnation = s.incarnation and c.failed_attempts is not null
           and c.kind <> 'compensate' order by c.begin_order desc limit 1) as failed_attempts,
-        (select r.limits from ${store.table('saga_runner')} as r where r.name = s.name and r.owner = '') as limits,
+        (select r.limits from ${store.table('work_runner')} as r where r.name = s.name and r.owner = '') as limits,
         case when ${canRun(store)} then 1 else 0 end as can_run,
         case when ${isCancelRequested(store)} then 1 else 0 end as is_cancelled,
         case when ${isKindPaused(store, sql`s.name`)} then 1 else 0 end as is_paused,
         coalesce((select l.name from ${leaseOf(store, sql`s.holder`)} and l.epoch = s.held_epoch and ${isLeased(store)}),
           (select r.owner from ${liveRunnersFrom(store)} and r.name = s.name limit 1)) as runner, holder,
-        (select count(*) from ${store.table('saga_call')} as c where c.incarnation = s.incarnation and c.stage = ${STAGE.compensated}) as compensated,
-        case when kind in ('job', 'schedule') and phase = 'completed' and exists (select 1 from ${store.table('saga_call')} as c
+        (select count(*) from ${store.table('work_call')} as c where c.incarnation = s.incarnation and c.stage = ${STAGE.compensated}) as compensated,
+        case when kind in ('job', 'schedule') and phase = 'completed' and exists (select 1 from ${store.table('work_call')} as c
           where c.incarnation = s.incarnation and c.error = ${SKIPPED}) then 1 else 0 end as is_skipped,
         ${failureOf(store)} as failure
-      from ${store.table('saga')} as s where ${selection}`,
+      from ${store.table('work')} as s where ${selection}`,
   )
   return rows.map((row) => {
     const shown = (error: string | null) => error && toReason(reader, error, row.name)
@@ -82,7 +82,7 @@ export async function readSummaries(reader: BoundedReader, selection: Sql): Prom
       id: row.id,
       name: row.name,
       type: typeOf(row.kind),
-      key: row.saga_key,
+      key: row.work_key,
       state: row.state,
       waitsFor: row.waits_for,
       crashes: Number(row.crashes),
@@ -100,11 +100,11 @@ export async function readSummaries(reader: BoundedReader, selection: Sql): Prom
 }
 
 /**
- * Returns a subquery for the error that caused the saga's current retry. Its value is null if no call is
- * being retried. The outer query must give the saga table the alias `s`.
+ * Returns a subquery for the error that caused the item's current retry. Its value is null if no call is
+ * being retried. The outer query must give the work table the alias `s`.
  */
 export function failureOf(store: Store): Sql {
-  return sql`(select c.failure from ${store.table('saga_call')} as c where c.incarnation = s.incarnation and c.attempts > 0
+  return sql`(select c.failure from ${store.table('work_call')} as c where c.incarnation = s.incarnation and c.attempts > 0
     and c.stage < ${STAGE.compensated} and c.failure is not null limit 1)`
 }
 
@@ -113,7 +113,7 @@ export function waitsOf(stored: string | null): Wait[] {
   return JSON.parse(stored ?? '[]')
 }
 
-const WAIT_PHRASES: Readonly<Record<SagaWait, (name: string) => string>> = {
+const WAIT_PHRASES: Readonly<Record<WorkWait, (name: string) => string>> = {
   code: (difference) => `matching code: ${difference}`,
   retry: (step) => `the retry of "${step}"`,
   reply: (step) => `the reply to "${step}"`,
@@ -139,7 +139,7 @@ function capitalized(text: string): string {
   return text.replace(/^./, (first) => first.toUpperCase())
 }
 
-function measure(row: SummaryRow, nowMs: number): Pick<SagaSummary, 'attempts' | 'durationMs'> {
+function measure(row: SummaryRow, nowMs: number): Pick<WorkSummary, 'attempts' | 'durationMs'> {
   const last = parseFailedAttempts(row.failed_attempts).at(-1)
   const hasMovedOn =
     last === undefined
@@ -180,7 +180,7 @@ function problemOf(row: SummaryRow, why: string): string | null {
   return failure ?? (isHeldUp ? why : reason)
 }
 
-/** Returns one sentence that explains the saga's state to an operator. */
+/** Returns one sentence that explains the item's state to an operator. */
 function explain(row: SummaryRow, dueAtMs: number | null, nowMs: number): string {
   const { name, state, reason, runner, failure } = row
   const type = typeOf(row.kind)
@@ -204,7 +204,7 @@ function explain(row: SummaryRow, dueAtMs: number | null, nowMs: number): string
   return runner === null ? absent : explainWait(row, NOUNS[type], dueAtMs, nowMs)
 }
 
-/** Explains an unfinished saga that is not failing, and whose kind has a worker. */
+/** Explains an unfinished item that is not failing, and whose kind has a worker. */
 function explainWait(row: SummaryRow, noun: string, dueAtMs: number | null, nowMs: number): string {
   const crashes = Number(row.crashes)
   const suspicion = `it is suspected of crashing its worker, which has died ${crashes} times in a row while it ran`

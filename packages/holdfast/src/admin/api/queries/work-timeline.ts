@@ -6,7 +6,7 @@ import type { CompensationCause } from '../../../work/replay/cancellation.ts'
 import type { StuckReason } from '../../../work/replay/work-run.ts'
 import { type FailedAttempt, parseFailedAttempts } from '../../../work/rows/failed-attempts.ts'
 import { type CallRow, STAGE } from '../../../work/rows/rows.ts'
-import type { AttemptView, SagaSummary, TimelineEntry } from '../model.ts'
+import type { AttemptView, TimelineEntry, WorkSummary } from '../model.ts'
 import { toContent, toReason } from '../paging/content.ts'
 import { type BoundedReader, numberOrNull } from '../paging/reader.ts'
 
@@ -23,7 +23,7 @@ export interface Call
 
 interface Subject {
   readonly reader: BoundedReader
-  readonly saga: SagaSummary
+  readonly item: WorkSummary
   /** The column `reason`. */
   readonly reason: string | null
 }
@@ -33,7 +33,7 @@ const NOT_RUN_REASON = `its saga or branch had been aborted or had ended; ${NOT_
 /** `calls` are oldest first. */
 export function toTimeline(subject: Subject, calls: readonly Call[]): TimelineEntry[] {
   // A job has no decision of which its operator knows.
-  const shown = calls.filter(({ step }) => step !== '' || subject.saga.type === 'saga')
+  const shown = calls.filter(({ step }) => step !== '' || subject.item.type === 'saga')
   const timeline = shown.map((call) => toCallEntry(subject, call))
   for (const call of calls.toReversed()) {
     const entry = toReversalEntry(subject, call)
@@ -53,7 +53,7 @@ export function failuresOf(call: Call | undefined, { isReversal = false } = {}):
   )
 }
 
-export function toAttemptView({ reader, saga }: Subject, attempt: FailedAttempt): AttemptView {
+export function toAttemptView({ reader, item }: Subject, attempt: FailedAttempt): AttemptView {
   const { number, beganAtMs, endedAtMs, worker, error } = attempt
   return {
     number,
@@ -61,34 +61,34 @@ export function toAttemptView({ reader, saga }: Subject, attempt: FailedAttempt)
     beganAtMs,
     endedAtMs,
     worker,
-    error: error && toReason(reader, JSON.stringify(error), saga.name),
+    error: error && toReason(reader, JSON.stringify(error), item.name),
   }
 }
 
 function toCallEntry(subject: Subject, call: Call): TimelineEntry {
-  const { reader, saga } = subject
+  const { reader, item } = subject
   const { kind } = call
   const step = kind === 'not-run' ? nameOfNotRun(call) : call.step
   const isOpen = Number(call.stage) === STAGE.begun
   const failure = isOpen ? currentFailure(subject, call) : null
   const cause = kind === 'compensate' ? parseObject<CompensationCause>(call.result) : undefined
   const error = failure ?? (cause?.error ? JSON.stringify(cause.error) : call.error)
-  const reason = error === null || error === SKIPPED ? null : toReason(reader, error, saga.name)
+  const reason = error === null || error === SKIPPED ? null : toReason(reader, error, item.name)
   const hasResult = !cause && !(['message', 'child'].includes(kind) && call.outcome !== 'done')
-  const origin = { kind: kind === 'receive' ? 'signal' : 'result', name: saga.name } as const
+  const origin = { kind: kind === 'receive' ? 'signal' : 'result', name: item.name } as const
   return {
     step,
     kind,
     status:
       isOpen && (failure !== null || call.attempts > 0)
         ? 'failing'
-        : statusOf(call, saga.endedAtMs ?? reader.nowMs),
+        : statusOf(call, item.endedAtMs ?? reader.nowMs),
     ...attemptsOf(subject, failuresOf(call), isOpen ? call.attempts : 0),
     error: kind === 'not-run' ? NOT_RUN_REASON : reason,
     beganAtMs: Number(call.began_at_ms),
     settledAtMs: numberOrNull(call.settled_at_ms),
     dueAtMs: isOpen || kind === 'sleep' ? numberOrNull(call.due_at_ms) : null,
-    childId: kind === 'child' ? `${saga.id}/${step}` : null,
+    childId: kind === 'child' ? `${item.id}/${step}` : null,
     result: hasResult && call.result !== null ? toContent(reader, call.result, origin) : null,
   }
 }
@@ -106,7 +106,7 @@ function statusOf(
 
 /** Returns the entry of the call's compensation or confirmation, if one has been attempted. */
 function toReversalEntry(subject: Subject, call: Call): TimelineEntry | undefined {
-  const { reader, saga } = subject
+  const { reader, item } = subject
   const stage = Number(call.stage)
   const failures = failuresOf(call, { isReversal: true })
   const failure = stage === STAGE.settled ? currentFailure(subject, call) : null
@@ -117,7 +117,7 @@ function toReversalEntry(subject: Subject, call: Call): TimelineEntry | undefine
   if (isOnFailure && parseObject<CompensationCause>(call.result).kind === 'cancelled') return undefined
   const settledAtMs = numberOrNull(call.finished_at_ms)
   const finished = call.failure === SKIPPED ? 'skipped' : 'done'
-  const unfinished = saga.endedAtMs !== null ? 'failed' : failure === null ? 'begun' : 'failing'
+  const unfinished = item.endedAtMs !== null ? 'failed' : failure === null ? 'begun' : 'failing'
   return {
     step: isOnFailure ? 'onFailure' : call.step,
     kind:
@@ -126,8 +126,8 @@ function toReversalEntry(subject: Subject, call: Call): TimelineEntry | undefine
         : 'compensate',
     status: isDone ? finished : unfinished,
     ...attemptsOf(subject, failures, call.attempts),
-    error: failure && toReason(reader, failure, saga.name),
-    beganAtMs: failures[0]?.beganAtMs ?? settledAtMs ?? saga.endedAtMs ?? reader.nowMs,
+    error: failure && toReason(reader, failure, item.name),
+    beganAtMs: failures[0]?.beganAtMs ?? settledAtMs ?? item.endedAtMs ?? reader.nowMs,
     settledAtMs,
     dueAtMs: numberOrNull(call.due_at_ms),
     childId: null,
@@ -143,8 +143,8 @@ function attemptsOf(subject: Subject, failures: readonly FailedAttempt[], inRow:
 }
 
 /** Returns the stored error for which the call is stuck or retried. */
-function currentFailure({ saga, reason }: Subject, call: Call): string | null {
-  const isStuck = saga.state === 'stuck' && parseObject<StuckReason>(reason).position === call.position
+function currentFailure({ item, reason }: Subject, call: Call): string | null {
+  const isStuck = item.state === 'stuck' && parseObject<StuckReason>(reason).position === call.position
   return isStuck ? reason : call.failure
 }
 

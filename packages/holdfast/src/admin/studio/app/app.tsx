@@ -25,8 +25,8 @@ import { SchedulesScreen } from './views/schedules.tsx'
 import { SearchScreen } from './views/search.tsx'
 import { StoresPanel } from './views/stores.tsx'
 import { TwoPhaseScreen } from './views/two-phase.tsx'
-import { SagaScreen } from './views/work-item.tsx'
-import { SagasScreen } from './views/work-list.tsx'
+import { WorkItemScreen } from './views/work-item.tsx'
+import { WorkScreen } from './views/work-list.tsx'
 
 export function App() {
   const route = useRoute()
@@ -108,7 +108,7 @@ function View({ route: { view, params }, now }: { route: AppRoute; now: Read<Now
     case 'dead-letters':
       return id ? <DeadLetterScreen id={id} /> : <DeadLettersScreen params={params} />
     case 'work':
-      return id ? <SagaScreen id={id} /> : <SagasScreen params={params} />
+      return id ? <WorkItemScreen id={id} /> : <WorkScreen params={params} />
     case 'kind':
       return <KindScreen params={params} now={now.value} />
     case 'schedules':
@@ -132,7 +132,7 @@ function Navigation({ current, now }: { current: string; now: Now | undefined })
   const figures = now && statsOf(now)
   const alerts: Record<string, [Count | null | undefined, string]> = {
     'dead-letters': [figures?.deadLetters, 'Dead letters'],
-    work: [figures?.sagas, 'Stuck or failed'],
+    work: [figures?.work, 'Stuck or failed'],
   }
   return (
     <nav aria-label="Views">

@@ -13,7 +13,7 @@ export function statsOf({ lags, failing, outboxes, queueGroups, parked, gaveUp, 
   return {
     lagMs: (outboxes ?? queueGroups ?? parked) && exactly(lags[0]?.lagMs ?? 0),
     deadLetters: thatGaveUp('dead-letters'),
-    sagas: thatGaveUp('sagas'),
+    work: thatGaveUp('work'),
     retrying: failing?.retrying ?? null,
     // A transaction can count as both `open` and `prepared`, so the sum could be too high. Show the larger
     // count as a lower bound.

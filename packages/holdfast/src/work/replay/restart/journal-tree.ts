@@ -2,18 +2,18 @@ import { sql } from '../../../store/sql/sql.ts'
 import type { TransactionBase } from '../../../store/store.ts'
 import { readCalls } from '../../rows/call-statements.ts'
 import { currentState } from '../../rows/current-state.ts'
-import { begunJobRow, type CallRow, childOf, ON_FAILURE_PATH, type SagaRow, STAGE } from '../../rows/rows.ts'
-import type { SagaState } from '../../rows/states.ts'
+import { begunJobRow, type CallRow, childOf, ON_FAILURE_PATH, STAGE, type WorkRow } from '../../rows/rows.ts'
+import type { WorkState } from '../../rows/states.ts'
 
 /** The journal of a saga, with those of its descendants. */
-export interface JournalTree extends Pick<SagaRow, 'id' | 'incarnation' | 'name' | 'retryId' | 'parentId'> {
-  readonly state: SagaState
+export interface JournalTree extends Pick<WorkRow, 'id' | 'incarnation' | 'name' | 'retryId' | 'parentId'> {
+  readonly state: WorkState
   readonly reason: string | null
   readonly isJob: boolean
   readonly hasEnded: boolean
   /** See the column `cause`. */
   readonly hasGivenUp: boolean
-  /** True if a runner has the saga in memory, so that an attempt may be running. */
+  /** True if a runner has the item in memory, so that an attempt may be running. */
   readonly isHeld: boolean
   readonly isErased: boolean
   /** True if it has or had a debounce key or a unique key. */
@@ -35,15 +35,15 @@ interface TreeRow
       'incarnation' | 'retry_id' | 'ended_at_ms' | 'held_epoch' | 'claimed_at_ms' | 'is_erased',
       unknown
     > {
-  readonly state: SagaState
+  readonly state: WorkState
 }
 
-/** Reads the journals of these sagas and of their descendants. Omits sagas that do not exist. */
+/** Reads the journals of these items and of their descendants. Omits items that do not exist. */
 export async function readTrees(tx: Reader, ids: readonly string[]): Promise<JournalTree[]> {
   if (ids.length === 0) return []
   const rows = await tx.query<TreeRow>(
     sql`select id, incarnation, name, kind, retry_id, ${currentState(tx.store)} as state, waits_for, parent_id, reason, cause, ended_at_ms, held_epoch,
-        claimed_at_ms, is_erased, dedup_key from ${tx.store.table('saga')} as s where ${tx.store.dialect.isOneOf(sql`id`, 'text', ids)} order by id`,
+        claimed_at_ms, is_erased, dedup_key from ${tx.store.table('work')} as s where ${tx.store.dialect.isOneOf(sql`id`, 'text', ids)} order by id`,
   )
   const journals = await readCalls(
     tx,
@@ -55,11 +55,11 @@ export async function readTrees(tx: Reader, ids: readonly string[]): Promise<Jou
   )
   const trees: JournalTree[] = []
   for (const row of rows) {
-    const saga = { id: row.id, incarnation: Number(row.incarnation) }
-    const stored = journals.get(saga.incarnation) ?? []
+    const item = { id: row.id, incarnation: Number(row.incarnation) }
+    const stored = journals.get(item.incarnation) ?? []
     const calls = stored.length === 0 && row.kind === 'job' ? impliedCalls(row) : stored
     trees.push({
-      ...saga,
+      ...item,
       name: row.name,
       retryId: row.retry_id === null ? null : Number(row.retry_id),
       state: row.state,
@@ -74,9 +74,9 @@ export async function readTrees(tx: Reader, ids: readonly string[]): Promise<Jou
       waitsForCode: row.waits_for === 'code',
       calls,
       ofOnFailure: ofOnFailure
-        .filter((call) => Number(call.incarnation) === saga.incarnation)
+        .filter((call) => Number(call.incarnation) === item.incarnation)
         .map(({ step }) => step),
-      children: await readChildren(tx, saga, calls),
+      children: await readChildren(tx, item, calls),
     })
   }
   return trees
@@ -85,7 +85,7 @@ export async function readTrees(tx: Reader, ids: readonly string[]): Promise<Jou
 async function readOfOnFailure(tx: Reader, incarnations: readonly number[]) {
   if (incarnations.length === 0) return []
   return tx.query<{ incarnation: unknown; step: string }>(
-    sql`select incarnation, step from ${tx.store.table('saga_call')} where ${tx.store.dialect.isOneOf(sql`incarnation`, 'bigint', incarnations)}
+    sql`select incarnation, step from ${tx.store.table('work_call')} where ${tx.store.dialect.isOneOf(sql`incarnation`, 'bigint', incarnations)}
       and position like ${`${ON_FAILURE_PATH}%`} order by began_at_ms, step`,
   )
 }
@@ -102,7 +102,7 @@ function impliedCalls({ state, held_epoch, claimed_at_ms, ended_at_ms }: TreeRow
 /** Sends no statement unless the saga has children. */
 async function readChildren(
   tx: Reader,
-  parent: Pick<SagaRow, 'id' | 'incarnation'>,
+  parent: Pick<WorkRow, 'id' | 'incarnation'>,
   calls: readonly CallRow[],
 ): Promise<Map<string, JournalTree>> {
   // A refused call may have left the child of an earlier run untouched.

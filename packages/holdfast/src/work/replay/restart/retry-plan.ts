@@ -29,7 +29,7 @@ import {
 import type { JournalTree } from './journal-tree.ts'
 
 export interface RetryPlan {
-  readonly saga: JournalTree
+  readonly item: JournalTree
   /** The journal with which the saga continues. */
   readonly kept: readonly CallRow[]
   /** The plans of the children that continue with their parent. */
@@ -54,15 +54,15 @@ export interface RetryStart {
   readonly hasDrawnInput?: boolean
 }
 
-export function planRetry(saga: JournalTree, { from, corrected, hasDrawnInput }: RetryStart = {}): RetryPlan {
-  const calls = saga.calls.filter(({ step }) => step !== '')
+export function planRetry(item: JournalTree, { from, corrected, hasDrawnInput }: RetryStart = {}): RetryPlan {
+  const calls = item.calls.filter(({ step }) => step !== '')
   const first = from === undefined ? corrected : findCall(calls, from)
-  const refusal = from !== undefined && first === undefined ? noSuchCall(from, calls) : refusalToCut(saga)
+  const refusal = from !== undefined && first === undefined ? noSuchCall(from, calls) : refusalToCut(item)
   if (refusal !== undefined)
-    return { saga, kept: [], children: [], repeats: [], reusers: [], reversals: [], refusal }
+    return { item, kept: [], children: [], repeats: [], reusers: [], reversals: [], refusal }
 
   const forced = new Set(from === undefined ? [] : callsFrom(first as CallRow, calls))
-  const cut = findCut(saga, calls, forced, first)
+  const cut = findCut(item, calls, forced, first)
   const decided = decidedBefore(cut, calls, forced)
   const hasDrawn = hasDrawnInput === true || calls.some(({ idsDrawn }) => idsDrawn > 0)
   const children: [step: string, plan: RetryPlan][] = []
@@ -70,11 +70,11 @@ export function planRetry(saga: JournalTree, { from, corrected, hasDrawnInput }:
     if (row.madeAfter >= cut) return undefined
     if (isDeliveredBefore(cut, row)) return row
     if (decided.includes(row) || isLoser(row, decided)) return { ...row, deliveryOrder: 0 }
-    const child = saga.children.get(row.step)
+    const child = item.children.get(row.step)
     const inner = row === first && from !== row.step ? from?.slice(row.step.length + 1) : undefined
     const continues =
       child !== undefined && (inner !== undefined || (!forced.has(row) && mayContinue(child, row)))
-    if (!continues) return atTheCut(saga, row, forced.has(row))
+    if (!continues) return atTheCut(item, row, forced.has(row))
     const plan = planOfChild(child, { from: inner, hasDrawnInput: hasDrawn })
     // A child that continues keeps its input, and with it the ids that its compensated calls have used.
     if (hasDrawn && plan.refusal === undefined && !plan.kept.some(mayUseIds)) return undefined
@@ -84,10 +84,10 @@ export function planRetry(saga: JournalTree, { from, corrected, hasDrawnInput }:
   const versions = withoutEmptyGroups(calls.map(nextVersion))
   const kept = versions.filter((row) => row !== undefined)
   const dropped = calls.filter((_, i) => versions[i] === undefined)
-  const seeds = keepDraws(callerOf(saga), saga.calls, kept)
+  const seeds = keepDraws(callerOf(item), item.calls, kept)
   if (seeds !== undefined) kept.push(seeds)
   // The row remembers the job's first identity, so its key stays, as its transactions do.
-  if (saga.isJob && kept.length === 0 && !saga.waitsForCode)
+  if (item.isJob && kept.length === 0 && !item.waitsForCode)
     kept.push({
       ...begunJobRow(calls[0]?.beganAtMs ?? 0),
       caller: calls[0]?.caller ?? null,
@@ -95,13 +95,13 @@ export function planRetry(saga: JournalTree, { from, corrected, hasDrawnInput }:
     })
   // A confirmed reservation cannot be cancelled, so the saga stays past its point of no return.
   if (kept.some(({ stage }) => stage === STAGE.confirmed))
-    kept.push(markerRow('confirm', null, 0, saga.calls[0]?.beganAtMs ?? 0))
+    kept.push(markerRow('confirm', null, 0, item.calls[0]?.beganAtMs ?? 0))
   return {
-    saga,
+    item,
     kept,
     children: children.map(([, plan]) => plan),
     repeats: [
-      ...dropped.flatMap((row) => effectsOf(saga, row)),
+      ...dropped.flatMap((row) => effectsOf(item, row)),
       ...children.flatMap(([step, plan]) => plan.repeats.map((inner) => `${step}/${inner}`)),
     ],
     reusers: [
@@ -111,21 +111,21 @@ export function planRetry(saga: JournalTree, { from, corrected, hasDrawnInput }:
       ...children.flatMap(([step, plan]) => plan.reusers.map((inner) => `${step}/${inner}`)),
     ],
     reversals: [
-      ...saga.ofOnFailure,
+      ...item.ofOnFailure,
       ...children.flatMap(([step, plan]) => plan.reversals.map((inner) => `${step}/${inner}`)),
     ],
-    refusal: refusalOfChildren(saga, dropped, children),
+    refusal: refusalOfChildren(item, dropped, children),
   }
 }
 
 /** Returns the names of the calls that have or may have an effect: this call, or the calls of its child. */
-export function effectsOf(saga: JournalTree, row: CallRow): string[] {
-  const child = saga.children.get(row.step)
+export function effectsOf(item: JournalTree, row: CallRow): string[] {
+  const child = item.children.get(row.step)
   const isReversed = row.stage === STAGE.compensated
   // If a job or a completed child counts as compensated, a function of its parent has reversed all that it did.
   if (child !== undefined && !(isReversed && (child.isJob || child.state === 'completed')))
     return child.calls.flatMap((inner) => effectsOf(child, inner)).map((step) => `${row.step}/${step}`)
-  const hasOnlyRefusedAttempts = row.outcome === null && row.attempts > 0 && !saga.isHeld
+  const hasOnlyRefusedAttempts = row.outcome === null && row.attempts > 0 && !item.isHeld
   const isVoid =
     WITHOUT_EFFECT.has(row.kind) || isReversed || row.outcome === 'refused' || hasOnlyRefusedAttempts
   return isVoid ? [] : [row.step]
@@ -147,14 +147,14 @@ const WITHOUT_EFFECT: ReadonlySet<CallKind> = new Set([
 
 /** Returns the number of the first delivery that must happen again, or Infinity. */
 function findCut(
-  saga: JournalTree,
+  item: JournalTree,
   calls: readonly CallRow[],
   forced: ReadonlySet<CallRow>,
   first: CallRow | undefined,
 ): number {
   const enclosing = calls.filter((row) => first !== undefined && isUnder(first, row))
-  const chosen = first === undefined ? culpritOf(saga, calls) : [first, ...forced, ...enclosing]
-  let cut = firstDelivery([...chosen, ...looseEnds(saga, calls, first)])
+  const chosen = first === undefined ? culpritOf(item, calls) : [first, ...forced, ...enclosing]
+  let cut = firstDelivery([...chosen, ...looseEnds(item, calls, first)])
   // The code relies on the effects of the calls that it has received. If a cut reopens a race, that includes its losers.
   for (;;) {
     const races = decidedBefore(cut, calls, forced).filter(({ kind }) => kind === 'race')
@@ -177,11 +177,11 @@ function culpritOf({ reason }: JournalTree, calls: readonly CallRow[]): CallRow[
  * - A failure, unless it has led to an effect. A saga that fell back to a second card must not charge the first one now.
  * - A wait after which the code has only thrown. It was probably a time limit.
  */
-function looseEnds(saga: JournalTree, calls: readonly CallRow[], first: CallRow | undefined): CallRow[] {
-  const withEffect = calls.filter((row) => effectsOf(saga, row).length > 0)
+function looseEnds(item: JournalTree, calls: readonly CallRow[], first: CallRow | undefined): CallRow[] {
+  const withEffect = calls.filter((row) => effectsOf(item, row).length > 0)
   const failures = calls.filter((row) => hasFailed(row) || (row.kind === 'all' && row.result !== null))
   const hasThrown =
-    first === undefined && saga.state === 'failed' && parseError(saga.reason ?? '').code !== 'SAGA_TIMEOUT'
+    first === undefined && item.state === 'failed' && parseError(item.reason ?? '').code !== 'WORK_TIMEOUT'
   const waits = hasThrown ? calls.filter(({ kind }) => WAITS.has(kind)) : []
   const races = calls.filter(({ kind, result }) => kind === 'race' && result !== null)
   return [
@@ -212,23 +212,23 @@ function decidedBefore(cut: number, calls: readonly CallRow[], forced: ReadonlyS
 // --- calls at the cut --------------------------------------------------------------------------------------
 
 /** Returns the row with which the call continues, or undefined if it is made anew. */
-function atTheCut(saga: JournalTree, row: CallRow, isForced: boolean): CallRow | undefined {
+function atTheCut(item: JournalTree, row: CallRow, isForced: boolean): CallRow | undefined {
   // New code may not have the call at all.
-  if (isForced && saga.waitsForCode) return undefined
+  if (isForced && item.waitsForCode) return undefined
   // Without its row, a patch would take the old path, because later rows of its branch may stay.
   if (row.kind === 'patch') return row
   if (isGroup(row)) return isForced ? undefined : reopened(row)
   if (row.kind === 'child') {
-    const child = saga.children.get(row.step)
+    const child = item.children.get(row.step)
     const isLost =
       child === undefined ? row.outcome !== 'done' : child.state !== 'completed' && child.hasEnded
     if (isForced || isLost || row.stage === STAGE.compensated) return undefined
     return row.outcome === 'done' ? { ...row, deliveryOrder: 0 } : reopened(row)
   }
-  if (effectsOf(saga, row).length === 0) return undefined
+  if (effectsOf(item, row).length === 0) return undefined
   if (row.outcome === 'done') return isForced ? undefined : { ...row, deliveryOrder: 0 }
   // In an unfinished saga, the compensation of a failed call may be in flight. Its key is then used up.
-  return row.stage === STAGE.settled && !saga.hasEnded ? undefined : reopened(row)
+  return row.stage === STAGE.settled && !item.hasEnded ? undefined : reopened(row)
 }
 
 function reopened(row: CallRow): CallRow {
@@ -281,12 +281,12 @@ function refusalToCut({ calls, hasEnded, reason }: JournalTree): string | undefi
 }
 
 function refusalOfChildren(
-  saga: JournalTree,
+  item: JournalTree,
   dropped: readonly CallRow[],
   children: readonly [string, RetryPlan][],
 ): string | undefined {
   const unfinished = dropped
-    .map(({ step }) => saga.children.get(step))
+    .map(({ step }) => item.children.get(step))
     .find((child) => child?.hasEnded === false)
   if (unfinished !== undefined) return `its child "${unfinished.id}" has not ended`
   const [step, plan] = children.find(([, { refusal }]) => refusal !== undefined) ?? []

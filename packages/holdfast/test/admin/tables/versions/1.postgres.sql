@@ -60,9 +60,9 @@ create table "holdfast_idempotency_record" (
   primary key (scope, id, phase)
 );
 create index "holdfast_idempotency_record_expiry" on "holdfast_idempotency_record" ((recorded_at_ms + retention_ms))
-  where scope not like 'participant/saga/%';
+  where scope not like 'participant/work/%';
 create index "holdfast_idempotency_record_barrier" on "holdfast_idempotency_record" (scope, (recorded_at_ms + retention_ms))
-  where scope like 'participant/saga/%';
+  where scope like 'participant/work/%';
 create table "holdfast_fence" (
   resource text primary key,
   token bigint not null,
@@ -632,7 +632,7 @@ create table "holdfast_id_counter" (
   next_sequence bigint not null,
   primary key (name, instance)
 ) with (fillfactor = 50);
-create table "holdfast_saga" (
+create table "holdfast_work" (
   incarnation bigint not null,
   started_at_ms bigint not null,
   deadline_at_ms bigint,
@@ -647,7 +647,7 @@ create table "holdfast_saga" (
   name text not null,
   kind text,
   parent_id text,
-  saga_key text,
+  work_key text,
   dedup_key text,
   input_hash text,
   input text,
@@ -690,37 +690,37 @@ create table "holdfast_saga" (
     when begun = 0 and due_at_ms > started_at_ms then 'scheduled'
     else 'queued' end) stored
 ) with (autovacuum_vacuum_scale_factor = 0.05, vacuum_index_cleanup = on);
-create index "holdfast_saga_poll" on "holdfast_saga" (name, poll_at_ms)
+create index "holdfast_work_poll" on "holdfast_work" (name, poll_at_ms)
   where poll_at_ms is not null and urgency >= 0;
-create index "holdfast_saga_urgency" on "holdfast_saga" (name, urgency, poll_at_ms, place)
+create index "holdfast_work_urgency" on "holdfast_work" (name, urgency, poll_at_ms, place)
   where poll_at_ms is not null and priority >= 0;
-create index "holdfast_saga_ready" on "holdfast_saga" (name, urgency, saga_key, poll_at_ms, place)
-  where poll_at_ms is not null and saga_key is not null and is_ready = 1;
-create index "holdfast_saga_unready" on "holdfast_saga" (name, poll_at_ms)
-  where poll_at_ms is not null and saga_key is not null and is_ready = 0;
-create index "holdfast_saga_deadline" on "holdfast_saga" (name, deadline_at_ms)
+create index "holdfast_work_ready" on "holdfast_work" (name, urgency, work_key, poll_at_ms, place)
+  where poll_at_ms is not null and work_key is not null and is_ready = 1;
+create index "holdfast_work_unready" on "holdfast_work" (name, poll_at_ms)
+  where poll_at_ms is not null and work_key is not null and is_ready = 0;
+create index "holdfast_work_deadline" on "holdfast_work" (name, deadline_at_ms)
   where deadline_at_ms is not null and poll_at_ms is not null and cancel = 0 and (begun = 1 or coalesce(dedup, 'unique') = 'unique');
-create index "holdfast_saga_state" on "holdfast_saga" (state, name, started_at_ms, id)
+create index "holdfast_work_state" on "holdfast_work" (state, name, started_at_ms, id)
   where state is not null;
-create index "holdfast_saga_timed" on "holdfast_saga" (state, name, poll_at_ms)
+create index "holdfast_work_timed" on "holdfast_work" (state, name, poll_at_ms)
   where state in ('scheduled', 'waiting');
-create index "holdfast_saga_held" on "holdfast_saga" (name)
+create index "holdfast_work_held" on "holdfast_work" (name)
   where held_epoch is not null and phase <> 'forward';
-create index "holdfast_saga_key" on "holdfast_saga" (saga_key, started_at_ms, id)
-  where saga_key > '';
-create index "holdfast_saga_dedup_key" on "holdfast_saga" (dedup_key, started_at_ms, id)
+create index "holdfast_work_key" on "holdfast_work" (work_key, started_at_ms, id)
+  where work_key > '';
+create index "holdfast_work_dedup_key" on "holdfast_work" (dedup_key, started_at_ms, id)
   where dedup_key > '';
-create index "holdfast_saga_parked" on "holdfast_saga" (parked_at_ms)
+create index "holdfast_work_parked" on "holdfast_work" (parked_at_ms)
   where parked_at_ms is not null;
-create index "holdfast_saga_mismatched" on "holdfast_saga" (name)
+create index "holdfast_work_mismatched" on "holdfast_work" (name)
   where mismatched_at_ms is not null;
-create index "holdfast_saga_interrupted" on "holdfast_saga" (name)
+create index "holdfast_work_interrupted" on "holdfast_work" (name)
   where interruptions >= 3;
-create index "holdfast_saga_cause" on "holdfast_saga" (name, cause, started_at_ms, id)
+create index "holdfast_work_cause" on "holdfast_work" (name, cause, started_at_ms, id)
   where cause is not null;
-create index "holdfast_saga_ended" on "holdfast_saga" (ended_at_ms)
+create index "holdfast_work_ended" on "holdfast_work" (ended_at_ms)
   where ended_at_ms is not null;
-create index "holdfast_saga_expiry" on "holdfast_saga" ((ended_at_ms + (case when cause is null then
+create index "holdfast_work_expiry" on "holdfast_work" ((ended_at_ms + (case when cause is null then
     case when kind = 'job' and retention_ms = 86400000 and phase <> 'completed' then 2592000000 else retention_ms end
   when failure_retention_ms is not null then failure_retention_ms
   when retention_ms > 2592000000 then retention_ms else 2592000000 end) + kept_ms))
@@ -728,9 +728,9 @@ create index "holdfast_saga_expiry" on "holdfast_saga" ((ended_at_ms + (case whe
     case when kind = 'job' and retention_ms = 86400000 and phase <> 'completed' then 2592000000 else retention_ms end
   when failure_retention_ms is not null then failure_retention_ms
   when retention_ms > 2592000000 then retention_ms else 2592000000 end) + kept_ms is not null;
-create unique index "holdfast_saga_dedup" on "holdfast_saga" (name, dedup_key, (case when dedup = 'unique' then 0 when dedup = 'debounce' and begun = 0 then 1 end))
+create unique index "holdfast_work_dedup" on "holdfast_work" (name, dedup_key, (case when dedup = 'unique' then 0 when dedup = 'debounce' and begun = 0 then 1 end))
   where dedup is not null and ended_at_ms is null;
-create table "holdfast_saga_call" (
+create table "holdfast_work_call" (
   incarnation bigint not null,
   began_at_ms bigint not null,
   begin_order integer not null,
@@ -755,9 +755,9 @@ create table "holdfast_saga_call" (
   finished_at_ms bigint,
   primary key (incarnation, position)
 ) with (fillfactor = 50);
-create table "holdfast_saga_signal" (
+create table "holdfast_work_signal" (
   number bigint not null default (date_part('epoch', clock_timestamp()) * 1000000)::bigint,
-  saga_id text not null,
+  work_id text not null,
   incarnation bigint not null,
   unread_in text,
   name text not null,
@@ -767,55 +767,55 @@ create table "holdfast_saga_signal" (
   refusal text,
   primary key (incarnation, name, id)
 );
-create index "holdfast_saga_signal_order" on "holdfast_saga_signal" (incarnation, number);
-create index "holdfast_saga_signal_unread" on "holdfast_saga_signal" (unread_in, number) where unread_in is not null;
-create table "holdfast_saga_schedule" (
+create index "holdfast_work_signal_order" on "holdfast_work_signal" (incarnation, number);
+create index "holdfast_work_signal_unread" on "holdfast_work_signal" (unread_in, number) where unread_in is not null;
+create table "holdfast_work_schedule" (
   name text primary key,
   last_tick_ms bigint not null,
   cron text not null,
   timezone text not null,
-  saga_name text not null default '',
+  work_name text not null default '',
   runners text not null default '[]',
   run_id text,
   requested_at_ms bigint,
   next_at_ms bigint,
   paused_by text,
   is_declared smallint not null default 1,
-  saga_key text,
+  work_key text,
   input text,
   context text
 );
-create index "holdfast_saga_schedule_next" on "holdfast_saga_schedule" (saga_name, next_at_ms) where next_at_ms is not null and paused_by is null;
-create index "holdfast_saga_schedule_kind" on "holdfast_saga_schedule" (saga_name, name);
-create index "holdfast_saga_schedule_declared" on "holdfast_saga_schedule" (name) where is_declared = 1;
-create index "holdfast_saga_schedule_tick" on "holdfast_saga_schedule" (last_tick_ms);
-create table "holdfast_saga_runner" (
+create index "holdfast_work_schedule_next" on "holdfast_work_schedule" (work_name, next_at_ms) where next_at_ms is not null and paused_by is null;
+create index "holdfast_work_schedule_kind" on "holdfast_work_schedule" (work_name, name);
+create index "holdfast_work_schedule_declared" on "holdfast_work_schedule" (name) where is_declared = 1;
+create index "holdfast_work_schedule_tick" on "holdfast_work_schedule" (last_tick_ms);
+create table "holdfast_work_runner" (
   name text not null,
   owner text not null,
   kind text,
   limits text not null default '{}',
   primary key (name, owner)
 );
-create index "holdfast_saga_runner_owner" on "holdfast_saga_runner" (owner);
-create table "holdfast_saga_rate_window" (
+create index "holdfast_work_runner_owner" on "holdfast_work_runner" (owner);
+create table "holdfast_work_rate_window" (
   rate_key text primary key,
   window_at_ms bigint not null,
   window_ms bigint not null,
   used integer not null
 );
-create index "holdfast_saga_rate_window_expiry" on "holdfast_saga_rate_window" ((window_at_ms + window_ms));
-create function "holdfast_saga_assert" (held bigint, written bigint) returns integer
+create index "holdfast_work_rate_window_expiry" on "holdfast_work_rate_window" ((window_at_ms + window_ms));
+create function "holdfast_work_assert" (held bigint, written bigint) returns integer
 language plpgsql as $holdfast$
 begin
   if held = 0 then
-    raise 'the saga belongs to another runner now' using errcode = '55H01';
+    raise 'the work belongs to another runner now' using errcode = '55H01';
   end if;
   if written = 0 then
     raise 'another attempt has finished the step' using errcode = '55H02';
   end if;
   return 1;
 end $holdfast$;
-create function "holdfast_saga_lock_limits" (saga_name text, lock_id bigint, seen_held text[]) returns text[]
+create function "holdfast_work_lock_limits" (work_name text, lock_id bigint, seen_held text[]) returns text[]
 language plpgsql as $holdfast$
 declare
   keys text[];
@@ -829,15 +829,15 @@ begin
     return null;
   end;
   keys := array(
-    select coalesce(saga_key, '') from "holdfast_saga" where state = 'running' and name = saga_name
-    union all select coalesce(saga_key, '') from "holdfast_saga" where held_epoch is not null and phase <> 'forward' and name = saga_name
+    select coalesce(work_key, '') from "holdfast_work" where state = 'running' and name = work_name
+    union all select coalesce(work_key, '') from "holdfast_work" where held_epoch is not null and phase <> 'forward' and name = work_name
   );
-  if (select count(poll_at_ms) > 0 from "holdfast_saga" where id = any(seen_held)) then
+  if (select count(poll_at_ms) > 0 from "holdfast_work" where id = any(seen_held)) then
     return null;
   end if;
   return keys;
 end $holdfast$;
-create table "holdfast_saga_request" (
+create table "holdfast_work_request" (
   number bigint not null default (date_part('epoch', clock_timestamp()) * 1000000)::bigint,
   request_id text not null primary key,
   requested_at_ms bigint not null default ((date_part('epoch', clock_timestamp()) * 1000)::bigint),
@@ -848,8 +848,8 @@ create table "holdfast_saga_request" (
   delay_ms bigint constraint delay_is_at_most_10_years check (delay_ms <= 315576000000),
   timeout_ms bigint constraint timeout_is_1_ms_to_10_years check (timeout_ms between 1 and 315576000000)
 );
-create index "holdfast_saga_request_order" on "holdfast_saga_request" (name, number);
-create index "holdfast_saga_request_id" on "holdfast_saga_request" ((coalesce(id, request_id)));
+create index "holdfast_work_request_order" on "holdfast_work_request" (name, number);
+create index "holdfast_work_request_id" on "holdfast_work_request" ((coalesce(id, request_id)));
 create function "holdfast_start" (
   name text,
   input jsonb,
@@ -867,7 +867,7 @@ begin
     raise 'pass either delay_ms or due_at' using errcode = 'invalid_parameter_value';
   end if;
   delay_ms := coalesce(delay_ms, ceil(date_part('epoch', due_at) * 1000)::bigint - now_ms);
-  insert into "holdfast_saga_request" (request_id, requested_at_ms, name, id, input, priority, delay_ms, timeout_ms)
+  insert into "holdfast_work_request" (request_id, requested_at_ms, name, id, input, priority, delay_ms, timeout_ms)
     values (random_id, now_ms, name, id, input::text, priority, delay_ms, timeout_ms);
   return coalesce(id, random_id);
 end $holdfast$;

@@ -34,10 +34,10 @@ create table if not exists "holdfast_idempotency_record" (
 ) without rowid;
 --> statement-breakpoint
 create index if not exists "holdfast_idempotency_record_expiry" on "holdfast_idempotency_record" ((recorded_at_ms + retention_ms))
-  where scope not like 'participant/saga/%';
+  where scope not like 'participant/work/%';
 --> statement-breakpoint
 create index if not exists "holdfast_idempotency_record_barrier" on "holdfast_idempotency_record" (scope, (recorded_at_ms + retention_ms))
-  where scope like 'participant/saga/%';
+  where scope like 'participant/work/%';
 --> statement-breakpoint
 create table if not exists "holdfast_fence" (
   resource text primary key,
@@ -300,7 +300,7 @@ create table if not exists "holdfast_id_counter" (
   primary key (name, instance)
 ) without rowid;
 --> statement-breakpoint
-create table if not exists "holdfast_saga" (
+create table if not exists "holdfast_work" (
   incarnation integer not null,
   started_at_ms integer not null,
   deadline_at_ms integer,
@@ -315,7 +315,7 @@ create table if not exists "holdfast_saga" (
   name text not null,
   kind text,
   parent_id text,
-  saga_key text,
+  work_key text,
   dedup_key text,
   input_hash text,
   input text,
@@ -359,52 +359,52 @@ create table if not exists "holdfast_saga" (
     else 'queued' end) stored
 );
 --> statement-breakpoint
-create index if not exists "holdfast_saga_poll" on "holdfast_saga" (name, poll_at_ms)
+create index if not exists "holdfast_work_poll" on "holdfast_work" (name, poll_at_ms)
   where poll_at_ms is not null and urgency >= 0;
 --> statement-breakpoint
-create index if not exists "holdfast_saga_urgency" on "holdfast_saga" (name, urgency, poll_at_ms, place)
+create index if not exists "holdfast_work_urgency" on "holdfast_work" (name, urgency, poll_at_ms, place)
   where poll_at_ms is not null and priority >= 0;
 --> statement-breakpoint
-create index if not exists "holdfast_saga_ready" on "holdfast_saga" (name, urgency, saga_key, poll_at_ms, place)
-  where poll_at_ms is not null and saga_key is not null and is_ready = 1;
+create index if not exists "holdfast_work_ready" on "holdfast_work" (name, urgency, work_key, poll_at_ms, place)
+  where poll_at_ms is not null and work_key is not null and is_ready = 1;
 --> statement-breakpoint
-create index if not exists "holdfast_saga_unready" on "holdfast_saga" (name, poll_at_ms)
-  where poll_at_ms is not null and saga_key is not null and is_ready = 0;
+create index if not exists "holdfast_work_unready" on "holdfast_work" (name, poll_at_ms)
+  where poll_at_ms is not null and work_key is not null and is_ready = 0;
 --> statement-breakpoint
-create index if not exists "holdfast_saga_deadline" on "holdfast_saga" (name, deadline_at_ms)
+create index if not exists "holdfast_work_deadline" on "holdfast_work" (name, deadline_at_ms)
   where deadline_at_ms is not null and poll_at_ms is not null and cancel = 0 and (begun = 1 or coalesce(dedup, 'unique') = 'unique');
 --> statement-breakpoint
-create index if not exists "holdfast_saga_state" on "holdfast_saga" (state, name, started_at_ms, id)
+create index if not exists "holdfast_work_state" on "holdfast_work" (state, name, started_at_ms, id)
   where state is not null;
 --> statement-breakpoint
-create index if not exists "holdfast_saga_timed" on "holdfast_saga" (state, name, poll_at_ms)
+create index if not exists "holdfast_work_timed" on "holdfast_work" (state, name, poll_at_ms)
   where state in ('scheduled', 'waiting');
 --> statement-breakpoint
-create index if not exists "holdfast_saga_held" on "holdfast_saga" (name)
+create index if not exists "holdfast_work_held" on "holdfast_work" (name)
   where held_epoch is not null and phase <> 'forward';
 --> statement-breakpoint
-create index if not exists "holdfast_saga_key" on "holdfast_saga" (saga_key, started_at_ms, id)
-  where saga_key > '';
+create index if not exists "holdfast_work_key" on "holdfast_work" (work_key, started_at_ms, id)
+  where work_key > '';
 --> statement-breakpoint
-create index if not exists "holdfast_saga_dedup_key" on "holdfast_saga" (dedup_key, started_at_ms, id)
+create index if not exists "holdfast_work_dedup_key" on "holdfast_work" (dedup_key, started_at_ms, id)
   where dedup_key > '';
 --> statement-breakpoint
-create index if not exists "holdfast_saga_parked" on "holdfast_saga" (parked_at_ms)
+create index if not exists "holdfast_work_parked" on "holdfast_work" (parked_at_ms)
   where parked_at_ms is not null;
 --> statement-breakpoint
-create index if not exists "holdfast_saga_mismatched" on "holdfast_saga" (name)
+create index if not exists "holdfast_work_mismatched" on "holdfast_work" (name)
   where mismatched_at_ms is not null;
 --> statement-breakpoint
-create index if not exists "holdfast_saga_interrupted" on "holdfast_saga" (name)
+create index if not exists "holdfast_work_interrupted" on "holdfast_work" (name)
   where interruptions >= 3;
 --> statement-breakpoint
-create index if not exists "holdfast_saga_cause" on "holdfast_saga" (name, cause, started_at_ms, id)
+create index if not exists "holdfast_work_cause" on "holdfast_work" (name, cause, started_at_ms, id)
   where cause is not null;
 --> statement-breakpoint
-create index if not exists "holdfast_saga_ended" on "holdfast_saga" (ended_at_ms)
+create index if not exists "holdfast_work_ended" on "holdfast_work" (ended_at_ms)
   where ended_at_ms is not null;
 --> statement-breakpoint
-create index if not exists "holdfast_saga_expiry" on "holdfast_saga" ((ended_at_ms + (case when cause is null then
+create index if not exists "holdfast_work_expiry" on "holdfast_work" ((ended_at_ms + (case when cause is null then
     case when kind = 'job' and retention_ms = 86400000 and phase <> 'completed' then 2592000000 else retention_ms end
   when failure_retention_ms is not null then failure_retention_ms
   when retention_ms > 2592000000 then retention_ms else 2592000000 end) + kept_ms))
@@ -413,10 +413,10 @@ create index if not exists "holdfast_saga_expiry" on "holdfast_saga" ((ended_at_
   when failure_retention_ms is not null then failure_retention_ms
   when retention_ms > 2592000000 then retention_ms else 2592000000 end) + kept_ms is not null;
 --> statement-breakpoint
-create unique index if not exists "holdfast_saga_dedup" on "holdfast_saga" (name, dedup_key, (case when dedup = 'unique' then 0 when dedup = 'debounce' and begun = 0 then 1 end))
+create unique index if not exists "holdfast_work_dedup" on "holdfast_work" (name, dedup_key, (case when dedup = 'unique' then 0 when dedup = 'debounce' and begun = 0 then 1 end))
   where dedup is not null and ended_at_ms is null;
 --> statement-breakpoint
-create table if not exists "holdfast_saga_call" (
+create table if not exists "holdfast_work_call" (
   incarnation integer not null,
   began_at_ms integer not null,
   begin_order integer not null,
@@ -442,9 +442,9 @@ create table if not exists "holdfast_saga_call" (
   primary key (incarnation, position)
 ) without rowid;
 --> statement-breakpoint
-create table if not exists "holdfast_saga_signal" (
+create table if not exists "holdfast_work_signal" (
   number integer primary key,
-  saga_id text not null,
+  work_id text not null,
   incarnation integer not null,
   unread_in text,
   name text not null,
@@ -455,36 +455,36 @@ create table if not exists "holdfast_saga_signal" (
   unique (incarnation, name, id)
 );
 --> statement-breakpoint
-create index if not exists "holdfast_saga_signal_order" on "holdfast_saga_signal" (incarnation, number);
+create index if not exists "holdfast_work_signal_order" on "holdfast_work_signal" (incarnation, number);
 --> statement-breakpoint
-create index if not exists "holdfast_saga_signal_unread" on "holdfast_saga_signal" (unread_in, number) where unread_in is not null;
+create index if not exists "holdfast_work_signal_unread" on "holdfast_work_signal" (unread_in, number) where unread_in is not null;
 --> statement-breakpoint
-create table if not exists "holdfast_saga_schedule" (
+create table if not exists "holdfast_work_schedule" (
   name text primary key,
   last_tick_ms integer not null,
   cron text not null,
   timezone text not null,
-  saga_name text not null default '',
+  work_name text not null default '',
   runners text not null default '[]',
   run_id text,
   requested_at_ms integer,
   next_at_ms integer,
   paused_by text,
   is_declared smallint not null default 1,
-  saga_key text,
+  work_key text,
   input text,
   context text
 );
 --> statement-breakpoint
-create index if not exists "holdfast_saga_schedule_next" on "holdfast_saga_schedule" (saga_name, next_at_ms) where next_at_ms is not null and paused_by is null;
+create index if not exists "holdfast_work_schedule_next" on "holdfast_work_schedule" (work_name, next_at_ms) where next_at_ms is not null and paused_by is null;
 --> statement-breakpoint
-create index if not exists "holdfast_saga_schedule_kind" on "holdfast_saga_schedule" (saga_name, name);
+create index if not exists "holdfast_work_schedule_kind" on "holdfast_work_schedule" (work_name, name);
 --> statement-breakpoint
-create index if not exists "holdfast_saga_schedule_declared" on "holdfast_saga_schedule" (name) where is_declared = 1;
+create index if not exists "holdfast_work_schedule_declared" on "holdfast_work_schedule" (name) where is_declared = 1;
 --> statement-breakpoint
-create index if not exists "holdfast_saga_schedule_tick" on "holdfast_saga_schedule" (last_tick_ms);
+create index if not exists "holdfast_work_schedule_tick" on "holdfast_work_schedule" (last_tick_ms);
 --> statement-breakpoint
-create table if not exists "holdfast_saga_runner" (
+create table if not exists "holdfast_work_runner" (
   name text not null,
   owner text not null,
   kind text,
@@ -492,18 +492,18 @@ create table if not exists "holdfast_saga_runner" (
   primary key (name, owner)
 ) without rowid;
 --> statement-breakpoint
-create index if not exists "holdfast_saga_runner_owner" on "holdfast_saga_runner" (owner);
+create index if not exists "holdfast_work_runner_owner" on "holdfast_work_runner" (owner);
 --> statement-breakpoint
-create table if not exists "holdfast_saga_rate_window" (
+create table if not exists "holdfast_work_rate_window" (
   rate_key text primary key,
   window_at_ms integer not null,
   window_ms integer not null,
   used integer not null
 ) without rowid;
 --> statement-breakpoint
-create index if not exists "holdfast_saga_rate_window_expiry" on "holdfast_saga_rate_window" ((window_at_ms + window_ms));
+create index if not exists "holdfast_work_rate_window_expiry" on "holdfast_work_rate_window" ((window_at_ms + window_ms));
 --> statement-breakpoint
-create table if not exists "holdfast_saga_request" (
+create table if not exists "holdfast_work_request" (
   number integer primary key,
   request_id text not null unique,
   requested_at_ms integer not null default (cast((julianday('now') - 2440587.5) * 86400000.0 as integer)),
@@ -515,9 +515,9 @@ create table if not exists "holdfast_saga_request" (
   timeout_ms integer constraint timeout_is_1_ms_to_10_years check (timeout_ms between 1 and 315576000000)
 );
 --> statement-breakpoint
-create index if not exists "holdfast_saga_request_order" on "holdfast_saga_request" (name, number);
+create index if not exists "holdfast_work_request_order" on "holdfast_work_request" (name, number);
 --> statement-breakpoint
-create index if not exists "holdfast_saga_request_id" on "holdfast_saga_request" ((coalesce(id, request_id)));
+create index if not exists "holdfast_work_request_id" on "holdfast_work_request" ((coalesce(id, request_id)));
 --> statement-breakpoint
 create table if not exists "holdfast_replica_record" (
   collection text not null,

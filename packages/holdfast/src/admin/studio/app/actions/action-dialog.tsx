@@ -38,7 +38,7 @@ const FIELDS: Partial<Record<ActionName, Partial<Record<'text' | 'json', { name:
       text: { name: 'name', label: 'Name of the signal' },
       json: { name: 'payload', label: 'Payload' },
     },
-    'sagas.skip': { json: { name: 'result', label: 'Result of the step' } },
+    'work.skip': { json: { name: 'result', label: 'Result of the step' } },
     'consumers.rename': { text: { name: 'to', label: 'New name' } },
   }
 
@@ -199,7 +199,7 @@ function ConfirmationStep({
   )
 }
 
-/** Returns the repeats for which a plan needs consent. An operator gives that for one saga at a time. */
+/** Returns the repeats for which a plan needs consent. An operator gives that for one item at a time. */
 function repeatsOf({ filter }: Intent, plan: ActionPlan | undefined): readonly string[] | undefined {
   return 'ids' in filter && filter.ids?.length === 1 ? plan?.refused?.sample[0]?.repeats : undefined
 }

@@ -1,6 +1,6 @@
 import type { ComponentChildren } from 'preact'
 import { useState } from 'preact/hooks'
-import type { ActionName, DeadLetterViewFilter, Page, SagaSelection } from '../../../api/model.ts'
+import type { ActionName, DeadLetterViewFilter, Page, WorkSelection } from '../../../api/model.ts'
 import { amount } from '../format.ts'
 import type { Selection } from '../parts/table.tsx'
 import { ActionButton } from './actions.tsx'
@@ -8,7 +8,7 @@ import { wordsOf } from './words.ts'
 
 interface BulkProps {
   readonly page: Page<unknown>
-  readonly filter: DeadLetterViewFilter | SagaSelection
+  readonly filter: DeadLetterViewFilter | WorkSelection
   readonly actions: readonly ActionName[]
   readonly noun?: string
   readonly children: (selection: Selection) => ComponentChildren
@@ -59,5 +59,5 @@ export function Bulk({ page, filter, actions, noun, children }: BulkProps) {
 /** Beside a filter, "Cancel" alone looks like a button that closes that filter. */
 function labelForAll(action: ActionName, given: string | undefined): string {
   const { verb, noun } = wordsOf({ action, noun: given })
-  return action === 'sagas.cancel' ? `${verb} all matching ${noun}s` : verb
+  return action === 'work.cancel' ? `${verb} all matching ${noun}s` : verb
 }

@@ -13,8 +13,8 @@ interface Props {
 }
 
 const STEP_FIELDS: Partial<Record<ActionName, { name: 'from' | 'step'; label: string }>> = {
-  'sagas.retry': { name: 'from', label: 'First step to run again' },
-  'sagas.skip': { name: 'step', label: 'Step to skip, or to correct' },
+  'work.retry': { name: 'from', label: 'First step to run again' },
+  'work.skip': { name: 'step', label: 'Step to skip, or to correct' },
 }
 
 export function StepChoice({

@@ -18,14 +18,14 @@ export function wordsOf({ action, noun }: { action: ActionName; noun?: string | 
 
 /** A job, like the run of a schedule, has no steps, pivot or compensations that its operator knows of. */
 const JOB_WORDS: Partial<Record<ActionName, Partial<Words>>> = {
-  'sagas.retry': { effect: 'Runs the job again, or ends the delay before its next attempt.' },
-  'sagas.skip': {
+  'work.retry': { effect: 'Runs the job again, or ends the delay before its next attempt.' },
+  'work.skip': {
     verb: 'Skip',
     effect: 'Treats the failing attempt as done. Use it after you did that work by hand.',
   },
-  'sagas.cancel': { effect: 'Aborts the job, or keeps it from beginning.' },
-  'sagas.abandon': { effect: 'Ends the job at once, without a worker and without its onFailure.' },
-  'sagas.purge': { effect: 'Deletes an ended job permanently.' },
+  'work.cancel': { effect: 'Aborts the job, or keeps it from beginning.' },
+  'work.abandon': { effect: 'Ends the job at once, without a worker and without its onFailure.' },
+  'work.purge': { effect: 'Deletes an ended job permanently.' },
 }
 
 export const ACTION_WORDS: Record<ActionName, Words> = {
@@ -121,40 +121,40 @@ export const ACTION_WORDS: Record<ActionName, Words> = {
     effect: 'Deletes the message permanently. It is never handled.',
     isRisky: true,
   },
-  'sagas.run': {
+  'work.run': {
     verb: 'Run now',
     confirmVerb: 'Run',
     noun: 'saga',
     effect: 'Ends the delay of its start. Limits still apply.',
     isRequest: true,
   },
-  'sagas.retry': {
+  'work.retry': {
     verb: 'Retry',
     noun: 'saga',
     effect:
       'Runs the failed call again, or goes back to a step that you choose. It repeats no effect unless you accept that.',
     isRequest: true,
   },
-  'sagas.skip': {
+  'work.skip': {
     verb: 'Skip step',
     noun: 'saga',
     effect: 'Continues without the failed call. Use it after you did that work by hand.',
     isRisky: true,
   },
-  'sagas.compensate': {
+  'work.compensate': {
     verb: 'Compensate',
     noun: 'saga',
     effect: 'Reverses the completed steps. The pivot and later steps keep their effect.',
     isRisky: true,
   },
-  'sagas.abandon': {
+  'work.abandon': {
     verb: 'Abandon',
     noun: 'saga',
     effect:
       'Ends the saga and its children at once. Nothing is compensated. Use it if no other action helps.',
     isRisky: true,
   },
-  'sagas.cancel': {
+  'work.cancel': {
     verb: 'Cancel',
     noun: 'saga',
     effect: 'Stops the saga and reverses its steps, unless it has passed its pivot (the point of no return).',
@@ -165,7 +165,7 @@ export const ACTION_WORDS: Record<ActionName, Words> = {
     noun: 'saga',
     effect: 'Sends a signal, as your application would. It helps only if the saga waits for that signal.',
   },
-  'sagas.purge': {
+  'work.purge': {
     verb: 'Purge',
     noun: 'saga',
     effect: 'Deletes an ended saga and its timeline permanently.',

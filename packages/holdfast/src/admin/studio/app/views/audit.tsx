@@ -1,4 +1,3 @@
-import { describeEntry } from '../../../api/model/kinds.ts'
 import { Outcomes, Results } from '../actions/progress.tsx'
 import { Badge, Heading, Panel, Payload, Time } from '../parts/basics.tsx'
 import { Loaded } from '../parts/states.tsx'
@@ -20,14 +19,14 @@ export function AuditScreen({ params }: { params: Params }) {
                 idOf={({ id }) => id}
                 empty="No actions yet"
                 columns={[
-                  { title: 'Action', kind: 'id', cell: (entry) => describeEntry(entry).action },
+                  { title: 'Action', kind: 'id', cell: (entry) => entry.action },
                   {
                     title: 'Applied to',
                     kind: 'text',
                     cell: (entry) => (
                       <details>
                         <summary>
-                          <code>{describeEntry(entry).filter}</code>
+                          <code>{entry.filter}</code>
                         </summary>
                         {entry.value && <Payload content={entry.value} />}
                         <Results {...entry} />

@@ -35,8 +35,7 @@ export function DeadLettersScreen({ params }: { params: Params }) {
             name="topic"
             label="Topic"
             options={Object.fromEntries(
-              groups.value?.groups.flatMap(({ kind, name }) => (kind === 'sagas' ? [] : [[name, name]])) ??
-                [],
+              groups.value?.groups.flatMap(({ kind, name }) => (kind === 'work' ? [] : [[name, name]])) ?? [],
             )}
           />
           <FilterChoice name="olderThanMs" label="Older than" options={AGES} />

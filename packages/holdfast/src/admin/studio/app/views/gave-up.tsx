@@ -7,7 +7,7 @@ import { Table } from '../parts/table.tsx'
 import { href } from '../route.ts'
 
 const filterOf = ({ kind, name, cause }: FailureGroup) =>
-  kind === 'sagas' ? { name, cause } : { topic: name, cause }
+  kind === 'work' ? { name, cause } : { topic: name, cause }
 
 /** Lists the work that gave up by its cause, each group with a button that retries it. */
 export function FailureGroups({
@@ -16,7 +16,7 @@ export function FailureGroups({
   only,
 }: Omit<Groups<FailureGroup>, 'total'> & { only?: FailureGroup['kind'] }) {
   const rows = groups.filter(({ kind }) => kind === (only ?? kind))
-  const hrefOf = (group: FailureGroup) => href(group.kind === 'sagas' ? 'work' : group.kind, filterOf(group))
+  const hrefOf = (group: FailureGroup) => href(group.kind === 'work' ? 'work' : group.kind, filterOf(group))
   return (
     <div class="groups">
       <Table

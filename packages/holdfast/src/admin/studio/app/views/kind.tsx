@@ -12,7 +12,7 @@ import { HistoryPanel } from './history.tsx'
 import { describeType, hrefOfState, sourceOf, Workers } from './kinds.tsx'
 import { MessageTable } from './outbox.tsx'
 import { ScheduleTable } from './schedules.tsx'
-import { SagaList } from './work-list.tsx'
+import { WorkList } from './work-list.tsx'
 
 /** The page of one kind of job, saga or consumer. Only a consumer has a topic. */
 export function KindScreen({ params, now }: { params: Params; now: Now | undefined }) {
@@ -78,7 +78,7 @@ function Details({ kind, params, now }: { kind: KindView; params: Params; now: N
       {topic === null ? (
         <>
           <Schedules kind={name} />
-          <SagaList params={params} kinds={[kind]} isOfOneKind />
+          <WorkList params={params} kinds={[kind]} isOfOneKind />
         </>
       ) : (
         <Events kind={kind} topic={topic} />
@@ -87,13 +87,13 @@ function Details({ kind, params, now }: { kind: KindView; params: Params; now: N
   )
 }
 
-function LagNotice({ lag: { lagMs, why, sagaId } }: { lag: Lag }) {
+function LagNotice({ lag: { lagMs, why, workId } }: { lag: Lag }) {
   return (
     <div class="notice warn">
       <p>
         <b>Work has waited for {duration(lagMs)}.</b> {why}.
       </p>
-      {sagaId !== null && <a href={href('work', { id: sagaId })}>Show the oldest</a>}
+      {workId !== null && <a href={href('work', { id: workId })}>Show the oldest</a>}
     </div>
   )
 }

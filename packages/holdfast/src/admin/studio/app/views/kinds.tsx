@@ -1,7 +1,7 @@
-import { SAGA_STATES } from '../../../../work/rows/states.ts'
+import { WORK_STATES } from '../../../../work/rows/states.ts'
 import { describeLimits, lagsOf } from '../../../api/model/kinds.ts'
 import { isNoteworthy } from '../../../api/model/lag.ts'
-import type { KindView, Lag, SagaState } from '../../../api/model.ts'
+import type { KindView, Lag, WorkState } from '../../../api/model.ts'
 import { amount, duration } from '../format.ts'
 import { Badge, Panel } from '../parts/basics.tsx'
 import { Sparkline } from '../parts/charts.tsx'
@@ -70,7 +70,7 @@ export function sourceOf({ id, topic }: KindView): string {
   return id.slice(0, -`/${topic}`.length)
 }
 
-export function hrefOfState(kind: KindView, state: SagaState): string {
+export function hrefOfState(kind: KindView, state: WorkState): string {
   if (kind.topic === null) return href('work', { name: kind.name, state })
   const place = { source: sourceOf(kind), topic: kind.topic }
   if (state === 'failed') return href('dead-letters', place)
@@ -78,7 +78,7 @@ export function hrefOfState(kind: KindView, state: SagaState): string {
 }
 
 function stateColumns(kinds: readonly KindView[]): Column<KindView>[] {
-  const states = SAGA_STATES.filter(
+  const states = WORK_STATES.filter(
     (state) => USUAL_STATES.includes(state) || kinds.some(({ counts }) => counts[state]),
   )
   return states.map((state) => {

@@ -37,7 +37,7 @@ const TILES: readonly {
     tone: 'bad',
   },
   {
-    figure: 'sagas',
+    figure: 'work',
     title: 'Stuck or failed',
     meaning: 'Work that gave up',
     tone: 'bad',
@@ -122,7 +122,7 @@ function Lags({ lags }: { lags: readonly Lag[] }) {
     <Panel title="Without progress" hint="Work that is ready, and waits or keeps failing">
       <Table
         rows={lags}
-        idOf={({ subject, messages, sagaId }) => `${subject} ${messages} ${sagaId}`}
+        idOf={({ subject, messages, workId }) => `${subject} ${messages} ${workId}`}
         hrefOf={hrefOfLag}
         empty="No lag"
         columns={[
@@ -135,10 +135,10 @@ function Lags({ lags }: { lags: readonly Lag[] }) {
   )
 }
 
-function hrefOfLag({ kind, name, topic, messages, sagaId }: Lag): string {
-  if (sagaId !== null) return href('work', { id: sagaId })
+function hrefOfLag({ kind, name, topic, messages, workId }: Lag): string {
+  if (workId !== null) return href('work', { id: workId })
   if (messages !== null) return href('outbox', { state: messages })
-  if (kind === 'saga' || kind === 'consumer') return hrefOfKind({ name, topic })
+  if (kind === 'work' || kind === 'consumer') return hrefOfKind({ name, topic })
   return href({ 'two-phase': 'two-phase', schedule: 'schedules', outbox: 'outbox', topic: 'outbox' }[kind])
 }
 
@@ -196,7 +196,7 @@ function Tiles({ now }: { now: Now }) {
   const isStuck = Boolean(now.failing?.stuck.value)
   const links: Partial<Record<keyof Figures, string>> = {
     lagMs: now.lags[0] ? hrefOfLag(now.lags[0]) : href(now.usesMessages ? 'outbox' : 'work'),
-    sagas: href('work', { state: isStuck ? 'stuck' : 'failed' }),
+    work: href('work', { state: isStuck ? 'stuck' : 'failed' }),
   }
   // The overview covers only this database. `twoPhase` also finds undecided transactions in other databases.
   const twoPhase = useRead('twoPhase').value

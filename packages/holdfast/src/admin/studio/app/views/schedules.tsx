@@ -51,7 +51,7 @@ export function ScheduleTable({ schedules }: { schedules: readonly ScheduleView[
           title: 'Last run',
           cell: ({ last }) =>
             last ? (
-              <a href={href('work', { id: last.sagaId })}>
+              <a href={href('work', { id: last.workId })}>
                 <Time atMs={last.atMs} />, {last.state}
               </a>
             ) : (

@@ -10,14 +10,14 @@ import { SEARCH_POLL_MS, useRead } from '../use-read.ts'
 import { DeadLetterTable } from './dead-letters.tsx'
 import { LockSummary } from './locks.tsx'
 import { MessageTable } from './outbox.tsx'
-import { SagaTable } from './work-list.tsx'
+import { WorkTable } from './work-list.tsx'
 
 export function SearchScreen({ text }: { text: string }) {
   // An index answers these two at once, so their rows do not wait for the search of the inputs.
-  const byId = useRead('sagas', { filter: { ids: [text] } }, SEARCH_POLL_MS).value?.items ?? []
-  const byKey = useRead('sagas', { filter: { key: text }, limit: 20 }, SEARCH_POLL_MS).value?.items ?? []
+  const byId = useRead('work', { filter: { ids: [text] } }, SEARCH_POLL_MS).value?.items ?? []
+  const byKey = useRead('work', { filter: { key: text }, limit: 20 }, SEARCH_POLL_MS).value?.items ?? []
   const read = useRead('find', text, SEARCH_POLL_MS)
-  const work = read.value?.sagas ?? [...byId, ...byKey.filter(({ id }) => id !== text)]
+  const work = read.value?.work ?? [...byId, ...byKey.filter(({ id }) => id !== text)]
   const events = useEvents(isUsed('outbox') ? text : undefined)
   const all = (view: string) => <a href={href(view, { search: text })}>Show all matches</a>
   return (
@@ -27,11 +27,11 @@ export function SearchScreen({ text }: { text: string }) {
       </Heading>
       {work.length > 0 && (
         <Panel title={titleOf('work') ?? ''} tools={all('work')}>
-          <SagaTable sagas={work} />
+          <WorkTable work={work} />
         </Panel>
       )}
       <Loaded read={read}>
-        {({ sagas, deadLetters, messages, locks, notes }) => (
+        {({ work: items, deadLetters, messages, locks, notes }) => (
           <>
             {deadLetters.length > 0 && (
               <Panel title="Dead letters" tools={all('dead-letters')}>
@@ -72,7 +72,7 @@ export function SearchScreen({ text }: { text: string }) {
                 <LockSummary locks={locks} />
               </Panel>
             )}
-            {!events.status && [sagas, deadLetters, messages, locks, events.items].flat().length === 0 && (
+            {!events.status && [items, deadLetters, messages, locks, events.items].flat().length === 0 && (
               <Empty title="Nothing found">
                 The search covers {coverage()}.{' '}
                 {isUsed('outbox') &&

@@ -41,9 +41,9 @@ function describeState(now: Now): string {
   return `Gave up: ${amount(now.gaveUp.total)} · Lag: ${duration(lagMs.value)} · Warnings: ${warnings}`
 }
 
-function describeMatches({ sagas, deadLetters, messages, locks }: FoundItems): string {
+function describeMatches({ work, deadLetters, messages, locks }: FoundItems): string {
   const counts = Object.entries({
-    Work: sagas,
+    Work: work,
     'Dead letters': deadLetters,
     'Waiting messages': messages,
     Locks: locks,

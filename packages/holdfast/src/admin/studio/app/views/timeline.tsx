@@ -1,4 +1,4 @@
-import type { SagaDetailsView, TimelineEntry } from '../../../api/model.ts'
+import type { TimelineEntry, WorkDetailsView } from '../../../api/model.ts'
 import { capitalized, duration, formatCounted } from '../format.ts'
 import { Payload, Time, type Tone } from '../parts/basics.tsx'
 import { Bar } from '../parts/charts.tsx'
@@ -17,40 +17,40 @@ const STATUS: Record<TimelineEntry['status'], [string, Tone]> = {
   decided: ['', 'plain'],
 }
 
-export function SagaTimeline({
-  saga,
+export function WorkTimeline({
+  item,
   entries,
 }: {
-  saga: SagaDetailsView
+  item: WorkDetailsView
   entries: readonly TimelineEntry[]
 }) {
   if (entries.length === 0) return <Empty title="No calls are recorded" />
   return (
     <ol class="timeline">
       {entries.map((entry) => (
-        <Call key={`${entry.kind} ${entry.step}`} entry={entry} saga={saga} />
+        <Call key={`${entry.kind} ${entry.step}`} entry={entry} item={item} />
       ))}
     </ol>
   )
 }
 
-function titleOf({ step, kind, status }: TimelineEntry, { type }: SagaDetailsView): string {
+function titleOf({ step, kind, status }: TimelineEntry, { type }: WorkDetailsView): string {
   if (status === 'decided') return `Began to ${kind}`
   return type === 'saga' && (kind === 'compensate' || kind === 'confirm')
     ? `${capitalized(kind)} ${step}`
     : step
 }
 
-function Call({ entry, saga }: { entry: TimelineEntry; saga: SagaDetailsView }) {
+function Call({ entry, item }: { entry: TimelineEntry; item: WorkDetailsView }) {
   const { kind, attempts, failedAttempts, error, beganAtMs, dueAtMs, childId, result } = entry
   const [status, tone] = STATUS[entry.status]
-  const lastMs = saga.endedAtMs ?? saga.nowMs
+  const lastMs = item.endedAtMs ?? item.nowMs
   const endMs = entry.settledAtMs ?? lastMs
-  const fraction = (atMs: number) => (atMs - saga.startedAtMs) / Math.max(1, lastMs - saga.startedAtMs)
+  const fraction = (atMs: number) => (atMs - item.startedAtMs) / Math.max(1, lastMs - item.startedAtMs)
   return (
     <li class={tone}>
       <div>
-        <b>{titleOf(entry, saga)}</b>
+        <b>{titleOf(entry, item)}</b>
         <span class="muted">
           {kind === 'pivot' && 'pivot (the point of no return) · '}
           {status}
@@ -80,7 +80,7 @@ function Call({ entry, saga }: { entry: TimelineEntry; saga: SagaDetailsView }) 
       <Bar
         from={fraction(beganAtMs)}
         to={fraction(endMs)}
-        title={`Began ${duration(beganAtMs - saga.startedAtMs)} after the start`}
+        title={`Began ${duration(beganAtMs - item.startedAtMs)} after the start`}
       />
       <span class="muted" title="Duration of the call">
         {endMs > beganAtMs && duration(endMs - beganAtMs)}

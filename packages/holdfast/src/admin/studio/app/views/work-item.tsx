@@ -1,5 +1,5 @@
 import { NOUNS } from '../../../api/model/kinds.ts'
-import type { SagaDeadLetter, SagaDetailsView } from '../../../api/model.ts'
+import type { SagaDeadLetter, WorkDetailsView } from '../../../api/model.ts'
 import { ActionButton, Remedies } from '../actions/actions.tsx'
 import { capitalized, duration } from '../format.ts'
 import { Breadcrumb, Causes, Facts, Headline, Panel, Payload, Time, type Tone } from '../parts/basics.tsx'
@@ -8,11 +8,11 @@ import { href } from '../route.ts'
 import { SEARCH_POLL_MS, useRead } from '../use-read.ts'
 import { Attempts } from './attempts.tsx'
 import { MessageTable } from './outbox.tsx'
-import { SagaTimeline } from './timeline.tsx'
+import { WorkTimeline } from './timeline.tsx'
 import { statusOf, WAITS } from './work-states.tsx'
 
-export function SagaScreen({ id }: { id: string }) {
-  const read = useRead('saga', id)
+export function WorkItemScreen({ id }: { id: string }) {
+  const read = useRead('workItem', id)
   return (
     <>
       <Breadcrumb>{id}</Breadcrumb>
@@ -22,36 +22,36 @@ export function SagaScreen({ id }: { id: string }) {
           <Empty title="Nothing has this id">It was never started, or it has ended and was deleted.</Empty>
         }
       >
-        {(saga) => <Details saga={saga} />}
+        {(item) => <Details item={item} />}
       </Loaded>
     </>
   )
 }
 
-function Details({ saga }: { saga: SagaDetailsView }) {
-  const { id, waitsFor, parentId, actions, deadLetters } = saga
-  const noun = NOUNS[saga.type]
-  const [first] = saga.latestAttempts
+function Details({ item }: { item: WorkDetailsView }) {
+  const { id, waitsFor, parentId, actions, deadLetters } = item
+  const noun = NOUNS[item.type]
+  const [first] = item.latestAttempts
   // Hide replies here, because the timeline already shows them as the results of their calls.
-  const signals = saga.signals.filter(({ name }) => !name.startsWith('reply:'))
+  const signals = item.signals.filter(({ name }) => !name.startsWith('reply:'))
   return (
     <>
-      <Headline {...headlineOf(saga)}>
+      <Headline {...headlineOf(item)}>
         <Facts
           facts={{
-            [capitalized(saga.type)]: <a href={href('kind', { name: saga.name })}>{saga.name}</a>,
-            Key: saga.key && <a href={href('work', { key: saga.key })}>{saga.key}</a>,
+            [capitalized(item.type)]: <a href={href('kind', { name: item.name })}>{item.name}</a>,
+            Key: item.key && <a href={href('work', { key: item.key })}>{item.key}</a>,
             'Waits for': waitsFor && WAITS[waitsFor],
-            Created: <Time atMs={saga.startedAtMs} />,
-            Due: saga.dueAtMs ? <Time atMs={saga.dueAtMs} /> : null,
+            Created: <Time atMs={item.startedAtMs} />,
+            Due: item.dueAtMs ? <Time atMs={item.dueAtMs} /> : null,
             'First attempt':
               first?.number === 1
-                ? `after ${duration(Math.max(0, first.beganAtMs - saga.startedAtMs))}`
+                ? `after ${duration(Math.max(0, first.beganAtMs - item.startedAtMs))}`
                 : null,
-            Ended: saga.endedAtMs && <Time atMs={saga.endedAtMs} />,
-            Duration: saga.durationMs === null ? null : duration(saga.durationMs),
+            Ended: item.endedAtMs && <Time atMs={item.endedAtMs} />,
+            Duration: item.durationMs === null ? null : duration(item.durationMs),
             Parent: parentId && <a href={href('work', { id: parentId })}>{parentId}</a>,
-            Cancellation: saga.cancelRequested ? 'requested' : null,
+            Cancellation: item.cancelRequested ? 'requested' : null,
           }}
         />
       </Headline>
@@ -71,26 +71,26 @@ function Details({ saga }: { saga: SagaDetailsView }) {
             id={id}
             noun={noun}
             actions={actions}
-            signalName={saga.awaitedSignals[0]}
-            steps={saga.type === 'saga' ? [...new Set(saga.timeline.flatMap(({ step }) => step || []))] : []}
-            isSettled={saga.endedAtMs !== null && saga.cause === null}
+            signalName={item.awaitedSignals[0]}
+            steps={item.type === 'saga' ? [...new Set(item.timeline.flatMap(({ step }) => step || []))] : []}
+            isSettled={item.endedAtMs !== null && item.cause === null}
           />
         </Panel>
       )}
       <div class="pair uneven">
         <div class="stack">
-          <Story saga={saga} />
-          {saga.error && <Causes error={saga.error} />}
+          <Story item={item} />
+          {item.error && <Causes error={item.error} />}
         </div>
         <div class="stack">
-          {saga.input && (
+          {item.input && (
             <Panel title="Input">
-              <Payload content={saga.input} />
+              <Payload content={item.input} />
             </Panel>
           )}
-          {saga.output && (
+          {item.output && (
             <Panel title="Output">
-              <Payload content={saga.output} />
+              <Payload content={item.output} />
             </Panel>
           )}
           {signals.map(({ name, sentAtMs, received, refusal, payload }) => (
@@ -102,7 +102,7 @@ function Details({ saga }: { saga: SagaDetailsView }) {
                   ? 'Received'
                   : refusal
                     ? 'Set aside'
-                    : saga.endedAtMs === null
+                    : item.endedAtMs === null
                       ? 'Not yet received'
                       : 'Never received'
               }
@@ -118,8 +118,8 @@ function Details({ saga }: { saga: SagaDetailsView }) {
 }
 
 /** The attempts of a job are its only call, so its timeline has just its transactions and its `onFailure`. */
-function Story({ saga }: { saga: SagaDetailsView }) {
-  const { type, timeline, latestAttempts, hasEarlierCalls } = saga
+function Story({ item }: { item: WorkDetailsView }) {
+  const { type, timeline, latestAttempts, hasEarlierCalls } = item
   const entries =
     type === 'saga'
       ? timeline
@@ -140,17 +140,17 @@ function Story({ saga }: { saga: SagaDetailsView }) {
       )}
       {(type === 'saga' || entries.length > 0) && (
         <Panel title="Timeline" hint={hasEarlierCalls ? 'Earlier calls are not shown' : ''}>
-          <SagaTimeline saga={saga} entries={entries} />
+          <WorkTimeline item={item} entries={entries} />
         </Panel>
       )}
     </>
   )
 }
 
-function headlineOf(saga: SagaDetailsView): { tone: Tone; state: string; reason: string } {
-  const { title, tone } = statusOf(saga)
-  const deadLetter = saga.deadLetters.find(({ retryRequested }) => !retryRequested)
-  if (deadLetter === undefined) return { tone, state: title, reason: saga.why }
+function headlineOf(item: WorkDetailsView): { tone: Tone; state: string; reason: string } {
+  const { title, tone } = statusOf(item)
+  const deadLetter = item.deadLetters.find(({ retryRequested }) => !retryRequested)
+  if (deadLetter === undefined) return { tone, state: title, reason: item.why }
   return {
     tone: 'bad',
     state: 'Blocked by a dead letter',
@@ -182,7 +182,7 @@ function FailedMessage({ deadLetter }: { deadLetter: SagaDeadLetter }) {
   )
 }
 
-/** Shows failed and waiting messages that mention the saga. They usually explain why a reply is missing. */
+/** Shows failed and waiting messages that mention the item. They usually explain why a reply is missing. */
 function MissingReply({ id }: { id: string }) {
   const read = useRead('find', id, SEARCH_POLL_MS)
   return (

@@ -1,12 +1,12 @@
-import { isForward, SAGA_STATES } from '../../../../work/rows/states.ts'
+import { isForward, WORK_STATES } from '../../../../work/rows/states.ts'
 import { NOUNS } from '../../../api/model/kinds.ts'
 import type {
   KindView,
-  ListedSaga,
-  SagaAction,
-  SagaSelection,
-  SagaState,
-  SagaSummary,
+  ListedWork,
+  WorkAction,
+  WorkSelection,
+  WorkState,
+  WorkSummary,
 } from '../../../api/model.ts'
 import { ActionButton } from '../actions/actions.tsx'
 import { Bulk } from '../actions/bulk.tsx'
@@ -20,7 +20,7 @@ import { titleOf } from '../sections.ts'
 import { SEARCH_POLL_MS, useRead } from '../use-read.ts'
 import { STATES, StatusBadge, USUAL_STATES, WAITS } from './work-states.tsx'
 
-export function SagasScreen({ params }: { params: Params }) {
+export function WorkScreen({ params }: { params: Params }) {
   const kinds = useRead('kinds').value?.filter(({ type }) => type !== 'consumer') ?? []
   const kind = kinds.find(({ name }) => name === params.name)
   return (
@@ -30,13 +30,13 @@ export function SagasScreen({ params }: { params: Params }) {
         or its timeline.{' '}
         {kind && <a href={href('kind', { name: kind.name })}>Show the charts and limits of {kind.name}</a>}
       </Heading>
-      <SagaList params={params} kinds={kinds} />
+      <WorkList params={params} kinds={kinds} />
     </>
   )
 }
 
 /** With `isOfOneKind`, the name is part of the page, and no filter. */
-export function SagaList({
+export function WorkList({
   params,
   kinds,
   isOfOneKind,
@@ -45,7 +45,7 @@ export function SagaList({
   kinds: readonly KindView[]
   isOfOneKind?: true
 }) {
-  const query = queryOf<SagaSelection>(params, [
+  const query = queryOf<WorkSelection>(params, [
     'state',
     'waitsFor',
     'name',
@@ -54,14 +54,14 @@ export function SagaList({
     'olderThanMs',
     'search',
   ])
-  const sagas = useRead('sagas', query, params.search ? SEARCH_POLL_MS : undefined)
+  const work = useRead('work', query, params.search ? SEARCH_POLL_MS : undefined)
   const selected = kinds.filter(({ name }) => name === (params.name || name))
-  const countOf = (state: SagaState) => sum(selected.flatMap(({ counts }) => counts[state] ?? []))
-  const tabs = SAGA_STATES.filter(
+  const countOf = (state: WorkState) => sum(selected.flatMap(({ counts }) => counts[state] ?? []))
+  const tabs = WORK_STATES.filter(
     (state) => USUAL_STATES.includes(state) || state === params.state || countOf(state).value > 0,
   )
   // A single page shows all that match, so its rows know better than the kinds.
-  const { items = [], next = null } = sagas.value ?? {}
+  const { items = [], next = null } = work.value ?? {}
   const noun = nounOf(items.length > 0 && next === null && !params.after ? items : selected)
   return (
     <section class="panel" aria-label="List">
@@ -92,13 +92,11 @@ export function SagaList({
         <FilterChoice name="olderThanMs" label="Older than" options={AGES} />
         <Chips names={['cause', 'key']} />
       </div>
-      <Loaded read={sagas}>
+      <Loaded read={work}>
         {(page) => (
           <>
             <Bulk noun={noun} page={page} filter={query.filter} actions={actionsFor(page.items)}>
-              {(selection) => (
-                <SagaTable sagas={page.items} selection={selection} showsNames={!params.name} />
-              )}
+              {(selection) => <WorkTable work={page.items} selection={selection} showsNames={!params.name} />}
             </Bulk>
             <Pager page={page} noun={noun} />
           </>
@@ -114,32 +112,32 @@ function nounOf(typed: readonly Pick<KindView, 'type'>[]): string {
   return only === undefined || only === 'consumer' || others.length > 0 ? 'item' : NOUNS[only]
 }
 
-function actionsFor(sagas: readonly SagaSummary[]): SagaAction[] {
-  const shown = Object.entries(STATES).filter(([state]) => sagas.some((saga) => saga.state === state))
-  const maySignal = sagas.some(
+function actionsFor(work: readonly WorkSummary[]): WorkAction[] {
+  const shown = Object.entries(STATES).filter(([state]) => work.some((item) => item.state === state))
+  const maySignal = work.some(
     ({ type, state, waitsFor }) => type === 'saga' && isForward(state) && waitsFor !== 'reply',
   )
-  const retry: SagaAction[] = sagas.some(({ cause }) => cause !== null) ? ['sagas.retry'] : []
+  const retry: WorkAction[] = work.some(({ cause }) => cause !== null) ? ['work.retry'] : []
   const offered = new Set([...retry, ...shown.flatMap(([, { actions }]) => actions)])
   if (!maySignal) offered.delete('sagas.signal')
-  if (sagas.every(({ type }) => type !== 'saga')) offered.delete('sagas.compensate')
+  if (work.every(({ type }) => type !== 'saga')) offered.delete('work.compensate')
   return [...offered]
 }
 
-interface SagaTableProps {
-  readonly sagas: readonly ListedSaga[]
+interface WorkTableProps {
+  readonly work: readonly ListedWork[]
   readonly selection?: Selection
   readonly showsNames?: boolean
 }
 
 /** A column appears only if a row has a value for it. */
-export function SagaTable({ sagas, selection, showsNames = true }: SagaTableProps) {
-  const columns: Column<ListedSaga>[] = [
+export function WorkTable({ work, selection, showsNames = true }: WorkTableProps) {
+  const columns: Column<ListedWork>[] = [
     { title: 'Id', kind: 'id', cell: ({ id }) => <span title={id}>{shortened(id)}</span> },
-    { title: 'State', cell: (saga) => <StatusBadge saga={saga} /> },
+    { title: 'State', cell: (item) => <StatusBadge item={item} /> },
     { title: 'Name', cell: ({ name }) => (showsNames ? name : null) },
     { title: 'Key', cell: ({ key }) => key },
-    { title: 'Input', kind: 'text', cell: (saga) => <InputAndProblem saga={saga} /> },
+    { title: 'Input', kind: 'text', cell: (item) => <InputAndProblem item={item} /> },
     { title: 'Attempts', kind: 'number', cell: ({ attempts }) => attempts || null },
     {
       title: 'Duration',
@@ -154,12 +152,12 @@ export function SagaTable({ sagas, selection, showsNames = true }: SagaTableProp
   return (
     <div class="dense">
       <Table
-        rows={sagas}
+        rows={work}
         selection={selection}
         idOf={({ id }) => id}
         hrefOf={({ id }) => href('work', { id })}
         empty="Nothing matches"
-        columns={columns.filter(({ cell }) => sagas.some((saga) => cell(saga) !== null))}
+        columns={columns.filter(({ cell }) => work.some((item) => cell(item) !== null))}
       />
     </div>
   )
@@ -170,17 +168,17 @@ function shortened(id: string): string {
   return /^[\w-]{26,}$/.test(id) ? `${id.slice(0, 6)}…${id.slice(-6)}` : id
 }
 
-function nextTime({ state, dueAtMs }: ListedSaga) {
+function nextTime({ state, dueAtMs }: ListedWork) {
   return dueAtMs === null || state === 'queued' ? null : <Time atMs={dueAtMs} />
 }
 
-function runButton({ id, state, type }: ListedSaga) {
+function runButton({ id, state, type }: ListedWork) {
   return state === 'scheduled' ? (
-    <ActionButton action="sagas.run" filter={{ ids: [id] }} noun={NOUNS[type]} />
+    <ActionButton action="work.run" filter={{ ids: [id] }} noun={NOUNS[type]} />
   ) : null
 }
 
-function InputAndProblem({ saga: { inputStart, problem } }: { saga: ListedSaga }) {
+function InputAndProblem({ item: { inputStart, problem } }: { item: ListedWork }) {
   const withheld = inputStart?.withheld === 'too-large' ? 'too large to show here' : 'hidden'
   return (
     <>

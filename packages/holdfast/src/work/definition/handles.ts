@@ -1,0 +1,143 @@
+/** The types of the handles of jobs and sagas. start/handle.ts implements both. */
+import type { SchemaInput } from '../../core/validation/standard-schema.ts'
+import type { HasStore } from '../../store/orm/call-in.ts'
+import type { AnyTransaction } from '../../store/store.ts'
+import type { WorkState } from '../rows/states.ts'
+import type { SignalSchemas } from './definition.ts'
+
+/** Reaches one job by its id, from any process. */
+export interface JobHandle<Output = unknown, Tx = AnyTransaction> {
+  /** The id of the job. */
+  readonly id: string
+  /**
+   * Waits for the job to end, in whichever process it runs, and returns its result.
+   * @throws WORK_FAILED if the job has given up. `details.error` is the error of its last attempt.
+   * @throws WORK_CANCELLED if the job was cancelled or abandoned
+   * @throws WORK_STUCK if the job needs an operator
+   * @throws RESULT_DROPPED if the job has completed, but returned something other than data, such as an HTTP response
+   * @throws WORK_NOT_FOUND if the job does not exist or its start has not committed yet
+   * @throws STORE_UNAVAILABLE or TRANSACTION_TIMEOUT after 30 s without an answer from the database. The job
+   * continues, and `result` can be called again.
+   * @example
+   * ```ts
+   * await sendReceipt.get(`receipt-${order.id}`).result({ signal: AbortSignal.timeout(5_000) })
+   * ```
+   */
+  result(options?: {
+    /** Ends the wait, but not the job. Default: none. */
+    readonly signal?: AbortSignal
+  }): Promise<Output>
+  /**
+   * Returns the current state, without waiting for the job. Lists and the command line show the same state.
+   * @throws WORK_NOT_FOUND if the job does not exist
+   * @example
+   * ```ts
+   * const isSent = (await sendReceipt.get(`receipt-${order.id}`).state()) === 'completed'
+   * ```
+   */
+  state(): Promise<WorkState>
+  /**
+   * Cancels the job. Returns false, and does nothing, if it has already ended or given up.
+   *
+   * A job that has not begun ends at once, and its id is free again. So `cancel` and `start` in one transaction move a job to
+   * another time. If an attempt is running, its `signal` aborts, and no further attempt begins. The effects that the job
+   * has had stay, and `onFailure` does not run.
+   *
+   * Without `tx`, the request commits by itself. With `tx`, it counts from the commit, and a running job can still complete before that.
+   * @throws WORK_NOT_FOUND if the job does not exist
+   * @example
+   * ```ts
+   * await sendReceipt.get(`receipt-${order.id}`).cancel()
+   * ```
+   */
+  cancel(...given: [] | [tx: Tx | HasStore]): Promise<boolean>
+}
+
+/** Reaches one saga by its id, from any process. */
+export interface SagaHandle<
+  Output = unknown,
+  Tx = AnyTransaction,
+  Signals extends SignalSchemas = SignalSchemas,
+> {
+  readonly id: string
+  /**
+   * Waits for the saga to end, in whichever process it runs, and returns its output.
+   * @throws WORK_FAILED after an error or a time-out, and WORK_CANCELLED after a cancellation. The saga has compensated.
+   * @throws WORK_STUCK if the saga needs an operator
+   * @throws WORK_NOT_FOUND if the saga does not exist or its start has not committed yet
+   * @throws STORE_UNAVAILABLE or TRANSACTION_TIMEOUT after 30 s without an answer from the database. The saga
+   * continues, and `result` can be called again.
+   * @example
+   * ```ts
+   * const receipt = await checkout.get(`checkout-${order.id}`).result({ signal: AbortSignal.timeout(5_000) })
+   * ```
+   */
+  result(options?: {
+    /** Ends the wait, but not the saga. Default: none. */
+    readonly signal?: AbortSignal
+  }): Promise<Output>
+  /**
+   * Returns the current state, without waiting for the saga. Lists and the command line show the same state.
+   * @throws WORK_NOT_FOUND if the saga does not exist
+   * @example
+   * ```ts
+   * const isStuck = (await checkout.get(`checkout-${order.id}`).state()) === 'stuck'
+   * ```
+   */
+  state(): Promise<WorkState>
+  /**
+   * Makes the saga stop and compensate. Returns false, and does nothing, if the saga has ended or reached its point
+   * of no return: it has begun its pivot or a confirmation. After true, the saga neither begins its pivot nor completes.
+   * A saga that has not begun ends at once, and its id is free: `cancel` and `start` in one transaction move it.
+   *
+   * Without `tx`, the request commits by itself. With `tx`, it counts from the commit. While `tx` is open, the saga can still pass that point, although
+   * the call has returned true. So write "cancelled" to your own tables in a compensation, and not in `tx`.
+   * @throws WORK_NOT_FOUND if the saga does not exist
+   * @example
+   * ```ts
+   * await checkout.get(`checkout-${order.id}`).cancel()
+   * ```
+   */
+  cancel(...given: [] | [tx: Tx | HasStore]): Promise<boolean>
+  /**
+   * Sends a signal, which is stored until the saga calls `s.receive(name)`. Signals with the same name and
+   * `id` are delivered only once. To send it only if your transaction commits, pass `tx` first.
+   *
+   * Returns false, and stores nothing, if the saga can no longer receive it: it has ended, compensates, was cancelled or has
+   * passed its time limit. After true, the saga's code can still end without receiving it, which logs a warning.
+   * @throws WORK_NOT_FOUND if the saga does not exist
+   * @throws PAYLOAD_INVALID or CONFIG_INVALID before anything is written, if the payload cannot be stored or the name is invalid,
+   * or if they do not fit the saga's option `signals`
+   * @throws COMMIT_UNKNOWN if the reply to COMMIT is lost. Send the signal again with the same `id`.
+   * @example
+   * ```ts
+   * await checkout.get(`checkout-${order.id}`).signal('approved', { by: 'ada' })
+   * ```
+   */
+  signal<Name extends keyof Signals & string>(
+    name: Name,
+    ...rest: PayloadArguments<SchemaInput<Signals[Name]>>
+  ): Promise<boolean>
+  signal<Name extends keyof Signals & string>(
+    tx: Tx | HasStore,
+    name: Name,
+    ...rest: PayloadArguments<SchemaInput<Signals[Name]>>
+  ): Promise<boolean>
+}
+
+type PayloadArguments<Payload> = undefined extends Payload
+  ? [payload?: Payload, options?: SignalOptions]
+  : [payload: Payload, options?: SignalOptions]
+
+export type SignalArguments = [name: string, payload?: unknown, options?: SignalOptions]
+
+interface SignalOptions {
+  /** Identifies duplicates of the signal. Default: each call sends a new signal. */
+  readonly id?: string
+}
+
+/** The result of a start: a handle that also tells whether the start has created anything. */
+export type StartedHandle<Handle> = Handle & {
+  /** False if the start has created nothing, because its `id`, its `uniqueKey` or its debounce key was already in use. */
+  readonly isNew: boolean
+}
