@@ -7,8 +7,6 @@ import { startServer } from './lib/server.ts'
 const BENCHES: Readonly<Record<string, () => Promise<{ bench: Bench }>>> = {
   messages: () => import('./messages/bench.ts'),
   growth: () => import('./growth/bench.ts'),
-  libraries: () => import('./libraries/bench.ts'),
-  brokers: () => import('./brokers/bench.ts'),
   locks: () => import('./locks/bench.ts'),
   saga: () => import('./saga/bench.ts'),
   jobs: () => import('./jobs/bench.ts'),
@@ -16,11 +14,8 @@ const BENCHES: Readonly<Record<string, () => Promise<{ bench: Bench }>>> = {
   shards: () => import('./shards/bench.ts'),
   replicas: () => import('./replicas/bench.ts'),
   thrift: () => import('./thrift/bench.ts'),
-  race: () => import('./race/bench.ts'),
   hunt: () => import('./hunt/bench.ts'),
   'hunt-recall': () => import('./hunt-recall/bench.ts'),
-  studio: () => import('./studio/bench.ts'),
-  ids: () => import('./ids/bench.ts'),
   'id-index': () => import('./id-index/bench.ts'),
 }
 
