@@ -1,5 +1,5 @@
 /**
- * Decides when a runner polls, what it claims, and which of the two claims takes each kind. Uses no clock and no I/O: loader.ts
+ * Decides whether a runner's next claim needs a poll, what it claims, and which of the two claims takes each kind. Uses no clock and no I/O: runner/loader.ts
  * passes the time, executes each plan, and reports what it has got.
  *
  * The runner is in one of two states:

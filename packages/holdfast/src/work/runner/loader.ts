@@ -28,7 +28,9 @@ import type { Holder } from '../rows/holders.ts'
 import { scopeOf } from '../rows/rows.ts'
 import type { Signal } from '../rows/signals.ts'
 import type { DeclaredSchedule } from '../schedules/declared-schedules.ts'
+import { PollPlanner } from './poll-planner.ts'
 import type { RunnerLease } from './runner-lease.ts'
+import { StoreTime } from './store-time.ts'
 import type { WorkInMemory } from './work-in-memory.ts'
 
 interface LoaderOptions {
@@ -48,35 +50,30 @@ interface LoaderOptions {
   start(claimed: ClaimedItem, guard: Guard): WorkRun | undefined
 }
 
-/** How often to search for dropped items. These are assigned to this runner but missing from its memory. */
-const SWEEP_MS = 5_000
-const SWEEP_AFTER_OUTAGE_MS = 500
-/** How often to search for items that have timed out behind a limit. */
-const OVERDUE_MS = 1_000
-
-/** Polls for a runner, delivers events to the items that it holds, and executes the claims that its `ClaimPlanner` decides on. */
+/**
+ * The I/O of a runner's loop: polls, repairs, delivers events to the items in memory, and claims. `PollPlanner` decides on the
+ * repairs, and `ClaimPlanner` on the claims.
+ */
 export class WorkLoader {
   /** The result of the latest poll. */
   seen: PollResult | undefined
   /** Resolves when the latest claim has failed, or its items are in memory. */
   loaded: Promise<unknown> = Promise.resolve()
-  readonly planner: ClaimPlanner
+  readonly polls: PollPlanner
+  readonly claims: ClaimPlanner
+  readonly time: StoreTime
   readonly #parts: LoaderOptions
   readonly #wanted: Wanted
-  /** The store's clock minus the monotonic clock of this process. Undefined before the first poll. */
-  #offsetMs: number | undefined
-  #suspects: WorkRun[] = []
+  /** For each kind, the key at which the scheduler's walk over the keys continues. */
   readonly #walks = new Map<string, string>()
-  /** The epoch of the lease under which the runner has listed its kinds. */
-  #registeredEpoch: bigint | undefined
-  #sweepAtMs = 0
-  #overdueAtMs = 0
-  #wasClockSetBack = false
+  #suspects: WorkRun[] = []
 
   constructor(parts: LoaderOptions) {
     this.#parts = parts
     const { store, known, lease, runs, schedules, pollIntervalMs } = parts
-    this.planner = new ClaimPlanner({
+    this.polls = new PollPlanner(pollIntervalMs)
+    this.time = new StoreTime(store.clock)
+    this.claims = new ClaimPlanner({
       known,
       ticking: new Set(schedules.map(({ definition }) => definition.name)),
       shares: runs.shares,
@@ -91,29 +88,18 @@ export class WorkLoader {
   }
 
   get isReady(): boolean {
-    return this.#registeredEpoch !== undefined
+    return !this.polls.isNew
   }
 
   /** True while the runner holds the lease under which it has listed its kinds. */
   get isLive(): boolean {
-    return this.isReady && this.#registeredEpoch === this.#parts.lease.holder?.leaseEpoch
-  }
-
-  /** Estimates the current time on the store's clock. */
-  nowMs(): number {
-    const { clock } = this.#parts.store
-    return Math.floor(this.#offsetMs === undefined ? clock.now() : clock.monotonic() + this.#offsetMs)
-  }
-
-  /** Makes the next poll sweep. Call it if an item might have left memory without being released. */
-  sweepSoon(): void {
-    this.#sweepAtMs = 0
+    return this.polls.isLive(this.#parts.lease.holder?.leaseEpoch)
   }
 
   /** The claim in flight, if another one will follow it at once. */
   get claimOfBacklog(): Promise<unknown> | undefined {
     const { store, runs } = this.#parts
-    return runs.shares.claimed > 0 && this.planner.hasBacklog(store.clock.monotonic())
+    return runs.shares.claimed > 0 && this.claims.hasBacklog(store.clock.monotonic())
       ? this.loaded
       : undefined
   }
@@ -122,9 +108,9 @@ export class WorkLoader {
   needsPoll(): Sql {
     const { store } = this.#parts
     const { nowMs, isOneOf } = store.dialect
-    if (this.#sweepAtMs === 0) return sql`true`
+    if (this.polls.isSweepRequested) return sql`true`
     const soon = sql`${nowMs} + ${WATCH_MS}`
-    return sql`abs(${nowMs} - ${this.nowMs()}) > ${CLOCK_TOLERANCE_MS} or ${hasExpiredRunner(store)}
+    return sql`abs(${nowMs} - ${this.time.nowMs()}) > ${CLOCK_TOLERANCE_MS} or ${hasExpiredRunner(store)}
       or exists (select 1 from ${firstWork(store, this.#wanted)}
         where (is_paused = 1) <> (${isOneOf(sql`kind`, 'text', this.seen?.paused ?? [])})
           or requested is not null or (is_paused = 0 and (due_at_ms <= ${soon} or tick_at_ms <= ${soon} or unread is not null)))`
@@ -133,41 +119,41 @@ export class WorkLoader {
   /** Looks for work once. Returns the time after which more is expected, or Infinity. */
   async poll(): Promise<number> {
     const { store, lease } = this.#parts
-    const { planner } = this
+    const { claims } = this
     const { clock } = store
-    if (planner.hasBacklog(clock.monotonic())) return this.#fillSlots()
-    const countLimit = planner.beginPoll(this.seen?.peers ?? 0)
+    if (claims.hasBacklog(clock.monotonic())) return this.#fillSlots()
+    const countLimit = claims.beginPoll(this.seen?.peers ?? 0)
     const seen = await this.#pollKinds(countLimit)
     const { holder } = lease
     if (holder === undefined) return Infinity
-    if (await this.#recover(holder, seen)) return 0
+    if (await this.#repair(holder, seen)) return 0
     const { due, unread, ticking } = seen
     for (const name of ticking) this.#parts.onTick(this.#parts.known.get(name) as ResolvedDefinition)
     // Events can make items due, so the next poll follows immediately.
     const hasMoreEvents = unread.length > 0 && (await this.#deliverEvents(holder, unread))
-    if (due.length > 0 && clock.monotonic() >= this.#overdueAtMs)
+    if (this.polls.takeOverdueTurn(seen, clock.monotonic()))
       await this.#markOverdue(due.map(({ name }) => name))
-    planner.polled(due, countLimit, clock.monotonic())
+    claims.polled(due, countLimit, clock.monotonic())
     const waitMs = await this.#fillSlots()
     if (!hasMoreEvents) return waitMs
-    planner.noticed((name) => unread.includes(name))
+    claims.noticed((name) => unread.includes(name))
     return 0
   }
 
   /** Executes the planner's next claim, if it has one. Returns the same as `poll`. */
   async #fillSlots(): Promise<number> {
     const { store, lease, runs, stopping } = this.#parts
-    const { planner } = this
+    const { claims } = this
     const { holder } = lease
     const nowMs = store.clock.monotonic()
-    runs.isBehind = planner.isBehind(nowMs)
+    runs.isBehind = claims.isBehind(nowMs)
     if (holder === undefined || stopping.aborted) return Infinity
-    const plan = planner.next({ nowMs, peers: this.seen?.peers ?? 0, room: runs.slowStart.room })
+    const plan = claims.next({ nowMs, peers: this.seen?.peers ?? 0, room: runs.slowStart.room })
     if (typeof plan === 'number') return plan
     const loading = this.#load(holder, plan)
     this.loaded = loading.catch(() => {})
     const waitMs = await loading
-    runs.isBehind = planner.isBehind(store.clock.monotonic())
+    runs.isBehind = claims.isBehind(store.clock.monotonic())
     return waitMs
   }
 
@@ -191,16 +177,16 @@ export class WorkLoader {
         runs.shares.claimed = quotas.reduce((sum, { count }) => sum + count, 0)
         await startAll(await claimQuotas(store, journal, { holder, quotas, isContested }))
       }
-      const scheduled = left > 0 ? this.planner.forScheduler(plan, claimed) : []
+      const scheduled = left > 0 ? this.claims.forScheduler(plan, claimed) : []
       if (scheduled.length > 0) {
         // The store counts an item towards its limits until its end has committed.
         if (scheduled.some(({ definition }) => definition.isLimited)) await journal.flush()
         await startAll(await this.#claimScheduled(holder, scheduled, left))
       }
-      return this.planner.claimed(plan, scheduled, claimed, store.clock.monotonic())
+      return this.claims.claimed(plan, scheduled, claimed, store.clock.monotonic())
     } catch (error) {
-      this.sweepSoon() // the claim may have committed
-      this.planner.noticed()
+      this.polls.sweepSoon() // the claim may have committed
+      this.claims.noticed()
       throw error
     } finally {
       runs.shares.claimed = 0
@@ -210,7 +196,6 @@ export class WorkLoader {
   async #markOverdue(due: readonly string[]): Promise<void> {
     const { store, known } = this.#parts
     const limited = [...known.values()].filter(({ name, isLimited }) => isLimited && due.includes(name))
-    this.#overdueAtMs = store.clock.monotonic() + OVERDUE_MS
     for (const { name } of limited) await markOverdue(store, name)
   }
 
@@ -218,12 +203,7 @@ export class WorkLoader {
     const { store, known, runs, log } = this.#parts
     const askedAtMs = store.clock.monotonic()
     const found = await pollKinds(store, { ...this.#wanted, maxCount })
-    // The store has read its clock at some time during the poll. An estimate within these bounds stays, because a
-    // slow reply would otherwise shift it, and end a delay early.
-    const [minMs, maxMs] = [found.nowMs - store.clock.monotonic(), found.nowMs - askedAtMs]
-    const offsetMs = Math.round(Math.min(maxMs, Math.max(minMs, this.#offsetMs ?? (minMs + maxMs) / 2)))
-    this.#wasClockSetBack ||= offsetMs < (this.#offsetMs ?? offsetMs) - CLOCK_TOLERANCE_MS
-    this.#offsetMs = offsetMs
+    if (this.time.observe(found.nowMs, askedAtMs).wasSetBack) this.polls.clockWasSetBack()
     const before = this.seen?.paused ?? []
     this.seen = found
     for (const name of found.requested) this.#parts.onRequested(known.get(name) as ResolvedDefinition)
@@ -237,20 +217,21 @@ export class WorkLoader {
   }
 
   /** Repairs what a crash, a lost lease, a failover or a jump of the clock has left. Returns true if items may now be due. */
-  async #recover(holder: Holder, { isRegistered, hasExpiredRunner }: PollResult): Promise<boolean> {
+  async #repair(holder: Holder, seen: PollResult): Promise<boolean> {
     const { store, known, lease, stopping } = this.#parts
     if (stopping.aborted) return false
-    const isNew = !isRegistered || this.#registeredEpoch !== holder.leaseEpoch
-    let released = 0
-    if (isNew) await failpoint('work.takeover')
-    if (isNew || hasExpiredRunner || store.clock.monotonic() >= this.#sweepAtMs)
-      released = await this.#sweep(holder, hasExpiredRunner)
-    if (!isNew && !this.#wasClockSetBack) return released > 0
-    if (isNew) await lease.register()
+    const { sweeps, registers, wakes } = this.polls.repairsAfter(
+      seen,
+      holder.leaseEpoch,
+      store.clock.monotonic(),
+    )
+    if (registers) await failpoint('work.takeover')
+    const released = sweeps ? await this.#sweep(holder, seen.hasExpiredRunner) : 0
+    if (!wakes) return released > 0
+    if (registers) await lease.register()
     await wakeEarly(store, ...known.keys())
-    this.#registeredEpoch = holder.leaseEpoch
-    this.#wasClockSetBack = false
-    if (isNew) this.#parts.onRegistered()
+    this.polls.woke(holder.leaseEpoch)
+    if (registers) this.#parts.onRegistered()
     return true
   }
 
@@ -258,7 +239,7 @@ export class WorkLoader {
   async #sweep(holder: Holder, hasExpiredRunner: boolean): Promise<number> {
     const { store, runs, lease } = this.#parts
     const { isAfterOutage, wasLostInOutage } = lease
-    this.#sweepAtMs = store.clock.monotonic() + (isAfterOutage ? SWEEP_AFTER_OUTAGE_MS : SWEEP_MS)
+    this.polls.sweepBegins(store.clock.monotonic(), { isAfterOutage })
     const seen = {
       hasExpiredRunner,
       isAfterOutage,
@@ -270,7 +251,7 @@ export class WorkLoader {
     const claiming = claimOwn(store, holder, own).then((claimed) => {
       for (const one of claimed) this.#start(holder, one)
     })
-    this.loaded = claiming.catch(() => this.sweepSoon())
+    this.loaded = claiming.catch(() => this.polls.sweepSoon())
     await claiming
     return released
   }
@@ -317,7 +298,7 @@ export class WorkLoader {
 
   #start(holder: Holder, claimed: ClaimedItem): void {
     const run = this.#parts.start(claimed, { ...holder, epoch: claimed.row.epoch })
-    if (run === undefined) this.sweepSoon()
+    if (run === undefined) this.polls.sweepSoon()
     else if (claimed.row.crashes >= SUSPECT_CRASHES) this.#suspects.push(run)
   }
 }

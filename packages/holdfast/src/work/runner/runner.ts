@@ -5,7 +5,7 @@ import { type Alarm, after } from '../../core/time/timer.ts'
 import { Wakeup } from '../../core/time/wakeup.ts'
 import { type Activity, BackgroundPart, type Life } from '../../primitives/worker/background.ts'
 import { DRAIN_TIMEOUT_MS } from '../../primitives/worker/drain.ts'
-import { WATCH_MS, WATCHED_POLL_MS, watchIdle } from '../../primitives/worker/idle-watch.ts'
+import { watchIdle } from '../../primitives/worker/idle-watch.ts'
 import { runTogether } from '../../primitives/worker/run-together.ts'
 import type { Listening } from '../../store/notifications.ts'
 import { sql } from '../../store/sql/sql.ts'
@@ -50,8 +50,6 @@ export interface WorkRunnerStats extends JournalStats {
   readonly stuck: number
 }
 
-/** While notifications arrive, an idle runner waits for this many poll intervals, but less than a second. */
-const IDLE_POLLS = 5
 /** A runner answers a notice later for each active item, so that the least busy runner claims first. */
 const BUSY_DELAY_MS = { each: 10, max: 50 }
 /** A poll or a claim that takes this long is reported. */
@@ -124,7 +122,7 @@ export class WorkRunner extends BackgroundPart implements LocalRunner {
 
   /** Estimates the current time on the store's clock. */
   #nowMs(): number {
-    return this.#working?.loader.nowMs() ?? Math.floor(this.#store.clock.now())
+    return this.#working?.loader.time.nowMs() ?? Math.floor(this.#store.clock.now())
   }
 
   get #isStopping(): boolean {
@@ -225,7 +223,7 @@ export class WorkRunner extends BackgroundPart implements LocalRunner {
     const isFull = this.room(item.name) === undefined
     if (guard.owner !== this.#working?.lease.owner) return
     const run = this.#open(claimed, guard)
-    if (run === undefined) this.#working.loader.sweepSoon()
+    if (run === undefined) this.#working.loader.polls.sweepSoon()
     // Another item has taken the slot while the transaction was open.
     else if (isFull) void run.park(this.#nowMs())
     else {
@@ -236,7 +234,7 @@ export class WorkRunner extends BackgroundPart implements LocalRunner {
   }
 
   wake(): void {
-    this.#working?.loader.planner.noticed()
+    this.#working?.loader.claims.noticed()
     this.#wakeup.notify()
   }
 
@@ -287,7 +285,7 @@ export class WorkRunner extends BackgroundPart implements LocalRunner {
       (matches) => {
         if (stopping.aborted || ![...this.#known.keys()].some(matches)) return false
         const delayMs = Math.min(BUSY_DELAY_MS.max, BUSY_DELAY_MS.each * this.#runs.shares.active)
-        loader.planner.noticed(matches)
+        loader.claims.noticed(matches)
         if (this.#isAlone || delayMs === 0) this.wake()
         else
           lateWake ??= after(store.clock, delayMs, () => {
@@ -330,18 +328,16 @@ export class WorkRunner extends BackgroundPart implements LocalRunner {
     const polling = life.activity('poll for work', { maxDelayMs: 2_000 })
     const loop = { store: this.#store, mayHaveWork: () => loader.needsPoll(), wake: () => this.wake() }
     while (!stopping.aborted) {
-      let waitMs = this.#options.pollIntervalMs
+      let waitMs: number
       let unwatch: (() => void) | undefined
       try {
         const moreInMs = await this.#pollOnce(loader, polling)
         if (hasStarted()) life.started()
         if (moreInMs === 0) continue
-        const dueInMs = loader.seen?.idleMs ?? 0
-        const idleMs = hasStarted() ? Math.max(waitMs, Math.min(IDLE_POLLS * waitMs, WATCH_MS, dueInMs)) : 0
+        const idleMs = hasStarted() ? loader.polls.idleMs(loader.seen) : 0
         unwatch = watchIdle(loop, idleMs)
-        if (unwatch !== undefined) waitMs = Math.max(waitMs, Math.min(WATCHED_POLL_MS, dueInMs))
-        else if (wakeUps.working) waitMs = Math.max(waitMs, idleMs)
-        waitMs = Math.min(waitMs, moreInMs, loader.seen?.tickInMs ?? Infinity)
+        const alerts = unwatch !== undefined ? 'watch' : wakeUps.working ? 'notifications' : 'none'
+        waitMs = loader.polls.pauseMs(loader.seen, { alerts, idleMs, moreInMs })
       } catch (error) {
         if (stopping.aborted) return
         if (isPermanent(error)) throw error
@@ -438,7 +434,7 @@ export class WorkRunner extends BackgroundPart implements LocalRunner {
       },
       onOver,
       onRetry: () => this.#runs.count(name, 'retried'),
-      onDropped: () => this.#working?.loader.sweepSoon(),
+      onDropped: () => this.#working?.loader.polls.sweepSoon(),
       hasFreeSlot: () => priority === TICK_PRIORITY || this.#runs.roomFor(name) > 0,
       mayEndWithoutSlot: () => this.#runs.admitEnd(id),
       onIdle: (idle) => {
@@ -456,7 +452,7 @@ export class WorkRunner extends BackgroundPart implements LocalRunner {
     if (ended !== undefined) announceResult(this.#store, id, ended)
     else if (run.parkedUntilMs <= this.#nowMs()) wakeRunner(this.#store, name)
     if (!run.idle) this.#slotFreed(name)
-    else this.#working?.loader.planner.slotFreed(name) // its place under the limits is free only now
+    else this.#working?.loader.claims.slotFreed(name) // its place under the limits is free only now
     // Poll now, because this item might be due again, or other items might be waiting for its place.
     if (ended === undefined) this.wake()
     else if (isLimited || crashes > 0 || options.debounce) this.#claimSoon()
@@ -465,13 +461,13 @@ export class WorkRunner extends BackgroundPart implements LocalRunner {
   /** The sweep releases the item's row, which has counted towards the limits of all runners until then. */
   async #outlast(run: WorkRun): Promise<void> {
     await this.#runs.keepSlot(run, untilEnded(run.outlasting, this.#store.clock))
-    this.#working?.loader.sweepSoon()
+    this.#working?.loader.polls.sweepSoon()
     this.#slotFreed(run.row.name)
     this.wake()
   }
 
   #slotFreed(name: string | undefined): void {
-    const hasRested = this.#working?.loader.planner.slotFreed(name)
+    const hasRested = this.#working?.loader.claims.slotFreed(name)
     if (hasRested || this.#runs.isBehind) this.#claimSoon()
   }
 

@@ -119,7 +119,7 @@ describe.each(inThisRun(storeKinds))('after a clock was ahead, on %s', (kind) =>
     await misdate('work', 'due_at_ms')
     await misdate('work', 'started_at_ms')
     await using _runner = await startRunner(store, [sleeper])
-    await until(async () => (await count(`saga where begun = 1 and poll_at_ms > ${Date.now()}`)) === 2)
+    await until(async () => (await count(`work where begun = 1 and poll_at_ms > ${Date.now()}`)) === 2)
   })
 
   it('a runner retries a step when it sees the clock go back', async () => {

@@ -1,0 +1,28 @@
+import type { Clock } from '../../core/time/clock.ts'
+import { CLOCK_TOLERANCE_MS } from '../../core/time/clock-tolerance.ts'
+
+/** Estimates the time on the store's clock, from the answers to a runner's polls. */
+export class StoreTime {
+  readonly #clock: Clock
+  /** The store's clock minus the monotonic clock of this process. Undefined before the first poll. */
+  #offsetMs: number | undefined
+
+  constructor(clock: Clock) {
+    this.#clock = clock
+  }
+
+  nowMs(): number {
+    const clock = this.#clock
+    return Math.floor(this.#offsetMs === undefined ? clock.now() : clock.monotonic() + this.#offsetMs)
+  }
+
+  /** Takes the time in an answer that has just arrived. `askedAtMs` is on the monotonic clock. */
+  observe(storeMs: number, askedAtMs: number): { readonly wasSetBack: boolean } {
+    // The store has read its clock at some time during the poll. An estimate within these bounds stays, because a
+    // slow reply would otherwise shift it, and end a delay early.
+    const [minMs, maxMs] = [storeMs - this.#clock.monotonic(), storeMs - askedAtMs]
+    const formerMs = this.#offsetMs
+    this.#offsetMs = Math.round(Math.min(maxMs, Math.max(minMs, formerMs ?? (minMs + maxMs) / 2)))
+    return { wasSetBack: formerMs !== undefined && this.#offsetMs < formerMs - CLOCK_TOLERANCE_MS }
+  }
+}
