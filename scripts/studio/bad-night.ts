@@ -173,9 +173,11 @@ async function requestRefunds(store: Store, orderIds: string[], atStop: AtStop) 
 async function holdLocks(store: Store, atStop: AtStop) {
   const locks = locksOn(store, { owner: 'back-office' })
   atStop(() => locks.close())
-  await locks.acquire('menu-import')
-  await locks.acquire('daily-settlement')
-  await locks.acquireShared('price-list')
+  // Nothing here acquires a lost lock again. With the default, a pause of the process for seven seconds could remove all three.
+  const held = { ttlMs: 900_000 }
+  await locks.acquire('menu-import', held)
+  await locks.acquire('daily-settlement', held)
+  await locks.acquireShared('price-list', held)
 }
 
 /**

@@ -57,7 +57,10 @@ beforeEach(async () => {
   page.on('console', (line) => /Content.Security.Policy/.test(line.text()) && problems.push(line.text()))
 })
 
-afterEach(async () => {
+afterEach(async ({ task }) => {
+  // A time-out names only what was missing.
+  if (task.result?.state === 'fail')
+    console.error(`The page shows:\n${await page.locator('body').innerText()}`)
   await page.close()
   expect(problems).toEqual([])
 })
