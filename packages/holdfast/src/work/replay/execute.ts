@@ -1,6 +1,6 @@
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import { isRefusal, recordError } from '../../core/error-record.ts'
-import { HoldfastError } from '../../core/errors/errors.ts'
+import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
 import type { Reason } from '../rows/rows.ts'
 import { encodeWorkResult } from '../rows/value.ts'
 import type { BranchPosition } from './branch-position.ts'
@@ -166,8 +166,10 @@ async function finish(
 const CAUSES_MAX = 10
 
 /** Records the error, with the call that has thrown it or one of its causes. A retry continues at that call. */
-function reasonOf({ thrownBy }: WorkRun, thrown: unknown): Reason {
-  const record = recordError(thrown)
+function reasonOf({ thrownBy, env }: WorkRun, thrown: unknown): Reason {
+  // The function of a schedule runs as a step, but its author knows of no step.
+  const isWrapped = env.definition.kind === 'schedule' && isHoldfastError(thrown, 'SAGA_STEP_FAILED')
+  const record = recordError(isWrapped ? thrown.cause : thrown)
   for (let error = thrown, depth = 0; error instanceof Error && depth < CAUSES_MAX; depth++) {
     const position = thrownBy.get(error)
     if (position !== undefined) return { ...record, position }

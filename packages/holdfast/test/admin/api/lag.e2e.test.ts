@@ -78,7 +78,7 @@ async function openScene(kind: StoreKind) {
         queue_pending: 'appended_at',
         inbox_parked: 'parked_at due_at',
         dead_letter: 'failed_at requested_at',
-        saga: 'started_at due_at mismatched_at',
+        work: 'started_at due_at mismatched_at',
         work_call: 'began_at due_at',
         work_request: 'requested_at',
         work_signal: 'sent_at',
@@ -223,7 +223,7 @@ const WAITS: Record<
     ['trip', 'waits for a worker'],
     async ({ start, execute }) => {
       await start(async () => {})
-      await execute("update @saga set begun = 1, holder = 'gone', held_epoch = 1")
+      await execute("update @work set begun = 1, holder = 'gone', held_epoch = 1")
     },
   ],
   'a kind of saga is paused': [
