@@ -1,4 +1,5 @@
 /** What real jobs and sagas cost with default options, in counts that repeat on any machine. */
+import { readFileSync } from 'node:fs'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { createLocks } from 'holdfast/lock'
 import { holdfast } from 'holdfast/pg'
@@ -151,4 +152,21 @@ it('prepares each recurring statement, unless it is marked to be planned anew', 
     if (!isPrepared && !isControl && !text.endsWith(REPLAN)) counts.set(text, (counts.get(text) ?? 0) + 1)
   }
   expect([...counts].filter(([, count]) => count >= ROUNDS / 2)).toEqual([])
+})
+
+it('sends the claim that the design note prints', async () => {
+  const { hf, sent } = await open()
+  const mail = hf.job('mail', (_: number) => {})
+  const handles = await mail.startMany(hf, inputs(3))
+  await hf.worker([mail]).start()
+  await Promise.all(handles.map((handle) => handle.result()))
+
+  const note = readFileSync(new URL('../../../../../docs/design/work-scheduling.md', import.meta.url), 'utf8')
+  const printed = /```sql\n(with usage.*?)```/s.exec(note)?.[1] ?? ''
+  const wordsOf = (text = '') =>
+    text
+      .replace(/--.*/g, '')
+      .match(/\w+|\S/g)
+      ?.join(' ')
+  expect(wordsOf(sent.find(({ text }) => text.startsWith('with usage'))?.text)).toBe(wordsOf(printed))
 })
