@@ -16,8 +16,10 @@ import { freshDatabase } from '#support/postgres'
 import { readBlocks } from './blocks.ts'
 
 export interface Guide {
-  /** The name of a page in docs/how-to. */
+  /** The name of a page, without its folder. */
   readonly page: string
+  /** The page's folder in docs. Default `how-to`. */
+  readonly section?: string
   /** The packages that the page tells its reader to install, besides Holdfast and tsx. With `pg`, it gets a DATABASE_URL. */
   readonly packages: readonly string[]
   /** The variables that the page reads, such as the address of a broker. */
@@ -35,12 +37,12 @@ const NPX = `npx() {
   esac
 }`
 
-export async function followGuide({ page, packages, env }: Guide): Promise<void> {
+export async function followGuide({ page, section = 'how-to', packages, env }: Guide): Promise<void> {
   using folder = tempFolder('guide')
   await using database = packages.includes('pg') ? await freshDatabase() : undefined
   linkPackages(folder.path, 'tsx', ...packages)
   writeFileSync(folder.file('package.json'), '{ "type": "module" }\n')
-  const blocks = readBlocks(readFileSync(join(root, `docs/how-to/${page}.md`), 'utf8'))
+  const blocks = readBlocks(readFileSync(join(root, `docs/${section}/${page}.md`), 'utf8'))
   expect.hasAssertions()
 
   for (const [i, { info, text }] of blocks.entries()) {

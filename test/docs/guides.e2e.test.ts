@@ -9,6 +9,8 @@ const GUIDES: readonly Guide[] = [
   { page: 'versioned-updates', packages: ['libsql', 'zod'] },
   { page: 'retries', packages: ['libsql'] },
   { page: 'start-from-sql', packages: ['pg'] },
+  { page: 'jobs', section: 'reference', packages: ['libsql'] },
+  { page: 'sagas', section: 'reference', packages: ['libsql', 'zod'] },
   { page: 'operate-sagas', packages: ['libsql'] },
   { page: 'locks', packages: ['libsql'] },
   { page: 'ids', packages: ['libsql'] },
