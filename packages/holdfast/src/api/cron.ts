@@ -11,15 +11,24 @@ import type { SagaDefinition } from './saga.ts'
 import { mayBeScheduled, WorkSchema } from './work-definition.ts'
 
 export interface CronOptions {
-  /** How a failed run of the function is retried. Default: 5 attempts, with delays from 200 ms to 30 s. */
+  /**
+   * How the function is retried if it throws. Later ticks wait for these retries. If the work is a job, set
+   * this on the job instead. Default: 5 attempts, with delays from 200 ms to 30 s.
+   */
   readonly retry?: RetryPolicy
-  /** The time limit of each attempt of the function. Default 60,000. */
+  /**
+   * The time limit of each attempt of the function. After it, the transaction rolls back and is retried.
+   * Default 60,000.
+   */
   readonly timeoutMs?: number
   /** An ended run of the function is deleted after this time. Pass `false` to keep the runs forever. Default: 30 days. */
   readonly retentionMs?: number | false
-  /** Replaces `retentionMs` for a run that gave up. Default: `retentionMs`, and at least 30 days. */
+  /**
+   * How long a failed run is kept, so that an operator can still see and retry it. Default: 30 days, or
+   * `retentionMs` if that is longer.
+   */
   readonly failureRetentionMs?: number | false
-  /** An IANA time zone, such as `Europe/Berlin`. Default: UTC. */
+  /** The IANA time zone in which the cron expression is read, such as `Europe/Berlin`. Default: UTC. */
   readonly timezone?: string
 }
 

@@ -38,31 +38,40 @@ import { createWorker, type Worker } from './worker.ts'
 import type { WorkerOptions } from './worker-options.ts'
 
 export interface HoldfastOptions {
-  /** PostgreSQL only. The schema of Holdfast's tables, whatever the `search_path`. Default `holdfast`. */
+  /**
+   * PostgreSQL only. The schema that contains Holdfast's tables. Holdfast names it in each statement, so the
+   * `search_path` does not matter. Default `holdfast`.
+   */
   readonly schema?: string | undefined
-  /** How long `once` and `idempotent` remember the keys that this object stores. Default: 7 days. */
+  /**
+   * `retentionMs` is how long `hf.once` and `idempotent` remember a key. A request that is repeated after
+   * that time runs again. Default: 7 days.
+   */
   readonly once?: { readonly retentionMs?: number | undefined } | undefined
   /**
-   * Returns the broker that carries events. The first worker calls it, and `close` closes the broker.
-   * Default: a queue in the database. You can add a broker with a rolling deploy.
+   * Returns the broker that carries your events, such as `() => kafkaBroker(…)`. The first worker calls this
+   * function, and `close` closes the broker. You can add a broker later, with a rolling deploy. Default:
+   * events travel through a queue in your database.
    */
   readonly broker?: (() => Broker | PromiseLike<Broker>) | undefined
   /**
-   * Further brokers, which a topic selects by name with its field `broker`. Every worker relays to all of
-   * them.
-   * Keep the names stable, because events that are not sent yet are stored under them. Default: none.
+   * Further brokers by name, for topics that do not use the default one. A topic selects one with its option
+   * `broker`, and every worker sends events to all of them. Do not rename an entry, because the events that
+   * are not sent yet are stored under its name. Default: none.
    */
   readonly brokers?: Readonly<Record<string, () => Broker | PromiseLike<Broker>>> | undefined
   /**
-   * PostgreSQL only. Whether to prepare statements. By default, Holdfast does so unless it finds a proxy. Set it
-   * to true if your proxy keeps prepared statements.
+   * PostgreSQL only. Whether Holdfast uses prepared statements, which are faster. Some connection proxies
+   * lose them, so by default Holdfast uses them only if it finds no proxy. Set it to true if your proxy
+   * supports them.
    */
   readonly prepare?: boolean | undefined
   /** Receives warnings and errors. Default: the console. */
   readonly log?: Logger | undefined
   /**
-   * Stores a value, such as a tenant, with each message, job or other work item, and restores it around their callbacks.
-   * Without this option, these callbacks see no AsyncLocalStorage value of any caller.
+   * Carries a value, such as the current tenant, from a request to its background work. Holdfast stores the
+   * value with each event, job or other work item, and restores it while their code runs. Default: that code
+   * sees none of the caller's AsyncLocalStorage values.
    */
   // biome-ignore lint/suspicious/noExplicitAny: the application chooses the type
   readonly context?: ContextCarrier<any> | undefined
@@ -75,10 +84,13 @@ export type HoldfastTransactionOptions = Pick<
 
 export interface Holdfast<Tx> extends AnyHoldfast {
   /**
-   * Defines a topic: the events of one kind of entity. Events with the same key keep their order, whatever
-   * their type. Different topics have no common order.
+   * Defines a topic: the events of one kind of entity, such as orders. Use its `publish` to add an event to
+   * your transaction, and its `consumer` to handle events.
    *
-   * @throws CONFIG_INVALID
+   * Events with the same key are handled in order, whatever their type. Events of different topics have no
+   * order, so put the events whose order matters into one topic.
+   *
+   * @throws CONFIG_INVALID if the name or the definition is invalid
    * @example
    * ```ts
    * const orders = hf.topic('orders', { events: { paid: Order, cancelled: Order }, key: (order) => order.id })
@@ -86,10 +98,15 @@ export interface Holdfast<Tx> extends AnyHoldfast {
    */
   topic<const E extends Events>(name: string, definition: TopicDefinition<E>): Topic<Tx, E>
   /**
-   * Defines a durable function that either completes, or compensates its completed steps in reverse order.
+   * Defines a saga: a function whose steps cannot share one transaction. If `code` throws, is cancelled or
+   * times out, the saga compensates its steps in reverse order. If a compensation gives up too, the saga is
+   * stuck and waits for an operator.
    *
-   * `code` must use `s` for every side effect and for anything that is not deterministic. After a crash or a
-   * long wait it runs again from the start, and finished calls return their stored results.
+   * After a crash or a long wait, `code` runs again from its first line, and the calls of `s` that have
+   * finished return their stored results. So put every side effect into such a call, and use `s.now`,
+   * `s.random` and `s.id` for values that change.
+   *
+   * Add the result to the list of a worker, and call its `start` in any process.
    *
    * @throws CONFIG_INVALID if the name or an option is invalid
    * @see Garcia-Molina and Salem, "Sagas" (1987)
@@ -128,11 +145,15 @@ export interface Holdfast<Tx> extends AnyHoldfast {
     options?: JobOptions<Input, Tx, Given>,
   ): JobDefinition<Tx, NoInfer<Given>, Stored<Output>>
   /**
-   * Defines a schedule. At each tick, `work` commits exactly once, however many workers run it. Runs do
-   * not overlap: after a long run, a pause or an outage, only the latest missed tick runs. A changed expression
-   * begins when it is deployed. `work` can also be a definition, such as a job, which receives the tick as its input.
+   * Defines a schedule, which runs `work` at each tick of a cron expression. Add the result to the list of a
+   * worker. A tick starts only one run, however many workers have the schedule.
    *
-   * `schedule` is a cron expression with five or six fields, or a shortcut such as `@daily`.
+   * `schedule` has five fields, or six with seconds, or is a shortcut such as `@daily`. If `work` is a
+   * function, it runs in a transaction that commits once per run, and it is retried if it throws. To call
+   * other systems, pass a definition such as a job instead, which gets the tick as its input.
+   *
+   * If ticks pass during a long run, a pause or an outage, only the latest of them runs afterwards. A new or
+   * changed expression has no ticks before its deploy.
    *
    * @throws CONFIG_INVALID if the expression, the time zone or an option is invalid
    * @example
@@ -142,14 +163,19 @@ export interface Holdfast<Tx> extends AnyHoldfast {
    */
   cron(name: string, schedule: string, work: CronWork<Tx>, options?: CronOptions): WorkDefinition
   /**
-   * Runs `work` in a transaction of your library. Commits if `work` resolves, and rolls back if it rejects.
+   * Runs `work` in a transaction of your database library, and returns its result. The transaction commits if
+   * `work` resolves. If `work` throws, it rolls back, and the same error is thrown.
    *
-   * After a serialization failure or a deadlock, `work` runs again, so it must have no other side effects.
-   * All attempts together have `timeoutMs` (default 30,000). After that, statements on `tx` fail.
+   * After a serialization failure or a deadlock, `work` runs again. So do not send mails or call other
+   * services in it. Start a job with `tx` instead. If all attempts together exceed `timeoutMs` (default
+   * 30,000), the transaction rolls back, and further statements on `tx` fail.
    *
-   * @throws TRANSACTION_ABORTED if `work` has caught an SQL error, so that PostgreSQL cannot commit
-   * @throws COMMIT_UNKNOWN if the reply to COMMIT was lost
-   * @throws CONFIG_INVALID if it is called inside the callback of another transaction
+   * @throws TRANSACTION_ABORTED if `work` has caught an SQL error and continued. PostgreSQL cannot commit
+   * after such an error, so nothing is written.
+   * @throws COMMIT_UNKNOWN if the reply to COMMIT was lost. The transaction may have committed. Use `once` if
+   * you must be able to repeat it.
+   * @throws CONFIG_INVALID if you call it inside the callback of another transaction. Use that callback's
+   * `tx`.
    * @example
    * ```ts
    * await hf.transaction((tx) => orders.publish(tx, 'paid', order), { isolation: 'serializable' })
@@ -157,12 +183,16 @@ export interface Holdfast<Tx> extends AnyHoldfast {
    */
   transaction<T>(work: (tx: Tx) => T | PromiseLike<T>, options?: HoldfastTransactionOptions): Promise<T>
   /**
-   * Runs `work` in a transaction, once per `scope` and `idempotencyKey`. A repeated call returns the stored result
-   * without running `work`. A concurrent call waits for the first one.
+   * Runs `work` in a transaction that commits only once per `scope` and `idempotencyKey`. If a client repeats
+   * its request, the call returns the stored result, and `work` does not run. If the first call is still
+   * running, the second waits for it.
    *
-   * The key, the writes and the result commit together. If `work` throws, nothing is stored, and the key can
-   * be used again. The first call also returns the result as it was stored: see `Stored`. Workers delete keys
-   * after 7 days, or after the option `once.retentionMs`.
+   * The key, your writes and the result commit together. If `work` throws, nothing is stored, and the next
+   * call with that key runs it again. Like the callback of `transaction`, `work` can be retried, so it must
+   * not call other services.
+   *
+   * Every call, including the first, returns the result in its stored form: see `Stored`. After 7 days, or
+   * after the option `once.retentionMs`, workers delete the key, and a repeated request runs again.
    *
    * @throws DATA_ERASED if an operator has erased the stored result. `work` has not run again.
    * @throws IDEMPOTENCY_KEY_REUSED if the key was used with another `input`. `work` has not run.
@@ -180,9 +210,11 @@ export interface Holdfast<Tx> extends AnyHoldfast {
     options?: OnceSettings,
   ): Promise<Stored<T>>
   /**
-   * Returns a worker for these definitions: jobs, consumers, schedules and all other background work. It also relays published
-   * events, and deletes old records. Nothing runs before `start` or `drain`. Any number of processes can run the same
-   * list.
+   * Returns a worker that runs these definitions, such as jobs, consumers and schedules. Nothing runs until
+   * you call its `start` or `drain`. If several processes have the same list, they share the work.
+   *
+   * Every worker also sends published events to their broker, and deletes expired records. So run at least
+   * one, even if its list is empty.
    *
    * @throws CONFIG_INVALID if a definition is listed twice, or belongs to another `holdfast()`
    * @example
@@ -192,12 +224,15 @@ export interface Holdfast<Tx> extends AnyHoldfast {
    */
   worker(definitions: readonly WorkDefinition[], options?: WorkerOptions): Worker
   /**
-   * Creates or upgrades Holdfast's schema and tables. It has no time limit. If a table is locked, it waits about
-   * a second, lets the writers pass, and retries.
+   * Creates or upgrades Holdfast's schema and tables. If they are up to date, it changes nothing. Many
+   * processes can call it at the same time.
    *
-   * Many processes can call it concurrently.
-   * The first migration grants nothing to other roles, even under default privileges. For your
-   * own migration tool, use `migrationSql` from `holdfast/admin`.
+   * If another session has locked a table, the migration waits about a second, lets your application's writes
+   * pass, and tries again. It has no time limit.
+   *
+   * The first migration grants no rights to other roles, even if the database has default privileges. If your
+   * application uses another role, grant its rights afterwards. To migrate with your own tool, use
+   * `migrationSql` from `holdfast/admin`.
    *
    * @throws SCHEMA_VERSION_MISMATCH if the tables are too new for this version
    * @example
@@ -207,9 +242,12 @@ export interface Holdfast<Tx> extends AnyHoldfast {
    */
   migrate(): Promise<void>
   /**
-   * Stops this object's workers and servers, and closes the broker and the connections that Holdfast opened.
-   * Your library and its pool stay open. All workers stop claiming at once, and work in flight gets 25 s to finish.
-   * For another limit, call `worker.stop` first.
+   * Stops the workers and servers of this object, and closes the broker and the connections that Holdfast has
+   * opened. A client or pool that you have passed in stays open.
+   *
+   * All workers stop taking new work at once, and wait up to 25 s for the work that is running. Work that
+   * takes longer is aborted, and another worker runs it again. To wait longer, first call
+   * `worker.stop({ drainTimeoutMs })`.
    *
    * @example
    * ```ts

@@ -59,8 +59,8 @@ export interface JobOptions<Input, Tx = OwnTransaction, Given = Input> {
    */
   readonly key?: (input: Input) => string
   /**
-   * How many jobs with the same `key` run at the same time, across all processes. A job that waits for a retry does not count, so the
-   * next job of its key can overtake it. Default: no limit.
+   * How many jobs with the same `key` run at the same time, across all processes. A job that waits for a retry for longer than the
+   * worker's `parkDelayMs` does not count, so the next job of its key can overtake it. Default: no limit.
    */
   readonly concurrencyPerKey?: number
   /**

@@ -31,9 +31,9 @@ export interface CreateLocksOptions {
    */
   readonly engine?: LockEngine | undefined
   /**
-   * PostgreSQL: opens a client for LISTEN, so that waiters learn immediately of releases in other processes.
-   * Without it they poll during their first 400 ms, and then use the pool's listener. Set it in all processes or
-   * in none. The client must bypass transaction-pooling proxies.
+   * PostgreSQL only. Opens a client for LISTEN, so that a waiting caller learns at once when another process
+   * releases a lock. The client must not go through a proxy that pools transactions. Set the option in all
+   * processes or in none. Default: a caller polls for its first 400 ms, and then listens through the pool.
    */
   readonly listen?: OpenListenClient
   /**
@@ -108,7 +108,10 @@ function queuesOf(place: object): LocalQueues {
 }
 
 export interface LeaderOptions {
-  /** If the leader's process is killed, its leadership expires after this time. Default 10,000, and the session timeout with ZooKeeper. */
+  /**
+   * If the leader's process is killed or paused, another process becomes the leader after this time. Default
+   * 10,000, or the session timeout with ZooKeeper.
+   */
   readonly ttlMs?: number | undefined
   /** How often `observe` polls. Default 1,000. */
   readonly pollIntervalMs?: number | undefined
@@ -156,12 +159,14 @@ export interface LeaderDefinition extends WorkDefinition {
 }
 
 /**
- * Declares work that only one of your workers runs at a time. Each worker with this definition in its list
- * campaigns, and the leader calls `work`. The term ends when `work` returns or throws.
+ * Defines work that only one of your workers runs at a time. The workers that have it in their list elect a
+ * leader, which calls `work`. When `work` returns or throws, the leader's term ends, and they elect again.
  *
- * Stop when `term.signal` fires. A paused leader can outlive its term, so pass `term` to `fence`.
+ * If the worker stops or loses its leadership, `term.signal` aborts, and `work` must return. A paused process
+ * can continue after another has become the leader. Pass `term` to `fence` in your transactions, so that its
+ * writes are refused.
  *
- * @throws CONFIG_INVALID
+ * @throws CONFIG_INVALID if the name or an option is invalid
  * @example
  * ```ts
  * const importer = defineLeader(hf, 'importer', async (term) => {
@@ -202,14 +207,19 @@ export function defineLeader(
 }
 
 /**
- * Checks and records a fencing token. Call it in the transaction that writes to the resource, before the
- * write. If you pass a lock, its name is the resource. An empty list of locks is refused.
+ * Keeps a process that has lost its lock from writing. Call it in each transaction that the lock protects,
+ * before the first write.
  *
- * After a transaction has committed with a token, the resource refuses all lower tokens, unless an operator
- * resets the fence. It accepts the same token again only from the same holder. The fence row stays locked until
- * COMMIT, so other holders wait. A stale holder can still write until the next holder calls `fence`.
+ * Each holder of a lock has a higher fencing token than the one before. `fence` records the token under the
+ * lock's name. Once that has committed, it refuses lower tokens, and the same token from another holder,
+ * unless an operator resets the fence. A former holder can still write until the next holder has called
+ * `fence`.
  *
- * @throws STALE_FENCE if a newer holder has written. The transaction then cannot commit; the guarantees name the exceptions.
+ * The fence's row stays locked until your transaction ends, so other holders wait for it. You can pass
+ * several locks, but not an empty list.
+ *
+ * @throws STALE_FENCE if a newer holder has written. The transaction then cannot commit, even if you catch
+ * the error. The page on guarantees lists the exceptions.
  * @see Kleppmann, "How to do distributed locking" (2016)
  * @example
  * ```ts

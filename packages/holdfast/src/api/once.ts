@@ -28,16 +28,22 @@ import { runningStep } from '../work/attempts/single-attempt.ts'
 import type { Internals } from './internals.ts'
 
 export interface OnceRequest {
-  /** The client repeats it with each retry. At most 400 characters. */
+  /**
+   * Identifies the request. The client must send the same key each time that it repeats the request, and a
+   * new key for a new request. At most 400 characters.
+   */
   readonly idempotencyKey: string
   /**
-   * The owner of the key, such as a user or tenant. Without it, one user could read another's result by
-   * guessing a key. At most 160 characters. Default: one scope for all callers.
+   * The owner of the key, such as a user or a tenant. Each scope has its own keys. Set it if clients choose
+   * their keys, because one user could otherwise read another's result by guessing a key. At most 160
+   * characters. Default: one scope for all callers.
    */
   readonly scope?: string
   /**
-   * The arguments of the operation. Only their hash is stored. The order of object keys does not matter. An
-   * object whose data cannot be read, such as FormData or a promise, is refused. Default: none.
+   * The arguments of the operation. If a later call has the same key but another input, it throws
+   * IDEMPOTENCY_KEY_REUSED instead of returning the wrong result. Only a hash is stored, and the order of
+   * object keys does not matter. An object whose data cannot be read, such as FormData or a promise, is
+   * refused. Default: none.
    */
   readonly input?: unknown
 }

@@ -17,57 +17,71 @@ import {
 
 export interface SagaOptions<Input, Given = Input, Signals extends SignalSchemas = SignalSchemas> {
   /**
-   * A saga fails with WORK_TIMEOUT, and compensates, if it has neither ended nor reached its pivot this long after it
-   * was due. Time spent waiting for a worker or a limit counts. With `debounce`, the time counts from when a worker
-   * begins the saga. Default: no limit.
+   * The time limit of the whole saga, from when it is due until its end or its pivot. Sleeps, retries and the
+   * wait for a worker or a limit all count. When the time is over, the saga compensates and fails with
+   * WORK_TIMEOUT. With `debounce`, the time counts from when a worker begins the saga. Default: no limit.
    */
   readonly timeoutMs?: number
   /**
-   * An ended saga is deleted after this time, and its id is free again. Each start stores the value. Pass `false`
-   * to keep the sagas forever. Default: 30 days.
+   * Workers delete a saga this long after it has ended. A start with its id then creates a new saga. Pass
+   * `false` to keep the sagas forever. Each start stores the value, so a change affects only new sagas.
+   * Default: 30 days.
    */
   readonly retentionMs?: number | false
   /**
-   * Replaces `retentionMs` for a saga that gave up, so that an operator can still see and retry it. A refusal or a
-   * cancellation is no such failure. Default: `retentionMs`, and at least 30 days.
+   * How long a failed saga is kept, so that an operator can still see and retry it. If a saga was cancelled
+   * or has failed with STEP_REFUSED, `retentionMs` applies instead. Default: 30 days, or `retentionMs` if
+   * that is longer.
    */
   readonly failureRetentionMs?: number | false
-  /** Validates the input when the saga is started. A start takes the schema's input, and the code gets its output. Default: no validation. */
+  /**
+   * Validates the input of each start. If the input does not fit, the start throws PAYLOAD_INVALID and writes
+   * nothing. If the schema transforms the input, the saga's code gets the transformed value. Default: no
+   * validation.
+   */
   readonly schema?: StandardSchemaV1<Given, Input>
   /**
-   * The schemas of the saga's signals, by name. They determine the types of `signal` and `receive`, and both refuse any other
-   * name. Default: any name and any payload.
+   * The schemas of the saga's signals, by name. They give `signal` and `receive` their types, and both calls
+   * throw for any other name. Default: any name and any payload, so a misspelled signal is accepted and never
+   * received.
    */
   readonly signals?: Signals
   /**
-   * The maximum number of sagas of this definition that run concurrently, across all processes. Default: no
+   * How many sagas of this kind run at the same time, across all processes. A saga that sleeps or waits for
+   * longer than the worker's `parkDelayMs` does not count, so more sagas can be unfinished. Default: no
    * limit.
    */
   readonly concurrency?: number
   /**
-   * The maximum number that run concurrently in one worker. Default: 100, unless `concurrency`,
+   * How many sagas of this kind run at the same time in one worker. Default: 100, unless `concurrency`,
    * `concurrencyPerKey` or the worker's `concurrency` is larger.
    */
   readonly concurrencyPerWorker?: number
   /**
-   * Groups sagas for `concurrencyPerKey`, `ratePerKey`, lists and erasure, for example by customer. Returns up to 400
-   * characters. Default: a single group.
+   * Returns the group of an input, such as its customer, in up to 400 characters. `concurrencyPerKey` and
+   * `ratePerKey` apply to each group, and operators can list and erase sagas by it. Default: all sagas of
+   * this kind are in one group.
    */
   readonly key?: (input: Input) => string
-  /** The maximum number of sagas with the same `key` that run concurrently. Default: no limit. */
+  /**
+   * How many sagas with the same `key` run at the same time, across all processes. If a saga waits, for
+   * example for a signal, the next saga of its key can begin and overtake it. Default: no limit.
+   */
   readonly concurrencyPerKey?: number
   /**
-   * At most `limit` sagas of this definition begin in each window of `perMs`, across all processes and keys. Their steps and
-   * retries do not count. The windows are fixed, so twice as many can begin around the end of
-   * one. Default: no limit.
+   * At most `limit` sagas of this kind begin in each window of `perMs`, across all processes and keys.
+   * Further sagas wait for the next window. Steps and their retries do not count. Windows do not slide, so up
+   * to twice the limit can begin around the end of a window. Default: no limit.
    */
   readonly rate?: { readonly limit: number; readonly perMs: number }
   /** Like `rate`, for each `key` separately. Default: no limit. */
   readonly ratePerKey?: { readonly limit: number; readonly perMs: number }
   /**
-   * Returns 1 to 400 characters. While a saga with this key is unfinished, a start with the same key does nothing,
-   * and returns that saga's handle. Unlike an `id`, the key is free again as soon as the saga has ended. The running
-   * saga may miss what your transaction has changed; use `debounce` if that matters. Default: no such key.
+   * Allows only one unfinished saga per key. The function returns the key, in 1 to 400 characters.
+   *
+   * While a saga with that key is unfinished, a further start returns its handle, and the new input is
+   * dropped. Use `debounce` if the latest change must be processed. Unlike an `id`, the key is free as soon
+   * as the saga has ended or was cancelled. Default: each start creates a saga.
    */
   readonly uniqueKey?: (input: Input) => string
   /**
@@ -91,15 +105,17 @@ export interface SagaDefinition<Tx, Input, Output, Signals extends SignalSchemas
   extends WorkDefinition {
   readonly name: string
   /**
-   * Starts the saga if and only if `tx` commits. If you have no other writes, pass `hf` instead of `tx`: the
-   * start has then committed when the promise resolves, and many starts can share one commit. Inside a callback
-   * that has a transaction, only `tx` is accepted. Inside a job or a step, `hf` needs an `id`, a `uniqueKey` or a `debounce`,
-   * because each attempt would start another one.
+   * Starts the saga if and only if `tx` commits, and returns its handle. The input can hold JSON values,
+   * dates, bigints, bytes, Map and Set, up to 1 MiB.
    *
-   * A repeated start with the same `id` and input changes nothing, and its handle has `isNew: false`. The input can hold JSON values, dates,
-   * bigints, bytes, Map and Set, up to 1 MiB.
+   * If you have no other writes, pass `hf` instead of `tx`. The start has then committed when the promise
+   * resolves. Inside the callback of a transaction, `hf` is refused, because the start would survive a
+   * rollback. Inside a job or a step, `hf` needs an `id`, a `uniqueKey` or a `debounce`, because each attempt
+   * would start another saga.
    *
-   * With `debounce`, the start takes no `id` or `delayMs`, and locks its key until `tx` ends.
+   * If a saga with the same `id` and input exists, the call starts nothing, and returns its handle with
+   * `isNew: false`. That also holds if the saga has failed. With `debounce`, you cannot pass an `id` or a
+   * `delayMs`, and other starts of the key wait until `tx` ends.
    *
    * @throws PAYLOAD_INVALID or CONFIG_INVALID before anything is written
    * @throws WORK_ID_TAKEN if a saga with this id has another definition or input
@@ -135,12 +151,12 @@ export interface SagaDefinition<Tx, Input, Output, Signals extends SignalSchemas
    */
   run(input: Argument<Input>, options?: StartOptions): Promise<Output>
   /**
-   * Creates a schedule that starts the saga with `input` at each tick, or replaces the schedule with this `id`. That takes
-   * effect if and only if `tx` commits. If you have no other writes, pass `hf`.
+   * Creates a schedule that starts the saga with `input` at each tick, or replaces the schedule with this
+   * `id`. That takes effect if and only if `tx` commits. If you have no other writes, pass `hf`.
    *
-   * Each tick runs once, in any worker that has this definition. Runs do not overlap: after a long run, a pause or an
-   * outage, only the latest missed tick runs. A changed expression has no earlier ticks. The runs obey the definition's
-   * limits, and get the `context` of this call.
+   * Each tick starts one saga, which obeys the limits of its kind and gets the `context` of this call. If
+   * ticks pass while the previous saga is running, or during a pause or an outage, only the latest of them
+   * runs afterwards. A new or changed expression has no ticks before this call.
    *
    * @throws PAYLOAD_INVALID or CONFIG_INVALID before anything is written
    * @example

@@ -61,24 +61,37 @@ export interface TopicDefinition<E extends Events> {
   /** Returns the id of the event's entity. Events with the same key are handled in order, one at a time. */
   readonly key: (data: SchemaOutput<E[keyof E]>) => string
   /**
-   * With `publish` (the default), events of concurrent transactions have no defined order. With `commit`,
-   * publishing locks the key until COMMIT, so events with the same key are handled in commit order.
+   * The order of two events with the same key, if concurrent transactions publish them. With `publish` (the
+   * default), they can be handled in either order. With `commit`, they are handled in the order of their
+   * commits. For that, `publish` locks the key until the transaction ends, so other publishers of that key
+   * wait.
    */
   readonly order?: 'publish' | 'commit' | undefined
-  /** The maximum size of an event as JSON, in UTF-8 bytes. A binary value counts as base64. Default 1 MiB. */
+  /**
+   * The maximum size of an event as JSON, in UTF-8 bytes. A binary value counts with its length in base64.
+   * `publish` refuses a larger event. Default 1 MiB.
+   */
   readonly maxPayloadBytes?: number | undefined
   /**
-   * The age at which the queue in the database deletes an event that all consumers have finished. `publish` stores
-   * it with each event. Default: one hour.
+   * The queue in the database deletes an event at this age, once all consumers have handled it. A consumer
+   * that you add later gets only the events that are still there. Each event stores the value, so a change
+   * affects only new events. Default: one hour.
    */
   readonly retentionMs?: number | undefined
-  /** The age at which the queue also deletes an unfinished event, which is then lost. Default: never. */
+  /**
+   * The queue in the database deletes an event at this age even if a consumer has not handled it. That
+   * consumer then never gets the event. Default: an unhandled event is kept forever.
+   */
   readonly maxRetentionMs?: number | undefined
-  /** The name of an entry in the option `brokers` of `holdfast`. Default: the transport of all other topics. */
+  /**
+   * Sends this topic through an entry of the option `brokers` of `holdfast`. Default: the option `broker` of
+   * `holdfast`, or else the queue in the database.
+   */
   readonly broker?: string | undefined
   /**
-   * Returns the record for an event, instead of the JSON `{ type, data }`. It runs in `publish`, so an error
-   * reaches the caller before the commit.
+   * Converts an event to the record that the broker carries. Use it if other systems expect their own format.
+   * It runs inside `publish`, so if it throws, the caller gets the error before the commit. Default: the JSON
+   * `{ type, data }`.
    */
   readonly encode?: Encode<EventToEncode<E>> | undefined
   /**
@@ -105,11 +118,14 @@ export type EventToEncode<E extends Events> = {
 }[keyof E & string]
 
 export interface PublishOptions {
-  /** Consumers skip an event if they have handled one that was published with the same `id`. Default: a random UUID. */
+  /**
+   * Identifies the event. If you publish twice with the same id, each consumer handles the first event and
+   * skips the second, as long as it remembers the first (its `retentionMs`). Default: a random UUID.
+   */
   readonly id?: string | undefined
   /**
-   * Delays the event by this time or until this instant, on the database's clock. The past means now. Later events of
-   * the key can overtake it. Default 0.
+   * Delays the event by this many milliseconds, or until this Date, by the database's clock. A time in the
+   * past means now. Events with the same key that you publish later do not wait for it. Default 0.
    */
   readonly delayMs?: number | Date | undefined
   /** Consumers receive the headers unchanged. They have at most 16 KiB in total. Default: none. */
@@ -142,7 +158,10 @@ export type EventHandlers<Tx, E extends Events> = {
 }
 
 export interface TopicConsumerOptions extends ConsumerOptions {
-  /** Set it to false if you call `handle`. A worker then does not read the topic. Default true. */
+  /**
+   * Set it to false if your own client reads the broker and calls `handle`. A worker then does not read the
+   * topic for this consumer. Default true.
+   */
   readonly subscribe?: boolean | undefined
 }
 
@@ -171,15 +190,18 @@ export interface Topic<Tx, E extends Events> extends CommandTopic<E> {
   readonly name: string
   /**
    * Adds an event to your transaction. If the transaction commits, each consumer handles the event. If it
-   * rolls back, no consumer sees the event. If you have no other writes, pass `hf` instead of `tx`: the event has then
-   * committed when the promise resolves. Inside a callback that has a transaction, only `tx` is accepted. Inside a job or a step,
-   * `hf` needs an `id`, because each attempt would publish the event again.
+   * rolls back, no consumer sees the event.
+   *
+   * If you have no other writes, pass `hf` instead of `tx`. The event has then committed when the promise
+   * resolves. Inside the callback of a transaction, `hf` is refused, because the event would survive a
+   * rollback. Inside a job or a step, `hf` needs an `id`, because each attempt would publish the event again.
    *
    * The event travels as JSON, and the schema checks that JSON. A `Date` becomes a string, so its schema must
    * accept a string, as `z.coerce.date()` does.
    *
-   * Fields that the schema strips are neither stored nor sent, not even to a consumer that declares them. If the
-   * schema has another result without them, for example because it renames a field, all of `data` is stored.
+   * If the schema strips a field, that field is neither stored nor sent. So add a new field to the
+   * publisher's schema too, and not only to the consumer's. If the schema needs the stripped fields for its
+   * result, for example because it renames one, all of `data` is stored.
    *
    * @throws PAYLOAD_INVALID with the path of each invalid field, or CONFIG_INVALID. The event is not added.
    * @see Richardson, "Microservices Patterns" (2018), transactional outbox
@@ -214,12 +236,19 @@ export interface Topic<Tx, E extends Events> extends CommandTopic<E> {
    */
   cancel(tx: Tx | AnyHoldfast, id: string): Promise<boolean>
   /**
-   * Defines a consumer for the list of `hf.worker`. Everything that a handler writes through `tx` takes
-   * effect once per event and `name`. Without `holdfast consumers rename`, a new name handles all retained events
-   * again.
+   * Defines a consumer, which handles each event of this topic in a transaction. Add it to the list of a
+   * worker. A handler can run several times for one event, but its writes through `tx` commit only once. Pass
+   * the `idempotencyKey` of its context to other services.
    *
-   * A declared type without a handler is skipped. An undeclared type is retried, so that an old worker does
-   * not drop a new event during a deploy. An event that keeps failing becomes a dead letter.
+   * If a handler throws, the event is retried, and later events with its key wait. After the last attempt,
+   * the event is stored as a dead letter for an operator.
+   *
+   * If the topic declares a type and you pass no handler for it, its events are skipped. If the topic does
+   * not declare an event's type, the event is retried, so that an old worker does not drop a new event during
+   * a deploy.
+   *
+   * Holdfast remembers the handled events under `name`. If you change the name, all retained events are
+   * handled again, unless you first run `holdfast consumers rename`.
    *
    * @throws CONFIG_INVALID for an invalid name or option, or a handler of an undeclared type
    * @example
@@ -229,12 +258,15 @@ export interface Topic<Tx, E extends Events> extends CommandTopic<E> {
    */
   consumer(name: string, handlers: EventHandlers<Tx, E>, options?: TopicConsumerOptions): TopicConsumer
   /**
-   * Like `consumer`, but handles several events of any type in one transaction. Events of one key are in
-   * order. If a batch fails, its events are retried one by one, so calls to other services repeat.
+   * Like `consumer`, but handles several events of any type in one transaction, which saves commits. Events
+   * with the same key are in order.
    *
-   * The events share their locks and their commit. Batches that update the same rows can deadlock, and one
-   * slow
-   * event delays the whole batch.
+   * If the handler throws, the whole batch rolls back, and its events are retried one by one. Calls to other
+   * services then repeat, also for the events that had no problem.
+   *
+   * A batch keeps its row locks until its last event is done. So one slow event delays the others, and two
+   * batches that update the same rows can deadlock.
+   *
    * @example
    * ```ts
    * const tickets = orders.batchConsumer('tickets', async (tx, events) => {

@@ -17,8 +17,9 @@ export interface WorkerOptions extends WorkRunnerOptions {
   /** The worker's label in `holdfast status`. It need not be unique. Default: host and process id. */
   readonly owner?: string | undefined
   /**
-   * The duration of this worker's leases. If its process is killed, other workers take over after this time.
-   * Default: 5,000 for the relay to a broker, otherwise 10,000.
+   * The duration of the leases with which this worker holds its work. It renews them in the background. If
+   * its process is killed, paused or blocked for this long, other workers take over and run that work again.
+   * Default: 5,000 for sending events to a broker, otherwise 10,000.
    */
   readonly ttlMs?: number | undefined
   /**
@@ -31,12 +32,9 @@ export interface WorkerOptions extends WorkRunnerOptions {
 }
 
 export interface WorkerDrainOptions {
-  /** The time limit for finding no more due work. Default 30,000. */
+  /** If work is still due after this time, `drain` stops waiting and returns false. Default 30,000. */
   readonly timeoutMs?: number | undefined
-  /**
-   * Only with a broker, which counts as empty after no event has arrived for this long.
-   * Default 500.
-   */
+  /** If you use a broker, `drain` takes it for empty when no event has arrived for this long. Default 500. */
   readonly idleMs?: number | undefined
   /** Ends the drain early. Default: none. */
   readonly signal?: AbortSignal | undefined

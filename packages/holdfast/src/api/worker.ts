@@ -29,10 +29,15 @@ export interface Worker {
    */
   start(): Promise<void>
   /**
-   * Stops accepting work, waits up to `drainTimeoutMs` for the work in flight, and hands the rest to other workers.
+   * Stops taking new work, and waits up to `drainTimeoutMs` for the work that is running.
    *
-   * A job or a step that takes longer is aborted, and runs again elsewhere without losing an attempt. During the wait,
-   * other workers run all other work. Events wait if they share a partition with work in flight.
+   * If a job or a step takes longer, its `signal` aborts, and another worker runs it again. That does not
+   * count as a failed attempt. A function that ignores its `signal` keeps running and can overlap that new
+   * attempt, so exit the process after the stop.
+   *
+   * During the wait, other workers take over all work that is not running here. Only events wait, if they
+   * share a partition with an event that is being handled.
+   *
    * @example
    * ```ts
    * await worker.stop({ drainTimeoutMs: 60_000 })
@@ -43,11 +48,13 @@ export interface Worker {
     readonly drainTimeoutMs?: number
   }): Promise<void>
   /**
-   * Deletes expired rows, and does all work that is due. Use it in tests and serverless functions. A worker
-   * that was not running starts for this call, without its leaders, and stops afterwards.
+   * Does all work that is due, deletes expired rows, and then resolves. Use it in tests and serverless
+   * functions. If the worker is not running, it starts for this call and stops afterwards. Its leaders do not
+   * run then.
    *
-   * Due work includes the ticks of schedules, and retries and sleeps that end within one second. Holdfast
-   * cannot see into an external broker, so it waits until no event has arrived for `idleMs`.
+   * Due work includes the ticks of schedules, and retries and sleeps that end within one second. Work with a
+   * longer delay is left for later. Holdfast cannot ask an external broker whether it is empty, so it waits
+   * until no event has arrived for `idleMs`.
    *
    * @returns false if due work is left after `timeoutMs`. That work waits for the next worker.
    * @throws SCHEMA_VERSION_MISMATCH if the tables are missing, or the error with which a part has failed

@@ -12,21 +12,31 @@ import type { Dialect, Isolation, LockStrength, LockWait } from './sql/dialect.t
 import type { Sql, SqlValue } from './sql/sql.ts'
 
 export interface TransactionOptions {
-  /** The minimum isolation level. PostgreSQL normally defaults to read committed. SQLite is serializable. */
+  /**
+   * The isolation level that the transaction must have at least. Default: the level of the database, which is
+   * normally `read-committed` on PostgreSQL. SQLite is always serializable.
+   */
   readonly isolation?: Isolation | undefined
-  /** Rejects writes. On SQLite, the transaction then does not wait for a writer. Default false. */
+  /**
+   * If true, a write in the transaction fails. On SQLite, the transaction then does not wait for writers.
+   * Default false.
+   */
   readonly readOnly?: boolean | undefined
   /**
-   * The time limit for all attempts together, including the wait for a connection. Default 30,000. If the
-   * server does not respond, the rollback can add up to two seconds.
+   * The time limit for all attempts together, including the wait for a connection. After it, the transaction
+   * rolls back and throws TRANSACTION_TIMEOUT. If the server does not respond, the rollback can take up to
+   * two more seconds. Default 30,000.
    */
   readonly timeoutMs?: number | undefined
   /**
-   * Retries after a serialization failure, a deadlock or a busy file. Default: 11 attempts, with random
-   * delays that grow from about 4 ms to 250 ms.
+   * How often the callback runs again after a serialization failure, a deadlock or a busy SQLite file. Other
+   * errors are not retried. Default: 11 attempts, with random delays that grow from about 4 ms to 250 ms.
    */
   readonly retry?: Partial<RetryOptions> | undefined
-  /** An abort rolls back, and rejects with the signal's reason. Default: none. */
+  /**
+   * If this signal aborts before the commit, the transaction rolls back and throws the signal's reason.
+   * Default: none.
+   */
   readonly signal?: AbortSignal | undefined
   /**
    * Prioritizes the transaction. Use it for short work such as releasing a lock or renewing a lease. If

@@ -19,8 +19,9 @@ import { type ConsumerRetry, consumerRetryOption } from './retry-policy.ts'
 
 export interface HandlerContext {
   /**
-   * Fires if the lease of the partition is lost, if `handlerTimeoutMs` has passed, or if `stop` has waited
-   * for `drainTimeoutMs`. The transaction is then rolled back, even if the handler ignores the signal.
+   * Aborts if the attempt exceeds `handlerTimeoutMs`, if the worker loses its lease, or if a stop has waited
+   * for `drainTimeoutMs`. The transaction then rolls back, even if the handler ignores the signal. Pass it to
+   * your calls, so that they end too.
    */
   readonly signal: AbortSignal
   /** The number of this attempt, starting at 1. Only failures that this message caused are counted. */
@@ -47,22 +48,32 @@ export type BatchHandler = (
 /** The options that tune a consumer. */
 export interface ConsumerOptions {
   /**
-   * The maximum number of concurrent handlers in this process, across all partitions. The pool size also
-   * limits that number. Default 16.
+   * The maximum number of this consumer's handlers that run at once in this process. Each needs a connection,
+   * so a smaller pool lowers that number. Default 16.
    */
   readonly concurrency?: number | undefined
-  /** The maximum number of waiting or running messages per partition in this process. Default 256. */
+  /**
+   * The maximum number of events that this process keeps in memory for each partition, including those that
+   * are being handled. Default 256.
+   */
   readonly prefetch?: number | undefined
-  /** Default: 100 attempts in about five hours, with pauses that grow from about 100 ms to 5 minutes. */
+  /**
+   * How an event is retried if its handler throws. After the last attempt, the event becomes a dead letter.
+   * Default: 100 attempts in about five hours, with delays that grow from about 100 ms to 5 minutes.
+   */
   readonly retry?: Partial<ConsumerRetry> | undefined
   /**
-   * With `block` (the default), later events of a key wait while an event is retried. With `skip`, they
-   * overtake it.
+   * What happens to the later events of a key while one event is being retried. With `block` (the default),
+   * they wait, which keeps their order. With `skip`, they are handled first, and the failing event is still
+   * retried.
    */
   readonly onFailure?: 'block' | 'skip' | undefined
   /** The isolation level of the handler's transaction. Default: the store's level. */
   readonly isolation?: Isolation | undefined
-  /** The time limit of one attempt, including the store's own retries. Default 30,000. */
+  /**
+   * The time limit of one attempt, including its retries after a deadlock. After it, the transaction rolls
+   * back, and the event is retried. Default 30,000.
+   */
   readonly handlerTimeoutMs?: number | undefined
   /**
    * How often the consumer checks for dead letters that an operator wants to retry. Pass 0 to disable the
@@ -75,7 +86,11 @@ export interface ConsumerOptions {
    * handled again. Default: 7 days.
    */
   readonly retentionMs?: number | undefined
-  /** The position at which a new group starts to read. Default `earliest`. */
+  /**
+   * Where a new consumer begins. With `earliest` (the default), it first handles all events that the topic
+   * has retained. With `latest`, it handles only new events. A consumer that has run before always continues
+   * where it has stopped.
+   */
   readonly from?: 'earliest' | 'latest' | undefined
 }
 

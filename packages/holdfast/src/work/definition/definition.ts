@@ -67,8 +67,9 @@ export type SignalSchemas = Readonly<Record<string, StandardSchemaV1>>
 
 export interface StartOptions {
   /**
-   * Names the saga and makes its start idempotent, until the saga is deleted or is cancelled before it has begun.
-   * At most 380 characters. Default: a random id.
+   * Names the saga, so that a repeated start creates no second one. That holds until the saga is deleted, or
+   * is cancelled before it has begun. All jobs and sagas share one set of ids. At most 380 characters.
+   * Default: a random id.
    */
   readonly id?: string
   /** Sagas with a higher priority begin first if several wait. From 0 (the default) to 1,000. */
@@ -93,14 +94,17 @@ export interface CompensationContext<Input, Result> extends AttemptContext {
 
 export interface StepOptions<Input, Result> {
   /**
-   * Compensates the step. Runs only if the step succeeded or its outcome is unknown. It can run more than
-   * once, always with the same idempotency key. Default: the step keeps its effect.
+   * Undoes the step if the saga fails or is cancelled. It also runs if the step itself gives up and may have
+   * had an effect. `result` is then undefined, and the function must also work if the step has done nothing.
+   * It does not run if every attempt has thrown your own STEP_REFUSED.
+   *
+   * It can run more than once, always with the same `idempotencyKey`. Default: the step keeps its effect.
    */
   readonly compensate?: (context: CompensationContext<Input, Result>) => unknown
   /**
-   * If a step fails with an unknown outcome, it is normally compensated before it throws. The next step can
-   * then safely use the same resource, such as a seat. Set this option to throw immediately and compensate in
-   * the background. Default false.
+   * If a step gives up and may have had an effect, it is normally compensated before the call throws.
+   * Otherwise the compensation could undo your next step, if that uses the same seat or account. With true,
+   * the call throws at once, and the compensation runs in the background. Default false.
    */
   readonly compensateLater?: boolean
   /**
@@ -111,8 +115,9 @@ export interface StepOptions<Input, Result> {
   /** How a failed compensation is retried. Default: 1,000 attempts, with delays from 200 ms to 30 s. */
   readonly compensateRetry?: RetryPolicy
   /**
-   * The time limit per attempt. A timeout has an unknown outcome and causes a retry. Default: 900,000 (15 minutes) for
-   * a plain step or a pivot, and 60,000 for a transaction.
+   * The time limit of each attempt. After it, the attempt's `signal` aborts, and the step is retried. Pass
+   * `signal` to your calls, or the retry can overlap them. Default: 900,000 (15 minutes) for `s.step` and
+   * `s.pivot`, and 60,000 for a transaction.
    */
   readonly timeoutMs?: number
 }

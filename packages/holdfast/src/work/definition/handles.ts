@@ -37,7 +37,8 @@ export interface JobHandle<Output = unknown, Tx = AnyTransaction> {
    */
   state(): Promise<WorkState>
   /**
-   * Cancels the job. Returns false, and does nothing, if it has already ended or given up.
+   * Cancels the job. Returns false, and does nothing, if it has already ended. If its `onFailure` has begun, the call returns true,
+   * but the job still ends as `failed`.
    *
    * A job that has not begun ends at once, and its id is free again. So `cancel` and `start` in one transaction move a job to
    * another time. If an attempt is running, its `signal` aborts, and no further attempt begins. The effects that the job

@@ -19,7 +19,11 @@ export interface WorkRunnerOptions {
   readonly pollIntervalMs?: number | undefined
   /** Work that waits for longer than this, for example for a retry, leaves the worker's memory. Any worker can resume it. Default 500. */
   readonly parkDelayMs?: number | undefined
-  /** How long to wait for an aborted attempt to end. After that, its outcome is unknown. Default 5,000. */
+  /**
+   * After a time-out or a cancellation has aborted an attempt's `signal`, the worker waits this long for the
+   * function to end. Then it goes on without it, for example with a retry, which can overlap the function.
+   * Default 5,000.
+   */
   readonly abandonTimeoutMs?: number | undefined
   /**
    * Interrupts work as a crash would, so that your tests show what it would repeat or skip. A job runs again after each of its first 100
