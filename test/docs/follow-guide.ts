@@ -27,7 +27,7 @@ export interface Guide {
 }
 
 /** Replaces npx, which takes longer to start than most of the programs take to run. */
-const NPX = `npx() {
+export const NPX = `npx() {
   program=$1; shift
   case $program in
     tsx) node --import tsx "$@" ;;

@@ -7,6 +7,8 @@ const GUIDES: readonly Guide[] = [
   { page: 'recipes', packages: ['libsql', 'zod'] },
   { page: 'row-locks', packages: ['pg', 'zod'] },
   { page: 'versioned-updates', packages: ['libsql', 'zod'] },
+  { page: 'once', section: 'reference', packages: ['libsql'] },
+  { page: 'messages', section: 'reference', packages: ['libsql', 'zod'] },
   { page: 'retries', packages: ['libsql'] },
   { page: 'start-from-sql', packages: ['pg'] },
   { page: 'jobs', section: 'reference', packages: ['libsql'] },

@@ -33,7 +33,7 @@ it.each(storeKinds)('runs each recipe on %s', async (kind) => {
   linkPackages(folder.path, 'zod')
   const blocks = readBlocks(readFileSync(join(root, 'docs/how-to/recipes.md'), 'utf8'))
   // The programs that run by themselves are checked in guides.e2e.test.ts.
-  const recipes = blocks.filter(({ info, text }) => info === 'js' && !/^\/\/ (main|shipping)\.mjs/.test(text))
+  const recipes = blocks.filter(({ info }, i) => info === 'js' && blocks[i + 1]?.info !== 'text')
   writeFileSync(folder.file('recipes.ts'), recipes.map((block) => block.text).join('\n'))
   const { hf, receive, notify, partner, refund, decide, index, invoices, backfill } = await import(
     folder.file('recipes.ts')
