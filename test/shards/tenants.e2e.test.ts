@@ -165,7 +165,7 @@ describe.each(storeKinds)('a tenant on %s', (kind) => {
     await place('b1')
     const { hf, job } = await shards.of('b1')
     await job.start(hf, undefined)
-    await expect(shards.remove('b', { force: true })).rejects.toThrow('unfinished work: 1 event, 1 saga')
+    await expect(shards.remove('b', { force: true })).rejects.toThrow('unfinished work: 1 event, 1 work item')
     const worker = shards.worker()
     await worker.start()
     await worker.drain()
@@ -283,7 +283,7 @@ it('shows all stores in the metrics and the studio, also if one is down', async 
   const read = async (query: string) => (await studio(new Request(`http://localhost/?read=${query}`))).json()
   expect((await read('access')).stores).toEqual(['a', 'b', 'c'])
   expect((await read('work')).items).toEqual([])
-  expect((await read('sagas&store=b')).items).toMatchObject([{ id: 'job-1' }])
+  expect((await read('work&store=b')).items).toMatchObject([{ id: 'job-1' }])
 })
 
 let configs = 0

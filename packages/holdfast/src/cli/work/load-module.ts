@@ -16,7 +16,7 @@ export async function loadSagas(path: string, shard: string | undefined): Promis
     const { home } = await set.open()
     values.push(...set.named('--shard', shard ?? home).shard.work)
   }
-  const definitions: ResolvedDefinition[] = values.flatMap((value) => value?.[WORK]?.item ?? [])
+  const definitions: ResolvedDefinition[] = values.flatMap((value) => value?.[WORK]?.definition ?? [])
   if (definitions.length === 0) throw usageError(`${path} exports no saga`)
   return [...new Map(definitions.map((definition) => [definition.name, definition])).values()]
 }

@@ -91,7 +91,7 @@ describe.each(inThisRun(storeKinds))('erasing on %s', (kind) => {
       { action: 'data.erase', filter: { workId: 'ada' } },
       { ...ANN, dryRun: true },
     )
-    expect(early.skipped.map(({ id }) => id).sort()).toEqual(['saga ada', 'saga ada/label'])
+    expect(early.skipped.map(({ id }) => id).sort()).toEqual(['work ada', 'work ada/label'])
     await worker.drain()
     const [before, other] = [await columnsWith(db, ADA), await columnsWith(db, BOB)]
     expect(new Set(before.map((column) => column.split('.')[0])).size).toBe(7)
@@ -104,8 +104,8 @@ describe.each(inThisRun(storeKinds))('erasing on %s', (kind) => {
     expect(plan.sample.toSorted()).toEqual([
       '1 message with the key ada',
       '2 results of once in the scope ada',
-      'saga ada',
-      'saga ada/label',
+      'work ada',
+      'work ada/label',
     ])
     expect(await columnsWith(db, ADA)).toEqual(before.filter((column) => !column.startsWith('dead_letter')))
     expect(await admin.act(plan, ANN)).toMatchObject({ isDone: true, totals: { done: 4 } })
@@ -198,10 +198,10 @@ describe.each(inThisRun(storeKinds))('erasing on %s', (kind) => {
     await shop.hf.worker([checkout]).drain()
     const erase = async ({ url }: FreshHoldfast, ...options: string[]) =>
       (await holdfast(['erase', ...options, '--store', url, '--json'])).json().warnings.join('\n')
-    expect(await erase(bank, '--work-key', 'ada')).toMatch(/no saga in this database.*--work-id/)
+    expect(await erase(bank, '--work-key', 'ada')).toMatch(/no work in this database.*--work-id/)
     expect(await erase(shop, '--work-key', 'ada')).toContain('holdfast erase --work-id o7')
     await createAdmin(shop.hf).run({ action: 'work.purge', filter: { ids: ['o7'] } }, ANN)
-    expect(await erase(shop, '--work-key', 'ada')).toMatch(/no saga in this database.*expired saga/)
+    expect(await erase(shop, '--work-key', 'ada')).toMatch(/no work in this database.*has expired/)
     await erase(bank, '--work-id', 'o7')
     expect(await columnsWith(bank, ADA)).toEqual([])
   })
@@ -234,7 +234,7 @@ describe.each(inThisRun(storeKinds))('erasing on %s', (kind) => {
     await hf.transaction((tx) => orders.publish(tx, 'placed', ADA, { id: 'unsent' }))
     const erase = () => createAdmin(hf).run({ action: 'data.erase', filter: ALL }, ANN)
     expect((await erase()).skipped.map(({ id, reason }) => `${id} ${reason}`)).toEqual([
-      'saga p/c belongs to an unfinished saga',
+      'work p/c belongs to an unfinished saga',
       'message unsent of orders is not sent yet',
       'message queued of orders waits for a consumer',
     ])

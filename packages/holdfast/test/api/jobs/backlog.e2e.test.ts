@@ -151,7 +151,7 @@ describe('a backlog of jobs', () => {
     const handles = await job.startMany(hf, inputs(50))
     await hf.worker([job]).start()
     await until(() => begun === 10)
-    const lockId = createHash('sha256').update('holdfast saga\nmail').digest().readBigInt64BE()
+    const lockId = createHash('sha256').update('holdfast work\nmail').digest().readBigInt64BE()
     await hf.transaction(async (tx) => {
       await tx.query(sql`select 1 from pg_advisory_xact_lock(${lockId})`)
       mayEnd.resolve()

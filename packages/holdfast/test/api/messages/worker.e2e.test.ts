@@ -48,7 +48,7 @@ describe.each(storeKinds)('a worker on %s', (kind) => {
     await advance(worker, 366 * DAY_MS)
     expect((await effects()).at(-1)).toBe('tick')
     const prefix = kind === 'sqlite' ? 'holdfast_' : 'holdfast.holdfast_'
-    const old = `select 1 from ${prefix}queue_message union all select 1 from ${prefix}saga where name = 'hold'
+    const old = `select 1 from ${prefix}queue_message union all select 1 from ${prefix}work where name = 'hold'
       union all select 1 from ${prefix}idempotency_record where scope like 'inbox/%' or scope like 'once%'`
     expect(await hf.transaction((tx) => tx.query(old))).toEqual([])
   })

@@ -113,7 +113,7 @@ describe.each(inThisRun(storeKinds))('a retry on %s', (kind) => {
     expect(await admin.run(RETRY, ANN)).toMatchObject(refused)
     expect(await admin.run({ ...ONE, acceptRepeats: ['pay'] }, ANN)).toMatchObject(refused)
     await expect(admin.run({ ...RETRY, acceptRepeats: ['pay', 'pay#2'] }, ANN)).rejects.toThrow(
-      'by their ids',
+      'by its ids',
     )
   })
 

@@ -117,7 +117,7 @@ it('an erasure names a start that still waits for a worker', async () => {
   const id = await start(`'mail', '{"to": "ada"}'`)
   expect(await cli(['erase', '--work-id', id, '--store', url])).toMatchObject({
     code: 1,
-    out: expect.stringContaining(`kept saga ${id}`),
+    out: expect.stringContaining(`kept work ${id}`),
   })
   expect((await cli(['erase', '--work-key', 'ada', '--store', url])).out).toContain(
     'mail: requested starts have no key yet',
@@ -132,7 +132,7 @@ it('an erasure by key names the sagas whose start was refused, until they are er
   await hf.worker([mail]).drain()
   const erase = async (...args: string[]) => (await cli(['erase', ...args, '--store', url])).out
   expect(await erase('--work-key', 'ada')).toContain('mail: refused starts have no key')
-  expect(await erase('--work-id', id)).toContain(`erased saga ${id}`)
+  expect(await erase('--work-id', id)).toContain(`erased work ${id}`)
   expect(await erase('--work-key', 'ada')).not.toContain('refused')
 })
 

@@ -51,11 +51,11 @@ describe.each(stores)('operating sagas on $name', ({ name, open }) => {
       expect([code, err]).toEqual([
         1,
         expect.stringMatching(
-          /\nholdfast: (there is no job or saga "nowhere"|saga ".*" is stuck, not scheduled)/,
+          /\nholdfast: (there is no work with the id "nowhere"|saga ".*" is stuck, not scheduled)/,
         ),
       ])
     }
-    expect((await cli('cancel', 'nowhere')).err).toContain('holdfast: there is no job or saga "nowhere"\n')
+    expect((await cli('cancel', 'nowhere')).err).toContain('holdfast: there is no work with the id "nowhere"\n')
     expect((await cli('list', '--state', 'stuck', '--json')).json().sagas.length).toBe(3)
     expect((await cli('retry', '--all', '--dry-run')).out).toContain(
       'would have requested a retry of 3 sagas',
@@ -72,7 +72,7 @@ describe.each(stores)('operating sagas on $name', ({ name, open }) => {
       code: 1,
       out: expect.stringContaining('is completed'),
     })
-    expect((await cli('show', 'nobody')).err).toContain('there is no job or saga')
+    expect((await cli('show', 'nobody')).err).toContain('there is no work with the id')
     expect((await cli('purge', '--all')).out).toBe('removed 3 sagas\n')
     const [left] = await store.query<{ n: unknown }>(
       sql`select count(*) as n from ${store.table('work_call')}`,
@@ -276,7 +276,7 @@ describe.each(stores)('operating sagas on $name', ({ name, open }) => {
     writeFileSync(
       file,
       `const saga = { name: 'm', code: (s) => s.step('b', () => 1) }
-       export const one = { [Symbol.for('holdfast.work')]: { saga } }`,
+       export const one = { [Symbol.for('holdfast.work')]: { definition: saga } }`,
     )
     const m = saga('m', async (s) => {
       await s.step('a', () => 1)

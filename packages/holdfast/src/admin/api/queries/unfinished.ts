@@ -12,13 +12,13 @@ const UNFINISHED: readonly (readonly [noun: string, table: string, where?: strin
   ['event', 'queue_pending'],
   ['event', 'inbox_parked'],
   ['dead letter', 'dead_letter'],
-  ['work', 'work', 'ended_at_ms is null'],
-  ['work', 'work_request'],
+  ['work item', 'work', 'ended_at_ms is null'],
+  ['work item', 'work_request'],
   ['schedule', 'work_schedule', 'is_declared = 0'],
   ['two-phase transaction', 'two_phase', 'finished_at_ms is null'],
 ]
 
-/** Describes the work that would be lost with the store, such as `['3 events', '1000+ jobs']`. */
+/** Describes the work that would be lost with the store, such as `['3 events', '1000+ work items']`. */
 export async function describeUnfinished(tx: Transaction): Promise<string[]> {
   const counts = UNFINISHED.map(
     ([noun, table, where = '1 = 1']) => sql`select cast(${noun} as text) as noun, count(*) as found
