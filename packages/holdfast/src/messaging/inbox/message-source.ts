@@ -6,6 +6,8 @@ export interface MessageSource {
   readonly topic: string
   readonly partition: number
   readonly lease: LeaseEpoch
+  /** Returns how long the lease can still be used without a renewal. */
+  leaseLeftMs(): number
   /**
    * Set after the previous consumer has crashed. This many of the next messages may have caused the crash.
    */

@@ -145,6 +145,7 @@ export class ConsumerPartition implements LeasedPart {
       topic,
       partition,
       lease,
+      leaseLeftMs: () => this.#lease.usableUntilMs - store.clock.monotonic(),
       suspects,
       signal,
       deadKeys,

@@ -238,3 +238,26 @@ it('keeps connections for other consumers while handlers hang, and reports the w
   released.resolve()
   await until(() => worker.health().state === 'working')
 })
+
+it('counts the attempts of a handler that would outlast its lease on SQLite', async () => {
+  const { lines, log } = warnings()
+  const shop = await freshShop('sqlite', { log })
+  const attempts: unknown[] = []
+  const mail = shop.orders.consumer(
+    'mail',
+    {
+      async placed(_tx, _order, { attempt, signal }) {
+        attempts.push(attempt)
+        await sleep(60_000, undefined, { signal })
+      },
+    },
+    { retry: { ...quick, maxAttempts: 2 } },
+  )
+  await place(shop, 'a')
+  await shop.hf.worker([mail], { ttlMs: 2_000 }).start()
+  await until(async () => (await query(shop, 'select 1 from holdfast_dead_letter')).length === 1, {
+    deadlineMs: 30_000,
+  })
+  expect(attempts.at(-1)).toBe(2)
+  expect(lines).toContainEqual(expect.stringContaining('raise the ttlMs of the worker'))
+})
