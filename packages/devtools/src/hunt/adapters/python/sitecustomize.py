@@ -258,6 +258,8 @@ run_hidden_sitecustomize()
 if SETTINGS is not None:
     if SETTINGS["role"] in ("tests", "forked"):
         PATCHES.update(importlib.import_module("holdfast_hunt_calls").PATCHES)
+    if SETTINGS["role"] == "forked":
+        importlib.import_module("holdfast_hunt_passwords").patch_hashlib(importlib.import_module("hashlib"))
     if "any" not in SETTINGS["allow"]:
         watch_outside()
     sys.meta_path.insert(0, PatchAfterImport())

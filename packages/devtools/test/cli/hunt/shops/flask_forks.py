@@ -1,5 +1,5 @@
 """Tests whose login, host, client and transaction no server could repeat."""
-import os
+import hashlib, os
 from concurrent.futures import ThreadPoolExecutor
 from unittest.mock import patch
 from wsgiref.util import setup_testing_defaults
@@ -23,8 +23,15 @@ def withdraw():
     return decrement("account", "balance") if user and flask.request.host == "acme.test" else ({}, 401)
 
 
+TEST_PROCESS = os.getpid()
+
+
 @app.post("/reserve")
 def reserve():
+    if hashlib.pbkdf2_hmac("sha256", b"secret", b"salt", 1000, 4).hex() != "a8df899f":
+        return {}, 401
+    # In a fork, this would take minutes.
+    hashlib.pbkdf2_hmac("sha256", b"new", os.urandom(8), 1 if os.getpid() == TEST_PROCESS else 2**31 - 1)
     return decrement("stock", "units")
 
 
