@@ -178,7 +178,8 @@ export class Agenda {
     const decider =
       this.#searchedBy.get(conflict.id) ??
       this.jobsOf(conflict).find((job) => decides(job, conflict)) ??
-      this.#overwriterOf(conflict)
+      this.#overwriterOf(conflict) ??
+      this.#earlierRaceOf(conflict)
     return (
       decider ??
       (conflict.relation === 'two calls' ? this.#nearMissesOf(conflict)[NEAR_MISSES - 1] : undefined)
@@ -201,6 +202,22 @@ export class Agenda {
       )
       .flatMap((one) => this.jobsOf(one))
       .find(({ result }) => result?.kind === 'clean' && result.findings.some(losesUpdate))
+  }
+
+  /**
+   * Returns the job that has shown two different requests of this route to lose an update or to pass a limit in this table. Each
+   * further pair of the route's branches would end in the same entry of the report.
+   */
+  #earlierRaceOf(conflict: Conflict): Job | undefined {
+    const isOfRoute = ({ relation, pair: [a, b] }: Conflict) =>
+      relation === 'two calls' && a === b && a === conflict.pair[0]
+    if (!isOfRoute(conflict)) return undefined
+    const isSevere = ({ rank, cause }: HuntFinding) =>
+      (rank === 'lost update' || rank === 'passed limit') && cause.targets.includes(conflict.split?.first.table ?? '')
+    return this.conflicts
+      .filter(isOfRoute)
+      .flatMap((one) => this.jobsOf(one))
+      .find(({ result }) => result?.kind === 'clean' && result.findings.some(isSevere))
   }
 
   /** Returns the jobs whose calls have worked and met, although they may not have sent the statements of the conflict. */

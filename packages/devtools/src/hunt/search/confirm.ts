@@ -144,7 +144,9 @@ export class Confirmation {
     const { calls } = this.#recording
     if (entry.isForked) {
       const alike = jobs.filter((job) => job.images.length > 0 && !entryOf(job).tests === !entry.tests)
-      const needs = alike.map(({ images }) => images)
+      // A check for crashes needs many images. They must not push out a fallback, which would cost another run of the tests.
+      const isCrash = ({ relation }: Job) => Number(relation === 'crash')
+      const needs = alike.sort((a, b) => isCrash(a) - isCrash(b)).map(({ images }) => images)
       return forkEntries(packImages(needs, calls))[entry.tests ? 0 : 1]
     }
     // Reaching a later test file would run all earlier ones again.
@@ -160,8 +162,10 @@ export class Confirmation {
     for (const isCrash of [false, true]) {
       const open = () => this.#agenda.open().filter(({ relation }) => (relation === 'crash') === isCrash)
       await counted('firstPass', () => this.#decide(host, entry, open(), goesOn))
-      if (open().length > 0) return
+      // Forked tests have left their images for the crashes, and would have to run again for each later host.
+      if (open().length > 0 && !entry.isForked) return
     }
+    if (this.#agenda.open().length > 0) return
     const { remedies, seconds } = this.#options
     await counted('deeper', () =>
       this.#searchDeeper(host, entry, () => goesOn(remedies ? seconds * REMEDY_SHARE : 0)),
