@@ -27,6 +27,23 @@ jobs:
       - uses: actions/checkout@v5
       - run: .ci/run latest-libraries
 
+  # A coordinator and two workers from the official image, as compose.yaml describes them. The tests crash all three.
+  citus:
+    runs-on: ubuntu-latest
+    timeout-minutes: 45
+    steps:
+      - uses: actions/checkout@v5
+      - uses: actions/setup-node@v5
+        with:
+          node-version: 24
+      # This starts the three nodes, waits until they answer, and joins them.
+      - run: docker compose --profile citus run --rm citus-setup
+      - run: .ci/run citus
+        env:
+          HOLDFAST_TEST_CITUS_URL: postgres://postgres@127.0.0.1:9700/postgres
+      - if: failure()
+        run: docker compose --profile citus logs --tail 200 citus citus-1 citus-2
+
   # A separate job, because measuring slows the tests down. There is no threshold.
   coverage:
     runs-on: ubuntu-latest
