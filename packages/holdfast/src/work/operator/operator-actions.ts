@@ -94,7 +94,8 @@ function decideRetry(item: JournalTree, from: string | undefined, accepted?: rea
   if (item.hasGivenUp) return approveRestart(planRetry(item), accepted)
   if (item.hasEnded || item.waitsForCode) {
     const state = item.hasEnded ? `is ${item.state}, and has not given up` : 'waits for matching code'
-    return { refusal: `${state}; to run it again, name the first step with --from` }
+    const remedy = item.isJob ? 'start a new job' : 'name the first step with --from'
+    return { refusal: `${state}; to run it again, ${remedy}` }
   }
   if (failingCalls(item).length === 0)
     return { refusal: `is ${item.state}, and none of its calls is failing` }
