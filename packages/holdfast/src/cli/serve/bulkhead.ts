@@ -1,5 +1,5 @@
 /**
- * Keeps the steps of one service from occupying all slots of the saga runner, so that a service that is slow or
+ * Keeps the steps of one service from occupying all slots of the runner, so that a service that is slow or
  * hangs delays only the transactions that call it.
  *
  * Only `concurrency` steps call the service at a time, so events need not wait behind a backlog of steps. Up to

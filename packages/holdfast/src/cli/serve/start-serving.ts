@@ -27,7 +27,7 @@ interface Serving {
   readonly workers: readonly Worker[]
 }
 
-/** The slots of the saga runner that remain if every service hangs. */
+/** The slots of the runner that remain if every service hangs. */
 const SPARE_SLOTS = 100
 const SLOTS_MAX = 100_000
 const REQUEST_POLL_MS = 500

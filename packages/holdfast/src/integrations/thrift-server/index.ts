@@ -1,4 +1,4 @@
-// holdfast/thrift: sagas, locks and ids for services in other languages.
+// holdfast/thrift: jobs, sagas, locks and ids for services in other languages.
 
 export {
   type CallThriftStepOptions,

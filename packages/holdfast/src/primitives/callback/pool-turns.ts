@@ -1,6 +1,6 @@
 /**
  * Divides the connections of a pool among all background callbacks. A callback needs a turn. A *holder* of turns
- * is a consumer, a kind of saga, or the routes of a participant.
+ * is a consumer, a kind of work, or the routes of a participant.
  *
  * A holder whose callbacks hang must not stop its neighbours. So one turn stays free for each other holder
  * that has none, up to two turns together, or half of a small pool. A free turn goes to the waiting holder that has the fewest.

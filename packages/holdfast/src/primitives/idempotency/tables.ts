@@ -35,7 +35,7 @@ export const recordExpiry: Expiry = {
   afterMs: 0,
 }
 
-/** The barrier rows of one kind of saga. */
+/** The barrier rows of one kind of work. */
 export function barrierExpiry(name: string): Expiry {
   return {
     ...recordExpiry,

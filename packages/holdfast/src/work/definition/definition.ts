@@ -1,7 +1,7 @@
 /**
  * The types and guarantees of a saga definition, and of `s`, the first argument of its code. They share a
  * file because each refers to the other. It has no code, and most of its length is the documentation that
- * editors show. api/saga.ts builds the definition, and saga/ implements `s`.
+ * editors show. api/work-definition.ts builds the definition, and saga/ implements `s`.
  */
 
 import type { Stored } from '../../core/validation/codec.ts'

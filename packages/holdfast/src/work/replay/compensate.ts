@@ -2,15 +2,15 @@
  * Compensation: runs the `compensate` functions of an item's calls, starting with the newest call.
  *
  * An item compensates in three situations:
- * - Before its pivot, its code throws or the saga is cancelled. execute.ts calls `compensateRun`.
+ * - Before its pivot, its code throws or it is cancelled. execute.ts calls `compensateRun`.
  * - A branch of `s.race` loses to a competing branch. saga/branches.ts calls `compensate` for the calls of
  *   that branch.
- * - A step, message or child saga fails, but may have taken effect. Its file in calls/ compensates that call,
+ * - A step, message or child saga fails, but may have taken effect. Its file in saga/ compensates that call,
  *   even if the saga's code catches the error. Before a saga completes, execute.ts compensates any such
  *   calls that remain.
  *
  * If the code throws after the pivot, the saga does not compensate. It becomes stuck and waits for an
- * operator, who can retry the item or force its compensation.
+ * operator, who can retry it or force its compensation.
  *
  * Compensations are not stored. Each call registers its compensation in `run.reversals` when the code reaches
  * the call, so an item that resumes after a crash first replays its code and then continues to compensate.
@@ -19,7 +19,7 @@
  * - A call's row is durable in stage `settled` before its compensation starts. Otherwise a crash after the
  *   compensation would leave the row in stage `begun`, and the replay would run the call again.
  * - A refused call had no effect and is never compensated.
- * - Compensation cannot be cancelled. If a compensation fails permanently, the saga becomes stuck.
+ * - Compensation cannot be cancelled. If a compensation fails permanently, the item becomes stuck.
  *
  * `confirmAll` runs the confirm phase of try-confirm-cancel calls, with the same retry rules.
  * Source: Garcia-Molina and Salem, "Sagas", 1987.

@@ -16,7 +16,7 @@ type Settled =
   | { readonly kind: 'returned'; readonly output: unknown }
   | { readonly kind: 'threw'; readonly error: unknown }
 
-/** Runs the saga's code, then completes or compensates the saga. Never rejects. */
+/** Runs the item's code, then completes or compensates the item. Never rejects. */
 export async function executeRun(
   run: WorkRun,
   root: BranchPosition,
@@ -37,7 +37,7 @@ export async function executeRun(
   }
 }
 
-/** Checks for repeated crashes, cancellation and timeout. Returns false if the saga's code must not run. */
+/** Checks for repeated crashes, cancellation and timeout. Returns false if the item's code must not run. */
 function prepare(run: WorkRun): boolean {
   const { crashes, deadlineAtMs, hasBegun } = run.row
   if (crashes >= CRASHES_MAX) {

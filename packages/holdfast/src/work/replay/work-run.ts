@@ -296,7 +296,7 @@ export class WorkRun {
     return first
   }
 
-  /** Makes the next attempt wait until the store has confirmed that this run holds the saga. */
+  /** Makes the next attempt wait until the store has confirmed that this run holds the item. */
   verifyClaim(): void {
     this.writer.pending()
   }
@@ -563,7 +563,7 @@ export class WorkRun {
     // The next claim can share a statement with this write. Until then, the store counts the item towards its limits.
     if (!isOutlasted && this.env.mayEndWithoutSlot()) this.#setIdle(true)
     if (!(await this.#leaveWith(change, ended))) return
-    // Often nobody awaits the result, so a bug in the saga's code would otherwise go unnoticed.
+    // Often nobody awaits the result, so a bug in the item's code would otherwise go unnoticed.
     if (ended.state === 'failed') logFailed(this, parseError(ended.reason ?? ''))
     for (const signal of this.#mailbox?.unread() ?? []) logUnread(this.env.log, this.row.name, signal)
   }

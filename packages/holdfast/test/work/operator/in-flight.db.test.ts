@@ -83,7 +83,7 @@ describe.each(inThisRun(stores))('readInFlight on $name', ({ open }) => {
   })
 })
 
-it('readWorkFacts returns undefined for a store without saga tables', async () => {
+it('readWorkFacts returns undefined for a store without the tables of work', async () => {
   await using store = sqlite({ open: () => openSqlite(':memory:') })
   expect(await readWorkFacts(store)).toBeUndefined()
 })

@@ -1,4 +1,4 @@
-/** Erases sagas, and the copies of their data: in children, parents, barriers, messages and the audit log. */
+/** Erases work items, and the copies of their data: in children, parents, barriers, messages and the audit log. */
 
 import { COMPENSATED_MARK } from '../../../participant/result-encoding.ts'
 import { ERASED_RESULT } from '../../../primitives/idempotency/record-key.ts'
@@ -126,7 +126,7 @@ async function describeUnreached(
   ]
 }
 
-/** Finds the matching sagas and their descendants, which got their data. */
+/** Finds the matching items and their descendants, which got their data. */
 async function findFamily(
   tx: Transaction,
   id: string | undefined,
@@ -207,7 +207,7 @@ function readWork(tx: Transaction, where: Sql): Promise<Found[]> {
   )
 }
 
-/** Finds the commands and replies of all incarnations of these sagas. */
+/** Finds the commands and replies of all incarnations of these items. */
 async function messagesOf(tx: Transaction, ids: readonly string[]): Promise<StoredMessage[]> {
   const found: StoredMessage[] = []
   for (let i = 0; i < ids.length; i += IDS_PER_SEARCH) {

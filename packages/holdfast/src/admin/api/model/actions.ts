@@ -25,7 +25,7 @@ export interface EraseFilter {
   readonly messageKey?: string | undefined
   /** Limits `messageKey` to one topic. Default: all topics. */
   readonly topic?: string | undefined
-  /** This saga with its children, commands and replies, and the results of its steps in this database. */
+  /** This job or saga with its children, commands and replies, and the results of its steps in this database. */
   readonly workId?: string | undefined
   /** Does the same for each work item whose option `key`, `uniqueKey` or `debounce.key` has returned this. */
   readonly workKey?: string | undefined
@@ -89,7 +89,7 @@ export type ActionRequest =
     }
   /**
    * `run` ends the delay of a start. Limits still apply, and a time limit moves with the start.
-   * `abandon` ends a saga and its children at once, in any state. It runs no code, so nothing is compensated.
+   * `abandon` ends an item and its children at once, in any state. It runs no code, so nothing is compensated.
    */
   | {
       readonly action: 'work.run' | 'work.compensate' | 'work.cancel' | 'work.abandon' | 'work.purge'

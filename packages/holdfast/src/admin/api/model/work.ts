@@ -3,7 +3,7 @@ import type { WorkState, WorkType } from './work-items.ts'
 
 /**
  * Work that gave up with the same innermost cause: dead letters of one topic, or stuck and failed items of one
- * name. A saga that ended with a business refusal has not given up.
+ * name. An item that ended with a business refusal has not given up.
  */
 export interface FailureGroup {
   readonly kind: 'dead-letters' | 'work'

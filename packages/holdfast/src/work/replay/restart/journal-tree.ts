@@ -5,7 +5,7 @@ import { currentState } from '../../rows/current-state.ts'
 import { begunJobRow, type CallRow, childOf, ON_FAILURE_PATH, STAGE, type WorkRow } from '../../rows/rows.ts'
 import type { WorkState } from '../../rows/states.ts'
 
-/** The journal of a saga, with those of its descendants. */
+/** The journal of an item, with those of its descendants. */
 export interface JournalTree extends Pick<WorkRow, 'id' | 'incarnation' | 'name' | 'retryId' | 'parentId'> {
   readonly state: WorkState
   readonly reason: string | null
@@ -99,7 +99,7 @@ function impliedCalls({ state, held_epoch, claimed_at_ms, ended_at_ms }: TreeRow
   ]
 }
 
-/** Sends no statement unless the saga has children. */
+/** Sends no statement unless the item has children. */
 async function readChildren(
   tx: Reader,
   parent: Pick<WorkRow, 'id' | 'incarnation'>,

@@ -1,5 +1,5 @@
 /**
- * The writes of a retry. The saga keeps its row, and with it its id, its parent and its signals. It gets a new
+ * The writes of a retry. The item keeps its row, and with it its id, its parent and its signals. It gets a new
  * `retry_id`, so that new calls get new idempotency keys. Kept calls remember the identity that made them.
  */
 import { wakeAfter } from '../../../store/orm/call-in.ts'
