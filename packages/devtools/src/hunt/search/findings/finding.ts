@@ -11,12 +11,12 @@ import type {
   SourceLocation,
 } from '../../../race/index.ts'
 import { changeText, headline, sortedChanges } from '../../../race/report/difference-text.ts'
-import { cut } from '../../../race/report/escape-text.ts'
 import { answerText, waitText } from '../../../race/report/report-text.ts'
-import { digest, type HttpRequest, type HuntScenario } from '../../model.ts'
+import { digest, type HuntScenario } from '../../model.ts'
 import { userOf } from '../../record/credentials.ts'
 import type { Cause, Identified } from './identity.ts'
 import { type Calls, hasWrongColumn, isNote, type Rank } from './rank.ts'
+import { shownBody } from './shown-body.ts'
 import { headlineOf, remedyOf } from './wording.ts'
 
 export interface HuntFinding {
@@ -96,25 +96,6 @@ export function huntFindingOf(
     steps: foldedSteps(finding, root),
     remedy: `${remedyOf(identified, a.name !== b.name)} (not tried)`,
   }
-}
-
-const SECRET_FIELD = /[\w.-]*(?:passw|secret|token|api_?key|credential)[\w.[\]-]*/.source
-const MAX_BODY = 2_000
-
-/** Hides the fields that look secret, because a report is often published with the results of a build. */
-function shownBody(request: HttpRequest | undefined): string {
-  if (request === undefined) return ''
-  if (request.encoding !== 'utf8') return '(binary data)'
-  const body = request.headers['content-type']?.startsWith('multipart/') ? asForm(request.body) : request.body
-  const hidden = body
-    .replace(new RegExp(`("${SECRET_FIELD}"\\s*:\\s*)"(?:[^"\\\\]|\\\\.)*"`, 'gi'), '$1"…"')
-    .replace(new RegExp(`((?:^|&)${SECRET_FIELD}=)[^&]*`, 'gi'), '$1…')
-  return cut(hidden, MAX_BODY)
-}
-
-function asForm(multipart: string): string {
-  const parts = [...multipart.matchAll(/ name="([^"]*)"[\s\S]*?\r\n\r\n([\s\S]*?)\r\n--/g)]
-  return parts.map(([, name, value = '']) => `${name}=${value.replaceAll('&', '%26')}`).join('&')
 }
 
 function sendersOf({ actions: [a, b] }: HuntScenario): HuntFinding['senders'] {
