@@ -11,7 +11,7 @@ import { type Input, kindOf, namesOf, type Open } from './queue.ts'
 const TABLES = `create table if not exists lease as select 'worker' as name, 1 as epoch;
   create table if not exists job (id text primary key default gen_random_uuid(), name text not null, input text, output text,
     epoch bigint not null default 0, holder text, is_cancelled boolean not null default false,
-    due_at timestamptz not null default clock_timestamp(), ended_at timestamptz) with (fillfactor = 50);
+    due_at timestamptz not null default clock_timestamp(), ended_at timestamptz);
   create index if not exists job_due on job (due_at) where holder is null and ended_at is null;
   create index if not exists job_held on job (holder) where holder is not null;
   create index if not exists job_ended on job (ended_at) where ended_at is not null;
