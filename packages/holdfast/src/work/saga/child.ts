@@ -48,7 +48,7 @@ export function callChild(
     const { compensateRetry, compensateLater } = resolveOptions(`child "${name}"`, Compensation, given)
     checkArguments(
       `child "${name}"`,
-      resolved !== undefined || 'the child must be a result of hf.saga',
+      resolved !== undefined || 'the child must be a result of hf.saga or hf.job',
       (resolved?.options.debounce ?? resolved?.options.uniqueKey) === undefined ||
         'the child must not have debounce or uniqueKey',
       owner === undefined ||
