@@ -202,13 +202,16 @@ export function parseRequest(call: string, given: ActionRequest): ActionRequest 
   const [entries, others] = ACTION_ENTRIES[subject]
   const request = resolveOptions(subject, v.object({ action, filter: anything, ...others }), given)
   const filter = resolveOptions(subject, v.object(entries), request.filter)
-  const fields = Object.keys(filter).filter((key) => filter[key] !== undefined)
+  const fields = Object.keys(filter)
+  // Ignoring such a field would widen the action, for example from one customer's jobs to everyone's.
+  const unset = fields.find((key) => filter[key] === undefined)
   // A blank search and an age of 0 match everything.
   const selective = fields.filter(
     (key) => filter[key] !== 0 && !(key === 'search' && String(filter[key]).trim() === ''),
   )
   checkArguments(
     subject,
+    unset === undefined || `the filter's ${unset} is undefined; pass a value, or omit the field`,
     selective.length > 0 ||
       `the filter is empty${'all' in entries ? '; to select everything, pass { all: true }' : ''}`,
     subject !== 'data.erase' ||

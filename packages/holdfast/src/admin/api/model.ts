@@ -105,7 +105,7 @@ export interface Admin {
 
   /**
    * Applies an action to all items that match now, and records it in the audit log. A dry run writes nothing.
-   * @throws CONFIG_INVALID if the filter is empty
+   * @throws CONFIG_INVALID if the filter is empty, or has a field that is `undefined`
    * @throws the error of an item that could not be changed. Earlier items stay changed.
    */
   run(
@@ -118,7 +118,7 @@ export interface Admin {
   /**
    * Counts the items to which the action applies, and stores them as a plan that is valid for an hour. Does
    * not change the items.
-   * @throws CONFIG_INVALID if the filter is empty
+   * @throws CONFIG_INVALID if the filter is empty, or has a field that is `undefined`
    */
   plan(request: ActionRequest, by: Actor): Promise<ActionPlan>
   /**

@@ -38,7 +38,8 @@ export const eraseCommand: Command = {
     if (Object.values(keys).every((key) => key === undefined))
       throw usageError('pass --message-key, --work-id, --work-key or --once-scope')
     return withAdmin(invocation, async (admin) => {
-      const filter = { ...keys, topic: textValue(invocation, 'topic') }
+      const fields = Object.entries({ ...keys, topic: textValue(invocation, 'topic') })
+      const filter = Object.fromEntries(fields.filter(([, value]) => value !== undefined))
       const { ids, skipped, warnings = [] } = await runAs(invocation, admin, { action: 'data.erase', filter })
       const dryRun = hasFlag(invocation, 'dry-run')
       const lines = [

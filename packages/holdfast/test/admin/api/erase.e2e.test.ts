@@ -98,7 +98,7 @@ describe.each(inThisRun(storeKinds))('erasing on %s', (kind) => {
 
     await admin.run({ action: 'dead-letters.purge', filter: { key: 'ada' } }, ANN)
     const plan = await admin.plan(
-      { action: 'data.erase', filter: { ...ALL, workKey: undefined, workId: 'ada' } },
+      { action: 'data.erase', filter: { messageKey: 'ada', onceScope: 'ada', workId: 'ada' } },
       ANN,
     )
     expect(plan.sample.toSorted()).toEqual([
