@@ -51,6 +51,9 @@ export async function selectCommand(
         // Commander accepts any word as a value, so `purge --topic --dry-run` would not be a dry run.
         if (value !== undefined && /^-./.test(value) && !argv.includes(`--${name}=${value}`))
           parser.error(`--${name} needs a value; write a value that begins with "-" as --${name}=-1`)
+        // With two filters, the last one would win unnoticed. A store may override the one in a script.
+        if (spec.type === 'string' && name in values && !(name in STORE_OPTIONS))
+          parser.error(`--${name} can be given only once`)
         values[name] =
           spec.type === 'list' ? [...((values[name] ?? []) as string[]), String(value)] : (value ?? true)
       })

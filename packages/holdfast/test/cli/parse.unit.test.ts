@@ -125,6 +125,7 @@ describe('the command line', () => {
       /^holdfast: option '--store <URL>' argument missing: run "holdfast migrate --help"\n$/,
     ],
     ['dead-letters purge --topic --dry-run', /^holdfast: --topic needs a value; .*\n$/],
+    ['erase --work-id a --work-id b', /^holdfast: --work-id can be given only once: run .*\n$/],
     ['migrate --json=yes', /^holdfast: option '--json' does not take an argument.*\n$/],
     ['migrate here', /^holdfast: too many arguments for 'migrate'.*: run "holdfast migrate --help"\n$/],
     ['sagas show', /^holdfast: missing required argument 'ID': run "holdfast sagas show --help"\n$/],
