@@ -20,7 +20,7 @@ import { insertDecision, recordJobAttempts } from '../rows/call-statements.ts'
 import { ABANDONED, type CallRow, STAGE } from '../rows/rows.ts'
 import { announceAbandonment, announceEnd } from '../rows/signals.ts'
 import { NOT_PARKED } from '../rows/tables.ts'
-import { encodeWorkResult } from '../rows/value.ts'
+import { encodeWorkResult, UnstorableResult } from '../rows/value.ts'
 import { setWoken, wakeRunner } from '../rows/wake-runners.ts'
 
 export type OperatorRequest = { readonly acceptRepeats?: readonly string[] | undefined } & (
@@ -82,15 +82,7 @@ function decideRetry(item: JournalTree, from: string | undefined, accepted?: rea
     return item.hasEnded || item.state === 'stuck' || item.waitsForCode
       ? approveRestart(planRetry(item, { from }), accepted)
       : { refusal: `is ${item.state}; it can go back only if it has ended, is stuck or waits for code` }
-  if (item.state === 'stuck') {
-    const { code, during } = parseError(item.reason ?? '')
-    // No key protects the writes that a callback has committed by itself.
-    return code === 'TRANSACTION_ENDED'
-      ? {
-          refusal: `cannot be retried: ${during} may have committed by itself, in which case you must skip it`,
-        }
-      : { warnings: [], apply: (tx) => resume(tx, item) }
-  }
+  if (item.state === 'stuck') return decideResume(item, accepted)
   if (item.hasGivenUp) return approveRestart(planRetry(item), accepted)
   if (item.hasEnded || item.waitsForCode) {
     const state = item.hasEnded ? `is ${item.state}, and has not given up` : 'waits for matching code'
@@ -100,6 +92,23 @@ function decideRetry(item: JournalTree, from: string | undefined, accepted?: rea
   if (failingCalls(item).length === 0)
     return { refusal: `is ${item.state}, and none of its calls is failing` }
   return item.isHeld ? ATTEMPT_RUNS : { warnings: [], apply: (tx) => tryNow(tx, item) }
+}
+
+function decideResume(item: JournalTree, accepted: readonly string[] = []): Decision {
+  const { name, code, during, position } = parseError(item.reason ?? '') as StuckReason
+  // No key protects the writes that a callback has committed by itself.
+  if (code === 'TRANSACTION_ENDED')
+    return {
+      refusal: `cannot be retried: ${during} may have committed by itself, in which case you must skip it`,
+    }
+  const apply = (tx: Transaction) => resume(tx, item)
+  const step = item.calls.find((call) => call.position === position)?.step
+  if (name !== UnstorableResult.NAME || step === undefined) return { warnings: [], apply }
+  if (accepted.includes(step)) return { warnings: [`"${step}" has finished, and runs a second time`], apply }
+  return {
+    refusal: `has finished "${step}", but could not store its result; skip it, or run it again with --accept-repeat`,
+    repeats: [step],
+  }
 }
 
 /** The parent has received the child's outcome, so the two can only go back together. */

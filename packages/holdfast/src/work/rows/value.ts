@@ -39,6 +39,9 @@ export function hashValue(text: string | null): string | null {
 
 /** The step has taken effect, but the journal cannot hold its result. */
 export class UnstorableResult extends Error {
+  /** The stored error keeps this name, so that a retry by an operator can recognize it. */
+  static readonly NAME = 'UnstorableResult'
+  override readonly name = UnstorableResult.NAME
   readonly final = true
   readonly outcome = 'unknown'
 }

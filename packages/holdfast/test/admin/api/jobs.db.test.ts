@@ -23,6 +23,36 @@ describe.each(inThisRun(storeKinds))('jobs for operators on %s', (kind) => {
     return { ...shop, cli, admin: createAdmin(shop.hf, options) }
   }
 
+  it('are not cancelled by a filter with a field that is undefined', async () => {
+    const { hf, admin } = await open()
+    const remind = hf.job('remind', (_: string) => {}, { key: (customer) => customer })
+    for (const customer of ['ada', 'bob']) await remind.start(hf, customer, { delayMs: HOUR_MS })
+
+    const request = { action: 'work.cancel', filter: { name: 'remind', key: undefined as never } } as const
+    const refusal = { code: 'CONFIG_INVALID', message: expect.stringContaining('key is undefined') }
+    await expect(admin.run(request, ANN)).rejects.toMatchObject(refusal)
+    await expect(admin.plan(request, ANN)).rejects.toMatchObject(refusal)
+    expect((await admin.work())?.items).toMatchObject([{ state: 'scheduled' }, { state: 'scheduled' }])
+  })
+
+  it('repeat finished work whose result could not be stored only if the operator accepts it', async () => {
+    const { hf, cli } = await open()
+    let runs = 0
+    const report = hf.job('report', () => (++runs === 1 ? 'x'.repeat(17_000_000) : 'short'))
+    const { id } = await report.start(hf, undefined)
+    const worker = hf.worker([report])
+    await worker.drain()
+
+    const refused = await cli('jobs retry --all')
+    expect(refused.out + refused.err).toMatch(/has\s+finished\s+"run".*--accept-repeat/s)
+    await worker.drain()
+    expect(runs).toBe(1)
+
+    await cli(`jobs retry ${id} --accept-repeat run`)
+    await worker.drain()
+    expect(await report.get(id).result()).toBe('short')
+  })
+
   it('have one row for each kind, with its states, limits and history', async () => {
     const { hf, orders, admin, cli } = await open()
     const mail = hf.job('mail', (n: number) => n > 0 || fail('no mailbox')(), { concurrency: 2 })

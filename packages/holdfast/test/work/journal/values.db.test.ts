@@ -84,7 +84,7 @@ describe.each(inThisRun(stores))('values on $name', ({ open }) => {
         message: expect.stringMatching(pattern),
       })
       isFixed = true
-      await sagaOperations(store).retry(id)
+      await sagaOperations(store).retry(id, { acceptRepeats: ['charge'] })
       await job.get(store, id).result()
     }
     expect(compensations).toBe(0)

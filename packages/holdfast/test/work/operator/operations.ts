@@ -27,7 +27,7 @@ export function sagaOperations(store: Store) {
         },
         { readOnly: true },
       ),
-    retry: (id: string, options?: { from: string; acceptRepeats?: string[] }) =>
+    retry: (id: string, options?: { from?: string; acceptRepeats?: string[] }) =>
       act(id, { action: 'work.retry', ...options }),
     forceCompensate: (id: string) => act(id, { action: 'work.compensate' }),
     cancel: (id: string) => workHandle(store, id).cancel(),
