@@ -481,7 +481,8 @@ it('refuses tables from before Citus until a migration, and a distributed schema
   await open('pg', url, { schema }).migrate()
   expect(await write()).toBe(1)
   await dropTriggers()
-  await query(url, `select citus_schema_distribute('${schema}')`)
+  // The table of replicas has triggers, which Citus distributes only with this setting.
+  await query(url, `set citus.enable_unsafe_triggers = on; select citus_schema_distribute('${schema}')`)
   await expect(write()).rejects.toMatchObject({ code: 'UNSUPPORTED' })
   await expect(open('pg', url, { schema }).migrate()).rejects.toThrow('citus_schema_undistribute')
   await expect(runPython('-c', PYTHON, url, schema, table)).rejects.toThrow('citus_schema_undistribute')
