@@ -39,7 +39,7 @@ export const STORED_TIMES: Readonly<Record<string, StoredTimes>> = {
   two_phase_log: { key: ['name'], past: ['pruned_before_ms'] },
   two_phase_receipt: { key: ['id', 'participant'], past: ['begun_at_ms'] },
   two_phase_pruned: { key: ['log', 'participant'], past: ['before_ms'] },
-  item: {
+  work: {
     key: ['id'],
     past: ['started_at_ms', 'claimed_at_ms', 'parked_at_ms', 'ended_at_ms', 'mismatched_at_ms'],
   },
