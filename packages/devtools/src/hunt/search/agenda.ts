@@ -213,7 +213,8 @@ export class Agenda {
       relation === 'two calls' && a === b && a === conflict.pair[0]
     if (!isOfRoute(conflict)) return undefined
     const isSevere = ({ rank, cause }: HuntFinding) =>
-      (rank === 'lost update' || rank === 'passed limit') && cause.targets.includes(conflict.split?.first.table ?? '')
+      (rank === 'lost update' || rank === 'passed limit') &&
+      cause.targets.includes(conflict.split?.first.table ?? '')
     return this.conflicts
       .filter(isOfRoute)
       .flatMap((one) => this.jobsOf(one))

@@ -112,9 +112,7 @@ describe.each(inThisRun(storeKinds))('a retry on %s', (kind) => {
     const refused = { ids: [], skipped: [{ id: 'j', repeats: ['pay', 'pay#2'] }] }
     expect(await admin.run(RETRY, ANN)).toMatchObject(refused)
     expect(await admin.run({ ...ONE, acceptRepeats: ['pay'] }, ANN)).toMatchObject(refused)
-    await expect(admin.run({ ...RETRY, acceptRepeats: ['pay', 'pay#2'] }, ANN)).rejects.toThrow(
-      'by its ids',
-    )
+    await expect(admin.run({ ...RETRY, acceptRepeats: ['pay', 'pay#2'] }, ANN)).rejects.toThrow('by its ids')
   })
 
   it('does not keep a ticket for a seat that was released', async () => {

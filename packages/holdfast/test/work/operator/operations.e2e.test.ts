@@ -55,7 +55,9 @@ describe.each(stores)('operating sagas on $name', ({ name, open }) => {
         ),
       ])
     }
-    expect((await cli('cancel', 'nowhere')).err).toContain('holdfast: there is no work with the id "nowhere"\n')
+    expect((await cli('cancel', 'nowhere')).err).toContain(
+      'holdfast: there is no work with the id "nowhere"\n',
+    )
     expect((await cli('list', '--state', 'stuck', '--json')).json().sagas.length).toBe(3)
     expect((await cli('retry', '--all', '--dry-run')).out).toContain(
       'would have requested a retry of 3 sagas',
