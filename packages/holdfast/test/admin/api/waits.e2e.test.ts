@@ -151,7 +151,7 @@ it('offers every read and action in the studio and on the command line', async (
   const commands = Object.values(commandSections).flatMap((section) => section.map(({ name }) => name))
   expect(commands).toEqual(
     expect.arrayContaining(
-      ACTIONS.map((action) => renamed[action] ?? action.replace(/^work/, 'sagas').replace('.', ' ')),
+      ACTIONS.map((action) => renamed[action] ?? action.replace(/^work\b/, 'sagas').replace('.', ' ')),
     ),
   )
 })
