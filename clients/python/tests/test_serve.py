@@ -21,10 +21,10 @@ from thriftpy2.rpc import make_server
 
 from holdfast_client import (
     InvalidEventError,
-    WorkFailedError,
     Service,
     StepRefusedError,
     UnavailableError,
+    WorkFailedError,
     publish,
     start_work,
     submit,
@@ -255,7 +255,9 @@ def test_refuses_a_second_card_under_the_id_of_a_transaction_that_has_ended(shop
     with raises("WORK_ID_TAKEN"):
         pay("another card")
     pay("refuse")
-    until(lambda: shop.sql("select count(*) from holdfast_work_request") == [(0,)])
+    # The repeat waits in the caller's database. After the purge, it would start the first payment again.
+    with shop.connect(getattr(shop, database)) as db:
+        until(lambda: db.execute("select count(*) from holdfast_work_request").fetchall() == [(0,)])
 
     purge = [*CLI, "sagas", "purge", str(id), "--store", f"sqlite:{shop.file}"]
     subprocess.run(purge, check=True, capture_output=True)
