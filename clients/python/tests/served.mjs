@@ -26,5 +26,5 @@ const ids = {
 }
 
 await hf.worker(sagas).start()
-const { port } = await serveThrift(hf, { port: 0, token, sagas, ids, maxPayloadBytes: 200_000 })
+const { port } = await serveThrift(hf, { port: 0, token, work: sagas, ids, maxPayloadBytes: 200_000 })
 console.log(port)

@@ -12,7 +12,7 @@ import pytest
 from serving import Served
 from support import free_port, is_listening, until
 
-from holdfast_client import WorkFailedError, Step
+from holdfast_client import Step, WorkFailedError
 
 SERVICE = """
 import json, sys, urllib.request

@@ -14,7 +14,7 @@ from thriftpy2.server import TThreadedServer
 from thriftpy2.thrift import TMultiplexedProcessor, TProcessor
 from thriftpy2.transport import TFramedTransportFactory, TServerSocket
 
-from holdfast_client import WorkFailedError, Service, Step, aio
+from holdfast_client import Service, Step, WorkFailedError, aio
 from holdfast_client.thrift import extend
 
 

@@ -15,9 +15,9 @@ from sqlalchemy.orm import Session, sessionmaker
 from holdfast_client import (
     Event,
     ExternalContext,
-    WorkFailedError,
     Service,
     StepContext,
+    WorkFailedError,
     aio,
     check_fence,
     handle,

@@ -19,11 +19,6 @@ from .errors import (
     LockNotAcquiredError,
     MissingTablesError,
     Outcome,
-    WorkFailedError,
-    WorkIdTakenError,
-    WorkNotFoundError,
-    WorkPendingError,
-    WorkStuckError,
     StaleFenceError,
     StatementError,
     StepOrderError,
@@ -34,6 +29,11 @@ from .errors import (
     UnavailableError,
     UnsupportedError,
     VersionConflictError,
+    WorkFailedError,
+    WorkIdTakenError,
+    WorkNotFoundError,
+    WorkPendingError,
+    WorkStuckError,
 )
 
 publish = blocking(_outbox.publish)

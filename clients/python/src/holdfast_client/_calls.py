@@ -20,7 +20,7 @@ from ._json import encode_payload, payload_invalid
 from ._start_ids import DECLARED
 from ._starts import INPUT_LIMIT_BYTES, Step, Tcc, declare
 from ._types import Payload
-from .errors import WorkFailedError, WorkPendingError, WorkStuckError, UnavailableError
+from .errors import UnavailableError, WorkFailedError, WorkPendingError, WorkStuckError
 
 T = TypeVar("T")
 
