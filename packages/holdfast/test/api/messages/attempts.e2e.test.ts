@@ -5,7 +5,6 @@ import { describe, expect, it, onTestFinished } from 'vitest'
 import { endLeases } from '#support/leases'
 import { storeKinds } from '#support/stores'
 import { until } from '#support/wait'
-import { advance } from '../../../src/api/testing/advance.ts'
 import { silentLog } from '../../../src/core/diagnostics/log.ts'
 import { HoldfastError } from '../../../src/core/errors/errors.ts'
 import { deferred } from '../../../src/core/time/deferred.ts'
@@ -191,7 +190,7 @@ describe.each(storeKinds)('on %s', (kind) => {
     await until(() => lastAttempt > 12)
     expect(worker.health()).toMatchObject({ state: 'waiting', lastError: 'Error: 503' })
     isDown = false
-    await advance(worker, 1_000)
+    await until(async () => (await shop.effects()).length === 6 && worker.health().state !== 'waiting')
     const byKey = (await shop.effects()).sort((a, b) => a.charCodeAt(0) - b.charCodeAt(0))
     expect(byKey).toEqual(['a1', 'a2', 'b1', 'b2', 'c1', 'c2'])
     expect([lines, worker.health().state]).toEqual([['could not handle messages; retrying'], 'working'])
