@@ -15,8 +15,8 @@ const WITH_LOCKS: Case[] = [
   ['kysely', 'work.step.recorded', 0],
 ]
 const OTHERS: Case[] = [
-  ...`lease.keeper.acquired saga.takeover saga.claimed saga.events saga.journal.before saga.journal.after saga.step.before saga.step.after
-    saga.step.recorded saga.compensated saga.turn outbox.publish.flushed queue.move.before queue.move.after inbox.handle.begun
+  ...`lease.keeper.acquired work.takeover work.claimed work.events work.journal.before work.journal.after work.step.before work.step.after
+    work.step.recorded work.compensated work.turn outbox.publish.flushed queue.move.before queue.move.after inbox.handle.begun
     inbox.handle.recorded inbox.consume.committed inbox.consume.acked`
     .split(/\s+/)
     .map((failpoint): Case => ['pg', failpoint, 0]),
