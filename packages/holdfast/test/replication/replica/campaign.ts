@@ -26,6 +26,8 @@ interface Sent {
   readonly known: Known
 }
 
+type Row = Record<string, unknown>
+
 const POLICIES: readonly Policy[] = ['customer', 'cart', 'stock', 'note']
 const KEYS = 8
 /** A run stops early after it has found this many differences from the model. */
@@ -73,8 +75,9 @@ class Campaign {
     for (let rest = this.#network.rest(); rest.length > 0; rest = this.#network.rest()) {
       for (const arrival of rest) await this.#arrive(arrival)
     }
-    if ((this.#options.lose ?? 0) > 0) await this.#catchUp()
-    await this.#checkEnd()
+    if ((this.#options.lose ?? 0) === 0) await this.#checkEnd('after all messages', withoutLosingValues)
+    await this.#catchUp()
+    await this.#checkEnd('after the pulls', (row) => row)
     const [first] = this.#sites.values()
     return {
       findings: this.#findings,
@@ -213,21 +216,34 @@ class Campaign {
       this.#findings.push(`${site.id} read "${reads}" from ${record}, expected "${wanted}"`)
   }
 
-  async #checkEnd(): Promise<void> {
+  async #checkEnd(when: string, compared: (row: Row) => Row): Promise<void> {
     const dumps = new Map<Member, string>()
     for (const site of this.#sites.values()) {
       for (const policy of POLICIES) for (let k = 0; k < KEYS; k++) await this.#check(site, `${policy}/k${k}`)
       const rows = await site.store.read(
         'select collection, record_key, vector, siblings, dead from holdfast_replica_record order by collection, record_key',
       )
-      dumps.set(site.id, JSON.stringify(rows.map((row) => ({ ...row, dead: Number(row.dead) }))))
+      dumps.set(site.id, JSON.stringify(rows.map((row) => compared({ ...row, dead: Number(row.dead) }))))
     }
-    if (new Set(dumps.values()).size > 1) this.#findings.push('the stores have different records')
+    if (new Set(dumps.values()).size > 1) this.#findings.push(`the stores have different records ${when}`)
   }
 
   #pick<T>(from: readonly T[]): T {
     return from[Math.floor(this.#random() * from.length)] as T
   }
+}
+
+/**
+ * Under `last-writer-wins`, a member drops a value when a deletion beats it. Another member keeps that value if a still later
+ * one has arrived before the deletion. Both read the same, and the next pull removes the difference.
+ */
+function withoutLosingValues(row: Row): Row {
+  if (row.collection !== 'customer') return row
+  const siblings: [writer: string, count: number, version: { at: string; deleted?: true }][] = JSON.parse(
+    String(row.siblings),
+  )
+  const hasLost = (at: string) => siblings.some(([, , other]) => other.at > at)
+  return { ...row, siblings: siblings.filter(([, , { at, deleted }]) => deleted || !hasLost(at)) }
 }
 
 async function reading({ replica }: Site, policy: Policy, key: string): Promise<string> {
