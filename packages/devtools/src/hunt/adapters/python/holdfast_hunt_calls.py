@@ -249,7 +249,8 @@ def revive(loop, task):
     for handle in [*loop._scheduled, *loop._ready]:
         handle.cancel()
     loop._default_executor = None
-    with contextlib.suppress(LookupError):
+    # Newer versions of AnyIO lack this variable, and replace their worker threads after a fork themselves.
+    with contextlib.suppress(LookupError, AttributeError):
         sys.modules["anyio._backends._asyncio"]._threadpool_idle_workers.get().clear()
 
 
