@@ -2,7 +2,10 @@ import { randomUUID } from 'node:crypto'
 import { checkLockSpans, type LockSpan } from '#support/history/lock-history'
 import { locksOn } from '#support/on-store'
 import type { LockEngine, LockRequest } from '../../packages/holdfast/src/concurrency/lock/engine.ts'
+import type { HeldLock } from '../../packages/holdfast/src/concurrency/lock/held-lock.ts'
 import type { Locks } from '../../packages/holdfast/src/concurrency/lock/locks.ts'
+import { asApplicationWork } from '../../packages/holdfast/src/core/diagnostics/channels.ts'
+import { deferred } from '../../packages/holdfast/src/core/time/deferred.ts'
 import { codeOf } from './code-of.ts'
 import { describeLockAdministration } from './lock-administration.ts'
 import type { TestKit } from './test-kit.ts'
@@ -66,6 +69,44 @@ export function describeLockContract(
       until(`${count} waiters`, async () => (await a.show(lockName))?.waiters.length === count)
     const options = { ttlMs, waitTimeoutMs: WAIT_MS }
     const shortLived = { ...options, ttlMs: shortTtlMs }
+
+    it('renews the lock of a running callback during close, and releases it when the callback ends', async () => {
+      const [entered, finish] = [deferred<HeldLock>(), deferred<void>()]
+      const work = (lock: HeldLock) => {
+        entered.resolve(lock)
+        return finish.promise
+      }
+      const running = a.withLock(lockName, work, shortLived)
+      const lock = await entered.promise
+      const closed = a.close()
+      const { usableUntilMs } = lock
+      await until('a renewal', async () => lock.usableUntilMs > usableUntilMs || !lock.isHeld())
+      expect(await b.tryAcquire(lockName, { ttlMs })).toBeUndefined()
+      finish.resolve()
+      await Promise.all([running, closed])
+      expect(await b.show(lockName)).toBeUndefined()
+    })
+
+    it('lets the lock of a callback expire if it outlasts close', async () => {
+      const lock = await new Promise<HeldLock>((entered) => {
+        void a.withLock(lockName, (held) => new Promise(() => entered(held)), shortLived)
+      })
+      await a.close({ drainTimeoutMs: 0 })
+      expect(lock.signal.aborted).toBe(true)
+      const next = await b.acquire(lockName, options)
+      expect(b.engine.clock.monotonic() >= lock.usableUntilMs).toBe(true)
+      await next.release()
+    })
+
+    it("serves a worker's request after close", async () => {
+      const held = await b.acquire(lockName, options)
+      await a.tryAcquire(lockName, { ttlMs })
+      await a.close()
+      const served = asApplicationWork(() => a.withLock(lockName, () => 'served', options))
+      await until('a waiter', async () => (await b.show(lockName))?.waiters.length === 1)
+      await held.release()
+      expect(await served).toBe('served')
+    })
 
     it('grants an exclusive lock to one holder at a time, with increasing tokens', async () => {
       const first = await a.acquire(lockName, options)

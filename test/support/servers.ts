@@ -119,7 +119,7 @@ const NO_REDIS = { missing: 'redis-server is not installed and HOLDFAST_TEST_RED
 const NO_ETCD = { missing: 'etcd is not installed and HOLDFAST_TEST_ETCD_URL is not set' }
 const NO_ZOOKEEPER = { missing: 'zookeeper is not installed and HOLDFAST_TEST_ZOOKEEPER_URL is not set' }
 /** The manifest of Debian's jar lists its dependencies, so the class path needs only this file. */
-const ZOOKEEPER_JAR = '/usr/share/java/zookeeper.jar'
+export const ZOOKEEPER_JAR = '/usr/share/java/zookeeper.jar'
 /** Prepares `folder` and returns a function that starts or restarts the server. */
 type Recipe = (folder: string) => Promise<() => Starting>
 

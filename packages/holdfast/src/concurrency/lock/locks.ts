@@ -15,13 +15,15 @@ import {
 import { INTERNALS } from '../../core/validation/private-keys.ts'
 import { LeaseDeadlines } from '../../primitives/lease/lease-deadline.ts'
 import { uniqueOwner } from '../../primitives/lease/owner.ts'
-import { acquireLock, type LockWaitOptions } from './acquire.ts'
+import { DRAIN_TIMEOUT_MS, resolveDrainTimeoutMs } from '../../primitives/worker/drain.ts'
+import { acquireLock } from './acquire.ts'
 import type { LockEngine, LockInfo, LockRequest } from './engine.ts'
 import { nonRetryableError } from './errors.ts'
 import type { ExclusiveLock, HeldLock, LockSet, SemaphorePermit, SharedLock } from './held-lock.ts'
 import { LocalQueues } from './local-queue.ts'
 import { toLockSet } from './lock-set.ts'
 import { LOCK_OBSERVER, type LockObserver } from './observer.ts'
+import { OpenCalls, type RequestLock } from './open-calls.ts'
 import type { LockKeeper } from './renewal.ts'
 
 export interface TryAcquireOptions {
@@ -72,6 +74,7 @@ export interface Locks extends AsyncDisposable {
    * Runs `work` while this process holds the exclusive lock `name`, and releases the lock afterwards.
    *
    * A paused process can outlive its lock. Pass `lock` to `fence` in each transaction that the lock protects.
+   * Locks are not reentrant: if `work` asks for `name` again, it waits for itself.
    * @throws LOCK_NOT_ACQUIRED if the lock is not free within `waitTimeoutMs` (default 30,000). `work` has not
    * run.
    * @example
@@ -167,13 +170,21 @@ export interface Locks extends AsyncDisposable {
     },
   ): Promise<LockInfo | undefined>
   /**
-   * Releases all locks of this object and closes the connections that the engine opened.
+   * Waits for the running callbacks of `withLock`, releases all locks of this object, and closes the connections that the
+   * engine opened.
+   *
+   * Waiting and new requests throw LOCK_ENGINE_UNUSABLE, unless a running callback or a worker makes them. A callback keeps
+   * its locks until it ends. Other locks are released at once. If a callback takes longer than `drainTimeoutMs`, its
+   * `lock.signal` aborts, and its lock is left to expire. A callback that calls `close` does not wait for itself.
    * @example
    * ```ts
    * process.once('SIGTERM', () => locks.close())
    * ```
    */
-  close(): Promise<void>
+  close(options?: {
+    /** How long to wait for running callbacks. Default 25,000, as for a worker. */
+    readonly drainTimeoutMs?: number
+  }): Promise<void>
 }
 
 const TryOptions = v.object({
@@ -206,6 +217,7 @@ export class EngineLocks implements Locks {
   readonly #owner: string
   readonly #keeper: LockKeeper
   readonly #queues: LocalQueues
+  readonly #calls: OpenCalls
   #count = 0
 
   constructor(engine: LockEngine, log: Log, label?: string, queues = new LocalQueues()) {
@@ -214,6 +226,7 @@ export class EngineLocks implements Locks {
     this[INTERNALS] = { log }
     this.#owner = uniqueOwner(label)
     this.#keeper = { engine, log, leaseDeadlines: new LeaseDeadlines(engine.clock) }
+    this.#calls = new OpenCalls(this.#keeper)
   }
 
   acquire(name: string, options?: AcquireLockOptions): Promise<ExclusiveLock>
@@ -239,13 +252,11 @@ export class EngineLocks implements Locks {
     given?: AcquireLockOptions,
   ): Promise<T> {
     checkArguments('locks.withLock', isFunction('the work', work))
-    const options = resolveOptions('locks.withLock', WaitOptions, given)
-    const lock = await this.#acquire<ExclusiveLock>('locks.withLock', name, EXCLUSIVE, options)
-    try {
-      return await work(lock)
-    } finally {
-      await lock[Symbol.asyncDispose]()
-    }
+    const { ttlMs, waitTimeoutMs, signal } = resolveOptions('locks.withLock', WaitOptions, given)
+    const request = this.#requester(this.#request('locks.withLock', name, EXCLUSIVE, ttlMs), waitTimeoutMs)
+    const ran = await this.#calls.run(request, signal, (lock) => work(lock as ExclusiveLock))
+    if (ran === undefined) throw new HoldfastError('LOCK_NOT_ACQUIRED', { name, waitTimeoutMs })
+    return ran.value
   }
 
   async tryAcquire(name: string, given?: TryAcquireOptions): Promise<ExclusiveLock | undefined> {
@@ -294,9 +305,8 @@ export class EngineLocks implements Locks {
     return this.#administer({ action: 'release', name }, this.engine.forceRelease(name, holder))
   }
 
-  async close(): Promise<void> {
-    await Promise.all(this.#keeper.leaseDeadlines.clear().map((lock) => lock[Symbol.asyncDispose]()))
-    await this.engine.close()
+  async close(given?: { readonly drainTimeoutMs?: number }): Promise<void> {
+    await this.#calls.close(resolveDrainTimeoutMs('locks.close', given, DRAIN_TIMEOUT_MS))
   }
 
   [Symbol.asyncDispose](): Promise<void> {
@@ -346,13 +356,12 @@ export class EngineLocks implements Locks {
     { ttlMs, waitTimeoutMs, signal }: Waiting,
     observer?: LockObserver,
   ): Promise<L> {
-    const lock = await this.#requestLock(this.#request(subject, name, kind, ttlMs), {
-      waitTimeoutMs,
-      signal,
-      observer,
-    })
+    const request = this.#requester(this.#request(subject, name, kind, ttlMs), waitTimeoutMs, observer)
+    const lock = await (observer === undefined
+      ? this.#calls.hold(request, signal)
+      : this.#calls.campaign(request, signal))
     if (lock === undefined) throw new HoldfastError('LOCK_NOT_ACQUIRED', { name, waitTimeoutMs })
-    return lock as L
+    return lock as HeldLock as L
   }
 
   #try<L extends HeldLock>(
@@ -361,18 +370,19 @@ export class EngineLocks implements Locks {
     kind: Kind,
     { ttlMs, signal }: Omit<Waiting, 'waitTimeoutMs'>,
   ) {
-    return this.#requestLock(this.#request(subject, name, kind, ttlMs), {
-      waitTimeoutMs: 0,
-      signal,
-    }) as Promise<L | undefined>
+    const request = this.#requester(this.#request(subject, name, kind, ttlMs), 0)
+    return this.#calls.hold(request, signal) as Promise<L | undefined>
   }
 
-  #requestLock(request: LockRequest, options: LockWaitOptions): Promise<HeldLock | undefined> {
-    const run = () => asOwnWork(() => acquireLock(this.#keeper, this.#queues, request, options))
-    // Do not trace election candidates, because their long waits would look like lock contention.
-    if (options.observer !== undefined) return run()
-    const call = { name: request.name, mode: request.mode, engine: this.engine.name }
-    return channels.lock.trace(call, run, (lock) => ({ acquired: lock !== undefined }))
+  #requester(request: LockRequest, waitTimeoutMs: number, observer?: LockObserver): RequestLock {
+    return (signal) => {
+      const options = { waitTimeoutMs, signal, observer }
+      const run = () => asOwnWork(() => acquireLock(this.#keeper, this.#queues, request, options))
+      // Do not trace election candidates, because their long waits would look like lock contention.
+      if (observer !== undefined) return run()
+      const call = { name: request.name, mode: request.mode, engine: this.engine.name }
+      return channels.lock.trace(call, run, (lock) => ({ acquired: lock !== undefined }))
+    }
   }
 
   #request(subject: string, name: string, { mode, limit }: Kind, given: number | undefined): LockRequest {

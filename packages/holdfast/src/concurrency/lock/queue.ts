@@ -31,6 +31,13 @@ export function holdsAt(queue: readonly QueueEntry[], index: number): boolean {
   return true
 }
 
+/** Returns how many entries must leave the head of the queue before the entry at `index` holds the lock. */
+export function blockersOf(queue: readonly QueueEntry[], index: number): number {
+  const { mode, limit } = queue[index] as QueueEntry
+  const lastOfOtherMode = queue.findLastIndex((entry, i) => i < index && entry.mode !== mode)
+  return Math.max(index - limit, lastOfOtherMode) + 1
+}
+
 /** Returns the index of the entry that a waiter should watch, or undefined if it already holds the lock. */
 export function predecessorOf(queue: readonly QueueEntry[], index: number): number | undefined {
   if (holdsAt(queue, index)) return undefined

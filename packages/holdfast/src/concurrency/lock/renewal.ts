@@ -12,7 +12,7 @@
  * A lock ends in one of three ways:
  * - The deadline passes, because renewals failed or the process was paused or busy.
  * - A renewal finds that the entry is gone: it expired, an operator released it, or the engine lost it.
- * - The application calls `release` or `locks.close`.
+ * - The application calls `release` or `locks.close` (open-calls.ts).
  *
  * In each case `signal` fires with LOCK_LOST, `isHeld` returns false, and renewals stop. This is final: a
  * late reply to a renewal does not revive the lock. If the process is killed, the engine frees the lock
@@ -52,6 +52,8 @@ export class KeptLock extends LeaseDeadline implements HeldLock {
   readonly token: bigint
   /** Called when the lock is lost, or when the next request can follow its release. */
   onFreed: (() => void) | undefined
+  /** Called when the lock is lost, or when its release has finished. */
+  onEnded: (() => void) | undefined
   readonly #keeper: LockKeeper
   readonly #request: LockRequest
   readonly #observer: LockObserver | undefined
@@ -83,11 +85,11 @@ export class KeptLock extends LeaseDeadline implements HeldLock {
 
   override end(reason: string, cause?: unknown): void {
     super.end(reason, cause)
-    if (reason !== RELEASED && this.#releasing === undefined) this.onFreed?.()
+    if (reason !== RELEASED && this.#releasing === undefined) this.#report()
   }
 
   release(): Promise<boolean> {
-    this.#releasing ??= this.#release().finally(() => this.onFreed?.())
+    this.#releasing ??= this.#release().finally(() => this.#report())
     if (this.#keeper.engine.isPipelined) this.onFreed?.()
     return this.#releasing
   }
@@ -101,6 +103,11 @@ export class KeptLock extends LeaseDeadline implements HeldLock {
 
   protected lostError(reason: string, options: ErrorOptions): Error {
     return new HoldfastError('LOCK_LOST', { name: this.name, token: this.token, reason }, options)
+  }
+
+  #report(): void {
+    this.onFreed?.()
+    this.onEnded?.()
   }
 
   async #renew(): Promise<void> {

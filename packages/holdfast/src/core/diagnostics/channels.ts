@@ -6,6 +6,7 @@
  * result in a promise, so `trace` publishes the events itself.
  */
 
+import { AsyncLocalStorage } from 'node:async_hooks'
 import { channel } from 'node:diagnostics_channel'
 import { inEmptyContext } from './async-context.ts'
 import type { ChannelCalls, ContextChange } from './channel-calls.ts'
@@ -122,7 +123,21 @@ export function asBackgroundWork<T>(run: () => T): T {
 
 /** Runs an application callback in an empty async context, and turns tracing back on for the callback. */
 export function asApplicationWork<T>(run: () => T, message?: ContextChange['message']): T {
-  return inEmptyContext(() => changeContext({ owner: 'application', message }, run))
+  return inEmptyContext(() => workers().run(true, changeContext, { owner: 'application', message }, run)) as T
+}
+
+/** True in the application's code that a worker runs: jobs, sagas, handlers and leaders. */
+export function isRunByWorker(): boolean {
+  return workers().getStore() === true
+}
+
+const WORKERS = Symbol.for('holdfast.context.workers')
+
+/** All copies of Holdfast in a process share this context. */
+function workers(): AsyncLocalStorage<true> {
+  const shared = globalThis as Record<symbol, AsyncLocalStorage<true>>
+  shared[WORKERS] ??= new AsyncLocalStorage()
+  return shared[WORKERS]
 }
 
 function changeContext<T>(change: ContextChange, run: () => T): T {

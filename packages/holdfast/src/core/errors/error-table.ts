@@ -256,7 +256,8 @@ const versionErrors = {
         : `the row of "${d.table}" has version ${d.actual}, not ${d.expected}`,
     cause:
       'The row was changed or deleted after it was read. `actual` is its current version, or undefined if it was deleted.',
-    remedy: 'Read the row again and repeat the update, or use `mergeVersioned`.',
+    remedy:
+      'Read the row again and repeat the update, or use `mergeVersioned`. The transaction of a step or a handler runs again by itself.',
   },
   MERGE_CONFLICT: {
     outcome: 'not-applied',
@@ -377,7 +378,7 @@ const lockErrors = {
       `cannot use ${d.engine}: ${d.reason}; ${d.remedy}`,
     cause:
       'Redis, etcd or ZooKeeper reported an error that a retry cannot fix, such as a refused login or a missing permission. ' +
-      'The outcome is `unknown` if the client was closed.',
+      'A request also fails with this error after `locks.close()`. The outcome is `unknown` if the client was closed.',
     remedy:
       'Fix the cause before you retry. If a lock entry was left behind, it expires with its lease or session.',
   },

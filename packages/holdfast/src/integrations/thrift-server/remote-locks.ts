@@ -117,9 +117,9 @@ export class RemoteLocks {
     const wakeup = new Wakeup()
     const unwatch = wait ? this.#engine.watch(request, () => wakeup.notify()) : undefined
     try {
-      for (;;) {
+      for (let isPoll = false; ; isPoll = true) {
         const answer = await this.#engine
-          .enqueue(request, { wait })
+          .enqueue(request, { wait, isPoll })
           .catch(failed(this.#engine, 'acquire', request))
         throwIfAborted(signal)
         if (answer.kind === 'held') return answer

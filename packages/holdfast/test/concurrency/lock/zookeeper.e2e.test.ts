@@ -81,7 +81,7 @@ describeWith(await zookeeperServer(), 'ZooKeeper', (url) => {
       .acquire('never', { ttlMs: 60_000, waitTimeoutMs: 500 })
       .catch((error: unknown) => error)
     await until(async () => handshake !== undefined, { what: 'the handshake' })
-    const closed = locks.close()
+    const closed = locks.engine.close()
     handshake?.()
     await closed
     expect(await asking).toMatchObject({ code: 'LOCK_ENGINE_UNUSABLE', outcome: 'unknown' })

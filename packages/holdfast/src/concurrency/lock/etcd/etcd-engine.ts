@@ -205,6 +205,10 @@ class EtcdEngine implements LockEngine {
     this.#nodes.close()
   }
 
+  reopen(): void {
+    this.#nodes.reopen()
+  }
+
   #keysOf(name: string): string {
     return `${this.#prefix}${encodeURIComponent(name)}/`
   }

@@ -33,15 +33,20 @@ interface EtcdNodesOptions {
 
 export class EtcdNodes {
   readonly #options: EtcdNodesOptions
-  readonly #clients: readonly EtcdLike[]
-  readonly #opened: readonly DriverClient[]
+  readonly #given: EtcdLike
+  #opened: readonly DriverClient[]
+  #isClosed = false
   #current: number
 
   constructor(client: EtcdLike, options: EtcdNodesOptions) {
     this.#options = options
+    this.#given = client
     this.#opened = clientPerNode(client as DriverClient)
-    this.#clients = this.#opened.length > 0 ? this.#opened : [client]
     this.#current = Math.floor(Math.random() * this.#clients.length)
+  }
+
+  get #clients(): readonly EtcdLike[] {
+    return this.#opened.length > 0 ? this.#opened : [this.#given]
   }
 
   get current(): EtcdLike {
@@ -95,7 +100,13 @@ export class EtcdNodes {
   }
 
   close(): void {
+    this.#isClosed = true
     for (const client of this.#opened) client.close()
+  }
+
+  reopen(): void {
+    if (this.#isClosed) this.#opened = clientPerNode(this.#given as DriverClient)
+    this.#isClosed = false
   }
 }
 

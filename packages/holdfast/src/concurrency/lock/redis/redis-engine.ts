@@ -209,6 +209,10 @@ class RedisEngine implements LockEngine {
     this.#connection.close()
   }
 
+  reopen(): void {
+    this.#subscribeAgain()
+  }
+
   /** The subscriber may still be connected to the former primary. */
   #subscribeAgain(): void {
     this.#subscriber?.disconnect()

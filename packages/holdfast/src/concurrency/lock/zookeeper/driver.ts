@@ -7,6 +7,7 @@ interface DriverInternals {
     setState?(state: number): void
     readonly servers?: readonly unknown[]
     pendingBuffer?: unknown
+    xid?: number
     socket?: { destroy(): void }
     connectTimeoutHandler?: NodeJS.Timeout | null
   }
@@ -27,6 +28,18 @@ export function discardPartialPackets(client: ZookeeperLike): void {
   })
 }
 
+/** Leaves room for the requests that wait in the driver's queue. */
+const XID_MAX = 2 ** 31 - 2 ** 24
+
+/**
+ * Starts the numbers of requests again before they exceed 32 bits, as the Java client does. The driver would crash with an
+ * uncaught error. The server only repeats each number in its reply.
+ */
+export function wrapRequestNumbers(client: ZookeeperLike): void {
+  const { connectionManager: manager } = client as DriverInternals
+  if (manager?.xid !== undefined && manager.xid >= XID_MAX) manager.xid = 1
+}
+
 export function hasSeveralServers(client: ZookeeperLike): boolean {
   return ((client as DriverInternals).connectionManager?.servers?.length ?? 0) > 1
 }
@@ -39,10 +52,10 @@ export function dropConnection(client: ZookeeperLike): void {
 }
 
 /**
- * Shuts down a client that is not connected. The driver's `close` would send its request before the
- * handshake, and then crash with an uncaught error.
+ * Shuts down a client without telling the server, so its session lasts until it expires. If the client is not connected,
+ * the driver's `close` would send its request before the handshake, and then crash with an uncaught error.
  */
-export function closeUnconnected(client: ZookeeperLike): void {
+export function closeSilently(client: ZookeeperLike): void {
   const { connectionManager: manager } = client as DriverInternals
   if (manager?.setState === undefined) {
     client.close()

@@ -7,6 +7,14 @@ export interface NodeEntry extends QueueEntry {
   readonly sequence: number
 }
 
+/**
+ * ZooKeeper counts the children of a node in 32 bits. At the end, it repeats the last number or gives negative ones, which
+ * say nothing about the order of arrival. Such a node has no place in the queue.
+ */
+export function hasOrder({ sequence }: NodeEntry): boolean {
+  return sequence >= 0 && sequence < 2 ** 31 - 1
+}
+
 /** Returns the parent node of a lock's queue. The prefix `n-` avoids the invalid node names `.` and `..`. */
 export function nodeOf(root: string, name: string): string {
   return `${root}/n-${encodeURIComponent(name)}`
@@ -26,7 +34,8 @@ export function entryPrefix({ mode, limit, holder }: LockRequest): string {
 export function toEntries(parent: string, children: readonly string[]): NodeEntry[] {
   return children
     .flatMap((node) => {
-      const [, mode, limit, holder = '', sequence] = /^([a-z]+)_(\d+)_(.+)_(-?\d{10})$/.exec(node) ?? []
+      const [, mode, limit, holder = '', sequence] =
+        /^([a-z]+)_(\d+)_(.+)_(\d{10}|-\d{9,10})$/.exec(node) ?? []
       if (sequence === undefined) return []
       return {
         path: `${parent}/${node}`,

@@ -12,7 +12,7 @@ import {
 import type { LockEngine, LockEntryInfo, LockInfo, LockReply, LockRequest } from '../engine.ts'
 import { clientClosed, diagnoseEngineError } from '../errors.ts'
 import { describeQueue, heldBy, holdsAt, predecessorOf } from '../queue.ts'
-import { entryPrefix, lockNameOf, type NodeEntry, nodeOf, toEntries } from './nodes.ts'
+import { entryPrefix, hasOrder, lockNameOf, type NodeEntry, nodeOf, toEntries } from './nodes.ts'
 import type { ZookeeperLike } from './zookeeper-client.ts'
 import { ZOOKEEPER_DIAGNOSES } from './zookeeper-errors.ts'
 import { isExpired, ZookeeperSession } from './zookeeper-session.ts'
@@ -60,9 +60,14 @@ export function zookeeperLocks(open: () => ZookeeperLike, options: ZookeeperLock
 /** The default of node-zookeeper-client. It paces the first request, before the server has agreed to a timeout. */
 const USUAL_SESSION_MS = 30_000
 
+/** A holder that was killed does not delete the parent node, so those who wait for that also poll. */
+const EXHAUSTED_POLL_MS = 250
+
 interface Waiter {
   readonly wake: () => void
   watching: string | undefined
+  /** The czxid of the lock's parent node, if its sequence numbers have run out. */
+  exhaustedParent?: bigint | undefined
 }
 
 class ZookeeperEngine implements LockEngine {
@@ -73,6 +78,8 @@ class ZookeeperEngine implements LockEngine {
   readonly #waiters = new Map<string, Waiter>()
   /** Detects holders from an earlier session. ZooKeeper can delete their nodes at any time. */
   readonly #sessionByHolder = new Map<string, ZookeeperSession>()
+  /** The holders that were granted a lock, and have not released it. */
+  readonly #granted = new Set<string>()
   /** The releases to retry (holder to lock name). A node never expires while its session is alive. */
   readonly #failedReleases = new Map<string, string>()
   #isRetrying = false
@@ -119,13 +126,13 @@ class ZookeeperEngine implements LockEngine {
     }
     let queue = first ? [] : await this.#queue(session, name)
     if (!queue.some((entry) => entry.holder === holder)) {
-      await session.createSequential(nodeOf(this.#root, name), entryPrefix(request)).catch(failedWithoutNode)
-      // Remove the new node if the caller has withdrawn its request in the meantime.
-      if (!this.#sessionByHolder.has(holder)) {
-        await this.release(request)
-        return { kind: 'waiting', ahead: 0, pollInMs: ttlMs }
+      const joined = await this.#join(session, request, failedWithoutNode)
+      if (joined === undefined) {
+        if (wait) return { kind: 'waiting', ahead: queue.length, pollInMs: EXHAUSTED_POLL_MS }
+        this.#sessionByHolder.delete(holder)
+        return { kind: 'refused' }
       }
-      queue = await this.#queue(session, name)
+      queue = joined
     }
     const index = queue.findIndex((entry) => entry.holder === holder)
     const mine = queue[index]
@@ -133,6 +140,7 @@ class ZookeeperEngine implements LockEngine {
     const stat = mine && (await session.stat(mine.path))
     if (mine === undefined || !stat) return { kind: 'waiting', ahead: queue.length, pollInMs: 1 }
     if (holdsAt(queue, index)) {
+      if (this.#sessionByHolder.has(holder)) this.#granted.add(holder)
       return { kind: 'held', token: stat.czxid.readBigInt64BE(), ttlMs, validUntilMs: sentAtMs + ttlMs }
     }
     if (!wait) {
@@ -142,6 +150,42 @@ class ZookeeperEngine implements LockEngine {
     const ahead = queue[predecessorOf(queue, index) ?? 0]
     if (ahead !== undefined) await this.#watch(session, holder, ahead.path)
     return { kind: 'waiting', ahead: index, pollInMs: ttlMs }
+  }
+
+  /**
+   * Creates the holder's node and returns the queue. Returns undefined if the request has no place in it.
+   *
+   * Only a new parent node has new sequence numbers. If they have run out, a request therefore removes its node, and
+   * creates no further one until the queue has drained and the parent is deleted.
+   */
+  async #join(
+    session: ZookeeperSession,
+    request: LockRequest,
+    onCreateFailed: (error: unknown) => never,
+  ): Promise<NodeEntry[] | undefined> {
+    const { name, holder } = request
+    const parent = nodeOf(this.#root, name)
+    const parentId = async () => (await session.stat(parent))?.czxid.readBigInt64BE()
+    const waiter = this.#waiters.get(holder)
+    let exhausted = waiter?.exhaustedParent
+    for (;;) {
+      if (exhausted !== undefined) {
+        await this.#remove(name, holder)
+        if ((await parentId()) === exhausted) break
+      }
+      await session.createSequential(parent, entryPrefix(request)).catch(onCreateFailed)
+      // Remove the new node if the caller has withdrawn its request in the meantime.
+      if (!this.#sessionByHolder.has(holder)) {
+        await this.release(request)
+        return undefined
+      }
+      const nodes = await this.#nodes(session, name)
+      if (nodes.every((node) => node.holder !== holder || hasOrder(node))) return nodes.filter(hasOrder)
+      exhausted = await parentId()
+    }
+    if (waiter !== undefined) waiter.exhaustedParent = exhausted
+    await this.#watch(session, holder, parent)
+    return undefined
   }
 
   /** Checks that the holder's node exists. Like any request, this also renews the session. */
@@ -160,6 +204,7 @@ class ZookeeperEngine implements LockEngine {
   }
 
   async release({ name, holder }: Pick<LockRequest, 'name' | 'holder'>): Promise<boolean> {
+    this.#granted.delete(holder)
     const mayHaveNode = this.#sessionByHolder.delete(holder)
     try {
       return await this.#remove(name, holder)
@@ -173,7 +218,7 @@ class ZookeeperEngine implements LockEngine {
 
   async #remove(name: string, holder: string): Promise<boolean> {
     const session = await this.#connected()
-    const mine = (await this.#queue(session, name)).filter((entry) => entry.holder === holder)
+    const mine = (await this.#nodes(session, name)).filter((entry) => entry.holder === holder)
     let removed = false
     for (const { path } of mine) removed = (await session.remove(path)) || removed
     // Deleting the parent node does not reset the tokens, because they come from a global counter.
@@ -255,8 +300,16 @@ class ZookeeperEngine implements LockEngine {
 
   async close(): Promise<void> {
     this.#closed = true // Later calls must not reconnect.
-    this.#session?.close()
+    // The end of the session would free its locks at once, while their holders may still be working.
+    const keepsNodes = [...this.#granted].some(
+      (holder) => this.#sessionByHolder.get(holder) === this.#session,
+    )
+    this.#session?.close({ keepsNodes })
     this.#session = undefined
+  }
+
+  reopen(): void {
+    this.#closed = false
   }
 
   /** Returns the current session, or opens a new session if it has ended. */
@@ -282,6 +335,10 @@ class ZookeeperEngine implements LockEngine {
   }
 
   async #queue(session: ZookeeperSession, name: string): Promise<NodeEntry[]> {
+    return (await this.#nodes(session, name)).filter(hasOrder)
+  }
+
+  async #nodes(session: ZookeeperSession, name: string): Promise<NodeEntry[]> {
     const parent = nodeOf(this.#root, name)
     return toEntries(parent, await session.children(parent))
   }

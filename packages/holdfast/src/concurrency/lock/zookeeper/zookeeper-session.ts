@@ -1,7 +1,13 @@
 import type { Clock } from '../../../core/time/clock.ts'
 import { after, within } from '../../../core/time/timer.ts'
 import { SilenceWatch } from '../silence.ts'
-import { closeUnconnected, discardPartialPackets, dropConnection, hasSeveralServers } from './driver.ts'
+import {
+  closeSilently,
+  discardPartialPackets,
+  dropConnection,
+  hasSeveralServers,
+  wrapRequestNumbers,
+} from './driver.ts'
 import type { ZookeeperLike, ZookeeperStat } from './zookeeper-client.ts'
 
 const EPHEMERAL_SEQUENTIAL = 3
@@ -90,15 +96,15 @@ export class ZookeeperSession {
 
   /**
    * Ends the session. If the client is connected, the server removes the session's nodes immediately.
-   * Otherwise it removes them after the session timeout.
+   * Otherwise, or with `keepsNodes`, it removes them after the session timeout.
    */
-  close(): void {
+  close({ keepsNodes = false } = {}): void {
     this.#isClosed = true
-    if (this.#connected) {
+    if (this.#connected && !keepsNodes) {
       this.#client.close()
       // A frozen server would never close its side.
       after(this.#clock, MAX_SILENCE_MS, () => dropConnection(this.#client), { idle: true })
-    } else closeUnconnected(this.#client)
+    } else closeSilently(this.#client)
     this.#rejectReady(new Error('the session was closed before it was connected'))
   }
 
@@ -199,6 +205,7 @@ export class ZookeeperSession {
   }
 
   #send<T>(start: Start<T>): Promise<T> {
+    wrapRequestNumbers(this.#client)
     return new Promise<T>((resolve, reject) =>
       start((error, value) => {
         this.#silence?.heard()

@@ -1,0 +1,40 @@
+/**
+ * Decides when a waiter that is not notified asks for its lock again.
+ *
+ * A pause that grows with the waiter's age would leave the lock idle: the next holder is the oldest waiter, so it sleeps
+ * longest, and that ages all others. A waiter therefore estimates its turn from the pace at which its queue has moved, and
+ * sleeps for half of that time. If the queue stands, it sleeps for half of the time for which the queue has stood.
+ */
+
+export const POLL_MAX_MS = 200
+/** The shortest pause of a waiter that is next, or whose queue moves. */
+const NEAR_MIN_MS = 1
+const FAR_MIN_MS = 5
+
+/** All times are on the monotonic clock. */
+export class PollPace {
+  readonly #joinedAtMs: number
+  #movedAtMs: number
+  #blockers = 0
+  /** The number of blockers that have left. */
+  #passed = 0
+
+  constructor(nowMs: number) {
+    this.#joinedAtMs = this.#movedAtMs = nowMs
+  }
+
+  /** Returns the pause before the next poll. `blockers` is the number of entries that must leave before the waiter's turn. */
+  next(blockers: number, nowMs: number): number {
+    if (blockers < this.#blockers) {
+      this.#passed += this.#blockers - blockers
+      this.#movedAtMs = nowMs
+    }
+    this.#blockers = blockers
+    const waitedMs = nowMs - this.#joinedAtMs
+    // On average, the current holder has used half of its time.
+    const turnInMs = (waitedMs / (this.#passed + 1)) * (blockers - 0.5)
+    const pauseMs = Math.min(waitedMs, Math.max(turnInMs, nowMs - this.#movedAtMs)) / 2
+    const minMs = this.#passed > 0 || blockers === 1 ? NEAR_MIN_MS : FAR_MIN_MS
+    return Math.min(Math.max(minMs, pauseMs), POLL_MAX_MS)
+  }
+}

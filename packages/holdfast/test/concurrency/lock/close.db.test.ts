@@ -1,0 +1,139 @@
+import { holdfast, silentLog } from 'holdfast'
+import { createLocks, defineLeader, type Locks } from 'holdfast/lock'
+import { afterEach, beforeEach, describe, expect, it } from 'vitest'
+import { z } from 'zod'
+import { type FreshHoldfast, freshHoldfast } from '#support/fresh-holdfast'
+import { inThisRun, storeKinds } from '#support/stores'
+import { until } from '#support/wait'
+import { deferred } from '../../../src/core/time/deferred.ts'
+
+const REFUSED = { code: 'LOCK_ENGINE_UNUSABLE', outcome: 'not-applied' }
+
+describe.each(inThisRun(storeKinds))('locks.close on %s', (kind) => {
+  let db: FreshHoldfast
+  let locks: Locks
+  /** The locks of another instance. */
+  let staying: Locks
+  let other: ReturnType<typeof holdfast>
+  beforeEach(async () => {
+    db = await freshHoldfast(kind, { log: silentLog })
+    other = holdfast(db.url)
+    locks = createLocks(db.hf)
+    staying = createLocks(other)
+  })
+  afterEach(async () => {
+    await staying.close()
+    await other.close()
+    await db[Symbol.asyncDispose]()
+  })
+  const isHeld = async (name: string) => (await staying.show(name)) !== undefined
+
+  /** Starts a callback, which calls `then` after `proceed`. */
+  async function begin<T>(name: string, then?: () => T) {
+    const [entered, gate] = [deferred<AbortSignal>(), deferred<void>()]
+    const result = locks.withLock(name, async ({ signal }) => {
+      entered.resolve(signal)
+      await gate.promise
+      return then?.()
+    })
+    return { result, signal: await entered.promise, proceed: () => gate.resolve() }
+  }
+
+  it('refuses waiting and new calls, and releases the locks of acquire at once', async () => {
+    await staying.acquire('theirs')
+    const held = await locks.acquire('held')
+    const running = await begin('running')
+    const waiting = [
+      locks.acquire('theirs'),
+      locks.withLock('theirs', () => {}, { signal: new AbortController().signal }),
+      locks.withLock('running', () => {}),
+    ].map((call) => call.catch((error: unknown) => error))
+    await until(async () => (await staying.show('theirs'))?.waiters.length)
+    const closed = locks.close()
+    expect(held.isHeld()).toBe(false)
+    expect(await Promise.all(waiting)).toMatchObject([REFUSED, REFUSED, REFUSED])
+    await expect(locks.tryAcquire('new')).rejects.toMatchObject(REFUSED)
+    running.proceed()
+    await closed
+    await expect(locks.withLock('new', () => {})).rejects.toMatchObject(REFUSED)
+    expect(await staying.list()).toMatchObject([{ name: 'theirs', waiters: [] }])
+  })
+
+  it('lets a running callback keep its further locks, and take new ones', async () => {
+    const [entered, gate] = [deferred<void>(), deferred<void>()]
+    const result = locks.withLock('outer', async () => {
+      const forgotten = await locks.acquire('forgotten')
+      entered.resolve()
+      await gate.promise
+      return locks.withLock('inner', (inner) => [forgotten.isHeld(), inner.isHeld()])
+    })
+    await entered.promise
+    const closed = locks.close()
+    gate.resolve()
+    expect(await result).toEqual([true, true])
+    await closed
+    expect(await staying.list()).toEqual([])
+  })
+
+  it('refuses a call that a callback has left behind', async () => {
+    const gate = deferred<void>()
+    const { late } = await locks.withLock('a', () => ({ late: gate.promise.then(() => locks.acquire('b')) }))
+    await locks.close()
+    gate.resolve()
+    await expect(late).rejects.toMatchObject(REFUSED)
+  })
+
+  it('does not wait for the callbacks that call it, and leaves them their locks', async () => {
+    const closeInside = (name: string) => begin(name, () => locks.close().then(() => isHeld(name)))
+    const both = [await closeInside('a'), await closeInside('b')]
+    for (const { proceed } of both) proceed()
+    expect(await Promise.all(both.map(({ result }) => result))).toEqual([true, true])
+    expect(await staying.list()).toEqual([])
+  })
+
+  it('aborts the signal after drainTimeoutMs, and does not release the lock', async () => {
+    const { signal, proceed, result } = await begin('slow')
+    await locks.close({ drainTimeoutMs: 20 })
+    expect(signal.reason).toMatchObject({ code: 'LOCK_LOST' })
+    expect(await isHeld('slow')).toBe(true)
+    proceed()
+    await result
+  })
+
+  it('serves the jobs and handlers of a worker that is draining', async () => {
+    const gate = deferred<void>()
+    const [begun, locked]: [string[], string[]] = [[], []]
+    async function work(name: string): Promise<void> {
+      begun.push(name)
+      await gate.promise
+      await locks.withLock(name, () => locked.push(name))
+    }
+    const job = db.hf.job('job', () => work('job'))
+    const topic = db.hf.topic('topic', { events: { sent: z.number() }, key: () => 'k' })
+    const worker = db.hf.worker([job, topic.consumer('handler', { sent: () => work('handler') })])
+    await worker.start()
+    await job.start(db.hf, undefined)
+    // On SQLite, a handler holds the only write lock, so it cannot take a lock.
+    const names = kind === 'sqlite' ? ['job'] : ['handler', 'job']
+    if (kind !== 'sqlite') await db.hf.transaction((tx) => topic.publish(tx, 'sent', 1))
+    await until(() => begun.length === names.length)
+    await locks.close()
+    const stopped = worker.stop()
+    gate.resolve()
+    await stopped
+    expect(locked.sort()).toEqual(names)
+  })
+
+  it('ends the term of a leader, which campaigns again', async () => {
+    const terms: AbortSignal[] = []
+    const lead = ({ signal }: { signal: AbortSignal }) => {
+      terms.push(signal)
+      return new Promise<void>((resolve) => signal.addEventListener('abort', () => resolve()))
+    }
+    await db.hf.worker([defineLeader(db.hf, 'leader', lead, { locks })]).start()
+    await until(() => terms.length === 1)
+    await locks.close()
+    expect(terms[0]?.aborted).toBe(true)
+    await until(() => terms.length === 2)
+  })
+})
