@@ -7,7 +7,7 @@ const UNIQUE_VIOLATION = '23505'
 /** Opens a shop with four race conditions. `repaired` fixes them with a unique constraint and row locks. */
 export async function openShop({ repaired }) {
   const database = await openDatabase({ uniqueEmail: repaired })
-  const locked = repaired ? { lock: { mode: 'pessimistic_write' } } : {}
+  const locked = repaired ? { lock: { mode: 'for_no_key_update' } } : {}
   const { manager } = database
   const app = express().use(express.json())
 

@@ -1,7 +1,7 @@
 """Statements go through the ORM, and optimistic locking is safe in both ORMs."""
 
 import sqlite3
-from contextlib import closing
+from contextlib import closing, suppress
 from functools import cache
 
 import psycopg
@@ -14,9 +14,9 @@ from opentelemetry.sdk.trace import TracerProvider
 from opentelemetry.sdk.trace.export import SimpleSpanProcessor
 from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
 from sqlalchemy import BigInteger, Column, Integer, orm
-from support import concurrently, on, raises
+from support import TOKEN, concurrently, on, raises
 
-from holdfast_client import Event, VersionConflictError, handle, next_version, publish
+from holdfast_client import Event, Service, StepCall, VersionConflictError, handle, next_version, publish
 from holdfast_client.django import update_versioned
 from holdfast_client.errors import UnsupportedError
 
@@ -114,6 +114,43 @@ def test_a_transfer_does_not_lose_a_deposit_to_its_second_account(stack):
         assert b.version == 1
         b.n = right
     assert stack.sql("select sum(n) from item") == [(250,)]
+
+
+@on("session-psycopg")
+@pytest.mark.parametrize(("conflicts", "runs", "left"), [(3, 4, 99), (100, 10, 100)])
+def test_a_step_runs_again_after_stale_data_but_not_forever(stack, conflicts, runs, left):
+    stack.sql("insert into item values (1, 100, 1)")
+    service, reads = Service("test", stack.connect, token=TOKEN), []
+
+    @service.step("take")
+    def take(session, *_):
+        reads.append(session.get(Account, 1))
+        if len(reads) <= conflicts:
+            stack.sql("update item set version = version + 1")
+        reads[-1].n -= 1
+
+    with suppress(orm.exc.StaleDataError):
+        service.run_step("take", StepCall("s", "take", "do", 1))
+    assert (len(reads), stack.sql("select n from item")) == (runs, [(left,)])
+
+
+@on("django-psycopg")
+def test_a_step_runs_again_after_a_version_conflict_unless_it_is_external(stack, dishes):
+    stale = dishes.create()
+    update_versioned(dishes.get(pk=stale.pk), {"price": 1})
+    service, runs = Service("test", stack.connect, token=TOKEN), []
+
+    def reprice(*_):
+        runs.append(None)
+        update_versioned(stale if len(runs) < 4 else dishes.get(pk=stale.pk), {"price": 2})
+
+    service.step("inside")(reprice)
+    service.external_step("outside")(reprice)
+    with pytest.raises(VersionConflictError):
+        service.run_step("outside", StepCall("s", "outside", "do", 1))
+    assert len(runs) == 1
+    service.run_step("inside", StepCall("s", "inside", "do", 1))
+    assert (len(runs), dishes.get(pk=stale.pk).price) == (4, 2)
 
 
 @on("django")

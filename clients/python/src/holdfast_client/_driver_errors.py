@@ -81,7 +81,10 @@ def sqlstate_of(error: BaseException) -> str | None:
 
 
 def is_retriable(error: BaseException) -> bool:
-    return code_of(error) in ("SERIALIZATION_FAILURE", "DEADLOCK", "STORE_BUSY")
+    """Returns whether a transaction that has rolled back may succeed if it runs again and reads new rows."""
+    if is_from(error, "sqlalchemy") and type(error).__name__ == "StaleDataError":
+        return True
+    return code_of(error) in ("SERIALIZATION_FAILURE", "DEADLOCK", "STORE_BUSY", "VERSION_CONFLICT")
 
 
 def causes_of(error: BaseException | None) -> Iterator[BaseException]:

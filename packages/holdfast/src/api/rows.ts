@@ -15,6 +15,7 @@ import {
 import { checkAlone, isHoldfast, splitTx } from '../store/orm/call-in.ts'
 import type { RowOf, RowOptions, RowSchema } from '../store/row-schema.ts'
 import type { LockRowsOptions, Where } from '../store/store.ts'
+import { runSteps } from '../store/transaction/steps.ts'
 import { reportToAttempt } from '../work/attempts/application-function.ts'
 import type { Holdfast } from './holdfast.ts'
 import { inTransactionOf, stepsOf } from './in-transaction.ts'
@@ -26,7 +27,7 @@ const TX_OR_HF = { ...OWN_TABLES, mayRunAlone: true }
 
 /**
  * Locks the rows that match `where` until the transaction ends, and returns their current values. On
- * PostgreSQL this is `SELECT … FOR UPDATE`. SQLite locks the whole file.
+ * PostgreSQL this is `SELECT … FOR NO KEY UPDATE`, the lock that an UPDATE takes. SQLite locks the whole file.
  *
  * The rows have the column names of the database and the values of the driver, and not those of your ORM. They are
  * `unknown` unless `options.schema` checks them. For your ORM's row type, use its own locking read on `tx`.
@@ -84,8 +85,15 @@ export function readVersioned<Schema extends RowSchema = undefined>(
 ): Promise<Versioned<RowOf<Schema>> | undefined>
 export function readVersioned(hf: AnyHoldfast, ...given: unknown[]): Promise<Versioned<unknown> | undefined> {
   const subject = 'readVersioned'
-  const [tx, table, key, options] = splitTx<ReadArguments<RowSchema>>(internalsOf(subject, hf).store, given)
-  return stepsOf(subject, hf, tx, (open) => readRow(open, table, key, options), TX_OR_HF)
+  const { store } = internalsOf(subject, hf)
+  const [tx, table, key, options] = splitTx<ReadArguments<RowSchema>>(store, given)
+  if (!isHoldfast(tx))
+    return stepsOf(subject, hf, tx, (open) => readRow(open, table, key, options), OWN_TABLES)
+  const readAlone = async () => {
+    checkAlone(subject, store, tx)
+    return runSteps(readRow({ store, query: store.read }, table, key, options))
+  }
+  return reportToAttempt(store, readAlone())
 }
 
 type UpdateArguments = [
@@ -149,7 +157,7 @@ type MergeArguments<Schema extends RowSchema> = [
  * after a conflict. Returns the updated row with its version. If the update has removed the row from a view, returns
  * the former row with the former version.
  *
- * Each attempt has its own transaction, unless you pass `tx`. `merge` may run several times, so it
+ * Each attempt has its own transaction of at most 30 s, unless you pass `tx`. `merge` may run several times, so it
  * must have no side effects. It can return `{}` or undefined to skip the update. The values of the row are
  * `unknown` unless `options.schema` checks them.
  *

@@ -24,7 +24,7 @@
  */
 
 import { failpoint } from '../core/diagnostics/failpoint.ts'
-import { HoldfastError, isHoldfastError, isRetriable } from '../core/errors/errors.ts'
+import { HoldfastError, isHoldfastError, isRetriable, isVersionConflict } from '../core/errors/errors.ts'
 import { backoffMs } from '../core/time/backoff.ts'
 import { deferred } from '../core/time/deferred.ts'
 import { callApplication } from '../store/orm/application-tx.ts'
@@ -402,8 +402,9 @@ export function isLateDecision(error: unknown): boolean {
   return isHoldfastError(error, 'TWO_PHASE_ABORTED') && error.details.reason === 'late'
 }
 
-/** Returns whether the attempt certainly did not commit and a retry may succeed. */
-export function canRetryTwoPhase(error: unknown): boolean {
+/** Returns whether the attempt certainly did not commit and a retry may succeed. A step also retries a version conflict. */
+export function canRetryTwoPhase(error: unknown, isStep: boolean): boolean {
   if (isLateDecision(error)) return true
-  return isRetriable(error) && !isUnknown(error) && codeOf(error) !== 'AFTER_COMMIT_FAILED'
+  const isConflict = isRetriable(error) || (isStep && isVersionConflict(error))
+  return isConflict && !isUnknown(error) && codeOf(error) !== 'AFTER_COMMIT_FAILED'
 }

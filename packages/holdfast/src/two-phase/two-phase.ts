@@ -120,8 +120,8 @@ export class TwoPhase implements AsyncDisposable {
       } catch (error) {
         // A clock may have jumped, so measure the clock difference again.
         if (isLateDecision(error)) this.#opening = undefined
-        if (attempt >= retry.maxAttempts || !canRetryTwoPhase(error) || clock.monotonic() >= untilMs)
-          throw error
+        const canRetry = canRetryTwoPhase(error, attemptOf !== undefined)
+        if (attempt >= retry.maxAttempts || !canRetry || clock.monotonic() >= untilMs) throw error
         await clock.sleep(backoffMs(attempt, retry, clock), signal)
       }
     }

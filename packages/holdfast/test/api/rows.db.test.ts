@@ -1,127 +1,170 @@
-/** The row functions promise only the types that they have checked. */
-import { drizzle } from 'drizzle-orm/node-postgres'
-import { integer, pgTable, text } from 'drizzle-orm/pg-core'
-import type { Holdfast, OwnTransaction } from 'holdfast'
-import { holdfast } from 'holdfast/drizzle'
+/** Row locks and versions in the schemas and callbacks of an application. */
+import { Socket } from 'node:net'
+import { holdfast as connect, type OwnTransaction, silentLog } from 'holdfast'
+import { sagaStep } from 'holdfast/http'
 import { lockRows, mergeVersioned, readVersioned, updateVersioned } from 'holdfast/lock'
-import pg from 'pg'
-import { afterAll, beforeAll, beforeEach, expect, expectTypeOf, it } from 'vitest'
+import { createReplica } from 'holdfast/replica'
+import { createTwoPhase } from 'holdfast/two-phase'
+import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest'
 import { z } from 'zod'
-import { freshDatabase } from '#support/postgres'
+import { type FreshHoldfast, freshHoldfast } from '#support/fresh-holdfast'
+import { until } from '#support/wait'
+import { recordRoundTrips } from './messages/statements.ts'
 
-const account = pgTable('account', {
-  id: text().primaryKey(),
-  balanceCents: integer('balance_cents').notNull(),
-})
-const ADA = { id: 'ada' }
-const AS_IN_ORM = { schema: z.object({ balanceCents: z.number() }) }
-const AS_STORED = { schema: z.object({ balance_cents: z.number().nonnegative() }) }
-
-const connect = (on: pg.Pool) => holdfast(drizzle(on))
-let database: Awaited<ReturnType<typeof freshDatabase>>
-let pool: pg.Pool
-let hf: ReturnType<typeof connect>
-const stored = async () => (await pool.query('select balance_cents from account')).rows[0].balance_cents
-
+let db: FreshHoldfast
+/** Another instance. Its sessions are in Tokyo. */
+let rival: ReturnType<typeof connect>
 beforeAll(async () => {
-  database = await freshDatabase()
-  pool = new pg.Pool({ connectionString: database.url })
-  hf = connect(pool)
-  await pool.query(
-    'create table account (id text primary key, balance_cents integer not null, version bigint not null)',
+  db = await freshHoldfast('postgres', { log: silentLog })
+  rival = connect(`${db.url}?options=${encodeURIComponent('-c TimeZone=Asia/Tokyo')}`)
+  await db.query(
+    'create table stock as select id, 100 as items, 1 as version from generate_series(1, 20) as id',
   )
 })
-beforeEach(() => pool.query("delete from account; insert into account values ('ada', 100, 9007199254740993)"))
 afterAll(async () => {
-  await hf.close()
-  await pool.end()
-  await database.drop()
+  await rival.close()
+  await db[Symbol.asyncDispose]()
 })
 
-it('refuses a row that does not fit its schema', async () => {
-  for (const read of [
-    () => hf.transaction((tx) => lockRows(hf, tx, 'account', ADA, AS_IN_ORM)),
-    () => readVersioned(hf, 'account', ADA, AS_IN_ORM),
-    () => mergeVersioned(hf, 'account', ADA, () => expect.unreachable(), AS_IN_ORM),
-  ])
-    await expect(read()).rejects.toMatchObject({
-      code: 'PAYLOAD_INVALID',
-      message: expect.stringContaining('balanceCents'),
-    })
-})
-
-it('returns the output of the schema, also of an asynchronous one', async () => {
-  const schema = AS_STORED.schema.transform(async (row) => row.balance_cents / 100)
-  const rows = await hf.transaction((tx) => lockRows(hf, tx, 'account', ADA, { schema }))
-  expectTypeOf(rows).toEqualTypeOf<number[]>()
-  expect(rows).toEqual([1])
-  expect((await readVersioned(hf, 'account', ADA, { schema }))?.row).toBe(1)
-})
-
-it('commits no merge whose result does not fit the schema, even if the error is caught', async () => {
-  const overdraw = hf.transaction((tx) =>
-    mergeVersioned(
-      hf,
-      tx,
-      'account',
-      ADA,
-      (row) => ({ balance_cents: row.balance_cents - 500 }),
-      AS_STORED,
-    ).catch(() => {}),
+it('lets transactions lock a row after each has inserted a child of it', async () => {
+  await db.query('create table orders (id int primary key, total int not null)')
+  await db.query('create table line (order_id int not null references orders)')
+  await db.query('insert into orders values (1, 0)')
+  let inserted = 0
+  const addLine = async (tx: OwnTransaction) => {
+    await tx.query('insert into line values (1)')
+    inserted++
+    await until(() => inserted >= 6)
+    const [order] = await lockRows(db.hf, tx, 'orders', { id: 1 })
+    await tx.query('update orders set total = $1', [Number(order?.total) + 10])
+  }
+  await Promise.all(
+    Array.from({ length: 6 }, () => db.hf.transaction(addLine, { retry: { maxAttempts: 1 } })),
   )
-  await expect(overdraw).rejects.toMatchObject({ outcome: 'not-applied' })
-  expect(await stored()).toBe(100)
+  expect(await db.query('select total from orders')).toEqual([{ total: 60 }])
 })
 
-it.each<[string, (version: unknown) => string]>([
-  ['JSON', (version) => JSON.parse(JSON.stringify({ version })).version],
-  ['a form', (version) => new URLSearchParams(`version=${version}`).get('version') as string],
-])('accepts a version that has been in %s, once', async (_, send) => {
-  const version = send((await readVersioned(hf, 'account', ADA))?.version)
-  const save = (cents: number) => updateVersioned(hf, 'account', ADA, version, { balance_cents: cents })
-  expect(await save(1)).toBe('9007199254740994')
-  const conflict = await save(2).catch((error) => error)
-  expect(JSON.parse(JSON.stringify(conflict.details))).toMatchObject({
-    expected: version,
-    actual: '9007199254740994',
-  })
-  expect(await stored()).toBe(1)
+it('reads a version outside a transaction in one round trip', async () => {
+  const trips = recordRoundTrips()
+  expect(await readVersioned(db.hf, 'stock', { id: 20 })).toMatchObject({ version: '1' })
+  expect(trips).toHaveLength(1)
 })
 
-it.each([null, undefined, '', 'undefined', '1e3', 2 ** 53, new Date()])(
-  'refuses the version %o',
-  async (version) => {
-    await expect(
-      updateVersioned(hf, 'account', ADA, version as never, { balance_cents: 1 }),
-    ).rejects.toMatchObject({ code: 'CONFIG_INVALID' })
-    expect(await stored()).toBe(100)
-  },
-)
-
-/** Compiled, and never run. */
-void ((own: Holdfast<OwnTransaction>) => {
-  type Account = typeof account.$inferSelect
-  void hf.transaction(async (tx) => {
-    expectTypeOf(await lockRows(hf, tx, 'account', ADA)).toEqualTypeOf<Record<string, unknown>[]>()
-    // @ts-expect-error: a row type cannot be asserted
-    await lockRows<Account>(hf, tx, 'account', ADA)
-    // @ts-expect-error: nor is it inferred from the variable
-    const _rows: Account[] = await lockRows(hf, tx, 'account', ADA)
-    // @ts-expect-error: a row type cannot be asserted
-    await readVersioned<Account>(hf, 'account', ADA)
-    // @ts-expect-error: nor is it inferred from the callback
-    await mergeVersioned(hf, tx, 'account', ADA, (row: Account) => ({ balance_cents: row.balanceCents }))
-    // @ts-expect-error: a pool is not a transaction of Drizzle
-    await lockRows(hf, pool, 'account', ADA, AS_STORED)
-    // @ts-expect-error: a pool is not a transaction of Drizzle
-    await readVersioned(hf, pool, 'account', ADA, AS_STORED)
-    // @ts-expect-error: the lock would end at once
-    await lockRows(hf, hf, 'account', ADA)
+it('lets the callbacks of mergeVersioned and of a replica wait for as long as that of a transaction', async () => {
+  const replica = createReplica(db.hf, {
+    id: 'here',
+    members: ['here'],
+    collections: { notes: { merge: 'last-writer-wins' } },
   })
-  void own.transaction(async (tx) => {
-    // @ts-expect-error: a row type cannot be asserted
-    await tx.query<Account>('select * from account')
-    // @ts-expect-error: a row type cannot be asserted
-    await tx.lockRows<Account>('account', ADA)
+  using writes = vi.spyOn(Socket.prototype, 'write')
+  function lastIdleLimit(): string | undefined {
+    const sent = writes.mock.calls.map(([bytes]) => String(bytes)).join()
+    writes.mockClear()
+    return [...sent.matchAll(/idle_in_transaction_session_timeout = (\d+)/g)].at(-1)?.[1]
+  }
+  await mergeVersioned(db.hf, 'stock', { id: 19 }, () => ({ items: 1 }))
+  expect(lastIdleLimit()).toBe('31000')
+  await replica.update(db.hf, 'notes', 'a', () => 'text')
+  expect(lastIdleLimit()).toBe('31000')
+})
+
+it.each([
+  ['timestamp(3)', 'utc', "now() at time zone 'utc'"],
+  ['timestamp(3)', undefined, 'now()'],
+  ['timestamptz', 'utc', 'now()'],
+] as const)('keeps a %s version with the timeZone %s at %s', async (type, timeZone, now) => {
+  const run = (text: string) => rival.transaction((tx) => tx.query(text))
+  await run('drop table if exists note')
+  await run(`create table note as select 1 as id, '' as body, (${now} - interval '1 day')::${type} as at`)
+  await mergeVersioned(rival, 'note', { id: 1 }, () => ({ body: 'new' }), {
+    column: 'at',
+    kind: 'timestamp',
+    ...(timeZone && { timeZone }),
+  })
+  expect(await run(`select round(extract(epoch from at - (${now})) / 3600)::int as hours from note`)).toEqual(
+    [{ hours: 0 }],
+  )
+})
+
+describe('a version conflict', () => {
+  const ONCE = { retry: { maxAttempts: 1 } }
+  let rows = 0
+
+  /** Returns work that takes one item. Another instance changes the row after each of its first `conflicts` reads. */
+  function taking(conflicts: number) {
+    const key = { id: ++rows }
+    const state = {
+      runs: 0,
+      items: async () => (await readVersioned(rival, 'stock', key))?.row.items,
+      async take(given?: OwnTransaction): Promise<void> {
+        const tx = given ?? db.hf
+        const seen = await readVersioned(db.hf, tx, 'stock', key)
+        if (++state.runs <= conflicts) await mergeVersioned(rival, 'stock', key, () => ({ items: 100 }))
+        await updateVersioned(db.hf, tx, 'stock', key, seen?.version ?? '', {
+          items: Number(seen?.row.items) - 1,
+        })
+      },
+    }
+    return state
+  }
+  type Take = ReturnType<typeof taking>['take']
+
+  async function runSaga(code: Parameters<FreshHoldfast['hf']['saga']>[1]): Promise<void> {
+    const saga = db.hf.saga(`saga-${rows}`, code)
+    await saga.start(db.hf, undefined as never)
+    await db.hf.worker([saga]).drain()
+  }
+  function callStep(take: Take): Promise<Response> {
+    const headers = {
+      'holdfast-saga': `s${rows}`,
+      'content-type': 'application/json',
+      'holdfast-step': 'take',
+      'holdfast-phase': 'do',
+      'holdfast-epoch': '1',
+    }
+    return sagaStep(db.hf, { do: (tx) => take(tx) })(
+      new Request('http://stock', { method: 'POST', headers, body: 'null' }),
+    )
+  }
+
+  it.each<[string, (take: Take) => Promise<unknown>]>([
+    ['sagaStep', callStep],
+    ['a transaction step', (take) => runSaga((s) => s.transaction('take', (tx) => take(tx), ONCE))],
+    [
+      'a two-phase step',
+      (take) => {
+        const both = createTwoPhase(db.hf, { shop: db.hf })
+        return runSaga((s) => s.twoPhase('take', both, (tx) => take(tx.shop), ONCE))
+      },
+    ],
+    [
+      'a handler',
+      async (take) => {
+        const topic = db.hf.topic('orders', { events: { placed: z.number() }, key: () => 'k' })
+        const worker = db.hf.worker([topic.consumer('stock', { placed: (tx) => take(tx) }, ONCE)])
+        await worker.drain()
+        await db.hf.transaction((tx) => topic.publish(tx, 'placed', 1))
+        await worker.drain()
+      },
+    ],
+  ])('costs %s no attempt', async (_, run) => {
+    const stock = taking(3)
+    await run(stock.take)
+    expect([stock.runs, await stock.items()]).toEqual([4, 99])
+  })
+
+  it('fails a step that conflicts every time', async () => {
+    const stock = taking(Number.POSITIVE_INFINITY)
+    expect((await callStep(stock.take)).status).toBe(500)
+    expect([stock.runs, await stock.items()]).toEqual([11, 100])
+  })
+
+  it.each<[string, (take: Take) => Promise<unknown>]>([
+    ['an external step', (take) => runSaga((s) => s.step('take', () => take(), ONCE))],
+    ['hf.transaction', (take) => db.hf.transaction(take).catch(() => {})],
+  ])('does not repeat %s', async (_, run) => {
+    const stock = taking(1)
+    await run(stock.take)
+    expect([stock.runs, await stock.items()]).toEqual([1, 100])
   })
 })

@@ -86,6 +86,7 @@ export class AdapterEngine<Tx> implements Engine {
       name,
       root,
       log,
+      writesUtc: adapter.writesUtc === true,
       find: (tx) => adapter.find(tx),
       enter: (scope, session, work) =>
         session instanceof LibrarySession

@@ -102,6 +102,8 @@ export interface BuiltInAdapter<Tx>
   readonly clientOf?: (tx: Tx) => unknown
   /** True if a callback can send SQL that Holdfast does not see. */
   readonly hidesSql?: boolean
+  /** True if the library stores UTC in columns that have no time zone. */
+  readonly writesUtc?: boolean
   /** Returns the library's own pool, or undefined until the library has created it. */
   readonly pool?: (() => PgPoolLike | undefined) | undefined
   /** Returns the pool of the library's transactions, if it is known and `pool` does not return it. */

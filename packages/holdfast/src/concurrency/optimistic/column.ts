@@ -3,6 +3,7 @@
  * TypeScript services can update the same table.
  */
 import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
+import { engineOf } from '../../store/orm/engine-of.ts'
 import { compileSql, type Sql, sql } from '../../store/sql/sql.ts'
 import type { Transaction } from '../../store/store.ts'
 import { query, type Steps } from '../../store/transaction/steps.ts'
@@ -12,6 +13,7 @@ export interface VersionColumn {
   readonly table: string
   readonly column: string
   readonly kind: 'counter' | 'timestamp'
+  readonly timeZone?: 'session' | 'utc' | undefined
 }
 
 /**
@@ -71,7 +73,7 @@ export function* versionSql(
 const NUMERIC = sql`numeric`
 
 /** Returns SQL that selects the version as text, or NULL if the column's type does not match `kind`. */
-export function versionText(tx: Transaction, { column, kind }: VersionColumn): Sql {
+export function versionText(tx: Pick<Transaction, 'store'>, { column, kind }: VersionColumn): Sql {
   const name = sql.ident(column)
   if (tx.store.dialect.name === 'sqlite') {
     return kind === 'counter'
@@ -92,7 +94,7 @@ export function tableOf({ table }: VersionColumn): Sql {
  * @throws CONFIG_INVALID if the column does not exist or has the wrong type
  */
 export function* queryColumn<R extends object>(
-  tx: Transaction,
+  tx: Pick<Transaction, 'query'>,
   at: VersionColumn,
   statement: Sql,
 ): Steps<R[]> {
@@ -138,7 +140,10 @@ function* postgresTimestamp(
   if (found.name !== 'timestamp' && found.name !== 'timestamptz')
     throw invalidColumn(at, `the type ${found.name} is not a timestamp`)
   const digits = found.modifier < 0 ? 6 : Number(found.modifier)
-  const now = sql.raw(`clock_timestamp()::${found.name}(${digits})`)
+  const isUtc = at.timeZone === undefined ? engineOf(tx.store).library?.writesUtc : at.timeZone === 'utc'
+  const clock =
+    isUtc && found.name === 'timestamp' ? "(clock_timestamp() at time zone 'utc')" : 'clock_timestamp()'
+  const now = sql.raw(`${clock}::${found.name}(${digits})`)
   const step = sql.raw(`interval '${10 ** (6 - digits)} microseconds'`)
   return { type: sql.raw(found.name), next: sql`greatest(${now}, ${sql.ident(at.column)} + ${step})`, digits }
 }

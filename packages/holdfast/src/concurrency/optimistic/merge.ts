@@ -128,7 +128,7 @@ export async function mergeVersioned<Schema extends RowSchema = undefined>(
 ): Promise<Versioned<RowOf<Schema>>> {
   checkArguments('mergeVersioned', isFunction('merge', merge))
   checkRow('mergeVersioned', table, key)
-  const { retry, signal, column, kind } = resolveOptions('mergeVersioned', Options, options)
+  const { retry, signal, column, kind, timeZone } = resolveOptions('mergeVersioned', Options, options)
   const readOptions = { column, kind, schema: options.schema as Schema }
   const { clock } = 'store' in on ? on.store : on
   const stop = signal ?? ('signal' in on ? on.signal : undefined)
@@ -139,6 +139,7 @@ export async function mergeVersioned<Schema extends RowSchema = undefined>(
         : await on.transaction((tx) => runWithin(tx, () => mergeOnce(tx, attempt)), {
             signal,
             mayLackTables: true,
+            hasCallback: true,
           })
     } catch (error) {
       if (!isHoldfastError(error, 'VERSION_CONFLICT') || error.details.actual === undefined) throw error
@@ -158,7 +159,7 @@ export async function mergeVersioned<Schema extends RowSchema = undefined>(
       merged.filter(([name, value]) => !before.has(name) || before.get(name) !== snapshotOf(value)),
     )
     if (Object.keys(changes).length === 0) return current
-    const update = updateRow(tx, table, key, current.version, changes, { column, kind })
+    const update = updateRow(tx, table, key, current.version, changes, { column, kind, timeZone })
     // Old values with the new version would let the caller overwrite this update without a conflict.
     const readAgain = () => readRow(tx, table, keyAfter(key, changes), readOptions)
     return (await runSteps(writeChecked(tx, update, readAgain))) ?? current

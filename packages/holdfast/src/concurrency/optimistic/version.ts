@@ -47,11 +47,17 @@ export interface VersionOptions {
    * other code updates the row without changing the timestamp, that update is not detected.
    */
   readonly kind?: 'counter' | 'timestamp'
+  /**
+   * The time that a PostgreSQL column of the type `timestamp`, which has no time zone, holds. Pass `session` if `now()`
+   * fills the column, and `utc` if your ORM writes UTC. Default: `utc` with Prisma, and otherwise `session`.
+   */
+  readonly timeZone?: 'session' | 'utc' | undefined
 }
 
 export const versionEntries = {
   column: v.optional(storedName(1_000), 'version'),
   kind: v.optional(oneOf('counter', 'timestamp'), 'counter'),
+  timeZone: v.optional(oneOf('session', 'utc')),
 } satisfies EntriesOf<VersionOptions>
 
 const Options = v.object(versionEntries)
@@ -63,7 +69,7 @@ export interface Versioned<R = Row> {
 }
 
 export function* readRow<Schema extends RowSchema>(
-  tx: Transaction,
+  tx: Pick<Transaction, 'store' | 'query'>,
   table: string,
   key: Key,
   options: VersionOptions & RowOptions<Schema> = {},

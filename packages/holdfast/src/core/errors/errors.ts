@@ -82,8 +82,17 @@ const RETRIABLE: ReadonlySet<string> = new Set(['SERIALIZATION_FAILURE', 'DEADLO
  * ROW_LOCKED is not retried even if its cause is STORE_BUSY.
  */
 export function isRetriable(error: unknown): boolean {
+  return RETRIABLE.has(firstCodeOf(error) ?? '')
+}
+
+/** Follows the chain of `cause` like `isRetriable`. A callback that reads the row again may succeed. */
+export function isVersionConflict(error: unknown): boolean {
+  return firstCodeOf(error) === 'VERSION_CONFLICT'
+}
+
+function firstCodeOf(error: unknown): string | undefined {
   for (let e = error, depth = 0; e instanceof Error && depth < 8; e = e.cause, depth++) {
-    if (isHoldfastError(e)) return RETRIABLE.has(e.code)
+    if (isHoldfastError(e)) return e.code
   }
-  return false
+  return undefined
 }

@@ -87,6 +87,7 @@ export function holdfast<Client extends { $transaction: unknown; $queryRawUnsafe
     clientOf: hiddenClient,
     query: queryPrisma,
     hidesSql: true,
+    writesUtc: true,
     endBranch: endBranchOfPrisma,
     find: (tx: Partial<PrismaHandle>) =>
       tx._engine === root._engine ? ofPrisma(tx as PrismaHandle, database) : undefined,

@@ -53,6 +53,8 @@ export interface Library {
   /** The object that the application has passed to `holdfast`. */
   readonly root: object
   readonly log: Log
+  /** True if the library stores UTC in columns that have no time zone. */
+  readonly writesUtc: boolean
   /** Returns undefined if `tx` is not a transaction of this database. */
   find(tx: object): FoundTransaction | undefined
   /** Sets `scope.handle`, and runs the callback of a transaction with the option `application`. */

@@ -110,6 +110,7 @@ async function runAlone<T>(
   return store.transaction(async (tx) => (hasCallback ? runWithin(tx, () => work(tx)) : work(tx)), {
     isolation: 'read-committed',
     mayLackTables,
+    hasCallback,
   })
 }
 

@@ -11,7 +11,7 @@ export const sqliteDialect: Dialect = {
   quoteName,
   placeholder: () => '?',
   isolation: { 'read-committed': SERIAL, 'repeatable-read': SERIAL, serializable: SERIAL },
-  lockStrengths: ['update'],
+  lockStrengths: ['update', 'no-key-update'],
   skipLocked: false,
   singleWriter: true,
   lateral: false,

@@ -9,7 +9,7 @@ import { sqliteDialect } from './sqlite-dialect.ts'
  */
 export function toLockStatement(request: RowLockRequest): Statement {
   const { from, where, orderBy, limit, strength, wait } = request
-  if (strength !== 'update') {
+  if (!sqliteDialect.lockStrengths.includes(strength)) {
     throw new HoldfastError('UNSUPPORTED', {
       reason: `SQLite has no row locks of strength "${strength}"; it locks the whole file for update`,
     })

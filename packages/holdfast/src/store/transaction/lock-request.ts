@@ -30,7 +30,7 @@ const columns = valueThat<readonly string[]>(
 
 const Options = v.object({
   // The strength is inserted into the SQL text, so only these values are allowed.
-  strength: v.optional(oneOf('update', 'no-key-update', 'share', 'key-share'), 'update'),
+  strength: v.optional(oneOf('update', 'no-key-update', 'share', 'key-share'), 'no-key-update'),
   wait: v.optional(waitOption, 'block'),
   orderBy: v.optional(columns),
   limit: v.optional(count(1, Number.MAX_SAFE_INTEGER)),

@@ -34,7 +34,7 @@ interface UncommittedTransaction<T> {
 interface CallbackOptions {
   readonly mode: Pick<
     TransactionOptions,
-    'isolation' | 'readOnly' | 'urgent' | 'application' | 'isSupervised'
+    'isolation' | 'readOnly' | 'urgent' | 'application' | 'isSupervised' | 'hasCallback'
   >
   readonly attempt: number
   /** True if the transaction consists of one statement. */
@@ -56,7 +56,9 @@ export async function runCallback<T>(
     urgent,
     application,
     isSupervised: mode.isSupervised === true,
-    idleLimit: application ? idleLimitOf(store, deadline.ms) : { ...idleLimitOf(store), ...NO_JIT },
+    idleLimit: application
+      ? idleLimitOf(store, deadline.ms)
+      : { ...idleLimitOf(store, mode.hasCallback ? deadline.ms : undefined), ...NO_JIT },
     timeoutMs: deadline.ms,
     deadline,
   })

@@ -30,7 +30,7 @@ export function* wait<T>(given: T | PromiseLike<T>): Steps<T> {
   return (isPromise ? yield value as PromiseLike<T> : value) as T
 }
 
-export function* query<R extends object = Row>(tx: Transaction, statement: Sql): Steps<R[]> {
+export function* query<R extends object = Row>(tx: Pick<Transaction, 'query'>, statement: Sql): Steps<R[]> {
   const result = tx instanceof JoinedScope ? tx.tryRunSync(statement) : undefined
   return (result?.rows ?? (yield tx.query(statement))) as R[]
 }
