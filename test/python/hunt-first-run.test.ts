@@ -14,7 +14,7 @@ it.each(['create_savepoint', 'bound session', 'flush', 'psycopg', 'plain', 'auto
     const { run } = await shop()
     const broken = await run([...PYTEST, 'rollback_fixtures.py'], { FIXTURE })
     expect(broken.out, broken.all).toContain('balance is 70 instead of 40')
-    expect(broken.out).toContain('with_for_update()')
+    expect(broken.out).toContain('with_for_update(key_share=True)')
     expect(broken.out).not.toContain('lockRows')
     const repaired = await run([...PYTEST, 'rollback_fixtures.py'], { FIXTURE, FIXED: '1' })
     expect(repaired.code, repaired.all).toBe(0)

@@ -80,7 +80,7 @@ it('runs the tests again for each batch of images, and tries remedies on forks',
   const { out, err, all } = await run(['hunt', '--json', '--', ...pytest], env)
   // Each run also serves the remedies of its race.
   expect(err.match(/to fork at 1 call/g), all).toHaveLength(3)
-  const remedy = expect.stringContaining('FOR UPDATE, in one transaction with the writes that follow')
+  const remedy = expect.stringContaining('FOR NO KEY UPDATE, in one transaction with the writes that follow')
   expect(JSON.parse(out).races, all).toMatchObject([{ remedy }, { remedy }, { remedy }])
 })
 

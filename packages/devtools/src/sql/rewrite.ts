@@ -26,7 +26,7 @@ function mergesRows(node: SqlNode): boolean {
   return aggregates(node) || (node.groupClause ?? node.distinctClause) !== undefined
 }
 
-/** The reads to which PostgreSQL accepts FOR UPDATE. */
+/** The reads to which PostgreSQL accepts a locking clause. */
 function lockableIn(tree: SqlNode): Query[] {
   return queriesIn(tree).filter(
     ({ type, node, sources }) =>
@@ -56,8 +56,10 @@ export function outerJoinedTables(text: string): string[] {
     )
 }
 
-/** Adds FOR UPDATE to each SELECT that accepts it, also in subqueries and common table expressions. */
-export function withRowLocks(text: string): string {
+export type RowLockClause = 'FOR NO KEY UPDATE' | 'FOR UPDATE'
+
+/** Adds `lock` to each SELECT that accepts it, also in subqueries and common table expressions. */
+export function withRowLocks(text: string, lock: RowLockClause = 'FOR NO KEY UPDATE'): string {
   return changeTrees(text, (tree) => {
     const queries = lockableIn(tree)
     for (const query of queries) {
@@ -65,7 +67,8 @@ export function withRowLocks(text: string): string {
       const lockedRels = sources
         .filter(({ isNullable }) => !isNullable)
         .map(({ relation }) => ({ RangeVar: { relname: aliasOf(relation), inh: true, relpersistence: 'p' } }))
-      const clause = { strength: 'LCS_FORUPDATE', waitPolicy: 'LockWaitBlock' }
+      const strength = lock === 'FOR UPDATE' ? 'LCS_FORUPDATE' : 'LCS_FORNOKEYUPDATE'
+      const clause = { strength, waitPolicy: 'LockWaitBlock' }
       node.lockingClause = [{ LockingClause: hasOneSource(query) ? clause : { ...clause, lockedRels } }]
       // An operand of UNION cannot lock rows, but a subquery in it can.
       if (isOperand) moveIntoSubquery(node)

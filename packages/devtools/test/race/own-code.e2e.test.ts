@@ -100,7 +100,7 @@ const hasOneRow = (text: string) => async (on: { query(text: string): Promise<{ 
 /** These leases have no heartbeats. The statement that deletes expired ones would only multiply the schedules. */
 const skipHeartbeats = (store: Store) => vi.spyOn(store, 'autocommitExecute').mockResolvedValue(0)
 
-const FOR_UPDATE = { find: / for update( skip locked)?( \/\* replan \*\/)?$/, put: '' }
+const FOR_UPDATE = { find: / for (?:no key )?update( skip locked)?( \/\* replan \*\/)?$/, put: '' }
 
 const guarantees: Record<string, Guarantee> = {
   'a row lock holds a row until COMMIT': {

@@ -17,11 +17,17 @@ describe('a row lock', () => {
   it.each([
     [
       'select b from a where c = $1 order by d limit 1;',
-      'SELECT b FROM a WHERE c = $1 ORDER BY d LIMIT 1 FOR UPDATE',
+      'SELECT b FROM a WHERE c = $1 ORDER BY d LIMIT 1 FOR NO KEY UPDATE',
     ],
-    ['select 1 from a x left join b on true', 'SELECT 1 FROM a AS x LEFT JOIN b ON true FOR UPDATE OF x'],
-    ['with x as (select b from a) select b from x', 'WITH x AS (SELECT b FROM a FOR UPDATE) SELECT b FROM x'],
-    [`select '余'; select b from a`, `select '余';\nSELECT b FROM a FOR UPDATE`],
+    [
+      'select 1 from a x left join b on true',
+      'SELECT 1 FROM a AS x LEFT JOIN b ON true FOR NO KEY UPDATE OF x',
+    ],
+    [
+      'with x as (select b from a) select b from x',
+      'WITH x AS (SELECT b FROM a FOR NO KEY UPDATE) SELECT b FROM x',
+    ],
+    [`select '余'; select b from a`, `select '余';\nSELECT b FROM a FOR NO KEY UPDATE`],
   ])('is added to %s', (text, locked) => expect(withRowLocks(text)).toBe(locked))
 
   it.each([

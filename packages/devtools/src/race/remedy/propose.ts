@@ -2,7 +2,7 @@ import { relative } from 'node:path'
 import { isWrite } from '../../sql/accesses.ts'
 import type { SqlCatalog } from '../../sql/catalog.ts'
 import { checkedKey, quotedName } from '../../sql/conditions.ts'
-import { isPlainSelect, outerJoinedTables, whyNotLockable } from '../../sql/rewrite.ts'
+import { isPlainSelect, outerJoinedTables, type RowLockClause, whyNotLockable } from '../../sql/rewrite.ts'
 import type { StatementRewriter } from '../postgres/statement-rewriter.ts'
 import { keyText, type UniqueKey } from '../postgres/unique-index.ts'
 import type { RemedyName } from '../report/remedy-result.ts'
@@ -91,13 +91,13 @@ function rowLock({ all, responsible }: Accesses, facts: readonly TransactionUsag
     ({ step, table }) => tables.has(table) && outerJoinedTables(step.text).includes(table),
   )
   const partly = joined && {
-    incomplete: `FOR UPDATE cannot be added to the outer join at step ${joined.step.number}`,
+    incomplete: `a row lock cannot be added to the outer join at step ${joined.step.number}`,
   }
   // First try to lock only the reads involved in the race. Then try to lock every read before a write,
   // because the fix may be a lock on a parent row.
   const trials = [near, writing].flatMap((some) => {
     const locked = some.filter(isLockable)
-    return locked.length === 0 ? [] : [{ ...lockTrial(locked, facts), ...partly }]
+    return locked.length === 0 ? [] : [{ ...lockTrial(locked, lockFor(locked, all), facts), ...partly }]
   })
   if (trials.length > 0)
     return { remedy, trials: trials.filter(({ how }, at) => at === 0 || how !== trials[0]?.how) }
@@ -107,8 +107,21 @@ function rowLock({ all, responsible }: Accesses, facts: readonly TransactionUsag
     reason:
       first === undefined
         ? 'no task reads before it writes'
-        : `FOR UPDATE cannot be added to step ${first.number}: ${whyNotLockable(first.text)}`,
+        : `a row lock cannot be added to step ${first.number}: ${whyNotLockable(first.text)}`,
   }
+}
+
+/**
+ * FOR UPDATE also conflicts with the check of a foreign key, so tasks that have inserted a child row deadlock on it. It is
+ * needed only if a task deletes the locked row, or inserts rows without taking the lock.
+ */
+function lockFor(locked: readonly RowAccess[], all: readonly RowAccess[]): RowLockClause {
+  const needsKey = all.some(({ kind, table, task }) =>
+    kind === 'delete'
+      ? locked.some((read) => read.table === table)
+      : kind === 'insert' && locked.every((read) => read.task !== task),
+  )
+  return needsKey ? 'FOR UPDATE' : 'FOR NO KEY UPDATE'
 }
 
 function stepsOf(accesses: readonly RowAccess[]): Step[] {
@@ -116,7 +129,7 @@ function stepsOf(accesses: readonly RowAccess[]): Step[] {
 }
 
 /** Names the table and the line of each read to lock. A read that has found no row locks nothing, and is omitted. */
-export function rowLockText(reads: readonly RowAccess[]): string {
+export function rowLockText(reads: readonly RowAccess[], lock: RowLockClause = 'FOR NO KEY UPDATE'): string {
   const locking = reads.filter(
     ({ step, table }) => step.result?.rowCount !== 0 && !outerJoinedTables(step.text).includes(table),
   )
@@ -128,17 +141,24 @@ export function rowLockText(reads: readonly RowAccess[]): string {
     tablesAt.set(line, (tablesAt.get(line) ?? new Set<string>()).add(table))
   }
   const places = [...tablesAt].map(([line, tables]) => `on ${[...tables].join(', ')}${line}`)
-  return `a row lock ${places.join(' and ')} (SELECT … FOR UPDATE, in one transaction with the writes that follow)`
+  return `a row lock ${places.join(' and ')} (SELECT … ${lock}, in one transaction with the writes that follow)`
 }
 
-function lockTrial(reads: readonly RowAccess[], facts: readonly TransactionUsage[]): Trial {
+function lockTrial(
+  reads: readonly RowAccess[],
+  lock: RowLockClause,
+  facts: readonly TransactionUsage[],
+): Trial {
   const steps = stepsOf(reads)
   const wrapped = inSeveralTransactions(facts)
   return {
     ...EMPTY_TRIAL,
-    how: `FOR UPDATE at ${stepsText(steps)}${wrappedText(wrapped)}`,
-    change: rowLockText(reads),
-    rewriter: new LockedReads(steps.map((step) => step.text)),
+    how: `${lock} at ${stepsText(steps)}${wrappedText(wrapped)}`,
+    change: rowLockText(reads, lock),
+    rewriter: new LockedReads(
+      steps.map((step) => step.text),
+      lock,
+    ),
     wrapped,
   }
 }

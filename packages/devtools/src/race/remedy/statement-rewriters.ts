@@ -2,25 +2,33 @@ import { accessesOf, type TableAccess } from '../../sql/accesses.ts'
 import { hasKind } from '../../sql/analyze.ts'
 import { EMPTY_CATALOG } from '../../sql/catalog.ts'
 import { shapeOf } from '../../sql/format.ts'
-import { withRowLocks, withSerializable, withVersionColumn, withVersionCondition } from '../../sql/rewrite.ts'
+import {
+  type RowLockClause,
+  withRowLocks,
+  withSerializable,
+  withVersionColumn,
+  withVersionCondition,
+} from '../../sql/rewrite.ts'
 import type { QueryResult, StatementRewriter, TaskStatement } from '../postgres/statement-rewriter.ts'
 import { isIdentifiedBy } from '../report/row-access.ts'
 import type { Task } from '../scheduler/task.ts'
 
-/** Adds FOR UPDATE to the given statements, whatever their values are. */
+/** Adds a row lock to the given statements, whatever their values are. */
 export class LockedReads implements StatementRewriter {
   changed = 0
   bypassed = false
   readonly #shapes: ReadonlySet<string>
+  readonly #lock: RowLockClause
 
-  constructor(texts: readonly string[]) {
+  constructor(texts: readonly string[], lock: RowLockClause) {
     this.#shapes = new Set(texts.map(shapeOf))
+    this.#lock = lock
   }
 
   rewrite(_: Task, { text }: TaskStatement): string {
     if (!this.#shapes.has(shapeOf(text))) return text
     this.changed += 1
-    return withRowLocks(text)
+    return withRowLocks(text, this.#lock)
   }
 
   answered(_: Task, __: TaskStatement, result: QueryResult): QueryResult {

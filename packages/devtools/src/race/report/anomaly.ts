@@ -45,7 +45,7 @@ interface StaleRead {
 const SERIALIZABLE: Advice = { remedy: 'serializable', text: 'SERIALIZABLE with retry' }
 const ROW_LOCK: Advice = {
   remedy: 'row lock',
-  text: 'a row lock (SELECT … FOR UPDATE, or lockRows, inside one transaction)',
+  text: 'a row lock (SELECT … FOR NO KEY UPDATE, or lockRows, inside one transaction)',
 }
 
 /** Names the anomaly, based on the order of the tasks' reads and writes. Does no I/O. */
@@ -56,7 +56,7 @@ export function diagnose(evidence: Evidence, catalog: SqlCatalog): Diagnosis {
     return {
       ...diagnosisOf('deadlock', rowAccessesOf(waiting, catalog), [
         {
-          text: 'ordered locking: let every task lock the rows in the same order (ORDER BY the key, FOR UPDATE)',
+          text: 'ordered locking: let every task lock the rows in the same order (ORDER BY the key, FOR NO KEY UPDATE)',
         },
         { remedy: 'retry', text: 'retry the transaction on 40P01' },
       ]),
@@ -232,7 +232,7 @@ function fromStaleReads(stale: readonly StaleRead[], accesses: readonly RowAcces
         inserted,
         {
           remedy: 'row lock',
-          text: 'a lock on the row that defines the limit (SELECT … FOR UPDATE on the parent)',
+          text: 'a lock on the row that defines the limit (SELECT … FOR NO KEY UPDATE on the parent)',
         },
         SERIALIZABLE,
       )
@@ -253,7 +253,7 @@ function fromStaleReads(stale: readonly StaleRead[], accesses: readonly RowAcces
         !isWrite(read) && read.task === other.task && read.at < own.visibleAt && read.table === own.table,
     ),
   )
-  const text = 'a lock on every row that the decision depends on (SELECT … FOR UPDATE)'
+  const text = 'a lock on every row that the decision depends on (SELECT … FOR NO KEY UPDATE)'
   return skew && named('write skew', skew, SERIALIZABLE, { remedy: 'row lock', text })
 }
 

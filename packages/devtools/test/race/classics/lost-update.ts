@@ -33,6 +33,6 @@ const READ = `select balance from account where id = 'a'`
 
 export default [
   withdrawals('two withdrawals', READ),
-  // FOR UPDATE locks the row from the read until the commit.
-  withdrawals('two withdrawals, repaired', `${READ} for update`),
+  // FOR NO KEY UPDATE locks the row from the read until the commit.
+  withdrawals('two withdrawals, repaired', `${READ} for no key update`),
 ]

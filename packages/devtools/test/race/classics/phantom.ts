@@ -33,5 +33,5 @@ const READ = 'select seats from room where id = 7'
 export default [
   bookings('two bookings', READ),
   // Locking the room's row makes all bookings for that room run one at a time.
-  bookings('two bookings, repaired', `${READ} for update`),
+  bookings('two bookings, repaired', `${READ} for no key update`),
 ]

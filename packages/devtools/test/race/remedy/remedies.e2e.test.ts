@@ -27,11 +27,12 @@ beforeAll(async () => {
     create table doctor (id text primary key, on_call boolean not null);
     create table member (id serial primary key, email text not null);
     create table room (id int primary key, seats int not null);
-    create table booking (id serial primary key, room int not null)`)
+    create table booking (id serial primary key, room int not null);
+    create table guest (room int not null references room)`)
 })
 afterAll(() => db.drop())
 
-const SETUP = `delete from account; delete from doctor; delete from member; delete from booking; delete from room;
+const SETUP = `delete from guest; delete from account; delete from doctor; delete from member; delete from booking; delete from room;
   insert into account values ('a', 100), ('b', 100); insert into doctor values ('ann', true), ('ben', true);
   insert into room values (7, 1)`
 
@@ -55,13 +56,13 @@ describe('remedies', () => {
     const { of, report } = await runSearch({ alice: add(10), bob: add(20) })
     expect(of('row lock')).toMatchObject({
       ...CLEAN,
-      how: 'FOR UPDATE at steps 1 and 2; alice, bob in one transaction each',
+      how: 'FOR NO KEY UPDATE at steps 1 and 2; alice, bob in one transaction each',
     })
     expect(of('version check')).toMatchObject(CLEAN)
     expect(of('serializable')).toMatchObject(CLEAN)
     expect(of('unique constraint')).toMatchObject({ result: 'not tried' })
     expect(renderReport(report)).toMatch(
-      /row lock +removes it: \d+ clean runs, covering every schedule \(FOR UPDATE/,
+      /row lock +removes it: \d+ clean runs, covering every schedule \(FOR NO KEY UPDATE/,
     )
     expect(raceHtml([report], { title: 'x' }).match(/<tr class="good">/g)).toHaveLength(3)
   })
@@ -92,9 +93,35 @@ describe('remedies', () => {
       })
     const { of, report } = await runSearch({ alice: inStore(10), bob: inStore(20) })
     expect(renderReport(report)).toContain('begin; select balance')
-    expect(of('row lock')).toMatchObject({ ...CLEAN, how: 'FOR UPDATE at steps 1 and 2' })
+    expect(of('row lock')).toMatchObject({ ...CLEAN, how: 'FOR NO KEY UPDATE at steps 1 and 2' })
     expect(of('version check')).toMatchObject(CLEAN)
     expect(of('serializable')).toMatchObject(CLEAN)
+  })
+
+  it('fix a lost update of a parent row after each task has inserted a child', async () => {
+    const book = () =>
+      inTransaction(db.pool, async (on) => {
+        await on.query('insert into guest (room) values (7)')
+        const { rows } = await on.query('select seats from room where id = 7')
+        await on.query('update room set seats = $1 where id = 7', [rows[0].seats - 1])
+      })
+    const { of } = await runSearch({ first: book, second: book })
+    expect(of('row lock')).toMatchObject({
+      result: 'removes',
+      how: expect.stringContaining('FOR NO KEY UPDATE'),
+    })
+  })
+
+  it('lock FOR UPDATE if a task deletes the row', async () => {
+    const claim = () =>
+      inTransaction(db.pool, async (on) => {
+        const { rows } = await on.query(READ)
+        if (rows.length === 0) return
+        await on.query(`delete from account where id = 'a'`)
+        await on.query(`update account set balance = balance + $1 where id = 'b'`, [rows[0].balance])
+      })
+    const { of } = await runSearch({ first: claim, second: claim })
+    expect(of('row lock')).toMatchObject({ result: 'removes', how: expect.stringContaining('FOR UPDATE') })
   })
 
   it('fix write skew with row locks or SERIALIZABLE', async () => {
@@ -130,7 +157,7 @@ describe('remedies', () => {
         if (rows[0].taken < rooms[0].seats) await on.query('insert into booking (room) values (7)')
       })
     const { of } = await runSearch({ first: book, second: book })
-    expect(of('row lock')).toMatchObject({ ...CLEAN, how: 'FOR UPDATE at steps 2 and 5' })
+    expect(of('row lock')).toMatchObject({ ...CLEAN, how: 'FOR NO KEY UPDATE at steps 2 and 5' })
     expect(of('serializable')).toMatchObject({ result: 'removes' })
     expect(of('unique constraint')).toMatchObject({
       reason: expect.stringContaining('cannot limit the number of rows'),

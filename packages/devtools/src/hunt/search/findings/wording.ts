@@ -81,12 +81,17 @@ function lockTextOf({ steps, responsible }: RaceFinding): string | undefined {
 /** For each extension of a source file, how its usual libraries spell the SQL of a remedy. */
 const SPELLINGS: Readonly<Record<string, readonly (readonly [sql: string, spelling: string])[]>> = {
   '.py': [
+    [
+      'FOR NO KEY UPDATE',
+      "lock with Django's select_for_update(no_key=True) or SQLAlchemy's with_for_update(key_share=True)",
+    ],
     ['FOR UPDATE', "lock with Django's select_for_update() or SQLAlchemy's with_for_update()"],
     ['computes the new value', "compute with Django's F() or a column expression of SQLAlchemy"],
     ['sets only the columns', 'with Django, pass update_fields to save()'],
     ['violation', 'catch IntegrityError'],
   ],
   '.rb': [
+    ['FOR NO KEY UPDATE', "lock with with_lock('FOR NO KEY UPDATE')"],
     ['FOR UPDATE', 'lock with with_lock'],
     ['computes the new value', 'compute with update_counters'],
     ['unique', 'insert with create_or_find_by'],
