@@ -1,70 +1,87 @@
+import { type ChildProcess, fork } from 'node:child_process'
+import { once } from 'node:events'
+import { mkdtempSync, rmSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
 import type { Bench } from '../lib/bench.ts'
 import { perSecond } from '../lib/clients.ts'
-import { median, quantile, type Sample, toRows } from '../lib/report.ts'
+import { atLeast, median, pairedRatio, quantile, type Sample, toRows } from '../lib/report.ts'
 import { openPool, withDatabase } from '../lib/server.ts'
+import type { Hold, Order } from './contender.ts'
 import { type Gauge, postgresWal, redisCpu } from './gauges.ts'
-import {
-  etcdImplementations,
-  type Implementation,
-  postgresImplementations,
-  redisImplementations,
-} from './implementations.ts'
-import { startEtcd, startRedis } from './servers.ts'
+import { ADVISORY, type Engine, type Implementation, implementationsOf } from './implementations.ts'
+import { startEtcd, startRedis, startZookeeper } from './servers.ts'
 
-const CONTENDERS = 16
+/** The numbers of contending processes, each with the share of the advisory lock's rate that Holdfast must reach. */
+const TARGETS = new Map([
+  [2, 0.5],
+  [8, 0.4],
+])
 const TURNS = 10
+const WARM_UP_MS = 1_500
+const DEADLINE_MS = 120_000
 
-/** Compares each engine with other lock implementations, without contention and with 16 contenders. */
+/** Compares each engine with other lock implementations: with one client, and with processes that work for 2 ms under one lock. */
 export const bench: Bench = {
-  async run({ serverUrl, rounds, scale, only, progress }) {
+  async run({ serverUrl, rounds, scale, only = '', progress }) {
     const samples: Sample[] = []
     const note = (sample: Sample): void => {
       samples.push(sample)
       progress(`${sample.metric}: ${sample.system}: ${sample.value.toFixed(2)} ${sample.unit}`)
     }
-    const measure = async (
-      engine: string,
-      implementations: readonly Implementation[],
-      durationMs: number,
-      gauge?: Gauge,
-    ): Promise<void> => {
-      if (only !== undefined && !engine.includes(only)) return
-      await uncontended({ engine, implementations, durationMs, note, gauge })
-      for (const implementation of implementations.filter((one) => one.waits))
-        await contended(engine, implementation, durationMs, note)
-    }
-    const redis = await startRedis()
-    const etcd = await startEtcd()
-    try {
-      for (let round = 1; round <= rounds; round++) {
-        progress(`round ${round}`)
-        if (redis) {
-          const implementations = redisImplementations(redis.url)
-          const gauge = redisCpu(redis.url)
-          await measure('redis', implementations, 3_000 * scale, gauge)
-          gauge.close()
-          for (const implementation of implementations) await implementation.close()
-        }
-        await withDatabase(serverUrl, async (url) => {
-          const pool = openPool(url, CONTENDERS)
-          await measure('postgres', await postgresImplementations(pool), 3_000 * scale, postgresWal(pool))
-          await pool.end()
-        })
-        if (etcd) {
-          const implementations = etcdImplementations(etcd.url)
-          await measure('etcd', implementations, 1_500 * scale)
-          for (const implementation of implementations) await implementation.close()
-        }
+    const durationMs = 3_000 * scale
+
+    async function measure(engine: Engine, url: string, gauge?: Gauge): Promise<void> {
+      const implementations = await implementationsOf(engine, url)
+      for (let round = 0; round < rounds && `${engine}, uncontended`.includes(only); round++)
+        await uncontended({ engine, implementations, durationMs, note, gauge })
+      for (const implementation of implementations) await implementation.close()
+      const systems = implementations.filter(({ waits }) => waits).map(({ system }) => system)
+      for (const count of TARGETS.keys()) {
+        const metric = `${engine}, ${count} processes`
+        if (!metric.includes(only)) continue
+        await using contenders = await startContenders(count, engine, url)
+        for (const system of systems) await contenders.run({ system, durationMs: WARM_UP_MS })
+        for (let round = 0; round < rounds; round++)
+          for (const system of systems)
+            for (const sample of samplesOf(await contenders.run({ system, durationMs }), system, metric))
+              note(sample)
       }
-    } finally {
-      redis?.stop()
-      etcd?.stop()
     }
-    return {
-      bench: 'locks',
-      rows: toRows(samples),
-      targets: [],
+
+    await withDatabase(serverUrl, async (url) => {
+      const pool = openPool(url, 1)
+      await measure('postgres', url, postgresWal(pool)).finally(() => pool.end())
+    })
+    const folder = mkdtempSync(join(tmpdir(), 'holdfast-bench-'))
+    await measure('sqlite', `sqlite:${join(folder, 'locks.db')}`).finally(() =>
+      rmSync(folder, { recursive: true }),
+    )
+    const servers = { redis: startRedis, etcd: startEtcd, zookeeper: startZookeeper }
+    for (const engine of ['redis', 'etcd', 'zookeeper'] as const) {
+      const server = await servers[engine]()
+      if (server === undefined) {
+        progress(`${engine} is not installed`)
+        continue
+      }
+      const gauge = engine === 'redis' ? redisCpu(server.url) : undefined
+      try {
+        await measure(engine, server.url, gauge)
+      } finally {
+        gauge?.close()
+        server.stop()
+      }
     }
+    const targets = [...TARGETS].flatMap(([count, share]) => {
+      const metric = `postgres, ${count} processes`
+      if (!metric.includes(only)) return []
+      return atLeast(
+        `${metric}: rate beside the advisory lock`,
+        pairedRatio(samples, metric, 'holdfast', ADVISORY),
+        share,
+      )
+    })
+    return { bench: 'locks', rows: toRows(samples), targets }
   },
 }
 
@@ -109,40 +126,47 @@ async function uncontended({
   }
 }
 
-async function contended(
-  engine: string,
-  implementation: Implementation,
-  durationMs: number,
-  note: (sample: Sample) => void,
-): Promise<void> {
-  const waits: number[][] = Array.from({ length: CONTENDERS }, () => [])
-  const served = new Array<number>(CONTENDERS).fill(0)
-  let inside = 0
-  let overlaps = 0
-  const value = await perSecond(CONTENDERS, durationMs, async (client) => {
-    const asked = performance.now()
-    await implementation.hold('contended', () => {
-      waits[client]?.push(performance.now() - asked)
-      served[client] = (served[client] ?? 0) + 1
-      if (++inside > 1) overlaps++
-      inside--
-    })
-  })
-  const { system } = implementation
-  note({ system, metric: `${engine}, 16 contenders`, unit: 'locks/s', value, lost: overlaps })
-  note({ system, metric: `${engine}, 16 contenders, wait p99`, unit: 'ms', value: typicalP99(waits) })
-  note({
-    system,
-    metric: `${engine}, 16 contenders, longest wait`,
-    unit: 'ms',
-    value: Math.max(...waits.flat()),
-  })
-  note({
-    system,
-    metric: `${engine}, 16 contenders, least served`,
-    unit: 'locks',
-    value: Math.min(...served),
-  })
+async function startContenders(count: number, engine: Engine, url: string) {
+  const children: ChildProcess[] = []
+  const replyOf = async (child: ChildProcess) =>
+    (await once(child, 'message', { signal: AbortSignal.timeout(DEADLINE_MS) }))[0] as Hold[]
+  while (children.length < count) {
+    const child = fork(new URL('./contender.ts', import.meta.url), [engine, url])
+    children.push(child)
+    await replyOf(child)
+  }
+  return {
+    /** Returns the holds of each process. */
+    run(order: Order): Promise<Hold[][]> {
+      for (const child of children) child.send(order)
+      return Promise.all(children.map(replyOf))
+    },
+    async [Symbol.asyncDispose]() {
+      for (const child of children) child.kill()
+      await Promise.all(children.map((child) => once(child, 'exit')))
+    },
+  }
+}
+
+function samplesOf(byProcess: readonly Hold[][], system: string, metric: string): Sample[] {
+  const holds = byProcess.flat().sort((a, b) => a[1] - b[1])
+  const overlaps = holds.filter(([, fromMs], i) => fromMs < (holds[i - 1]?.[2] ?? 0)).length
+  // The rate counts only the time in which all processes still ask for the lock.
+  const beganAtMs = Math.min(...holds.map(([askedAtMs]) => askedAtMs))
+  const endMs = Math.min(...byProcess.map((own) => own.at(-1)?.[2] ?? Number.POSITIVE_INFINITY))
+  const granted = holds.filter(([, , untilMs]) => untilMs <= endMs).length
+  const waits = byProcess.map((own) => own.map(([askedAtMs, fromMs]) => fromMs - askedAtMs))
+  return [
+    { system, metric, unit: 'locks/s', value: (granted / (endMs - beganAtMs)) * 1_000, lost: overlaps },
+    { system, metric: `${metric}, wait p99`, unit: 'ms', value: typicalP99(waits) },
+    { system, metric: `${metric}, longest wait`, unit: 'ms', value: Math.max(...waits.flat()) },
+    {
+      system,
+      metric: `${metric}, least served`,
+      unit: 'locks',
+      value: Math.min(...waits.map(({ length }) => length)),
+    },
+  ]
 }
 
 /**

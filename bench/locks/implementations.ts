@@ -1,35 +1,52 @@
 import { randomUUID } from 'node:crypto'
-import { Etcd3 } from 'etcd3'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { Etcd3, EtcdLockFailedError, type Lock } from 'etcd3'
 import { holdfast } from 'holdfast'
 import { etcdLocks } from 'holdfast/etcd'
 import { createLocks, type Locks } from 'holdfast/lock'
 import { holdfast as connect } from 'holdfast/pg'
 import { redisLocks } from 'holdfast/redis'
+import { zookeeperLocks } from 'holdfast/zookeeper'
 import { Redis } from 'ioredis'
+import zookeeper from 'node-zookeeper-client'
 import type pg from 'pg'
 import Redlock from 'redlock'
+import { openPool } from '../lib/server.ts'
 
 /** A lock implementation to measure. `hold` acquires the lock, runs `inside` and releases the lock. */
 export interface Implementation {
   readonly system: string
   /** False if the implementation cannot wait for a lock. It is then measured only without contention. */
   readonly waits: boolean
-  hold(name: string, inside: () => void): Promise<void>
+  hold(name: string, inside: () => unknown): Promise<void>
   close(): Promise<void>
 }
 
 const TTL_MS = 30_000
-const WAIT_MS = 60_000
+
+export type Engine = 'postgres' | 'sqlite' | 'redis' | 'etcd' | 'zookeeper'
+
+export const ADVISORY = 'advisory lock (no token, not durable)'
+
+/** Opens Holdfast's locks with default options, and the peers of that engine. */
+export async function implementationsOf(engine: Engine, url: string): Promise<Implementation[]> {
+  if (engine === 'redis') return redisImplementations(url)
+  if (engine === 'etcd') return etcdImplementations(url)
+  if (engine === 'postgres') return postgresImplementations(openPool(url, 4))
+  if (engine === 'zookeeper') {
+    const locks = createLocks({ engine: zookeeperLocks(() => zookeeper.createClient(url)) })
+    return [ours('holdfast', locks, async () => {})]
+  }
+  const hf = holdfast(url)
+  await hf.migrate()
+  return [ours('holdfast', createLocks(hf), hf.close)]
+}
 
 function ours(system: string, locks: Locks, close: () => Promise<void>): Implementation {
   return {
     system,
     waits: true,
-    async hold(name, inside) {
-      const lock = await locks.acquire(name, { ttlMs: TTL_MS, waitTimeoutMs: WAIT_MS })
-      inside()
-      await lock.release()
-    },
+    hold: (name, inside) => locks.withLock(name, async () => void (await inside())),
     async close() {
       await locks.close()
       await close()
@@ -37,26 +54,23 @@ function ours(system: string, locks: Locks, close: () => Promise<void>): Impleme
   }
 }
 
-/** Locks in another engine never connect to this database. */
-const unused = holdfast('postgres://localhost/unused')
-
 const RELEASE = "if redis.call('get', KEYS[1]) == ARGV[1] then return redis.call('del', KEYS[1]) end return 0"
 
-export function redisImplementations(url: string): Implementation[] {
+function redisImplementations(url: string): Implementation[] {
   const [mine, bare, other] = [new Redis(url), new Redis(url), new Redis(url)]
   const quit = (client: Redis) => async () => client.disconnect()
   bare.defineCommand('bareRelease', { numberOfKeys: 1, lua: RELEASE })
   const redlock = new Redlock([other], { retryCount: -1 })
   redlock.on('error', () => {})
   return [
-    ours('holdfast', createLocks(unused, { engine: redisLocks(mine) }), quit(mine)),
+    ours('holdfast', createLocks({ engine: redisLocks(mine) }), quit(mine)),
     {
       system: 'SET NX, Lua release',
       waits: false,
       async hold(name, inside) {
         const value = randomUUID()
         if ((await bare.set(name, value, 'PX', TTL_MS, 'NX')) !== 'OK') throw new Error('not free')
-        inside()
+        await inside()
         await (bare as unknown as { bareRelease(key: string, value: string): Promise<number> }).bareRelease(
           name,
           value,
@@ -69,7 +83,7 @@ export function redisImplementations(url: string): Implementation[] {
       waits: true,
       async hold(name, inside) {
         const lock = await redlock.acquire([`redlock:${name}`], TTL_MS)
-        inside()
+        await inside()
         await lock.release()
       },
       close: quit(other),
@@ -77,13 +91,15 @@ export function redisImplementations(url: string): Implementation[] {
   ]
 }
 
-export async function postgresImplementations(pool: pg.Pool): Promise<Implementation[]> {
+async function postgresImplementations(pool: pg.Pool): Promise<Implementation[]> {
   const hf = connect(pool)
   await hf.migrate()
   await pool.query(
-    'create table bare_lease (name text primary key, epoch bigint not null, until_ms bigint not null) with (fillfactor = 50)',
+    'create table if not exists bare_lease (name text primary key, epoch bigint not null, until_ms bigint not null) with (fillfactor = 50)',
   )
-  await pool.query("insert into bare_lease select 'n' || i, 0, 0 from generate_series(0, 63) as i")
+  await pool.query(
+    "insert into bare_lease select 'n' || i, 0, 0 from generate_series(0, 63) as i on conflict do nothing",
+  )
   const now = '(extract(epoch from clock_timestamp()) * 1000)::bigint'
   const take = {
     name: 'take',
@@ -98,36 +114,46 @@ export async function postgresImplementations(pool: pg.Pool): Promise<Implementa
       async hold(name, inside) {
         const { rows } = await pool.query({ ...take, values: [name] })
         if (rows.length !== 1) throw new Error('not free')
-        inside()
+        await inside()
         await pool.query({ ...give, values: [name, rows[0].epoch] })
       },
       close: async () => {},
     },
     {
-      system: 'advisory lock (no token, not durable)',
+      system: ADVISORY,
       waits: true,
       async hold(name, inside) {
         const client = await pool.connect()
         await client.query('select pg_advisory_lock(hashtext($1))', [name])
-        inside()
+        await inside()
         await client.query('select pg_advisory_unlock(hashtext($1))', [name])
         client.release()
       },
-      close: async () => {},
+      close: () => pool.end(),
     },
   ]
 }
 
-export function etcdImplementations(url: string): Implementation[] {
+function etcdImplementations(url: string): Implementation[] {
   const [mine, other] = [new Etcd3({ hosts: url }), new Etcd3({ hosts: url })]
+  /** The driver's lock cannot wait, so a contender tries again after 5 ms. */
+  async function acquire(name: string): Promise<Lock> {
+    for (; ; await sleep(5)) {
+      try {
+        return await other.lock(`bare/${name}`).ttl(30).acquire()
+      } catch (error) {
+        if (!(error instanceof EtcdLockFailedError)) throw error
+      }
+    }
+  }
   return [
-    ours('holdfast', createLocks(unused, { engine: etcdLocks(mine) }), async () => mine.close()),
+    ours('holdfast', createLocks({ engine: etcdLocks(mine) }), async () => mine.close()),
     {
       system: 'etcd3 lock()',
-      waits: false,
+      waits: true,
       async hold(name, inside) {
-        const lock = await other.lock(`bare/${name}`).ttl(30).acquire()
-        inside()
+        const lock = await acquire(name)
+        await inside()
         await lock.release()
       },
       close: async () => other.close(),

@@ -1,5 +1,5 @@
 import { type ChildProcess, spawn } from 'node:child_process'
-import { mkdtempSync, rmSync } from 'node:fs'
+import { existsSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { connect } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -44,13 +44,29 @@ export async function startEtcd(): Promise<RunningServer | undefined> {
   )
 }
 
+const ZOOKEEPER_JAR = '/usr/share/java/zookeeper.jar'
+
+/** Uses HOLDFAST_BENCH_ZOOKEEPER_URL, or starts Debian's ZooKeeper. Returns undefined if that is not installed. */
+export async function startZookeeper(): Promise<RunningServer | undefined> {
+  const given = process.env.HOLDFAST_BENCH_ZOOKEEPER_URL
+  if (given) return { url: given, stop: () => {} }
+  if (!existsSync(ZOOKEEPER_JAR)) return undefined
+  const port = await freePort()
+  const settings = `clientPort=${port}\nclientPortAddress=127.0.0.1\ndataDir=./data\ntickTime=2000\nadmin.enableServer=false\n`
+  const args = ['-cp', ZOOKEEPER_JAR, 'org.apache.zookeeper.server.ZooKeeperServerMain', './zoo.cfg']
+  const server = await start('java', args, port, 'zookeeper', { 'zoo.cfg': settings })
+  return server && { ...server, url: `127.0.0.1:${port}` }
+}
+
 async function start(
   command: string,
   args: readonly string[],
   port: number,
   scheme: string,
+  files: Readonly<Record<string, string>> = {},
 ): Promise<RunningServer | undefined> {
   const cwd = mkdtempSync(join(tmpdir(), 'holdfast-bench-'))
+  for (const [name, text] of Object.entries(files)) writeFileSync(join(cwd, name), text)
   const child: ChildProcess = spawn(command, args, { cwd, stdio: 'ignore' })
   let missing = false
   child.once('error', () => {
@@ -65,7 +81,7 @@ async function start(
     })
     socket.once('error', () => socket.destroy())
   }, 50)
-  await until(command, () => listening || missing, 15_000)
+  await until(command, () => listening || missing, 60_000)
   clearInterval(look)
   const stop = (): void => {
     child.kill('SIGKILL')
