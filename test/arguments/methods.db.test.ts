@@ -281,7 +281,7 @@ const SUBJECTS: readonly Subject[] = [
       list: [options()],
       show: [must('n')],
       forceRelease: [must('n'), options()],
-      close: NOTHING,
+      close: [options()],
     },
   },
   {
@@ -290,7 +290,10 @@ const SUBJECTS: readonly Subject[] = [
     rows: {
       ...LOCK_ROWS,
       ...Object.fromEntries(
-        ['end', 'renewed', 'renewalFailed', 'onDue', 'onFreed', 'lostError'].map((name) => [name, INSIDE]),
+        ['end', 'renewed', 'renewalFailed', 'onDue', 'onFreed', 'onEnded', 'lostError'].map((name) => [
+          name,
+          INSIDE,
+        ]),
       ),
     },
   },

@@ -3,7 +3,7 @@
  *
  * A pause that grows with the waiter's age would leave the lock idle: the next holder is the oldest waiter, so it sleeps
  * longest, and that ages all others. A waiter therefore estimates its turn from the pace at which its queue has moved, and
- * sleeps for half of that time. If the queue stands, it sleeps for half of the time for which the queue has stood.
+ * sleeps for half of that time. If the queue does not move, it sleeps for half of the time since its last move.
  */
 
 export const POLL_MAX_MS = 200

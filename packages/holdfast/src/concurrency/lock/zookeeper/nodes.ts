@@ -8,7 +8,7 @@ export interface NodeEntry extends QueueEntry {
 }
 
 /**
- * ZooKeeper counts the children of a node in 32 bits. At the end, it repeats the last number or gives negative ones, which
+ * ZooKeeper counts the children of a node in 32 bits. At the end, it repeats the last number or returns negative ones, which
  * say nothing about the order of arrival. Such a node has no place in the queue.
  */
 export function hasOrder({ sequence }: NodeEntry): boolean {
