@@ -165,7 +165,7 @@ export async function runOnce<Tx, T>(
       storeRecordResult(tx, record, stored)
       return { stored, isReplay: false }
     },
-    { ...settings, application: true },
+    { ...settings, application: true, isRecorded: true },
   )
   if (stored === ERASED_RESULT) throw new HoldfastError('DATA_ERASED', { subject: 'the work of this key' })
   if (!stored.startsWith(hash)) throw new HoldfastError('IDEMPOTENCY_KEY_REUSED', undefined)

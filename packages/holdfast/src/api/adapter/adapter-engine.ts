@@ -22,6 +22,7 @@ import type {
   Statements,
   SyncMembership,
 } from '../../store/engine/engine.ts'
+import { ownCallback } from '../../store/engine/own-callback.ts'
 import type { PgPoolLike } from '../../store/postgres/postgres-client.ts'
 import { PostgresEngine } from '../../store/postgres/postgres-engine.ts'
 import { PrioritySemaphore } from '../../store/priority-semaphore.ts'
@@ -148,6 +149,8 @@ export class AdapterEngine<Tx> implements Engine {
   async #beginInLibrary(options: BeginOptions, direct: Direct | undefined): Promise<Session> {
     const permits = options.application ? this.#permits : this.#onlyConnection
     const leave = await permits?.enter(options.deadline, { urgent: options.urgent })
+    if (this.dialect.singleWriter) await ownCallback()
+    if (this.#onlyConnection !== undefined && !options.deadline.fired) options.writeLock.take()
     const open = (options.application && this.#options.transaction) || this.#adapter.transaction
     if (direct?.pool !== undefined) carryOnPool(direct.pool)
     return LibrarySession.begin(

@@ -27,6 +27,20 @@ export interface PayloadIssue {
   readonly detail?: string
 }
 
+interface TimeoutDetails {
+  readonly timeoutMs?: number | undefined
+  /** The number of transactions that waited for a connection. */
+  readonly waiting?: number
+  /** Set if the worker's lease has set the time limit, which happens only on SQLite. */
+  readonly leaseTtlMs?: number
+  /** A write that the callback made without its `tx`. `at` is its file and line. */
+  readonly outsideWrite?: { readonly at: string; readonly isWaiting: boolean }
+}
+
+export const STARVED_LEASE =
+  'on SQLite, a worker cannot renew its lease during a transaction, so split it into shorter transactions, such as one for each ' +
+  'page of rows, move slow calls out of it, or raise the ttlMs of the worker'
+
 export type ConstraintKind = 'unique' | 'foreign-key' | 'check' | 'not-null' | 'exclusion'
 
 interface LeaseDetails {
@@ -130,23 +144,23 @@ const storeErrors = {
   },
   TRANSACTION_TIMEOUT: {
     outcome: 'not-applied',
-    message: ({
-      timeoutMs,
-      waiting = 0,
-    }: {
-      readonly timeoutMs?: number | undefined
-      readonly waiting?: number
-    }) => {
+    message: ({ timeoutMs, waiting = 0, leaseTtlMs, outsideWrite }: TimeoutDetails) => {
+      const limit = timeoutMs === undefined ? 'its time limit' : `${Math.round(timeoutMs)} ms`
+      const text = `the transaction did not finish within ${limit} and was rolled back`
+      if (outsideWrite !== undefined) {
+        const fate = outsideWrite.isWaiting ? 'was still waiting, and may commit now' : 'was not rolled back'
+        return `${text}; a write outside it at ${outsideWrite.at} ${fate}; use \`tx\` there`
+      }
       if (timeoutMs === undefined)
         return 'the database cancelled the statement because it exceeded a server timeout'
-      const text = `the transaction did not finish within ${Math.round(timeoutMs)} ms and was rolled back`
+      if (leaseTtlMs !== undefined) return `${text}; ${STARVED_LEASE}`
       if (waiting === 0) return text
       return `${text}; ${waiting} transactions waited for a connection: inside a transaction use its \`tx\` instead of the store, or enlarge the pool`
     },
     cause:
-      "The transaction did not reach COMMIT within `timeoutMs`, including the wait for a connection, or a statement exceeded the server's timeout.",
+      "The transaction did not reach COMMIT within `timeoutMs`, including the wait for a connection, or a statement exceeded the server's timeout. On SQLite, a worker's transaction also times out before the worker's lease ends.",
     remedy:
-      'Increase the timeout, shorten the work, or enlarge the pool. Inside a transaction, use its `tx` instead of the store.',
+      'Increase the timeout, shorten the work, or enlarge the pool. Inside a transaction, use its `tx` instead of the store. If `details.outsideWrite.isWaiting`, workers do not retry: check whether that write has committed.',
   },
   CONSTRAINT_VIOLATED: {
     outcome: 'not-applied',
@@ -208,8 +222,9 @@ const storeErrors = {
   TRANSACTION_STATE: {
     outcome: 'not-applied',
     message: (d: { readonly reason: string }) => d.reason,
-    cause: 'A `tx` was used after its transaction had ended, or while a nested transaction was open.',
-    remedy: 'Use the innermost `tx`, and await every call.',
+    cause:
+      'A `tx` was used after its transaction had ended, or while a nested transaction was open. Or, on SQLite or PGlite, a call would have waited for the transaction that made it.',
+    remedy: 'Use the innermost `tx`, and await every call. Get ids and locks before the transaction.',
   },
   TRANSACTION_ABORTED: {
     outcome: 'not-applied',
@@ -225,11 +240,18 @@ const storeErrors = {
       table,
       found,
       needed,
+      isEmptied,
     }: {
       readonly table?: string
       readonly found: number
       readonly needed?: number
+      readonly isEmptied?: boolean
     }) => {
+      if (isEmptied)
+        return (
+          "Holdfast's tables exist, but holdfast_schema was emptied; in tests, call reset(hf, { database }) of holdfast/testing, " +
+          "and leave Holdfast's tables out of your own cleanup; elsewhere, restore that table from a backup"
+        )
       const which = table === undefined || table === 'schema' ? '' : ` of "${table}"`
       if (found === 0) return `Holdfast's tables${which} do not exist; run "holdfast migrate"`
       const version = `Holdfast's tables have schema version ${found}`
@@ -237,7 +259,7 @@ const storeErrors = {
         return `${version}, but this release needs ${needed}; run "holdfast migrate"`
       return `${version}, which is too new for this release (version ${needed}); update holdfast`
     },
-    cause: "Holdfast's tables do not exist, are too old, or are too new for this version.",
+    cause: "Holdfast's tables do not exist, were emptied, are too old, or are too new for this version.",
     remedy:
       'Run `holdfast migrate`, or update Holdfast. Background parts resume as soon as the tables are compatible.',
   },

@@ -61,6 +61,12 @@ export function isPermanent(error: unknown): boolean {
   return kindOf(error)?.permanent === true
 }
 
+/** True if a callback may have written although its transaction has failed, so that a retry could double that write. */
+export function mustNotRunAgain(error: unknown): error is HoldfastError {
+  if (isHoldfastError(error, 'TRANSACTION_TIMEOUT')) return error.details?.outsideWrite?.isWaiting === true
+  return isHoldfastError(error, 'TRANSACTION_ENDED')
+}
+
 export function remedyOf(error: unknown): string | undefined {
   return kindOf(error)?.remedy
 }

@@ -5,6 +5,7 @@ import { isHoldfastError } from '../../core/errors/errors.ts'
 import type { Evidence } from '../../primitives/callback/blame.ts'
 import { PoolTurns } from '../../primitives/callback/pool-turns.ts'
 import { runApplicationCode, type Supervisor } from '../../primitives/callback/run-application-code.ts'
+import { underLease } from '../../primitives/callback/under-lease.ts'
 import { writeIdempotencyRecords } from '../../primitives/idempotency/record.ts'
 import type { Life } from '../../primitives/worker/background.ts'
 import type { BegunTransaction, Store } from '../../store/store.ts'
@@ -19,9 +20,6 @@ import { deleteParked } from './parked-rows.ts'
 import { type ReceivedMessage, receive } from './received-message.ts'
 import { traceHandling } from './trace-handling.ts'
 import { pendingRowsOf, type Work } from './work.ts'
-
-/** The share of `ttlMs` that is left for recording a failure. See `#limitMs`. */
-const RECORDING_SHARE = 0.05
 
 /** Runs the transactions in which a consumer calls its handler. */
 export class Attempts {
@@ -56,19 +54,18 @@ export class Attempts {
 
   /** Errors of `afterCommit` hooks are only logged, because the transaction has already committed. */
   async #transaction(source: MessageSource, works: readonly Work[], evidence: Evidence): Promise<number> {
-    const { handlerTimeoutMs: timeoutMs, isolation } = this.#options
+    const { group, handlerTimeoutMs: timeoutMs, isolation } = this.#options
     const { signal, topic } = source
+    const key = () => JSON.stringify([group, topic, works[0]?.message.id, works[0]?.attempt])
+    const leased = { store: this.#store, lease: source.heldLease, key, evidence }
     let committed: number | undefined
-    let limitMs = timeoutMs
     const visible = untilVisible(this.#store, signal, this.#life.log)
     if (visible !== undefined) await visible
     if (this.#options.forward !== undefined) await this.#forward(works, signal, evidence)
     try {
-      return await runApplicationCode(
-        { turns: [this.#turns], signal, timeoutMs, evidence },
-        ({ limits, call }) => {
-          limitMs = this.#limitMs(source)
-          return this.#store.transaction(
+      return await underLease(leased, () =>
+        runApplicationCode({ turns: [this.#turns], signal, timeoutMs, evidence }, ({ limits, call }) =>
+          this.#store.transaction(
             async (tx) => {
               const handled = await this.#handle(tx, source, works, evidence, call)
               tx.afterCommit(() => {
@@ -76,9 +73,9 @@ export class Attempts {
               })
               return handled
             },
-            { ...limits, timeoutMs: limitMs, signal, isolation },
-          )
-        },
+            { ...limits, signal, isolation },
+          ),
+        ),
       )
     } catch (error) {
       if (isHoldfastError(error, 'AFTER_COMMIT_FAILED') && committed !== undefined) {
@@ -95,25 +92,8 @@ export class Attempts {
           id: works[0]?.message.id,
           error,
         })
-      if (limitMs < timeoutMs && evidence.hasBegun && isHoldfastError(error, 'TRANSACTION_TIMEOUT'))
-        this.#life.log.warn(
-          'on SQLite, a handler must end before its lease does; move slow calls into a job, or raise the ttlMs of the worker',
-          { topic, id: works[0]?.message.id, limitMs },
-        )
       throw error
     }
-  }
-
-  /**
-   * On SQLite, a handler holds the only write lock, so nothing can renew its lease. A lost lease costs no attempt, and a slow handler
-   * would be repeated without an end. So it times out while the lease can still record that failure. It always has half of `ttlMs`,
-   * because it is not to blame for a lease that was nearly over when it began.
-   */
-  #limitMs(source: MessageSource): number {
-    const { handlerTimeoutMs, ttlMs } = this.#options
-    if (!this.#store.dialect.singleWriter) return handlerTimeoutMs
-    const leftMs = source.leaseLeftMs() - ttlMs * RECORDING_SHARE
-    return Math.min(handlerTimeoutMs, Math.floor(Math.max(ttlMs / 2, leftMs)))
   }
 
   async #forward(works: readonly Work[], signal: AbortSignal, evidence: Evidence): Promise<void> {

@@ -1,4 +1,5 @@
 import type { LeaseEpoch } from '../../primitives/idempotency/record.ts'
+import type { HeldLease } from '../../primitives/lease/held-lease.ts'
 import type { Parking } from './parking.ts'
 
 /** A subscription to one partition, and the lease for that partition. */
@@ -6,8 +7,8 @@ export interface MessageSource {
   readonly topic: string
   readonly partition: number
   readonly lease: LeaseEpoch
-  /** Returns how long the lease can still be used without a renewal. */
-  leaseLeftMs(): number
+  /** The same lease, with its deadline in this process. */
+  readonly heldLease: HeldLease
   /**
    * Set after the previous consumer has crashed. This many of the next messages may have caused the crash.
    */

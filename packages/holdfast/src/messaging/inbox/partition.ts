@@ -145,7 +145,7 @@ export class ConsumerPartition implements LeasedPart {
       topic,
       partition,
       lease,
-      leaseLeftMs: () => this.#lease.usableUntilMs - store.clock.monotonic(),
+      heldLease: this.#lease,
       suspects,
       signal,
       deadKeys,

@@ -1,6 +1,6 @@
 import { failpoint } from '../../core/diagnostics/failpoint.ts'
 import { errorJson } from '../../core/error-record.ts'
-import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
+import { HoldfastError, isHoldfastError, mustNotRunAgain } from '../../core/errors/errors.ts'
 import { askedDelayMs } from '../../core/time/backoff.ts'
 import { blame, type Evidence, LOSSES_MAX } from '../../primitives/callback/blame.ts'
 import type { Activity, Life } from '../../primitives/worker/background.ts'
@@ -96,7 +96,7 @@ export class HandlerRunner {
       // A failed batch does not use up an attempt. Setting `counted` keeps these messages out of further
       // batches.
       for (const work of works) work.counted = true
-      if (isHoldfastError(error, 'TRANSACTION_ENDED')) for (const work of works) work.abandoned = error
+      if (mustNotRunAgain(error)) for (const work of works) work.abandoned = error
       // After a lost reply or a takeover, the messages may be finished. Their handler must not run again.
       return (await this.#probe(source, works[0] as Work)) === 'lost'
         ? { kind: 'dropped' }
@@ -149,10 +149,9 @@ export class HandlerRunner {
   ): Promise<Disposition> {
     const { retry, onFailure } = this.#options
     const isInvalid =
-      (isHoldfastError(error, 'MESSAGE_INVALID') || isHoldfastError(error, 'TRANSACTION_ENDED')) &&
-      !source.signal.aborted
+      (isHoldfastError(error, 'MESSAGE_INVALID') || mustNotRunAgain(error)) && !source.signal.aborted
     // The handler must not run again, even if the dead letter cannot be stored now.
-    if (isHoldfastError(error, 'TRANSACTION_ENDED')) work.abandoned = error
+    if (mustNotRunAgain(error)) work.abandoned = error
     const cause = isInvalid ? 'callback' : await this.#findCause(source, work, error, evidence)
     if (cause === 'lost') return { kind: 'dropped' }
     if (cause === 'store') return this.#wait(source, work, error)

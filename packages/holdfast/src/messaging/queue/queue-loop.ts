@@ -165,8 +165,6 @@ export class QueueLoop implements LocalRelay {
       if (result === undefined) planner.failed(clock.monotonic(), this.#role)
       else planner.succeeded(begun, result, clock.monotonic(), this.#role)
       this.#watchIfIdle()
-      // SQLite is synchronous, so a backlog would otherwise block timers and requests.
-      if (this.#store.dialect.singleWriter) await new Promise(setImmediate)
     }
     this.#unwatch?.()
     await listener?.stop()

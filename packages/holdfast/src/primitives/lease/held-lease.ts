@@ -5,6 +5,7 @@ import { LeaseDeadline, type LeaseDeadlines } from './lease-deadline.ts'
 /** A lease that a keeper holds and renews. */
 export interface HeldLease extends LeaseRef {
   readonly owner: string
+  readonly ttlMs: number
   /**
    * Fires with LEASE_LOST when the lease is released or lost. If renewals fail, it fires at least a tenth of
    * `ttlMs` before the lease can expire in the store. In a paused process the signal fires late, so check

@@ -48,11 +48,11 @@ export class Deadline implements Expiry {
     this.#makeReason = makeReason
     this.#caller = caller
     if (caller?.aborted) {
-      this.#fire(caller.reason)
+      this.fire(caller.reason)
       return
     }
     if (caller) {
-      this.#onCaller = () => this.#fire(caller.reason)
+      this.#onCaller = () => this.fire(caller.reason)
       waitersOf(caller).add(this.#onCaller)
     }
     if (!armLazily(this, ms)) this.arm()
@@ -100,7 +100,7 @@ export class Deadline implements Expiry {
 
   arm(): void {
     if (this.#cleared || this.#fired || this.#timer !== undefined) return
-    this.#timer = setTimeout(() => this.#fire(this.#makeReason()), this.ms)
+    this.#timer = setTimeout(() => this.fire(this.#makeReason()), this.ms)
   }
 
   clear(): void {
@@ -110,7 +110,8 @@ export class Deadline implements Expiry {
     if (this.#caller && this.#onCaller) waitersOf(this.#caller).delete(this.#onCaller)
   }
 
-  #fire(reason: unknown): void {
+  /** Ends the transaction now. Has no effect if the deadline has already fired. */
+  fire(reason: unknown): void {
     if (this.#fired) return
     this.#fired = true
     this.#reason = reason

@@ -6,6 +6,7 @@ import type { BorrowedClient, ClientOwner } from './borrowed-client.ts'
 import type { Deadline } from './deadline.ts'
 import type { OpenListenClient } from './listen-client.ts'
 import type { StatementPromise } from './statement-promise.ts'
+import type { WriteLock } from './write-lock.ts'
 
 /** Identifies a pool of connections, and has its size as `pg.Pool` and postgres.js do. */
 export interface SizedPool {
@@ -81,6 +82,8 @@ export interface BeginOptions {
   readonly timeoutMs: number
   /** The transaction's deadline. It also ends the wait for a connection or for the write lock. */
   readonly deadline: Deadline
+  /** The engine calls `take` if it runs one writer at a time. */
+  readonly writeLock: WriteLock
 }
 
 /** A compiled statement. `prepare` is true if the text is likely to repeat, so that preparing it helps. */

@@ -6,7 +6,7 @@ import { checkArguments } from '../../core/validation/arguments.ts'
 import type { Store, Transaction } from '../store.ts'
 import { enclosingScopes, isReplayed } from '../transaction/enclosing-scope.ts'
 import type { Scope } from '../transaction/scope.ts'
-import { engineOf } from './engine-of.ts'
+import { engineOf, isSameDatabase } from './engine-of.ts'
 
 /** Returns the object that application code receives: the library's transaction, or else `tx` itself. */
 export function applicationTx<Tx>(tx: Transaction): Tx {
@@ -51,10 +51,9 @@ function isLazyQuery(value: unknown): boolean {
  * @throws CONFIG_INVALID inside a callback on the same database, and in the code of a saga outside its steps
  */
 export function refuseNesting(subject: string, store: Store): void {
-  const databaseOf = (one: Store) => engineOf(one)?.library?.root ?? one
   checkArguments(
     subject,
-    enclosingScopes().every((outer) => databaseOf(outer.store) !== databaseOf(store)) ||
+    enclosingScopes().every((outer) => !isSameDatabase(outer.store, store)) ||
       'a transaction is already open here; use the tx of the enclosing callback',
     !isReplayed() ||
       'the code of a saga runs again after each wait, so this call would repeat; make it in s.transaction or s.step',

@@ -2,7 +2,9 @@ import { HoldfastError } from '../../core/errors/errors.ts'
 import type { BorrowedClient } from '../engine/borrowed-client.ts'
 import { expiryOf } from '../engine/deadline.ts'
 import type { BeginOptions, RowLockRequest, Session, Statement, StatementResult } from '../engine/engine.ts'
+import { ownCallback } from '../engine/own-callback.ts'
 import type { Row } from '../store.ts'
+import { enclosingScopes } from '../transaction/enclosing-scope.ts'
 import { borrowSqliteClient } from './sqlite-borrowed-client.ts'
 import { inTransaction } from './sqlite-client.ts'
 import type { SqliteConnection } from './sqlite-connection.ts'
@@ -21,9 +23,9 @@ interface HeldConnection {
  *
  * BEGIN is delayed until the first statement, so the file is not locked earlier than necessary. This also
  * lets `lockRows` apply `nowait` to the write lock, if it is the first statement.
- * - `#tryBeginSync` sends BEGIN IMMEDIATE if the write lock is free.
  * - `#beginWrite` waits for the write lock and retries BEGIN IMMEDIATE.
  * - `#beginRead` sends a plain BEGIN for a read-only transaction.
+ * Both first wait for `ownCallback`.
  *
  * The drivers are synchronous, so other code can run only during an `await`. That code may release the
  * session, so the methods check `#released` again after they have waited.
@@ -45,7 +47,7 @@ export class SqliteSession implements Session {
   }
 
   async run(statement: Statement): Promise<StatementResult> {
-    if (!this.#tryBeginSync()) await this.#ready(undefined)
+    if (this.#open === undefined || this.#waitingForBegin > 0) await this.#ready(undefined)
     return this.#runOpen(statement)
   }
 
@@ -139,25 +141,6 @@ export class SqliteSession implements Session {
     }
   }
 
-  /** Begins the transaction if that is possible without waiting. Returns whether a statement can run now. */
-  #tryBeginSync(): boolean {
-    if (this.#released) throw endedError()
-    if (this.#open !== undefined) return this.#waitingForBegin === 0
-    if (this.#opening !== undefined || this.#options.readOnly) return false
-    const connection = this.#pool.openWriter
-    const leave = connection && this.#pool.writers.tryEnter()
-    if (leave === undefined) return false
-    try {
-      connection?.control('begin immediate')
-    } catch (error) {
-      leave()
-      if (isBusy(error)) return false
-      throw translateSqliteError(error)
-    }
-    this.#open = this.#writing(connection as SqliteConnection, leave)
-    return true
-  }
-
   /** Waits until the transaction has begun. Concurrent callers share one BEGIN and continue in call order. */
   async #ready(waitTimeoutMs: number | undefined): Promise<void> {
     if (this.#released) throw endedError()
@@ -189,6 +172,8 @@ export class SqliteSession implements Session {
     const pool = this.#pool
     const leave = pool.readers.tryEnter() ?? (await pool.readers.enter(this.#options.deadline))
     try {
+      // A read inside a callback must not let other code run while that callback holds the write lock.
+      if (!enclosingScopes().some(({ writeLock }) => writeLock?.isHeld)) await ownCallback()
       const connection = await pool.takeReader()
       connection.exec('begin')
       return {
@@ -218,6 +203,7 @@ export class SqliteSession implements Session {
     const deadline = waitTimeoutMs === undefined ? clock.monotonic() + busyTimeoutMs : startMs + waitTimeoutMs
     try {
       const connection = await pool.writer()
+      await ownCallback()
       for (let tries = 1; !this.#released; tries++) {
         try {
           connection.control('begin immediate')
@@ -236,6 +222,7 @@ export class SqliteSession implements Session {
         }
       }
       if (this.#options.readOnly) connection.exec('pragma query_only = on')
+      if (!this.#released) this.#options.writeLock.take()
       return this.#writing(connection, leave)
     } catch (error) {
       leave()

@@ -3,6 +3,7 @@ import type { ClientOwner } from '../engine/borrowed-client.ts'
 import { BorrowedClient, borrowedClients } from '../engine/borrowed-client.ts'
 import type { Deadline } from '../engine/deadline.ts'
 import type { Membership, Session } from '../engine/engine.ts'
+import type { WriteLock } from '../engine/write-lock.ts'
 import type { BegunTransaction, Flush, Store } from '../store.ts'
 import { lateUndoError } from './late-undo.ts'
 import { Scope } from './scope.ts'
@@ -12,6 +13,8 @@ export class OwnScope extends Scope implements ClientOwner {
   readonly joined = false
   readonly attempt: number
   hooks: (() => void | Promise<void>)[] = []
+  /** Set on the outermost scope. */
+  writeLock: WriteLock | undefined
   readonly #session: Session
   readonly #deadline: Deadline
   readonly #depth: number

@@ -3,17 +3,19 @@
  *
  * `engine.begin` does not send BEGIN. The session sends it with the first statement:
  * - PostgreSQL: `postgres/postgres-begin.ts`, in the same round trip as that statement.
- * - SQLite: `#tryBeginSync`, `#beginWrite` or `#beginRead` in `sqlite/sqlite-session.ts`.
+ * - SQLite: `#beginWrite` or `#beginRead` in `sqlite/sqlite-session.ts`.
  */
 
 import { isHoldfastError, isRetriable } from '../../core/errors/errors.ts'
 import type { Deadline } from '../engine/deadline.ts'
 import type { Engine, Session } from '../engine/engine.ts'
+import { WriteLock } from '../engine/write-lock.ts'
 import { NO_JIT } from '../sql/planner.ts'
 import type { Store, TransactionOptions } from '../store.ts'
 import { awaitReply, isLateReply } from './await-reply.ts'
 import { enclosingScopes, runAsCallbackOf } from './enclosing-scope.ts'
 import { idleLimitOf } from './idle-limit.ts'
+import { withOutsideWrite } from './outside-write.ts'
 import { OwnScope } from './own-scope.ts'
 
 /** The timeout for ROLLBACK. After this time, the connection is discarded. */
@@ -25,7 +27,7 @@ export interface StoreContext {
 }
 
 /** A transaction that is still open after its callback has returned. */
-interface UncommittedTransaction<T> {
+export interface UncommittedTransaction<T> {
   readonly session: Session
   readonly scope: OwnScope
   readonly result: T
@@ -40,12 +42,13 @@ interface CallbackOptions {
   /** True if the transaction consists of one statement. */
   readonly alone?: boolean
   readonly deadline: Deadline
+  readonly writeLock?: WriteLock
 }
 
 /** Opens a transaction, runs `work` in it, and leaves it open. Rolls back if `work` fails. */
 export async function runCallback<T>(
   { store, engine }: StoreContext,
-  { mode, attempt, alone = false, deadline }: CallbackOptions,
+  { mode, attempt, alone = false, deadline, writeLock = new WriteLock() }: CallbackOptions,
   work: (tx: OwnScope, session: Session) => Promise<T>,
 ): Promise<UncommittedTransaction<T>> {
   const { isolation, readOnly = false, urgent = false, application = false } = mode
@@ -61,9 +64,11 @@ export async function runCallback<T>(
       : { ...idleLimitOf(store, mode.hasCallback ? deadline.ms : undefined), ...NO_JIT },
     timeoutMs: deadline.ms,
     deadline,
+    writeLock,
   })
   const session = beginning instanceof Promise ? await awaitSession(beginning, deadline) : beginning
   const scope = new OwnScope(store, session, attempt, deadline)
+  scope.writeLock = writeLock
   try {
     const scopes = application ? [...enclosingScopes(), scope] : undefined
     const run = () => runAsCallbackOf(scopes, () => work(scope, session))
@@ -76,7 +81,7 @@ export async function runCallback<T>(
     // Libraries wrap the driver's errors. Use the original error, so that a retriable failure is recognized.
     const { lentFailure } = session
     const isStoreFailure = isRetriable(lentFailure) || isHoldfastError(lentFailure, 'STORE_UNAVAILABLE')
-    const error = isStoreFailure && !deadline.fired ? lentFailure : thrown
+    const error = isStoreFailure && !deadline.fired ? lentFailure : withOutsideWrite(thrown, scope, deadline)
     scope.end()
     await rollBackAndRelease(session, scope, error)
     throw session.endedByCallback ?? error

@@ -18,11 +18,13 @@ import { throwIfAborted } from '../../core/time/abort.ts'
 import { backoffMs } from '../../core/time/backoff.ts'
 import { Deadline } from '../engine/deadline.ts'
 import type { Session, Statement } from '../engine/engine.ts'
+import { WriteLock } from '../engine/write-lock.ts'
 import type { TransactionOptions } from '../store.ts'
 import { runHooks } from './after-commit.ts'
 import { commitTransaction } from './commit.ts'
+import { showToWatcher } from './lock-watch.ts'
 import type { OwnScope } from './own-scope.ts'
-import { runCallback, type StoreContext } from './run-callback.ts'
+import { runCallback, type StoreContext, type UncommittedTransaction } from './run-callback.ts'
 import { checkSchemaVersion } from './schema-check.ts'
 import { runSteps } from './steps.ts'
 import { DEFAULT_RETRY, DEFAULT_TIMEOUT_MS } from './transaction-options.ts'
@@ -108,8 +110,19 @@ async function runOnce<T>(
   const { mode, attempt, alone, deadline } = options
   const readOnly = mode.readOnly === true
   let last: Statement | undefined
-  const { session, scope, result } = await runCallback(context, options, run)
-  await commitTransaction(session, { last, alone, readOnly, deadline })
+  const writeLock = new WriteLock()
+  const { store } = context
+  if (store.dialect.singleWriter) showToWatcher({ store, options: mode, deadline, writeLock })
+  let ended: UncommittedTransaction<T>
+  try {
+    ended = await runCallback(context, { mode, attempt, alone, deadline, writeLock }, run)
+    await commitTransaction(ended.session, { last, alone, readOnly, deadline })
+  } catch (error) {
+    writeLock.end(false)
+    throw error
+  }
+  writeLock.end(true)
+  const { scope, result } = ended
   if (scope.hooks.length > 0) await runHooks(scope, result)
   return result
 

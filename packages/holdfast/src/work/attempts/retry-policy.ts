@@ -1,5 +1,5 @@
 import * as v from 'valibot'
-import { hasOwnCode, isHoldfastError } from '../../core/errors/errors.ts'
+import { hasOwnCode, isHoldfastError, mustNotRunAgain } from '../../core/errors/errors.ts'
 import { askedDelayMs, backoffMs } from '../../core/time/backoff.ts'
 import type { Clock } from '../../core/time/clock.ts'
 import { functionOf } from '../../core/validation/option-schemas.ts'
@@ -54,7 +54,6 @@ const FINAL_CODES: ReadonlySet<string> = new Set([
   'PAYLOAD_INVALID',
   'CONFIG_INVALID',
   'UNSUPPORTED',
-  'TRANSACTION_ENDED',
   'SCHEMA_VERSION_MISMATCH',
   'WAIT_TIMEOUT',
   'WORK_FAILED',
@@ -65,7 +64,10 @@ const FINAL_CODES: ReadonlySet<string> = new Set([
 export function isFinal(error: unknown, policy: ResolvedPolicy): boolean {
   const { code, final } = (error ?? {}) as { code?: unknown; final?: unknown }
   return (
-    final === true || (typeof code === 'string' && FINAL_CODES.has(code)) || policy.isFinal?.(error) === true
+    final === true ||
+    mustNotRunAgain(error) ||
+    (typeof code === 'string' && FINAL_CODES.has(code)) ||
+    policy.isFinal?.(error) === true
   )
 }
 

@@ -4,6 +4,8 @@ import { failpoint } from '../../core/diagnostics/failpoint.ts'
 import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
 import { runningAttempt } from '../../participant/repeated-calls.ts'
 import { forwardOf, idempotencyKey } from '../../participant/step.ts'
+import { underLease } from '../../primitives/callback/under-lease.ts'
+import type { HeldLease } from '../../primitives/lease/held-lease.ts'
 import type { Store } from '../../store/store.ts'
 import type { Attempt } from './late-attempts.ts'
 import { isNotApplied } from './retry-policy.ts'
@@ -106,7 +108,7 @@ interface AttemptLimits {
     readonly retryMs: number
     readonly isJob: boolean
     readonly subject: { readonly type: 'job' | 'saga' | 'schedule' }
-    readonly env: { readonly store: Store }
+    readonly env: { readonly store: Store; readonly lease?: HeldLease | undefined }
   }
 }
 
@@ -201,8 +203,10 @@ export class SingleAttempt<T> {
     try {
       await failpoint('work.step.before')
       const call = { type: this.#limits.run.subject.type, name: workName, id: saga, step, phase, attempt }
+      const { store, lease } = this.#limits.run.env
+      const key = () => `${this.#subject.idempotencyKey}/${attempt}`
       const value = await this.#limits.run.inContext(() =>
-        channels.workAttempt.trace(call, () => this.#begin(work)),
+        channels.workAttempt.trace(call, () => underLease({ store, lease, key }, () => this.#begin(work))),
       )
       await failpoint('work.step.after')
       return value

@@ -23,6 +23,7 @@ import type { Log } from '../../core/diagnostics/log.ts'
 import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
 import { backoffMs } from '../../core/time/backoff.ts'
 import { type Deferred, deferred } from '../../core/time/deferred.ts'
+import { afterTurn } from '../../store/engine/own-callback.ts'
 import { PrioritySemaphore } from '../../store/priority-semaphore.ts'
 import type { Store, Transaction } from '../../store/store.ts'
 import type { CallRow, NewItem, WorkChange } from '../rows/rows.ts'
@@ -171,6 +172,8 @@ interface JournalOptions {
   readonly log: Log
   /** True if the runner will claim in this turn of the event loop. The next batch then waits, so that it can carry the claim. */
   expectsClaim?(): boolean
+  /** True if further items may write as soon as SQLite has run their transactions. */
+  expectsWrites?(): boolean
   /** Returns the claim in flight, if another one will follow it. Completions then wait for that one. */
   claimInFlight?(): Promise<unknown> | undefined
 }
@@ -270,13 +273,17 @@ export class Journal {
   #schedule(): void {
     if (this.#scheduled || this.#inFlight.size >= this.#options.maxInFlight) return
     this.#scheduled = true
-    setImmediate(() => {
+    this.#afterTurn(() => {
       const claim = this.#options.claimInFlight?.()
       if (claim !== undefined && [...this.#waiting].every((writer) => writer.isCompleting))
         this.#sendAfter(claim)
       else if (this.#options.expectsClaim?.()) setImmediate(() => this.#sendScheduled())
       else this.#sendScheduled()
     })
+  }
+
+  #afterTurn(callback: () => void): void {
+    afterTurn(callback, () => this.#options.expectsWrites?.() === true)
   }
 
   #sendScheduled(): void {

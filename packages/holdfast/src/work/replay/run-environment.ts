@@ -1,4 +1,5 @@
 import type { Log } from '../../core/diagnostics/log.ts'
+import type { HeldLease } from '../../primitives/lease/held-lease.ts'
 import type { Store } from '../../store/store.ts'
 import type { StepTransactions } from '../attempts/step-transactions.ts'
 import type { ResolvedDefinition } from '../definition/definition.ts'
@@ -12,6 +13,8 @@ export interface RunEnvironment {
   readonly store: Store
   readonly journal: Journal
   readonly guard: Guard
+  /** The runner's lease. A dry run has none. */
+  readonly lease?: HeldLease | undefined
   readonly barriers: Barriers
   readonly transactions: StepTransactions
   readonly log: Log

@@ -42,6 +42,11 @@ export class RunnerLease {
     this.owner = uniqueOwner(options.owner)
   }
 
+  /** It may have ended. */
+  get latest(): HeldLease | undefined {
+    return this.#lease
+  }
+
   get holder(): Holder | undefined {
     return this.#lease?.isHeld() ? { owner: this.owner, leaseEpoch: this.#lease.epoch } : undefined
   }

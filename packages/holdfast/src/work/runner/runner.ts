@@ -7,6 +7,7 @@ import { type Activity, BackgroundPart, type Life } from '../../primitives/worke
 import { DRAIN_TIMEOUT_MS } from '../../primitives/worker/drain.ts'
 import { watchIdle } from '../../primitives/worker/idle-watch.ts'
 import { runTogether } from '../../primitives/worker/run-together.ts'
+import { afterTurn } from '../../store/engine/own-callback.ts'
 import type { Listening } from '../../store/notifications.ts'
 import { sql } from '../../store/sql/sql.ts'
 import type { Store } from '../../store/store.ts'
@@ -75,7 +76,7 @@ export class WorkRunner extends BackgroundPart implements LocalRunner {
   readonly #transactions = new StepTransactions()
   readonly #wakeup = new Wakeup()
   readonly #createdAtMs: number
-  #refill: NodeJS.Immediate | undefined
+  #willClaim = false
   /** Undefined until the runner has checked its tables, and after it has stopped. */
   #working:
     | { readonly lease: RunnerLease; readonly stopping: AbortSignal; readonly loader: WorkLoader }
@@ -101,7 +102,8 @@ export class WorkRunner extends BackgroundPart implements LocalRunner {
     this.#journal = new Journal(store, (guard) => this.#working?.lease.holds(guard) === true, {
       maxInFlight: store.dialect.singleWriter ? 1 : 2,
       maxBatch: 500,
-      expectsClaim: () => this.#refill !== undefined,
+      expectsClaim: () => this.#willClaim,
+      expectsWrites: () => this.#expectsWrites(),
       claimInFlight: () => this.#working?.loader.claimOfBacklog,
       log,
     })
@@ -418,6 +420,7 @@ export class WorkRunner extends BackgroundPart implements LocalRunner {
       journal: this.#journal,
       transactions: this.#transactions,
       guard,
+      lease: this.#working?.lease.latest,
       barriers: this.#barriers,
       log,
       parkDelayMs,
@@ -473,10 +476,19 @@ export class WorkRunner extends BackgroundPart implements LocalRunner {
 
   /** The items of one commit end in the same turn of the event loop, and one claim replaces them all. */
   #claimSoon(): void {
-    this.#refill ??= setImmediate(() => {
-      this.#refill = undefined
+    if (this.#willClaim) return
+    this.#willClaim = true
+    const claim = (): void => {
+      this.#willClaim = false
       this.#wakeup.notify()
-    })
+    }
+    afterTurn(claim, () => this.#expectsWrites())
+  }
+
+  #expectsWrites(): boolean {
+    return (
+      this.#store.dialect.singleWriter && this.#runs.all().some((run) => !run.idle && run.writer.isDurable)
+    )
   }
 
   // --- shutdown --------------------------------------------------------------------------------------------

@@ -1,5 +1,4 @@
 import { randomUUID } from 'node:crypto'
-import { setImmediate as nextTurn } from 'node:timers/promises'
 import { captureContext } from '../../core/context/carrier.ts'
 import { errorText } from '../../core/errors/error-text.ts'
 import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
@@ -254,20 +253,7 @@ export async function startAlone(
       return { id: row.id, isNew: true }
     break
   }
-  if (store.dialect.singleWriter) await ownTurn(store)
   return store.transaction(async (tx) => runSteps(startSteps(tx, row)), OWN_TRANSACTION)
-}
-
-const lastTurns = new WeakMap<Store, Promise<void>>()
-
-/**
- * Waits for a separate turn of the event loop. SQLite drivers are synchronous, so thousands of starts in one
- * turn would block the process.
- */
-function ownTurn(store: Store): Promise<void> {
-  const turn = (lastTurns.get(store) ?? Promise.resolve()).then(() => nextTurn())
-  lastTurns.set(store, turn)
-  return turn
 }
 
 /** How long `start` tries to find out the outcome after a commit got no reply. */

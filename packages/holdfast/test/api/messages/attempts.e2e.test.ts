@@ -239,8 +239,7 @@ it('keeps connections for other consumers while handlers hang, and reports the w
 })
 
 it('counts the attempts of a handler that would outlast its lease on SQLite', async () => {
-  const { lines, log } = warnings()
-  const shop = await freshShop('sqlite', { log })
+  const shop = await freshShop('sqlite')
   const attempts: unknown[] = []
   const mail = shop.orders.consumer(
     'mail',
@@ -258,5 +257,7 @@ it('counts the attempts of a handler that would outlast its lease on SQLite', as
     deadlineMs: 30_000,
   })
   expect(attempts.at(-1)).toBe(2)
-  expect(lines).toContainEqual(expect.stringContaining('raise the ttlMs of the worker'))
+  expect(await query(shop, 'select error from holdfast_dead_letter')).toEqual([
+    { error: expect.stringContaining('raise the ttlMs of the worker') },
+  ])
 })

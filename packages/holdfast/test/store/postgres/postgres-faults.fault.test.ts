@@ -7,6 +7,7 @@ import { type TcpProxy, tcpProxy } from '#support/tcp-proxy'
 import { until } from '#support/wait'
 import type { HoldfastError } from '../../../src/core/errors/errors.ts'
 import { Deadline } from '../../../src/store/engine/deadline.ts'
+import { WriteLock } from '../../../src/store/engine/write-lock.ts'
 import { PostgresSession } from '../../../src/store/postgres/postgres-session.ts'
 import type { Isolation } from '../../../src/store/sql/dialect.ts'
 import { sql } from '../../../src/store/sql/sql.ts'
@@ -488,6 +489,7 @@ describe('BEGIN with the first statement', () => {
         urgent: false,
         application: false,
         isSupervised: false,
+        writeLock: new WriteLock(),
         idleLimit: {},
         timeoutMs: 30_000,
         deadline,

@@ -47,12 +47,6 @@ import { nextRelayStep, type RelayState } from './relay-step.ts'
 /** The longest wait between two steps. A limit is needed, because a timer cannot exceed 2^31 ms. */
 const WAIT_MAX_MS = 60_000
 
-/**
- * How often the loop yields to the event loop on SQLite. SQLite calls are synchronous, so a relay with a
- * backlog would otherwise block timers and requests.
- */
-const YIELD_EVERY_MS = 5
-
 /** The maximum number of ids that `expect` remembers. */
 const OWN_IDS_MAX = 4_000
 
@@ -190,12 +184,7 @@ export class RelayLoop implements LocalRelay {
   }
 
   async #runSteps({ stopping }: Life): Promise<void> {
-    const { clock } = this.#context.store
-    while (!stopping.aborted) {
-      const yieldAtMs = clock.monotonic() + YIELD_EVERY_MS
-      while (!stopping.aborted && clock.monotonic() < yieldAtMs) await this.#step(stopping)
-      if (this.#context.store.dialect.singleWriter) await new Promise(setImmediate)
-    }
+    while (!stopping.aborted) await this.#step(stopping)
   }
 
   async #step(stopping: AbortSignal): Promise<void> {

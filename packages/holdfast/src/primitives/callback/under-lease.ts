@@ -1,0 +1,104 @@
+/**
+ * The rule for all work under a lease on SQLite: handlers, jobs, steps and compensations.
+ *
+ * A transaction holds the only write lock, so nothing can renew the lease meanwhile. A lost lease costs no attempt, so work with a
+ * long transaction would run again without an end. If a transaction has *starved* the lease, its attempt therefore fails:
+ *
+ * 1. The transactions that Holdfast opens for a callback would roll back with the lease anyway. They time out shortly before, while
+ *    the lease can still record that failure. Other work then keeps its lease too.
+ * 2. Other transactions may still commit: `hf.transaction` has its own time limit, and no timer fires between synchronous
+ *    statements. The lease is lost then. If the same attempt begins again in this process, it fails without running.
+ *    That is not necessary if the transaction has committed with a record, because it is skipped the next time.
+ *
+ * Time counts from the moment at which the transaction has the lock, and it always has half of `ttlMs`. So no work is blamed for its
+ * wait behind another transaction, or for a lease that was nearly over.
+ */
+import { STARVED_LEASE } from '../../core/errors/error-table.ts'
+import { HoldfastError } from '../../core/errors/errors.ts'
+import { after } from '../../core/time/timer.ts'
+import { isSameDatabase } from '../../store/orm/engine-of.ts'
+import type { Store } from '../../store/store.ts'
+import { type WatchedTransaction, watchingLocks } from '../../store/transaction/lock-watch.ts'
+import type { HeldLease } from '../lease/held-lease.ts'
+import type { Evidence } from './blame.ts'
+
+export interface LeasedAttempt {
+  readonly store: Store
+  readonly lease: HeldLease | undefined
+  /** Identifies the work and the number of its attempt. It is called only if a lease was starved. */
+  key(): string
+  readonly evidence?: Evidence
+}
+
+/** The share of `ttlMs` that is left for recording a failure. */
+const RECORDING_SHARE = 0.05
+/** An attempt does not begin again if it has succeeded, or if another process has taken its work. */
+const REMEMBERED_MS = 3_600_000
+
+interface Starvation {
+  readonly error: HoldfastError
+  /** False if a renewal was still in time. The attempt's own outcome was recorded then. */
+  hasLostLease(): boolean
+}
+
+const starvations = new WeakMap<Store, Map<string, Starvation>>()
+
+/**
+ * Runs one attempt.
+ * @throws TRANSACTION_TIMEOUT by the first rule, and LEASE_LOST by the second
+ */
+export function underLease<T>(attempt: LeasedAttempt, run: () => Promise<T>): Promise<T> {
+  const { store, lease } = attempt
+  if (!store.dialect.singleWriter || lease === undefined) return run()
+  const ofStore = starvations.get(store)
+  if (ofStore?.size) {
+    const earlier = ofStore.get(attempt.key())
+    ofStore.delete(attempt.key())
+    if (earlier?.hasLostLease()) {
+      Object.assign(attempt.evidence ?? {}, { hasBegun: true, connection: { lost: undefined } })
+      return Promise.reject(earlier.error)
+    }
+  }
+  return watchingLocks((transaction) => watch(attempt, lease, transaction), run)
+}
+
+function watch(attempt: LeasedAttempt, lease: HeldLease, transaction: WatchedTransaction): void {
+  const { store, options, deadline, writeLock } = transaction
+  if (!isSameDatabase(store, attempt.store)) return
+  const { clock } = attempt.store
+  const { ttlMs } = lease
+  writeLock.whenTaken(() => {
+    const takenAtMs = clock.monotonic()
+    const leftMs = lease.usableUntilMs - takenAtMs - ttlMs * RECORDING_SHARE
+    const timeoutMs = Math.floor(Math.max(ttlMs / 2, leftMs))
+    let hasTimedOut = false
+    const timeOut = (): void => {
+      hasTimedOut = true
+      deadline.fire(new HoldfastError('TRANSACTION_TIMEOUT', { timeoutMs, leaseTtlMs: ttlMs }))
+    }
+    const endsWithLease = options.isSupervised && options.signal !== undefined
+    const alarm = endsWithLease ? after(clock, timeoutMs, timeOut) : undefined
+    return (hasCommitted) => {
+      alarm?.cancel()
+      const heldMs = Math.round(clock.monotonic() - takenAtMs)
+      const isSkippedNextTime = hasCommitted && (options.isSupervised || options.isRecorded)
+      if (isSkippedNextTime || !(hasTimedOut || heldMs >= timeoutMs)) return
+      const { scope, name, epoch } = lease
+      const reason = `a transaction of this attempt ran for ${heldMs} ms${hasCommitted ? ' and committed' : ''}; ${STARVED_LEASE}`
+      remember(
+        attempt,
+        lease,
+        new HoldfastError('LEASE_LOST', { scope, name, epoch, reason }, { outcome: 'unknown' }),
+      )
+    }
+  })
+}
+
+function remember({ store, key }: LeasedAttempt, lease: HeldLease, error: HoldfastError): void {
+  const ofStore = starvations.get(store) ?? new Map<string, Starvation>()
+  const id = key()
+  const { usableUntilMs } = lease
+  const hasLostLease = () => !lease.isHeld() && lease.usableUntilMs === usableUntilMs
+  starvations.set(store, ofStore.set(id, { error, hasLostLease }))
+  after(store.clock, REMEMBERED_MS, () => ofStore.delete(id), { idle: true })
+}

@@ -1,0 +1,23 @@
+/** Lets code see the write locks of all transactions that it causes, also of those that the application opens in between. */
+import { AsyncLocalStorage } from 'node:async_hooks'
+import type { Deadline } from '../engine/deadline.ts'
+import type { WriteLock } from '../engine/write-lock.ts'
+import type { Store, TransactionOptions } from '../store.ts'
+
+export interface WatchedTransaction {
+  readonly store: Store
+  readonly options: TransactionOptions
+  readonly deadline: Deadline
+  readonly writeLock: WriteLock
+}
+
+const watchers = new AsyncLocalStorage<(transaction: WatchedTransaction) => void>()
+
+/** Calls `watch` before each attempt of a transaction that `run` begins on a store with a single writer. */
+export function watchingLocks<T>(watch: (transaction: WatchedTransaction) => void, run: () => T): T {
+  return watchers.run(watch, run)
+}
+
+export function showToWatcher(transaction: WatchedTransaction): void {
+  watchers.getStore()?.(transaction)
+}

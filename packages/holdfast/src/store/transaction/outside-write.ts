@@ -1,0 +1,38 @@
+/**
+ * A write through a library's root object inside a callback is a common cause of a time-out: it waits for a row or for the connection
+ * of the callback's own transaction. It then commits after the rollback, so a retry would double it.
+ *
+ * `integrations/libraries/outside-writes.ts` finds these writes.
+ */
+import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
+import type { Deadline } from '../engine/deadline.ts'
+import { sharedByCopies } from '../engine/shared-by-copies.ts'
+
+export interface OutsideWrite {
+  /** The file and line in the application. */
+  readonly at: string
+  /** The number of its calls that have not been answered. */
+  waiting: number
+}
+
+const writesOfScope = sharedByCopies('outsideWrites', () => new WeakMap<object, Map<string, OutsideWrite>>())
+
+/** Returns the record of the line `at` in the callback of `scope`. */
+export function outsideWriteOf(scope: object, at: string): OutsideWrite {
+  const writes = writesOfScope.get(scope) ?? new Map<string, OutsideWrite>()
+  const write = writes.get(at) ?? { at, waiting: 0 }
+  writesOfScope.set(scope, writes.set(at, write))
+  return write
+}
+
+/** Names the write in the error of a time-out, and returns other errors unchanged. Call it before the rollback. */
+export function withOutsideWrite(error: unknown, scope: object, deadline: Deadline): unknown {
+  // The transaction of a step ends with the time limit of its attempt.
+  if (!isHoldfastError(error, 'TRANSACTION_TIMEOUT') && !isHoldfastError(error, 'STEP_TIMEOUT')) return error
+  const writes = [...(writesOfScope.get(scope)?.values() ?? [])]
+  const write = writes.find(({ waiting }) => waiting > 0) ?? writes.at(-1)
+  if (write === undefined || error !== deadline.reason) return error
+  const outsideWrite = { at: write.at, isWaiting: write.waiting > 0 }
+  const named = new HoldfastError('TRANSACTION_TIMEOUT', { timeoutMs: error.details.timeoutMs, outsideWrite })
+  return outsideWrite.isWaiting ? Object.assign(named, { final: true }) : named
+}
