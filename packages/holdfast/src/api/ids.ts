@@ -83,6 +83,7 @@ export function createIdGenerator(
   warnOfPublicKeys(settings.permutation, log)
   return new PermutedIds({
     ...settings,
+    store,
     source: storeCounter(store, counter),
     instance: typeof instance === 'number' ? instance : leasedInstance(store, instance.leased, log),
     log,

@@ -1,6 +1,8 @@
 import type { Log } from '../core/diagnostics/log.ts'
 import { HoldfastError } from '../core/errors/errors.ts'
 import { checkArguments, isCount } from '../core/validation/arguments.ts'
+import { isBlockedByCaller, unlessBlockedByCaller } from '../store/orm/blocked-by-caller.ts'
+import type { Store } from '../store/store.ts'
 import { composeRaw, type IdParts, splitRaw } from './layout.ts'
 import type { HeldInstance, InstanceSource } from './leased-instance.ts'
 import type { Permutation } from './permutation.ts'
@@ -13,12 +15,15 @@ interface IdSettings {
   readonly blockSize: number
   readonly prefetch: boolean
   readonly log: Log
+  /** The database of the counter, if it has one. */
+  readonly store?: Store
 }
 
 /** Generates unsigned 64-bit ids. They are not secret: see `Permutation`. */
 export interface IdGenerator extends AsyncDisposable {
   /**
    * Returns the next id. A failed call does not consume an id.
+   * @throws TRANSACTION_STATE on SQLite and PGlite, if it needs a new block inside a transaction. Get the ids before it.
    * @throws ID_STATE_INVALID, ID_IN_USE, ID_EXHAUSTED, IDS_STOPPED, or a store error
    */
   next(): Promise<bigint>
@@ -102,7 +107,7 @@ export class PermutedIds implements IdGenerator {
     for (;;) {
       const id = this.tryNext()
       if (id !== undefined) return id
-      await this.#reserve()
+      await this.#awaitBlock('ids.next', 1)
     }
   }
 
@@ -120,7 +125,7 @@ export class PermutedIds implements IdGenerator {
     )
     const halves = new Uint32Array(ids.buffer, ids.byteOffset, ids.length * 2)
     for (let done = 0; done < ids.length; ) {
-      while (!this.#hasBlock()) await this.#reserve(ids.length - done)
+      while (!this.#hasBlock()) await this.#awaitBlock('ids.fill', ids.length - done)
       this.#checkHeld()
       done += this.#take(halves, done, ids.length - done)
     }
@@ -136,7 +141,10 @@ export class PermutedIds implements IdGenerator {
 
   close(): Promise<void> {
     this.#closing ??= this.#close(new HoldfastError('IDS_STOPPED', { reason: 'the generator was closed' }))
-    return this.#closing
+    const { store } = this.#options
+    if (store === undefined || !isBlockedByCaller(store)) return this.#closing
+    this.#closing.catch(() => {}) // a reservation or a release ends after the caller's transaction
+    return Promise.resolve()
   }
 
   [Symbol.asyncDispose](): Promise<void> {
@@ -191,6 +199,15 @@ export class PermutedIds implements IdGenerator {
       this.#reserve().catch(() => {}) // `next` retries and reports the error
     }
     return taken
+  }
+
+  /** A refused call leaves the reservation running, so that a retry of the caller's transaction finds a block. */
+  #awaitBlock(subject: string, atLeast: number): Promise<void> {
+    const { store } = this.#options
+    const reserved = this.#reserve(atLeast)
+    if (store === undefined) return reserved
+    const remedy = 'get the ids before the transaction, with ids.next() or ids.fill(), and pass them in'
+    return unlessBlockedByCaller({ subject, store, remedy }, reserved)
   }
 
   /** Reserves the next block of numbers. Concurrent callers wait for the same reservation. */

@@ -302,6 +302,7 @@ export class EngineLocks implements Locks {
   async forceRelease(name: string, given?: { readonly holder?: string }): Promise<LockInfo | undefined> {
     checkArguments('locks.forceRelease', isName('name', name))
     const { holder } = resolveOptions('locks.forceRelease', ReleaseLockSchema, given)
+    this.engine.checkCaller?.('locks.forceRelease')
     return this.#administer({ action: 'release', name }, this.engine.forceRelease(name, holder))
   }
 
@@ -387,6 +388,7 @@ export class EngineLocks implements Locks {
 
   #request(subject: string, name: string, { mode, limit }: Kind, given: number | undefined): LockRequest {
     checkArguments(subject, isName('name', name), isTtlOf(this.engine, given))
+    this.engine.checkCaller?.(subject)
     const ttlMs = Math.floor(given ?? this.engine.ttlBounds().defaultMs)
     this.#count += 1
     return {

@@ -1,0 +1,51 @@
+/**
+ * Ids and locks commit in transactions of their own, because they must outlast a rollback. On SQLite and PGlite, such a transaction
+ * cannot begin while that of its caller is open. The caller would wait for its whole time limit, and block all other writers.
+ */
+import { HoldfastError } from '../../core/errors/errors.ts'
+import type { WriteLock } from '../engine/write-lock.ts'
+import type { Store } from '../store.ts'
+import { enclosingScopes } from '../transaction/enclosing-scope.ts'
+import { isSameDatabase } from './engine-of.ts'
+
+interface SecondTransaction {
+  readonly subject: string
+  readonly store: Store
+  readonly remedy: string
+}
+
+/**
+ * Waits for `running`, which needs a transaction of its own. `running` goes on if this function throws.
+ * @throws TRANSACTION_STATE as soon as a transaction of the caller has the write lock
+ */
+export function unlessBlockedByCaller<T>(call: SecondTransaction, running: Promise<T>): Promise<T> {
+  const locks = writeLocksOfCaller(call.store)
+  if (locks.length === 0) return running
+  return new Promise((resolve, reject) => {
+    const refuse = () => void reject(blockedError(call))
+    const removers = locks.map((lock) => lock.whenTaken(refuse))
+    void running.then(resolve, reject).then(() => {
+      for (const remove of removers) remove()
+    })
+    if (locks.some((lock) => lock.isHeld)) refuse()
+  })
+}
+
+/** True if a transaction on `store` would have to wait for one of the caller. */
+export function isBlockedByCaller(store: Store): boolean {
+  return writeLocksOfCaller(store).some((lock) => lock.isHeld)
+}
+
+/** For a call that must not go on after its refusal. @throws TRANSACTION_STATE */
+export function refuseIfBlockedByCaller(call: SecondTransaction): void {
+  if (isBlockedByCaller(call.store)) throw blockedError(call)
+}
+
+function writeLocksOfCaller(store: Store): WriteLock[] {
+  return enclosingScopes().flatMap((scope) => (isSameDatabase(scope.store, store) && scope.writeLock) || [])
+}
+
+function blockedError({ subject, remedy }: SecondTransaction): HoldfastError {
+  const reason = `${subject} needs a transaction of its own, but this database runs one at a time, and the caller's is open; ${remedy}`
+  return new HoldfastError('TRANSACTION_STATE', { reason })
+}
