@@ -27,6 +27,17 @@ jobs:
       - uses: actions/checkout@v5
       - run: .ci/run latest-libraries
 
+  # Runs `prisma migrate dev` and `db pull` after Holdfast's printed SQL. Prisma downloads its native schema engine for them.
+  prisma-engine:
+    runs-on: ubuntu-latest
+    timeout-minutes: 30
+    container:
+      image: node:24-bookworm
+      options: --init --shm-size 1g
+    steps:
+      - uses: actions/checkout@v5
+      - run: .ci/run prisma-engine
+
   # A coordinator and two workers from the official image, as compose.yaml describes them. The tests crash all three.
   citus:
     runs-on: ubuntu-latest
