@@ -21,7 +21,6 @@ export function connect(prisma: PrismaClient, pool: Pool, host: Host) {
     log,
     broker: url === undefined ? undefined : broker,
     // With this line, `@Transactional()` and `host.tx` join the transaction of each callback.
-    transaction: (work, { timeoutMs }) =>
-      host.withTransaction({ timeout: timeoutMs + 5_000, maxWait: timeoutMs }, () => work(host.tx)),
+    transaction: (work, { timeoutMs }) => host.withTransaction({ maxWait: timeoutMs }, () => work(host.tx)),
   })
 }

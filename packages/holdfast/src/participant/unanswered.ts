@@ -32,6 +32,10 @@ export function httpFailure(subject: string, shown: string, answer: HttpAnswer, 
   const { status, headers, text } = answer
   const { code, message } = errorIn(answer)
   if (status === 500 && code === 'TRANSACTION_ENDED') return new HoldfastError(code, undefined)
+  if (status === 500 && code === 'TRANSACTION_TIMEOUT')
+    return new HoldfastError(code, {
+      outsideWrite: { at: `a line that the log of ${shown} names`, isWaiting: true },
+    })
   if (status === 404 && code === 'HANDLER_MISSING') return missingHandler(subject, shown + detail(message))
   // A web page comes from a proxy or a catch-all route. Any other success may come from a handler without a
   // barrier, which must not be repeated without a limit.

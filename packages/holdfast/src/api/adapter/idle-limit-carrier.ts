@@ -28,6 +28,11 @@ export function runAsOpening<T>(opening: Opening, open: () => T): T {
   return openings.run(opening, open)
 }
 
+/** True in the code that opens a transaction for Holdfast, which can be the application's option `transaction`. */
+export function isOpening(): boolean {
+  return openings.getStore()?.isOver === false
+}
+
 export function isCarrier(client: unknown): boolean {
   return carriers.has(client as object)
 }

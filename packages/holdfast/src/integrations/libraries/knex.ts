@@ -5,7 +5,14 @@ import type { Holdfast } from '../../api/holdfast.ts'
 import { checkArguments } from '../../core/validation/arguments.ts'
 import { requireTested } from '../../store/orm/members.ts'
 import { databaseOfKnex, ofKnex, queryKnex } from './knex-transaction.ts'
-import { isNew, isWrite, noteWrite } from './outside-writes.ts'
+import { isNew, isWrite, noteWrite, WritesInFlight } from './outside-writes.ts'
+
+/** The argument of Knex's events. */
+interface KnexQuery {
+  readonly sql: string
+  readonly __knexUid: string
+  readonly __knexQueryUid: string
+}
 
 /**
  * Connects Holdfast to Knex 3, on pg or better-sqlite3. Does no I/O.
@@ -32,11 +39,14 @@ export function holdfast(knex: Knex, options?: AdapterOptions<Knex.Transaction>)
   if (isNew(knex)) {
     // In older versions, `__knexTxId` stays on a connection after its transaction has ended.
     const inTransaction = new Set<string>()
-    knex.on('query', ({ sql, __knexUid: connection }: { sql: string; __knexUid: string }) => {
+    const writes = new WritesInFlight()
+    knex.on('query', ({ sql, __knexUid: connection, __knexQueryUid: id }: KnexQuery) => {
       if (/^begin\b/i.test(sql)) inTransaction.add(connection)
       else if (/^(?:commit|rollback);?$/i.test(sql)) inTransaction.delete(connection)
-      else if (!inTransaction.has(connection) && isWrite(sql)) noteWrite(knex)
+      else if (!inTransaction.has(connection) && isWrite(sql)) writes.begin(id, noteWrite(knex))
     })
+    for (const event of ['query-response', 'query-error'])
+      knex.on(event, (_: unknown, query: KnexQuery) => writes.end(query.__knexQueryUid))
   }
   // The clients of transactions and of `withUserParams` share this object with the root.
   const { connection } = knex.client.config

@@ -1,14 +1,18 @@
 /**
  * Warns if a callback writes through the library's root object instead of `tx`. Such a write uses another
- * connection, so it stays if the callback fails, and a retry repeats it.
+ * connection, so it stays if the callback fails, and a retry repeats it. If the transaction times out, its error names the
+ * write (store/transaction/outside-write.ts).
  */
 
+import { types } from 'node:util'
 import { usersFrames } from '../../core/diagnostics/users-frames.ts'
 import { textOf } from '../../store/engine/driver-statement.ts'
 import { sharedByCopies } from '../../store/engine/shared-by-copies.ts'
 import { engineOf } from '../../store/orm/engine-of.ts'
 import { originalOf } from '../../store/orm/members.ts'
 import { enclosingScopes } from '../../store/transaction/enclosing-scope.ts'
+import { type OutsideWrite, outsideWriteOf } from '../../store/transaction/outside-write.ts'
+import type { OwnScope } from '../../store/transaction/own-scope.ts'
 
 const MAX_FRAMES = 50
 const WRITE = /^\s*(?:insert|update|delete|merge)\b/i
@@ -36,8 +40,8 @@ export function watchWrites(
   for (const method of methods.filter((name) => typeof Reflect.get(target, name) === 'function')) {
     const original = originalOf(target, method)
     function value(this: unknown, ...given: unknown[]): unknown {
-      if (enclosingScopes().length > 0 && writes(given[0])) noteWrite(root)
-      return original(this, given)
+      const write = enclosingScopes().length > 0 && writes(given[0]) ? noteWrite(root) : undefined
+      return write === undefined ? original(this, given) : follow(write, original(this, given))
     }
     Object.defineProperty(target, method, {
       value,
@@ -48,25 +52,83 @@ export function watchWrites(
   }
 }
 
-/** Warns, once per line of the application, if a callback on the database `root` is running. */
-export function noteWrite(root: object): void {
-  const library = enclosingScopes()
-    .map(({ store }) => engineOf(store).library)
-    .find((one) => one?.root === root)
-  if (library === undefined) return
+/** A call that the application makes on its library's root object, inside a callback on the same database. */
+export interface CallInCallback {
+  readonly scope: OwnScope
+  /** Has the stack of the call. */
+  readonly trace: Error
+}
+
+/** Returns undefined unless a callback on the database `root` is running. */
+export function callInCallback(root: object): CallInCallback | undefined {
+  const scope = enclosingScopes().find(({ store }) => engineOf(store).library?.root === root)
+  if (scope === undefined) return undefined
   const { stackTraceLimit } = Error
   Error.stackTraceLimit = MAX_FRAMES
-  const [frame] = usersFrames(new Error())
+  const trace = new Error()
   Error.stackTraceLimit = stackTraceLimit
+  return { scope, trace }
+}
+
+/** Records the write if a callback on the database `root` is running, and warns once per line of the application. */
+export function noteWrite(root: object, call = callInCallback(root)): OutsideWrite | undefined {
+  const library = call && engineOf(call.scope.store).library
+  if (call === undefined || library === undefined) return undefined
+  const [frame] = usersFrames(call.trace)
   const at = frame === undefined ? 'unknown' : `${frame.file}:${frame.line}`
   const lines = reported.get(library) ?? new Set()
-  if (lines.has(at)) return
+  if (!lines.has(at))
+    library.log.warn(
+      'a callback writes outside its transaction, so a retry repeats the write; use tx instead',
+      {
+        library: library.name,
+        at,
+      },
+    )
   reported.set(library, lines.add(at))
-  library.log.warn(
-    'a callback writes outside its transaction, so a retry repeats the write; use tx instead',
-    {
-      library: library.name,
-      at,
+  return outsideWriteOf(call.scope, at)
+}
+
+/**
+ * Counts the write as waiting until `result` has settled. Drizzle and Kysely return a builder, which sends its statement only after
+ * further calls, so the results of its methods are followed too.
+ */
+export function follow<T>(write: OutsideWrite, result: T): T {
+  if (types.isPromise(result)) {
+    write.waiting += 1
+    return result.finally(() => {
+      write.waiting -= 1
+    }) as T
+  }
+  if (!isBuilder(result)) return result
+  return new Proxy(result, {
+    get(target, name) {
+      const member: unknown = Reflect.get(target, name)
+      if (typeof member !== 'function' || name === 'constructor') return member
+      return (...given: unknown[]) => follow(write, member.apply(target, given))
     },
-  )
+  })
+}
+
+/** A builder can run, or needs the next clause of its insert, update or merge. Arrays and maps also have `values`. */
+function isBuilder(value: unknown): value is object {
+  if (typeof value !== 'object' || value === null || Symbol.iterator in value) return false
+  return ['execute', 'values', 'set', 'using'].some((name) => typeof Reflect.get(value, name) === 'function')
+}
+
+/** Follows the writes of a library that reports the beginning and the end of each statement, under the same key. */
+export class WritesInFlight {
+  readonly #writes = new Map<unknown, OutsideWrite>()
+
+  begin(key: unknown, write: OutsideWrite | undefined): void {
+    if (write === undefined) return
+    write.waiting += 1
+    this.#writes.set(key, write)
+  }
+
+  end(key: unknown): void {
+    const write = this.#writes.get(key)
+    if (write !== undefined) write.waiting -= 1
+    this.#writes.delete(key)
+  }
 }

@@ -31,15 +31,17 @@ export interface PrismaHandle {
 type Action = 'start' | 'commit' | 'rollback'
 
 interface Engine {
+  readonly name?: string
   transaction(
     action: Action,
     headers: unknown,
-    about?: { readonly id?: string; readonly newTxId?: string },
+    about?: { readonly id?: string; readonly newTxId?: string; readonly timeout?: number },
   ): Promise<unknown>
 }
 
 interface RequestHandler {
   request(request: {
+    readonly action: string
     readonly transaction?: { readonly id?: string }
     readonly protocolQuery: { readonly query: { readonly arguments?: { readonly query?: unknown } } }
   }): Promise<unknown>
@@ -111,7 +113,7 @@ export function ofPrisma(tx: PrismaHandle, dialect: 'postgres' | 'sqlite'): Dete
   return { link: () => ({ library, gate: open.gate, send }) }
 }
 
-function idOf(tx: PrismaHandle): string | undefined {
+export function idOf(tx: PrismaHandle): string | undefined {
   return tx[SCOPE]?.txId ?? tx[ID]
 }
 

@@ -1,11 +1,14 @@
 import type { AdapterOptions, BuiltInAdapter } from '../../api/adapter/adapter.ts'
 import { connect, poolWithSize } from '../../api/adapter/from-adapter.ts'
+import { isOpening } from '../../api/adapter/idle-limit-carrier.ts'
 import type { Holdfast } from '../../api/holdfast.ts'
+import { HoldfastError } from '../../core/errors/errors.ts'
 import { checkArguments } from '../../core/validation/arguments.ts'
 import type { SizedPool } from '../../store/engine/engine.ts'
 import { requireTested, unsupported } from '../../store/orm/members.ts'
 import { releaseLostConnections } from './drivers.ts'
 import { hiddenClient, withHiddenClient } from './hidden-client.ts'
+import { isNew } from './outside-writes.ts'
 import {
   endBranchOfPrisma,
   identified,
@@ -14,6 +17,7 @@ import {
   prismaOf,
   queryPrisma,
 } from './prisma-transaction.ts'
+import { watchPrismaWrites } from './prisma-writes.ts'
 
 type TransactionOf<Client> = Client extends {
   $transaction(work: (tx: infer Tx) => never, options?: never): unknown
@@ -38,21 +42,20 @@ const DATABASES: Readonly<Record<string, 'postgres' | 'sqlite'>> = {
   sqlite: 'sqlite',
 }
 
-/** Holdfast's time limit must end the transaction before Prisma's does. */
-const MARGIN_MS = 5_000
 /** A longer delay would overflow Prisma's timer. */
-const MAX_TIMEOUT_MS = 2 ** 31 - 1
+const NO_TIMEOUT_MS = 2 ** 31 - 1
 
 const POOL_EXAMPLE = `const prisma = new PrismaClient({ adapter: new PrismaPg(pool) }) // pool is a pg.Pool
 const hf = holdfast(prisma, { pool })`
 
 /**
  * Connects Holdfast to Prisma 6.16 to 7, with the driver adapter for pg or better-sqlite3. Does no I/O.
+ * Prisma 6 needs `engineType = "client"` in its generator.
  *
  * `tx` is the `tx` of `prisma.$transaction`, with the time limit of Holdfast instead of five seconds. On
  * PostgreSQL, workers and locks need the option `pool`.
  *
- * @throws UNSUPPORTED for another database, or an untested version
+ * @throws UNSUPPORTED for another database, an untested version, or the Rust engine
  * @example
  * ```ts
  * const hf = holdfast(prisma, { pool }) // the pool that you passed to PrismaPg
@@ -71,7 +74,10 @@ export function holdfast<Client extends { $transaction: unknown; $queryRawUnsafe
   const root = prismaOf(prisma) as PrismaRoot
   const database = DATABASES[root._activeProvider]
   if (database === undefined) throw unsupported('Prisma')
+  requireClientEngine(root)
   releaseLostConnections(options?.pool)
+  watchPrismaWrites(root)
+  disableTimer(root)
   const adapter: BuiltInAdapter<PrismaHandle> = {
     name: 'Prisma',
     database,
@@ -80,7 +86,6 @@ export function holdfast<Client extends { $transaction: unknown; $queryRawUnsafe
     transaction: (work, { timeoutMs }) =>
       withHiddenClient(options?.pool, work, (run) =>
         root.$transaction(async (tx) => run(identified(tx)), {
-          timeout: Math.min(timeoutMs + MARGIN_MS, MAX_TIMEOUT_MS),
           maxWait: timeoutMs,
         }),
       ),
@@ -94,6 +99,27 @@ export function holdfast<Client extends { $transaction: unknown; $queryRawUnsafe
     poolExample: POOL_EXAMPLE,
   }
   return connect(adapter as BuiltInAdapter<unknown> as BuiltInAdapter<TransactionOf<Client>>, options)
+}
+
+/** The Rust engine of Prisma 6 has its own timers and connections, and no test covers it. */
+function requireClientEngine({ _engine }: PrismaRoot): void {
+  if (_engine.name === 'ClientEngine') return
+  throw new HoldfastError('UNSUPPORTED', {
+    reason:
+      'Holdfast does not support the Rust engine of Prisma; set engineType = "client" in the generator of schema.prisma, ' +
+      'run "prisma generate", and pass a driver adapter to PrismaClient',
+  })
+}
+
+/**
+ * Holdfast's time limit ends the transactions of callbacks. After a pause of the process, Prisma's timer would send ROLLBACK on a
+ * connection that the server has closed, and Prisma 6 does not handle that rejection. The option `transaction` passes through here too.
+ */
+function disableTimer({ _engine: engine }: PrismaRoot): void {
+  if (!isNew(engine)) return
+  const direct = engine.transaction.bind(engine)
+  engine.transaction = (action, headers, about) =>
+    direct(action, headers, action === 'start' && isOpening() ? { ...about, timeout: NO_TIMEOUT_MS } : about)
 }
 
 /** `PrismaPg` takes a `pg.Pool`, or the options from which it creates one. */

@@ -6,7 +6,7 @@ import { ofDriver, type PgClient } from '../../store/orm/drivers.ts'
 import { type DetectedTransaction, noTransaction } from '../../store/orm/link.ts'
 import { membersOf, requireTested, unsupported } from '../../store/orm/members.ts'
 import { watch } from '../../store/orm/watch.ts'
-import { isNew, noteWrite } from './outside-writes.ts'
+import { isNew, noteWrite, WritesInFlight } from './outside-writes.ts'
 
 const name = 'Sequelize'
 const WRITE = /^(?:INSERT|UPSERT|(?:BULK)?(?:UPDATE|DELETE))$/
@@ -70,9 +70,11 @@ export function holdfast<Tx>(sequelize: Sequelize<Tx>, options?: AdapterOptions<
     query: 'function',
   })
   if (isNew(root)) {
-    root.addHook('beforeQuery', ({ transaction, type }) => {
-      if (!transaction && WRITE.test(type)) noteWrite(root)
+    const writes = new WritesInFlight()
+    root.addHook('beforeQuery', (query) => {
+      if (!query.transaction && WRITE.test(query.type)) writes.begin(query, noteWrite(root))
     })
+    root.addHook('afterQuery', (query) => writes.end(query))
   }
   return connect<Tx>(
     {

@@ -1,7 +1,12 @@
 /** The HTTP headers, status codes and error bodies of a step call. See docs/reference/participants.md. */
 
 import { errorText } from '../../core/errors/error-text.ts'
-import { HoldfastError, isHoldfastError, type PayloadIssue } from '../../core/errors/errors.ts'
+import {
+  HoldfastError,
+  isHoldfastError,
+  mustNotRunAgain,
+  type PayloadIssue,
+} from '../../core/errors/errors.ts'
 import { checkArguments, isObject } from '../../core/validation/arguments.ts'
 import { checkStepCall } from '../call-options.ts'
 import { isOutOfOrderCode } from '../errors.ts'
@@ -134,6 +139,11 @@ export function answerOfError(
     return { status, body: { error: { code, message, ...(issues && { issues }) } } }
   }
   if (code === 'TRANSACTION_ENDED') return { status: 500, body: { error: { code, message } } }
+  if (mustNotRunAgain(error))
+    return {
+      status: 500,
+      body: { error: { code: error.code, message: 'the log of the participant has the cause' } },
+    }
   if (code === 'HANDLER_MISSING') return { status: 404, body: { error: { code, message } } }
   return internalError()
 }

@@ -715,7 +715,7 @@ describe.each(variants)('$version $name on $driver with $options', (setup) => {
     })
   }
 
-  if (!isSqlite && /^(pg|drizzle|kysely|typeorm|knex|sequelize)/.test(name)) {
+  if (!isSqlite && /^(pg|drizzle|kysely|typeorm|knex|sequelize|prisma)/.test(name)) {
     it('warns once, with the line, if a callback writes through the root object', async () => {
       const warnings: unknown[] = []
       const watched = db.connect({

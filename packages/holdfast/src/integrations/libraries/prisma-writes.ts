@@ -1,0 +1,68 @@
+/**
+ * Finds the writes that a callback makes through the Prisma client, or in a `$transaction` of its own.
+ *
+ * Prisma's promises are lazy. The application's line is on the stack only while Prisma creates one, and only its request shows
+ * whether it runs at all, whether it writes, and in which transaction. An asynchronous context takes the line to the request.
+ */
+import { AsyncLocalStorage } from 'node:async_hooks'
+import { sharedByCopies } from '../../store/engine/shared-by-copies.ts'
+import { membersOf, originalOf } from '../../store/orm/members.ts'
+import { type CallInCallback, callInCallback, follow, isNew, isWrite, noteWrite } from './outside-writes.ts'
+import { idOf, type PrismaHandle } from './prisma-transaction.ts'
+
+const MODEL_WRITE = /^(?:create|update|upsert|delete)/
+
+type Run = (transaction?: unknown) => unknown
+
+/** The client below all extensions. A `tx` inherits from it, but has its own `_createPrismaPromise`. */
+interface OriginalClient {
+  _createPrismaPromise(run: Run, operation?: unknown): unknown
+  $transaction(...given: unknown[]): unknown
+}
+
+const calls = sharedByCopies('prisma.calls', () => new AsyncLocalStorage<CallInCallback>())
+/** The clients that were passed to `holdfast`, for each original one. */
+const rootsOfClient = sharedByCopies('prisma.roots', () => new WeakMap<object, Set<object>>())
+
+export function watchPrismaWrites(root: PrismaHandle): void {
+  const client = membersOf<OriginalClient>('Prisma', Reflect.get(root, '_originalClient'), {
+    _createPrismaPromise: 'function',
+    $transaction: 'function',
+  })
+  const roots = rootsOfClient.get(client) ?? new Set()
+  rootsOfClient.set(client, roots.add(root))
+  if (!isNew(client)) return
+
+  /** An extension or a `$transaction` makes further calls, which keep the line of the first. */
+  function newCall(): CallInCallback | undefined {
+    if (calls.getStore()?.scope.hasEnded === false) return undefined
+    for (const one of roots) {
+      const call = callInCallback(one)
+      if (call !== undefined) return call
+    }
+    return undefined
+  }
+
+  const createPromise = client._createPrismaPromise
+  client._createPrismaPromise = (run, operation) => {
+    const call = newCall()
+    return createPromise(call ? (transaction) => calls.run(call, run, transaction) : run, operation)
+  }
+  const transaction = originalOf(client, '$transaction')
+  client.$transaction = function (this: unknown, ...given) {
+    const call = newCall()
+    return call ? calls.run(call, transaction, this, given) : transaction(this, given)
+  }
+
+  const handler = root._requestHandler
+  const send = handler.request.bind(handler)
+  handler.request = (request) => {
+    const call = calls.getStore()
+    if (call === undefined || call.scope.hasEnded) return send(request)
+    const { action, transaction, protocolQuery } = request
+    const isOutside = transaction?.id !== idOf(call.scope.handle as PrismaHandle)
+    const writes = MODEL_WRITE.test(action) || isWrite(protocolQuery.query.arguments?.query)
+    const write = isOutside && writes ? noteWrite(root, call) : undefined
+    return write === undefined ? send(request) : follow(write, send(request))
+  }
+}

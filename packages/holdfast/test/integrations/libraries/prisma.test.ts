@@ -1,0 +1,93 @@
+/** What only Prisma needs. Only the project `libraries` runs this file. */
+import { setTimeout as sleep } from 'node:timers/promises'
+import { fileURLToPath } from 'node:url'
+import { silentLog } from 'holdfast'
+import { describe, expect, it } from 'vitest'
+import type { Foreign } from '#support/foreign'
+import { freshPool } from '#support/postgres'
+import { startFixture } from '#support/process'
+import { until } from '#support/wait'
+import { onPrisma } from './adapters.ts'
+import { generateRustClient } from './install.ts'
+import { loader } from './libraries.ts'
+import { connect, createTables, freshPlace, setups } from './setups.ts'
+
+const prismas = setups.filter(({ name, driver }) => name === 'prisma' && driver === 'pg')
+
+describe.each(prismas)('the $version Prisma', (setup) => {
+  it('warns once of each line that writes through the client in a callback, and of no other', async () => {
+    const lines: string[] = []
+    const warn = (_: string, fields: Foreign) => void lines.push(fields.at)
+    await using place = await freshPlace(setup)
+    await using otherPlace = await freshPlace(setup)
+    await using on = await connect(setup, place.at, 5, { log: { ...silentLog, warn } })
+    await using other = await connect(setup, otherPlace.at, 5)
+    for (const one of [on, other]) await createTables(one)
+    const prisma = on.db.root
+    const hooked = prisma.$extends({
+      query: { $allOperations: async ({ args, query }: Foreign) => query(await args) },
+    })
+    let id = 0
+    const data = () => ({ data: { id: ++id } })
+
+    const silent: ((tx: Foreign) => unknown)[] = [
+      (tx) => tx.item.create(data()),
+      (tx) => tx.$executeRaw`delete from item`,
+      (tx) => on.db.nested(tx, (inner) => inner.item.create(data())),
+      () => prisma.item.findMany(),
+      () => prisma.$queryRaw`select id from item`,
+      () => prisma.$transaction((own: Foreign) => own.item.count()),
+      () => prisma.$transaction([prisma.item.count()]),
+      (tx) => prisma.$transaction(() => tx.item.create(data())),
+      () => void prisma.item.create(data()), // never runs
+      () => other.db.root.item.create(data()),
+    ]
+    for (const work of silent) await on.hf.transaction(async (tx) => void (await work(tx)))
+    await prisma.item.create(data())
+    expect(lines).toEqual([])
+
+    const writes = [
+      () => prisma.item.create(data()),
+      () => prisma.item.deleteMany(),
+      () => hooked.item.create(data()),
+      () => prisma.$executeRaw`delete from item`,
+      () => prisma.$queryRawUnsafe('delete from item returning id'),
+      () => prisma.$transaction((own: Foreign) => own.item.create(data())),
+      () => prisma.$transaction([prisma.item.create(data())]),
+    ]
+    for (const write of [...writes, ...writes]) await on.hf.transaction(async () => void (await write()))
+    const first = Number(/prisma\.test\.ts:(\d+)$/.exec(lines[0] ?? '')?.[1])
+    expect(lines).toEqual(writes.map((_, n) => `${fileURLToPath(import.meta.url)}:${first + n}`))
+  })
+
+  it.each(['no option', 'the option transaction'])(
+    'survives a pause in a transaction, with %s',
+    async (option) => {
+      const { pool, url, drop } = await freshPool({}, 'migrated')
+      await pool.query('create table item (id integer primary key)')
+      const worker = startFixture(new URL('paused-prisma.ts', import.meta.url), {
+        args: [setup.version, url, option],
+        inPlace: true,
+      })
+      await worker.line(({ event }) => event === 'inside')
+      worker.freeze()
+      const open = "select from pg_stat_activity where datname = current_database() and query like 'INSERT%'"
+      await until(async () => (await pool.query(open)).rowCount === 0)
+      await sleep(5_500) // Prisma's timer would now be due
+      worker.thaw()
+      await worker.line(({ event }) => event === 'completed')
+      expect([await worker.exited, (await pool.query('select id from item')).rows]).toEqual([
+        { code: 0, signal: null },
+        [{ id: 2 }],
+      ])
+      await drop()
+    },
+  )
+})
+
+it('refuses the Rust engine of Prisma 6, and names the option', () => {
+  const { PrismaClient } = loader('oldest')(generateRustClient('oldest'))
+  const prisma = new PrismaClient({ datasourceUrl: 'postgres://localhost/shop' })
+  prisma._engine.libraryInstantiationPromise?.catch(() => {}) // the test has no binary of that engine
+  expect(() => onPrisma(prisma)).toThrow('engineType = "client"')
+})
