@@ -20,7 +20,7 @@ export interface Guide {
   readonly page: string
   /** The page's folder in docs. Default `how-to`. */
   readonly section?: string
-  /** The packages that the page tells its reader to install, besides Holdfast and tsx. With `pg`, it gets a DATABASE_URL. */
+  /** The packages that the page tells its reader to install, besides Holdfast and tsx. With `pg`, it gets a DATABASE_URL, and its name as TEST_DATABASE. */
   readonly packages: readonly string[]
   /** The variables that the page reads, such as the address of a broker. */
   readonly env?: Readonly<Record<string, string>>
@@ -53,7 +53,13 @@ export async function followGuide({ page, section = 'how-to', packages, env }: G
     const command = file === undefined ? text : `npx tsx ${file}`
     const run = spawnSync('sh', ['-ec', `${NPX}\n${command}`], {
       cwd: folder.path,
-      env: { ...process.env, DATABASE_URL: database?.url, FORCE_COLOR: undefined, ...env },
+      env: {
+        ...process.env,
+        DATABASE_URL: database?.url,
+        TEST_DATABASE: database?.url.split('/').at(-1),
+        FORCE_COLOR: undefined,
+        ...env,
+      },
       encoding: 'utf8',
       timeout: 200_000,
     })

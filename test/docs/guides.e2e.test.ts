@@ -27,7 +27,7 @@ const GUIDES: readonly Guide[] = [
       '@opentelemetry/context-async-hooks',
     ],
   },
-  { page: 'test-your-code', packages: ['@electric-sql/pglite', 'libsql', 'zod'] },
+  { page: 'test-your-code', packages: ['@electric-sql/pglite', 'libsql', 'pg', 'zod'] },
   { page: 'deploy-and-migrate', packages: ['pg'] },
   { page: 'change-in-a-deploy', packages: ['libsql', 'zod'] },
   { page: 'erase-data', packages: ['libsql'] },

@@ -26,6 +26,9 @@ export interface InstanceSource {
   acquire(): Promise<HeldInstance>
 }
 
+/** The leases of instance numbers have scopes that start with this text. */
+export const ID_SCOPE_PREFIX = 'id/'
+
 export const LeasedInstanceOptions = v.object({
   /** Generators with the same scope get different instance numbers. Default `ids`. */
   scope: v.optional(storedName(150), 'ids'),
@@ -44,7 +47,7 @@ export function leasedInstance(
   { scope, count, ttlMs }: v.InferOutput<typeof LeasedInstanceOptions>,
   log: Log,
 ): InstanceSource {
-  const leaseScope = `id/${scope}`
+  const leaseScope = ID_SCOPE_PREFIX + scope
   return {
     async acquire() {
       const owner = uniqueOwner()

@@ -13,7 +13,7 @@ const TEN_YEARS_MS = 315_576_000_000
  *
  * Time jumps once, as if the worker had been down. A schedule runs only its latest tick, and a sleep that
  * starts after the jump needs another call. The jump affects only this `holdfast()`, and not `Date.now()` or
- * your own SQL. Rows then carry future times, so use a database that the test throws away.
+ * your own SQL. Rows then carry future times, so use a database that the test throws away, or `reset` it.
  *
  * @throws DRAIN_TIMEOUT if work is still due after 30 seconds
  * @example
@@ -44,6 +44,13 @@ export async function advance(worker: Worker, ms: number): Promise<void> {
 }
 
 const shifts = new WeakMap<object, { readonly from: Dialect['nowMs']; ms: number }>()
+
+/** Returns the store to the database's own time. */
+export function undoAdvance(store: { dialect: Dialect }): void {
+  const ahead = shifts.get(store)
+  if (ahead !== undefined) store.dialect = { ...store.dialect, nowMs: ahead.from }
+  shifts.delete(store)
+}
 
 async function drain(worker: Worker): Promise<void> {
   const deadlineMs = 30_000

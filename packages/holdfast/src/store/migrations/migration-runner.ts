@@ -93,6 +93,8 @@ export async function migrate(
 export async function pendingSteps(store: Store, migrations: readonly Migration[]): Promise<PendingStep[]> {
   const stored = await findSchemaVersion(store, migrations.length)
   if (stored.state === 'unreadable' || stored.state === 'distributed') throw schemaError(stored)
+  // On SQLite, a migration skips the tables that exist.
+  if (stored.isEmptied && store.dialect.name === 'postgres') throw schemaError(stored)
   if (stored.state === 'newer') return []
   const steps: PendingStep[] = migrations.slice(stored.found).map((migration) => ({
     name: `version ${migration.version}`,

@@ -83,10 +83,8 @@ export function preludeSql(store: Store): string {
 }
 
 /** Returns the statements of one version's transaction. */
-export function versionSql(
-  store: Store,
-  { version, readableFrom, statements, outside }: Migration,
-): string[] {
+export function versionSql(store: Store, migration: Migration): string[] {
+  const { version, statements, outside } = migration
   const names = namesOf(store)
   const named = new Set<string>()
   const noting = (name: string): string => {
@@ -94,8 +92,7 @@ export function versionSql(
     return names.nameOf(name)
   }
   const changes = buildDdl(store, statements, { ...names, table: noting, nameOf: noting })
-  const record = `insert into ${names.table('schema')} as stored (id, version, readable_from) values (1, ${version}, ${readableFrom})
-  on conflict (id) do update set version = excluded.version, readable_from = excluded.readable_from where stored.version < excluded.version`
+  const record = recordVersionSql(store, migration)
   if (store.dialect.name === 'sqlite')
     return [
       // SQLite has no conditional blocks.
@@ -120,6 +117,23 @@ export function versionSql(
     "perform set_config('lock_timeout', former_timeout, true)",
   ]
   return [block(body, "declare began timestamptz; former_timeout text := current_setting('lock_timeout');\n")]
+}
+
+export function recordVersionSql(store: Store, { version, readableFrom }: Migration): string {
+  return `insert into ${namesOf(store).table('schema')} as stored (id, version, readable_from) values (1, ${version}, ${readableFrom})
+  on conflict (id) do update set version = excluded.version, readable_from = excluded.readable_from where stored.version < excluded.version`
+}
+
+/** Returns the names of the tables that the migrations use, without their prefix, in the order of their first use. */
+export function tableNames(store: Store, migrations: readonly Migration[]): string[] {
+  const names = namesOf(store)
+  const used = new Set<string>()
+  const table = (name: string): string => {
+    used.add(name)
+    return names.table(name)
+  }
+  for (const { statements } of migrations) buildDdl(store, statements, { ...names, table })
+  return [...used]
 }
 
 /** Returns the statements that follow the last version, also if the tables were up to date. */

@@ -10,7 +10,7 @@
 import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
 import { sql } from '../sql/sql.ts'
 import type { Store, Transaction, TransactionOptions } from '../store.ts'
-import { HAS_CITUS, placementProblemSql } from './citus-placement.ts'
+import { HAS_CITUS, placementProblemSql, tablesOf } from './citus-placement.ts'
 import { CAN_LIMIT_REPLIES, SESSION_IDLE_LIMIT } from './idle-limit.ts'
 import { execute, query, runSteps, type Steps } from './steps.ts'
 
@@ -24,6 +24,8 @@ export interface SchemaVersion {
   readonly state: 'current' | 'missing' | 'older' | 'newer' | 'unreadable' | 'distributed' | 'unanchored'
   /** Describes the last two states, which only Citus causes. */
   readonly problem?: string
+  /** True if the tables exist, but the row with their version was deleted. Their state is then `missing`. */
+  readonly isEmptied?: boolean
 }
 
 /** @throws SCHEMA_VERSION_MISMATCH if the tables are missing, too old, or too new for this code */
@@ -64,6 +66,7 @@ export function* readSchemaVersion(tx: Transaction, needed = SCHEMA_VERSION): St
   tx.store.schemaCheck.canLimitReplies = Boolean(row?.can_limit_replies)
   const found = Number(row?.version ?? 0)
   const state = stateOf(found, needed, Number(row?.readable_from ?? 0))
+  if (row === undefined && (yield* hasTables(tx))) return { found, needed, state, isEmptied: true }
   const [place] =
     row?.has_citus && state !== 'unreadable' ? yield* query(tx, sql.raw(placementProblemSql(tx.store))) : []
   if (!place?.problem) return { found, needed, state }
@@ -73,6 +76,16 @@ export function* readSchemaVersion(tx: Transaction, needed = SCHEMA_VERSION): St
     state: place.is_distributed ? 'distributed' : 'unanchored',
     problem: String(place.problem),
   }
+}
+
+/** A migration creates the table of the version first, and all others together with its row. */
+function* hasTables(tx: Transaction): Steps<boolean> {
+  const { dialect, tableName } = tx.store
+  const tables =
+    dialect.name === 'postgres'
+      ? sql.raw(`${tablesOf(tx.store)} and c.relname`)
+      : sql`sqlite_master where name`
+  return (yield* query(tx, sql`select 1 as found from ${tables} = ${tableName('lease')}`)).length > 0
 }
 
 /** Reads the version, also of a database that was never migrated. */
@@ -85,9 +98,9 @@ export function findSchemaVersion(store: Store, needed = SCHEMA_VERSION): Promis
     })
 }
 
-export function schemaError({ found, needed, problem }: SchemaVersion): HoldfastError {
+export function schemaError({ found, needed, problem, isEmptied }: SchemaVersion): HoldfastError {
   if (problem !== undefined) return new HoldfastError('UNSUPPORTED', { reason: problem })
-  return new HoldfastError('SCHEMA_VERSION_MISMATCH', { found, needed })
+  return new HoldfastError('SCHEMA_VERSION_MISMATCH', { found, needed, ...(isEmptied && { isEmptied }) })
 }
 
 /** Older code can use newer tables if it needs version `readableFrom` or later. */
