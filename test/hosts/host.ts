@@ -12,7 +12,7 @@ export async function openHost(cwd: string) {
   const [port] = (await freePorts(1)) as [number]
   const origin = `http://127.0.0.1:${port}`
   const env = { ...process.env, DATABASE_URL: url, PORT: `${port}`, HOSTNAME: '127.0.0.1', ORIGIN: origin }
-  let server: TestProcess | undefined
+  const processes: TestProcess[] = []
   let output = ''
   onTestFailed(() => console.error(output.slice(-4_000)))
   onTestFinished(async () => {
@@ -20,25 +20,31 @@ export async function openHost(cwd: string) {
     await database.drop()
   })
 
-  /** Kills the process group, because some commands only launch the server. */
+  /** Kills the process groups, because some commands only launch the server. */
   async function kill(): Promise<void> {
-    if (server?.running) process.kill(-server.pid, 'SIGKILL')
-    await server?.exited
+    for (const { running, pid } of processes) if (running) process.kill(-pid, 'SIGKILL')
+    await Promise.all(processes.splice(0).map(({ exited }) => exited))
     await until(async () => !(await isListening(port)))
   }
 
-  async function start(command: string, args: readonly string[], more: NodeJS.ProcessEnv = {}) {
+  function spawn(command: string, args: readonly string[], more: NodeJS.ProcessEnv = {}) {
     const started = spawnProcess(command, args, {
       cwd,
       env: { ...env, ...more },
       stdio: 'pipe',
       detached: true,
     })
-    server = started
+    processes.push(started)
     for (const stream of [started.child.stdout, started.child.stderr])
       stream?.on('data', (text) => {
         output += text
       })
+    return started
+  }
+
+  /** Starts a server, and waits until it listens. */
+  async function start(command: string, args: readonly string[], more: NodeJS.ProcessEnv = {}) {
+    const started = spawn(command, args, more)
     await until(async () => !started.running || isListening(port), { intervalMs: 100, what: 'the server' })
     expect(started.running, output).toBe(true)
     return started
@@ -74,7 +80,7 @@ export async function openHost(cwd: string) {
     await expect.poll(tickets, { interval: 200 }).toEqual([...dishes].sort())
   }
 
-  return { port, origin, start, call, column, tickets, order, orderThroughCrash, expectTickets }
+  return { port, origin, pool, spawn, start, call, column, tickets, order, orderThroughCrash, expectTickets }
 }
 
 export const DISHES = Array.from({ length: 12 }, (_, i) => `dish-${i}`)

@@ -1,10 +1,15 @@
 /** Builds the example for production, with its type check, and runs it. */
+import { once } from 'node:events'
 import { readFileSync, writeFileSync } from 'node:fs'
+import { createServer } from 'node:http'
+import type { AddressInfo } from 'node:net'
 import { join } from 'node:path'
 import { beforeAll, expect, it, onTestFinished } from 'vitest'
 import { root } from '#support/checkout'
 import { tempFolder } from '#support/files'
+import { isListening } from '#support/ports'
 import { until } from '#support/wait'
+import { deferred } from '../../packages/holdfast/src/core/time/deferred.ts'
 import { folderOf, install, pack } from '../../scripts/apps/install.ts'
 import { readBlocks } from '../docs/blocks.ts'
 import { DISHES, openHost } from './host.ts'
@@ -18,17 +23,65 @@ beforeAll(async () => {
   await install('nextjs', await pack(tempFolder('package').path))
 })
 
+const guide = readBlocks(readFileSync(join(root, 'docs/how-to/nextjs.md'), 'utf8'))
+
 it('has the files that the guide shows', () => {
-  const blocks = readBlocks(readFileSync(join(root, 'docs/how-to/nextjs.md'), 'utf8')).filter(({ info }) =>
-    info.startsWith('ts'),
-  )
+  const blocks = guide.filter(({ info, file }) => info.startsWith('ts') && file !== 'lib/db.ts') // the example has no Prisma
   expect(blocks).toHaveLength(7)
   for (const { file = '', text } of blocks) expect(`${text}\n`).toBe(readFileSync(join(folder, file), 'utf8'))
 })
 
-it('survives a crash of the standalone server, and serves the action, the health and the studio', async () => {
+it('repeats nothing in a deploy with the commands of the guide, while a step and a request are in flight', async () => {
+  const charges: string[] = []
+  const paid = deferred<void>()
+  const payments = createServer((request, response) => {
+    charges.push(String(request.url))
+    void paid.promise.then(() => response.end())
+  }).listen(0, '127.0.0.1')
+  onTestFinished(() => void payments.close().closeAllConnections())
+  await once(payments, 'listening')
+  const env = {
+    NODE_OPTIONS: `--import ${new URL('slow-charge.mjs', import.meta.url)}`,
+    PAYMENTS_URL: `http://127.0.0.1:${(payments.address() as AddressInfo).port}`,
+    CRON_SECRET: 'for another route',
+  }
   const host = await openHost(folder)
-  const start = () => host.start(process.execPath, SERVER, { OPERATOR_TOKEN: 'secret' })
+  const lines = guide.find(({ text }) => text.includes('next start'))?.text.split('\n') ?? []
+  const [server = [], worker = []] = lines.map((line) => line.split(' '))
+  const deploy = async () => [
+    await host.start(`${server[0]}`, [...server.slice(1), '--hostname', '127.0.0.1'], env),
+    host.spawn(`${worker[0]}`, worker.slice(1), env),
+  ]
+
+  const old = await deploy()
+  await host.order('soup')
+  await until(() => charges.length > 0)
+  const blocker = await host.pool.connect()
+  await blocker.query('begin; lock table holdfast.holdfast_idempotency_record')
+  const request = host.call('/orders', { method: 'POST', headers: { 'idempotency-key': 'k' }, body: 'curry' })
+  const blocked = "select 1 from pg_stat_activity where wait_event_type = 'Lock' and query ilike '%insert%'"
+  await until(async () => (await host.column(`${blocked} and datname = current_database()`)).length > 0)
+
+  const exits = old.map((one) => one.kill('SIGTERM'))
+  await until(async () => !(await isListening(host.port)))
+  const runners = "select 1 from holdfast.holdfast_work_runner where owner <> ''"
+  await until(async () => (await host.column(runners)).length === 0, { what: 'the worker to begin its stop' })
+  await blocker.query('rollback').finally(() => blocker.release())
+  paid.resolve()
+  expect((await request).status).toBe(201)
+  expect((await Promise.all(exits))[1]).toEqual({ code: 0, signal: null })
+
+  await deploy()
+  await host.expectTickets(['soup', 'curry'])
+  expect([charges.length, new Set(charges).size]).toEqual([2, 2])
+})
+
+it('survives a crash of the standalone server and its worker, and serves the action and the studio', async () => {
+  const host = await openHost(folder)
+  const start = () => {
+    host.spawn('node_modules/.bin/holdfast', ['worker'])
+    return host.start(process.execPath, SERVER, { OPERATOR_TOKEN: 'secret' })
+  }
   await start()
   await host.orderThroughCrash(DISHES, start)
 
@@ -42,7 +95,6 @@ it('survives a crash of the standalone server, and serves the action, the health
   expect([await submit(), await submit()]).toEqual([200, 200])
   await host.expectTickets([...DISHES, 'soup'])
 
-  await expect.poll(async () => (await host.call('/health')).json()).toEqual({ state: 'working' })
   expect((await host.call('/studio')).status).toBe(403)
   expect((await host.call('/studio', { headers: { cookie: 'operator=secret' } })).status).toBe(200)
 })

@@ -1,6 +1,6 @@
 export async function register() {
-  if (process.env.NEXT_RUNTIME === 'nodejs' && !process.env.CRON_SECRET) {
-    const { startWorker } = await import('./lib/shop')
-    startWorker()
+  if (process.env.NEXT_RUNTIME === 'nodejs' && process.env.NODE_ENV === 'development') {
+    const { startDevWorker } = await import('./lib/shop')
+    startDevWorker()
   }
 }

@@ -14,11 +14,11 @@ export const checkout = hf.saga('checkout', async (s, dish: string) => {
 })
 export const worker = hf.worker([checkout])
 
-// Next.js loads this module several times, and again after each edit.
-export const shared = globalThis as { runningWorker?: Worker }
-export function startWorker() {
-  shared.runningWorker?.stop().catch(console.error)
-  shared.runningWorker = worker
+// Only for `next dev`, which loads this module several times, and again after each edit.
+const dev = globalThis as { runningWorker?: Worker }
+export function startDevWorker() {
+  dev.runningWorker?.stop().catch(console.error)
+  dev.runningWorker = worker
   worker.start().catch(console.error)
 }
-if (process.env.NODE_ENV === 'development' && shared.runningWorker) startWorker()
+if (dev.runningWorker) startDevWorker()

@@ -1,0 +1,3 @@
+import { worker } from './lib/shop'
+
+export default worker
