@@ -51,7 +51,9 @@ describe.each(sqliteDrivers)('sqlite with %s', (driver) => {
     Object.values(handle.prepare(`pragma ${name}`).all()[0] as object)[0]
 
   it('sets WAL, synchronous=FULL and busy_timeout=0 on every connection', async () => {
-    await Promise.all([1, 2, 3].map(() => store.transaction((tx) => ids(tx), { readOnly: true })))
+    const read = (inside: () => Promise<unknown>) =>
+      store.transaction((tx) => ids(tx).then(inside), { readOnly: true })
+    await read(() => read(async () => {})) // two readers are open together
     expect(opened.length).toBeGreaterThan(2)
     for (const handle of opened) {
       expect(pragma(handle, 'journal_mode')).toBe('wal')
