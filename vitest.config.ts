@@ -138,7 +138,7 @@ bundled.resolve.alias.unshift(
  */
 const further = [
   system('libraries', `${LIBRARIES}/*.test.ts`, { globalSetup: [`${LIBRARIES}/global-setup.ts`, SERVERS] }),
-  system('prisma-engine', `${LIBRARIES}/migrators/prisma-engine.test.ts`),
+  system('prisma-engine', `${LIBRARIES}/native/prisma-engine.test.ts`),
   bundled,
   system('stalls', `${TESTS}/*.test.ts`, {
     ...offline,

@@ -22,6 +22,7 @@ const TIMING_FILES = {
   'store/migrations/migration-runner.ts': 'retries one step of a migration',
   'primitives/callback/run-application-code.ts': 'pings transactions while their callbacks run',
   'store/engine/deadline.ts': 'limits one transaction',
+  'store/engine/own-callback.ts': 'yields before one transaction on SQLite',
   'store/orm/gate.ts': 'limits the wait of one COMMIT, and yields once after a ROLLBACK',
   'store/sqlite/sqlite-join.ts': 'waits for the end of one transaction',
   'api/adapter/from-adapter.ts': 'waits for the end of one transaction',

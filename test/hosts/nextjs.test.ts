@@ -1,7 +1,7 @@
 /** Builds the example for production, with its type check, and runs it. */
 import { once } from 'node:events'
 import { readFileSync, writeFileSync } from 'node:fs'
-import { createServer } from 'node:http'
+import { createServer, request } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { join } from 'node:path'
 import { beforeAll, expect, it, onTestFinished } from 'vitest'
@@ -34,8 +34,8 @@ it('has the files that the guide shows', () => {
 it('repeats nothing in a deploy with the commands of the guide, while a step and a request are in flight', async () => {
   const charges: string[] = []
   const paid = deferred<void>()
-  const payments = createServer((request, response) => {
-    charges.push(String(request.url))
+  const payments = createServer(({ url }, response) => {
+    charges.push(String(url))
     void paid.promise.then(() => response.end())
   }).listen(0, '127.0.0.1')
   onTestFinished(() => void payments.close().closeAllConnections())
@@ -56,19 +56,20 @@ it('repeats nothing in a deploy with the commands of the guide, while a step and
   const old = await deploy()
   await host.order('soup')
   await until(() => charges.length > 0)
-  const blocker = await host.pool.connect()
-  await blocker.query('begin; lock table holdfast.holdfast_idempotency_record')
-  const request = host.call('/orders', { method: 'POST', headers: { 'idempotency-key': 'k' }, body: 'curry' })
-  const blocked = "select 1 from pg_stat_activity where wait_event_type = 'Lock' and query ilike '%insert%'"
-  await until(async () => (await host.column(`${blocked} and datname = current_database()`)).length > 0)
+  // The server has the headers of this request, and gets its body only after the signal.
+  const headers = { 'idempotency-key': 'curry', expect: '100-continue' }
+  const ordering = request(`${host.origin}/orders`, { method: 'POST', headers, agent: false })
+  const answered = once(ordering, 'response')
+  await once(ordering, 'continue')
 
   const exits = old.map((one) => one.kill('SIGTERM'))
   await until(async () => !(await isListening(host.port)))
   const runners = "select 1 from holdfast.holdfast_work_runner where owner <> ''"
   await until(async () => (await host.column(runners)).length === 0, { what: 'the worker to begin its stop' })
-  await blocker.query('rollback').finally(() => blocker.release())
+  ordering.end('curry')
   paid.resolve()
-  expect((await request).status).toBe(201)
+  const [response] = await answered
+  expect(response.resume().statusCode).toBe(201)
   expect((await Promise.all(exits))[1]).toEqual({ code: 0, signal: null })
 
   await deploy()

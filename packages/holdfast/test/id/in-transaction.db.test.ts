@@ -107,7 +107,9 @@ describe('locks', () => {
   it('releases a lock after the transaction in which it was used', async () => {
     await using fresh = await freshHoldfast('sqlite')
     const locks = createLocks(fresh.hf)
-    const inside = fresh.hf.transaction((tx) => locks.withLock('a', () => tx.query('select 1 as n')), { timeoutMs: 5_000 })
+    const inside = fresh.hf.transaction((tx) => locks.withLock('a', () => tx.query('select 1 as n')), {
+      timeoutMs: 5_000,
+    })
     expect(await inside).toEqual([{ n: 1 }])
     await using lock = await locks.tryAcquire('a')
     expect(lock).toBeDefined()
