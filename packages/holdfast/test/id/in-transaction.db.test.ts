@@ -1,4 +1,4 @@
-/** Ids and locks need transactions of their own, which cannot begin on SQLite while that of their caller has the write lock. */
+/** Ids and locks need separate transactions, which cannot begin on SQLite while that of their caller has the write lock. */
 import { silentLog } from 'holdfast'
 import { createIdGenerator, feistel } from 'holdfast/id'
 import { createLocks } from 'holdfast/lock'
@@ -64,7 +64,7 @@ describe('ids', () => {
     expect(new Set(given).size).toBe(given.length)
   })
 
-  it('works before the first statement, in a reader, on another file, and beside another transaction', async () => {
+  it('works before the first statement, in a reader, on another file, and during another transaction', async () => {
     await using fresh = await freshHoldfast('sqlite')
     await using other = await freshHoldfast('sqlite')
     const { hf } = fresh

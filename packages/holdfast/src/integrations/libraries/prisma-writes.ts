@@ -1,5 +1,5 @@
 /**
- * Finds the writes that a callback makes through the Prisma client, or in a `$transaction` of its own.
+ * Finds the writes that a callback makes through the Prisma client, or in its own `$transaction`.
  *
  * Prisma's promises are lazy. The application's line is on the stack only while Prisma creates one, and only its request shows
  * whether it runs at all, whether it writes, and in which transaction. An asynchronous context takes the line to the request.

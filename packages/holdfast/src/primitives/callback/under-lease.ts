@@ -1,7 +1,7 @@
 /**
  * The rule for all work under a lease on SQLite: handlers, jobs, steps and compensations.
  *
- * A transaction holds the only write lock, so nothing can renew the lease meanwhile. A lost lease costs no attempt, so work with a
+ * A transaction holds the only write lock, so nothing can renew the lease until it ends. A lost lease costs no attempt, so work with a
  * long transaction would run again without an end. If a transaction has *starved* the lease, its attempt therefore fails:
  *
  * 1. The transactions that Holdfast opens for a callback would roll back with the lease anyway. They time out shortly before, while

@@ -7,7 +7,7 @@
  * 2. Other promises run between two statements, while the transaction holds the write lock. If one of them writes on the
  *    application's own connection, its driver blocks the process, and the transaction cannot release the lock.
  *
- * Node runs all ready promises after each immediate. A transaction that begins in an immediate of its own therefore runs
+ * Node runs all ready promises after each immediate. A transaction that begins in its own immediate therefore runs
  * alone until it ends, unless it awaits something other than its statements.
  *
  * An immediate that is scheduled from an immediate runs only in the next turn. But the work runner collects its claims and its

@@ -1,5 +1,5 @@
 /**
- * Ids and locks commit in transactions of their own, because they must outlast a rollback. On SQLite and PGlite, such a transaction
+ * Ids and locks commit in separate transactions, because they must outlast a rollback. On SQLite and PGlite, such a transaction
  * cannot begin while that of its caller is open. The caller would wait for its whole time limit, and block all other writers.
  */
 import { HoldfastError } from '../../core/errors/errors.ts'
@@ -15,7 +15,7 @@ interface SecondTransaction {
 }
 
 /**
- * Waits for `running`, which needs a transaction of its own. `running` goes on if this function throws.
+ * Waits for `running`, which needs its own transaction. `running` goes on if this function throws.
  * @throws TRANSACTION_STATE as soon as a transaction of the caller has the write lock
  */
 export function unlessBlockedByCaller<T>(call: SecondTransaction, running: Promise<T>): Promise<T> {
@@ -46,6 +46,6 @@ function writeLocksOfCaller(store: Store): WriteLock[] {
 }
 
 function blockedError({ subject, remedy }: SecondTransaction): HoldfastError {
-  const reason = `${subject} needs a transaction of its own, but this database runs one at a time, and the caller's is open; ${remedy}`
+  const reason = `${subject} needs its own transaction, but this database runs one at a time, and the caller's is open; ${remedy}`
   return new HoldfastError('TRANSACTION_STATE', { reason })
 }

@@ -1,4 +1,4 @@
-/** What only Prisma needs. Only the project `libraries` runs this file. */
+/** Tests of the adapter for Prisma alone. Only the project `libraries` runs this file. */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
 import { silentLog } from 'holdfast'

@@ -15,7 +15,7 @@ import { until } from '#support/wait'
 const range = (length: number) => Array.from({ length }, (_, n) => n)
 const block = (ms: number) => void Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms)
 
-/** Reads `count` in each turn of the event loop. The returned function gives the largest change between two turns. */
+/** Reads `count` in each turn of the event loop. The returned function returns the largest change between two turns. */
 function watchTurns(count: () => number): () => number {
   let [last, largest] = [count(), 0]
   const look = (): void => {
