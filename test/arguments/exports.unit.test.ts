@@ -181,6 +181,7 @@ const ROWS: Readonly<Record<string, Readonly<Record<string, Row>>>> = {
     advance: [must(hf.worker([])), must(1, 'a number')],
     faultyBroker: [must(broker), options()],
     memoryBroker: [options()],
+    reset: [HF, required({ database: 'shop_test' })],
   },
   'holdfast/thrift': {
     callThriftStep: [must('thrift://localhost:1/step'), required(CALL, 'input')],
