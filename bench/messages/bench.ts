@@ -48,7 +48,7 @@ export const bench: Bench = {
       atMost('messages.live.roundTripsPrisma', own('live roundTrips', 'holdfast (Prisma)'), 9),
       atMost('messages.drainBatches.cpuVsBestPeer', versus('drain cpu', PEERS, 'holdfast (batches)'), 1),
       atMost('messages.latencyP50.vsBestPeer', versus('latency p50', PEERS), 1.3),
-      atMost('messages.idle.statementsPerSecond', own('idle statements'), 3),
+      atMost('messages.idle.roundTripsPerSecond', own('idle roundTrips'), 3.5),
     ]
     return {
       bench: 'messages',
@@ -99,9 +99,9 @@ async function measureQuiet(
     for (const [i, { system, url, ask }] of contenders.entries()) {
       samples.push({
         system,
-        metric: 'idle statements',
+        metric: 'idle roundTrips',
         unit: '1/s',
-        value: Number(idle[i]?.statementsPerSecond),
+        value: Number(idle[i]?.roundTripsPerSecond),
       })
       await ask('listen')
       all.push({ system, ask, publisher: await start(system, url) })

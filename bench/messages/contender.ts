@@ -129,11 +129,11 @@ const phases = {
   async idle(ms: number) {
     await consume(13)
     await sleep(ms)
-    const before = sent.statements
+    const before = sent.roundTrips
     await sleep(ms)
-    const statementsPerSecond = ((sent.statements - before) / ms) * 1_000
+    const roundTripsPerSecond = ((sent.roundTrips - before) / ms) * 1_000
     await stopConsumers()
-    return { statementsPerSecond }
+    return { roundTripsPerSecond }
   },
   listen: () => consume().then(() => ({})),
   publish: (id: number) => system.publish(newOrder(id)).then(() => ({})),

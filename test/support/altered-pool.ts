@@ -1,4 +1,5 @@
 import type pg from 'pg'
+import { PIPELINED_CONTROL } from '../../packages/holdfast/src/store/sql/pipelined-control.ts'
 
 export interface Alteration {
   /** Matches the SQL text to replace. */
@@ -37,7 +38,8 @@ export class AlteredPool {
 
   #altering(client: pg.PoolClient): pg.PoolClient {
     return withMethod(client, 'query', (of, given, ...rest) => {
-      if (typeof given === 'object') this.#alter(given)
+      if (typeof given === 'object')
+        for (const sent of [...(given[PIPELINED_CONTROL]?.ahead ?? []), given]) this.#alter(sent)
       return of.query(given, ...rest)
     })
   }

@@ -21,9 +21,9 @@ export const PREVENTS = {
  * `maybeDisconnect` runs after each statement and may throw to simulate a lost connection.
  */
 export function withAutocommit(tx: OwnTransaction, maybeDisconnect: () => void): OwnTransaction {
-  // The public methods reject COMMIT and BEGIN inside a transaction. `runLast` bypasses that check.
+  // The public methods reject COMMIT and BEGIN inside a transaction. `runWrites` bypasses that check.
   const open = privateSideOf(tx)
-  const run = (text: string): Promise<unknown> => open.runLast({ text, values: [], prepare: false })
+  const run = (text: string): Promise<unknown> => open.runWrites([{ text, values: [], prepare: false }])
   const autocommit =
     <Arguments extends unknown[], Result>(perform: (...given: Arguments) => Promise<Result>) =>
     async (...given: Arguments): Promise<Result> => {

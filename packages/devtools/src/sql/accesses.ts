@@ -37,12 +37,18 @@ const UNKNOWN: TableAccess = {
 
 /** Returns the accesses of all statements in `text`, in the order in which they happen. */
 export function accessesOf(
-  { text, values }: { readonly text: string; readonly values: readonly unknown[] },
+  sent: BoundSql & { readonly with?: { readonly ahead?: readonly BoundSql[] | undefined } },
   catalog: SqlCatalog,
 ): TableAccess[] {
   const resolver = new Resolver(catalog)
-  for (const statement of analyze(text)) resolver.add(statement, values)
+  for (const { text, values } of [...(sent.with?.ahead ?? []), sent])
+    for (const statement of analyze(text)) resolver.add(statement, values)
   return resolver.accesses
+}
+
+interface BoundSql {
+  readonly text: string
+  readonly values: readonly unknown[]
 }
 
 class Resolver {

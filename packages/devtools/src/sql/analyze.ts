@@ -40,7 +40,11 @@ export interface Statement {
 /** SQL with the commands that are sent in the same round trip. */
 export interface SentSql {
   readonly text: string
-  readonly with?: { readonly before: string | undefined; readonly after: string | undefined }
+  readonly with?: {
+    readonly before: string | undefined
+    readonly ahead?: readonly { readonly text: string }[] | undefined
+    readonly after: string | undefined
+  }
 }
 
 const KINDS: Readonly<Record<string, StatementKind>> = {
@@ -104,7 +108,8 @@ function kindOf(type: string, node: SqlNode): StatementKind {
 
 export function statementsOf({ text, with: pipelined }: SentSql): readonly Statement[] {
   if (pipelined === undefined) return analyze(text)
-  return [pipelined.before ?? '', text, pipelined.after ?? ''].flatMap(analyze)
+  const { before = '', ahead = [], after = '' } = pipelined
+  return [before, ...ahead.map((write) => write.text), text, after].flatMap(analyze)
 }
 
 export function hasKind(sent: SentSql, ...kinds: readonly StatementKind[]): boolean {

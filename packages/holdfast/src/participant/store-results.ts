@@ -11,16 +11,11 @@ interface StepResult {
 
 /**
  * A `beforeCommit` hook that writes results into their step rows. The writes can wait until the commit,
- * because other transactions cannot see the rows yet. The returned statement is sent together with COMMIT.
+ * because other transactions cannot see the rows yet. The returned statements are sent together with COMMIT.
  */
-export async function storeResults(
-  tx: Transaction,
-  results: readonly StepResult[],
-): Promise<Sql | undefined> {
-  const statements = results.map(
+export async function storeResults(tx: Transaction, results: readonly StepResult[]): Promise<Sql[]> {
+  return results.map(
     ({ scope, id, phase, text }) =>
       sql`update ${tx.store.table('idempotency_record')} set result = ${text} where scope = ${scope} and id = ${id} and phase = ${phase}`,
   )
-  for (const statement of statements.slice(0, -1)) await tx.execute(statement)
-  return statements.at(-1)
 }

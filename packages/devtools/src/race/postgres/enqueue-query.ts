@@ -240,10 +240,11 @@ function rewriteSubmittable({ task, interception: { rewriter } }: Call, query: A
   const [text, values] = [withoutComments(query.text ?? ''), query.values ?? []]
   const treated = rewriter.rewrite(task, { text, values })
   if (treated !== text) Object.assign(query, { text: treated, name: undefined })
-  const { before, after } = (query[PIPELINED_CONTROL] as PipelinedControl | undefined) ?? {}
+  const { before, ahead, after } = (query[PIPELINED_CONTROL] as PipelinedControl | undefined) ?? {}
   if (before === undefined && after === undefined) return
   query[PIPELINED_CONTROL] = {
     before: before && toSavepointCommand(task, rewriter.rewrite(task, { text: before, values: [] })),
+    ahead,
     after: after && toSavepointCommand(task, after),
   }
 }

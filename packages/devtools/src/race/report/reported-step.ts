@@ -15,11 +15,13 @@ export function reportedStep(
 ): ReportedStep {
   const values = step.values.map(reportableValue)
   const isSql = step.kind === 'statement'
+  const statements = [...(step.with?.ahead ?? []), step]
   const accesses = isSql ? accessesOf(step, catalog) : []
   const tables = (writes: boolean): string[] => [
     ...new Set(accesses.flatMap((access) => (isWrite(access) === writes ? access.table : []))),
   ]
-  const parts = [step.with?.before, withValues(step.text, values.map(valueText)), step.with?.after]
+  const texts = statements.map((one) => withValues(one.text, one.values.map(reportableValue).map(valueText)))
+  const parts = [step.with?.before, ...texts, step.with?.after]
   const sql = parts.filter((part) => part !== undefined).join('; ')
   return {
     ...step,

@@ -114,12 +114,14 @@ function touch(op: Op, session: ConnectionState, relations: Relations): Footprin
     waits: op.step?.waitedFor !== undefined,
     known: true,
   }
-  const { before = op.step?.autocommit && op.text !== 'commit' ? 'begin' : undefined, after } = op.with ?? {}
-  for (const text of [before, op.text, after]) {
+  const {
+    before = op.step?.autocommit && op.text !== 'commit' ? 'begin' : undefined,
+    ahead = [],
+    after,
+  } = op.with ?? {}
+  for (const { text, values } of [{ text: before, values: [] }, ...ahead, op, { text: after, values: [] }]) {
     if (text === undefined) continue
-    const effect: StatementEffect = op.lazy
-      ? { kind: 'opaque' }
-      : classifyStatement(text, op.values, relations)
+    const effect: StatementEffect = op.lazy ? { kind: 'opaque' } : classifyStatement(text, values, relations)
     if (effect.kind === 'global') return undefined
     applyEffect(effect, session, touched)
   }

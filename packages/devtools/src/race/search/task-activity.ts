@@ -13,7 +13,10 @@ export function activityOf(
     const task = names[index] as string
     const own = steps.filter((step) => step.task === task)
     const written = own.filter(
-      ({ kind, text, error }) => kind === 'statement' && error === undefined && writesRows(text),
+      (step) =>
+        step.kind === 'statement' &&
+        step.error === undefined &&
+        [...(step.with?.ahead ?? []), step].some(({ text }) => writesRows(text)),
     )
     return {
       task,

@@ -171,11 +171,16 @@ const storeErrors = {
   },
   STATEMENT_FAILED: {
     outcome: 'not-applied',
-    message: (d: { readonly sqlState?: string | undefined; readonly hint?: string | undefined }) =>
-      `the database rejected the statement${d.sqlState === undefined ? '' : ` (${d.sqlState})`}${d.hint === undefined ? '' : `: ${d.hint}`}`,
+    message: (d: {
+      readonly sqlState?: string | undefined
+      readonly hint?: string | undefined
+      readonly call?: string | undefined
+    }) =>
+      `the database rejected the statement${d.call === undefined ? '' : ` of ${d.call}`}${d.sqlState === undefined ? '' : ` (${d.sqlState})`}${d.hint === undefined ? '' : `: ${d.hint}`}`,
     cause:
       'The database rejected the statement. `sqlState` is the SQLSTATE or the SQLite result code. ' +
-      '`sqlState` is undefined if a trigger or row-level security skipped a versioned update.',
+      '`sqlState` is undefined if a trigger or row-level security skipped a versioned update. ' +
+      '`call` names the function, such as `publish`, if its write had waited for the commit.',
     remedy:
       "Read `hint` and the driver's error in `cause`. The hint has the database's own text, unless that may quote a value.",
   },

@@ -43,7 +43,7 @@ const COLUMNS = [
   { name: 'error', type: 'text' },
 ] as const
 
-/** Inserts parked messages. A message that is already parked keeps its position in the order. */
+/** Inserts parked messages when the transaction commits. A message that is already parked keeps its position in the order. */
 export async function insertParked(
   tx: Transaction,
   { scope, topic, partition }: ParkingPlace,
@@ -59,11 +59,10 @@ export async function insertParked(
     String(message.publishedAtMs), // other producers may send a number that no integer column accepts
     ...[message.id, message.key, JSON.stringify(message.headers ?? {}), message.payload, error],
   ])
-  await tx.execute(
-    store.dialect.insertRows(store.table('inbox_parked'), COLUMNS, rows, {
-      skipExisting: '(message_id, scope, topic)',
-    }),
-  )
+  const insert = store.dialect.insertRows(store.table('inbox_parked'), COLUMNS, rows, {
+    skipExisting: '(message_id, scope, topic)',
+  })
+  tx.beforeCommit(async () => insert, undefined)
 }
 
 /**

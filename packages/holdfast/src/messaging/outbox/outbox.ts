@@ -73,7 +73,7 @@ export class Outbox {
     const row = createRow(this.#options, withContext(this.store, message))
     if (!(tx instanceof JoinedScope)) tx.beforeCommit(this.#flush, row)
     else if (tx.store.dialect.name === 'postgres' && row.delayMs === 0 && row.lockId === undefined) {
-      yield tx.runLast(insertOne(tx.store, this.name, row))
+      yield tx.runWrites([insertOne(tx.store, this.name, row)])
       this.#wakeAfter(tx, [row])
       yield* wait(failpoint('outbox.publish.flushed'))
     } else yield* this.#write(tx, [row])
@@ -99,30 +99,32 @@ export class Outbox {
    * Inserts the queued messages before COMMIT. `beforeCommit` groups the messages by callback, so the
    * callback must always be the same function object.
    */
-  readonly #flush: Flush<Queued> = async (tx, items) => {
-    const kept = withoutCancelled(items)
-    return kept.length === 0 ? undefined : runSteps(this.#write(tx, kept))
-  };
+  readonly #flush: Flush<Queued> = Object.assign(
+    async (tx: Transaction, items: readonly Queued[]) => {
+      const kept = withoutCancelled(items)
+      return kept.length === 0 ? undefined : runSteps(this.#write(tx, kept))
+    },
+    { queuedBy: 'publish' },
+  );
 
   /**
-   * Inserts the rows. If Holdfast opened the transaction, returns the last INSERT for the store to execute.
+   * Inserts the rows. If Holdfast opened the transaction, returns the INSERTs for the store to execute.
    */
-  *#write(tx: Transaction, rows: readonly OutboxRow[]): Steps<Sql | undefined> {
+  *#write(tx: Transaction, rows: readonly OutboxRow[]): Steps<Sql[]> {
     const { dialect } = tx.store
     const { ready, later } = splitByDelay(rows)
     const lockIds = new Set(ready.flatMap((row) => (row.lockId === undefined ? [] : [row.lockId])))
     // Lock the keys before the INSERT assigns sequence numbers. The next writer of a key then gets its number
     // only after this transaction has committed.
     if (lockIds.size > 0 && dialect.lockIds !== undefined) yield* query(tx, dialect.lockIds([...lockIds]))
-    const insertReady = ready.length > 0 ? insertMessages(tx.store, this.name, ready) : undefined
-    const insertDelayed = later.length > 0 ? insertLater(tx.store, this.name, later) : undefined
-    if (insertReady !== undefined && insertDelayed !== undefined) yield* execute(tx, insertDelayed)
-    const last = (insertReady ?? insertDelayed) as Sql
-    if (tx.joined) yield* execute(tx, last)
+    const inserts: Sql[] = []
+    if (later.length > 0) inserts.push(insertLater(tx.store, this.name, later))
+    if (ready.length > 0) inserts.push(insertMessages(tx.store, this.name, ready))
+    if (tx.joined) for (const insert of inserts) yield* execute(tx, insert)
     else expectAtRelays(tx.store, this.name, ready)
     this.#wakeAfter(tx, rows)
     yield* wait(failpoint('outbox.publish.flushed'))
-    return tx.joined ? undefined : last
+    return tx.joined ? [] : inserts
   }
 
   #wakeAfter(tx: Transaction, rows: readonly OutboxRow[]): void {

@@ -106,11 +106,9 @@ export function storeRecordResult(
   { scope, id, phase = '' }: IdempotencyRecordKey,
   result: string,
 ): void {
-  tx.beforeCommit(
-    async () => sql`update ${tx.store.table('idempotency_record')} set result = ${result}
-      where scope = ${scope} and id = ${id} and phase = ${phase}`,
-    undefined,
-  )
+  const update = async () => sql`update ${tx.store.table('idempotency_record')} set result = ${result}
+      where scope = ${scope} and id = ${id} and phase = ${phase}`
+  tx.beforeCommit(Object.assign(update, { queuedBy: 'once' }), undefined)
 }
 
 const COLUMNS = ['scope', 'id', 'phase', 'epoch', 'recorded_at_ms', 'retention_ms']

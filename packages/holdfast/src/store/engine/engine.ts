@@ -91,6 +91,8 @@ export interface Statement {
   readonly text: string
   readonly values: readonly SqlValue[]
   readonly prepare: boolean
+  /** The public function that has queued this write. An error names it. */
+  readonly call?: string | undefined
 }
 
 export interface StatementResult {
@@ -145,11 +147,11 @@ export interface Session extends Statements {
    */
   commit(): void | Promise<void>
   /**
-   * Runs the last statement and commits, in one round trip if possible. Skips COMMIT if the statement fails.
+   * Runs the queued writes and commits, in one round trip if possible. Skips the rest if a write fails.
    * Throws the same errors as `commit`. If the outcome is `not-applied`, no further ROLLBACK is needed.
    * Implement this method only if it saves a round trip.
    */
-  commitWith?(last: Statement): Promise<StatementResult>
+  commitWith?(writes: readonly Statement[]): Promise<unknown>
   rollback(): Promise<void>
   /**
    * Sends a statement without effect, which restarts the server's limit on idle transactions. May do nothing

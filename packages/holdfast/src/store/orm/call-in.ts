@@ -222,8 +222,7 @@ function joinIn<T>(
   async function finish(running: T | Promise<T>): Promise<T> {
     try {
       const result = await running
-      const last = scope.isFinished ? undefined : await scope.flush()
-      if (last !== undefined) await scope.runLast(last)
+      if (!scope.isFinished) await scope.runWrites(await scope.flush())
       membership.leave()
       return result
     } finally {

@@ -1,7 +1,7 @@
 import type { BeginOptions } from '../engine/engine.ts'
 import { setIdleLimit } from '../transaction/idle-limit.ts'
 import type { PgClientLike, PgPoolLike, PgResultLike } from './postgres-client.ts'
-import { sendTogether } from './postgres-pipeline.ts'
+import { type OnProgress, sendTogether } from './postgres-pipeline.ts'
 import type { PgStatement } from './postgres-statements.ts'
 
 /**
@@ -75,15 +75,15 @@ export class DelayedBegin {
     if (options.some((option) => option !== 'types' && option !== 'rowMode')) return undefined
     const parsing = options.length > 0 ? rest : undefined
     let hasBegun = false
-    const onBegun = (): void => {
-      hasBegun = true
+    const onProgress: OnProgress = (left) => {
+      hasBegun = left <= 1
     }
     const together = sendTogether(
       this.#pool,
       this.#client,
       { name, text, values, parsing },
       this.#control,
-      onBegun,
+      onProgress,
     )
     this.#isSent = together !== undefined
     return together?.catch(async (error: Error) => {
@@ -99,12 +99,26 @@ export class DelayedBegin {
   }
 
   /**
-   * Sends BEGIN (unless it was already sent), the last statement and COMMIT in one round trip. If the driver
+   * Sends BEGIN (unless it was already sent), the last statements and COMMIT in one round trip. If the driver
    * cannot combine them, sends nothing and returns undefined. `after` can replace COMMIT with PREPARE.
    */
-  sendWithCommit(statement: PgStatement, after = 'commit'): Promise<PgResultLike> | undefined {
-    const before = this.#isSent ? undefined : this.#control.before
-    const together = sendTogether(this.#pool, this.#client, statement, { before, after })
+  sendWithCommit(
+    statements: readonly PgStatement[],
+    after: string,
+    onProgress?: OnProgress,
+  ): Promise<PgResultLike> | undefined {
+    const control = {
+      before: this.#isSent ? undefined : this.#control.before,
+      ahead: statements.slice(0, -1),
+      after,
+    }
+    const together = sendTogether(
+      this.#pool,
+      this.#client,
+      statements.at(-1) as PgStatement,
+      control,
+      onProgress,
+    )
     if (together !== undefined) this.#isSent = true
     return together
   }

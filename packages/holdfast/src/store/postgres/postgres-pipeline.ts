@@ -1,4 +1,4 @@
-import { PIPELINED_CONTROL, type PipelinedControl } from '../sql/pipelined-control.ts'
+import { PIPELINED_CONTROL, type PipelinedControl, type PipelinedWrite } from '../sql/pipelined-control.ts'
 import type { PgClientLike, PgPoolLike, PgResultLike } from './postgres-client.ts'
 import type { PgStatement } from './postgres-statements.ts'
 
@@ -13,30 +13,36 @@ interface PgConnection {
 
 interface PgQuery {
   name: string | undefined
+  text: string
   readonly portal: string
   callback: ((error: Error | null, result: PgResultLike) => void) | undefined
   prepare(connection: PgConnection): void
   _getRows(connection: PgConnection, rows: undefined): void
   requiresPreparation(): boolean
+  handleRowDescription(message: unknown): void
+  handleDataRow(message: unknown): void
   handleCommandComplete(message: unknown, connection: PgConnection): void
   handleError(error: Error, connection: PgConnection): void
 }
 
-type PgQueryClass = new (text: string | object, values: PgStatement['values']) => PgQuery
+type PgQueryClass = new (text: string | object, values: readonly unknown[]) => PgQuery
 type PipelinedQueryClass = new (
   config: PgStatement,
   control: PipelinedControl,
-  onBegun?: () => void,
+  onProgress?: OnProgress,
 ) => PgQuery
+
+/** Called when a command has completed. `left` counts the commands that remain, up to and including the statement. */
+export type OnProgress = (left: number) => void
 
 const subclasses = new WeakMap<object, PipelinedQueryClass>()
 
 /**
- * Sends a statement together with BEGIN, COMMIT or both, in one round trip with a single Sync. If a command
+ * Sends a statement together with the commands of `control`, in one round trip with a single Sync. If a command
  * fails, the server skips the rest. So the statement never runs without BEGIN, and a failure never commits.
  *
- * Returns undefined if the driver cannot pipeline (pg-native) or the text may contain several statements. The
- * caller must then send the commands separately.
+ * Returns undefined if the driver cannot pipeline (pg-native), if a text may contain several statements, or if the
+ * driver might refuse a value of a queued write. The caller must then send the commands separately.
  * @see PostgreSQL manual, Message Flow, "Extended Query"
  */
 export function sendTogether(
@@ -44,9 +50,10 @@ export function sendTogether(
   client: PgClientLike,
   statement: PgStatement,
   control: PipelinedControl,
-  onBegun?: () => void,
+  onProgress?: OnProgress,
 ): Promise<PgResultLike> | undefined {
-  if (statement.values.length === 0 && statement.text.includes(';')) return undefined
+  if (mayBeSeveral(statement)) return undefined
+  if (control.ahead?.some((write) => mayBeSeveral(write) || !isBindable(write.values))) return undefined
   const Query = pool.Client?.Query as PgQueryClass | undefined
   if (typeof Query?.prototype?.prepare !== 'function' || typeof Query.prototype._getRows !== 'function')
     return undefined
@@ -55,33 +62,34 @@ export function sendTogether(
     PipelinedQuery = pipelinedQueryClass(Query)
     subclasses.set(Query, PipelinedQuery)
   }
-  const query = new PipelinedQuery(statement, control, onBegun)
+  const query = new PipelinedQuery(statement, control, onProgress)
   return new Promise((resolve, reject) => {
     query.callback = (error, result) => (error ? reject(error) : resolve(result))
     client.query(query)
   })
 }
 
-/**
- * Returns a subclass of pg's Query that also sends BEGIN and COMMIT. It ignores the replies to those two
- * commands (ParseComplete, BindComplete, CommandComplete).
- */
+const mayBeSeveral = ({ text, values }: PipelinedWrite): boolean => values.length === 0 && text.includes(';')
+
+/** pg converts other objects, and ends the round trip early if that throws. */
+const isBindable = (value: unknown): boolean =>
+  Array.isArray(value) ? value.every(isBindable) : value === null || typeof value !== 'object'
+
+/** Returns a subclass of pg's Query that also sends the commands of a `PipelinedControl`, and ignores their replies. */
 function pipelinedQueryClass(Query: PgQueryClass): PipelinedQueryClass {
   return class PipelinedQuery extends Query {
     readonly [PIPELINED_CONTROL]: PipelinedControl
     /**
-     * Hides the statement's name from pg until BEGIN completes. If pg saw the name earlier, the reply to
-     * BEGIN would make it mark the statement as prepared.
+     * The commands that have not completed, up to and including the statement. This object shows pg the name and
+     * the text of the first one, because pg marks the name as prepared at the next ParseComplete.
      */
-    #name: string | undefined
-    /** The number of commands before the statement that have not completed. It is negative after the statement. */
-    #ahead = 0
-    readonly #onBegun: (() => void) | undefined
+    #open: Omit<PipelinedWrite, 'values'>[] = []
+    readonly #onProgress: OnProgress | undefined
 
     constructor(
       { name, text, values, parsing }: PgStatement,
       control: PipelinedControl,
-      onBegun?: () => void,
+      onProgress?: OnProgress,
     ) {
       // Separate arguments are faster, because pg copies a config object with all its property descriptors.
       super(parsing === undefined ? text : { ...parsing, text }, values)
@@ -89,7 +97,7 @@ function pipelinedQueryClass(Query: PgQueryClass): PipelinedQueryClass {
       // the copy would lose BEGIN and COMMIT.
       this.name = name ?? ''
       this[PIPELINED_CONTROL] = control
-      this.#onBegun = onBegun
+      this.#onProgress = onProgress
     }
 
     override requiresPreparation(): boolean {
@@ -97,14 +105,31 @@ function pipelinedQueryClass(Query: PgQueryClass): PipelinedQueryClass {
     }
 
     override prepare(connection: PgConnection): void {
-      const { before, settings = [] } = this[PIPELINED_CONTROL]
-      const commands = before === undefined ? [] : [before, ...settings]
-      for (const text of commands) send(connection, text)
+      const { before, settings = [], ahead = [] } = this[PIPELINED_CONTROL]
+      const open: Omit<PipelinedWrite, 'values'>[] = []
+      for (const text of before === undefined ? [] : [before, ...settings]) {
+        send(connection, text)
+        open.push({ text })
+      }
+      for (const { name, text, values } of ahead) {
+        const write = new Query(text, values)
+        // Older versions of pg would prepare a name twice if one round trip has it twice.
+        const isRepeated = name === this.name || open.some((earlier) => earlier.name === name)
+        write.name = isRepeated ? '' : (name ?? '')
+        write._getRows = () => connection.execute({ portal: '' })
+        write.prepare(connection)
+        open.push(write)
+      }
       super.prepare(connection)
-      if (before === undefined) return
-      this.#ahead = commands.length
-      this.#name = this.name
-      this.name = undefined
+      open.push({ name: this.name, text: this.text })
+      this.#open = open
+      this.#showFirst()
+    }
+
+    #showFirst(): void {
+      const [first] = this.#open
+      this.name = first?.name
+      if (first !== undefined) this.text = first.text
     }
 
     /** pg calls this at the end of `prepare` to send Execute and Sync. */
@@ -115,18 +140,24 @@ function pipelinedQueryClass(Query: PgQueryClass): PipelinedQueryClass {
       connection.sync()
     }
 
-    override handleCommandComplete(message: unknown, connection: PgConnection): void {
-      this.#ahead -= 1
-      if (this.#ahead === -1) super.handleCommandComplete(message, connection)
-      else if (this.#ahead === 0) {
-        this.name = this.#name
-        this.#onBegun?.()
-      }
+    override handleRowDescription(message: unknown): void {
+      if (this.#open.length === 1) super.handleRowDescription(message)
     }
 
+    override handleDataRow(message: unknown): void {
+      if (this.#open.length === 1) super.handleDataRow(message)
+    }
+
+    override handleCommandComplete(message: unknown, connection: PgConnection): void {
+      if (this.#open.length === 1) super.handleCommandComplete(message, connection)
+      this.#open.shift()
+      this.#showFirst()
+      this.#onProgress?.(this.#open.length)
+    }
+
+    /** The server skips the remaining commands, so it does not prepare their names. */
     override handleError(error: Error, connection: PgConnection): void {
-      if (this.#ahead > 0 && this.#name !== undefined)
-        delete connection.submittedNamedStatements?.[this.#name]
+      for (const { name } of this.#open) if (name) delete connection.submittedNamedStatements?.[name]
       super.handleError(error, connection)
     }
   }

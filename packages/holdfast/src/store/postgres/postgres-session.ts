@@ -1,6 +1,7 @@
 import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
 import type { BorrowedClient } from '../engine/borrowed-client.ts'
 import type { BeginOptions, Session, Statement, StatementResult } from '../engine/engine.ts'
+import { nameCall } from '../engine/name-call.ts'
 import { BY_INDEX, NO_JIT, PLAN_BY_INDEX, REPLAN, setLocally } from '../sql/planner.ts'
 import type { PreparedEnd } from '../store.ts'
 import { DelayedBegin } from './postgres-begin.ts'
@@ -101,27 +102,31 @@ export class PostgresSession extends PostgresStatements implements Session {
       await this.run({ text: 'show transaction_isolation', values: [], prepare: false })
   }
 
-  async commitWith(statement: Statement): Promise<StatementResult> {
+  async commitWith(writes: readonly Statement[]): Promise<void> {
     if (this.running !== undefined) await this.running // a ping
-    if (this.mustDetectProxy(statement))
+    if (writes.some((write) => this.mustDetectProxy(write)))
       await this.enqueue(() => this.detectProxy()).catch((error) =>
         this.#rollBackAndThrow(this.translate(error, 'statement')),
       )
     this.#assertConnected()
-    const together = this.#begin.sendWithCommit(this.named(statement))
+    let running = writes[0]
+    const named = writes.map((write) => this.named(write))
+    const together = this.#begin.sendWithCommit(named, 'commit', (left) => {
+      running = writes[writes.length - left]
+    })
     if (together === undefined) {
-      const result = await this.run(statement).catch((error) => this.#rollBackAndThrow(error))
-      await this.commit()
-      return result
+      for (const write of writes)
+        await this.run(write).catch((error) => this.#rollBackAndThrow(nameCall(error, write)))
+      return this.commit()
     }
     try {
-      return resultOf(await together)
+      await together
     } catch (error) {
-      return this.#rollBackAndThrow(this.translate(error, 'commit'))
+      await this.#rollBackAndThrow(nameCall(this.translate(error, 'commit'), running))
     }
   }
 
-  /** Rolls back if the server rejected the last statement or COMMIT, and then rethrows the error. */
+  /** Rolls back if the server rejected a queued write or COMMIT, and then rethrows the error. */
   async #rollBackAndThrow(error: unknown): Promise<never> {
     if ((error as { outcome?: string }).outcome === 'not-applied') await this.rollback()
     throw error
@@ -165,7 +170,7 @@ export class PostgresSession extends PostgresStatements implements Session {
     this.#assertConnected()
     // After a failed statement PostgreSQL would answer PREPARE TRANSACTION with ROLLBACK, but `last` fails.
     const prepare = `prepare transaction '${gid}'`
-    const together = this.#begin.sendWithCommit(this.named(last), prepare)
+    const together = this.#begin.sendWithCommit([this.named(last)], prepare)
     if (together !== undefined)
       return together.then(resultOf, (error) => Promise.reject(this.translate(error, 'commit')))
     const result = await this.run(last)

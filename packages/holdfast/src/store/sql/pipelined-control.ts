@@ -1,10 +1,18 @@
-/** Statements that are sent in the same round trip as a query: BEGIN or settings before the query, COMMIT after it. */
+/** Statements that are sent in the same round trip as a query: BEGIN, settings and queued writes before the query, COMMIT after it. */
 export interface PipelinedControl {
   readonly before: string | undefined
   /** The SET LOCAL statements that follow `before`. */
   readonly settings?: readonly string[] | undefined
+  /** The queued writes that run directly before the query. Their rows are dropped. */
+  readonly ahead?: readonly PipelinedWrite[] | undefined
   readonly after: string | undefined
 }
 
-/** Lets interceptors see a BEGIN or COMMIT that is sent with a query: `query[PIPELINED_CONTROL]`. */
+export interface PipelinedWrite {
+  readonly name?: string | undefined
+  readonly text: string
+  readonly values: readonly unknown[]
+}
+
+/** Lets interceptors see the statements that are sent with a query: `query[PIPELINED_CONTROL]`. */
 export const PIPELINED_CONTROL: unique symbol = Symbol.for('holdfast.pipelinedControl')

@@ -14,14 +14,14 @@
 import { failpoint } from '../../core/diagnostics/failpoint.ts'
 import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
 import type { Deadline } from '../engine/deadline.ts'
-import type { Session, Statement, StatementResult } from '../engine/engine.ts'
+import type { Session, Statement } from '../engine/engine.ts'
 import { isFromServer } from '../engine/server-refusal.ts'
 import { awaitReply } from './await-reply.ts'
 import { ROLLBACK_TIMEOUT_MS } from './run-callback.ts'
 
 interface CommitOptions {
-  /** A statement to send in the same round trip as COMMIT. */
-  readonly last: Statement | undefined
+  /** The statements to send in the same round trip as COMMIT. */
+  readonly writes: readonly Statement[]
   /** True if the transaction consists of one autocommit statement. */
   readonly alone: boolean
   /** A read-only transaction has nothing to lose, so it passes no failpoint. */
@@ -37,12 +37,12 @@ type KnownOutcome = 'applied' | 'not-applied'
  */
 export async function commitTransaction(
   session: Session,
-  { last, alone, readOnly, deadline }: CommitOptions,
+  { writes, alone, readOnly, deadline }: CommitOptions,
 ): Promise<void> {
   let afterCancel: KnownOutcome | undefined
   try {
     if (!alone && !readOnly) await failpoint('store.commit.before')
-    const sent = last && session.commitWith?.(last)
+    const sent = writes.length > 0 ? session.commitWith?.(writes) : undefined
     try {
       if (sent !== undefined) await deadline.race(sent)
       else {
@@ -50,7 +50,7 @@ export async function commitTransaction(
         if (committing !== undefined) await deadline.race(committing)
       }
     } catch (error) {
-      if (sent !== undefined && error === deadline.reason) afterCancel = await cancelLast(session, sent)
+      if (sent !== undefined && error === deadline.reason) afterCancel = await cancelWrites(session, sent)
       if (afterCancel !== 'applied') throw error
     }
     if (!readOnly) await failpoint('store.commit.after')
@@ -74,13 +74,10 @@ export function commitUnknown(cause: unknown): HoldfastError {
 }
 
 /**
- * Cancels the statement that was sent together with COMMIT, because it may be waiting for a lock. Returns the
+ * Cancels the writes that were sent together with COMMIT, because one may be waiting for a lock. Returns the
  * outcome that the server then reports, or undefined if no reply arrives.
  */
-async function cancelLast(
-  session: Session,
-  sent: Promise<StatementResult>,
-): Promise<KnownOutcome | undefined> {
+async function cancelWrites(session: Session, sent: Promise<unknown>): Promise<KnownOutcome | undefined> {
   const outcome = sent.then(
     () => 'applied' as const,
     (error) => ((error as HoldfastError).outcome === 'not-applied' ? ('not-applied' as const) : undefined),

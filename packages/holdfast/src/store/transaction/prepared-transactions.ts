@@ -70,8 +70,7 @@ async function runPrepared<T>(
       { mode: given, attempt: 1, deadline },
       async (tx) => {
         const result = await work(tx)
-        const flushed = await tx.flush()
-        if (flushed !== undefined) await tx.runLast(flushed)
+        await tx.runWrites(await tx.flush())
         return result
       },
     )

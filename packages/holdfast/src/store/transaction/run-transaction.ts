@@ -109,14 +109,14 @@ async function runOnce<T>(
 ): Promise<T> {
   const { mode, attempt, alone, deadline } = options
   const readOnly = mode.readOnly === true
-  let last: Statement | undefined
+  let writes: readonly Statement[] = []
   const writeLock = new WriteLock()
   const { store } = context
   if (store.dialect.singleWriter) showToWatcher({ store, options: mode, deadline, writeLock })
   let ended: UncommittedTransaction<T>
   try {
     ended = await runCallback(context, { mode, attempt, alone, deadline, writeLock }, run)
-    await commitTransaction(ended.session, { last, alone, readOnly, deadline })
+    await commitTransaction(ended.session, { writes, alone, readOnly, deadline })
   } catch (error) {
     writeLock.end(false)
     throw error
@@ -130,10 +130,9 @@ async function runOnce<T>(
     // An autocommit statement has no separate COMMIT, so the failpoint comes before the statement.
     if (alone && !readOnly) await failpoint('store.commit.before')
     const result = await work(tx, attempt)
-    last = await tx.flush()
-    if (last === undefined || session.commitWith !== undefined) return result
-    await tx.runLast(last)
-    last = undefined
+    const queued = await tx.flush()
+    if (session.commitWith !== undefined) writes = queued
+    else if (queued.length > 0) await tx.runWrites(queued)
     return result
   }
 }

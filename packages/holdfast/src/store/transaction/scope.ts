@@ -1,5 +1,6 @@
 import { HoldfastError } from '../../core/errors/errors.ts'
 import type { Statement, Statements } from '../engine/engine.ts'
+import { nameCall } from '../engine/name-call.ts'
 import { finished, StatementPromise, unwrap } from '../engine/statement-promise.ts'
 import { checkedRow, type RowOf, type RowSchema } from '../row-schema.ts'
 import type { Sql, SqlValue } from '../sql/sql.ts'
@@ -37,6 +38,8 @@ export abstract class Scope implements TransactionBase {
   #calls: Set<StatementPromise<unknown>> | undefined
   /** The items queued by `beforeCommit`. Created on first use, because most transactions queue nothing. */
   #flushes: Map<Flush<unknown>, unknown[]> | undefined
+  /** The statements that `beforeCommit` functions have returned. They wait for COMMIT, unless another statement follows. */
+  #unsent: Statement[] = []
   #doom: unknown
 
   constructor(store: Store, statements: Statements) {
@@ -47,6 +50,8 @@ export abstract class Scope implements TransactionBase {
   abstract readonly signal: AbortSignal
 
   query<R extends object = Row>(statement: Sql | string, values?: readonly SqlValue[]): Promise<R[]> {
+    if (this.#unsent.length > 0)
+      return this.runWrites(this.#takeUnsent()).then(() => this.query<R>(statement, values))
     return this.#start(
       () => this.#statements.run(toStatement(this.store, statement, values)),
       ({ rows }) => rows as R[],
@@ -54,6 +59,8 @@ export abstract class Scope implements TransactionBase {
   }
 
   execute(statement: Sql | string, values?: readonly SqlValue[]): Promise<number> {
+    if (this.#unsent.length > 0)
+      return this.runWrites(this.#takeUnsent()).then(() => this.execute(statement, values))
     return this.#start(
       () => this.#statements.run(toStatement(this.store, statement, values)),
       ({ changes }) => changes,
@@ -125,29 +132,42 @@ export abstract class Scope implements TransactionBase {
 
   /**
    * Waits for statements that were not awaited, then runs the `beforeCommit` functions until none is left.
-   * Returns the last statement without running it, so that the caller can send it together with COMMIT.
+   * Returns their statements without running them, so that the caller can send them together with COMMIT.
    */
-  async flush(): Promise<Statement | undefined> {
+  async flush(): Promise<readonly Statement[]> {
     if (!this.#isSettled) await this.settleInFlight()
     else this.assertComplete()
-    let last: Sql | undefined
     while (this.#flushes !== undefined) {
       const flushes = this.#flushes
       this.#flushes = undefined
       for (const [flush, items] of flushes) {
-        if (last !== undefined) await this.execute(last)
-        last = (await flush(this as unknown as Transaction, items)) ?? undefined
+        const returned = (await flush(this as unknown as Transaction, items)) ?? []
+        for (const write of Array.isArray(returned) ? returned : [returned]) {
+          const { text, values, prepare } = toStatement(this.store, write, undefined)
+          this.#unsent.push({ text, values, prepare, call: flush.queuedBy })
+        }
       }
     }
-    return last && toStatement(this.store, last, undefined)
+    return this.#takeUnsent()
   }
 
-  /** Runs the statement that `flush` returned. */
-  async runLast(statement: Statement): Promise<void> {
-    await this.#start(
-      () => this.#statements.run(statement),
-      () => undefined,
-    )
+  #takeUnsent(): Statement[] {
+    const writes = this.#unsent
+    this.#unsent = []
+    return writes
+  }
+
+  /** Runs compiled statements, such as those that `flush` has returned, one after the other. */
+  async runWrites(writes: readonly Statement[]): Promise<void> {
+    for (const write of writes)
+      try {
+        await this.#start(
+          () => this.#statements.run(write),
+          () => undefined,
+        )
+      } catch (error) {
+        throw nameCall(error, write)
+      }
   }
 
   get busy(): boolean {
