@@ -64,11 +64,13 @@ type Unanswered = Pick<
 >
 
 class DeliveryError extends Error {
-  readonly details: Omit<Unanswered, 'reason'>
+  readonly isUnavailable: boolean
+  readonly details: Pick<Unanswered, 'retryAfterMs'>
 
   constructor({ reason, isUnavailable, retryAfterMs }: Unanswered, cause?: unknown) {
     super(reason, cause === undefined ? {} : { cause })
-    this.details = { isUnavailable, retryAfterMs }
+    this.isUnavailable = isUnavailable
+    this.details = { retryAfterMs }
   }
 }
 

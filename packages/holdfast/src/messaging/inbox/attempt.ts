@@ -101,8 +101,7 @@ export class Attempts {
     try {
       for (const { message } of works) await forward?.(receive(message, this.#options), signal)
     } catch (error) {
-      const { isUnavailable } = (error as { details?: { isUnavailable?: boolean } }).details ?? {}
-      Object.assign(evidence, { hasBegun: isUnavailable !== true, connection: { lost: undefined } })
+      Object.assign(evidence, { hasBegun: true, connection: { lost: undefined } })
       throw error
     }
   }

@@ -1,6 +1,7 @@
 import { failpoint } from '../../core/diagnostics/failpoint.ts'
 import { errorJson } from '../../core/error-record.ts'
 import { HoldfastError, isHoldfastError, mustNotRunAgain } from '../../core/errors/errors.ts'
+import { retryHintOf } from '../../core/errors/retry-hint.ts'
 import { askedDelayMs } from '../../core/time/backoff.ts'
 import { blame, type Evidence, LOSSES_MAX } from '../../primitives/callback/blame.ts'
 import type { Activity, Life } from '../../primitives/worker/background.ts'
@@ -159,7 +160,12 @@ export class HandlerRunner {
     // A deploy takes long. In memory, the message would use up the prefetch, and no operator would see its error.
     if (isHoldfastError(error, 'HANDLER_MISSING'))
       return { ...this.#wait(source, work, error), kind, isShortOutage: false }
-    if (isInvalid || work.attempt >= retry.maxAttempts) return this.#storeDeadLetter(source, work, error)
+    if (isInvalid || this.#isFinal(work, error)) return this.#storeDeadLetter(source, work, error)
+    if (retryHintOf(error) === 'unavailable') {
+      const wait = this.#wait(source, work, error)
+      return kind === 'wait' ? wait : { ...wait, kind, isShortOutage: false }
+    }
+    if (work.attempt >= retry.maxAttempts) return this.#storeDeadLetter(source, work, error)
     const waitMs = Math.max(this.#life.pauseMs(work.attempt, retry), askedDelayMs(error))
     this.#report(source, work, error)
     this.#totals.retries += 1
@@ -170,6 +176,19 @@ export class HandlerRunner {
       counted: true,
     })
     return { kind, waitMs, isShortOutage: false }
+  }
+
+  /** Unlike in a job, no code of Holdfast is final by itself. A deploy may fix it, and a dead letter would lose its place in the order. */
+  #isFinal(work: Work, error: unknown): boolean {
+    try {
+      return retryHintOf(error) === 'final' || this.#options.retry.isFinal?.(error) === true
+    } catch (second) {
+      this.#life.log.error('retry.isFinal threw an error; retrying the message', {
+        ...logFieldsOf(work),
+        error: second,
+      })
+      return false
+    }
   }
 
   /** Only a failure with the cause `callback` counts as an attempt. */
@@ -284,7 +303,9 @@ export class HandlerRunner {
     } catch (error) {
       // A lost connection counts here, because the next attempt could not know about it.
       const isInterrupted =
-        (await this.#probe(source, work)) !== 'working' || blame(error, evidence) === 'store'
+        (await this.#probe(source, work)) !== 'working' ||
+        blame(error, evidence) === 'store' ||
+        retryHintOf(error) === 'unavailable'
       log.warn(
         isInterrupted
           ? 'the retry of a dead letter was interrupted and will be repeated'

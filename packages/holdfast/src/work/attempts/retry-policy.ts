@@ -1,5 +1,6 @@
 import * as v from 'valibot'
 import { hasOwnCode, isHoldfastError, mustNotRunAgain } from '../../core/errors/errors.ts'
+import { retryHintOf } from '../../core/errors/retry-hint.ts'
 import { askedDelayMs, backoffMs } from '../../core/time/backoff.ts'
 import type { Clock } from '../../core/time/clock.ts'
 import { functionOf } from '../../core/validation/option-schemas.ts'
@@ -62,9 +63,9 @@ const FINAL_CODES: ReadonlySet<string> = new Set([
 ])
 
 export function isFinal(error: unknown, policy: ResolvedPolicy): boolean {
-  const { code, final } = (error ?? {}) as { code?: unknown; final?: unknown }
+  const { code } = (error ?? {}) as { code?: unknown }
   return (
-    final === true ||
+    retryHintOf(error) === 'final' ||
     mustNotRunAgain(error) ||
     (typeof code === 'string' && FINAL_CODES.has(code)) ||
     policy.isFinal?.(error) === true
@@ -93,6 +94,6 @@ export function isOwnRefusal(error: unknown): boolean {
 /** True if the participant is down or overloaded. Such failures do not count towards `maxAttempts`. */
 export function isUnavailable(error: unknown): boolean {
   const { code } = (error ?? {}) as { code?: unknown }
-  const hints = isHoldfastError(error, 'STEP_UNANSWERED') ? error.details : Object(error)
-  return hints.isUnavailable === true || code === 'STORE_UNAVAILABLE'
+  const hints = isHoldfastError(error, 'STEP_UNANSWERED') ? error.details : error
+  return retryHintOf(hints) === 'unavailable' || code === 'STORE_UNAVAILABLE'
 }

@@ -1,5 +1,6 @@
 import { errorJson, parseError, recordError } from '../../core/error-record.ts'
 import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
+import { retryHintOf } from '../../core/errors/retry-hint.ts'
 import { CLOCK_TOLERANCE_MS } from '../../core/time/clock-tolerance.ts'
 import { idempotencyKey } from '../../participant/step.ts'
 import type { Evidence } from '../../primitives/callback/blame.ts'
@@ -260,7 +261,7 @@ async function attemptInTurn<T>(
  * attempt waits for the journal, so an outage of the store costs it at most one.
  */
 function countsAsAttempt({ isJob }: WorkRun, error: unknown): boolean {
-  return isJob ? Object(error).isUnavailable !== true : !isUnavailable(error)
+  return isJob ? retryHintOf(error) !== 'unavailable' : !isUnavailable(error)
 }
 
 /** A participant's epoch would become that of the saga, and could overflow. An implausible one fails the call. */
