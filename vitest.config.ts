@@ -149,7 +149,7 @@ const further = [
     sequence: { groupOrder: 2 },
   }),
   system('studio', 'packages/holdfast/test/admin/studio/{browser,incidents}.test.ts', offline),
-  system('kafka', `${KAFKA}/*.test.ts`, { ...twoWorkers, globalSetup: `${KAFKA}/global-setup.ts` }),
+  system('kafka', `${KAFKA}/*.test.ts`, { ...twoWorkers, globalSetup: SERVERS }),
   system('python', 'test/python/*.test.ts', {
     ...twoWorkers,
     globalSetup: ['test/python/global-setup.ts', SERVERS],

@@ -38,7 +38,7 @@ declare global {
   const Order: Schema<Order>, Charge: Schema<{ cents: number }>, Scan: Schema<{ sku: string }>
   const order: Order, user: Order, input: object, form: { version: string }, error: unknown
   const id: string, key: string, url: string, secretKey: bigint
-  const message: { value: Buffer; offset: string }, partition: number
+  const message: { value: Buffer; offset: string; timestamp: string }, partition: number
   const app: Express, request: Request, pool: Pool
   const readFile: typeof fs.readFile, writeFile: typeof fs.writeFile
 

@@ -212,7 +212,7 @@ const ROWS: Readonly<Record<string, Readonly<Record<string, Row>>>> = {
     kafkaBroker: [must(driver), required({ bootstrapBrokers: ['localhost:9092'] }, 'connection')],
   },
   'holdfast/nats': { natsBroker: [must({ jetstream: driver, headers: () => {} }), options()] },
-  'holdfast/rabbitmq': { rabbitmqBroker: [must(driver), options()] },
+  'holdfast/rabbitmq': { rabbitmqBroker: [must(() => driver, 'a function'), options()] },
   'holdfast/prometheus': { createMetrics: [HF, options()] },
   'holdfast/etcd': { etcdLocks: [must(driver), options()] },
   'holdfast/redis': { redisLocks: [must(driver), options()] },

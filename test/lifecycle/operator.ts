@@ -57,6 +57,9 @@ export const ACTIONS: Record<ActionName, Act> = {
     }),
   'consumers.release': (production) =>
     act(production, { action: 'consumers.release', filter: { name: 'archive' } }),
+  // This application has no broker, so there is nothing to take over.
+  'consumers.take-over': (production) =>
+    act(production, { action: 'consumers.take-over', filter: { name: 'archive' } }),
   'schedules.retire': (production) =>
     act(production, { action: 'schedules.retire', filter: { name: 'sweep' } }),
   async 'schedules.pause'(production) {

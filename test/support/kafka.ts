@@ -5,11 +5,21 @@ import { existsSync, mkdirSync, mkdtempSync, readFileSync, renameSync, rmSync, w
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { freePorts, isListening } from './ports.ts'
-import { findBinary, launch, type OwnServer, runFolder, type Server } from './servers.ts'
+import {
+  findBinary,
+  hasEnded,
+  launch,
+  type OwnServer,
+  runFolder,
+  type Server,
+  stopInOrder,
+} from './servers.ts'
 import { until } from './wait.ts'
 
 const POM = fileURLToPath(new URL('kafka/pom.xml', import.meta.url))
-const VERSION = createHash('sha256').update(readFileSync(POM)).digest('hex').slice(0, 8)
+/** Replaces the version of pom.xml. */
+const RELEASE = process.env.HOLDFAST_TEST_KAFKA_VERSION
+const VERSION = RELEASE ?? createHash('sha256').update(readFileSync(POM)).digest('hex').slice(0, 8)
 const JARS = fileURLToPath(new URL(`../../.cache/kafka-${VERSION}`, import.meta.url))
 /** JVM flags for a quick start on a machine with few cores. */
 const SMALL_JVM = [
@@ -117,6 +127,10 @@ function nodeIn(folder: string, port: number, jvm: readonly string[]): OwnServer
       await until(() => hasEnded(started) || isListening(port), { intervalMs: 100, what: 'Kafka to start' })
       checkRuns(started)
     },
+    async stop() {
+      if (pid) await stopInOrder(pid)
+      pid = undefined
+    },
     async kill() {
       if (!pid) return
       checkRuns(pid)
@@ -132,18 +146,11 @@ function downloadJars(): void {
   if (existsSync(JARS)) return
   const partial = `${JARS}-${process.pid}`
   const goal = 'org.apache.maven.plugins:maven-dependency-plugin:3.6.1:copy-dependencies'
-  execFileSync('mvn', ['-B', '-q', '-f', POM, goal, `-DoutputDirectory=${partial}`], {
+  const release = RELEASE === undefined ? [] : [`-Dkafka.version=${RELEASE}`]
+  execFileSync('mvn', ['-B', '-q', '-f', POM, goal, `-DoutputDirectory=${partial}`, ...release], {
     stdio: ['ignore', 2, 2],
   })
   if (existsSync(JARS))
     rmSync(partial, { recursive: true }) // another process was faster
   else renameSync(partial, JARS)
-}
-
-function hasEnded(pid: number): boolean {
-  try {
-    return !process.kill(pid, 0)
-  } catch {
-    return true
-  }
 }

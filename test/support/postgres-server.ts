@@ -18,6 +18,8 @@ export interface PostgresServer extends AsyncDisposable {
   /** Stops the server immediately, without a checkpoint. The next `start` recovers from the WAL. */
   crash(): Promise<void>
   start(): Promise<void>
+  /** Shuts the server down in order, and keeps its data. */
+  shutDown(): Promise<void>
   /** Stops the server and deletes its data. */
   stop(): Promise<void>
   /** Kills the server and deletes its data synchronously, for use in exit hooks. */
@@ -114,6 +116,7 @@ export async function startPostgres(
       return server?.pid ?? 0
     },
     crash: () => end('SIGQUIT'),
+    shutDown: () => end('SIGINT'),
     start,
     stop,
     killSync: () => {

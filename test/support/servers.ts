@@ -2,7 +2,7 @@
  * Provides brokers and lock servers for the tests. A URL in the environment takes priority. Otherwise, the
  * first test file that needs a server starts it, and all files share it until the run ends.
  */
-import { spawn } from 'node:child_process'
+import { execFileSync, spawn } from 'node:child_process'
 import {
   accessSync,
   constants,
@@ -82,6 +82,8 @@ export interface OwnServer {
   readonly folder: string
   /** Sends SIGKILL to all processes of the server. */
   kill(): Promise<void>
+  /** Stops the server in order, as an operator does. */
+  stop(): Promise<void>
   start(): Promise<void>
 }
 
@@ -96,6 +98,11 @@ export async function ownRabbitmq(): Promise<OwnServer | undefined> {
   return binary === undefined
     ? undefined
     : own('rabbitmq', (folder) => rabbitmq(folder, binary), quorumQueuesAreKnown)
+}
+
+export function rabbitmqctl({ folder }: OwnServer, ...args: string[]): void {
+  const env = { ...process.env, ...JSON.parse(readFileSync(join(folder, 'env.json'), 'utf8')) }
+  execFileSync(join(dirname(String(rabbitmqBinary())), 'rabbitmqctl'), args, { env, stdio: 'ignore' })
 }
 
 export async function ownRedis(args: readonly string[] = []): Promise<OwnServer | undefined> {
@@ -137,20 +144,24 @@ async function rabbitmq(folder: string, binary: string): Promise<() => Starting>
   writeFileSync(join(folder, '.erlang.cookie'), 'holdfast-tests', { mode: 0o400 })
   writeFileSync(join(folder, 'enabled_plugins'), '[].\n')
   writeFileSync(join(folder, 'rabbitmq.conf'), `listeners.tcp.1 = 127.0.0.1:${port}\n`)
+  const env = {
+    HOME: folder,
+    PATH: dirname(binary) + delimiter + process.env.PATH, // an installation may have its own Erlang
+    ERL_EPMD_PORT: String(epmdPort),
+    RABBITMQ_NODENAME: `holdfast-${port}@localhost`,
+    RABBITMQ_DIST_PORT: String(distPort),
+    RABBITMQ_CONFIG_FILE: join(folder, 'rabbitmq.conf'),
+    RABBITMQ_ENABLED_PLUGINS_FILE: join(folder, 'enabled_plugins'),
+    RABBITMQ_MNESIA_BASE: join(folder, 'mnesia'),
+    RABBITMQ_LOG_BASE: join(folder, 'log'),
+    RABBITMQ_PID_FILE: join(folder, 'pid'),
+    RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS: '+sbwt none +sbwtdcpu none +sbwtdio none', // no busy waiting
+  }
+  writeFileSync(join(folder, 'env.json'), JSON.stringify(env))
   return () => ({
     url: `amqp://guest:guest@127.0.0.1:${port}`,
     // Start epmd in the server's process group. Otherwise it becomes a daemon and outlives the tests.
-    pid: launch(folder, '/bin/sh', ['-c', 'epmd -address 127.0.0.1 & exec "$0"', binary], {
-      HOME: folder,
-      ERL_EPMD_PORT: String(epmdPort),
-      RABBITMQ_NODENAME: `holdfast-${port}@localhost`,
-      RABBITMQ_DIST_PORT: String(distPort),
-      RABBITMQ_CONFIG_FILE: join(folder, 'rabbitmq.conf'),
-      RABBITMQ_ENABLED_PLUGINS_FILE: join(folder, 'enabled_plugins'),
-      RABBITMQ_MNESIA_BASE: join(folder, 'mnesia'),
-      RABBITMQ_LOG_BASE: join(folder, 'log'),
-      RABBITMQ_PID_FILE: join(folder, 'pid'),
-    }),
+    pid: launch(folder, '/bin/sh', ['-c', 'epmd -address 127.0.0.1 & exec "$0"', binary], env),
     ready: () => isListening(port),
   })
 }
@@ -263,7 +274,22 @@ async function own(
     await until(async () => !(await running.ready()), { what: `${name} to be gone` })
   }
   await start()
-  return { url: running.url, folder, kill, start: restart }
+  return { url: running.url, folder, kill, stop: () => stopInOrder(running.pid), start: restart }
+}
+
+/** Sends SIGTERM to a server from `launch`, and waits for its end. Then kills the rest of its group, such as Erlang's epmd. */
+export async function stopInOrder(pid: number): Promise<void> {
+  process.kill(pid, 'SIGTERM')
+  await until(() => hasEnded(pid), { intervalMs: 50, what: 'the server to stop' })
+  if (!hasEnded(-pid)) process.kill(-pid, 'SIGKILL')
+}
+
+export function hasEnded(pid: number): boolean {
+  try {
+    return !process.kill(pid, 0)
+  } catch {
+    return true
+  }
 }
 
 /** Kills every process group that `shared` started. */
@@ -339,8 +365,10 @@ export function launch(
   return child.pid ?? 0
 }
 
+/** HOLDFAST_TEST_SERVERS_PATH names a folder with other versions of the servers. */
 export function findBinary(name: string, preferred: readonly string[] = []): string | undefined {
-  const folders = [...preferred, ...(process.env.PATH ?? '').split(delimiter), '/usr/sbin', '/sbin']
+  const { HOLDFAST_TEST_SERVERS_PATH: first = [], PATH = '' } = process.env
+  const folders = [first, preferred, PATH.split(delimiter), '/usr/sbin', '/sbin'].flat()
   return folders.map((folder) => join(folder, name)).find(isExecutable)
 }
 

@@ -437,7 +437,9 @@ CREATE TABLE holdfast.holdfast_consumer (
     group_name text NOT NULL,
     renames integer DEFAULT 0 NOT NULL,
     deployed_at_ms bigint,
-    removed_at_offset bigint
+    removed_at_offset bigint,
+    takeovers integer DEFAULT 0 NOT NULL,
+    other_store_mark text
 );
 CREATE TABLE holdfast.holdfast_dead_letter (
     id text NOT NULL,
@@ -628,7 +630,8 @@ CREATE TABLE holdfast.holdfast_queue_group (
     id bigint NOT NULL,
     topic text NOT NULL,
     group_name text NOT NULL,
-    partitions integer NOT NULL
+    partitions integer NOT NULL,
+    store_mark text
 );
 CREATE TABLE holdfast.holdfast_queue_head (
     id integer NOT NULL,
@@ -713,7 +716,8 @@ WITH (fillfactor='50');
 CREATE TABLE holdfast.holdfast_schema (
     id integer NOT NULL,
     version integer NOT NULL,
-    readable_from integer NOT NULL
+    readable_from integer NOT NULL,
+    store_id text DEFAULT replace((gen_random_uuid())::text, '-'::text, ''::text) NOT NULL
 );
 CREATE TABLE holdfast.holdfast_two_phase (
     id text NOT NULL,
@@ -894,227 +898,227 @@ CREATE TABLE public.effect (
     detail text
 );
 INSERT INTO holdfast.holdfast_consumer VALUES
-	('orders', 'mail', 'mail', 0, NULL, NULL),
-	('orders', 'billing', 'billing', 0, NULL, NULL),
-	('tickets', 'kitchen', 'kitchen', 0, NULL, NULL),
-	('replies', 'sagas', 'sagas', 0, NULL, NULL);
+	('orders', 'mail', 'mail', 0, NULL, NULL, 0, NULL),
+	('orders', 'billing', 'billing', 0, NULL, NULL, 0, NULL),
+	('tickets', 'kitchen', 'kitchen', 0, NULL, NULL, 0, NULL),
+	('replies', 'sagas', 'sagas', 0, NULL, NULL, 0, NULL);
 INSERT INTO holdfast.holdfast_dead_letter VALUES
-	('5fd9dfab-b299-4b55-b68a-064b1da6d706', 'inbox/billing', 7, 1, 0, NULL, 0, 1798633655225, 1798633654351, 'dead', 'orders', 'dead', '{"type":"placed","data":{"key":"dead","name":"dead"}}', '{"holdfast-retention":"315360000000,"}', 'no such customer', '924c9702de', '{"group":"924c9702de","headline":"no such customer","name":"HoldfastError","message":"no such customer","code":"MESSAGE_INVALID","outcome":"not-applied"}');
+	('487e3573-8565-496a-8d14-7192d7ed0456', 'inbox/billing', 7, 1, 0, NULL, 0, 1798685769963, 1798685767082, 'dead', 'orders', 'dead', '{"type":"placed","data":{"key":"dead","name":"dead"}}', '{"holdfast-retention":"315360000000,"}', 'no such customer', '924c9702de', '{"group":"924c9702de","headline":"no such customer","name":"HoldfastError","message":"no such customer","code":"MESSAGE_INVALID","outcome":"not-applied"}');
 INSERT INTO holdfast.holdfast_fence VALUES
-	('import', 1798633655660000, 'host:7377:8:9b0edbd5-a20c/1');
+	('import', 1798685770970000, 'host:9867:8:edf0d31e-109c/1');
 INSERT INTO holdfast.holdfast_heartbeat VALUES
-	('e1defc2c-08d9-4522-bd1d-5539b40f99cf', 1, 1798633664067, 10000),
-	('d37f11d4-3cdd-4b52-b1e2-98082ea3078f', 4, 1798633664557, 10000),
-	('08d61f47-bc8c-4edb-8f0e-aa07894f3488', 4, 1798633665738, 10000);
+	('ebac2459-7f71-4a74-9854-e618a8c46910', 1, 1798685776100, 10000),
+	('805f2385-4135-4a63-96c2-1ecb4eb17703', 4, 1798685780056, 10000),
+	('990c46cb-c289-4f5d-9aed-a79807d225c0', 4, 1798685781208, 10000);
 INSERT INTO holdfast.holdfast_history VALUES
-	(1798633620000, '', 4, 3, 2, 873, NULL, NULL),
-	(1798633620000, 'inbox/billing/orders', 1, 1, 1, 873, NULL, NULL),
-	(1798633620000, 'inbox/kitchen/tickets', 2, 0, 0, 0, NULL, NULL),
-	(1798633620000, 'inbox/mail/orders', 0, 0, 0, 873, NULL, NULL),
-	(1798633620000, 'work/checkout', 1, 2, 1, 0, NULL, NULL);
+	(1798685760000, '', 4, 3, 2, 2576, NULL, NULL),
+	(1798685760000, 'inbox/billing/orders', 1, 1, 1, 2576, NULL, NULL),
+	(1798685760000, 'inbox/kitchen/tickets', 2, 0, 0, 0, NULL, NULL),
+	(1798685760000, 'inbox/mail/orders', 0, 0, 0, 2576, NULL, NULL),
+	(1798685760000, 'work/checkout', 1, 2, 1, 0, NULL, NULL);
 INSERT INTO holdfast.holdfast_id_counter VALUES
 	('ids', 1, 4096);
 INSERT INTO holdfast.holdfast_idempotency_record VALUES
-	('once', 'k', 'ada', 0, 'dCNOmK_nSY-12vHzasLXiswzlGT5UHA7jAGYkvmCuQs {"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', 1798633654335, 315360000000),
-	('inbox/kitchen', 'cancelled~v5nh42zze/cook:do', 'tickets', 1, NULL, 1798633655174, 604800000),
-	('participant/messages', 'cancelled~v5nh42zze', '', 0, NULL, 1798633655183, 315360000000),
-	('participant/messages', 'cancelled~v5nh42zze', 'cook/do', 0, NULL, 1798633655183, 315360000000),
-	('inbox/kitchen', 'asking~1evexr6m1d/cook:do', 'tickets', 1, NULL, 1798633655187, 604800000),
-	('inbox/billing', 'handled', 'orders', 1, NULL, 1798633655191, 315360000000),
-	('participant/messages', 'asking~1evexr6m1d', '', 0, NULL, 1798633655193, 315360000000),
-	('participant/messages', 'asking~1evexr6m1d', 'cook/do', 0, NULL, 1798633655193, 315360000000),
-	('inbox/billing', 'dead', 'orders', 1, NULL, 1798633655219, 315360000000);
+	('once', 'k', 'ada', 0, 'dCNOmK_nSY-12vHzasLXiswzlGT5UHA7jAGYkvmCuQs {"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', 1798685766959, 315360000000),
+	('inbox/billing', 'handled', 'orders', 1, NULL, 1798685769813, 315360000000),
+	('inbox/billing', 'dead', 'orders', 1, NULL, 1798685769945, 315360000000),
+	('inbox/kitchen', 'cancelled~7j1tyte1p/cook:do', 'tickets', 1, NULL, 1798685770123, 604800000),
+	('participant/messages', 'cancelled~7j1tyte1p', '', 0, NULL, 1798685770145, 315360000000),
+	('participant/messages', 'cancelled~7j1tyte1p', 'cook/do', 0, NULL, 1798685770145, 315360000000),
+	('inbox/kitchen', 'asking~nk9q5jq3l/cook:do', 'tickets', 1, NULL, 1798685770171, 604800000),
+	('participant/messages', 'asking~nk9q5jq3l', '', 0, NULL, 1798685770176, 315360000000),
+	('participant/messages', 'asking~nk9q5jq3l', 'cook/do', 0, NULL, 1798685770176, 315360000000);
 INSERT INTO holdfast.holdfast_inbox_parked VALUES
-	('inbox/billing', 'orders', 1, 'key parked', 1798633654932001, 2, 1798633654491, 1798707158602, '1798633654353', 'parked', 'parked', '{"holdfast-retention":"315360000000,"}', '{"type":"placed","data":{"key":"parked","name":"parked"}}', '{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}', NULL),
-	('inbox/billing', 'orders', 1, 'key parked', 1798633654932002, 1, 1798633654491, 1798633655236, '1798633654354', 'behind', 'parked', '{"holdfast-retention":"315360000000,"}', '{"type":"placed","data":{"key":"parked","name":"behind"}}', NULL, NULL);
+	('inbox/billing', 'orders', 1, 'key parked', 1798685768941001, 2, 1798685767766, 1798738707202, '1798685767089', 'parked', 'parked', '{"holdfast-retention":"315360000000,"}', '{"type":"placed","data":{"key":"parked","name":"parked"}}', '{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}', NULL),
+	('inbox/billing', 'orders', 1, 'key parked', 1798685768941002, 1, 1798685767766, 1798685769997, '1798685767113', 'behind', 'parked', '{"holdfast-retention":"315360000000,"}', '{"type":"placed","data":{"key":"parked","name":"behind"}}', NULL, NULL);
 INSERT INTO holdfast.holdfast_inbox_session VALUES
-	('inbox/billing/orders', 2, 'host:7377:11:9b0edbd5-a20c'),
-	('inbox/billing/orders', 0, 'host:7377:11:9b0edbd5-a20c'),
-	('inbox/billing/orders', 1, 'host:7377:11:9b0edbd5-a20c'),
-	('inbox/billing/orders', 6, 'host:7377:11:9b0edbd5-a20c'),
-	('inbox/billing/orders', 3, 'host:7377:11:9b0edbd5-a20c'),
-	('inbox/billing/orders', 4, 'host:7377:11:9b0edbd5-a20c'),
-	('inbox/billing/orders', 7, 'host:7377:11:9b0edbd5-a20c'),
-	('inbox/billing/orders', 5, 'host:7377:11:9b0edbd5-a20c'),
-	('inbox/kitchen/tickets', 0, 'host:7377:12:9b0edbd5-a20c'),
-	('inbox/kitchen/tickets', 1, 'host:7377:12:9b0edbd5-a20c'),
-	('inbox/kitchen/tickets', 2, 'host:7377:12:9b0edbd5-a20c'),
-	('inbox/kitchen/tickets', 3, 'host:7377:12:9b0edbd5-a20c'),
-	('inbox/kitchen/tickets', 4, 'host:7377:12:9b0edbd5-a20c'),
-	('inbox/kitchen/tickets', 5, 'host:7377:12:9b0edbd5-a20c'),
-	('inbox/kitchen/tickets', 7, 'host:7377:12:9b0edbd5-a20c'),
-	('inbox/kitchen/tickets', 6, 'host:7377:12:9b0edbd5-a20c'),
-	('inbox/sagas/replies', 0, 'host:7377:13:9b0edbd5-a20c'),
-	('inbox/sagas/replies', 1, 'host:7377:13:9b0edbd5-a20c'),
-	('inbox/sagas/replies', 2, 'host:7377:13:9b0edbd5-a20c'),
-	('inbox/sagas/replies', 3, 'host:7377:13:9b0edbd5-a20c'),
-	('inbox/sagas/replies', 4, 'host:7377:13:9b0edbd5-a20c'),
-	('inbox/sagas/replies', 5, 'host:7377:13:9b0edbd5-a20c'),
-	('inbox/sagas/replies', 7, 'host:7377:13:9b0edbd5-a20c'),
-	('inbox/sagas/replies', 6, 'host:7377:13:9b0edbd5-a20c');
+	('inbox/billing/orders', 1, 'host:9867:11:edf0d31e-109c'),
+	('inbox/billing/orders', 0, 'host:9867:11:edf0d31e-109c'),
+	('inbox/billing/orders', 2, 'host:9867:11:edf0d31e-109c'),
+	('inbox/billing/orders', 4, 'host:9867:11:edf0d31e-109c'),
+	('inbox/billing/orders', 3, 'host:9867:11:edf0d31e-109c'),
+	('inbox/billing/orders', 6, 'host:9867:11:edf0d31e-109c'),
+	('inbox/billing/orders', 5, 'host:9867:11:edf0d31e-109c'),
+	('inbox/billing/orders', 7, 'host:9867:11:edf0d31e-109c'),
+	('inbox/sagas/replies', 0, 'host:9867:13:edf0d31e-109c'),
+	('inbox/sagas/replies', 1, 'host:9867:13:edf0d31e-109c'),
+	('inbox/sagas/replies', 3, 'host:9867:13:edf0d31e-109c'),
+	('inbox/sagas/replies', 4, 'host:9867:13:edf0d31e-109c'),
+	('inbox/sagas/replies', 5, 'host:9867:13:edf0d31e-109c'),
+	('inbox/sagas/replies', 2, 'host:9867:13:edf0d31e-109c'),
+	('inbox/sagas/replies', 7, 'host:9867:13:edf0d31e-109c'),
+	('inbox/sagas/replies', 6, 'host:9867:13:edf0d31e-109c'),
+	('inbox/kitchen/tickets', 1, 'host:9867:12:edf0d31e-109c'),
+	('inbox/kitchen/tickets', 0, 'host:9867:12:edf0d31e-109c'),
+	('inbox/kitchen/tickets', 2, 'host:9867:12:edf0d31e-109c'),
+	('inbox/kitchen/tickets', 3, 'host:9867:12:edf0d31e-109c'),
+	('inbox/kitchen/tickets', 4, 'host:9867:12:edf0d31e-109c'),
+	('inbox/kitchen/tickets', 6, 'host:9867:12:edf0d31e-109c'),
+	('inbox/kitchen/tickets', 5, 'host:9867:12:edf0d31e-109c'),
+	('inbox/kitchen/tickets', 7, 'host:9867:12:edf0d31e-109c');
 INSERT INTO holdfast.holdfast_lease VALUES
-	('drained', 'inbox/mail/orders', 'drain', 1, 1798633654274, 600000, NULL),
-	('drained', 'outbox/default', 'drain', 1, 1798633654274, 600000, NULL),
-	('inbox/mail/orders', '0', 'host:7377:2:9b0edbd5-a20c', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '1', 'host:7377:2:9b0edbd5-a20c', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '2', 'host:7377:2:9b0edbd5-a20c', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '4', 'host:7377:2:9b0edbd5-a20c', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '6', 'host:7377:2:9b0edbd5-a20c', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '5', 'host:7377:2:9b0edbd5-a20c', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '3', 'host:7377:2:9b0edbd5-a20c', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '7', 'host:7377:2:9b0edbd5-a20c', 1, 0, 10000, NULL),
-	('outbox/default/members', 'host:7377:10:9b0edbd5-a20c', 'host:7377:10:9b0edbd5-a20c', 1, 1798633665730, 10000, NULL),
-	('work-runners/members', 'host:7377:9:9b0edbd5-a20c', 'host:7377:9:9b0edbd5-a20c', 1, 1798633665738, 10000, '08d61f47-bc8c-4edb-8f0e-aa07894f3488'),
-	('outbox/default', 'mover', 'host:7377:10:9b0edbd5-a20c', 1, 1798633665771, 10000, NULL),
-	('inbox/billing/orders', '0', 'host:7377:11:9b0edbd5-a20c', 2, 1798633665826, 10000, NULL),
-	('inbox/kitchen/tickets', '0', 'host:7377:12:9b0edbd5-a20c', 2, 1798633665846, 10000, NULL),
-	('inbox/kitchen/tickets', '1', 'host:7377:12:9b0edbd5-a20c', 2, 1798633665846, 10000, NULL),
-	('inbox/kitchen/tickets', '2', 'host:7377:12:9b0edbd5-a20c', 2, 1798633665846, 10000, NULL),
-	('inbox/kitchen/tickets', '3', 'host:7377:12:9b0edbd5-a20c', 2, 1798633665846, 10000, NULL),
-	('inbox/kitchen/tickets', '4', 'host:7377:12:9b0edbd5-a20c', 2, 1798633665846, 10000, NULL),
-	('inbox/kitchen/tickets', '5', 'host:7377:12:9b0edbd5-a20c', 2, 1798633665846, 10000, NULL),
-	('inbox/kitchen/tickets', '6', 'host:7377:12:9b0edbd5-a20c', 2, 1798633665846, 10000, NULL),
-	('inbox/kitchen/tickets', '7', 'host:7377:12:9b0edbd5-a20c', 2, 1798633665846, 10000, NULL),
-	('inbox/sagas/replies/members', 'host:7377:13:9b0edbd5-a20c', 'host:7377:13:9b0edbd5-a20c', 1, 1798633665784, 10000, NULL),
-	('inbox/billing/orders', '1', 'host:7377:11:9b0edbd5-a20c', 2, 1798633665826, 10000, NULL),
-	('inbox/billing/orders', '2', 'host:7377:11:9b0edbd5-a20c', 2, 1798633665826, 10000, NULL),
-	('inbox/billing/orders', '3', 'host:7377:11:9b0edbd5-a20c', 2, 1798633665826, 10000, NULL),
-	('inbox/billing/orders', '4', 'host:7377:11:9b0edbd5-a20c', 2, 1798633665826, 10000, NULL),
-	('inbox/billing/orders', '5', 'host:7377:11:9b0edbd5-a20c', 2, 1798633665826, 10000, NULL),
-	('inbox/billing/orders', '6', 'host:7377:11:9b0edbd5-a20c', 2, 1798633665826, 10000, NULL),
-	('inbox/billing/orders', '7', 'host:7377:11:9b0edbd5-a20c', 2, 1798633665826, 10000, NULL),
-	('drained', 'inbox/billing/orders', 'drain', 1, 1798633655374, 600000, NULL),
-	('drained', 'inbox/kitchen/tickets', 'drain', 1, 1798633655375, 600000, NULL),
-	('drained', 'inbox/sagas/replies', 'drain', 1, 1798633655375, 600000, NULL),
-	('drained', 'schedule/report', 'drain', 1, 1798633655375, 600000, NULL),
-	('drained', 'work/checkout', 'drain', 1, 1798633655375, 600000, NULL),
-	('drained', 'work/child', 'drain', 1, 1798633655375, 600000, NULL),
-	('drained', 'work/index', 'drain', 1, 1798633655375, 600000, NULL),
-	('drained', 'work/report', 'drain', 1, 1798633655375, 600000, NULL),
-	('inbox/billing/orders/members', 'host:7377:11:9b0edbd5-a20c', 'host:7377:11:9b0edbd5-a20c', 1, 1798633665743, 10000, NULL),
-	('inbox/kitchen/tickets/members', 'host:7377:12:9b0edbd5-a20c', 'host:7377:12:9b0edbd5-a20c', 1, 1798633665760, 10000, NULL),
-	('inbox/sagas/replies', '0', 'host:7377:13:9b0edbd5-a20c', 2, 1798633665911, 10000, NULL),
-	('inbox/sagas/replies', '1', 'host:7377:13:9b0edbd5-a20c', 2, 1798633665911, 10000, NULL),
-	('inbox/sagas/replies', '2', 'host:7377:13:9b0edbd5-a20c', 2, 1798633665914, 10000, NULL),
-	('inbox/sagas/replies', '3', 'host:7377:13:9b0edbd5-a20c', 2, 1798633665914, 10000, NULL),
-	('inbox/sagas/replies', '4', 'host:7377:13:9b0edbd5-a20c', 2, 1798633665914, 10000, NULL),
-	('inbox/sagas/replies', '5', 'host:7377:13:9b0edbd5-a20c', 2, 1798633665914, 10000, NULL),
-	('inbox/sagas/replies', '6', 'host:7377:13:9b0edbd5-a20c', 2, 1798633665914, 10000, NULL),
-	('inbox/sagas/replies', '7', 'host:7377:13:9b0edbd5-a20c', 2, 1798633665914, 10000, NULL);
+	('drained', 'inbox/mail/orders', 'drain', 1, 1798685766777, 600000, NULL),
+	('drained', 'outbox/default', 'drain', 1, 1798685766777, 600000, NULL),
+	('inbox/mail/orders', '2', 'host:9867:2:edf0d31e-109c', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '0', 'host:9867:2:edf0d31e-109c', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '7', 'host:9867:2:edf0d31e-109c', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '5', 'host:9867:2:edf0d31e-109c', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '3', 'host:9867:2:edf0d31e-109c', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '1', 'host:9867:2:edf0d31e-109c', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '4', 'host:9867:2:edf0d31e-109c', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '6', 'host:9867:2:edf0d31e-109c', 1, 0, 10000, NULL),
+	('drained', 'inbox/billing/orders', 'drain', 1, 1798685770344, 600000, NULL),
+	('inbox/billing/orders/members', 'host:9867:11:edf0d31e-109c', 'host:9867:11:edf0d31e-109c', 1, 1798685781176, 10000, NULL),
+	('inbox/billing/orders', '0', 'host:9867:11:edf0d31e-109c', 2, 1798685781262, 10000, NULL),
+	('inbox/billing/orders', '1', 'host:9867:11:edf0d31e-109c', 2, 1798685781262, 10000, NULL),
+	('inbox/billing/orders', '2', 'host:9867:11:edf0d31e-109c', 2, 1798685781262, 10000, NULL),
+	('inbox/billing/orders', '3', 'host:9867:11:edf0d31e-109c', 2, 1798685781262, 10000, NULL),
+	('inbox/billing/orders', '4', 'host:9867:11:edf0d31e-109c', 2, 1798685781262, 10000, NULL),
+	('inbox/billing/orders', '5', 'host:9867:11:edf0d31e-109c', 2, 1798685781262, 10000, NULL),
+	('inbox/billing/orders', '6', 'host:9867:11:edf0d31e-109c', 2, 1798685781262, 10000, NULL),
+	('drained', 'inbox/kitchen/tickets', 'drain', 1, 1798685770344, 600000, NULL),
+	('drained', 'inbox/sagas/replies', 'drain', 1, 1798685770344, 600000, NULL),
+	('drained', 'schedule/report', 'drain', 1, 1798685770344, 600000, NULL),
+	('drained', 'work/checkout', 'drain', 1, 1798685770344, 600000, NULL),
+	('drained', 'work/child', 'drain', 1, 1798685770344, 600000, NULL),
+	('drained', 'work/index', 'drain', 1, 1798685770344, 600000, NULL),
+	('drained', 'work/report', 'drain', 1, 1798685770344, 600000, NULL),
+	('inbox/billing/orders', '7', 'host:9867:11:edf0d31e-109c', 2, 1798685781262, 10000, NULL),
+	('inbox/sagas/replies', '0', 'host:9867:13:edf0d31e-109c', 2, 1798685781465, 10000, NULL),
+	('inbox/kitchen/tickets', '0', 'host:9867:12:edf0d31e-109c', 2, 1798685781566, 10000, NULL),
+	('inbox/kitchen/tickets', '1', 'host:9867:12:edf0d31e-109c', 2, 1798685781566, 10000, NULL),
+	('inbox/kitchen/tickets', '2', 'host:9867:12:edf0d31e-109c', 2, 1798685781566, 10000, NULL),
+	('inbox/kitchen/tickets', '3', 'host:9867:12:edf0d31e-109c', 2, 1798685781566, 10000, NULL),
+	('inbox/kitchen/tickets', '4', 'host:9867:12:edf0d31e-109c', 2, 1798685781566, 10000, NULL),
+	('inbox/kitchen/tickets', '5', 'host:9867:12:edf0d31e-109c', 2, 1798685781566, 10000, NULL),
+	('inbox/kitchen/tickets', '6', 'host:9867:12:edf0d31e-109c', 2, 1798685781566, 10000, NULL),
+	('inbox/kitchen/tickets', '7', 'host:9867:12:edf0d31e-109c', 2, 1798685781566, 10000, NULL),
+	('inbox/sagas/replies', '1', 'host:9867:13:edf0d31e-109c', 2, 1798685781465, 10000, NULL),
+	('inbox/sagas/replies', '2', 'host:9867:13:edf0d31e-109c', 2, 1798685781465, 10000, NULL),
+	('inbox/sagas/replies', '3', 'host:9867:13:edf0d31e-109c', 2, 1798685781465, 10000, NULL),
+	('inbox/sagas/replies', '4', 'host:9867:13:edf0d31e-109c', 2, 1798685781465, 10000, NULL),
+	('inbox/sagas/replies', '5', 'host:9867:13:edf0d31e-109c', 2, 1798685781465, 10000, NULL),
+	('inbox/sagas/replies', '6', 'host:9867:13:edf0d31e-109c', 2, 1798685781465, 10000, NULL),
+	('inbox/sagas/replies', '7', 'host:9867:13:edf0d31e-109c', 2, 1798685781465, 10000, NULL),
+	('outbox/default/members', 'host:9867:10:edf0d31e-109c', 'host:9867:10:edf0d31e-109c', 1, 1798685781154, 10000, NULL),
+	('work-runners/members', 'host:9867:9:edf0d31e-109c', 'host:9867:9:edf0d31e-109c', 1, 1798685781208, 10000, '990c46cb-c289-4f5d-9aed-a79807d225c0'),
+	('outbox/default', 'mover', 'host:9867:10:edf0d31e-109c', 1, 1798685781237, 10000, NULL),
+	('inbox/sagas/replies/members', 'host:9867:13:edf0d31e-109c', 'host:9867:13:edf0d31e-109c', 1, 1798685781274, 10000, NULL),
+	('inbox/kitchen/tickets/members', 'host:9867:12:edf0d31e-109c', 'host:9867:12:edf0d31e-109c', 1, 1798685781332, 10000, NULL);
 INSERT INTO holdfast.holdfast_lock VALUES
-	('import', 1798633655660000, '[{"mode": "exclusive", "ageMs": 0, "limit": 1, "behind": 0, "holder": "host:7377:8:9b0edbd5-a20c/1", "leftMs": 5000}]', 1798633655660, 499621);
+	('import', 1798685770970000, '[{"mode": "exclusive", "ageMs": 0, "limit": 1, "behind": 0, "holder": "host:9867:8:edf0d31e-109c/1", "leftMs": 5000}]', 1798685770970, 499635);
 INSERT INTO holdfast.holdfast_outbox VALUES
-	('replica', 6, 0, 7, 1798633656078, NULL, '7ef1b481-64e8-4037-92cc-c58609e0898c', 'replica.default', 'EtB9RYRIHuKtWhbV', '{"v":1,"kind":"change","from":"berlin","at":"01a2c6eb8efd-0000-berlin","collection":"cart","key":"ada","state":{"context":[["berlin~L6DlSBxM",1798633656061001]],"alive":[["berlin~L6DlSBxM",1798633656061001,{"at":"01a2c6eb8efd-0000-berlin","value":"soup"}]]}}', NULL),
-	('default', 9, 1, 8, 1798633656078, NULL, '2ae5d4ec-b59f-435d-b97f-59ba26b3395e', 'orders', 'parked', '{"type":"placed","data":{"key":"parked","name":"unsent"}}', '{"holdfast-retention":"315360000000,"}');
+	('replica', 6, 0, 7, 1798685772015, NULL, 'e0976682-c93f-4045-9369-12168d5471b1', 'replica.default', 'EtB9RYRIHuKtWhbV', '{"v":1,"kind":"change","from":"berlin","at":"01a2ca06c8b4-0000-berlin","collection":"cart","key":"ada","state":{"context":[["berlin~1o3G897Z",1798685771950001]],"alive":[["berlin~1o3G897Z",1798685771950001,{"at":"01a2ca06c8b4-0000-berlin","value":"soup"}]]}}', NULL),
+	('default', 9, 1, 8, 1798685772015, NULL, 'b7d630b3-8a28-49a2-9aeb-ba723f6e6103', 'orders', 'parked', '{"type":"placed","data":{"key":"parked","name":"unsent"}}', '{"holdfast-retention":"315360000000,"}');
 INSERT INTO holdfast.holdfast_outbox_floor VALUES
-	('default', 2, '1798633653.59881 base/5/16458', '{6,6,6,6,6,6,6,6,6,6,6,6,6,6,6,6}', 6, 6, '{}');
+	('default', 3, '1798685765.08084 base/5/16461', '{6,6,6,6,6,6,6,6,6,6,6,6,6,6,6,6}', 6, 6, '{}');
 INSERT INTO holdfast.holdfast_outbox_later VALUES
-	(1, 'default', 13, 1798720054356, 1798633654356, 'delayed', 'orders', 'delayed', '{"type":"placed","data":{"key":"delayed","name":"delayed"}}', '{"holdfast-retention":"315360000000,"}');
+	(1, 'default', 13, 1798772167143, 1798685767144, 'delayed', 'orders', 'delayed', '{"type":"placed","data":{"key":"delayed","name":"delayed"}}', '{"holdfast-retention":"315360000000,"}');
 INSERT INTO holdfast.holdfast_queue_group VALUES
-	(73262549544170, 'orders', 'mail', 8),
-	(102931621170235, 'tickets', 'kitchen', 8),
-	(99341355353152, 'orders', 'billing', 8),
-	(12433607895001, 'replies', 'sagas', 8);
+	(129240895463546, 'orders', 'mail', 8, NULL),
+	(32990745145939, 'orders', 'billing', 8, NULL),
+	(116745670233690, 'replies', 'sagas', 8, NULL),
+	(94306008709229, 'tickets', 'kitchen', 8, NULL);
 INSERT INTO holdfast.holdfast_queue_head VALUES
 	(1, 6, NULL);
 INSERT INTO holdfast.holdfast_queue_message VALUES
-	(0, 1798633654347, 1798633654491, 13, 0, 'orders', 'handled', 'handled', '{"type":"placed","data":{"key":"handled","name":"handled"}}', '{"holdfast-retention":"315360000000,"}'),
-	(1, 1798633654351, 1798633654491, 7, 0, 'orders', 'dead', 'dead', '{"type":"placed","data":{"key":"dead","name":"dead"}}', '{"holdfast-retention":"315360000000,"}'),
-	(2, 1798633654353, 1798633654491, 9, 0, 'orders', 'parked', 'parked', '{"type":"placed","data":{"key":"parked","name":"parked"}}', '{"holdfast-retention":"315360000000,"}'),
-	(3, 1798633654354, 1798633654491, 9, 0, 'orders', 'behind', 'parked', '{"type":"placed","data":{"key":"parked","name":"behind"}}', '{"holdfast-retention":"315360000000,"}'),
-	(4, 1798633654882, 1798633654918, 11, 0, 'tickets', 'asking~1evexr6m1d/cook:do', 'asking', '{"type":"create","data":"asking"}', '{"holdfast-reply-topic":"replies","holdfast-saga":"asking~1evexr6m1d","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}'),
-	(5, 1798633654971, 1798633655056, 15, 0, 'tickets', 'cancelled~v5nh42zze/cook:do', 'cancelled', '{"type":"create","data":"cancelled"}', '{"holdfast-reply-topic":"replies","holdfast-saga":"cancelled~v5nh42zze","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
+	(0, 1798685767054, 1798685767766, 13, 0, 'orders', 'handled', 'handled', '{"type":"placed","data":{"key":"handled","name":"handled"}}', '{"holdfast-retention":"315360000000,"}'),
+	(1, 1798685767082, 1798685767766, 7, 0, 'orders', 'dead', 'dead', '{"type":"placed","data":{"key":"dead","name":"dead"}}', '{"holdfast-retention":"315360000000,"}'),
+	(2, 1798685767089, 1798685767766, 9, 0, 'orders', 'parked', 'parked', '{"type":"placed","data":{"key":"parked","name":"parked"}}', '{"holdfast-retention":"315360000000,"}'),
+	(3, 1798685767113, 1798685767766, 9, 0, 'orders', 'behind', 'parked', '{"type":"placed","data":{"key":"parked","name":"behind"}}', '{"holdfast-retention":"315360000000,"}'),
+	(4, 1798685768768, 1798685768777, 11, 0, 'tickets', 'asking~nk9q5jq3l/cook:do', 'asking', '{"type":"create","data":"asking"}', '{"holdfast-reply-topic":"replies","holdfast-saga":"asking~nk9q5jq3l","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}'),
+	(5, 1798685768958, 1798685769136, 15, 0, 'tickets', 'cancelled~7j1tyte1p/cook:do', 'cancelled', '{"type":"create","data":"cancelled"}', '{"holdfast-reply-topic":"replies","holdfast-saga":"cancelled~7j1tyte1p","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
 INSERT INTO holdfast.holdfast_queue_pending VALUES
-	(73262549544170, 0, 1798633654491, 5),
-	(73262549544170, 1, 1798633654491, 7),
-	(73262549544170, 2, 1798633654491, 1),
-	(73262549544170, 3, 1798633654491, 1);
+	(129240895463546, 0, 1798685767766, 5),
+	(129240895463546, 1, 1798685767766, 7),
+	(129240895463546, 2, 1798685767766, 1),
+	(129240895463546, 3, 1798685767766, 1);
 INSERT INTO holdfast.holdfast_queue_topic VALUES
-	('tickets', 0, 0),
 	('orders', 0, 0),
-	('replies', 0, 0);
+	('replies', 0, 0),
+	('tickets', 0, 0);
 INSERT INTO holdfast.holdfast_replica_change VALUES
-	(301, 1, 767492819375);
+	(301, 1, 292049291125);
 INSERT INTO holdfast.holdfast_replica_member VALUES
 	('berlin', 1, '{"set":"default","members":["berlin","paris"]}', NULL, NULL, 0, NULL, NULL, NULL, NULL);
 INSERT INTO holdfast.holdfast_replica_record VALUES
-	('cart', 'ada', '[["berlin~L6DlSBxM",1798633656061001]]', '[["berlin~L6DlSBxM",1798633656061001,{"at":"01a2c6eb8efd-0000-berlin","value":"soup"}]]', 0, 20686664205384, 122813283502511, 1798633656064, 0);
+	('cart', 'ada', '[["berlin~1o3G897Z",1798685771950001]]', '[["berlin~1o3G897Z",1798685771950001,{"at":"01a2ca06c8b4-0000-berlin","value":"soup"}]]', 0, 20686664205384, 231189491124085, 1798685771962, 0);
 INSERT INTO holdfast.holdfast_schema VALUES
-	(1, 1, 1);
+	(1, 1, 1, '2180f1598a51444ab54a49068855ef9e');
 INSERT INTO holdfast.holdfast_two_phase VALUES
-	('acc64e34ba855d3b4bb5452f', '358f6677da5fabbf', 'commit', '{"bank":"7725072715670547719/5"}', '99700b3d-37e8-4c50-aa06-8282907e00fe', 1798633655538, 1798633655548, 1798633655580, NULL, 954, 315360000000),
-	('604c4b3b8588a6dbbe5dc105', '358f6677da5fabbf', 'commit', '{"bank":"7725072715670547719/5"}', '99700b3d-37e8-4c50-aa06-8282907e00fe', 1798633655625, 1798633655633, NULL, NULL, 958, 315360000000);
+	('2ccd485aaf21ab795a0080b9', '2ad26b8911b1fa04', 'commit', '{"bank":"7725296523670185877/5"}', '06d915ae-c449-479a-9a6d-e4e529a04f73', 1798685770713, 1798685770736, 1798685770823, NULL, 963, 315360000000),
+	('9d4f4341935cae4cf327e1d6', '2ad26b8911b1fa04', 'commit', '{"bank":"7725296523670185877/5"}', '06d915ae-c449-479a-9a6d-e4e529a04f73', 1798685770896, 1798685770914, NULL, NULL, 967, 315360000000);
 INSERT INTO holdfast.holdfast_two_phase_log VALUES
-	('default', '358f6677da5fabbf', '{"shop":"7725072715670547719/5 33598807 7725072715670547719/5 33598807","bank":"7725072715670547719/5 33598807 7725072715670547719/5 33598807"}', 0);
+	('default', '2ad26b8911b1fa04', '{"shop":"7725296523670185877/5 5080840 7725296523670185877/5 5080840","bank":"7725296523670185877/5 5080840 7725296523670185877/5 5080840"}', 0);
 INSERT INTO holdfast.holdfast_two_phase_receipt VALUES
-	('358f6677da5fabbf', 'bank', 1798633655538, 'acc64e34ba855d3b4bb5452f');
+	('2ad26b8911b1fa04', 'bank', 1798685770713, '2ccd485aaf21ab795a0080b9');
 INSERT INTO holdfast.holdfast_work VALUES
-	(5508073319647, 1798633654395, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'delayed', 'checkout', NULL, NULL, NULL, NULL, 'JZxj9vS9O1HIWokS', '"delayed"', NULL, NULL, 0, 0, 0, 0, 0, 0, 0, NULL, NULL, NULL, 1798720054395, NULL, NULL, 0, NULL, NULL, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(94489013966214, 1798633654399, NULL, NULL, NULL, 2592000000, NULL, 0, 0, 0, '0060a5ac-8562-45af-8227-e89f9742c0c1', 'index', NULL, NULL, NULL, 'page', 'hBSe1SrjMv-5LVbU', '"last"', NULL, 'debounce', 0, 0, 0, 0, 0, 0, 0, NULL, NULL, NULL, 1798720054405, NULL, NULL, 0, NULL, NULL, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(211557539212213, 1798633654375, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'waiting', 'checkout', NULL, NULL, NULL, NULL, 'Wem_IMAoB8PLYXod', '"waiting"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798633654817, 1798633654613, 1, 'host:7377:3:9b0edbd5-a20c', NULL, NULL, 'forward', 'signal', '[{"for":"signal","name":"approved"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(71811724391694, 1798633654368, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'sleeping', 'checkout', NULL, NULL, NULL, NULL, 'vtU38ODCjkEJXXvN', '"sleeping"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798720054784, 1798633654792, 1798633654613, 1, 'host:7377:3:9b0edbd5-a20c', NULL, NULL, 'forward', 'timer', '[{"for":"timer","name":"wait"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(143517300454417, 1798633654378, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'asking', 'checkout', NULL, NULL, NULL, NULL, 'NSsBwZpdteKzNkN8', '"asking"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798633654840, 1798633654613, 1, 'host:7377:3:9b0edbd5-a20c', NULL, NULL, 'forward', 'reply', '[{"for":"reply","name":"cook"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(152663996735327, 1798633654377, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'signalled', 'checkout', NULL, NULL, NULL, NULL, 'MVHkhBTzvk0oRRp5', '"signalled"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798633654840, 1798633654613, 1, 'host:7377:3:9b0edbd5-a20c', NULL, NULL, 'forward', 'signal', '[{"for":"signal","name":"approved"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(149118220648772, 1798633654373, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'parent', 'checkout', NULL, NULL, NULL, NULL, 'Z9cwxzeiDFobfrmb', '"parent"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798633654910, 1798633654613, 1, 'host:7377:3:9b0edbd5-a20c', NULL, NULL, 'forward', 'child', '[{"for":"child","name":"parent/child"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(87897328728746, 1798633654380, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'cancelled', 'checkout', NULL, NULL, NULL, NULL, 'Mv01wqzc6cDmFihD', '"cancelled"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798633654964, 1798633654613, 1, 'host:7377:3:9b0edbd5-a20c', NULL, NULL, 'forward', 'reply', '[{"for":"reply","name":"cook"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(38306638960155, 1798633654381, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'retrying', 'checkout', NULL, NULL, NULL, NULL, 'h9hbsnjpM2VrNDb-', '"retrying"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798683580662, 1798633654981, 1798633654613, 1, 'host:7377:3:9b0edbd5-a20c', NULL, NULL, 'forward', 'retry', '[{"for":"retry","name":"charge"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(21994526262099, 1798633654864, NULL, 149118220648772, NULL, 315360000000, NULL, 0, 0, 0, 'parent/child', 'child', NULL, 'parent', NULL, NULL, 'K-iMpCQsduglOsYk', 'null', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798720054981, 1798633654994, 1798633654928, 1, 'host:7377:3:9b0edbd5-a20c', NULL, NULL, 'forward', 'timer', '[{"for":"timer","name":"wait"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(222110892598053, 1798633654360, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'completed', 'checkout', NULL, NULL, NULL, NULL, 'jKfSbg1zaAx6lvfY', '"completed"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, 1798633654613, 1, 'host:7377:3:9b0edbd5-a20c', NULL, 1798633655027, 'completed', NULL, NULL, '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(265441603562565, 1798633654387, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'stuck', 'checkout', NULL, NULL, NULL, NULL, '8GKjV9dYpOPYHu5z', '"stuck"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, 1798633654613, 1, 'host:7377:3:9b0edbd5-a20c', NULL, NULL, 'stuck', NULL, NULL, NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","position":"0","phase":"compensate"}', 'ad87ef1434', DEFAULT, DEFAULT, DEFAULT),
-	(138254200177797, 1798633654383, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'compensating', 'checkout', NULL, NULL, NULL, NULL, 'vrutQc-XKEoNYDf3', '"compensating"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798700188428, 1798633655101, 1798633654613, 1, 'host:7377:3:9b0edbd5-a20c', NULL, NULL, 'compensating', 'retry', '[{"for":"retry","name":"reserve"}]', NULL, '{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}', NULL, DEFAULT, DEFAULT, DEFAULT),
-	(15508849693037, 1798633656033, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'crashed', 'checkout', NULL, NULL, NULL, NULL, 'oWISMgFX5keyYUOa', '"crashed"', NULL, NULL, 0, 0, 1, 1, 0, 0, 0, NULL, NULL, NULL, 1798633656033, NULL, 1798633656033, 1, 'host:7377:9:9b0edbd5-a20c', 1, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(238012277531155, 1798633656067, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'new', 'checkout', NULL, NULL, NULL, NULL, 'CDgtwqxAhKDGwSZg', '"new"', NULL, NULL, 0, 0, 1, 1, 0, 0, 0, NULL, NULL, NULL, 1798633656067, NULL, 1798633656067, 1, 'host:7377:9:9b0edbd5-a20c', 1, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT);
+	(178637516745925, 1798685767409, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'delayed', 'checkout', NULL, NULL, NULL, NULL, 'JZxj9vS9O1HIWokS', '"delayed"', NULL, NULL, 0, 0, 0, 0, 0, 0, 0, NULL, NULL, NULL, 1798772167409, NULL, NULL, 0, NULL, NULL, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(40151155016788, 1798685767444, NULL, NULL, NULL, 2592000000, NULL, 0, 0, 0, 'ed5348a6-ca7c-48b0-acf9-9cba6609346e', 'index', NULL, NULL, NULL, 'page', 'hBSe1SrjMv-5LVbU', '"last"', NULL, 'debounce', 0, 0, 0, 0, 0, 0, 0, NULL, NULL, NULL, 1798772167459, NULL, NULL, 0, NULL, NULL, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(124712486011995, 1798685767183, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'sleeping', 'checkout', NULL, NULL, NULL, NULL, 'vtU38ODCjkEJXXvN', '"sleeping"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798772168505, 1798685768633, 1798685767938, 1, 'host:9867:3:edf0d31e-109c', NULL, NULL, 'forward', 'timer', '[{"for":"timer","name":"wait"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(88596294663499, 1798685767237, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'waiting', 'checkout', NULL, NULL, NULL, NULL, 'Wem_IMAoB8PLYXod', '"waiting"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798685768633, 1798685767938, 1, 'host:9867:3:edf0d31e-109c', NULL, NULL, 'forward', 'signal', '[{"for":"signal","name":"approved"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(192937460347262, 1798685767216, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'parent', 'checkout', NULL, NULL, NULL, NULL, 'Z9cwxzeiDFobfrmb', '"parent"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798685768748, 1798685767938, 1, 'host:9867:3:edf0d31e-109c', NULL, NULL, 'forward', 'child', '[{"for":"child","name":"parent/child"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(66473983633377, 1798685767328, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'asking', 'checkout', NULL, NULL, NULL, NULL, 'NSsBwZpdteKzNkN8', '"asking"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798685768683, 1798685767938, 1, 'host:9867:3:edf0d31e-109c', NULL, NULL, 'forward', 'reply', '[{"for":"reply","name":"cook"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(237319200460985, 1798685767308, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'signalled', 'checkout', NULL, NULL, NULL, NULL, 'MVHkhBTzvk0oRRp5', '"signalled"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798685768683, 1798685767938, 1, 'host:9867:3:edf0d31e-109c', NULL, NULL, 'forward', 'signal', '[{"for":"signal","name":"approved"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(81643925456172, 1798685767348, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'retrying', 'checkout', NULL, NULL, NULL, NULL, 'h9hbsnjpM2VrNDb-', '"retrying"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798766034288, 1798685768748, 1798685767938, 1, 'host:9867:3:edf0d31e-109c', NULL, NULL, 'forward', 'retry', '[{"for":"retry","name":"charge"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(21240677249629, 1798685767342, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'cancelled', 'checkout', NULL, NULL, NULL, NULL, 'Mv01wqzc6cDmFihD', '"cancelled"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798685768748, 1798685767938, 1, 'host:9867:3:edf0d31e-109c', NULL, NULL, 'forward', 'reply', '[{"for":"reply","name":"cook"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(50591404353881, 1798685767161, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'completed', 'checkout', NULL, NULL, NULL, NULL, 'jKfSbg1zaAx6lvfY', '"completed"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, 1798685767938, 1, 'host:9867:3:edf0d31e-109c', NULL, 1798685769010, 'completed', NULL, NULL, '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(216929068886433, 1798685768606, NULL, 192937460347262, NULL, 315360000000, NULL, 0, 0, 0, 'parent/child', 'child', NULL, 'parent', NULL, NULL, 'K-iMpCQsduglOsYk', 'null', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798772169017, 1798685769105, 1798685768969, 1, 'host:9867:3:edf0d31e-109c', NULL, NULL, 'forward', 'timer', '[{"for":"timer","name":"wait"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(168592985632960, 1798685767389, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'stuck', 'checkout', NULL, NULL, NULL, NULL, '8GKjV9dYpOPYHu5z', '"stuck"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, 1798685767938, 1, 'host:9867:3:edf0d31e-109c', NULL, NULL, 'stuck', NULL, NULL, NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","position":"0","phase":"compensate"}', 'ad87ef1434', DEFAULT, DEFAULT, DEFAULT),
+	(164844461268836, 1798685767378, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'compensating', 'checkout', NULL, NULL, NULL, NULL, 'vrutQc-XKEoNYDf3', '"compensating"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798746715381, 1798685769246, 1798685767938, 1, 'host:9867:3:edf0d31e-109c', NULL, NULL, 'compensating', 'retry', '[{"for":"retry","name":"reserve"}]', NULL, '{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}', NULL, DEFAULT, DEFAULT, DEFAULT),
+	(208400056340909, 1798685771865, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'crashed', 'checkout', NULL, NULL, NULL, NULL, 'oWISMgFX5keyYUOa', '"crashed"', NULL, NULL, 0, 0, 1, 1, 0, 0, 0, NULL, NULL, NULL, 1798685771865, NULL, 1798685771865, 1, 'host:9867:9:edf0d31e-109c', 1, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(7493672725629, 1798685771987, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'new', 'checkout', NULL, NULL, NULL, NULL, 'CDgtwqxAhKDGwSZg', '"new"', NULL, NULL, 0, 0, 1, 1, 0, 0, 0, NULL, NULL, NULL, 1798685771987, NULL, 1798685771987, 1, 'host:9867:9:edf0d31e-109c', 1, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT);
 INSERT INTO holdfast.holdfast_work_call VALUES
-	(222110892598053, 1798633654656, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798633654688, NULL),
-	(71811724391694, 1798633654656, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798633654691, NULL),
-	(211557539212213, 1798633654656, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798633654698, NULL),
-	(152663996735327, 1798633654656, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798633654709, NULL),
-	(149118220648772, 1798633654656, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798633654706, NULL),
-	(143517300454417, 1798633654656, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798633654728, NULL),
-	(222110892598053, 1798633654738, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798633654783, NULL),
-	(71811724391694, 1798633654743, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798633654783, NULL),
-	(211557539212213, 1798633654746, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798633654783, NULL),
-	(71811724391694, 1798633654784, 3, 0, 3, '2', 'sleep', 'wait', NULL, NULL, 0, 0, 0, 1, 'done', NULL, NULL, NULL, NULL, 1798720054784, 1798633654784, NULL),
-	(143517300454417, 1798633654765, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798633654795, NULL),
-	(152663996735327, 1798633654771, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798633654795, NULL),
-	(149118220648772, 1798633654772, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798633654795, NULL),
-	(143517300454417, 1798633654802, 3, 0, 3, '2', 'message', 'cook', NULL, 'NSsBwZpdteKzNkN8', 0, 0, 0, 0, NULL, '"asking"', NULL, NULL, NULL, NULL, NULL, NULL),
-	(149118220648772, 1798633654802, 3, 0, 3, '2', 'child', 'child', NULL, 'K-iMpCQsduglOsYk', 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL),
-	(87897328728746, 1798633654656, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798633654873, NULL),
-	(38306638960155, 1798633654656, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798633654876, NULL),
-	(265441603562565, 1798633654656, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 1, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798633655076}', '[{"phase":"compensate","beganAtMs":1798633655038,"endedAtMs":1798633655076,"worker":"host:7377:3:9b0edbd5-a20c","number":1,"error":{"name":"Error","headline":"the service fails"}}]', NULL, 1798633654924, NULL),
-	(87897328728746, 1798633654888, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798633654922, NULL),
-	(222110892598053, 1798633654786, 3, 0, 3, '2', 'transaction', 'ship', NULL, NULL, 0, 0, 5, 1, 'done', '1', NULL, NULL, NULL, NULL, 1798633655004, NULL),
-	(138254200177797, 1798633654656, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 1, 1, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798633655072}', '[{"phase":"compensate","beganAtMs":1798633655012,"retryAtMs":1798700188428,"endedAtMs":1798633655071,"worker":"host:7377:3:9b0edbd5-a20c","number":1,"error":{"name":"Error","headline":"the service fails"}}]', 1798700188428, 1798633654901, NULL),
-	(87897328728746, 1798633654923, 3, 0, 3, '2', 'message', 'cook', NULL, 'Mv01wqzc6cDmFihD', 0, 0, 0, 0, NULL, '"cancelled"', NULL, NULL, NULL, NULL, NULL, NULL),
-	(38306638960155, 1798633654897, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 1, 1, 0, 0, 'failed', NULL, '{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}', '{"group":"ad87ef1434","headline":"step \"charge\" failed: the service fails","name":"Error","message":"the service fails","during":"step \"charge\"","phase":"do","sinceMs":1798633654959}', '[{"phase":"do","beganAtMs":1798633654950,"retryAtMs":1798683580662,"endedAtMs":1798633654952,"worker":"host:7377:3:9b0edbd5-a20c","number":1,"error":{"name":"Error","headline":"the service fails"}}]', 1798683580662, NULL, NULL),
-	(138254200177797, 1798633654915, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798633654985, NULL),
-	(21994526262099, 1798633654981, 1, 0, 0, '0', 'sleep', 'wait', NULL, NULL, 0, 0, 0, 1, 'done', NULL, NULL, NULL, NULL, 1798720054981, 1798633654981, NULL),
-	(138254200177797, 1798633654986, 3, 0, 0, '#compensate', 'compensate', '', NULL, NULL, 0, 0, 0, 1, 'done', '{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}', NULL, NULL, NULL, NULL, 1798633654986, NULL),
-	(265441603562565, 1798633654966, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798633655013, NULL),
-	(265441603562565, 1798633655014, 3, 0, 0, '#compensate', 'compensate', '', NULL, NULL, 0, 0, 0, 1, 'done', '{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}', NULL, NULL, NULL, NULL, 1798633655014, NULL),
-	(15508849693037, 1798633656035, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798633656040, NULL),
-	(15508849693037, 1798633656044, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL);
+	(50591404353881, 1798685768042, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798685768119, NULL),
+	(192937460347262, 1798685768042, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798685768138, NULL),
+	(88596294663499, 1798685768042, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798685768159, NULL),
+	(124712486011995, 1798685768042, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798685768158, NULL),
+	(237319200460985, 1798685768042, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798685768178, NULL),
+	(66473983633377, 1798685768042, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798685768225, NULL),
+	(21240677249629, 1798685768042, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798685768397, NULL),
+	(81643925456172, 1798685768045, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798685768423, NULL),
+	(50591404353881, 1798685768224, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798685768502, NULL),
+	(192937460347262, 1798685768255, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798685768503, NULL),
+	(124712486011995, 1798685768270, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798685768503, NULL),
+	(88596294663499, 1798685768287, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798685768503, NULL),
+	(66473983633377, 1798685768377, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798685768617, NULL),
+	(237319200460985, 1798685768435, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798685768617, NULL),
+	(168592985632960, 1798685768045, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 1, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798685769154}', '[{"phase":"compensate","beganAtMs":1798685768917,"endedAtMs":1798685769154,"worker":"host:9867:3:edf0d31e-109c","number":1,"error":{"name":"Error","headline":"the service fails"}}]', NULL, 1798685768451, NULL),
+	(164844461268836, 1798685768045, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 1, 1, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798685769190}', '[{"phase":"compensate","beganAtMs":1798685768976,"retryAtMs":1798746715381,"endedAtMs":1798685769190,"worker":"host:9867:3:edf0d31e-109c","number":1,"error":{"name":"Error","headline":"the service fails"}}]', 1798746715381, 1798685768424, NULL),
+	(192937460347262, 1798685768519, 3, 0, 3, '2', 'child', 'child', NULL, 'K-iMpCQsduglOsYk', 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL),
+	(124712486011995, 1798685768505, 3, 0, 3, '2', 'sleep', 'wait', NULL, NULL, 0, 0, 0, 1, 'done', NULL, NULL, NULL, NULL, 1798772168505, 1798685768505, NULL),
+	(81643925456172, 1798685768485, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 1, 1, 0, 0, 'failed', NULL, '{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}', '{"group":"ad87ef1434","headline":"step \"charge\" failed: the service fails","name":"Error","message":"the service fails","during":"step \"charge\"","phase":"do","sinceMs":1798685768719}', '[{"phase":"do","beganAtMs":1798685768705,"retryAtMs":1798766034288,"endedAtMs":1798685768712,"worker":"host:9867:3:edf0d31e-109c","number":1,"error":{"name":"Error","headline":"the service fails"}}]', 1798766034288, NULL, NULL),
+	(21240677249629, 1798685768480, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798685768721, NULL),
+	(164844461268836, 1798685768489, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798685768721, NULL),
+	(216929068886433, 1798685769017, 1, 0, 0, '0', 'sleep', 'wait', NULL, NULL, 0, 0, 0, 1, 'done', NULL, NULL, NULL, NULL, 1798772169017, 1798685769017, NULL),
+	(66473983633377, 1798685768632, 3, 0, 3, '2', 'message', 'cook', NULL, 'NSsBwZpdteKzNkN8', 0, 0, 0, 0, NULL, '"asking"', NULL, NULL, NULL, NULL, NULL, NULL),
+	(21240677249629, 1798685768735, 3, 0, 3, '2', 'message', 'cook', NULL, 'Mv01wqzc6cDmFihD', 0, 0, 0, 0, NULL, '"cancelled"', NULL, NULL, NULL, NULL, NULL, NULL),
+	(164844461268836, 1798685768735, 3, 0, 0, '#compensate', 'compensate', '', NULL, NULL, 0, 0, 0, 1, 'done', '{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}', NULL, NULL, NULL, NULL, 1798685768735, NULL),
+	(168592985632960, 1798685768575, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798685768811, NULL),
+	(168592985632960, 1798685768812, 3, 0, 0, '#compensate', 'compensate', '', NULL, NULL, 0, 0, 0, 1, 'done', '{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}', NULL, NULL, NULL, NULL, 1798685768812, NULL),
+	(50591404353881, 1798685768519, 3, 0, 3, '2', 'transaction', 'ship', NULL, NULL, 0, 0, 5, 1, 'done', '1', NULL, NULL, NULL, NULL, 1798685768941, NULL),
+	(208400056340909, 1798685771866, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798685771883, NULL),
+	(208400056340909, 1798685771887, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL);
 INSERT INTO holdfast.holdfast_work_runner VALUES
 	('checkout', '', NULL, '{"concurrencyPerWorker":100}'),
 	('child', '', NULL, '{"concurrencyPerWorker":100}'),
 	('index', '', NULL, '{"concurrencyPerWorker":100,"rate":{"limit":1,"perMs":1000}}'),
 	('report', '', 'schedule', '{"concurrencyPerWorker":100}'),
-	('checkout', 'host:7377:9:9b0edbd5-a20c', NULL, '{"concurrencyPerWorker":100}'),
-	('child', 'host:7377:9:9b0edbd5-a20c', NULL, '{"concurrencyPerWorker":100}'),
-	('index', 'host:7377:9:9b0edbd5-a20c', NULL, '{"concurrencyPerWorker":100,"rate":{"limit":1,"perMs":1000}}'),
-	('report', 'host:7377:9:9b0edbd5-a20c', 'schedule', '{"concurrencyPerWorker":100}');
+	('checkout', 'host:9867:9:edf0d31e-109c', NULL, '{"concurrencyPerWorker":100}'),
+	('child', 'host:9867:9:edf0d31e-109c', NULL, '{"concurrencyPerWorker":100}'),
+	('index', 'host:9867:9:edf0d31e-109c', NULL, '{"concurrencyPerWorker":100,"rate":{"limit":1,"perMs":1000}}'),
+	('report', 'host:9867:9:edf0d31e-109c', 'schedule', '{"concurrencyPerWorker":100}');
 INSERT INTO holdfast.holdfast_work_schedule VALUES
-	('report', 1798633654600, '0 3 * * *', 'UTC', 'report', '[{"cron":"0 3 * * *","timezone":"UTC","workName":"report","owner":"host:7377:9:9b0edbd5-a20c","isFunction":true}]', NULL, NULL, 1798686000000, NULL, 1, NULL, NULL, NULL);
+	('report', 1798685767909, '0 3 * * *', 'UTC', 'report', '[{"cron":"0 3 * * *","timezone":"UTC","workName":"report","owner":"host:9867:9:edf0d31e-109c","isFunction":true}]', NULL, NULL, 1798686000000, NULL, 1, NULL, NULL, NULL);
 INSERT INTO holdfast.holdfast_work_signal VALUES
-	(1798633656072506, 'signalled', 152663996735327, 'checkout', 'approved', '0d91e054-2d1b-413d-9efb-db80278812ee', 'null', 1798633656073, NULL),
-	(1798633656075894, 'cancelled', 87897328728746, 'checkout', '/cancel', '1f51b992-04df-475d-be53-492aa8cbb7e9', NULL, 1798633656076, NULL);
+	(1798685771995143, 'signalled', 237319200460985, 'checkout', 'approved', '8085efeb-26c7-4e16-8367-b6b7ab63e80b', 'null', 1798685771995, NULL),
+	(1798685772004874, 'cancelled', 21240677249629, 'checkout', '/cancel', 'ea90deae-be4f-4624-a67f-c608bbc8d214', NULL, 1798685772005, NULL);
 INSERT INTO public.effect VALUES
 	('request', ''),
-	('completed reserve', ''),
-	('sleeping reserve', ''),
-	('waiting reserve', ''),
 	('parent reserve', ''),
+	('sleeping reserve', ''),
+	('completed reserve', ''),
+	('waiting reserve', ''),
 	('signalled reserve', ''),
 	('asking reserve', ''),
 	('cancelled reserve', ''),
@@ -1122,15 +1126,15 @@ INSERT INTO public.effect VALUES
 	('compensating reserve', ''),
 	('stuck reserve', ''),
 	('completed ship', ''),
-	('cancelled cook', '["replies","cancelled~v5nh42zze","cook"]'),
 	('billing handled', ''),
-	('asking cook', '["replies","asking~1evexr6m1d","cook"]'),
+	('cancelled cook', '["replies","cancelled~7j1tyte1p","cook"]'),
+	('asking cook', '["replies","asking~nk9q5jq3l","cook"]'),
 	('transfer finished credit', ''),
 	('transfer finished debit', ''),
 	('transfer decided credit', ''),
 	('crashed reserve', ''),
-	('given', '{"key":"15c89ec9-94e7-803f-baec-aecb03a9540f","context":"EtB9RYRIHuKtWhbV.W1siYmVybGlufkw2RGxTQnhNIiwxNzk4NjMzNjU2MDYxMDAxXV0","id":"7825488622542424286","token":"1798633655660000"}');
-SELECT pg_catalog.setval('holdfast.holdfast_outbox_checked', 1798633653615230, true);
+	('given', '{"key":"7db84b7d-7e2c-87a9-ba36-3110c123dea1","context":"EtB9RYRIHuKtWhbV.W1siYmVybGlufjFvM0c4OTdaIiwxNzk4Njg1NzcxOTUwMDAxXV0","id":"7825488622542424286","token":"1798685770970000"}');
+SELECT pg_catalog.setval('holdfast.holdfast_outbox_checked', 1798685765097266, true);
 SELECT pg_catalog.setval('holdfast.holdfast_outbox_later_id_seq', 1, true);
 SELECT pg_catalog.setval('holdfast.holdfast_outbox_sequence_seq', 8, true);
 ALTER TABLE ONLY holdfast.holdfast_audit
@@ -1304,13 +1308,13 @@ CREATE INDEX holdfast_work_unready ON holdfast.holdfast_work USING btree (name, 
 CREATE INDEX holdfast_work_urgency ON holdfast.holdfast_work USING btree (name, urgency, poll_at_ms, place) WHERE ((poll_at_ms IS NOT NULL) AND (priority >= 0));
 CREATE TRIGGER holdfast_count AFTER INSERT OR DELETE OR UPDATE ON holdfast.holdfast_replica_record FOR EACH ROW EXECUTE FUNCTION holdfast.holdfast_replica_count();
 CREATE TRIGGER holdfast_count_all AFTER TRUNCATE ON holdfast.holdfast_replica_record FOR EACH STATEMENT EXECUTE FUNCTION holdfast.holdfast_replica_count();
-UPDATE holdfast.holdfast_two_phase SET participants = replace(participants, '7725072715670547719/5', (select (pg_control_system()).system_identifier || '/' || oid from pg_database where datname = current_database()));
+UPDATE holdfast.holdfast_two_phase SET participants = replace(participants, '7725296523670185877/5', (select (pg_control_system()).system_identifier || '/' || oid from pg_database where datname = current_database()));
 COMMIT;
 BEGIN;
 INSERT INTO public.effect SELECT ('("transfer decided debit","")'::public.effect).*;
-INSERT INTO holdfast.holdfast_two_phase_receipt SELECT ('(358f6677da5fabbf,bank,1798633655625,604c4b3b8588a6dbbe5dc105)'::holdfast.holdfast_two_phase_receipt).*;
-PREPARE TRANSACTION 'holdfast:358f6677da5fabbf:604c4b3b8588a6dbbe5dc105:bank';
+INSERT INTO holdfast.holdfast_two_phase_receipt SELECT ('(2ad26b8911b1fa04,bank,1798685770896,9d4f4341935cae4cf327e1d6)'::holdfast.holdfast_two_phase_receipt).*;
+PREPARE TRANSACTION 'holdfast:2ad26b8911b1fa04:9d4f4341935cae4cf327e1d6:bank';
 BEGIN;
 INSERT INTO public.effect SELECT ('("transfer undecided debit","")'::public.effect).*;
-INSERT INTO holdfast.holdfast_two_phase_receipt SELECT ('(358f6677da5fabbf,bank,1798633655634,bd164a33a901da07935aa4ad)'::holdfast.holdfast_two_phase_receipt).*;
-PREPARE TRANSACTION 'holdfast:358f6677da5fabbf:bd164a33a901da07935aa4ad:bank';
+INSERT INTO holdfast.holdfast_two_phase_receipt SELECT ('(2ad26b8911b1fa04,bank,1798685770906,994e4e45b856dc6acdad842f)'::holdfast.holdfast_two_phase_receipt).*;
+PREPARE TRANSACTION 'holdfast:2ad26b8911b1fa04:994e4e45b856dc6acdad842f:bank';

@@ -1,8 +1,9 @@
 PRAGMA foreign_keys=OFF;
 BEGIN TRANSACTION;
 CREATE TABLE IF NOT EXISTS "holdfast_schema" (id integer primary key,
-    version integer not null, readable_from integer not null);
-INSERT INTO holdfast_schema VALUES(1,1,1);
+    version integer not null, readable_from integer not null,
+    store_id text not null default (lower(hex(randomblob(16)))));
+INSERT INTO holdfast_schema VALUES(1,1,1,'eefb58a34cff4a07e87d1fc2c5cc63f2');
 CREATE TABLE IF NOT EXISTS "holdfast_lease" (
   scope text not null,
   name text not null,
@@ -13,53 +14,53 @@ CREATE TABLE IF NOT EXISTS "holdfast_lease" (
   heartbeat text,
   primary key (scope, name)
 ) without rowid;
-INSERT INTO holdfast_lease VALUES('drained','inbox/billing/orders','drain',1,1798633656796,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','inbox/kitchen/tickets','drain',1,1798633656796,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','inbox/mail/orders','drain',1,1798633656589,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','inbox/sagas/replies','drain',1,1798633656796,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','outbox/default','drain',1,1798633656589,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','schedule/report','drain',1,1798633656796,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','work/checkout','drain',1,1798633656796,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','work/child','drain',1,1798633656796,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','work/index','drain',1,1798633656796,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','work/report','drain',1,1798633656796,600000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','0','host:7377:24:9b0edbd5-a20c',2,1798633666847,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','1','host:7377:24:9b0edbd5-a20c',2,1798633666847,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','2','host:7377:24:9b0edbd5-a20c',2,1798633666847,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','3','host:7377:24:9b0edbd5-a20c',2,1798633666847,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','4','host:7377:24:9b0edbd5-a20c',2,1798633666847,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','5','host:7377:24:9b0edbd5-a20c',2,1798633666847,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','6','host:7377:24:9b0edbd5-a20c',2,1798633666847,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','7','host:7377:24:9b0edbd5-a20c',2,1798633666847,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders/members','host:7377:24:9b0edbd5-a20c','host:7377:24:9b0edbd5-a20c',1,1798633666837,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','0','host:7377:25:9b0edbd5-a20c',2,1798633666849,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','1','host:7377:25:9b0edbd5-a20c',2,1798633666849,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','2','host:7377:25:9b0edbd5-a20c',2,1798633666849,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','3','host:7377:25:9b0edbd5-a20c',2,1798633666849,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','4','host:7377:25:9b0edbd5-a20c',2,1798633666849,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','5','host:7377:25:9b0edbd5-a20c',2,1798633666849,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','6','host:7377:25:9b0edbd5-a20c',2,1798633666849,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','7','host:7377:25:9b0edbd5-a20c',2,1798633666849,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets/members','host:7377:25:9b0edbd5-a20c','host:7377:25:9b0edbd5-a20c',1,1798633666839,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','0','host:7377:15:9b0edbd5-a20c',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','1','host:7377:15:9b0edbd5-a20c',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','2','host:7377:15:9b0edbd5-a20c',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','3','host:7377:15:9b0edbd5-a20c',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','4','host:7377:15:9b0edbd5-a20c',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','5','host:7377:15:9b0edbd5-a20c',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','6','host:7377:15:9b0edbd5-a20c',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','7','host:7377:15:9b0edbd5-a20c',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','0','host:7377:26:9b0edbd5-a20c',2,1798633666852,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','1','host:7377:26:9b0edbd5-a20c',2,1798633666852,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','2','host:7377:26:9b0edbd5-a20c',2,1798633666852,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','3','host:7377:26:9b0edbd5-a20c',2,1798633666852,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','4','host:7377:26:9b0edbd5-a20c',2,1798633666852,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','5','host:7377:26:9b0edbd5-a20c',2,1798633666852,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','6','host:7377:26:9b0edbd5-a20c',2,1798633666852,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','7','host:7377:26:9b0edbd5-a20c',2,1798633666852,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies/members','host:7377:26:9b0edbd5-a20c','host:7377:26:9b0edbd5-a20c',1,1798633666840,10000,NULL);
-INSERT INTO holdfast_lease VALUES('outbox/default/members','host:7377:23:9b0edbd5-a20c','host:7377:23:9b0edbd5-a20c',1,1798633666834,10000,NULL);
-INSERT INTO holdfast_lease VALUES('work-runners/members','host:7377:22:9b0edbd5-a20c','host:7377:22:9b0edbd5-a20c',1,1798633666835,10000,'1e61eb98-d259-4e88-a549-41992cf9763e');
+INSERT INTO holdfast_lease VALUES('drained','inbox/billing/orders','drain',1,1798685775049,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','inbox/kitchen/tickets','drain',1,1798685775049,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','inbox/mail/orders','drain',1,1798685774153,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','inbox/sagas/replies','drain',1,1798685775049,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','outbox/default','drain',1,1798685774153,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','schedule/report','drain',1,1798685775049,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','work/checkout','drain',1,1798685775049,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','work/child','drain',1,1798685775049,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','work/index','drain',1,1798685775049,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','work/report','drain',1,1798685775049,600000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','0','host:9867:24:edf0d31e-109c',2,1798685785352,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','1','host:9867:24:edf0d31e-109c',2,1798685785352,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','2','host:9867:24:edf0d31e-109c',2,1798685785352,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','3','host:9867:24:edf0d31e-109c',2,1798685785352,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','4','host:9867:24:edf0d31e-109c',2,1798685785352,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','5','host:9867:24:edf0d31e-109c',2,1798685785352,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','6','host:9867:24:edf0d31e-109c',2,1798685785352,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','7','host:9867:24:edf0d31e-109c',2,1798685785352,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders/members','host:9867:24:edf0d31e-109c','host:9867:24:edf0d31e-109c',1,1798685785300,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','0','host:9867:25:edf0d31e-109c',2,1798685785361,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','1','host:9867:25:edf0d31e-109c',2,1798685785361,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','2','host:9867:25:edf0d31e-109c',2,1798685785361,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','3','host:9867:25:edf0d31e-109c',2,1798685785361,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','4','host:9867:25:edf0d31e-109c',2,1798685785361,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','5','host:9867:25:edf0d31e-109c',2,1798685785361,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','6','host:9867:25:edf0d31e-109c',2,1798685785361,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','7','host:9867:25:edf0d31e-109c',2,1798685785361,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets/members','host:9867:25:edf0d31e-109c','host:9867:25:edf0d31e-109c',1,1798685785333,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','0','host:9867:15:edf0d31e-109c',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','1','host:9867:15:edf0d31e-109c',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','2','host:9867:15:edf0d31e-109c',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','3','host:9867:15:edf0d31e-109c',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','4','host:9867:15:edf0d31e-109c',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','5','host:9867:15:edf0d31e-109c',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','6','host:9867:15:edf0d31e-109c',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','7','host:9867:15:edf0d31e-109c',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','0','host:9867:26:edf0d31e-109c',2,1798685785367,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','1','host:9867:26:edf0d31e-109c',2,1798685785367,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','2','host:9867:26:edf0d31e-109c',2,1798685785367,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','3','host:9867:26:edf0d31e-109c',2,1798685785367,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','4','host:9867:26:edf0d31e-109c',2,1798685785367,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','5','host:9867:26:edf0d31e-109c',2,1798685785367,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','6','host:9867:26:edf0d31e-109c',2,1798685785367,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','7','host:9867:26:edf0d31e-109c',2,1798685785367,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies/members','host:9867:26:edf0d31e-109c','host:9867:26:edf0d31e-109c',1,1798685785343,10000,NULL);
+INSERT INTO holdfast_lease VALUES('outbox/default/members','host:9867:23:edf0d31e-109c','host:9867:23:edf0d31e-109c',1,1798685785286,10000,NULL);
+INSERT INTO holdfast_lease VALUES('work-runners/members','host:9867:22:edf0d31e-109c','host:9867:22:edf0d31e-109c',1,1798685785299,10000,'187fa104-0c34-4165-a8c6-39d9a4ce866b');
 CREATE TABLE IF NOT EXISTS "holdfast_heartbeat" (
   id text not null,
   beat integer not null,
@@ -67,9 +68,9 @@ CREATE TABLE IF NOT EXISTS "holdfast_heartbeat" (
   ttl_ms integer not null,
   primary key (id, beat)
 );
-INSERT INTO holdfast_heartbeat VALUES('3e98ee7e-0253-4560-b6d4-d3fa9ea00c86',1,1798633666564,10000);
-INSERT INTO holdfast_heartbeat VALUES('342b1c2b-c76f-46d5-916d-9e02a4aa88da',4,1798633666640,10000);
-INSERT INTO holdfast_heartbeat VALUES('1e61eb98-d259-4e88-a549-41992cf9763e',4,1798633666834,10000);
+INSERT INTO holdfast_heartbeat VALUES('00e4c50e-76f9-4de9-9af0-cec93f5a9401',1,1798685783965,10000);
+INSERT INTO holdfast_heartbeat VALUES('d18b1a1d-4d86-4136-83d6-79e942b2ba10',4,1798685784468,10000);
+INSERT INTO holdfast_heartbeat VALUES('187fa104-0c34-4165-a8c6-39d9a4ce866b',4,1798685785288,10000);
 CREATE TABLE IF NOT EXISTS "holdfast_idempotency_record" (
   scope text not null,
   id text not null,
@@ -80,21 +81,21 @@ CREATE TABLE IF NOT EXISTS "holdfast_idempotency_record" (
   retention_ms integer not null default 604800000,
   primary key (scope, id, phase)
 ) without rowid;
-INSERT INTO holdfast_idempotency_record VALUES('inbox/billing','dead','orders',1,NULL,1798633656737,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('inbox/billing','handled','orders',1,NULL,1798633656734,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('inbox/kitchen','asking~qwehhpham/cook:do','tickets',1,NULL,1798633656765,604800000);
-INSERT INTO holdfast_idempotency_record VALUES('inbox/kitchen','cancelled~9niey6vs3/cook:do','tickets',1,NULL,1798633656772,604800000);
-INSERT INTO holdfast_idempotency_record VALUES('once','k','ada',0,'dCNOmK_nSY-12vHzasLXiswzlGT5UHA7jAGYkvmCuQs {"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',1798633656597,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('participant/messages','asking~qwehhpham','',0,NULL,1798633656771,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('participant/messages','asking~qwehhpham','cook/do',0,NULL,1798633656771,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('participant/messages','cancelled~9niey6vs3','',0,NULL,1798633656772,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('participant/messages','cancelled~9niey6vs3','cook/do',0,NULL,1798633656772,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('inbox/billing','dead','orders',1,NULL,1798685774843,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('inbox/billing','handled','orders',1,NULL,1798685774815,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('inbox/kitchen','asking~fjplibi7i/cook:do','tickets',1,NULL,1798685774987,604800000);
+INSERT INTO holdfast_idempotency_record VALUES('inbox/kitchen','cancelled~1w8fockarv/cook:do','tickets',1,NULL,1798685774994,604800000);
+INSERT INTO holdfast_idempotency_record VALUES('once','k','ada',0,'dCNOmK_nSY-12vHzasLXiswzlGT5UHA7jAGYkvmCuQs {"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',1798685774198,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('participant/messages','asking~fjplibi7i','',0,NULL,1798685774987,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('participant/messages','asking~fjplibi7i','cook/do',0,NULL,1798685774987,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('participant/messages','cancelled~1w8fockarv','',0,NULL,1798685774995,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('participant/messages','cancelled~1w8fockarv','cook/do',0,NULL,1798685774995,315360000000);
 CREATE TABLE IF NOT EXISTS "holdfast_fence" (
   resource text primary key,
   token integer not null,
   holder text not null
 ) without rowid;
-INSERT INTO holdfast_fence VALUES('import',1798633656814000,'host:7377:21:9b0edbd5-a20c/1');
+INSERT INTO holdfast_fence VALUES('import',1798685775162000,'host:9867:21:edf0d31e-109c/1');
 CREATE TABLE IF NOT EXISTS "holdfast_outbox" (
   sequence integer primary key autoincrement,
   name text not null,
@@ -108,8 +109,8 @@ CREATE TABLE IF NOT EXISTS "holdfast_outbox" (
   payload text not null,
   headers text
 );
-INSERT INTO holdfast_outbox VALUES(7,'replica',6,0,1798633656916,NULL,'5c43e975-6e08-46ed-82e3-9abc021a987a','replica.default','EtB9RYRIHuKtWhbV','{"v":1,"kind":"change","from":"berlin","at":"01a2c6eb924e-0000-berlin","collection":"cart","key":"ada","state":{"context":[["berlin~WhuWuf0V",1798633656909001]],"alive":[["berlin~WhuWuf0V",1798633656909001,{"at":"01a2c6eb924e-0000-berlin","value":"soup"}]]}}',NULL);
-INSERT INTO holdfast_outbox VALUES(8,'default',9,1,1798633656916,NULL,'f619ece5-a489-48ad-aaec-cc63cf0b3fe1','orders','parked','{"type":"placed","data":{"key":"parked","name":"unsent"}}','{"holdfast-retention":"315360000000,"}');
+INSERT INTO holdfast_outbox VALUES(7,'replica',6,0,1798685775633,NULL,'5d5c098b-a6a9-496d-a974-755c09d7db0b','replica.default','EtB9RYRIHuKtWhbV','{"v":1,"kind":"change","from":"berlin","at":"01a2ca06d6f0-0000-berlin","collection":"cart","key":"ada","state":{"context":[["berlin~ppzB-e_w",1798685775600001]],"alive":[["berlin~ppzB-e_w",1798685775600001,{"at":"01a2ca06d6f0-0000-berlin","value":"soup"}]]}}',NULL);
+INSERT INTO holdfast_outbox VALUES(8,'default',9,1,1798685775633,NULL,'4dcf508a-ec72-448a-aa2f-d2ccbadf57de','orders','parked','{"type":"placed","data":{"key":"parked","name":"unsent"}}','{"holdfast-retention":"315360000000,"}');
 CREATE TABLE IF NOT EXISTS "holdfast_outbox_later" (
   id integer primary key autoincrement,
   name text not null,
@@ -122,7 +123,7 @@ CREATE TABLE IF NOT EXISTS "holdfast_outbox_later" (
   payload text not null,
   headers text
 );
-INSERT INTO holdfast_outbox_later VALUES(1,'default',13,1798720056600,1798633656600,'delayed','orders','delayed','{"type":"placed","data":{"key":"delayed","name":"delayed"}}','{"holdfast-retention":"315360000000,"}');
+INSERT INTO holdfast_outbox_later VALUES(1,'default',13,1798772174228,1798685774228,'delayed','orders','delayed','{"type":"placed","data":{"key":"delayed","name":"delayed"}}','{"holdfast-retention":"315360000000,"}');
 CREATE TABLE IF NOT EXISTS "holdfast_outbox_parked" (
   name text not null,
   partition_no integer not null,
@@ -164,7 +165,7 @@ CREATE TABLE IF NOT EXISTS "holdfast_dead_letter" (
   cause text not null default '',
   error text
 );
-INSERT INTO holdfast_dead_letter VALUES('002c9f27-8da2-4199-9f31-b549ebb911e2','inbox/billing',7,1,0,NULL,0,1798633656737,1798633656598,'dead','orders','dead','{"type":"placed","data":{"key":"dead","name":"dead"}}','{"holdfast-retention":"315360000000,"}','no such customer','924c9702de','{"group":"924c9702de","headline":"no such customer","name":"HoldfastError","message":"no such customer","code":"MESSAGE_INVALID","outcome":"not-applied"}');
+INSERT INTO holdfast_dead_letter VALUES('0a11acdd-a309-4178-b513-2d1dba2537eb','inbox/billing',7,1,0,NULL,0,1798685774844,1798685774214,'dead','orders','dead','{"type":"placed","data":{"key":"dead","name":"dead"}}','{"holdfast-retention":"315360000000,"}','no such customer','924c9702de','{"group":"924c9702de","headline":"no such customer","name":"HoldfastError","message":"no such customer","code":"MESSAGE_INVALID","outcome":"not-applied"}');
 CREATE TABLE IF NOT EXISTS "holdfast_inbox_attempt" (
   scope text not null,
   id text not null,
@@ -179,30 +180,30 @@ CREATE TABLE IF NOT EXISTS "holdfast_inbox_session" (
   owner text not null,
   primary key (scope, partition_no)
 );
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',0,'host:7377:24:9b0edbd5-a20c');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',1,'host:7377:24:9b0edbd5-a20c');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',2,'host:7377:24:9b0edbd5-a20c');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',3,'host:7377:24:9b0edbd5-a20c');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',4,'host:7377:24:9b0edbd5-a20c');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',5,'host:7377:24:9b0edbd5-a20c');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',6,'host:7377:24:9b0edbd5-a20c');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',7,'host:7377:24:9b0edbd5-a20c');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',0,'host:7377:25:9b0edbd5-a20c');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',1,'host:7377:25:9b0edbd5-a20c');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',2,'host:7377:25:9b0edbd5-a20c');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',3,'host:7377:25:9b0edbd5-a20c');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',4,'host:7377:25:9b0edbd5-a20c');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',5,'host:7377:25:9b0edbd5-a20c');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',6,'host:7377:25:9b0edbd5-a20c');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',7,'host:7377:25:9b0edbd5-a20c');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',0,'host:7377:26:9b0edbd5-a20c');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',1,'host:7377:26:9b0edbd5-a20c');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',2,'host:7377:26:9b0edbd5-a20c');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',3,'host:7377:26:9b0edbd5-a20c');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',4,'host:7377:26:9b0edbd5-a20c');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',5,'host:7377:26:9b0edbd5-a20c');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',6,'host:7377:26:9b0edbd5-a20c');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',7,'host:7377:26:9b0edbd5-a20c');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',0,'host:9867:24:edf0d31e-109c');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',1,'host:9867:24:edf0d31e-109c');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',2,'host:9867:24:edf0d31e-109c');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',3,'host:9867:24:edf0d31e-109c');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',4,'host:9867:24:edf0d31e-109c');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',5,'host:9867:24:edf0d31e-109c');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',6,'host:9867:24:edf0d31e-109c');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',7,'host:9867:24:edf0d31e-109c');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',0,'host:9867:25:edf0d31e-109c');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',1,'host:9867:25:edf0d31e-109c');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',2,'host:9867:25:edf0d31e-109c');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',3,'host:9867:25:edf0d31e-109c');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',4,'host:9867:25:edf0d31e-109c');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',5,'host:9867:25:edf0d31e-109c');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',6,'host:9867:25:edf0d31e-109c');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',7,'host:9867:25:edf0d31e-109c');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',0,'host:9867:26:edf0d31e-109c');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',1,'host:9867:26:edf0d31e-109c');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',2,'host:9867:26:edf0d31e-109c');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',3,'host:9867:26:edf0d31e-109c');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',4,'host:9867:26:edf0d31e-109c');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',5,'host:9867:26:edf0d31e-109c');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',6,'host:9867:26:edf0d31e-109c');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',7,'host:9867:26:edf0d31e-109c');
 CREATE TABLE IF NOT EXISTS "holdfast_inbox_parked" (
   scope text not null,
   topic text not null,
@@ -221,8 +222,8 @@ CREATE TABLE IF NOT EXISTS "holdfast_inbox_parked" (
   request text,
   primary key (message_id, scope, topic)
 );
-INSERT INTO holdfast_inbox_parked VALUES('inbox/billing','orders',1,'key parked',1798633656675001,2,1798633656673,1798705931710,'1798633656599','parked','parked','{"holdfast-retention":"315360000000,"}','{"type":"placed","data":{"key":"parked","name":"parked"}}','{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}',NULL);
-INSERT INTO holdfast_inbox_parked VALUES('inbox/billing','orders',1,'key parked',1798633656675002,1,1798633656673,1798633656735,'1798633656599','behind','parked','{"holdfast-retention":"315360000000,"}','{"type":"placed","data":{"key":"parked","name":"behind"}}',NULL,NULL);
+INSERT INTO holdfast_inbox_parked VALUES('inbox/billing','orders',1,'key parked',1798685774571001,2,1798685774567,1798752004408,'1798685774221','parked','parked','{"holdfast-retention":"315360000000,"}','{"type":"placed","data":{"key":"parked","name":"parked"}}','{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}',NULL);
+INSERT INTO holdfast_inbox_parked VALUES('inbox/billing','orders',1,'key parked',1798685774571002,1,1798685774567,1798685774826,'1798685774222','behind','parked','{"holdfast-retention":"315360000000,"}','{"type":"placed","data":{"key":"parked","name":"behind"}}',NULL,NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_queue_head" (
   id integer primary key,
   next_offset integer not null default 0,
@@ -242,12 +243,13 @@ CREATE TABLE IF NOT EXISTS "holdfast_queue_group" (
   topic text not null,
   group_name text not null,
   partitions integer not null,
+  store_mark text,
   unique (topic, group_name)
 );
-INSERT INTO holdfast_queue_group VALUES(7677545793945,'replies','sagas',8);
-INSERT INTO holdfast_queue_group VALUES(46551077790877,'tickets','kitchen',8);
-INSERT INTO holdfast_queue_group VALUES(55054377590913,'orders','mail',8);
-INSERT INTO holdfast_queue_group VALUES(114270937700008,'orders','billing',8);
+INSERT INTO holdfast_queue_group VALUES(29895186856946,'orders','billing',8,NULL);
+INSERT INTO holdfast_queue_group VALUES(45106155621487,'tickets','kitchen',8,NULL);
+INSERT INTO holdfast_queue_group VALUES(114841841761418,'orders','mail',8,NULL);
+INSERT INTO holdfast_queue_group VALUES(127286759352521,'replies','sagas',8,NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_consumer" (
   topic text not null,
   name text not null,
@@ -255,12 +257,14 @@ CREATE TABLE IF NOT EXISTS "holdfast_consumer" (
   renames integer not null default 0,
   deployed_at_ms integer,
   removed_at_offset integer,
+  takeovers integer not null default 0,
+  other_store_mark text,
   primary key (topic, name)
 );
-INSERT INTO holdfast_consumer VALUES('orders','mail','mail',0,NULL,NULL);
-INSERT INTO holdfast_consumer VALUES('orders','billing','billing',0,NULL,NULL);
-INSERT INTO holdfast_consumer VALUES('tickets','kitchen','kitchen',0,NULL,NULL);
-INSERT INTO holdfast_consumer VALUES('replies','sagas','sagas',0,NULL,NULL);
+INSERT INTO holdfast_consumer VALUES('orders','mail','mail',0,NULL,NULL,0,NULL);
+INSERT INTO holdfast_consumer VALUES('orders','billing','billing',0,NULL,NULL,0,NULL);
+INSERT INTO holdfast_consumer VALUES('tickets','kitchen','kitchen',0,NULL,NULL,0,NULL);
+INSERT INTO holdfast_consumer VALUES('replies','sagas','sagas',0,NULL,NULL,0,NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_queue_message" (
   log_offset integer not null,
   published_at_ms integer not null,
@@ -274,12 +278,12 @@ CREATE TABLE IF NOT EXISTS "holdfast_queue_message" (
   headers text,
   primary key (topic, log_offset)
 ) without rowid;
-INSERT INTO holdfast_queue_message VALUES(0,1798633656598,1798633656673,13,0,'orders','handled','handled','{"type":"placed","data":{"key":"handled","name":"handled"}}','{"holdfast-retention":"315360000000,"}');
-INSERT INTO holdfast_queue_message VALUES(1,1798633656598,1798633656673,7,0,'orders','dead','dead','{"type":"placed","data":{"key":"dead","name":"dead"}}','{"holdfast-retention":"315360000000,"}');
-INSERT INTO holdfast_queue_message VALUES(2,1798633656599,1798633656673,9,0,'orders','parked','parked','{"type":"placed","data":{"key":"parked","name":"parked"}}','{"holdfast-retention":"315360000000,"}');
-INSERT INTO holdfast_queue_message VALUES(3,1798633656599,1798633656673,9,0,'orders','behind','parked','{"type":"placed","data":{"key":"parked","name":"behind"}}','{"holdfast-retention":"315360000000,"}');
-INSERT INTO holdfast_queue_message VALUES(4,1798633656753,1798633656764,11,0,'tickets','asking~qwehhpham/cook:do','asking','{"type":"create","data":"asking"}','{"holdfast-reply-topic":"replies","holdfast-saga":"asking~qwehhpham","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
-INSERT INTO holdfast_queue_message VALUES(5,1798633656753,1798633656764,15,0,'tickets','cancelled~9niey6vs3/cook:do','cancelled','{"type":"create","data":"cancelled"}','{"holdfast-reply-topic":"replies","holdfast-saga":"cancelled~9niey6vs3","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
+INSERT INTO holdfast_queue_message VALUES(0,1798685774207,1798685774567,13,0,'orders','handled','handled','{"type":"placed","data":{"key":"handled","name":"handled"}}','{"holdfast-retention":"315360000000,"}');
+INSERT INTO holdfast_queue_message VALUES(1,1798685774214,1798685774567,7,0,'orders','dead','dead','{"type":"placed","data":{"key":"dead","name":"dead"}}','{"holdfast-retention":"315360000000,"}');
+INSERT INTO holdfast_queue_message VALUES(2,1798685774221,1798685774567,9,0,'orders','parked','parked','{"type":"placed","data":{"key":"parked","name":"parked"}}','{"holdfast-retention":"315360000000,"}');
+INSERT INTO holdfast_queue_message VALUES(3,1798685774222,1798685774567,9,0,'orders','behind','parked','{"type":"placed","data":{"key":"parked","name":"behind"}}','{"holdfast-retention":"315360000000,"}');
+INSERT INTO holdfast_queue_message VALUES(4,1798685774931,1798685774979,11,0,'tickets','asking~fjplibi7i/cook:do','asking','{"type":"create","data":"asking"}','{"holdfast-reply-topic":"replies","holdfast-saga":"asking~fjplibi7i","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
+INSERT INTO holdfast_queue_message VALUES(5,1798685774931,1798685774979,15,0,'tickets','cancelled~1w8fockarv/cook:do','cancelled','{"type":"create","data":"cancelled"}','{"holdfast-reply-topic":"replies","holdfast-saga":"cancelled~1w8fockarv","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
 CREATE TABLE IF NOT EXISTS "holdfast_queue_pending" (
   group_id integer not null,
   log_offset integer not null,
@@ -287,10 +291,10 @@ CREATE TABLE IF NOT EXISTS "holdfast_queue_pending" (
   partition_no integer not null,
   primary key (group_id, partition_no, log_offset)
 ) without rowid;
-INSERT INTO holdfast_queue_pending VALUES(55054377590913,2,1798633656673,1);
-INSERT INTO holdfast_queue_pending VALUES(55054377590913,3,1798633656673,1);
-INSERT INTO holdfast_queue_pending VALUES(55054377590913,0,1798633656673,5);
-INSERT INTO holdfast_queue_pending VALUES(55054377590913,1,1798633656673,7);
+INSERT INTO holdfast_queue_pending VALUES(114841841761418,2,1798685774567,1);
+INSERT INTO holdfast_queue_pending VALUES(114841841761418,3,1798685774567,1);
+INSERT INTO holdfast_queue_pending VALUES(114841841761418,0,1798685774567,5);
+INSERT INTO holdfast_queue_pending VALUES(114841841761418,1,1798685774567,7);
 CREATE TABLE IF NOT EXISTS "holdfast_two_phase_log" (
   name text primary key,
   id text not null,
@@ -330,7 +334,7 @@ CREATE TABLE IF NOT EXISTS "holdfast_lock" (
   changed_ms integer not null,
   listed_hour integer not null default 0
 ) without rowid;
-INSERT INTO holdfast_lock VALUES('import',1798633656814000,'[{"holder":"host:7377:21:9b0edbd5-a20c/1","mode":"exclusive","limit":1,"leftMs":5000,"ageMs":0,"behind":0}]',1798633656814,499621);
+INSERT INTO holdfast_lock VALUES('import',1798685775162000,'[{"holder":"host:9867:21:edf0d31e-109c/1","mode":"exclusive","limit":1,"leftMs":5000,"ageMs":0,"behind":0}]',1798685775162,499635);
 CREATE TABLE IF NOT EXISTS "holdfast_id_counter" (
   name text not null,
   instance integer not null,
@@ -396,21 +400,21 @@ CREATE TABLE IF NOT EXISTS "holdfast_work" (
     when begun = 0 and due_at_ms > started_at_ms then 'scheduled'
     else 'queued' end) stored
 );
-INSERT INTO holdfast_work VALUES(167217478779375,1798633656601,NULL,NULL,NULL,315360000000,NULL,0,0,0,'completed','checkout',NULL,NULL,NULL,NULL,'jKfSbg1zaAx6lvfY','"completed"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,NULL,1798633656659,1,'host:7377:16:9b0edbd5-a20c',NULL,1798633656760,'completed',NULL,NULL,'{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL);
-INSERT INTO holdfast_work VALUES(203931087065514,1798633656603,NULL,NULL,NULL,315360000000,NULL,0,0,0,'sleeping','checkout',NULL,NULL,NULL,NULL,'vtU38ODCjkEJXXvN','"sleeping"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,1798720056743,1798633656762,1798633656659,1,'host:7377:16:9b0edbd5-a20c',NULL,NULL,'forward','timer','[{"for":"timer","name":"wait"}]',NULL,NULL,NULL);
-INSERT INTO holdfast_work VALUES(64654418060388,1798633656604,NULL,NULL,NULL,315360000000,NULL,0,0,0,'parent','checkout',NULL,NULL,NULL,NULL,'Z9cwxzeiDFobfrmb','"parent"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798633656778,1798633656659,1,'host:7377:16:9b0edbd5-a20c',NULL,NULL,'forward','child','[{"for":"child","name":"parent/child"}]',NULL,NULL,NULL);
-INSERT INTO holdfast_work VALUES(77788869503824,1798633656604,NULL,NULL,NULL,315360000000,NULL,0,0,0,'waiting','checkout',NULL,NULL,NULL,NULL,'Wem_IMAoB8PLYXod','"waiting"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798633656762,1798633656659,1,'host:7377:16:9b0edbd5-a20c',NULL,NULL,'forward','signal','[{"for":"signal","name":"approved"}]',NULL,NULL,NULL);
-INSERT INTO holdfast_work VALUES(93670994018776,1798633656605,NULL,NULL,NULL,315360000000,NULL,0,0,0,'signalled','checkout',NULL,NULL,NULL,NULL,'MVHkhBTzvk0oRRp5','"signalled"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798633656762,1798633656659,1,'host:7377:16:9b0edbd5-a20c',NULL,NULL,'forward','signal','[{"for":"signal","name":"approved"}]',NULL,NULL,NULL);
-INSERT INTO holdfast_work VALUES(75888043464910,1798633656605,NULL,NULL,NULL,315360000000,NULL,0,0,0,'asking','checkout',NULL,NULL,NULL,NULL,'NSsBwZpdteKzNkN8','"asking"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798633656762,1798633656659,1,'host:7377:16:9b0edbd5-a20c',NULL,NULL,'forward','reply','[{"for":"reply","name":"cook"}]',NULL,NULL,NULL);
-INSERT INTO holdfast_work VALUES(27232450977891,1798633656605,NULL,NULL,NULL,315360000000,NULL,0,0,0,'cancelled','checkout',NULL,NULL,NULL,NULL,'Mv01wqzc6cDmFihD','"cancelled"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798633656762,1798633656659,1,'host:7377:16:9b0edbd5-a20c',NULL,NULL,'forward','reply','[{"for":"reply","name":"cook"}]',NULL,NULL,NULL);
-INSERT INTO holdfast_work VALUES(70828036547278,1798633656606,NULL,NULL,NULL,315360000000,NULL,0,0,0,'retrying','checkout',NULL,NULL,NULL,NULL,'h9hbsnjpM2VrNDb-','"retrying"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,1798710802112,1798633656762,1798633656659,1,'host:7377:16:9b0edbd5-a20c',NULL,NULL,'forward','retry','[{"for":"retry","name":"charge"}]',NULL,NULL,NULL);
-INSERT INTO holdfast_work VALUES(267169420213597,1798633656606,NULL,NULL,NULL,315360000000,NULL,0,0,0,'compensating','checkout',NULL,NULL,NULL,NULL,'vrutQc-XKEoNYDf3','"compensating"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,1798686497674,1798633656778,1798633656659,1,'host:7377:16:9b0edbd5-a20c',NULL,NULL,'compensating','retry','[{"for":"retry","name":"reserve"}]',NULL,'{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}',NULL);
-INSERT INTO holdfast_work VALUES(77187559612712,1798633656607,NULL,NULL,NULL,315360000000,NULL,0,0,0,'stuck','checkout',NULL,NULL,NULL,NULL,'8GKjV9dYpOPYHu5z','"stuck"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,NULL,1798633656659,1,'host:7377:16:9b0edbd5-a20c',NULL,NULL,'stuck',NULL,NULL,NULL,'{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","position":"0","phase":"compensate"}','ad87ef1434');
-INSERT INTO holdfast_work VALUES(277388283435201,1798633656607,NULL,NULL,NULL,315360000000,NULL,0,0,0,'delayed','checkout',NULL,NULL,NULL,NULL,'JZxj9vS9O1HIWokS','"delayed"',NULL,NULL,0,0,0,0,0,0,0,NULL,NULL,NULL,1798720056607,NULL,NULL,0,NULL,NULL,NULL,'forward',NULL,NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_work VALUES(153642481654426,1798633656612,NULL,NULL,NULL,2592000000,NULL,0,0,0,'dcef9d4e-f4c2-4123-9c1c-6d1e9c95e435','index',NULL,NULL,NULL,'page','hBSe1SrjMv-5LVbU','"last"',NULL,'debounce',0,0,0,0,0,0,0,NULL,NULL,NULL,1798720056612,NULL,NULL,0,NULL,NULL,NULL,'forward',NULL,NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_work VALUES(54274335310949,1798633656752,NULL,64654418060388,NULL,315360000000,NULL,0,0,0,'parent/child','child',NULL,'parent',NULL,NULL,'K-iMpCQsduglOsYk','null',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,1798720056776,1798633656784,1798633656775,1,'host:7377:16:9b0edbd5-a20c',NULL,NULL,'forward','timer','[{"for":"timer","name":"wait"}]',NULL,NULL,NULL);
-INSERT INTO holdfast_work VALUES(226449874456735,1798633656878,NULL,NULL,NULL,315360000000,NULL,0,0,0,'crashed','checkout',NULL,NULL,NULL,NULL,'oWISMgFX5keyYUOa','"crashed"',NULL,NULL,0,0,1,1,0,0,0,NULL,NULL,NULL,1798633656878,NULL,1798633656878,1,'host:7377:22:9b0edbd5-a20c',1,NULL,'forward',NULL,NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_work VALUES(159206833255225,1798633656913,NULL,NULL,NULL,315360000000,NULL,0,0,0,'new','checkout',NULL,NULL,NULL,NULL,'CDgtwqxAhKDGwSZg','"new"',NULL,NULL,0,0,1,1,0,0,0,NULL,NULL,NULL,1798633656913,NULL,1798633656913,1,'host:7377:22:9b0edbd5-a20c',1,NULL,'forward',NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_work VALUES(253205807787698,1798685774246,NULL,NULL,NULL,315360000000,NULL,0,0,0,'completed','checkout',NULL,NULL,NULL,NULL,'jKfSbg1zaAx6lvfY','"completed"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,NULL,1798685774513,1,'host:9867:16:edf0d31e-109c',NULL,1798685774961,'completed',NULL,NULL,'{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL);
+INSERT INTO holdfast_work VALUES(221835982567463,1798685774248,NULL,NULL,NULL,315360000000,NULL,0,0,0,'sleeping','checkout',NULL,NULL,NULL,NULL,'vtU38ODCjkEJXXvN','"sleeping"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,1798772174876,1798685774969,1798685774513,1,'host:9867:16:edf0d31e-109c',NULL,NULL,'forward','timer','[{"for":"timer","name":"wait"}]',NULL,NULL,NULL);
+INSERT INTO holdfast_work VALUES(133914775423702,1798685774262,NULL,NULL,NULL,315360000000,NULL,0,0,0,'parent','checkout',NULL,NULL,NULL,NULL,'Z9cwxzeiDFobfrmb','"parent"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798685775003,1798685774513,1,'host:9867:16:edf0d31e-109c',NULL,NULL,'forward','child','[{"for":"child","name":"parent/child"}]',NULL,NULL,NULL);
+INSERT INTO holdfast_work VALUES(29790746017972,1798685774267,NULL,NULL,NULL,315360000000,NULL,0,0,0,'waiting','checkout',NULL,NULL,NULL,NULL,'Wem_IMAoB8PLYXod','"waiting"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798685774969,1798685774513,1,'host:9867:16:edf0d31e-109c',NULL,NULL,'forward','signal','[{"for":"signal","name":"approved"}]',NULL,NULL,NULL);
+INSERT INTO holdfast_work VALUES(266780800670317,1798685774271,NULL,NULL,NULL,315360000000,NULL,0,0,0,'signalled','checkout',NULL,NULL,NULL,NULL,'MVHkhBTzvk0oRRp5','"signalled"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798685774969,1798685774513,1,'host:9867:16:edf0d31e-109c',NULL,NULL,'forward','signal','[{"for":"signal","name":"approved"}]',NULL,NULL,NULL);
+INSERT INTO holdfast_work VALUES(43861287847662,1798685774273,NULL,NULL,NULL,315360000000,NULL,0,0,0,'asking','checkout',NULL,NULL,NULL,NULL,'NSsBwZpdteKzNkN8','"asking"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798685774969,1798685774513,1,'host:9867:16:edf0d31e-109c',NULL,NULL,'forward','reply','[{"for":"reply","name":"cook"}]',NULL,NULL,NULL);
+INSERT INTO holdfast_work VALUES(192496511045515,1798685774274,NULL,NULL,NULL,315360000000,NULL,0,0,0,'cancelled','checkout',NULL,NULL,NULL,NULL,'Mv01wqzc6cDmFihD','"cancelled"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798685774969,1798685774513,1,'host:9867:16:edf0d31e-109c',NULL,NULL,'forward','reply','[{"for":"reply","name":"cook"}]',NULL,NULL,NULL);
+INSERT INTO holdfast_work VALUES(101710213081471,1798685774275,NULL,NULL,NULL,315360000000,NULL,0,0,0,'retrying','checkout',NULL,NULL,NULL,NULL,'h9hbsnjpM2VrNDb-','"retrying"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,1798765776238,1798685774969,1798685774513,1,'host:9867:16:edf0d31e-109c',NULL,NULL,'forward','retry','[{"for":"retry","name":"charge"}]',NULL,NULL,NULL);
+INSERT INTO holdfast_work VALUES(91804373416892,1798685774284,NULL,NULL,NULL,315360000000,NULL,0,0,0,'compensating','checkout',NULL,NULL,NULL,NULL,'vrutQc-XKEoNYDf3','"compensating"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,1798733875849,1798685775003,1798685774513,1,'host:9867:16:edf0d31e-109c',NULL,NULL,'compensating','retry','[{"for":"retry","name":"reserve"}]',NULL,'{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}',NULL);
+INSERT INTO holdfast_work VALUES(25852139835727,1798685774308,NULL,NULL,NULL,315360000000,NULL,0,0,0,'stuck','checkout',NULL,NULL,NULL,NULL,'8GKjV9dYpOPYHu5z','"stuck"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,NULL,1798685774513,1,'host:9867:16:edf0d31e-109c',NULL,NULL,'stuck',NULL,NULL,NULL,'{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","position":"0","phase":"compensate"}','ad87ef1434');
+INSERT INTO holdfast_work VALUES(9246653756503,1798685774312,NULL,NULL,NULL,315360000000,NULL,0,0,0,'delayed','checkout',NULL,NULL,NULL,NULL,'JZxj9vS9O1HIWokS','"delayed"',NULL,NULL,0,0,0,0,0,0,0,NULL,NULL,NULL,1798772174312,NULL,NULL,0,NULL,NULL,NULL,'forward',NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_work VALUES(41365803340300,1798685774345,NULL,NULL,NULL,2592000000,NULL,0,0,0,'f5415864-d820-4028-b1c9-c9a6dc46fd77','index',NULL,NULL,NULL,'page','hBSe1SrjMv-5LVbU','"last"',NULL,'debounce',0,0,0,0,0,0,0,NULL,NULL,NULL,1798772174353,NULL,NULL,0,NULL,NULL,NULL,'forward',NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_work VALUES(34710124714183,1798685774931,NULL,133914775423702,NULL,315360000000,NULL,0,0,0,'parent/child','child',NULL,'parent',NULL,NULL,'K-iMpCQsduglOsYk','null',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,1798772174975,1798685775015,1798685774972,1,'host:9867:16:edf0d31e-109c',NULL,NULL,'forward','timer','[{"for":"timer","name":"wait"}]',NULL,NULL,NULL);
+INSERT INTO holdfast_work VALUES(46161841906775,1798685775503,NULL,NULL,NULL,315360000000,NULL,0,0,0,'crashed','checkout',NULL,NULL,NULL,NULL,'oWISMgFX5keyYUOa','"crashed"',NULL,NULL,0,0,1,1,0,0,0,NULL,NULL,NULL,1798685775503,NULL,1798685775503,1,'host:9867:22:edf0d31e-109c',1,NULL,'forward',NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_work VALUES(49273741610858,1798685775602,NULL,NULL,NULL,315360000000,NULL,0,0,0,'new','checkout',NULL,NULL,NULL,NULL,'CDgtwqxAhKDGwSZg','"new"',NULL,NULL,0,0,1,1,0,0,0,NULL,NULL,NULL,1798685775602,NULL,1798685775602,1,'host:9867:22:edf0d31e-109c',1,NULL,'forward',NULL,NULL,NULL,NULL,NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_work_call" (
   incarnation integer not null,
   began_at_ms integer not null,
@@ -436,36 +440,36 @@ CREATE TABLE IF NOT EXISTS "holdfast_work_call" (
   finished_at_ms integer,
   primary key (incarnation, position)
 ) without rowid;
-INSERT INTO holdfast_work_call VALUES(27232450977891,1798633656701,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798633656710,NULL);
-INSERT INTO holdfast_work_call VALUES(27232450977891,1798633656717,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,NULL,1798633656742,NULL);
-INSERT INTO holdfast_work_call VALUES(27232450977891,1798633656745,3,0,3,'2','message','cook',NULL,'Mv01wqzc6cDmFihD',0,0,0,0,NULL,'"cancelled"',NULL,NULL,NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_work_call VALUES(54274335310949,1798633656776,1,0,0,'0','sleep','wait',NULL,NULL,0,0,0,1,'done',NULL,NULL,NULL,NULL,1798720056776,1798633656776,NULL);
-INSERT INTO holdfast_work_call VALUES(64654418060388,1798633656701,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798633656706,NULL);
-INSERT INTO holdfast_work_call VALUES(64654418060388,1798633656717,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,NULL,1798633656742,NULL);
-INSERT INTO holdfast_work_call VALUES(64654418060388,1798633656745,3,0,3,'2','child','child',NULL,'K-iMpCQsduglOsYk',0,0,0,0,NULL,NULL,NULL,NULL,NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_work_call VALUES(70828036547278,1798633656701,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798633656712,NULL);
-INSERT INTO holdfast_work_call VALUES(70828036547278,1798633656717,2,0,2,'1','step','charge',NULL,NULL,1,1,0,0,'failed',NULL,'{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}','{"group":"ad87ef1434","headline":"step \"charge\" failed: the service fails","name":"Error","message":"the service fails","during":"step \"charge\"","phase":"do","sinceMs":1798633656741}','[{"phase":"do","beganAtMs":1798633656740,"retryAtMs":1798710802112,"endedAtMs":1798633656741,"worker":"host:7377:16:9b0edbd5-a20c","number":1,"error":{"name":"Error","headline":"the service fails"}}]',1798710802112,NULL,NULL);
-INSERT INTO holdfast_work_call VALUES(75888043464910,1798633656701,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798633656709,NULL);
-INSERT INTO holdfast_work_call VALUES(75888043464910,1798633656717,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,NULL,1798633656742,NULL);
-INSERT INTO holdfast_work_call VALUES(75888043464910,1798633656745,3,0,3,'2','message','cook',NULL,'NSsBwZpdteKzNkN8',0,0,0,0,NULL,'"asking"',NULL,NULL,NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_work_call VALUES(77187559612712,1798633656744,3,0,0,'#compensate','compensate','',NULL,NULL,0,0,0,1,'done','{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}',NULL,NULL,NULL,NULL,1798633656744,NULL);
-INSERT INTO holdfast_work_call VALUES(77187559612712,1798633656701,1,0,0,'0','transaction','reserve',NULL,NULL,1,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,'{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798633656759}','[{"phase":"compensate","beganAtMs":1798633656756,"endedAtMs":1798633656759,"worker":"host:7377:16:9b0edbd5-a20c","number":1,"error":{"name":"Error","headline":"the service fails"}}]',NULL,1798633656715,NULL);
-INSERT INTO holdfast_work_call VALUES(77187559612712,1798633656717,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,NULL,1798633656742,NULL);
-INSERT INTO holdfast_work_call VALUES(77788869503824,1798633656701,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798633656707,NULL);
-INSERT INTO holdfast_work_call VALUES(77788869503824,1798633656717,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,NULL,1798633656742,NULL);
-INSERT INTO holdfast_work_call VALUES(93670994018776,1798633656701,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798633656708,NULL);
-INSERT INTO holdfast_work_call VALUES(93670994018776,1798633656717,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,NULL,1798633656742,NULL);
-INSERT INTO holdfast_work_call VALUES(167217478779375,1798633656701,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798633656703,NULL);
-INSERT INTO holdfast_work_call VALUES(167217478779375,1798633656717,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,NULL,1798633656742,NULL);
-INSERT INTO holdfast_work_call VALUES(167217478779375,1798633656745,3,0,3,'2','transaction','ship',NULL,NULL,0,0,5,1,'done','1',NULL,NULL,NULL,NULL,1798633656756,NULL);
-INSERT INTO holdfast_work_call VALUES(203931087065514,1798633656701,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798633656705,NULL);
-INSERT INTO holdfast_work_call VALUES(203931087065514,1798633656717,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,NULL,1798633656742,NULL);
-INSERT INTO holdfast_work_call VALUES(203931087065514,1798633656743,3,0,3,'2','sleep','wait',NULL,NULL,0,0,0,1,'done',NULL,NULL,NULL,NULL,1798720056743,1798633656743,NULL);
-INSERT INTO holdfast_work_call VALUES(226449874456735,1798633656883,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798633656898,NULL);
-INSERT INTO holdfast_work_call VALUES(226449874456735,1798633656906,2,0,2,'1','step','charge',NULL,NULL,0,0,0,0,NULL,NULL,NULL,NULL,NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_work_call VALUES(267169420213597,1798633656744,3,0,0,'#compensate','compensate','',NULL,NULL,0,0,0,1,'done','{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}',NULL,NULL,NULL,NULL,1798633656744,NULL);
-INSERT INTO holdfast_work_call VALUES(267169420213597,1798633656701,1,0,0,'0','transaction','reserve',NULL,NULL,1,1,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,'{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798633656759}','[{"phase":"compensate","beganAtMs":1798633656756,"retryAtMs":1798686497674,"endedAtMs":1798633656759,"worker":"host:7377:16:9b0edbd5-a20c","number":1,"error":{"name":"Error","headline":"the service fails"}}]',1798686497674,1798633656714,NULL);
-INSERT INTO holdfast_work_call VALUES(267169420213597,1798633656717,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,NULL,1798633656742,NULL);
+INSERT INTO holdfast_work_call VALUES(25852139835727,1798685774878,3,0,0,'#compensate','compensate','',NULL,NULL,0,0,0,1,'done','{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}',NULL,NULL,NULL,NULL,1798685774878,NULL);
+INSERT INTO holdfast_work_call VALUES(25852139835727,1798685774639,1,0,0,'0','transaction','reserve',NULL,NULL,1,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,'{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798685774961}','[{"phase":"compensate","beganAtMs":1798685774946,"endedAtMs":1798685774960,"worker":"host:9867:16:edf0d31e-109c","number":1,"error":{"name":"Error","headline":"the service fails"}}]',NULL,1798685774705,NULL);
+INSERT INTO holdfast_work_call VALUES(25852139835727,1798685774708,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,NULL,1798685774870,NULL);
+INSERT INTO holdfast_work_call VALUES(29790746017972,1798685774639,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798685774646,NULL);
+INSERT INTO holdfast_work_call VALUES(29790746017972,1798685774708,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,NULL,1798685774870,NULL);
+INSERT INTO holdfast_work_call VALUES(34710124714183,1798685774975,1,0,0,'0','sleep','wait',NULL,NULL,0,0,0,1,'done',NULL,NULL,NULL,NULL,1798772174975,1798685774975,NULL);
+INSERT INTO holdfast_work_call VALUES(43861287847662,1798685774639,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798685774680,NULL);
+INSERT INTO holdfast_work_call VALUES(43861287847662,1798685774708,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,NULL,1798685774870,NULL);
+INSERT INTO holdfast_work_call VALUES(43861287847662,1798685774878,3,0,3,'2','message','cook',NULL,'NSsBwZpdteKzNkN8',0,0,0,0,NULL,'"asking"',NULL,NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_work_call VALUES(46161841906775,1798685775513,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798685775573,NULL);
+INSERT INTO holdfast_work_call VALUES(46161841906775,1798685775575,2,0,2,'1','step','charge',NULL,NULL,0,0,0,0,NULL,NULL,NULL,NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_work_call VALUES(91804373416892,1798685774877,3,0,0,'#compensate','compensate','',NULL,NULL,0,0,0,1,'done','{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}',NULL,NULL,NULL,NULL,1798685774877,NULL);
+INSERT INTO holdfast_work_call VALUES(91804373416892,1798685774639,1,0,0,'0','transaction','reserve',NULL,NULL,1,1,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,'{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798685774960}','[{"phase":"compensate","beganAtMs":1798685774946,"retryAtMs":1798733875849,"endedAtMs":1798685774960,"worker":"host:9867:16:edf0d31e-109c","number":1,"error":{"name":"Error","headline":"the service fails"}}]',1798733875849,1798685774697,NULL);
+INSERT INTO holdfast_work_call VALUES(91804373416892,1798685774708,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,NULL,1798685774870,NULL);
+INSERT INTO holdfast_work_call VALUES(101710213081471,1798685774639,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798685774689,NULL);
+INSERT INTO holdfast_work_call VALUES(101710213081471,1798685774708,2,0,2,'1','step','charge',NULL,NULL,1,1,0,0,'failed',NULL,'{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}','{"group":"ad87ef1434","headline":"step \"charge\" failed: the service fails","name":"Error","message":"the service fails","during":"step \"charge\"","phase":"do","sinceMs":1798685774869}','[{"phase":"do","beganAtMs":1798685774868,"retryAtMs":1798765776238,"endedAtMs":1798685774869,"worker":"host:9867:16:edf0d31e-109c","number":1,"error":{"name":"Error","headline":"the service fails"}}]',1798765776238,NULL,NULL);
+INSERT INTO holdfast_work_call VALUES(133914775423702,1798685774639,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798685774644,NULL);
+INSERT INTO holdfast_work_call VALUES(133914775423702,1798685774708,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,NULL,1798685774870,NULL);
+INSERT INTO holdfast_work_call VALUES(133914775423702,1798685774878,3,0,3,'2','child','child',NULL,'K-iMpCQsduglOsYk',0,0,0,0,NULL,NULL,NULL,NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_work_call VALUES(192496511045515,1798685774639,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798685774681,NULL);
+INSERT INTO holdfast_work_call VALUES(192496511045515,1798685774708,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,NULL,1798685774870,NULL);
+INSERT INTO holdfast_work_call VALUES(192496511045515,1798685774878,3,0,3,'2','message','cook',NULL,'Mv01wqzc6cDmFihD',0,0,0,0,NULL,'"cancelled"',NULL,NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_work_call VALUES(221835982567463,1798685774639,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798685774643,NULL);
+INSERT INTO holdfast_work_call VALUES(221835982567463,1798685774708,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,NULL,1798685774870,NULL);
+INSERT INTO holdfast_work_call VALUES(221835982567463,1798685774876,3,0,3,'2','sleep','wait',NULL,NULL,0,0,0,1,'done',NULL,NULL,NULL,NULL,1798772174876,1798685774876,NULL);
+INSERT INTO holdfast_work_call VALUES(253205807787698,1798685774639,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798685774641,NULL);
+INSERT INTO holdfast_work_call VALUES(253205807787698,1798685774708,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,NULL,1798685774870,NULL);
+INSERT INTO holdfast_work_call VALUES(253205807787698,1798685774878,3,0,3,'2','transaction','ship',NULL,NULL,0,0,5,1,'done','1',NULL,NULL,NULL,NULL,1798685774946,NULL);
+INSERT INTO holdfast_work_call VALUES(266780800670317,1798685774639,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798685774661,NULL);
+INSERT INTO holdfast_work_call VALUES(266780800670317,1798685774708,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,NULL,1798685774870,NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_work_signal" (
   number integer primary key,
   work_id text not null,
@@ -478,8 +482,8 @@ CREATE TABLE IF NOT EXISTS "holdfast_work_signal" (
   refusal text,
   unique (incarnation, name, id)
 );
-INSERT INTO holdfast_work_signal VALUES(1,'signalled',93670994018776,'checkout','approved','89e38a90-bbbb-4180-8ae5-299f9b0ae55c','null',1798633656914,NULL);
-INSERT INTO holdfast_work_signal VALUES(2,'cancelled',27232450977891,'checkout','/cancel','1292523c-6038-4438-a88e-9f9aaed07c20',NULL,1798633656915,NULL);
+INSERT INTO holdfast_work_signal VALUES(1,'signalled',266780800670317,'checkout','approved','44700e22-7a26-4d88-8832-87eb21f024e2','null',1798685775602,NULL);
+INSERT INTO holdfast_work_signal VALUES(2,'cancelled',192496511045515,'checkout','/cancel','0e2264eb-1e1e-4f56-b41f-49e0fe6dca9b',NULL,1798685775622,NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_work_schedule" (
   name text primary key,
   last_tick_ms integer not null,
@@ -496,7 +500,7 @@ CREATE TABLE IF NOT EXISTS "holdfast_work_schedule" (
   input text,
   context text
 );
-INSERT INTO holdfast_work_schedule VALUES('report',1798633656646,'0 3 * * *','UTC','report','[{"cron":"0 3 * * *","timezone":"UTC","workName":"report","owner":"host:7377:22:9b0edbd5-a20c","isFunction":true}]',NULL,NULL,1798686000000,NULL,1,NULL,NULL,NULL);
+INSERT INTO holdfast_work_schedule VALUES('report',1798685774490,'0 3 * * *','UTC','report','[{"cron":"0 3 * * *","timezone":"UTC","workName":"report","owner":"host:9867:22:edf0d31e-109c","isFunction":true}]',NULL,NULL,1798686000000,NULL,1,NULL,NULL,NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_work_runner" (
   name text not null,
   owner text not null,
@@ -505,13 +509,13 @@ CREATE TABLE IF NOT EXISTS "holdfast_work_runner" (
   primary key (name, owner)
 ) without rowid;
 INSERT INTO holdfast_work_runner VALUES('checkout','',NULL,'{"concurrencyPerWorker":100}');
-INSERT INTO holdfast_work_runner VALUES('checkout','host:7377:22:9b0edbd5-a20c',NULL,'{"concurrencyPerWorker":100}');
+INSERT INTO holdfast_work_runner VALUES('checkout','host:9867:22:edf0d31e-109c',NULL,'{"concurrencyPerWorker":100}');
 INSERT INTO holdfast_work_runner VALUES('child','',NULL,'{"concurrencyPerWorker":100}');
-INSERT INTO holdfast_work_runner VALUES('child','host:7377:22:9b0edbd5-a20c',NULL,'{"concurrencyPerWorker":100}');
+INSERT INTO holdfast_work_runner VALUES('child','host:9867:22:edf0d31e-109c',NULL,'{"concurrencyPerWorker":100}');
 INSERT INTO holdfast_work_runner VALUES('index','',NULL,'{"concurrencyPerWorker":100,"rate":{"limit":1,"perMs":1000}}');
-INSERT INTO holdfast_work_runner VALUES('index','host:7377:22:9b0edbd5-a20c',NULL,'{"concurrencyPerWorker":100,"rate":{"limit":1,"perMs":1000}}');
+INSERT INTO holdfast_work_runner VALUES('index','host:9867:22:edf0d31e-109c',NULL,'{"concurrencyPerWorker":100,"rate":{"limit":1,"perMs":1000}}');
 INSERT INTO holdfast_work_runner VALUES('report','','schedule','{"concurrencyPerWorker":100}');
-INSERT INTO holdfast_work_runner VALUES('report','host:7377:22:9b0edbd5-a20c','schedule','{"concurrencyPerWorker":100}');
+INSERT INTO holdfast_work_runner VALUES('report','host:9867:22:edf0d31e-109c','schedule','{"concurrencyPerWorker":100}');
 CREATE TABLE IF NOT EXISTS "holdfast_work_rate_window" (
   rate_key text primary key,
   window_at_ms integer not null,
@@ -541,7 +545,7 @@ CREATE TABLE IF NOT EXISTS "holdfast_replica_record" (
   retention_ms integer not null default 0,
   primary key (collection, record_key)
 );
-INSERT INTO holdfast_replica_record VALUES('cart','ada','[["berlin~WhuWuf0V",1798633656909001]]','[["berlin~WhuWuf0V",1798633656909001,{"at":"01a2c6eb924e-0000-berlin","value":"soup"}]]',0,20686664205384,7072232351919,1798633656910,0);
+INSERT INTO holdfast_replica_record VALUES('cart','ada','[["berlin~ppzB-e_w",1798685775600001]]','[["berlin~ppzB-e_w",1798685775600001,{"at":"01a2ca06d6f0-0000-berlin","value":"soup"}]]',0,20686664205384,83778436779532,1798685775601,0);
 CREATE TABLE IF NOT EXISTS "holdfast_replica_member" (
   replica text primary key,
   is_self integer not null default 0,
@@ -572,10 +576,10 @@ CREATE TABLE IF NOT EXISTS "holdfast_replica_ack" (
   primary key (change_id, replica)
 ) without rowid;
 CREATE TABLE IF NOT EXISTS "holdfast_replica_epoch" (id text primary key, changes integer not null);
-INSERT INTO holdfast_replica_epoch VALUES('182c7622-83d9-4a05-97c9-832ffb2293e1',1);
+INSERT INTO holdfast_replica_epoch VALUES('0599109c-6eff-4f77-b8ac-20d18739e93d',1);
 CREATE TABLE IF NOT EXISTS "holdfast_replica_sum" (bucket integer primary key, records integer not null, digests integer not null) without rowid;
 CREATE TABLE IF NOT EXISTS "holdfast_replica_change" (leaf integer not null, records integer not null, digest integer not null);
-INSERT INTO holdfast_replica_change VALUES(301,1,475162585263);
+INSERT INTO holdfast_replica_change VALUES(301,1,215553068556);
 CREATE TABLE IF NOT EXISTS "holdfast_audit" (
   id text primary key,
   at_ms integer not null,
@@ -600,11 +604,11 @@ CREATE TABLE IF NOT EXISTS "holdfast_history" (
   counted_by text,
   primary key (scope, at_ms)
 );
-INSERT INTO holdfast_history VALUES(1798633620000,'',4,3,2,123,NULL,NULL);
-INSERT INTO holdfast_history VALUES(1798633620000,'inbox/billing/orders',1,1,1,123,NULL,NULL);
-INSERT INTO holdfast_history VALUES(1798633620000,'inbox/kitchen/tickets',2,0,0,0,NULL,NULL);
-INSERT INTO holdfast_history VALUES(1798633620000,'inbox/mail/orders',0,0,0,123,NULL,NULL);
-INSERT INTO holdfast_history VALUES(1798633620000,'work/checkout',1,2,1,0,NULL,NULL);
+INSERT INTO holdfast_history VALUES(1798685760000,'',4,3,2,481,NULL,NULL);
+INSERT INTO holdfast_history VALUES(1798685760000,'inbox/billing/orders',1,1,1,481,NULL,NULL);
+INSERT INTO holdfast_history VALUES(1798685760000,'inbox/kitchen/tickets',2,0,0,0,NULL,NULL);
+INSERT INTO holdfast_history VALUES(1798685760000,'inbox/mail/orders',0,0,0,481,NULL,NULL);
+INSERT INTO holdfast_history VALUES(1798685760000,'work/checkout',1,2,1,0,NULL,NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_placement" (subject text primary key, value text not null) without rowid;
 CREATE TABLE effect (what text, detail text);
 INSERT INTO effect VALUES('request','');
@@ -620,10 +624,10 @@ INSERT INTO effect VALUES('compensating reserve','');
 INSERT INTO effect VALUES('stuck reserve','');
 INSERT INTO effect VALUES('billing handled','');
 INSERT INTO effect VALUES('completed ship','');
-INSERT INTO effect VALUES('asking cook','["replies","asking~qwehhpham","cook"]');
-INSERT INTO effect VALUES('cancelled cook','["replies","cancelled~9niey6vs3","cook"]');
+INSERT INTO effect VALUES('asking cook','["replies","asking~fjplibi7i","cook"]');
+INSERT INTO effect VALUES('cancelled cook','["replies","cancelled~1w8fockarv","cook"]');
 INSERT INTO effect VALUES('crashed reserve','');
-INSERT INTO effect VALUES('given','{"key":"db01d634-8339-89b5-9bf3-5756baa07ad3","context":"EtB9RYRIHuKtWhbV.W1siYmVybGlufldodVd1ZjBWIiwxNzk4NjMzNjU2OTA5MDAxXV0","id":"7825488622542424286","token":"1798633656814000"}');
+INSERT INTO effect VALUES('given','{"key":"5f5938f3-c6ca-8d03-a196-2ed31b762847","context":"EtB9RYRIHuKtWhbV.W1siYmVybGlufnBwekItZV93IiwxNzk4Njg1Nzc1NjAwMDAxXV0","id":"7825488622542424286","token":"1798685775162000"}');
 DELETE FROM sqlite_sequence;
 INSERT INTO sqlite_sequence VALUES('holdfast_outbox',8);
 INSERT INTO sqlite_sequence VALUES('holdfast_outbox_later',1);

@@ -11,11 +11,7 @@ export type Hf = ReturnType<typeof connect>
 export function connect(prisma: PrismaClient, pool: Pool, host: Host) {
   const log = new Logger('Holdfast')
   const { AMQP_URL: url } = config
-  function broker() {
-    const connection = new Connection({ url, heartbeat: 10 })
-    connection.on('error', (error) => log.warn(`RabbitMQ: ${error.message}`))
-    return rabbitmqBroker(connection, { createTopics: true, log })
-  }
+  const broker = () => rabbitmqBroker(() => new Connection({ url, heartbeat: 10 }), { createTopics: true })
   return holdfast(prisma, {
     pool,
     log,

@@ -1,6 +1,7 @@
 /** `consumer.handle`, for applications that read the broker with their own client. */
 
 import { CONTEXT_HEADER, restoreContext } from '../core/context/carrier.ts'
+import { HoldfastError } from '../core/errors/errors.ts'
 import { checkArguments, isObject } from '../core/validation/arguments.ts'
 import { fromWire } from '../messaging/broker/envelope.ts'
 import { type RawHeader, toBytes } from '../messaging/broker/record.ts'
@@ -15,8 +16,8 @@ import type { DefinedConsumer, Internals } from './internals.ts'
 /** A record as your own client has received it. */
 export interface ClientRecord {
   /**
-   * Identifies the record in all its deliveries, for example by partition and offset. The header `holdfast-id`
-   * takes precedence.
+   * Identifies the record in all its deliveries, for example by partition, offset and timestamp. The header
+   * `holdfast-id` takes precedence, unless another program has changed the record's key or value.
    */
   readonly id?: string | undefined
   readonly key?: string | Uint8Array | null | undefined
@@ -46,19 +47,30 @@ export async function handleRecord(
     typeof (routingKey ?? '') === 'string' || 'routingKey must be a string',
   )
   refuseNesting('consumer.handle', store)
-  const ownId = (): string | undefined => {
-    checkArguments(
-      'consumer.handle',
-      (typeof id === 'string' && id !== '') || 'a record without the header holdfast-id needs an id',
-    )
-    return id
+  const refuse = (): never => {
+    throw new HoldfastError('CONFIG_INVALID', {
+      subject: 'consumer.handle',
+      problems: [
+        'holdfast-id' in headers
+          ? 'the key or the value differs from what Holdfast has sent, so the record needs an id other than its header holdfast-id'
+          : 'a record without the header holdfast-id needs an id',
+      ],
+    })
   }
   const list = Object.entries(headers).flatMap(([name, all]) =>
     [all].flat().map((one): RawHeader => [name, toBytes(one)]),
   )
   const raw = { key: toBytes(key), value: toBytes(value), headers: list, routingKey }
   const message = toStorableMessage(
-    fromWire(raw, { topic, id: ownId, orderKey: topic, storedAtMs: store.clock.now() }),
+    fromWire(raw, {
+      topic,
+      mayDecodeId: consumer.isRaw,
+      producerId: typeof id === 'string' ? id : undefined,
+      id: refuse,
+      isKeyUnknown: key === undefined,
+      orderKey: topic,
+      storedAtMs: store.clock.now(),
+    }),
   )
   if (!resolved.has(consumer)) await resolveGroups(store, [consumer], log)
   resolved.add(consumer)

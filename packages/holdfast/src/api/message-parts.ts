@@ -7,7 +7,7 @@ import type { Log } from '../core/diagnostics/log.ts'
 import { isPermanent } from '../core/errors/errors.ts'
 import { orAbort } from '../core/time/abort.ts'
 import type { Broker } from '../messaging/broker/broker.ts'
-import { consumerScope } from '../messaging/dead-letters/source.ts'
+import { consumerScope, escapePart } from '../messaging/consumer-id.ts'
 import { type Consumer, createConsumer } from '../messaging/inbox/consumer.ts'
 import { repartition } from '../messaging/inbox/parked-rows.ts'
 import { createRelay } from '../messaging/outbox/relay/relay.ts'
@@ -148,7 +148,14 @@ export class MessageParts {
       await orAbort(repartition(store, consumer, { broker, hasMoved }), life.stopping)
       // A group that continues on the broker must not skip what was relayed while it finished the queue.
       const from = hasMoved && broker !== queue ? 'earliest' : consumer.from
-      return createConsumer(store, { ...consumer, ...shared, from, broker, log })
+      return createConsumer(store, {
+        ...consumer,
+        ...shared,
+        from,
+        broker,
+        isBrokerShared: broker !== queue,
+        log,
+      })
     })
   }
 
@@ -185,7 +192,7 @@ export class MessageParts {
 }
 
 function partNameOf({ topic, name }: DefinedConsumer): string {
-  return `consumer:${topic}/${name}`
+  return `consumer:${escapePart(topic)}/${escapePart(name)}`
 }
 
 /** Calls `work` again after a failure, and after the time that it returns. */

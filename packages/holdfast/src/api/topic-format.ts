@@ -10,6 +10,7 @@ import {
   type BrokerRecord,
   brokerRecordOf,
   contentOf,
+  eventIdOf,
   type MessageContent,
   type RawRecord,
   toBytes,
@@ -37,7 +38,10 @@ export interface DecodedEvent {
   readonly type: string | undefined
   /** The schema of `type` checks this value. */
   readonly data: unknown
-  /** The producer's id of the event. The consumer skips later records with the same id. */
+  /**
+   * The producer's id of the event. The consumer skips later records with the same id, and no others. Return one if another
+   * program transforms Holdfast's records, because a record that the relay has repeated would otherwise become two events.
+   */
   readonly id?: string | undefined
 }
 
@@ -130,7 +134,7 @@ export class TopicFormat {
       throw new HoldfastError('HANDLER_MISSING', { reason: `${declared}; deploy a worker that declares it` })
     if (!isWanted(event.type)) return undefined
     try {
-      return { type: event.type, data: await this.#check(event), id: event.id || message.id }
+      return { type: event.type, data: await this.#check(event), id: event.id || eventIdOf(message) }
     } catch (error) {
       if (!isHoldfastError(error, 'PAYLOAD_INVALID')) throw error
       throw new HoldfastError('MESSAGE_INVALID', { reason: errorText(error) }, { cause: error })

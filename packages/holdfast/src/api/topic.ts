@@ -175,7 +175,7 @@ export interface TopicConsumer extends WorkDefinition {
    * @throws the handler's error; MESSAGE_INVALID if a retry cannot succeed; CONFIG_INVALID without any id
    * @example
    * ```ts
-   * await tickets.handle({ ...message, id: `${partition}/${message.offset}` })
+   * await tickets.handle({ ...message, id: `${partition}/${message.offset}/${message.timestamp}` })
    * ```
    */
   handle(record: ClientRecord): Promise<void>
@@ -240,8 +240,8 @@ export interface Topic<Tx, E extends Events> extends CommandTopic<E> {
    * worker. A handler can run several times for one event, but its writes through `tx` commit only once. Pass
    * the `idempotencyKey` of its context to other services.
    *
-   * If a handler throws, the event is retried, and later events with its key wait. After the last attempt,
-   * the event is stored as a dead letter for an operator.
+   * If a handler throws, the event is retried, and later events with its key wait. After the last attempt, or
+   * after an error with `final: true`, the event is stored as a dead letter for an operator.
    *
    * If the topic declares a type and you pass no handler for it, its events are skipped. If the topic does
    * not declare an event's type, the event is retried, so that an old worker does not drop a new event during

@@ -19,9 +19,12 @@ describeWith(await redisServer(), 'locks in Redis', (url) => {
 })
 
 it('a broker logs to the log of holdfast()', async () => {
-  const connection = new Connection(`amqp://guest:guest@127.0.0.1:${await freePorts(1)}`)
-  onTestFinished(() => connection.unsafeDestroy())
-  const broker = rabbitmqBroker(connection)
+  const url = `amqp://guest:guest@127.0.0.1:${await freePorts(1)}`
+  let connection: Connection
+  const broker = rabbitmqBroker(() => {
+    connection = new Connection(url)
+    return connection
+  })
   const log = { warn: vi.fn(), error: vi.fn() }
   await using fresh = await freshHoldfast('sqlite', { broker: () => broker, log })
   void fresh.hf.worker([]).start()

@@ -27,6 +27,7 @@ const quiet: Status = {
 const kind = {
   formerNames: [],
   topic: null,
+  group: null,
   processes: 1,
   pausedBy: null,
   limits: {},
@@ -41,6 +42,7 @@ const busy: Status = {
       id: 'inbox/kitchen/orders',
       type: 'consumer',
       name: 'kitchen',
+      group: 'kitchen',
       topic: 'orders',
       counts: { queued: exactly(3) },
     },

@@ -4,6 +4,7 @@
  * Lists count at most 10,000 rows, because every open page polls them. A backlog of 14,000 that falls to 12,500 would look
  * unchanged. So one worker of the store counts up to a million once a minute, and pages read its result from the history.
  */
+import { consumerIdSql } from '../../messaging/consumer-id-sql.ts'
 import { type Sql, sql } from '../../store/sql/sql.ts'
 import type { Store } from '../../store/store.ts'
 import { IS_TIMED, inIndex } from '../../work/rows/tables.ts'
@@ -32,10 +33,10 @@ export function selectBacklogs({ table, dialect }: Store): Sql {
       select 'work/' || r.name as scope,
           ${ofKind('queued', all)} + ${ofKind('retrying', all)} + ${ofKind('scheduled', due)} + ${ofKind('waiting', due)} as n
         from (select name from ${table('work_runner')} where owner = '' limit ${KINDS_MAX}) as r
-      union all select 'inbox/' || g.group_name || '/' || g.topic,
+      union all select ${consumerIdSql.scope(sql`g.group_name`, sql`g.topic`)},
           ${count(sql`${table('queue_pending')} where group_id = g.id order by partition_no, log_offset`)}
         from (select * from ${table('queue_group')} limit ${KINDS_MAX}) as g
-      union all select scope || '/' || topic, count(*)
+      union all select ${consumerIdSql.scopeOfSource(sql`scope`, sql`topic`)}, count(*)
         from (select scope, topic from ${table('inbox_parked')} limit ${limit}) as parked group by scope, topic
     ) as counts group by scope having sum(n) > 0`
 }

@@ -9,6 +9,7 @@
 
 import { randomUUID } from 'node:crypto'
 import { isHoldfastError } from '../../core/errors/errors.ts'
+import { consumerIdSql } from '../../messaging/consumer-id-sql.ts'
 import { partitionNumbers } from '../../messaging/queue/retention.ts'
 import type { Expiry } from '../../primitives/worker/expiry.ts'
 import { replanned } from '../../store/sql/planner.ts'
@@ -171,13 +172,13 @@ function addBacklogs(store: Store, atMs: number): Sql {
 /** Selects since when work is due, with its scope. Messages in an outbox belong to no kind. */
 function selectWaiting(store: Store, now: Sql): Sql {
   const { table } = store
-  return sql`select 'inbox/' || g.group_name || '/' || g.topic as scope,
+  return sql`select ${consumerIdSql.scope(sql`g.group_name`, sql`g.topic`)} as scope,
       (select appended_at_ms from ${table('queue_pending')} where group_id = g.id and partition_no = p.number order by log_offset limit 1) as since_ms
       from (select * from ${table('queue_group')} limit ${SAMPLE}) as g cross join ${partitionNumbers(store)}
     union all select 'work/' || r.name, (select poll_at_ms from ${table('work')} as s
         where s.name = r.name and ${inIndex('poll')} and poll_at_ms between 1 and ${now} order by poll_at_ms limit 1)
       from (select name from ${table('work_runner')} where owner = '' limit ${SAMPLE}) as r
-    union all select * from (select scope || '/' || topic, parked_at_ms from ${table('inbox_parked')} limit ${SAMPLE}) as parked
+    union all select * from (select ${consumerIdSql.scopeOfSource(sql`scope`, sql`topic`)}, parked_at_ms from ${table('inbox_parked')} limit ${SAMPLE}) as parked
     union all select '', at_ms from (select coalesce(ready_at_ms, published_at_ms) as at_ms from ${table('outbox')} limit ${SAMPLE}) as ready
     union all select '', published_at_ms from (select published_at_ms from ${table('outbox_parked')} limit ${SAMPLE}) as blocked`
 }

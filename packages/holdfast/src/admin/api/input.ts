@@ -164,6 +164,7 @@ const ACTION_ENTRIES: Readonly<Record<ActionName, readonly [filter: Entries, oth
   'workers.resume': [{ ids, name: field, all }],
   'consumers.remove': [{ name, topic: field }],
   'consumers.release': [{ name, topic: field }],
+  'consumers.take-over': [{ name, topic: field }],
   'consumers.rename': [{ name, topic: field }, { to: storedName(150) }],
   'schedules.run': [{ name }],
   'schedules.pause': [{ name }],

@@ -61,6 +61,7 @@ export const ACTIONS = [
   'consumers.remove',
   'consumers.rename',
   'consumers.release',
+  'consumers.take-over',
   'schedules.run',
   'schedules.pause',
   'schedules.resume',

@@ -4,9 +4,11 @@
  * Stores cannot share a consumer group, because each has its own leases and inbox. So each reads the whole topic as
  * the group `NAME.STORE`, and skips the events of the others. A header names the store that published an event.
  */
+
 import { asBackgroundWork } from '../../core/diagnostics/channels.ts'
 import { checkArguments } from '../../core/validation/arguments.ts'
 import type { Broker, Message } from '../../messaging/broker/broker.ts'
+import { eventIdOf, PRODUCER_ID_HEADER } from '../../messaging/broker/record.ts'
 import { type DefinedConsumer, type DefinedWork, WORK, type WorkDefinition } from '../internals.ts'
 import type { Member, StoreSet } from './store-set.ts'
 
@@ -138,6 +140,7 @@ async function brokerFor(set: StoreSet, member: Member, broker: Broker): Promise
   return {
     name: broker.name,
     ...(broker.timeoutMs !== undefined && { timeoutMs: broker.timeoutMs }),
+    ...(broker.defaultPrefetch !== undefined && { defaultPrefetch: broker.defaultPrefetch }),
     ...(broker.partitionOfKey && { partitionOfKey: broker.partitionOfKey.bind(broker) }),
     partitionsOf: (options) => broker.partitionsOf(renamed(options)),
     // The other stores may start later, and the broker must keep their events until then.
@@ -166,9 +169,8 @@ async function brokerFor(set: StoreSet, member: Member, broker: Broker): Promise
         // This saves the transaction in which the handler would skip the event.
         if (wantsOnlyOwn && origin !== own && origin.startsWith(system)) return delivery.ack()
         const { message, redelivered } = delivery
-        const id = message.id.slice(origin === own && message.id.startsWith(prefix) ? prefix.length : 0)
         deliver({
-          message: from(origin, { ...message, id }),
+          message: from(origin, origin === own ? withoutIdPrefix(message, prefix) : message),
           redelivered,
           ack: () => delivery.ack(),
           release: () => delivery.release(),
@@ -178,4 +180,12 @@ async function brokerFor(set: StoreSet, member: Member, broker: Broker): Promise
     close: () => broker.close(),
     [Symbol.asyncDispose]: () => broker.close(),
   }
+}
+
+function withoutIdPrefix(message: Message, prefix: string): Message {
+  if (!message.id.startsWith(prefix)) return message
+  const id = message.id.slice(prefix.length)
+  if (message.headers[PRODUCER_ID_HEADER] === undefined) return { ...message, id }
+  const producerId = JSON.stringify(eventIdOf(message).slice(prefix.length))
+  return { ...message, id, headers: { ...message.headers, [PRODUCER_ID_HEADER]: producerId } }
 }

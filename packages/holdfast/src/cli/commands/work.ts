@@ -162,6 +162,22 @@ const consumerCommands: readonly Command[] = [
       ),
   },
   {
+    name: 'consumers take-over',
+    summary: "continue at another store's position on the broker",
+    description:
+      "Run it on a store that replaces another, after its consumer has reported GROUP_TAKEN. The other store's consumer then reads nothing.",
+    positionals: ['NAME'],
+    options: CONSUMER_OPTIONS,
+    examples: [{ line: 'holdfast consumers take-over notify', does: 'let a new database read as "notify"' }],
+    run: (invocation) =>
+      changeCommand(
+        invocation,
+        { action: 'consumers.take-over', filter: consumerOf(invocation) },
+        'took over',
+        'consumer',
+      ),
+  },
+  {
     name: 'consumers remove',
     summary: 'delete the waiting events and dead letters of a retired consumer',
     description: 'Run it when no process has the consumer. If the consumer returns, it repeats nothing.',

@@ -39,9 +39,5 @@ export async function brokerFactory(
     }
   }
   const { Connection } = await loadDriver<Driver>('rabbitmq-client', 'RabbitMQ')
-  return async () => {
-    const connection = new Connection({ url, heartbeat: 10 })
-    closers.push(() => connection.close())
-    return rabbitmqBroker(connection, options)
-  }
+  return async () => rabbitmqBroker(() => new Connection({ url, heartbeat: 10 }), options)
 }

@@ -465,6 +465,16 @@ const messageErrors = {
     remedy:
       'Create or repair it. Its messages and consumers wait without using attempts, and all others continue.',
   },
+  GROUP_TAKEN: {
+    outcome: 'not-applied',
+    message: (d: { readonly topic: string; readonly group: string; readonly mark: string }) =>
+      `consumer "${d.group}" of "${d.topic}" reads nothing, because another store (${d.mark.slice(0, 8)}) has its position on the broker; ` +
+      `give the consumer another name, or if this store replaces the other, run "holdfast consumers take-over ${d.group}"`,
+    cause:
+      'Two databases have a consumer of the same name and topic. If both read, each would get only a part of the events.',
+    remedy:
+      'If they belong to different services, give this consumer another name. If this database replaces the other, run `holdfast consumers take-over`.',
+  },
   MESSAGE_REFUSED: {
     outcome: 'not-applied',
     message: (d: { readonly broker: string; readonly reason: string }) =>

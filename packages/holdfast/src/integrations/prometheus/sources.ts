@@ -8,6 +8,7 @@ import { FAILURES } from '../../admin/api/queries/gave-up.ts'
 import { readLags } from '../../admin/api/queries/lag.ts'
 import { readWatchedSchedules } from '../../admin/api/queries/schedules.ts'
 import { groupWork, UNFINISHED } from '../../admin/api/queries/work-counts.ts'
+import { groupOfSource } from '../../messaging/consumer-id.ts'
 import { readGroupStats } from '../../messaging/queue/stats.ts'
 import { selectNames } from '../../store/select-names.ts'
 import { sql } from '../../store/sql/sql.ts'
@@ -134,7 +135,7 @@ export const SOURCES: readonly Source[] = [
   {
     name: 'inbox_parked',
     count: GAUGES.parked,
-    read: counting(PARKED, ({ topic, scope }) => ({ topic, group: scope.slice('inbox/'.length) })),
+    read: counting(PARKED, ({ topic, scope }) => ({ topic, group: groupOfSource(scope) })),
   },
   {
     name: 'dead_letters',

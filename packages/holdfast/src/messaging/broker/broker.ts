@@ -74,6 +74,8 @@ export interface Broker extends AsyncDisposable {
   partitionOfKey?(key: string, partitions: number): number
   /** The adapter's timeout for `publish`. The relay abandons a call 30 seconds after this timeout. */
   readonly timeoutMs?: number
+  /** Replaces the default of a consumer's option `prefetch`. */
+  readonly defaultPrefetch?: number
   /**
    * Stores a batch and returns one result per message, in the order of `batch`.
    *
@@ -114,6 +116,13 @@ export interface SubscribeOptions {
   readonly prefetch: number
   /** The position at which a new group starts to read. Default `earliest`. */
   readonly from?: 'earliest' | 'latest'
+  /**
+   * Identifies the subscriber's store. A broker that can keep it with the group's position rejects the subscribers of other
+   * stores with GROUP_TAKEN. See store-mark.ts.
+   */
+  readonly storeMark?: string | undefined
+  /** True if the subscriber may find another id inside a record. See `fromWire` in envelope.ts. */
+  readonly mayDecodeId?: boolean | undefined
 }
 
 /**

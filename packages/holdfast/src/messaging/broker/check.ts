@@ -3,6 +3,7 @@ import { type Check, isName } from '../../core/validation/arguments.ts'
 import {
   count,
   type EntriesOf,
+  flag,
   oneOf,
   resolveOptions,
   storedName,
@@ -37,6 +38,8 @@ export function checkSubscription(options: SubscribeOptions, partitions = 2 ** 3
     partition: count(0, partitions - 1),
     prefetch: count(1, 65_535),
     from: v.optional(oneOf('earliest', 'latest')),
+    storeMark: v.optional(storedName()),
+    mayDecodeId: v.optional(flag),
   } satisfies EntriesOf<SubscribeOptions>)
   resolveOptions('broker.subscribe', Options, options)
 }

@@ -23,6 +23,8 @@ interface ConnectionOptions {
   readonly address: () => string | undefined
   readonly clock: Clock
   readonly log: Log
+  /** All connections of the broker to one server. An outage of several is logged once. */
+  readonly siblings?: Set<BrokerConnection> | undefined
 }
 
 /**
@@ -36,6 +38,7 @@ export class BrokerConnection {
 
   constructor(options: ConnectionOptions) {
     this.#options = options
+    options.siblings?.add(this)
   }
 
   /** The broker's name and address, for error messages. */
@@ -94,8 +97,9 @@ export class BrokerConnection {
   }
 
   #report(outage: Outage): void {
-    outage.isLogged = true
     outage.alarm.cancel()
+    for (const other of this.#options.siblings ?? []) if (other !== this && other.#outage?.isLogged) return
+    outage.isLogged = true
     const error = this.#error(outage)
     this.#options.log.warn('no connection to the broker; the driver keeps trying', {
       ...this.#fields(),

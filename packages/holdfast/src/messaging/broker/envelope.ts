@@ -1,7 +1,15 @@
 /** The headers that Holdfast adds to a record, which are the same on all brokers. */
-import { randomUUID } from 'node:crypto'
-import type { Message } from './broker.ts'
-import { type Bytes, contentOf, type RawHeader, type RawRecord, rawRecordOf, textOf } from './record.ts'
+import { createHash, randomUUID } from 'node:crypto'
+import type { Message, SubscribeOptions } from './broker.ts'
+import {
+  type Bytes,
+  contentOf,
+  PRODUCER_ID_HEADER,
+  type RawHeader,
+  type RawRecord,
+  rawRecordOf,
+  textOf,
+} from './record.ts'
 
 export const ID_HEADER = 'holdfast-id'
 /**
@@ -9,49 +17,100 @@ export const ID_HEADER = 'holdfast-id'
  * delete an old backlog as expired as soon as it arrives.
  */
 const PUBLISHED_AT = 'holdfast-published-at'
+/**
+ * The checksums of the value and of the key, as `<value>.<key>`. Stream processors copy headers to the records that they derive,
+ * so the id alone does not show that a record is the one that the relay has sent.
+ */
+const CHECKSUM = 'holdfast-checksum'
 /** These two are added only if the record itself cannot express them. */
 const KEY = 'holdfast-key'
 const TOMBSTONE = 'holdfast-tombstone'
 
 export function toWire(message: Message, { hasKeys }: { readonly hasKeys: boolean }): RawRecord {
   const record = rawRecordOf(message)
+  const key = (hasKeys ? record.key : null) ?? message.key
   const headers: RawHeader[] = [
     ...record.headers,
     [ID_HEADER, message.id],
     [PUBLISHED_AT, String(message.publishedAtMs)],
+    [CHECKSUM, `${checksumOf(record.value)}.${checksumOf(key)}`],
   ]
   if (message.key !== null && (!hasKeys || record.key === null)) headers.push([KEY, message.key])
   if (!hasKeys && record.value === null) headers.push([TOMBSTONE, 'true'])
   return { ...record, headers }
 }
 
+export type Reader = Pick<SubscribeOptions, 'topic' | 'mayDecodeId'>
+
 /** What the broker knows about a record. */
-export interface RecordOrigin {
-  readonly topic: string
-  /** The broker's identity of the record. Without one, each delivery is a new message. */
-  id(): string | undefined
+export interface RecordOrigin extends Reader {
+  /** The id that the producer has set outside the headers, if any. */
+  readonly producerId?: string | undefined
+  /** The broker's identity of the record. Without any id, each delivery is a new message. */
+  id?(): string
+  /** True if a client has left out the key, which the record may have had. */
+  readonly isKeyUnknown?: boolean
   /** The key that orders a record of another program, if the record has none. */
   readonly orderKey: string
   readonly storedAtMs: number
 }
 
-/** Converts any record to a message. */
+/**
+ * Converts any record to a message.
+ *
+ * If a checksum does not match, another program has derived the record from one of Holdfast. It then counts as that program's.
+ *
+ * The inbox skips, parks and stores messages by their id, before it calls `decode`. But `decode` may find different ids in
+ * records that share their producer's id. With `mayDecodeId`, only exact copies therefore get the same id here. The producer's
+ * id moves to a header, and applies if `decode` returns none.
+ */
 export function fromWire(received: RawRecord, origin: RecordOrigin): Message {
   const headers = [...received.headers]
   const take = (wanted: string): Bytes | undefined => {
     const at = headers.findLastIndex(([name]) => name === wanted)
     return at < 0 ? undefined : (headers.splice(at, 1)[0]?.[1] ?? undefined)
   }
-  const id = take(ID_HEADER) ?? ''
+  const idBytes = take(ID_HEADER) ?? ''
+  const ownId = textOf(idBytes) ?? Buffer.from(idBytes).toString('base64')
   const publishedAtMs = Number.parseFloat(String(take(PUBLISHED_AT)))
-  const isOwn = Number.isSafeInteger(Math.trunc(publishedAtMs))
   const key = received.key ?? take(KEY) ?? null
   const value = received.value?.length === 0 && take(TOMBSTONE) !== undefined ? null : received.value
   const record = { key, value, headers, routingKey: received.routingKey }
-  return {
-    id: (textOf(id) ?? Buffer.from(id).toString('base64')) || origin.id() || randomUUID(),
+  const isDerived = !matches(record, take(CHECKSUM), origin)
+  const isOwn = !isDerived && Number.isSafeInteger(Math.trunc(publishedAtMs))
+  const producerId = [ownId, origin.producerId].find((id) => id && !(isDerived && id === ownId))
+  const message = {
+    id: producerId ?? origin.id?.() ?? randomUUID(),
     topic: origin.topic,
     ...contentOf(record, key === null && !isOwn ? origin.orderKey : undefined),
     publishedAtMs: isOwn ? publishedAtMs : origin.storedAtMs,
   }
+  if (producerId === undefined || !origin.mayDecodeId) return message
+  const content = checksumOf(JSON.stringify([message.key, message.payload, message.headers]))
+  return {
+    ...message,
+    id: `${producerId}~${content}`,
+    headers: { ...message.headers, [PRODUCER_ID_HEADER]: JSON.stringify(producerId) },
+  }
+}
+
+/** A record without a checksum matches, because other programs may set `holdfast-id` themselves. */
+function matches(
+  { key, value }: RawRecord,
+  checksum: Bytes | undefined,
+  { isKeyUnknown }: RecordOrigin,
+): boolean {
+  if (checksum === undefined) return true
+  const [ofValue, ofKey] = String(checksum).split('.')
+  return (
+    ofValue === checksumOf(value) && ((key === null && isKeyUnknown === true) || ofKey === checksumOf(key))
+  )
+}
+
+/** The first 72 bits of SHA-256. Null counts as empty, because not every broker and client tells them apart. */
+function checksumOf(bytes: Bytes | null): string {
+  return createHash('sha256')
+    .update(bytes ?? '')
+    .digest('base64url')
+    .slice(0, 12)
 }

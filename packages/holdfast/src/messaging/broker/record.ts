@@ -54,8 +54,17 @@ interface Exact {
 /** The lifetime of an event in the queue (queue/retention.ts). Other brokers do not receive it. */
 export const RETENTION_HEADER = 'holdfast-retention'
 
+/** The id that a record had on the broker, as JSON, if its message has another (envelope.ts). */
+export const PRODUCER_ID_HEADER = 'holdfast-producer-id'
+
+/** Returns the id of a message's event, unless `decode` finds another. */
+export function eventIdOf({ id, headers }: Pick<Message, 'id' | 'headers'>): string {
+  const given = headers[PRODUCER_ID_HEADER]
+  return given === undefined ? id : String(parseJsonOr(given, id))
+}
+
 export function isReservedHeader(name: string): boolean {
-  return name === EXACT || name === ROUTING_KEY || name === RETENTION_HEADER
+  return name === EXACT || name === ROUTING_KEY || name === RETENTION_HEADER || name === PRODUCER_ID_HEADER
 }
 
 /** `orderKey` replaces the record's key as the key of the message. */
@@ -116,9 +125,12 @@ export function brokerRecordOf(message: MessageContent): BrokerRecord {
 
 /** Returns the headers without those that this file has added. */
 export function applicationHeaders({ headers }: Pick<Message, 'headers'>): Message['headers'] {
-  if ((headers[EXACT] ?? headers[ROUTING_KEY] ?? headers[RETENTION_HEADER]) === undefined) return headers
-  const { [EXACT]: _exact, [ROUTING_KEY]: _routingKey, [RETENTION_HEADER]: _retention, ...rest } = headers
-  return rest
+  if (
+    (headers[EXACT] ?? headers[ROUTING_KEY] ?? headers[RETENTION_HEADER] ?? headers[PRODUCER_ID_HEADER]) ===
+    undefined
+  )
+    return headers
+  return Object.fromEntries(Object.entries(headers).filter(([name]) => !isReservedHeader(name)))
 }
 
 /** Converts a value of a broker's client. Numbers become text, and objects become JSON. */

@@ -36,6 +36,8 @@ const CLOSE_MS = 5_000
 
 /** Reads one partition from a broker server. Each adapter implements this interface. */
 export interface ServerConsumer {
+  /** True if a lower prefetch would reorder the messages. The subscription then never pauses, and has no limit in bytes. */
+  readonly hasFixedPrefetch?: boolean
   /** Starts the consumer. Resolves when it is ready to receive messages. */
   open(events: ServerConsumerEvents): Promise<void>
   /**
@@ -132,13 +134,15 @@ export class ServerSubscription implements Subscription {
     this.#ended.signal.throwIfAborted()
     const { clock } = this.#context
     const { options, createConsumer } = this.#request
-    const limit = new ByteLimit({ prefetch, maxPrefetch: options.prefetch })
     this.#consumerEnded = new AbortController()
     const { signal } = this.#consumerEnded
     this.#consumer = createConsumer({ ...options, prefetch })
+    const limit = this.#consumer.hasFixedPrefetch
+      ? undefined
+      : new ByteLimit({ prefetch, maxPrefetch: options.prefetch })
     const opening = this.#consumer.open({
       signal,
-      isPaused: () => limit.nextPrefetch !== undefined,
+      isPaused: () => limit?.nextPrefetch !== undefined,
       deliver: (message, redelivered, acknowledge) => this.#accept(limit, message, redelivered, acknowledge),
       fail: (reason) => {
         if (!signal.aborted) this.#fail(reason)
@@ -188,19 +192,24 @@ export class ServerSubscription implements Subscription {
     void this.close()
   }
 
-  #accept(limit: ByteLimit, message: Message, redelivered: boolean, acknowledge: () => void): void {
-    if (this.#ended.signal.aborted || limit.nextPrefetch !== undefined) return
+  #accept(
+    limit: ByteLimit | undefined,
+    message: Message,
+    redelivered: boolean,
+    acknowledge: () => void,
+  ): void {
+    if (this.#ended.signal.aborted || limit?.nextPrefetch !== undefined) return
     const bytes = messageBytes(message)
-    limit.add(bytes)
-    if (limit.nextPrefetch !== undefined)
+    limit?.add(bytes)
+    if (limit?.nextPrefetch !== undefined)
       this.#context.prefetches.set(this.#request.options.topic, limit.nextPrefetch)
     let isSettled = false
     const settle = (act: () => void): void => {
       if (isSettled || this.#ended.signal.aborted) return
       isSettled = true
       act()
-      limit.settle(bytes)
-      if (limit.nextPrefetch !== undefined && limit.isEmpty)
+      limit?.settle(bytes)
+      if (limit?.nextPrefetch !== undefined && limit.isEmpty)
         this.#replaceConsumer(limit.nextPrefetch).catch((error: unknown) => this.#fail(error))
     }
     try {

@@ -4,7 +4,7 @@ import { HoldfastError, isHoldfastError, isPermanent } from '../../core/errors/e
 /** Wraps `cause` in BROKER_UNAVAILABLE, unless it already says what is unavailable, or is permanent. */
 export function brokerUnavailable(broker: string, cause: unknown): Error {
   if (isHoldfastError(cause, 'BROKER_UNAVAILABLE') || isPermanent(cause)) return cause as Error
-  if (isHoldfastError(cause, 'DESTINATION_UNAVAILABLE')) return cause
+  if (isHoldfastError(cause, 'DESTINATION_UNAVAILABLE') || isHoldfastError(cause, 'GROUP_TAKEN')) return cause
   const reason = errorText(cause ?? '')
   return new HoldfastError('BROKER_UNAVAILABLE', { broker, ...(reason !== '' && { reason }) }, { cause })
 }

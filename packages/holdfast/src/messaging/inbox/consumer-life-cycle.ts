@@ -19,7 +19,7 @@ import { isLeased } from '../../primitives/lease/heartbeat.ts'
 import { PAUSED } from '../../primitives/lease/pause.ts'
 import { type Sql, sql } from '../../store/sql/sql.ts'
 import type { Store, Transaction } from '../../store/store.ts'
-import { consumerScope, inboxSource } from '../dead-letters/source.ts'
+import { consumerScope, inboxSource } from '../consumer-id.ts'
 import { deleteGroup, type GroupName, lockTopic } from '../queue/log.ts'
 
 export interface ConsumerName extends GroupName {
@@ -131,8 +131,10 @@ export async function renameConsumer(
 ): Promise<boolean> {
   const table = store.table('consumer')
   const changed = await store.execute(
-    sql`insert into ${table} as c (topic, name, group_name, renames, removed_at_offset)
-      select ${topic}, ${to}, ${group}, max(renames) + 1, max(removed_at_offset) from ${table} where topic = ${topic} and group_name = ${group}
+    sql`insert into ${table} as c (topic, name, group_name, renames, removed_at_offset, takeovers, other_store_mark)
+      select ${topic}, ${to}, ${group}, max(renames) + 1, max(removed_at_offset), coalesce(max(takeovers), 0), max(other_store_mark)
+      from ${table}
+      where topic = ${topic} and group_name = ${group}
       on conflict (topic, name) do update set renames = excluded.renames, deployed_at_ms = null where c.group_name = excluded.group_name`,
   )
   return changed === 1
@@ -178,6 +180,9 @@ export function removeConsumer(store: Store, consumer: GroupName): Promise<boole
     if ((await tx.query(sql`select 1 from ${held}`)).length > 0) return false
     await tx.execute(sql`update ${lease} set owner = ${REMOVED}, until_ms = 0 where scope = ${scope}`)
     for (const rows of Object.values(others)) await tx.execute(sql`delete from ${rows}`)
+    await tx.execute(
+      sql`update ${store.table('consumer')} set other_store_mark = null where topic = ${consumer.topic} and group_name = ${consumer.group}`,
+    )
     await deleteGroup(tx, consumer)
     return true
   }

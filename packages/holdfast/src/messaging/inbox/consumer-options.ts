@@ -14,6 +14,7 @@ import type { Isolation } from '../../store/sql/dialect.ts'
 import type { BegunTransaction } from '../../store/store.ts'
 import { isolation } from '../../store/transaction/transaction-options.ts'
 import type { Broker } from '../broker/broker.ts'
+import { escapePart } from '../consumer-id.ts'
 import type { ReceivedMessage } from './received-message.ts'
 import { type ConsumerRetry, consumerRetryOption } from './retry-policy.ts'
 
@@ -54,12 +55,17 @@ export interface ConsumerOptions {
   readonly concurrency?: number | undefined
   /**
    * The maximum number of events that this process keeps in memory for each partition, including those that
-   * are being handled. Default 256.
+   * are being handled. Default 256, or 32 on RabbitMQ.
+   *
+   * Other brokers also stop at about 8 MiB. On RabbitMQ, only this number limits the memory, and you may lower it only while the
+   * queue is empty.
    */
   readonly prefetch?: number | undefined
   /**
    * How an event is retried if its handler throws. After the last attempt, the event becomes a dead letter.
    * Default: 100 attempts in about five hours, with delays that grow from about 100 ms to 5 minutes.
+   *
+   * As in a job, an error with `final: true` is not retried, and one with `isUnavailable: true` uses no attempt.
    */
   readonly retry?: Partial<ConsumerRetry> | undefined
   /**
@@ -96,7 +102,7 @@ export interface ConsumerOptions {
 
 export const ConsumerOptions = v.object({
   concurrency: v.optional(count(1, 10_000), 16),
-  prefetch: v.optional(count(1, 65_535), 256),
+  prefetch: v.optional(count(1, 65_535)),
   retry: consumerRetryOption,
   onFailure: v.optional(oneOf('block', 'skip'), 'block'),
   isolation: v.optional(isolation),
@@ -109,8 +115,8 @@ export const ConsumerOptions = v.object({
 /** The name of a consumer's lease scope contains both its group and its topic, and is limited to 200 characters. */
 export function fitsWithTopic(group: string, topic: string): Check {
   return (
-    group.length + topic.length <= 180 ||
-    'the names of the consumer and the topic must have at most 180 characters together'
+    escapePart(group + topic).length <= 180 ||
+    'the names of the consumer and the topic must have at most 180 characters together, where / and % count as three'
   )
 }
 
@@ -130,16 +136,20 @@ export interface ConsumerDefinition extends v.InferOutput<typeof ConsumerOptions
   /**
    * Passes the message to another service before the handler's transaction begins, so that the call holds neither
    * a connection nor SQLite's write lock. The service must detect duplicates, and the function must limit its own
-   * time. An error with `details.isUnavailable` does not count as an attempt.
+   * time. Its errors mean the same as those of a handler.
    */
   readonly forward?: ((message: ReceivedMessage, signal: AbortSignal) => Promise<void>) | undefined
 }
 
 export const CONSUMER_TTL_MS = 10_000
+export const DEFAULT_PREFETCH = 256
 
 /** A definition, and what the process that runs it adds. */
 export interface ResolvedConsumer extends ConsumerDefinition {
   readonly broker: Broker
+  /** True if other stores can reach the broker. The consumer then marks its position (broker/store-mark.ts). */
+  readonly isBrokerShared?: boolean | undefined
+  readonly prefetch: number
   /** The partitions of a killed process are taken over after this time. */
   readonly ttlMs: number
   /** The name under which this process holds its leases, from `uniqueOwner`. */

@@ -8,8 +8,8 @@ import { DRAIN_TIMEOUT_MS } from '../../primitives/worker/drain.ts'
 import { runTogether } from '../../primitives/worker/run-together.ts'
 import { PrioritySemaphore } from '../../store/priority-semaphore.ts'
 import type { Store } from '../../store/store.ts'
-import { consumerScope } from '../dead-letters/source.ts'
-import type { ResolvedConsumer } from './consumer-options.ts'
+import { consumerScope } from '../consumer-id.ts'
+import { DEFAULT_PREFETCH, type ResolvedConsumer } from './consumer-options.ts'
 import { retryDeadLetters } from './dead-letter-retries.ts'
 import type { MessageSource } from './message-source.ts'
 import { ConsumerPartition } from './partition.ts'
@@ -56,9 +56,13 @@ const HANDOVER_MS = 10_000
  */
 export function createConsumer(
   store: Store,
-  given: Omit<ResolvedConsumer, 'owner'> & { readonly owner?: string | undefined },
+  given: Omit<ResolvedConsumer, 'owner' | 'prefetch'> & {
+    readonly owner?: string | undefined
+    readonly prefetch?: number | undefined
+  },
 ): Consumer {
-  const options = { ...given, owner: uniqueOwner(given.owner) }
+  const prefetch = given.prefetch ?? given.broker.defaultPrefetch ?? DEFAULT_PREFETCH
+  const options = { ...given, prefetch, owner: uniqueOwner(given.owner) }
   const { group, log } = options
   const totals: HandlerTotals = { handled: 0, duplicates: 0, retries: 0, deadLetters: 0 }
   let run: ConsumerRun | undefined

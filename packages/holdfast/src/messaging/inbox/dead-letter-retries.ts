@@ -21,7 +21,7 @@ import { orAbort } from '../../core/time/abort.ts'
 import type { Life } from '../../primitives/worker/background.ts'
 import { every } from '../../primitives/worker/every.ts'
 import type { Store } from '../../store/store.ts'
-import { inboxSource } from '../dead-letters/source.ts'
+import { inboxSource } from '../consumer-id.ts'
 import type { ResolvedConsumer } from './consumer-options.ts'
 import {
   findRequested,

@@ -2,7 +2,7 @@ import { failpoint } from '../../core/diagnostics/failpoint.ts'
 import { writeIdempotencyRecord } from '../../primitives/idempotency/record.ts'
 import type { Transaction } from '../../store/store.ts'
 import type { Message } from '../broker/broker.ts'
-import { inboxSource } from '../dead-letters/source.ts'
+import { inboxSource } from '../consumer-id.ts'
 import { type ReceivedMessage, type ReceiveOptions, receive } from './received-message.ts'
 
 /**

@@ -7,7 +7,7 @@ import { type Sql, type SqlValue, sql } from '../../store/sql/sql.ts'
 import type { Store, Transaction } from '../../store/store.ts'
 import type { Broker, Message } from '../broker/broker.ts'
 import { partitionOf } from '../broker/partition.ts'
-import { inboxSource } from '../dead-letters/source.ts'
+import { inboxSource } from '../consumer-id.ts'
 import { fittingIds, MESSAGE_BYTES, type MessageRow, messageOfInboxRow } from './page.ts'
 import type { Work } from './work.ts'
 

@@ -1,6 +1,6 @@
 import { setMaxListeners } from 'node:events'
 import { asOwnWork } from '../../core/diagnostics/channels.ts'
-import { isHoldfastError, isPermanent } from '../../core/errors/errors.ts'
+import { HoldfastError, isHoldfastError, isPermanent } from '../../core/errors/errors.ts'
 import { orAbort } from '../../core/time/abort.ts'
 import { deferred } from '../../core/time/deferred.ts'
 import type { HeldLease } from '../../primitives/lease/held-lease.ts'
@@ -8,8 +8,8 @@ import type { LeasedPart } from '../../primitives/lease/run-partitions.ts'
 import type { Activity, Life } from '../../primitives/worker/background.ts'
 import type { PrioritySemaphore } from '../../store/priority-semaphore.ts'
 import type { Store } from '../../store/store.ts'
-import type { Subscription } from '../broker/broker.ts'
-import { inboxSource } from '../dead-letters/source.ts'
+import type { Delivery, Subscription } from '../broker/broker.ts'
+import { inboxSource } from '../consumer-id.ts'
 import type { ResolvedConsumer } from './consumer-options.ts'
 import { type ConsumerSession, closeSession, openSession } from './crash-records.ts'
 import { readDeadKeys } from './dead-letter-statements.ts'
@@ -18,6 +18,7 @@ import type { MessageSource } from './message-source.ts'
 import { readKeyQueues } from './parked-rows.ts'
 import { Parking } from './parking.ts'
 import type { MessageScheduler } from './scheduler.ts'
+import { noteOtherStore, type OwnMark, readOwnMark } from './takeover.ts'
 
 /**
  * The time limit for deleting this consumer's row from `inbox_session`. If the row stays, the next holder of
@@ -108,14 +109,34 @@ export class ConsumerPartition implements LeasedPart {
     reading.ended()
   }
 
+  async #open(
+    partition: number,
+    mark: OwnMark | undefined,
+    deliver: (delivery: Delivery) => void,
+  ): Promise<Subscription> {
+    const { store, options } = this.#context
+    const { topic, group, prefetch, from, isRaw: mayDecodeId, broker } = options
+    try {
+      return await broker.subscribe(
+        { topic, group, partition, prefetch, from, mayDecodeId, storeMark: mark?.storeMark },
+        deliver,
+      )
+    } catch (error) {
+      if (mark === undefined || !isHoldfastError(error, 'GROUP_TAKEN')) throw error
+      await noteOtherStore(store, options, mark, error.details.mark)
+      // The error names a command, which needs the name in this store. A shard has another on the broker.
+      throw new HoldfastError('GROUP_TAKEN', { ...error.details, group })
+    }
+  }
+
   /** Subscribes and receives messages until `stop` fires. @throws if the subscription fails or is lost */
   async #subscribe(stop: AbortSignal, reading: Activity): Promise<void> {
     const { life, store, options, scheduler, onSubscribed } = this.#context
-    const { group, prefetch, from, owner, broker } = options
+    const { group, prefetch, owner, isBrokerShared } = options
     const [topic, partition] = [this.#topic, Number(this.#lease.name)]
     const session: ConsumerSession = { scope: this.#lease.scope, partition, owner }
     const place = { scope: inboxSource(group), topic, partition }
-    const { lease, hasCrashed, keyQueues, deadKeys } = await store.transaction(
+    const { lease, hasCrashed, keyQueues, deadKeys, mark } = await store.transaction(
       async (tx) => {
         const lease = await holdLease(tx, this.#lease)
         return {
@@ -123,6 +144,7 @@ export class ConsumerPartition implements LeasedPart {
           hasCrashed: await openSession(tx, session),
           keyQueues: await readKeyQueues(tx, place),
           deadKeys: await readDeadKeys(tx, place),
+          mark: isBrokerShared ? await readOwnMark(tx, options) : undefined,
         }
       },
       { isolation: 'read-committed', signal: stop },
@@ -156,9 +178,10 @@ export class ConsumerPartition implements LeasedPart {
     parking.start(keyQueues, { hasCrashed, wasUsed: this.#hasParked })
     let subscription: Subscription | undefined
     try {
-      subscription = await broker.subscribe({ topic, group, partition, prefetch, from }, (delivery) =>
+      subscription = await this.#open(partition, mark, (delivery) =>
         asOwnWork(() => scheduler.accept(source, delivery)),
       )
+      if (mark !== undefined) await noteOtherStore(store, options, mark, null)
       this.#source = source
       onSubscribed()
       if (reading.failures > 0)

@@ -2,7 +2,7 @@ import { createHash, randomUUID } from 'node:crypto'
 import { HoldfastError } from '../../core/errors/errors.ts'
 import { isName } from '../../core/validation/arguments.ts'
 import type { Message } from '../broker/broker.ts'
-import { contentOf, rawRecordOf, toBytes } from '../broker/record.ts'
+import { contentOf, PRODUCER_ID_HEADER, rawRecordOf, toBytes } from '../broker/record.ts'
 import { parseExactJson } from '../exact-json.ts'
 
 /** A message as handlers receive it. The payload is parsed from JSON, unless the consumer has `isRaw`. */
@@ -45,10 +45,13 @@ export function toStorableMessage(message: Message): Message {
     value: toBytes(record.value),
     headers: record.headers.map(([name, value]) => [name, toBytes(value)] as const),
   }
+  const content = contentOf(bytes, key === null ? undefined : storableName(key))
+  const producerId = headers[PRODUCER_ID_HEADER]
   return {
     id: id ? storableName(id) : randomUUID(),
     topic,
-    ...contentOf(bytes, key === null ? undefined : storableName(key)),
+    ...content,
+    ...(producerId !== undefined && { headers: { ...content.headers, [PRODUCER_ID_HEADER]: producerId } }),
     publishedAtMs: hasValidTime ? publishedAtMs : 0,
   }
 }

@@ -96,7 +96,7 @@ interface NewGroup extends GroupName {
 }
 
 /** A new group may have to copy millions of messages. */
-const REGISTER_MS = 300_000
+export const REGISTER_MS = 300_000
 
 /**
  * Returns the id of a group. Creates the group if it does not exist.

@@ -20,6 +20,7 @@ import type { Store } from '../../store/store.ts'
 import type { Broker, PublishResult } from '../broker/broker.ts'
 import { checkSubscription } from '../broker/check.ts'
 import { BrokerLifecycle } from '../broker/lifecycle.ts'
+import { findReplacedGroups, markGroup } from './group-owner.ts'
 import { registerGroup } from './log.ts'
 import { OriginVerifier } from './origin-verifier.ts'
 import { publishBatch } from './publish.ts'
@@ -142,11 +143,13 @@ export function createQueue(store: Store, options: ResolvedQueueOptions): Worker
       lifecycle.assertOpen()
       checkSubscription(given, partitions)
       checkArguments('broker.subscribe', isFunction('deliver', deliver))
-      const groupId = await registerGroup(
+      const registered = await registerGroup(
         store,
         { ...given, from: given.from ?? 'earliest', partitions },
         lifecycle.signal,
       )
+      const groupId =
+        given.storeMark === undefined ? registered : await markGroup(store, given, lifecycle.signal)
       const subscription: QueueSubscription = new QueueSubscription({
         ...given,
         groupId,
@@ -203,6 +206,7 @@ export function createQueue(store: Store, options: ResolvedQueueOptions): Worker
       intervalMs: sweepIntervalMs,
       isDelayed: true,
     }
+    const checking = { ...sweeping, name: 'check the groups of the queue' }
     return background({ name: 'queue', clock: store.clock, log, drainTimeoutMs: STOP_MS }, async (life) => {
       await previous
       life.started()
@@ -214,7 +218,17 @@ export function createQueue(store: Store, options: ResolvedQueueOptions): Worker
         (inner) => loop.run(inner),
         (inner) =>
           every(inner, sweeping, async (signal) => ((await cleanup.run(signal)) ? 'more' : undefined)),
+        (inner) => every(inner, checking, endReplacedSubscriptions),
       )
     })
+  }
+
+  /** After a takeover, a subscription of the former store finds no messages. Its successor learns why. */
+  async function endReplacedSubscriptions(): Promise<undefined> {
+    const all = [...loop.subscriptions]
+    const replaced = await findReplacedGroups(store, [...new Set(all.map(({ groupId }) => groupId))])
+    for (const subscription of all)
+      if (replaced.includes(subscription.groupId))
+        subscription.fail(new Error('the group was taken over or removed'))
   }
 }

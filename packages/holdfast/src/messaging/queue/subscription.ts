@@ -41,6 +41,10 @@ export class QueueSubscription implements Subscription {
     this.name = `${options.groupId}/${options.partition}`
   }
 
+  get groupId(): bigint {
+    return this.#options.groupId
+  }
+
   get done(): Promise<void> {
     return this.#done.promise
   }

@@ -21,8 +21,9 @@ export const LATEST_END = {
  *
  * - `queue_message` is the log. Offsets are unique across all topics.
  * - `queue_group` has one row per consumer group and topic. The ids are random, because a counter would reuse
- *   ids after a restore or failover.
- * - `consumer` has one row for each name that a consumer has had (inbox/consumer-life-cycle.ts).
+ *   ids after a restore or failover. In a shared queue, `store_mark` says whose position this is (broker/store-mark.ts).
+ * - `consumer` has one row for each name that a consumer has had (inbox/consumer-life-cycle.ts). inbox/takeover.ts
+ *   explains `takeovers` and `other_store_mark`.
  * - `queue_pending` has one row per group and message that the group has not finished. Offsets are reused
  *   after a restore, so `appended_at_ms` is needed to identify the message.
  * - `queue_head` has one row. Whoever appends or adds a group changes it, and so locks it until COMMIT.
@@ -51,6 +52,7 @@ export const queueTables: Ddl = (names, syntax) => {
   topic text not null,
   group_name text not null,
   partitions integer not null,
+  store_mark text,
   unique (topic, group_name)
 )`,
     `create table ${table('consumer')} (
@@ -60,6 +62,8 @@ export const queueTables: Ddl = (names, syntax) => {
   renames integer not null default 0,
   deployed_at_ms ${bigint},
   removed_at_offset ${bigint},
+  takeovers integer not null default 0,
+  other_store_mark text,
   primary key (topic, name)
 )`,
     `create table ${table('queue_message')} (

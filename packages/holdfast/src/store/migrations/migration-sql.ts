@@ -73,10 +73,20 @@ export function concurrentIndex(
   }
 }
 
-/** Creates the schema and the table of the version. Other migrations then wait until this transaction ends. */
+const RANDOM_ID = {
+  postgres: "replace(gen_random_uuid()::text, '-', '')",
+  sqlite: 'lower(hex(randomblob(16)))',
+}
+
+/**
+ * Creates the schema and the table of the version. Other migrations then wait until this transaction ends.
+ *
+ * `store_id` identifies the store to brokers. It is data, so every replica, backup and copy of the store has the same value.
+ */
 export function preludeSql(store: Store): string {
   const create = `create table if not exists ${namesOf(store).table('schema')} (id integer primary key,
-    version integer not null, readable_from integer not null)`
+    version integer not null, readable_from integer not null,
+    store_id text not null default (${RANDOM_ID[store.dialect.name]}))`
   return store.dialect.name === 'sqlite'
     ? create
     : block([SERIALIZE, withCitusSettings([...createSchema(store), create])])

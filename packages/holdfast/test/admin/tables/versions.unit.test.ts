@@ -38,9 +38,10 @@ it('prints SQL that brings SQLite from each version to the same tables, also if 
   const after = (...applied: number[]) => {
     const database = openSqlite(':memory:')
     for (const version of applied) database.exec(upTo(version))
-    const found = ['sql from sqlite_master order by name', '* from holdfast_schema'].map((rows) =>
-      database.prepare(`select ${rows}`).all(),
-    )
+    const found = [
+      'sql from sqlite_master order by name',
+      'id, version, readable_from, length(store_id) from holdfast_schema',
+    ].map((rows) => database.prepare(`select ${rows}`).all())
     database.close()
     return found
   }

@@ -42,7 +42,7 @@ it("writes and reads the records of each format in the guide's examples", async 
     plain: { value },
     inAvro: { value: Buffer.from('0000000007026106', 'hex') },
     inProtobuf: { value: Buffer.from('0a01611003', 'hex') },
-    cloudEvents: { value, headers: { ce_type: 'paid', ce_id: 'e1' } },
+    cloudEvents: { value, headers: { ce_type: 'paid', ce_source: '/shop', ce_id: 'e1' } },
     debezium: { value, headers: { type: 'paid', id: 'e1' } },
     compacted: { key: 'a', value: null },
     routed: { value, routingKey: 'order.paid' },
@@ -69,6 +69,14 @@ it("writes and reads the records of each format in the guide's examples", async 
     const own = (await effects()).filter((effect) => effect.startsWith(`${name} `))
     expect(own).toEqual(Array(theirs.headers ? 1 : 2).fill(`${name} ${JSON.stringify(data)}`))
   }
+
+  const sources = topics.cloudEvents?.consumer('sources', { paid: (tx) => record(tx, 'of a source') })
+  const cloudEvent = (ce_source: string, ce_type: string) =>
+    sources?.handle({ id: `${ce_source} ${ce_type}`, value, headers: { ce_id: '1', ce_source, ce_type } })
+  for (const source of ['/north', '/south']) await cloudEvent(source, 'paid')
+  await cloudEvent('/east', 'viewed')
+  await expect(cloudEvent('/west', 'refunded')).rejects.toMatchObject({ code: 'HANDLER_MISSING' })
+  expect((await effects()).filter((effect) => effect === 'of a source')).toHaveLength(2)
 })
 
 describe.each(inThisRun(storeKinds))('encode and decode on %s', (kind) => {

@@ -145,7 +145,11 @@ for (const { name, server } of servers) {
       await until(() => consumer.stats().handled === 60)
     })
 
-    it('limits the bytes of unsettled messages, keeps the order, and restores the prefetch', async () => {
+    const hasFixedPrefetch = name === 'RabbitMQ'
+    const withLargeMessages = hasFixedPrefetch
+      ? 'keeps its prefetch and the order with large messages'
+      : 'limits the bytes of unsettled messages, keeps the order, and restores the prefetch'
+    it(withLargeMessages, async () => {
       const broker = await open({ partitions: 1 })
       const topic = randomUUID()
       const held: Delivery[] = []
@@ -163,7 +167,8 @@ for (const { name, server } of servers) {
           delivery.ack()
         }
       }
-      await settleUpTo(30, 10)
+      if (hasFixedPrefetch) await until(() => held.length === 30)
+      await settleUpTo(30, hasFixedPrefetch ? 30 : 10)
       expect([...ids]).toEqual(large.map(({ id }) => id))
       await publishAll(
         broker,

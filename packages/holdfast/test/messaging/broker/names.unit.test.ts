@@ -35,7 +35,9 @@ describe('names on the server', () => {
     [['a.created', 'a.cancelled'], 1],
     [[], 1],
   ])('divide a stream with the subjects %j into %i partitions', (subjects, count) => {
-    expect(layoutOfStream({ config: { subjects }, state: { last_seq: 0 } }).partitions).toBe(count)
+    expect(layoutOfStream({ config: { subjects }, state: { last_seq: 0, last_ts: '' } }).partitions).toBe(
+      count,
+    )
   })
 
   it('fit the limits of the servers', () => {

@@ -4,7 +4,7 @@ import { NatsConsumer } from '../../../src/messaging/broker/nats/consumer.ts'
 import { layoutOfStream } from '../../../src/messaging/broker/nats/names.ts'
 import type { NatsConsumerInfo, NatsMessageLike } from '../../../src/messaging/broker/nats/nats-client.ts'
 
-const STREAM = { config: {}, state: { last_seq: 100 } }
+const STREAM = { config: {}, state: { last_seq: 100, last_ts: '2026-01-01T00:00:00Z' } }
 
 describe('a NATS consumer', () => {
   it('fails if a delivery is missing, and its successor starts after the acknowledged messages', async () => {
@@ -70,7 +70,47 @@ describe('a NATS consumer', () => {
     const server = fakeServer()
     server.consumers.push({ name: 'g_0_aaaaaaaaaaaaaaaa', created: '2026-01-01T00:00:00Z', ...at(120, 130) })
     await open(server)
-    expect(server.created[0]).toMatchObject({ opt_start_seq: 1 })
+    expect(server.created[0]).toMatchObject({ deliver_policy: 'all' })
+  })
+
+  const description = 'Holdfast group, started after message 110 of 2026-01-01T00:00:09.999999999Z'
+  const early = description.replace('110', '40')
+  const byTime = { deliver_policy: 'by_start_time', opt_start_time: '2026-01-01T00:00:10.000000000Z' }
+  it.each([
+    [
+      'a predecessor without an acknowledgment',
+      0,
+      { description: early, opt_start_seq: 61 },
+      { opt_start_seq: 61 },
+    ],
+    ['another partition of its group', 1, { description: early, opt_start_seq: 61 }, { opt_start_seq: 41 }],
+    [
+      'the time, if the stream has lost the start of the group',
+      0,
+      { description, opt_start_seq: 111 },
+      byTime,
+    ],
+    ['the time, if only another partition had started', 1, { description, opt_start_seq: 111 }, byTime],
+    ['a predecessor that has started at a time', 0, { description, ...byTime }, byTime],
+  ])('takes its start from %s', async (_, partition, config, start) => {
+    const server = fakeServer()
+    server.consumers.push({
+      name: `g_${partition}_aaaaaaaaaaaaaaaa`,
+      created: '2026-01-01T00:00:00Z',
+      config,
+      ...at(0, 0),
+    })
+    await open(server)
+    expect(server.created[0]).toMatchObject({ ...start, description: config.description })
+  })
+
+  it('does not start anew while its predecessor has no leader', async () => {
+    const server = fakeServer()
+    const { list } = server.manager.consumers
+    server.manager.consumers.list = () =>
+      Object.assign(list(), { pageInfo: { missing: ['g_0_aaaaaaaaaaaaaaaa'] } })
+    await expect(open(server)).rejects.toThrow('has no leader')
+    expect(server.created).toEqual([])
   })
 
   it('reads the whole stream if a publisher rewinds its predecessor and refills the stream during the check', async () => {

@@ -27,11 +27,11 @@ export async function openBroker(
       import('rabbitmq-client'),
       import('../../../src/messaging/broker/rabbitmq/index.ts'),
     ])
-    const connection = new Connection({ url, retryLow: 50, retryHigh: 500, heartbeat: 10 })
+    const connect = () => new Connection({ url, retryLow: 50, retryHigh: 500, heartbeat: 10 })
     const { partitions: _, ...own } = given
     const queues = ({ topic }: { topic: string }) => foreignQueues.get(topic)
-    const broker = rabbitmqBroker(connection, { ...own, createTopics, queues })
-    return { broker, close: () => connection.close() }
+    const broker = rabbitmqBroker(connect, { ...own, createTopics, queues })
+    return { broker, close: () => broker.close() }
   }
   if (url.startsWith('nats:')) {
     const [{ connect, headers }, { jetstream }, { natsBroker }] = await Promise.all([

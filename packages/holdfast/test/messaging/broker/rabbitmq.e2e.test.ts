@@ -1,11 +1,12 @@
 /** Tests behavior that is specific to RabbitMQ. */
 import { randomUUID } from 'node:crypto'
 import { connect } from 'amqplib'
+import { Connection } from 'rabbitmq-client'
 import { afterEach, expect, it } from 'vitest'
 import { describeWith, rabbitmqServer } from '#support/servers'
 import { until } from '#support/wait'
 import type { Message } from '../../../src/messaging/broker/broker.ts'
-import type { RabbitMqBroker } from '../../../src/messaging/broker/rabbitmq/index.ts'
+import { type RabbitMqBroker, rabbitmqBroker } from '../../../src/messaging/broker/rabbitmq/index.ts'
 import { openBroker } from './open-broker.ts'
 
 describeWith(await rabbitmqServer(), 'RabbitMQ', (url) => {
@@ -60,6 +61,13 @@ describeWith(await rabbitmqServer(), 'RabbitMQ', (url) => {
       { kind: 'refused' },
       { kind: 'stored' },
     ])
+  })
+
+  it('refuses one connection for both directions', () => {
+    const connection = new Connection(url)
+    cleanups.push(() => connection.close())
+    for (const given of [connection, () => connection])
+      expect(() => rabbitmqBroker(given as never)).toThrow('returns a new Connection')
   })
 
   it('delivers to a second subscriber of a partition only after the first has closed', async () => {

@@ -1,8 +1,10 @@
 /** Tests the public API on a broker that other programs share. Each broker's test file runs these on its server. */
+
 import * as v from 'valibot'
 import { expect, it, onTestFinished } from 'vitest'
 import { startFixture } from '#support/process'
 import { until } from '#support/wait'
+import type { ReceivedRecord } from '../../../../../test/contracts/broker/fixture.ts'
 import { foreignTopic } from '../../../../../test/contracts/broker/foreign.ts'
 import { range } from '../../../../../test/contracts/broker/messages.ts'
 import { freshShop, record } from '../../api/messages/shop.ts'
@@ -49,6 +51,48 @@ export function describeSharedBroker(url: string): void {
       headers,
       address: other.hasKeys ? expect.stringMatching(/^0\/sku-/) : routingKey,
     })
+  })
+
+  it('handles each record that another program has derived from an event, and an exact copy once', async () => {
+    const other = await openOther()
+    const { broker, close } = await openBroker(url, { createTopics: false })
+    onTestFinished(close)
+    const { hf, effects } = await freshShop('sqlite', { broker: () => broker })
+    const [source, derived, decoded] = [foreignTopic(), foreignTopic(), foreignTopic()]
+    for (const topic of [source, derived, decoded]) await other.create(topic, 1)
+    const format = { events: { said: v.string() }, key: () => 'k' }
+    await hf.topic(source, format).publish(hf, 'said', 'order')
+    const lines = hf.topic(decoded, {
+      ...format,
+      decode: ({ headers }) => ({ type: 'said', id: headers.line, data: headers.line }),
+    })
+    let failures = 0
+    await hf
+      .worker([
+        hf.topic(derived, format).consumer('g', { said: record }),
+        // The failures park all three records, which have the same `holdfast-id`.
+        lines.consumer('g', {
+          said: (tx, line) => (++failures <= 2 ? expect.unreachable() : record(tx, line)),
+        }),
+      ])
+      .start()
+    const [{ value, headers }] = (await other.receive(source, (all) => all.length > 0)) as [ReceivedRecord]
+    // NATS itself would drop the records with a repeated `Nats-Msg-Id`.
+    const kept = Object.fromEntries(Object.entries(headers).filter(([name]) => name.startsWith('holdfast-')))
+    const copy = {
+      value,
+      headers: kept,
+      ...(other.hasKeys && { key: 'k' }),
+      ...(url.startsWith('amqp:') && { id: kept['holdfast-id'] as string }),
+    }
+    const changed = ['a', 'b', 'last'].map((line) => ({ ...copy, value: value.replace('order', line) }))
+    await other.send(derived, [copy, copy, ...changed])
+    await other.send(
+      decoded,
+      ['x', 'y', 'x', 'z'].map((line) => ({ ...copy, headers: { ...kept, line } })),
+    )
+    await until(async () => (await effects()).filter((what) => what === 'last' || what === 'z').length === 2)
+    expect((await effects()).sort()).toEqual(['a', 'b', 'last', 'order', 'x', 'y', 'z'])
   })
 
   it('waits for a missing topic without delaying others, and follows added partitions from their start', async () => {

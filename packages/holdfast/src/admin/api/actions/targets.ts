@@ -37,6 +37,7 @@ import { type Item, resultsOf, type Targets } from './items.ts'
 import {
   consumersToRemove,
   consumersToRename,
+  consumersToTakeOver,
   namesToRelease,
   schedulesToPause,
   schedulesToRetire,
@@ -62,6 +63,8 @@ export function targetsOf(context: Context, request: ActionRequest, actor: strin
       return consumersToRename(context, request.filter, request.to)
     case 'consumers.release':
       return namesToRelease(context, request.filter)
+    case 'consumers.take-over':
+      return consumersToTakeOver(context, request.filter)
     case 'schedules.run':
       return schedulesToRun(context, request.filter.name)
     case 'schedules.pause':

@@ -63,6 +63,11 @@ export type ActionRequest =
   | { readonly action: 'consumers.rename'; readonly filter: ConsumerFilter; readonly to: string }
   /** Frees a former name after a rename. Code that uses the name afterwards is a new consumer. */
   | { readonly action: 'consumers.release'; readonly filter: ConsumerFilter }
+  /**
+   * Lets a consumer continue at the position that another store has on the broker. The consumer of that store then reads
+   * nothing. It applies only after the broker has rejected this consumer with GROUP_TAKEN.
+   */
+  | { readonly action: 'consumers.take-over'; readonly filter: ConsumerFilter }
   /** `run` requests one extra run, after an unfinished one. `retire` deletes a schedule, unless a process declares it. */
   | {
       readonly action: `schedules.${'run' | 'pause' | 'resume' | 'retire'}`

@@ -7,10 +7,10 @@ import type { WorkType } from './work-items.ts'
 export const NOUNS: Readonly<Record<WorkType, string>> = { job: 'job', saga: 'saga', schedule: 'run' }
 
 /** Returns the lags of one kind, in their given order. */
-export function lagsOf({ type, id, name }: WorkerView, lags: readonly Lag[]): Lag[] {
+export function lagsOf({ type, name, group, topic }: WorkerView, lags: readonly Lag[]): Lag[] {
   return lags.filter((lag) =>
     type === 'consumer'
-      ? lag.kind === 'consumer' && `inbox/${lag.name}/${lag.topic}` === id
+      ? lag.kind === 'consumer' && lag.name === group && lag.topic === topic
       : lag.name === name && (lag.kind === 'work' || (lag.kind === 'schedule' && type === 'schedule')),
   )
 }

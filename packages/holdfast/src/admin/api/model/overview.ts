@@ -48,6 +48,7 @@ export interface Warning {
   readonly kind:
     | 'outbox'
     | 'group'
+    | 'group-taken'
     | 'parked'
     | 'topic'
     | 'empty-topic'

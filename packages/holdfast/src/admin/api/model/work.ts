@@ -33,13 +33,15 @@ export interface DatabaseView {
 
 /** A consumer, or a kind of job or saga, that some process has run. */
 export interface WorkerView {
-  /** `inbox/<group>/<topic>` or `work/<name>`. */
+  /** `inbox/<group>/<topic>` or `work/<name>`. In a group or a topic, `/` appears as `%2F`, and `%` as `%25`. */
   readonly id: string
   readonly type: WorkType | 'consumer'
   /** The consumer group, or the name of the work. */
   readonly name: string
   /** The earlier names of a renamed consumer. `id`, metrics and brokers keep the first. */
   readonly formerNames: readonly string[]
+  /** The name under which brokers, metrics and dead letters know a consumer. Null for a kind of work. */
+  readonly group: string | null
   readonly topic: string | null
   /** The number of processes that have it in their list now. */
   readonly processes: number

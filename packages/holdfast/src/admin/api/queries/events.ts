@@ -3,6 +3,7 @@
  * call reads one window of offsets, and the caller continues with the next.
  */
 
+import { consumerIdSql } from '../../../messaging/consumer-id-sql.ts'
 import { topicsInLog } from '../../../messaging/queue/retention.ts'
 import { sql } from '../../../store/sql/sql.ts'
 import type { RetainedEvent, RetainedEvents } from '../model.ts'
@@ -35,7 +36,7 @@ export async function findEvents(
   )
   const items: RetainedEvent[] = []
   for (const { place, topic, message_id: messageId, published_at_ms, partition_no } of rows) {
-    const source = sql`'inbox/' || group_name`
+    const source = consumerIdSql.source(sql`group_name`)
     const consumers = await store.read<RetainedEvent['consumers'][number]>(
       sql`select group_name as ${sql.ident('group')}, case
           when exists (select 1 from ${table('queue_pending')}

@@ -1,5 +1,5 @@
 /** Reads the table that has a row for each kind of job, saga and consumer. Its cost does not grow with the work. */
-import { consumerScope } from '../../../messaging/dead-letters/source.ts'
+import { consumerScope, isInboxSource, scopeOfSource } from '../../../messaging/consumer-id.ts'
 import { type GroupStats, readGroupStats } from '../../../messaging/queue/stats.ts'
 import { sql } from '../../../store/sql/sql.ts'
 import { scopeOf } from '../../../work/rows/rows.ts'
@@ -27,7 +27,7 @@ export async function readKinds(reader: BoundedReader): Promise<KindView[]> {
   for (const { name, state, count } of groups) set(scopeOf(name), state, count)
   for (const group of queued) set(consumerScope(group), 'queued', capped(group.backlog, reader.maxCount))
   for (const { source, topic, messages } of await readParkedGroups(reader))
-    set(`${source}/${topic}`, 'retrying', messages)
+    set(scopeOfSource(source, topic), 'retrying', messages)
   for (const { id, count } of await countDeadLetters(reader)) set(id, 'failed', count)
   const recentOf = await readRecent(
     reader,
@@ -49,13 +49,14 @@ async function withoutWorker(
   const names = [...new Set(work.map(({ name }) => name))].filter((name) => !known.has(scopeOf(name)))
   const typeOf = await readTypes(reader, names)
   return [
-    ...names.map((name) => ({ id: scopeOf(name), type: typeOf(name), name, topic: null })),
+    ...names.map((name) => ({ id: scopeOf(name), type: typeOf(name), name, group: null, topic: null })),
     ...queued
       .filter((group) => group.backlog > 0 && !known.has(consumerScope(group)))
       .map((group) => ({
         id: consumerScope(group),
         type: 'consumer' as const,
         name: group.group,
+        group: group.group,
         topic: group.topic,
       })),
   ].map((kind) => ({ ...kind, ...WITHOUT_WORKER }))
@@ -65,7 +66,7 @@ async function withoutWorker(
 async function countDeadLetters(reader: BoundedReader): Promise<{ id: string; count: Count }[]> {
   const { store, maxCount, isExact } = reader
   const { keys } = await findKeys(reader, { table: 'dead_letter', columns: ['source'] })
-  const sources = keys.map(({ source }) => source).filter((source) => source.startsWith('inbox/'))
+  const sources = keys.map(({ source }) => source).filter(isInboxSource)
   const max = isExact ? maxCount : Math.ceil(maxCount / sources.length)
   const counted: { id: string; count: Count }[] = []
   for (const source of sources) {
@@ -75,7 +76,7 @@ async function countDeadLetters(reader: BoundedReader): Promise<{ id: string; co
     )
     const isCapped = rows.reduce((sum, { n }) => sum + Number(n), 0) > max
     for (const { topic, n } of rows)
-      counted.push({ id: `${source}/${topic}`, count: { value: Math.min(Number(n), max), isCapped } })
+      counted.push({ id: scopeOfSource(source, topic), count: { value: Math.min(Number(n), max), isCapped } })
   }
   return counted
 }

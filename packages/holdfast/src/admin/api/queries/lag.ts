@@ -11,7 +11,7 @@
  * Each outbox, consumer and kind of work is read on its own, so that one backlog hides no other.
  */
 
-import { consumerScope } from '../../../messaging/dead-letters/source.ts'
+import { consumerScope, groupOfSource } from '../../../messaging/consumer-id.ts'
 import { readGroupStats } from '../../../messaging/queue/stats.ts'
 import { leaseEnd } from '../../../primitives/lease/heartbeat.ts'
 import { unindexed } from '../../../store/sql/planner.ts'
@@ -159,7 +159,7 @@ async function ofParked(reader: BoundedReader): Promise<Lag[]> {
     const why = error
       ? `The handler has failed and is retried: ${toReason(reader, error, topic)}`
       : 'Events wait behind an earlier event of their key'
-    return lagOf('consumer', groupOf(scope), oldestAgeMs, why, {
+    return lagOf('consumer', groupOfSource(scope), oldestAgeMs, why, {
       topic,
       messages: 'parked',
       isFailing: Boolean(error),
@@ -169,9 +169,15 @@ async function ofParked(reader: BoundedReader): Promise<Lag[]> {
 
 async function ofRequestedRetries(reader: BoundedReader): Promise<Lag[]> {
   return (await countGroups(reader, REQUESTED)).groups.map(({ key: { source, topic }, oldestAgeMs }) =>
-    lagOf('consumer', groupOf(source), oldestAgeMs, 'The retry of a dead letter waits for the consumer', {
-      topic,
-    }),
+    lagOf(
+      'consumer',
+      groupOfSource(source),
+      oldestAgeMs,
+      'The retry of a dead letter waits for the consumer',
+      {
+        topic,
+      },
+    ),
   )
 }
 
@@ -186,10 +192,6 @@ async function ofRequestedStarts(reader: BoundedReader): Promise<Lag[]> {
       subject: `${typeOf(name)} "${name}"`,
     }),
   )
-}
-
-function groupOf(source: string): string {
-  return source.slice('inbox/'.length)
 }
 
 /** Returns, for each kind of work, the item that has waited longest and the item that has failed longest. */

@@ -4,6 +4,8 @@
  */
 
 import { partitionOf } from '../../../messaging/broker/partition.ts'
+import { scopeOfSource } from '../../../messaging/consumer-id.ts'
+import { consumerIdSql } from '../../../messaging/consumer-id-sql.ts'
 import { outboxOf } from '../../../messaging/dead-letters/source.ts'
 import { KEY_QUEUE_PREFIX } from '../../../messaging/outbox/relay/relay-statements.ts'
 import { OUTBOX_PARTITIONS } from '../../../messaging/outbox/tables.ts'
@@ -141,7 +143,7 @@ function selectOf({ table }: Store, state: MessageState): Sql {
       return sql`${common}, scope as source, parked_at_ms as since_ms, sequence as place, attempt - 1 as failures, error,
         case when attempt > 1 or error is not null then due_at_ms end as due_ms from ${table('inbox_parked')}`
     case 'queued':
-      return sql`select g.topic, p.partition_no, message_id, message_key, payload, headers, 'inbox/' || group_name as source,
+      return sql`select g.topic, p.partition_no, message_id, message_key, payload, headers, ${consumerIdSql.source(sql`group_name`)} as source,
         p.appended_at_ms as since_ms, p.log_offset as place, cast(null as bigint) as due_ms, ${unfailed}
         from ${table('queue_group')} as g join ${table('queue_pending')} as p on p.group_id = g.id
         join ${table('queue_message')} as m on m.topic = g.topic and m.log_offset = p.log_offset`
@@ -183,7 +185,7 @@ async function findHeads(reader: BoundedReader, filter: Filter): Promise<Sql[]> 
 
 async function findPending({ store }: BoundedReader, { source, topic }: Filter): Promise<Sql[]> {
   const where = allOf(
-    source !== undefined && sql`'inbox/' || group_name = ${source}`,
+    source !== undefined && sql`${consumerIdSql.source(sql`group_name`)} = ${source}`,
     topic !== undefined && sql`topic = ${topic}`,
   )
   const partitions = await store.read<Record<'id' | 'number', string>>(
@@ -205,7 +207,7 @@ async function describe(
     reader,
     rows.map((key) => ({ key })),
     ({ source, topic, partition_no }) => [
-      IN_OUTBOX.includes(state) ? source : `${source}/${topic}`,
+      IN_OUTBOX.includes(state) ? source : scopeOfSource(source, topic),
       String(partition_no),
     ],
   )
@@ -230,14 +232,15 @@ async function describe(
     dueAtMs: numberOrNull(row.due_ms),
     attempts: Number(row.failures),
     reason: reasonOf(row),
-    why: paused.includes(`${row.source}/${row.topic}`)
-      ? `An operator has paused the consumer "${row.source}".`
-      : explainMessageState(
-          state,
-          { ...row, error: reasonOf(row) },
-          !unheld.some(({ key }) => key === row),
-          reader.nowMs,
-        ),
+    why:
+      !IN_OUTBOX.includes(state) && paused.includes(scopeOfSource(row.source, row.topic))
+        ? `An operator has paused the consumer "${row.source}".`
+        : explainMessageState(
+            state,
+            { ...row, error: reasonOf(row) },
+            !unheld.some(({ key }) => key === row),
+            reader.nowMs,
+          ),
   }))
 }
 

@@ -16,19 +16,28 @@ import type { Log } from '../../../core/diagnostics/log.ts'
 import { orAbort } from '../../../core/time/abort.ts'
 import { type Alarm, after } from '../../../core/time/timer.ts'
 import type { SubscribeOptions } from '../broker.ts'
+import { claimGroup } from '../store-mark.ts'
 import type { ServerConsumer, ServerConsumerEvents } from '../subscription.ts'
 import type { Cluster } from './cluster.ts'
 import { fromKafka } from './envelope.ts'
 import { isUnreadable } from './errors.ts'
 import type { Fetcher } from './fetcher.ts'
 import type { PartitionLeader } from './kafka-client.ts'
-import { commitProgress, type GroupPartition, type OffsetProgress, readProgress } from './offsets.ts'
+import {
+  commitProgress,
+  type GroupPartition,
+  type OffsetProgress,
+  readProgress,
+  readProgresses,
+} from './offsets.ts'
 import { type FetchedItem, type KafkaPosition, KafkaReader, LOG_START } from './reader.ts'
 import type { StartPositions } from './start-positions.ts'
 import type { KafkaTopics } from './topics.ts'
 
 const COMMIT_AFTER_MS = 100
 const REFRESH_MS = 30_000
+/** A commit overwrites the mark of a store that has taken over. So the mark is read first, if it was last read this long ago. */
+const MARK_CHECK_MS = 1_000
 
 interface KafkaConsumerContext {
   readonly cluster: Cluster
@@ -47,6 +56,8 @@ export class KafkaConsumer implements ServerConsumer {
   /** Records below this offset were already delivered to an earlier consumer of the group. */
   #deliveredBefore = 0n
   #onAcknowledged: (() => void) | undefined
+  #mark: string | undefined
+  #markReadAtMs = 0
   #hasChanged = false
   /** Set while a commit is scheduled or in flight. */
   #commitAlarm: Alarm | undefined
@@ -72,18 +83,19 @@ export class KafkaConsumer implements ServerConsumer {
   }
 
   async #connect(signal: AbortSignal): Promise<{ reader: KafkaReader; fetcher: Fetcher }> {
-    const { cluster, startPositions, groupPartition } = this.#context
+    const { cluster, topics, startPositions, groupPartition } = this.#context
     const leader = await this.#findLeader()
-    const committed = await readProgress(cluster, groupPartition)
+    const partitions = await topics.partitionsOf(groupPartition.topic)
+    const all = await readProgresses(cluster, groupPartition, [...Array(partitions).keys()])
+    this.#claim(all)
+    const committed = all[groupPartition.partition]
     signal.throwIfAborted()
     const fetcher = await cluster.fetcherOf(leader.address)
     const reader = new KafkaReader(leader, cluster.connectionTo('metadata', leader.address))
     let stored: KafkaPosition | undefined = committed
-    if (this.#options.from === 'latest' && !(await startPositions.isAdded(groupPartition, signal))) {
-      const choose = async () =>
-        committed === undefined ? reader.end() : ((await reader.verify(committed)) ?? reader.start())
-      const start = await startPositions.findOrRecord(groupPartition, choose, signal)
-      stored ??= start
+    if (this.#options.from === 'latest') {
+      const starts = await startPositions.findOrRecord(groupPartition, () => this.#chooseStarts(all), signal)
+      stored ??= starts[groupPartition.partition]
     }
     const verified = stored && (await reader.verify(stored))
     this.#next = verified ?? (await reader.start())
@@ -94,6 +106,31 @@ export class KafkaConsumer implements ServerConsumer {
     if (stored !== undefined && !isIntact) this.#logLostPosition(stored)
     await commitProgress(cluster, groupPartition, this.#progress())
     return { reader, fetcher }
+  }
+
+  /** @throws GROUP_TAKEN */
+  #claim(found: readonly (OffsetProgress | undefined)[]): void {
+    this.#mark = claimGroup(
+      this.#options,
+      found.map((progress) => progress?.mark),
+    )
+    this.#markReadAtMs = this.#context.cluster.options.clock.monotonic()
+  }
+
+  /** A new group starts at the end of each partition, unless another program has committed a position under its name. */
+  async #chooseStarts(all: readonly (OffsetProgress | undefined)[]): Promise<KafkaPosition[]> {
+    const { cluster, topics, groupPartition } = this.#context
+    const starts: KafkaPosition[] = []
+    for (const [partition, committed] of all.entries()) {
+      const leader = await topics.leader(groupPartition.topic, partition)
+      const reader = new KafkaReader(leader, cluster.connectionTo('metadata', leader.address))
+      starts.push(
+        committed === undefined
+          ? await reader.end()
+          : ((await reader.verify(committed)) ?? (await reader.start())),
+      )
+    }
+    return starts
   }
 
   #findLeader(): Promise<PartitionLeader> {
@@ -123,7 +160,7 @@ export class KafkaConsumer implements ServerConsumer {
   }
 
   async #deliver(reader: KafkaReader, fetcher: Fetcher, events: ServerConsumerEvents): Promise<void> {
-    const { topic, prefetch } = this.#options
+    const { topic, prefetch, mayDecodeId } = this.#options
     const { signal } = events
     while (!signal.aborted) {
       for (const item of await this.#read(reader, fetcher, signal)) {
@@ -135,7 +172,7 @@ export class KafkaConsumer implements ServerConsumer {
         if (item.record === undefined) continue
         this.#unacknowledged.add(before)
         events.deliver(
-          fromKafka(item.record, item.batch, { ...reader.leader, topic }),
+          fromKafka(item.record, item.batch, { ...reader.leader, topic, mayDecodeId }),
           item.after.offset <= this.#deliveredBefore,
           () => {
             this.#unacknowledged.delete(before)
@@ -196,7 +233,9 @@ export class KafkaConsumer implements ServerConsumer {
 
   #commit(): Promise<void> {
     const { cluster, groupPartition } = this.#context
-    return cluster.retry(() => {
+    return cluster.retry(async () => {
+      if (cluster.options.clock.monotonic() - this.#markReadAtMs >= MARK_CHECK_MS)
+        this.#claim([await readProgress(cluster, groupPartition)])
       this.#hasChanged = false
       return commitProgress(cluster, groupPartition, this.#progress())
     })
@@ -205,6 +244,10 @@ export class KafkaConsumer implements ServerConsumer {
   #progress(): OffsetProgress {
     const [position = this.#next] = this.#unacknowledged
     const { offset } = this.#next
-    return { ...position, delivered: offset > this.#deliveredBefore ? offset : this.#deliveredBefore }
+    return {
+      ...position,
+      mark: this.#mark,
+      delivered: offset > this.#deliveredBefore ? offset : this.#deliveredBefore,
+    }
   }
 }

@@ -1,5 +1,5 @@
 import type { Message } from '../broker.ts'
-import { fromWire, toWire } from '../envelope.ts'
+import { fromWire, type Reader, toWire } from '../envelope.ts'
 import { partitionOf } from '../partition.ts'
 import { toBuffer } from '../record.ts'
 import type { NewRecord, RecordBatch, StoredRecord } from './kafka-client.ts'
@@ -23,7 +23,7 @@ export function toKafka(message: Message, topic: string, partitions: number): Ne
 export function fromKafka(
   { key, value, headers, offsetDelta, timestampDelta }: StoredRecord,
   batch: RecordBatch,
-  { topic, topicId, partition }: { topic: string; topicId: string; partition: number },
+  { topic, topicId, partition, mayDecodeId }: { topicId: string; partition: number } & Reader,
 ): Message {
   const timestamp =
     batch.attributes & HAS_APPEND_TIME ? batch.maxTimestamp : batch.firstTimestamp + timestampDelta
@@ -31,6 +31,7 @@ export function fromKafka(
     { key, value, headers: headers.map(([name, bytes]) => [String(name), bytes]) },
     {
       topic,
+      mayDecodeId,
       // A truncated log reuses its offsets. The timestamp keeps the new records from looking like duplicates.
       id: () => `${topicId}/${partition}/${batch.firstOffset + BigInt(offsetDelta)}/${timestamp}`,
       orderKey: `partition ${partition}`,

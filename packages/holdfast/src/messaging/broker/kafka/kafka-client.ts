@@ -53,7 +53,13 @@ export interface Replies {
   }
   listOffsetsV7: { topics: [{ partitions: [{ offset: bigint }] }] }
   offsetFetchV8: {
-    groups: [{ topics: [{ partitions: [{ committedOffset: bigint; metadata: string | null }] }] }]
+    groups: [
+      {
+        topics: [
+          { partitions: { partitionIndex: number; committedOffset: bigint; metadata: string | null }[] },
+        ]
+      },
+    ]
   }
   offsetCommitV8: unknown
 }

@@ -11,19 +11,32 @@ export interface GroupPartition {
 export interface OffsetProgress extends KafkaPosition {
   /** Records below this offset were delivered to a subscriber. */
   readonly delivered: bigint
+  /** Says which store has committed the position (store-mark.ts). */
+  readonly mark: string | undefined
 }
 
 /** Returns the group's committed position, or undefined if the group is new or its offset was deleted. */
 export async function readProgress(
   cluster: Cluster,
-  { group, topic, partition }: GroupPartition,
+  place: GroupPartition,
 ): Promise<OffsetProgress | undefined> {
-  const groups = [{ groupId: group, topics: [{ name: topic, partitionIndexes: [partition] }] }]
+  return (await readProgresses(cluster, place, [place.partition]))[0]
+}
+
+/** Does the same for several partitions, in one request. */
+export async function readProgresses(
+  cluster: Cluster,
+  { group, topic }: Omit<GroupPartition, 'partition'>,
+  partitionIndexes: readonly number[],
+): Promise<(OffsetProgress | undefined)[]> {
+  const groups = [{ groupId: group, topics: [{ name: topic, partitionIndexes }] }]
   const reply = await cluster.askCoordinator(group, 'offsetFetchV8', groups, false)
-  const { committedOffset: offset, metadata } = reply.groups[0].topics[0].partitions[0]
-  if (offset < 0n) return undefined
-  const [, anchor, delivered = 0] = /^holdfast (\S+) (\d+)$/.exec(metadata ?? '') ?? []
-  return { offset, anchor, delivered: BigInt(delivered) }
+  const found = new Map<number, OffsetProgress>()
+  for (const { partitionIndex, committedOffset: offset, metadata } of reply.groups[0].topics[0].partitions) {
+    const [, anchor, delivered = 0, mark] = /^holdfast (\S+) (\d+)(?: (\S+))?$/.exec(metadata ?? '') ?? []
+    if (offset >= 0n) found.set(partitionIndex, { offset, anchor, delivered: BigInt(delivered), mark })
+  }
+  return partitionIndexes.map((partition) => found.get(partition))
 }
 
 /**
@@ -33,14 +46,14 @@ export async function readProgress(
 export async function commitProgress(
   cluster: Cluster,
   { group, topic, partition }: GroupPartition,
-  { offset, anchor, delivered }: OffsetProgress,
+  { offset, anchor, delivered, mark }: OffsetProgress,
 ): Promise<void> {
   const partitions = [
     {
       partitionIndex: partition,
       committedOffset: offset,
       committedLeaderEpoch: -1,
-      committedMetadata: `holdfast ${anchor} ${delivered}`,
+      committedMetadata: `holdfast ${anchor} ${delivered}${mark === undefined ? '' : ` ${mark}`}`,
     },
   ]
   await cluster.askCoordinator(group, 'offsetCommitV8', group, -1, '', null, [{ name: topic, partitions }])

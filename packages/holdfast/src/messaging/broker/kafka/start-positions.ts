@@ -1,3 +1,4 @@
+import { OncePerKey } from '../once-per-key.ts'
 import type { Cluster } from './cluster.ts'
 import type { GroupPartition } from './offsets.ts'
 import type { Producer } from './producer.ts'
@@ -13,7 +14,9 @@ interface StartPositionsContext {
 }
 
 /**
- * Stores the position at which each group with `from: 'latest'` first started.
+ * Stores the positions at which each group with `from: 'latest'` first started. One record has those of all partitions, so a
+ * partition that gets its first subscriber later skips nothing. A partition without a position was added later, and all its
+ * records are new.
  *
  * Kafka deletes a group's offsets after a week without a commit, or when the topic is deleted. Without a
  * stored start position, the group would then look new, start at the end again, and skip messages.
@@ -21,42 +24,35 @@ interface StartPositionsContext {
 export class StartPositions {
   readonly #context: StartPositionsContext
   /** A copy in memory, in case the cluster loses the start positions in a restore. */
-  readonly #recorded = new Map<string, KafkaPosition>()
+  readonly #recorded = new Map<string, readonly KafkaPosition[]>()
+  readonly #searches = new OncePerKey<readonly KafkaPosition[]>()
 
   constructor(context: StartPositionsContext) {
     this.#context = context
   }
 
-  /**
-   * Returns true if the partition was added after the group had first started. All its records are new. The
-   * number of partitions at that start is stored like the position of a partition -1.
-   */
-  async isAdded(groupPartition: GroupPartition, signal: AbortSignal): Promise<boolean> {
-    const count = async () => ({
-      offset: BigInt(await this.#context.topics.partitionsOf(groupPartition.topic)),
-      anchor: 'partitions',
-    })
-    const { offset } = await this.findOrRecord({ ...groupPartition, partition: -1 }, count, signal)
-    return groupPartition.partition >= offset
-  }
-
-  /** Returns the group's start position. If none is recorded, calls `choose` and records the result. */
-  async findOrRecord(
-    groupPartition: GroupPartition,
-    choose: () => Promise<KafkaPosition>,
+  /** Returns the group's start position in each partition. If none are recorded, calls `choose` and records the result. */
+  findOrRecord(
+    { group, topic }: GroupPartition,
+    choose: () => Promise<KafkaPosition[]>,
     signal: AbortSignal,
-  ): Promise<KafkaPosition> {
-    const key = JSON.stringify([groupPartition.group, groupPartition.topic, groupPartition.partition])
-    let start = await this.#find(key, signal)
-    if (start === undefined) {
-      start = this.#recorded.get(key) ?? (await choose())
-      await this.#record(key, start, signal)
+  ): Promise<readonly KafkaPosition[]> {
+    const key = JSON.stringify([group, topic])
+    const search = async () => {
+      let starts: readonly KafkaPosition[] | undefined = await this.#find(key, signal)
+      if (starts === undefined) {
+        const chosen = this.#recorded.get(key) ?? (await choose())
+        await this.#record(key, chosen, signal)
+        // If another process has chosen at the same time, the first record counts.
+        starts = (await this.#find(key, signal)) ?? chosen
+      }
+      this.#recorded.set(key, starts)
+      return starts
     }
-    this.#recorded.set(key, start)
-    return start
+    return this.#searches.run(key, () => search().finally(() => this.#searches.forget(key)))
   }
 
-  async #find(key: string, signal: AbortSignal): Promise<KafkaPosition | undefined> {
+  async #find(key: string, signal: AbortSignal): Promise<KafkaPosition[] | undefined> {
     const { cluster, topics, topic } = this.#context
     topics.forget(topic)
     const leader = await topics.leader(topic, 0)
@@ -67,16 +63,17 @@ export class StartPositions {
       for (const { record, after } of await reader.read(next)) {
         next = after.offset
         if (record?.key?.toString() !== key) continue
-        const [, offset, anchor] = /^(\d+) (\S+)$/.exec(String(record.value)) ?? []
-        if (offset !== undefined) return { offset: BigInt(offset), anchor }
+        const lines = [...String(record.value).matchAll(/^(\d+) (\S+)$/gm)]
+        if (lines.length > 0)
+          return lines.map(([, offset = 0, anchor]) => ({ offset: BigInt(offset), anchor }))
       }
     }
     return undefined
   }
 
-  async #record(key: string, { offset, anchor }: KafkaPosition, signal: AbortSignal): Promise<void> {
+  async #record(key: string, starts: readonly KafkaPosition[], signal: AbortSignal): Promise<void> {
     const { producer, topic } = this.#context
-    const value = Buffer.from(`${offset} ${anchor}`)
+    const value = Buffer.from(starts.map(({ offset, anchor }) => `${offset} ${anchor}`).join('\n'))
     const content = { topic, partition: 0, key: Buffer.from(key), value, headers: new Map() }
     const [result] = await producer.send([{ key, content }], signal)
     if (result?.kind !== 'stored') throw result?.error

@@ -6,19 +6,21 @@
  * subscriber creates a new consumer that starts at the oldest unacknowledged message, and then deletes the
  * old consumer. This keeps the order, redelivers immediately, and stops deliveries to the replaced
  * subscriber. A crash between the two steps does not lose the position: the next subscriber reads it from the
- * newest consumer.
+ * newest consumer (position.ts).
  *
  * Lost deliveries. The server numbers the deliveries of each consumer. A gap in these numbers ends the
  * subscription, because the next message would be out of order.
  *
  * Data loss on the server. A stream that has lost its latest messages reuses their sequence numbers. The
  * subscription therefore ends if a known sequence number arrives with a newer timestamp. If the old
- * consumer's position is beyond the end of the stream, the new consumer reads the whole stream again.
+ * consumer's position is beyond the end of the stream, the new consumer reads from the group's start again.
  * Publishers also check the consumers' positions before they add messages (rewind.ts).
  */
+
 import { randomBytes } from 'node:crypto'
 import { failpoint } from '../../../core/diagnostics/failpoint.ts'
 import type { SubscribeOptions } from '../broker.ts'
+import { claimGroup } from '../store-mark.ts'
 import type { ServerConsumer, ServerConsumerEvents } from '../subscription.ts'
 import { fromNats } from './envelope.ts'
 import { consumerName, partitionOfConsumer, type StreamLayout } from './names.ts'
@@ -28,7 +30,19 @@ import type {
   NatsConsumerInfo,
   NatsMessageLike,
   NatsMessagesLike,
+  NatsStart,
 } from './nats-client.ts'
+import {
+  beginAfter,
+  describeGroup,
+  groupStartAt,
+  groupStartOf,
+  listConsumers,
+  markOf,
+  reachOf,
+  resumeAfter,
+  rewindTo,
+} from './position.ts'
 
 const ACK_TIMEOUT_MS = 4_000
 /** How long one pull request lasts. A lost request can go unnoticed for this long. */
@@ -91,59 +105,88 @@ export class NatsConsumer implements ServerConsumer {
     await Promise.all(this.#acknowledging)
   }
 
-  /** Returns the consumers of this group, and those of this partition with the oldest first. */
+  /** Returns the consumers of this group, and those of this partition. Both lists have the oldest first. */
   async #listConsumers(manager: JetStreamManagerLike) {
     const { group, partition } = this.#options
-    const ofGroup: NatsConsumerInfo[] = []
-    for await (const info of manager.consumers.list(this.#stream))
-      if (partitionOfConsumer(info.name, group) !== undefined) ofGroup.push(info)
-    const own = ofGroup.filter(({ name }) => partitionOfConsumer(name, group) === partition)
-    return { ofGroup, own: own.sort((a, b) => compareInstants(a.created, b.created)) }
+    const { found, missing } = await listConsumers(manager, this.#stream)
+    // Without its consumer, a partition would look new.
+    const silent = missing.find((name) => partitionOfConsumer(name, group) === partition)
+    if (silent !== undefined) throw new Error(`consumer ${silent} has no leader`)
+    const ofGroup = found
+      .filter(({ name }) => partitionOfConsumer(name, group) !== undefined)
+      .sort((a, b) => compareInstants(a.created, b.created))
+    return { ofGroup, own: ofGroup.filter(({ name }) => partitionOfConsumer(name, group) === partition) }
   }
 
   async #isAhead(manager: JetStreamManagerLike): Promise<boolean> {
-    const end = (await this.#listConsumers(manager)).own.at(-1)?.delivered.stream_seq ?? 0
+    const { ofGroup, own } = await this.#listConsumers(manager)
+    const [newest, first] = [own.at(-1), ofGroup[0]]
+    const end = newest === undefined ? ((first && groupStartOf(first))?.sequence ?? 0) : reachOf(newest)
     return end > 0 && end > (await manager.streams.info(this.#stream)).state.last_seq
   }
 
+  /** `from` counts only for the first consumer of a group. All others inherit its start. */
+  async #groupStart(manager: JetStreamManagerLike, earlier: NatsConsumerInfo | undefined) {
+    if (earlier !== undefined) return groupStartOf(earlier)
+    return this.#options.from === 'latest'
+      ? groupStartAt(await manager.streams.info(this.#stream))
+      : undefined
+  }
+
   async #replaceConsumer(manager: JetStreamManagerLike, layout: StreamLayout): Promise<string> {
-    const { group, partition, prefetch, from } = this.#options
+    const { group, partition, prefetch } = this.#options
     if (partition >= layout.partitions)
       throw new Error(`stream ${this.#stream} has no partition ${partition}`)
     const filter = layout.partitionSubjects?.[partition]
     const isAhead = await this.#isAhead(manager)
     // List the consumers again, because a publisher may have replaced them in the meantime (rewind.ts).
     const { ofGroup, own } = await this.#listConsumers(manager)
+    const mark = claimGroup(this.#options, ofGroup.map(markOf))
     const newest = own.at(-1)
+    const groupStart = await this.#groupStart(manager, newest ?? ofGroup[0])
+    let start: NatsStart = isAhead ? rewindTo(groupStart) : beginAfter(groupStart)
     // A position under another filter says nothing about the subjects that this consumer reads.
-    const isValid = !isAhead && (newest?.config?.filter_subject || undefined) === filter
-    this.#deliveredBefore = isValid ? (newest?.delivered.stream_seq ?? 0) : 0
-    // A work queue deletes acknowledged messages, and allows only one consumer per subject.
-    this.#delivered = isValid && !layout.isWorkQueue ? (newest?.ack_floor.stream_seq ?? 0) : 0
-    const deleteOld = async (): Promise<void> => {
-      for (const old of own.splice(0))
-        await manager.consumers.delete(this.#stream, old.name).catch(ignoreMissing)
+    if (newest !== undefined && !isAhead && (newest.config?.filter_subject || undefined) === filter) {
+      start = resumeAfter(newest)
+      this.#deliveredBefore = newest.delivered.stream_seq
     }
-    if (layout.isWorkQueue) await deleteOld()
-    // All messages of a partition that was added after the group's first start are new.
-    const atStart = Math.min(layout.partitions, ...ofGroup.map(partitionsAtStart))
-    const isNewOnly = from === 'latest' && partition < atStart && !layout.isWorkQueue
+    const remove = (name: string) => manager.consumers.delete(this.#stream, name).catch(ignoreMissing)
+    const deleteOld = async (): Promise<void> => {
+      for (const old of own.splice(0)) await remove(old.name)
+    }
+    // A work queue deletes acknowledged messages, and allows only one consumer per subject.
+    if (layout.isWorkQueue) {
+      start = { deliver_policy: 'all' }
+      await deleteOld()
+    }
+    this.#delivered = (start.opt_start_seq ?? 1) - 1
     const name = consumerName(group, partition, randomBytes(8).toString('hex'))
     await manager.consumers.add(this.#stream, {
       durable_name: name,
-      description: `Holdfast group that started with ${atStart} partitions`,
+      description: describeGroup(groupStart, mark),
       ack_policy: 'explicit',
       ack_wait: this.#context.ackTimeoutMs * 1_000_000,
       max_deliver: -1,
       max_ack_pending: prefetch,
       ...(filter !== undefined && { filter_subject: filter }),
-      ...(newest === undefined || layout.isWorkQueue
-        ? { deliver_policy: isNewOnly ? 'new' : 'all' }
-        : { deliver_policy: 'by_start_sequence', opt_start_seq: this.#delivered + 1 }),
+      ...start,
     })
     await failpoint('nats.subscribe.created')
+    if (mark !== undefined && !ofGroup.some(markOf))
+      await this.#yieldToEarlierStore(manager, () => remove(name))
     await deleteOld()
     return name
+  }
+
+  /** Two stores can find a group without a mark at the same time. The store with the oldest consumer keeps it. */
+  async #yieldToEarlierStore(manager: JetStreamManagerLike, undo: () => Promise<unknown>): Promise<void> {
+    const { ofGroup } = await this.#listConsumers(manager)
+    try {
+      claimGroup(this.#options, ofGroup.map(markOf))
+    } catch (error) {
+      await undo()
+      throw error
+    }
   }
 
   #accept(message: NatsMessageLike, { signal, isPaused, deliver, fail }: ServerConsumerEvents): void {
@@ -184,10 +227,6 @@ export class NatsConsumer implements ServerConsumer {
       .finally(() => this.#acknowledging.delete(acknowledging))
     this.#acknowledging.add(acknowledging)
   }
-}
-
-function partitionsAtStart({ config }: NatsConsumerInfo): number {
-  return Number(/(\d+) partitions$/.exec(config?.description ?? '')?.[1] ?? Number.POSITIVE_INFINITY)
 }
 
 /** Returns true for JetStream's errors "consumer not found" and "stream not found". */

@@ -1,6 +1,6 @@
 import { parseJsonOr } from '../../../core/validation/json.ts'
 import type { Message } from '../broker.ts'
-import { fromWire, ID_HEADER } from '../envelope.ts'
+import { fromWire, ID_HEADER, type Reader } from '../envelope.ts'
 import { encodeName } from '../names.ts'
 import { type RawHeader, textOf } from '../record.ts'
 import type { NatsHeadersLike, NatsMessageLike } from './nats-client.ts'
@@ -27,7 +27,7 @@ export function writeHeaders(target: NatsHeadersLike, headers: readonly RawHeade
 
 export function fromNats(
   message: NatsMessageLike,
-  { topic, partition }: { topic: string; partition: number },
+  { topic, partition, mayDecodeId }: { partition: number } & Reader,
 ): Message {
   const { data, subject, info } = message
   const given = readHeaders(message)
@@ -45,6 +45,7 @@ export function fromNats(
     },
     {
       topic,
+      mayDecodeId,
       // A stream that has lost messages, or was created again, reuses its sequence numbers.
       id: () => `${info.streamSequence}/${info.timestampNanos}`,
       orderKey: `partition ${partition}`,

@@ -34,19 +34,29 @@ export interface JetStreamManagerLike {
     // biome-ignore lint/suspicious/noExplicitAny: the driver's configuration type uses its own enums
     add(stream: string, config: any): Promise<unknown>
     delete(stream: string, consumer: string): Promise<boolean>
-    list(stream: string): AsyncIterable<NatsConsumerInfo>
+    /** `pageInfo` is a private field of the driver, with the server's last reply. */
+    list(
+      stream: string,
+    ): AsyncIterable<NatsConsumerInfo> & { readonly pageInfo?: { readonly missing?: string[] | null } }
   }
 }
 
 export interface NatsStreamInfo {
   readonly config: { readonly subjects?: string[]; readonly retention?: string }
-  readonly state: { readonly last_seq: number }
+  readonly state: { readonly last_seq: number; readonly last_ts: string }
+}
+
+/** The settings that say where a consumer starts. */
+export interface NatsStart {
+  readonly deliver_policy?: string
+  readonly opt_start_seq?: number
+  readonly opt_start_time?: string
 }
 
 export interface NatsConsumerInfo {
   readonly name: string
   readonly created: string
-  readonly config?: { readonly filter_subject?: string; readonly description?: string }
+  readonly config?: NatsStart & { readonly filter_subject?: string; readonly description?: string }
   readonly ack_floor: { readonly stream_seq: number }
   readonly delivered: { readonly stream_seq: number }
 }

@@ -1,32 +1,31 @@
 import { createHash } from 'node:crypto'
 import { ignoreMissing } from './consumer.ts'
 import { successorOf } from './names.ts'
-import type { JetStreamManagerLike, NatsConsumerInfo } from './nats-client.ts'
+import type { JetStreamManagerLike } from './nats-client.ts'
+import { groupStartOf, listConsumers, reachOf, rewindTo } from './position.ts'
 
 /**
- * Restarts a consumer from the beginning if its position is beyond the end of the stream.
+ * Restarts a consumer from the start of its group if its position is beyond the end of the stream.
  *
  * A stream can lose its latest messages while its consumers keep their positions. The server would then skip
  * new messages up to those positions. The loss cannot be detected after the stream has grown again, so
  * publishers call this function before they publish over a new connection.
  */
-export async function rewindConsumers(
-  { consumers, streams }: JetStreamManagerLike,
-  stream: string,
-): Promise<void> {
-  const found: NatsConsumerInfo[] = []
-  for await (const info of consumers.list(stream)) found.push(info)
+export async function rewindConsumers(manager: JetStreamManagerLike, stream: string): Promise<void> {
+  const { consumers, streams } = manager
+  const { found } = await listConsumers(manager, stream)
   if (found.length === 0) return
   // Read the end of the stream last. A healthy consumer could already have passed an older value.
   const end = (await streams.info(stream)).state.last_seq
-  for (const { name, config } of found.filter(({ delivered }) => delivered.stream_seq > end)) {
+  for (const info of found.filter((one) => reachOf(one) > end)) {
+    const { name, config } = info
     // The new name is derived from the old name, so concurrent publishers create the same consumer.
     const successor = successorOf(name, createHash('sha256').update(name).digest('hex').slice(0, 16))
     if (successor === undefined) continue
     await consumers.add(stream, {
       durable_name: successor,
       ack_policy: 'explicit',
-      deliver_policy: 'all',
+      ...rewindTo(groupStartOf(info)),
       description: config?.description,
       filter_subject: config?.filter_subject,
     })

@@ -1,43 +1,38 @@
 import type { Log } from '../../../core/diagnostics/log.ts'
 import { orAbort } from '../../../core/time/abort.ts'
 import type { Clock } from '../../../core/time/clock.ts'
+import { within } from '../../../core/time/timer.ts'
 import { BrokerConnection } from '../connection.ts'
 import type { RabbitChannelLike, RabbitConnectionLike } from './rabbitmq-client.ts'
 
-/** Each connection gets one permanent 'error' listener, because an unhandled error crashes the process. */
-const guarded = new WeakSet<RabbitConnectionLike>()
+interface ChannelsOptions {
+  readonly clock: Clock
+  readonly log: Log
+  readonly siblings: Set<BrokerConnection>
+}
 
-/** Opens channels on the application's connection and observes its state. */
+/** Owns one connection of the driver. Opens channels on it, and observes its state. */
 export class RabbitChannels {
   readonly connection: BrokerConnection
   readonly #driver: RabbitConnectionLike
-  readonly #unlisten: () => void
+  readonly #clock: Clock
+  #isClosed = false
 
-  constructor(driver: RabbitConnectionLike, { clock, log }: { readonly clock: Clock; readonly log: Log }) {
-    // Never remove this listener: the connection outlives the adapter and may have no other listener.
-    if (!guarded.has(driver)) driver.on('error', () => {})
-    guarded.add(driver)
+  constructor(driver: RabbitConnectionLike, { clock, log, siblings }: ChannelsOptions) {
     this.#driver = driver
+    this.#clock = clock
     const address = () => addressOf(driver)
-    const connection = new BrokerConnection({ broker: 'rabbitmq', address, clock, log })
+    const connection = new BrokerConnection({ broker: 'rabbitmq', address, clock, log, siblings })
     this.connection = connection
-
-    const onError = (error: unknown): void => {
-      // The driver also reports errors of the application's own channels here.
-      if (!driver.ready && (error as Error | undefined)?.name !== 'AMQPChannelError') connection.down(error)
-    }
-    const onConnection = (): void => connection.up()
-    const onBlocked = (reason: string): void =>
-      log.warn('RabbitMQ has blocked publishing', { address: address(), reason })
-    driver.on('error', onError)
-    driver.on('connection', onConnection)
-    driver.on('connection.blocked', onBlocked)
-    this.#unlisten = () => {
-      driver.removeListener('error', onError)
-      driver.removeListener('connection', onConnection)
-      driver.removeListener('connection.blocked', onBlocked)
-    }
-    // The driver reports each outage only once, possibly before the listeners above were added.
+    // This listener stays after `close`, because an unhandled error crashes the process.
+    driver.on('error', (error) => {
+      if (this.#isClosed || driver.ready) return
+      if ((error as Error | undefined)?.name !== 'AMQPChannelError') connection.down(error)
+    })
+    driver.on('connection', () => connection.up())
+    driver.on('connection.blocked', (reason) =>
+      log.warn('RabbitMQ has blocked publishing', { address: address(), reason }),
+    )
     if (!driver.ready) connection.down(lastErrorOf(driver))
   }
 
@@ -56,9 +51,12 @@ export class RabbitChannels {
     }
   }
 
-  close(): void {
-    this.#unlisten()
+  /** Destroys the connection if it does not close within `timeoutMs`. A blocked connection gets no reply. */
+  async close(timeoutMs: number): Promise<void> {
+    this.#isClosed = true
     this.connection.close()
+    if (this.#driver.ready) await within(this.#clock, timeoutMs, this.#driver.close()).catch(() => {})
+    this.#driver.unsafeDestroy()
   }
 }
 

@@ -18,8 +18,12 @@ interface RabbitConsumerContext {
 /**
  * Consumes one queue over a separate channel. When the channel closes, RabbitMQ returns all unacknowledged
  * messages to the front of the queue, in order.
+ *
+ * A quorum queue puts them behind the messages that were returned earlier and not delivered since. So the order survives only if
+ * each consumer takes all that its predecessor has returned, and the prefetch must not fall.
  */
 export class RabbitConsumer implements ServerConsumer {
+  readonly hasFixedPrefetch = true
   readonly #options: SubscribeOptions
   readonly #context: RabbitConsumerContext
   #channel: RabbitChannelLike | undefined
@@ -32,7 +36,7 @@ export class RabbitConsumer implements ServerConsumer {
 
   async open({ signal, deliver, fail }: ServerConsumerEvents): Promise<void> {
     const { channels, clock, declare, queue } = this.#context
-    const { topic, prefetch } = this.#options
+    const { topic, prefetch, mayDecodeId } = this.#options
     const end = (reason: unknown): void => {
       this.#isConsuming = false
       fail(reason)
@@ -48,8 +52,10 @@ export class RabbitConsumer implements ServerConsumer {
     await channel.basicQos({ prefetchCount: prefetch })
     await channel.basicConsume({ queue }, (message) => {
       const tag = message.deliveryTag as number
-      deliver(fromDelivery(message, { topic, queue, nowMs: clock.now() }), message.redelivered ?? false, () =>
-        channel.basicAck({ deliveryTag: tag }),
+      deliver(
+        fromDelivery(message, { topic, mayDecodeId, queue, nowMs: clock.now() }),
+        message.redelivered ?? false,
+        () => channel.basicAck({ deliveryTag: tag }),
       )
     })
     this.#isConsuming = true

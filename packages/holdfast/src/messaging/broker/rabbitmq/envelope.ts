@@ -1,6 +1,6 @@
 import { HoldfastError } from '../../../core/errors/errors.ts'
 import type { Message } from '../broker.ts'
-import { fromWire, ID_HEADER, toWire } from '../envelope.ts'
+import { fromWire, ID_HEADER, type Reader, toWire } from '../envelope.ts'
 import { type RawHeader, toBuffer, toBytes } from '../record.ts'
 import {
   PROPERTIES,
@@ -44,7 +44,7 @@ export function toRabbit(message: Message, to: RabbitAddress): [RabbitEnvelope, 
 
 export function fromDelivery(
   delivery: RabbitMessageLike,
-  { topic, queue, nowMs }: { topic: string; queue: string; nowMs: number },
+  { topic, mayDecodeId, queue, nowMs }: { queue: string; nowMs: number } & Reader,
 ): Message {
   const { body, routingKey, messageId, timestamp, headers: given = {} } = delivery
   // Quorum queues add `x-delivery-count` to a redelivery.
@@ -58,7 +58,7 @@ export function fromDelivery(
   const storedAtMs = timestamp === undefined ? nowMs : Number(timestamp) * 1_000
   return fromWire(
     { key: null, value: body, headers, routingKey },
-    { topic, id: () => messageId, orderKey: `queue ${queue}`, storedAtMs },
+    { topic, mayDecodeId, producerId: messageId, orderKey: `queue ${queue}`, storedAtMs },
   )
 }
 

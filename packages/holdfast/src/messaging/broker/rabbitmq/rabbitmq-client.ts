@@ -1,15 +1,13 @@
 /** The part of `rabbitmq-client` 5 that this adapter calls. The application passes the driver in. */
 export interface RabbitConnectionLike {
   readonly ready: boolean
+  /** Waits until all channels are closed. */
+  close(): Promise<void>
+  unsafeDestroy(): void
   acquire(options?: { emitErrorsFromChannel?: boolean }): Promise<RabbitChannelLike>
   on(event: 'error', listener: (error: unknown) => void): unknown
   on(event: 'connection', listener: () => void): unknown
   on(event: 'connection.blocked', listener: (reason: string) => void): unknown
-  removeListener(
-    event: 'error' | 'connection' | 'connection.blocked',
-    // biome-ignore lint/suspicious/noExplicitAny: the arguments differ between events
-    listener: (...args: any[]) => void,
-  ): unknown
 }
 
 export interface RabbitChannelLike {

@@ -18,6 +18,7 @@ import {
 import type { Broker, Message, PublishResult, SubscribeOptions } from '../broker.ts'
 import { brokerLog } from '../broker-log.ts'
 import { checkMessage, prefixSchema, resolveGroupOptions } from '../check.ts'
+import type { BrokerConnection } from '../connection.ts'
 import { publishInKeyOrder } from '../in-key-order.ts'
 import { BrokerLifecycle } from '../lifecycle.ts'
 import { OncePerKey } from '../once-per-key.ts'
@@ -36,11 +37,17 @@ import type { RabbitChannelLike, RabbitConnectionLike } from './rabbitmq-client.
 const SETUP_MS = 10_000
 const CLOSE_MS = 5_000
 
+/** The prefetch cannot follow the size of the messages (consumer.ts). With events of 1 MiB, this is 32 MiB for each queue. */
+const DEFAULT_PREFETCH = 32
+
 /**
  * The retry limits for declaring queues. If two processes create the same queue concurrently, RabbitMQ closes
  * the connection with an internal error.
  */
 const DECLARE = { maxAttempts: 6, pauseMaxMs: 1_000 }
+
+const NEEDS_CONNECT =
+  'the first argument must be a function that returns a new Connection of rabbitmq-client each time, such as () => new Connection(url)'
 
 export interface RabbitMqOptions {
   /**
@@ -97,8 +104,11 @@ export interface RabbitMqBroker extends Broker {
 }
 
 /**
- * Creates a broker for RabbitMQ. A topic is an exchange, and a group reads a queue. It uses the application's
- * `Connection` from `rabbitmq-client`, which `close` leaves open.
+ * Creates a broker for RabbitMQ. A topic is an exchange, and a group reads a queue.
+ *
+ * `connect` returns a new `Connection` of `rabbitmq-client`. The broker calls it twice, and closes both connections in `close`. One
+ * publishes and the other consumes: during a memory alarm, RabbitMQ stops reading a connection that publishes, and only
+ * acknowledgments can end the alarm.
  *
  * A message leaves the outbox only after a majority of each queue's replicas has confirmed it. RabbitMQ cannot reject a
  * relay that has lost its lease, so a message may arrive twice, and consumers drop the duplicate. Even with
@@ -108,15 +118,15 @@ export interface RabbitMqBroker extends Broker {
  * ```ts
  * import { Connection } from 'rabbitmq-client'
  *
- * const hf = holdfast(url, { broker: () => rabbitmqBroker(new Connection('amqp://mq.internal')) })
+ * const hf = holdfast(url, { broker: () => rabbitmqBroker(() => new Connection('amqp://mq.internal')) })
  * ```
  */
-export function rabbitmqBroker(driver: RabbitConnectionLike, options: RabbitMqOptions = {}): RabbitMqBroker {
+export function rabbitmqBroker(
+  connect: () => RabbitConnectionLike,
+  options: RabbitMqOptions = {},
+): RabbitMqBroker {
   requireTestedVersion('rabbitmq-client')
-  checkArguments(
-    'rabbitmqBroker',
-    typeof driver?.acquire === 'function' || 'the first argument must be a Connection of rabbitmq-client',
-  )
+  checkArguments('rabbitmqBroker', typeof connect === 'function' || NEEDS_CONNECT)
   const settings = resolveOptions('rabbitmqBroker', Options, options)
   const {
     createTopics,
@@ -131,15 +141,24 @@ export function rabbitmqBroker(driver: RabbitConnectionLike, options: RabbitMqOp
   const exchangeOf = (topic: string): string => (prefix === undefined ? topic : `${prefix}.${topic}`)
   const lifecycle = new BrokerLifecycle<ServerSubscription>('rabbitmq')
   const { log, heir } = brokerLog(given)
-  const channels = new RabbitChannels(driver, { clock, log })
-  const { connection } = channels
+  const drivers = [connect(), connect()] as const
+  checkArguments(
+    'rabbitmqBroker',
+    (drivers[0] !== drivers[1] && drivers.every((driver) => typeof driver?.acquire === 'function')) ||
+      NEEDS_CONNECT,
+  )
+  const siblings = new Set<BrokerConnection>()
+  const publishing = new RabbitChannels(drivers[0], { clock, log, siblings })
+  /** Also declares everything, so that no consumer waits for a blocked connection. */
+  const consuming = new RabbitChannels(drivers[1], { clock, log, siblings })
+  const { connection } = consuming
   const opening = new OncePerKey<PublisherChannel>()
   const publishers = new Map<string, PublisherChannel>()
   const groups = new OncePerKey<void>()
   /** The groups that this broker instance has declared, by topic. */
   const declared = new Map<string, Set<string>>()
-  /** Aborted when the connection is lost. All groups must then be declared again. */
-  let declaredUntil = connection.lost
+  /** One is aborted when a connection is lost. All groups must then be declared again. */
+  let declaredUntil = [connection.lost, publishing.connection.lost]
 
   return {
     ...heir,
@@ -157,6 +176,8 @@ export function rabbitmqBroker(driver: RabbitConnectionLike, options: RabbitMqOp
       createConsumer,
       close,
     }),
+
+    defaultPrefetch: DEFAULT_PREFETCH,
 
     async declare(options) {
       lifecycle.assertOpen()
@@ -194,7 +215,7 @@ export function rabbitmqBroker(driver: RabbitConnectionLike, options: RabbitMqOp
     const queue = queuesOf(topic, group)[partition]
     if (queue === undefined) throw new Error(`group ${group} has no queue for partition ${partition}`)
     return new RabbitConsumer(options, {
-      channels,
+      channels: consuming,
       clock,
       queue,
       declare: () => declare(topic, group),
@@ -203,16 +224,16 @@ export function rabbitmqBroker(driver: RabbitConnectionLike, options: RabbitMqOp
   }
 
   async function close(): Promise<void> {
-    const closing = Promise.all([...publishers.values()].map((publisher) => publisher.close()))
-    await within(clock, CLOSE_MS, closing).catch(() => {})
-    channels.close()
+    // A connection waits for its channels.
+    for (const publisher of publishers.values()) void publisher.close()
+    await Promise.all([publishing.close(CLOSE_MS), consuming.close(CLOSE_MS)])
   }
 
   async function publish(
     batch: readonly Message[],
     { signal, callerSignal }: PublishSignals,
   ): Promise<PublishResult[]> {
-    await connection.ready(signal)
+    await publishing.connection.ready(signal)
     const prepared = await prepareTopics('rabbitmq', batch, openPublisher, signal)
     const send = async (message: Message): Promise<PublishResult> => {
       const refusal = refusalOf(message)
@@ -252,7 +273,7 @@ export function rabbitmqBroker(driver: RabbitConnectionLike, options: RabbitMqOp
       // Declare the known groups again. A server that was restored from a backup may lack the queues of a
       // group. It would still confirm messages, but that group would never receive them.
       for (const group of declared.get(topic) ?? []) await declare(topic, group, true)
-      const channel = await PublisherChannel.open(await channels.open(lifecycle.signal))
+      const channel = await PublisherChannel.open(await publishing.open(lifecycle.signal))
       if (lifecycle.signal.aborted) await channel.close()
       publishers.set(topic, channel)
       opening.forget(topic)
@@ -307,8 +328,8 @@ export function rabbitmqBroker(driver: RabbitConnectionLike, options: RabbitMqOp
 
   /** Creates or checks the group's queues, once per connection. */
   function declare(topic: string, group: string, create = createTopics): Promise<void> {
-    if (declaredUntil.aborted) groups.clear()
-    declaredUntil = connection.lost
+    if (declaredUntil.some(({ aborted }) => aborted)) groups.clear()
+    declaredUntil = [connection.lost, publishing.connection.lost]
     return groups.run(groupKey(topic, group), async () => {
       for (let attempt = 1; ; attempt++) {
         try {
@@ -324,7 +345,7 @@ export function rabbitmqBroker(driver: RabbitConnectionLike, options: RabbitMqOp
 
   async function withChannel(work: (channel: RabbitChannelLike) => Promise<unknown>): Promise<void> {
     lifecycle.assertOpen()
-    const channel = await channels.open(lifecycle.signal)
+    const channel = await consuming.open(lifecycle.signal)
     try {
       await within(clock, SETUP_MS, orAbort(work(channel), lifecycle.signal))
     } finally {

@@ -10,7 +10,8 @@ perform set_config('citus.' || key, value, true)
   from json_each_text('{"enable_ddl_propagation":"off","enable_schema_based_sharding":"off","use_citus_managed_tables":"off"}')
   where former_settings ->> key is not null;
 create table if not exists "holdfast_schema" (id integer primary key,
-    version integer not null, readable_from integer not null);
+    version integer not null, readable_from integer not null,
+    store_id text not null default (replace(gen_random_uuid()::text, '-', '')));
 perform set_config('citus.' || key, value, true) from json_each_text(former_settings) where value is not null;
 end;
 end $holdfast$;
@@ -253,6 +254,7 @@ create table "holdfast_queue_group" (
   topic text not null,
   group_name text not null,
   partitions integer not null,
+  store_mark text,
   unique (topic, group_name)
 );
 create table "holdfast_consumer" (
@@ -262,6 +264,8 @@ create table "holdfast_consumer" (
   renames integer not null default 0,
   deployed_at_ms bigint,
   removed_at_offset bigint,
+  takeovers integer not null default 0,
+  other_store_mark text,
   primary key (topic, name)
 );
 create table "holdfast_queue_message" (

@@ -1,5 +1,6 @@
 create table if not exists "holdfast_schema" (id integer primary key,
-    version integer not null, readable_from integer not null);
+    version integer not null, readable_from integer not null,
+    store_id text not null default (lower(hex(randomblob(16)))));
 --> statement-breakpoint
 create table if not exists "holdfast_lease" (
   scope text not null,
@@ -200,6 +201,7 @@ create table if not exists "holdfast_queue_group" (
   topic text not null,
   group_name text not null,
   partitions integer not null,
+  store_mark text,
   unique (topic, group_name)
 );
 --> statement-breakpoint
@@ -210,6 +212,8 @@ create table if not exists "holdfast_consumer" (
   renames integer not null default 0,
   deployed_at_ms integer,
   removed_at_offset integer,
+  takeovers integer not null default 0,
+  other_store_mark text,
   primary key (topic, name)
 );
 --> statement-breakpoint

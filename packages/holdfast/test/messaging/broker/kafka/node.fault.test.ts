@@ -245,7 +245,7 @@ await describeKafka('one node', { change }, (node) => {
     const own = { ...message(topic, 'kü'), headers: { traceparent: '00-ab-cd-01' } }
     await publishAll(broker, [own])
     expect(kcat('-C -e -q -f %k|%s|%h')).toBe(
-      `kü|{}|traceparent=00-ab-cd-01,holdfast-id=${own.id},holdfast-published-at=${own.publishedAtMs}`,
+      `kü|{}|traceparent=00-ab-cd-01,holdfast-id=${own.id},holdfast-published-at=${own.publishedAtMs},holdfast-checksum=RBNvo1WzZ4oR.FwsWiAVh1vXy`,
     )
     kcat('-P -k a -H holdfast-id=1 -H traceparent=00-ef -H empty', '[1]\n')
     kcat('-P', 'no id\n')

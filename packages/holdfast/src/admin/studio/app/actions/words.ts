@@ -60,6 +60,12 @@ export const ACTION_WORDS: Record<ActionName, Words> = {
     effect: 'Frees the name for a different consumer. Do this when no code has the former name.',
     isRisky: true,
   },
+  'consumers.take-over': {
+    verb: 'Take over',
+    noun: 'consumer',
+    effect: 'Continues at the position of another store, whose consumer then reads nothing.',
+    isRisky: true,
+  },
   'consumers.remove': {
     verb: 'Remove',
     noun: 'consumer',

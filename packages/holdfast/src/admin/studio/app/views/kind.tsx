@@ -17,9 +17,8 @@ import { WorkList } from './work-list.tsx'
 /** The page of one kind of job, saga or consumer. Only a consumer has a topic. */
 export function KindScreen({ params, now }: { params: Params; now: Now | undefined }) {
   const read = useRead('kinds')
-  const isNamed = ({ id, name, formerNames, topic }: KindView) =>
-    topic === (params.topic ?? null) &&
-    ([name, ...formerNames].includes(params.name ?? '') || id === `inbox/${params.name}/${topic}`)
+  const isNamed = ({ name, formerNames, group, topic }: KindView) =>
+    topic === (params.topic ?? null) && [name, group, ...formerNames].includes(params.name ?? '')
   return (
     <Loaded read={read}>
       {(kinds) => {

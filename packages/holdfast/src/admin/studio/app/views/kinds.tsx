@@ -1,3 +1,4 @@
+import { inboxSource } from '../../../../messaging/consumer-id.ts'
 import { WORK_STATES } from '../../../../work/rows/states.ts'
 import { describeLimits, lagsOf } from '../../../api/model/kinds.ts'
 import { isNoteworthy } from '../../../api/model/lag.ts'
@@ -66,8 +67,8 @@ export function describeType({ type, topic }: KindView): string {
 }
 
 /** Returns the name under which a consumer's rows are stored. A rename does not change it. */
-export function sourceOf({ id, topic }: KindView): string {
-  return id.slice(0, -`/${topic}`.length)
+export function sourceOf({ group }: KindView): string {
+  return inboxSource(String(group))
 }
 
 export function hrefOfState(kind: KindView, state: WorkState): string {

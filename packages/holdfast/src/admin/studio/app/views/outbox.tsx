@@ -1,3 +1,4 @@
+import { inboxSource } from '../../../../messaging/consumer-id.ts'
 import type {
   DeliveryOverview,
   MessageQuery,
@@ -128,9 +129,9 @@ function Backlogs({ outboxes, queueGroups, parked }: DeliveryOverview) {
         <Panel title="Queue" hint="Not yet handled by a consumer">
           <Table
             rows={queueGroups}
-            idOf={({ group, topic }) => `${group} ${topic}`}
+            idOf={({ group, topic }) => JSON.stringify([group, topic])}
             hrefOf={({ group, topic }) =>
-              href('outbox', { state: 'queued', source: `inbox/${group}`, topic })
+              href('outbox', { state: 'queued', source: inboxSource(group), topic })
             }
             empty="No consumer uses the queue in this store"
             columns={[

@@ -1,0 +1,76 @@
+/**
+ * What a JetStream consumer says about its group.
+ *
+ * The server's `ack_floor` is not enough. Until a consumer's first acknowledgment it can be 0, wherever that consumer has
+ * started. So the position is also read from the consumer's settings, which the server never changes. Its description has the
+ * facts that all partitions of the group share.
+ */
+import type { JetStreamManagerLike, NatsConsumerInfo, NatsStart, NatsStreamInfo } from './nats-client.ts'
+
+/** The last message of the stream when a group with `from: 'latest'` first started. */
+export interface GroupStart {
+  readonly sequence: number
+  /** RFC 3339, on the server's clock. */
+  readonly time: string
+}
+
+export function groupStartAt({ state }: NatsStreamInfo): GroupStart | undefined {
+  return state.last_seq > 0 ? { sequence: state.last_seq, time: state.last_ts } : undefined
+}
+
+export function describeGroup(start: GroupStart | undefined, mark: string | undefined): string {
+  const ofStore = mark === undefined ? '' : ` of store ${mark}`
+  return `Holdfast group${ofStore}${start === undefined ? '' : `, started after message ${start.sequence} of ${start.time}`}`
+}
+
+export function markOf({ config }: NatsConsumerInfo): string | undefined {
+  return /^Holdfast group of store ([^\s,]+)/.exec(config?.description ?? '')?.[1]
+}
+
+/** Returns undefined if the group reads the whole stream. */
+export function groupStartOf({ config }: NatsConsumerInfo): GroupStart | undefined {
+  const [, sequence, time] = /started after message (\d+) of (\S+)$/.exec(config?.description ?? '') ?? []
+  return time === undefined ? undefined : { sequence: Number(sequence), time }
+}
+
+/** Returns the last sequence number that the consumer has delivered or passed. */
+export function reachOf({ config, delivered }: NatsConsumerInfo): number {
+  return Math.max(delivered.stream_seq, (config?.opt_start_seq ?? 1) - 1)
+}
+
+/** Returns the start of a consumer's successor: the oldest message that is not acknowledged. */
+export function resumeAfter({ config, ack_floor }: NatsConsumerInfo): NatsStart {
+  if (ack_floor.stream_seq === 0 && config?.opt_start_time !== undefined)
+    return { deliver_policy: 'by_start_time', opt_start_time: config.opt_start_time }
+  const sequence = Math.max(ack_floor.stream_seq + 1, config?.opt_start_seq ?? 1)
+  return { deliver_policy: 'by_start_sequence', opt_start_seq: sequence }
+}
+
+/** Returns the start of a partition's first consumer. */
+export function beginAfter(start: GroupStart | undefined): NatsStart {
+  if (start === undefined) return { deliver_policy: 'all' }
+  return { deliver_policy: 'by_start_sequence', opt_start_seq: start.sequence + 1 }
+}
+
+/** Returns the start after the stream has lost its end. It reuses sequence numbers, so only the time tells old messages from new. */
+export function rewindTo(start: GroupStart | undefined): NatsStart {
+  if (start === undefined) return { deliver_policy: 'all' }
+  const [, seconds, fraction = ''] = /^(.*?)(?:\.(\d+))?Z$/.exec(start.time) ?? []
+  // The server includes a message of exactly this time, so add a nanosecond.
+  const nanos = Number(fraction.padEnd(9, '0')) + 1
+  const whole = new Date(Date.parse(`${seconds}Z`) + Math.floor(nanos / 1e9) * 1_000)
+    .toISOString()
+    .slice(0, -5)
+  return {
+    deliver_policy: 'by_start_time',
+    opt_start_time: `${whole}.${String(nanos % 1e9).padStart(9, '0')}Z`,
+  }
+}
+
+/** Returns the stream's consumers. A cluster reports only the names of those that have no leader now, which are `missing`. */
+export async function listConsumers({ consumers }: JetStreamManagerLike, stream: string) {
+  const lister = consumers.list(stream)
+  const found: NatsConsumerInfo[] = []
+  for await (const info of lister) found.push(info)
+  return { found, missing: lister.pageInfo?.missing ?? [] }
+}

@@ -1,0 +1,46 @@
+/**
+ * Keeps two stores from sharing the position of a group.
+ *
+ * A store's leases decide which process reads a partition, but the broker keeps the position under the group's name alone. Two
+ * stores with a consumer of one name would each advance it, and each would miss what the other has handled.
+ *
+ * A consumer therefore stores a *mark* with the position: `<store id>.<takeovers>`. The position belongs to the store whose mark
+ * has the most takeovers. An operator passes it on by giving another store a higher number (inbox/takeover.ts), so two stores
+ * cannot take it from each other in turn. A position without a mark is new, or another program has left it. Any store may adopt it.
+ */
+import { HoldfastError } from '../../core/errors/errors.ts'
+import type { SubscribeOptions } from './broker.ts'
+
+export interface StoreMark {
+  readonly storeId: string
+  readonly takeovers: number
+}
+
+export function printMark({ storeId, takeovers }: StoreMark): string {
+  return `${storeId}.${takeovers}`
+}
+
+export function parseMark(mark: string): StoreMark {
+  const [storeId = '', takeovers] = mark.split('.')
+  return { storeId, takeovers: Number(takeovers) || 0 }
+}
+
+/**
+ * Returns the mark that the subscriber must store with the position. `found` has the group's marks on the broker. If several have
+ * the same number, two stores have started at once, and the first in the list wins.
+ * @throws GROUP_TAKEN if the position belongs to another store
+ */
+export function claimGroup(
+  { topic, group, storeMark }: Pick<SubscribeOptions, 'topic' | 'group' | 'storeMark'>,
+  found: readonly (string | undefined)[],
+): string | undefined {
+  const [mark] = found
+    .filter((one) => one !== undefined)
+    .sort((a, b) => parseMark(b).takeovers - parseMark(a).takeovers)
+  if (mark === undefined || storeMark === undefined) return mark ?? storeMark
+  const [own, owner] = [parseMark(storeMark), parseMark(mark)]
+  if (own.takeovers > owner.takeovers) return storeMark
+  // After a restore, the store's own number can be the lower one.
+  if (own.storeId === owner.storeId) return mark
+  throw new HoldfastError('GROUP_TAKEN', { topic, group, mark })
+}

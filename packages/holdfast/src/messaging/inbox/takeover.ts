@@ -1,0 +1,81 @@
+/**
+ * The store's side of broker/store-mark.ts. All rows of a group in the table `consumer` have the same two values:
+ *
+ * - `takeovers` is the number in the mark with which this store subscribes.
+ * - `other_store_mark` is the mark for which the broker has last rejected this store. Operators have no connection to the broker,
+ *   so `status` and `consumers take-over` read it here.
+ */
+import { type Sql, sql } from '../../store/sql/sql.ts'
+import type { Store, Transaction } from '../../store/store.ts'
+import { parseMark, printMark } from '../broker/store-mark.ts'
+import type { ConsumerId } from '../consumer-id.ts'
+
+export interface OwnMark {
+  readonly storeMark: string
+  readonly otherStoreMark: string | null
+}
+
+export interface RejectedConsumer extends ConsumerId {
+  readonly name: string
+  readonly mark: string
+}
+
+export async function readOwnMark(tx: Transaction, consumer: ConsumerId): Promise<OwnMark> {
+  const { table } = tx.store
+  const [row] = await tx.query<{ store_id: string; takeovers: unknown; other_store_mark: string | null }>(
+    sql`select
+        (select store_id from ${table('schema')}) as store_id,
+        max(takeovers) as takeovers,
+        max(other_store_mark) as other_store_mark
+      from ${table('consumer')}
+      where ${isOfGroup(consumer)}`,
+  )
+  return {
+    storeMark: printMark({ storeId: String(row?.store_id), takeovers: Number(row?.takeovers ?? 0) }),
+    otherStoreMark: row?.other_store_mark ?? null,
+  }
+}
+
+/** Records how the broker has answered a subscription with `own`. An answer from before a takeover changes nothing. */
+export async function noteOtherStore(
+  store: Store,
+  consumer: ConsumerId,
+  own: OwnMark,
+  mark: string | null,
+): Promise<void> {
+  if (mark === own.otherStoreMark) return
+  const update = sql`
+    update ${store.table('consumer')}
+    set other_store_mark = ${mark}
+    where ${isOfGroup(consumer)}
+      and takeovers = ${parseMark(own.storeMark).takeovers}`
+  await store.transaction((tx) => tx.execute(update), { isolation: 'read-committed' })
+}
+
+/** Returns a row for each name of each consumer that a broker rejects. The current name of each comes last. */
+export function readRejectedConsumers(store: Store): Promise<RejectedConsumer[]> {
+  return store.read(
+    sql`select topic, name, group_name as "group", other_store_mark as mark
+      from ${store.table('consumer')}
+      where other_store_mark is not null
+      order by topic, group_name, renames`,
+  )
+}
+
+/** Makes this store's mark outrank `mark`. Returns false if the broker has given another answer in the meantime. */
+export async function takeOver(
+  store: Store,
+  { topic, group, mark }: Omit<RejectedConsumer, 'name'>,
+): Promise<boolean> {
+  const changed = await store.execute(
+    sql`update ${store.table('consumer')}
+      set takeovers = ${parseMark(mark).takeovers + 1}, other_store_mark = null
+      where ${isOfGroup({ topic, group })}
+        and other_store_mark = ${mark}`,
+  )
+  return changed > 0
+}
+
+function isOfGroup({ topic, group }: ConsumerId): Sql {
+  return sql`topic = ${topic} and group_name = ${group}`
+}

@@ -1,0 +1,62 @@
+/** Marks the groups of a queue that several stores share. See broker/store-mark.ts. */
+import { randomInt } from 'node:crypto'
+import { sql } from '../../store/sql/sql.ts'
+import type { Store, Transaction } from '../../store/store.ts'
+import type { SubscribeOptions } from '../broker/broker.ts'
+import { claimGroup, parseMark } from '../broker/store-mark.ts'
+import { lockTopic, REGISTER_MS, reserveOffsets } from './log.ts'
+
+/**
+ * Stores the subscriber's mark in a registered group, and returns the group's id.
+ *
+ * A takeover gives the group a new id. From its commit on, the subscriptions of the other store can neither read nor acknowledge.
+ * @throws GROUP_TAKEN
+ */
+export async function markGroup(
+  store: Store,
+  options: SubscribeOptions,
+  signal: AbortSignal,
+): Promise<bigint> {
+  const { table } = store
+  async function find(tx: Transaction) {
+    const [row] = await tx.query<{ id: string | bigint; store_mark: string | null }>(
+      sql`select id, store_mark from ${table('queue_group')} where topic = ${options.topic} and group_name = ${options.group}`,
+    )
+    if (row === undefined) throw new Error(`the group ${options.group} was removed`)
+    const found = row.store_mark ?? undefined
+    return { id: BigInt(row.id), found, mark: claimGroup(options, [found]) }
+  }
+  async function write(tx: Transaction): Promise<bigint> {
+    await lockTopic(tx, options.topic)
+    const { id, found, mark = '' } = await find(tx)
+    const isTakeover = found !== undefined && parseMark(found).storeId !== parseMark(mark).storeId
+    const newId = isTakeover ? await movePending(tx, id) : id
+    await tx.execute(
+      sql`update ${table('queue_group')} set id = ${newId}, store_mark = ${mark} where id = ${id}`,
+    )
+    return newId
+  }
+  const { id, found, mark } = await store.transaction(find, { readOnly: true, signal })
+  return mark === found
+    ? id
+    : store.transaction(write, { isolation: 'read-committed', timeoutMs: REGISTER_MS, signal })
+}
+
+/** Moves the backlog before it locks the head, so that a long backlog does not stop the queue. Returns the new id. */
+async function movePending(tx: Transaction, from: bigint): Promise<bigint> {
+  const to = BigInt(randomInt(2 ** 47))
+  const move = sql`update ${tx.store.table('queue_pending')} set group_id = ${to} where group_id = ${from}`
+  await tx.execute(move)
+  await reserveOffsets(tx, 0)
+  await tx.execute(move)
+  return to
+}
+
+/** Returns the ids of these groups that no longer exist. */
+export async function findReplacedGroups(store: Store, ids: readonly bigint[]): Promise<bigint[]> {
+  if (ids.length === 0) return []
+  const rows = await store.read<{ id: string | bigint }>(
+    sql`select id from ${store.table('queue_group')} where ${store.dialect.isOneOf(sql`id`, 'bigint', ids)}`,
+  )
+  return ids.filter((id) => !rows.some((row) => BigInt(row.id) === id))
+}
