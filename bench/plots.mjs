@@ -10,7 +10,7 @@ const PLOTS = {
   'messages/live': ['messages', 'live perSecond', 'Publish and handle messages'],
   'messages/drain': ['messages', 'drain perSecond', 'Drain a backlog of messages'],
   'messages/latency': ['messages', 'latency p50', 'Median latency, one message a second'],
-  'messages/idle': ['messages', 'idle statements', 'Statements of 13 idle consumers', 'lower'],
+  'messages/idle': ['messages', 'idle roundTrips', 'Round trips of 13 idle consumers', 'lower'],
   'snapshot/first': ['growth', 'snapshot, first events', 'An event on a fresh database', 'lower'],
   'snapshot/last': ['growth', 'snapshot, last events', 'After 60,000 events under a snapshot', 'lower'],
   'sagas/empty': ['saga', '3 trivial steps, 64 at a time', 'Sagas of 3 empty steps, 64 at a time'],

@@ -31,6 +31,11 @@ export const bench: Bench = {
     const phases = (['live', 'drain'] as const).filter(wants)
     if (phases.length > 0)
       await measureCost(options, ['holdfast', 'holdfast (batches)', ...PEERS, 'bare SQL'], phases, samples)
+    if (options.only === 'baseline') {
+      if (!process.env.HOLDFAST_BENCH_BASELINE)
+        throw new Error('set HOLDFAST_BENCH_BASELINE to the absolute path of a built checkout')
+      await measureCost(options, ['holdfast', 'holdfast (baseline)'], ['live', 'drain'], samples)
+    }
     if (wants('variants')) {
       install('newest')
       await measureCost({ ...options, rounds: 1 }, VARIANTS, ['live'], samples)
@@ -47,6 +52,8 @@ export const bench: Bench = {
       atMost('messages.live.roundTripsDrizzle', own('live roundTrips', 'holdfast (Drizzle)'), 5.1),
       atMost('messages.live.roundTripsPrisma', own('live roundTrips', 'holdfast (Prisma)'), 9),
       atMost('messages.drainBatches.cpuVsBestPeer', versus('drain cpu', PEERS, 'holdfast (batches)'), 1),
+      atMost('messages.live.cpuVsBaseline', versus('live cpu', 'holdfast (baseline)'), 1.05),
+      atMost('messages.drain.cpuVsBaseline', versus('drain cpu', 'holdfast (baseline)'), 1.05),
       atMost('messages.latencyP50.vsBestPeer', versus('latency p50', PEERS), 1.3),
       atMost('messages.idle.roundTripsPerSecond', own('idle roundTrips'), 3.5),
     ]

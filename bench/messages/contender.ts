@@ -21,6 +21,9 @@ const sent = { roundTrips: 0, statements: 0 }
 const copies: (typeof pg)[] = [
   pg,
   createRequire(import.meta.resolve('holdfast'))('pg'),
+  ...(/baseline/.test(name)
+    ? [createRequire(`${process.env.HOLDFAST_BENCH_BASELINE}/package.json`)('pg')]
+    : []),
   ...(/Drizzle|Prisma/.test(name) ? [createRequire(new URL(LIBRARIES, import.meta.url))('pg')] : []),
 ]
 for (const { prototype } of new Set(copies.map(({ Client }) => Client))) {

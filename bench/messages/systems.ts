@@ -222,6 +222,10 @@ async function bareSql(url: string): Promise<System> {
 
 export const SYSTEMS = {
   holdfast: own(),
+  async 'holdfast (baseline)'(url: string) {
+    const other = await import(`${process.env.HOLDFAST_BENCH_BASELINE}/packages/holdfast/dist/index.js`)
+    return onHoldfast(other.holdfast(url, { maxConnections: CONNECTIONS }), ownInsert, {})
+  },
   'holdfast (batches)': own({ isBatch: true }),
   'holdfast (retention running)': own({ retentionMs: 100, queue: { sweepIntervalMs: 200 } }),
   'holdfast (Drizzle)': through('drizzle'),
