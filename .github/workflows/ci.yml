@@ -33,6 +33,8 @@ jobs:
         with:
           go-version-file: packages/devtools/test/cli/hunt/shops/go.mod
           cache: false
+      - if: inputs.all
+        uses: mamba-org/setup-micromamba@v2
       - run: .ci/run ${{ inputs.all && '--all' || '' }}
 
   newer-node:

@@ -1,0 +1,7 @@
+import { it } from 'vitest'
+import { runLedger } from '../ledger/ledger.ts'
+import { describeKafka } from './cluster.ts'
+
+await describeKafka('one node', {}, (node) => {
+  it('loses, doubles and reorders nothing in deploys, a restart and kills', () => runLedger('Kafka', node))
+})
