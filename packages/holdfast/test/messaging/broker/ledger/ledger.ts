@@ -20,8 +20,8 @@ export interface LedgerBroker {
 
 const ROUNDS = process.env.HOLDFAST_TEST_SHORT ? 1 : 3
 
-/** The large events before this one exceed the 8 MiB at which a subscription may lower its prefetch. */
-const HELD_FROM = 48
+/** This many large events exceed the 8 MiB at which a subscription may lower its prefetch. */
+const HALF_BACKLOG = 48
 
 const TABLES = `
   create table placed (n integer primary key, key text, bytes integer, version integer);
@@ -54,8 +54,8 @@ const draft = (length: number, make: (i: number) => Draft): Draft[] =>
 const quiet = (count: number) => draft(count, (i) => ({ key: `quiet-${i}`, bytes: 100 }))
 const busy = (count: number) =>
   draft(count, (i) => ({ key: `busy-${i % 2}`, bytes: i % 10 === 9 ? 20_000 : 100 }))
-const large = (count: number) =>
-  draft(count, (i) => ({ key: `large-${i % 3}`, bytes: 200_000, isHeld: i >= HELD_FROM }))
+const large = (count: number, isHeld = false) =>
+  draft(count, (i) => ({ key: `large-${i % 3}`, bytes: 200_000, isHeld }))
 
 export async function runLedger(name: string, broker: LedgerBroker): Promise<void> {
   const { url: database, pool, drop } = await freshPool({}, 'migrated')
@@ -111,12 +111,15 @@ export async function runLedger(name: string, broker: LedgerBroker): Promise<voi
     // A deploy comes in the middle of a backlog of large events.
     await deploy(null)
     const before = await count('effect')
-    await place(large(2 * HELD_FROM))
-    await until(() => web.hf.worker([]).drain().then(isRelayed))
+    // The relay orders only each key, and a held event ahead of the others could fill a subscription.
+    for (const isHeld of [false, true]) {
+      await place(large(HALF_BACKLOG, isHeld))
+      await until(() => web.hf.worker([]).drain().then(isRelayed))
+    }
     const holder = await pool.connect()
     await holder.query('select pg_advisory_lock(1)')
     const started = deploy()
-    await until(async () => (await count('effect')) >= before + 2 * HELD_FROM)
+    await until(async () => (await count('effect')) >= before + 2 * HALF_BACKLOG)
     const deployed = deploy()
     holder.release(true)
     await Promise.all([started, deployed])
