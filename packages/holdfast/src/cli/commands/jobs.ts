@@ -18,7 +18,7 @@ export const jobCommands: readonly Command[] = [
     examples: [
       { line: 'holdfast jobs show mail-17', does: 'show the time, worker and error of each attempt' },
     ],
-    run: showItem,
+    run: (invocation) => showItem(invocation, 'job'),
   },
   bulkCommand('job', {
     name: 'jobs run',

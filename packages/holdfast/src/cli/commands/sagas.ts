@@ -1,4 +1,3 @@
-import { findWork } from '../../admin/api/actions/named-work.ts'
 import { hasUnsafeInteger } from '../../core/text/large-integers.ts'
 import { checkUpgrade } from '../../work/operator/check-upgrade.ts'
 import { usageError } from '../cli-error.ts'
@@ -6,7 +5,7 @@ import { type Command, EXIT, listValue, textValue } from '../command.ts'
 import { STORE_OPTIONS, withStore } from '../open-store.ts'
 import { indentStoredText } from '../terminal-text.ts'
 import { runAs, withAdmin } from '../with-admin.ts'
-import { bulkOptions } from '../work/filters.ts'
+import { bulkOptions, findSelected } from '../work/filters.ts'
 import { loadSagas } from '../work/load-module.ts'
 import { actOnOneItem, bulkCommand, listCommand, purgeWork, showItem } from '../work/shared-commands.ts'
 
@@ -26,7 +25,7 @@ const showCommand: Command = {
       does: 'show steps, attempts, waits and compensations',
     },
   ],
-  run: showItem,
+  run: (invocation) => showItem(invocation, 'saga'),
 }
 
 const run = bulkCommand('saga', {
@@ -52,7 +51,7 @@ const signalCommand: Command = {
     const [id = '', name = '', json] = invocation.positionals
     const payload = json === undefined ? undefined : parseJson(json)
     return withAdmin(invocation, async (admin, store) => {
-      await findWork(store, [id])
+      await findSelected(store, 'sagas.signal', { ids: [id] }, 'saga')
       const { ids } = await runAs(invocation, admin, {
         action: 'sagas.signal',
         filter: { ids: [id] },

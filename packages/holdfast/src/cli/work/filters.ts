@@ -1,7 +1,7 @@
-import { findWork } from '../../admin/api/actions/named-work.ts'
+import { type FoundWork, findWork } from '../../admin/api/actions/named-work.ts'
 import { STATES_OF_ACTION } from '../../admin/api/actions/targets.ts'
 import type { ActionRequest } from '../../admin/api/model/actions.ts'
-import type { WorkAction, WorkSelection } from '../../admin/api/model/work-items.ts'
+import type { WorkAction, WorkSelection, WorkType } from '../../admin/api/model/work-items.ts'
 import type { Admin } from '../../admin/api/model.ts'
 import { HoldfastError } from '../../core/errors/errors.ts'
 import type { Store } from '../../store/store.ts'
@@ -12,8 +12,10 @@ import { hasFlag, type Invocation, type OptionSpec, textValue } from '../command
 import { STORE_OPTIONS } from '../open-store.ts'
 import { runAs } from '../with-admin.ts'
 
-/** The group of a command. `holdfast jobs` covers jobs and the runs of schedules, and `holdfast sagas` covers all. */
+/** The group of a command. `holdfast jobs` covers jobs and the runs of schedules, and `holdfast sagas` covers sagas. */
 export type Noun = 'job' | 'saga'
+
+const TYPES = { job: ['job', 'schedule'], saga: ['saga'] } as const
 
 export function filterOptions(noun: Noun): Readonly<Record<string, OptionSpec>> {
   return {
@@ -49,8 +51,7 @@ export function changeWork(
   request: WorkCommand,
   filter: WorkSelection,
 ) {
-  const selected = Object.keys(filter).length === 0 ? { all: true } : filter
-  return runAs(invocation, admin, { ...request, filter: selected } as ActionRequest)
+  return runAs(invocation, admin, { ...request, filter } as ActionRequest)
 }
 
 /** A request without its filter. */
@@ -60,19 +61,46 @@ export interface WorkCommand {
 }
 
 /**
- * Checks the items that the user selected by id.
+ * Refuses an item that belongs to the other group of commands. `verb` is the second word of the command, such as `cancel`.
+ * @throws WORK_STATE with the command to use instead
+ */
+export function checkType({ id, type }: { id: string; type: WorkType }, noun: Noun, verb: string): void {
+  const actual: Noun = type === 'saga' ? 'saga' : 'job'
+  if (actual === noun) return
+  const remedy = ['signal', 'compensate'].includes(verb)
+    ? `only a saga has the command ${verb}; see "holdfast jobs show"`
+    : `use "holdfast ${actual}s ${verb}"`
+  throw new HoldfastError('WORK_STATE', { reason: `"${id}" is a ${actual}, not a ${noun}; ${remedy}` })
+}
+
+/**
+ * Finds the items that the user has selected by id.
  * @throws WORK_NOT_FOUND if an item does not exist
+ * @throws WORK_STATE if an item is of the other type
+ */
+export async function findSelected(
+  store: Store,
+  action: WorkAction,
+  { ids }: WorkSelection,
+  noun: Noun,
+): Promise<FoundWork[]> {
+  const found = ids === undefined ? [] : await findWork(store, ids)
+  for (const item of found) checkType(item, noun, action.slice(action.indexOf('.') + 1))
+  return found
+}
+
+/**
+ * Like `findSelected`, and also checks the states.
  * @throws WORK_STATE if an item's state does not allow the action
  */
 export async function checkSelectedIds(
   store: Store,
   action: WorkAction,
-  { ids }: WorkSelection,
+  filter: WorkSelection,
   noun: Noun,
 ): Promise<void> {
-  if (ids === undefined) return
   const states = STATES_OF_ACTION[action]
-  for (const { id, state } of await findWork(store, ids)) {
+  for (const { id, state } of await findSelected(store, action, filter, noun)) {
     if (!states.includes(state))
       throw new HoldfastError('WORK_STATE', {
         reason: `${noun} "${id}" is ${state}, not ${states.join(' or ')}`,
@@ -100,9 +128,7 @@ export function readWorkFilter(invocation: Invocation, noun: Noun): WorkSelectio
   if (state !== undefined && !WORK_STATES.includes(state as WorkState))
     throw usageError(`--state must be one of ${WORK_STATES.join(', ')}, got "${state}"`)
   return {
-    ...(invocation.positionals.length > 0
-      ? { ids: invocation.positionals }
-      : noun === 'job' && { types: ['job', 'schedule'] as const }),
+    ...(invocation.positionals.length > 0 ? { ids: invocation.positionals } : { types: TYPES[noun] }),
     ...(name !== undefined && { name }),
     ...(key !== undefined && { key }),
     ...(cause !== undefined && { cause }),

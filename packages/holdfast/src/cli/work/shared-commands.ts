@@ -18,7 +18,9 @@ import {
   bulkOptions,
   changeWork,
   checkSelectedIds,
+  checkType,
   filterOptions,
+  findSelected,
   type Noun,
   readBulkFilter,
   readWorkFilter,
@@ -79,11 +81,12 @@ async function readMatches(reader: BoundedReader, filter: WorkSelection, limit: 
   return { work: await listWorkById(reader, shown), groups: await countWork(reader, { ids }), note }
 }
 
-export function showItem(invocation: Invocation): Promise<Report> {
+export function showItem(invocation: Invocation, noun: Noun): Promise<Report> {
   return withStore(invocation, async ({ store }) => {
     const id = invocation.positionals[0] as string
     const item = await readWorkDetails(await exactReader(store), id)
     if (item === null) throw new HoldfastError('WORK_NOT_FOUND', { id })
+    checkType(item, noun, 'show')
     const text = [...printWorkTimeline(item), ...(item.error ? ['', ...printCauses(item.error)] : [])]
     return { exitCode: EXIT.ok, text, data: item }
   })
@@ -91,7 +94,8 @@ export function showItem(invocation: Invocation): Promise<Report> {
 
 export function purgeWork(invocation: Invocation, noun: Noun): Promise<Report> {
   const filter = readBulkFilter(invocation, noun)
-  return withAdmin(invocation, async (admin) => {
+  return withAdmin(invocation, async (admin, store) => {
+    await findSelected(store, 'work.purge', filter, noun)
     const dryRun = hasFlag(invocation, 'dry-run')
     const { ids, unlisted = 0 } = await changeWork(invocation, admin, { action: 'work.purge' }, filter)
     const count = ids.length + unlisted

@@ -7,8 +7,9 @@ import { currentState } from '../../../work/rows/current-state.ts'
 import { isReply } from '../../../work/saga/message-step.ts'
 import { workHandle } from '../../../work/start/handle.ts'
 import type { WorkSummary } from '../model.ts'
+import { TYPE } from '../queries/work-types.ts'
 
-export type FoundWork = Pick<WorkSummary, 'id' | 'name' | 'state'>
+export type FoundWork = Pick<WorkSummary, 'id' | 'name' | 'type' | 'state'>
 
 /**
  * Returns the items in the order of `ids`. Does not read their journals, so it is cheap enough for polling.
@@ -20,7 +21,10 @@ export async function findWork(
   names?: readonly string[],
 ): Promise<FoundWork[]> {
   const rows = await store.read<FoundWork>(
-    sql`select id, name, ${currentState(store)} as state from ${store.table('work')} as s where ${store.dialect.isOneOf(sql`id`, 'text', ids)}`,
+    sql`
+    select id, name, ${TYPE} as type, ${currentState(store)} as state
+    from ${store.table('work')} as s
+    where ${store.dialect.isOneOf(sql`id`, 'text', ids)}`,
   )
   const found = new Map(rows.map((item) => [item.id, item]))
   return ids.map((id) => {

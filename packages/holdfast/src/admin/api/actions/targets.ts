@@ -32,6 +32,7 @@ import { labelDeadLetters, scanDeadLetters } from '../queries/dead-letters.ts'
 import { selectHolders } from '../queries/locks.ts'
 import { readTransactions, recoverTransaction } from '../queries/two-phase.ts'
 import { isSelected, scanWork } from '../queries/work-list.ts'
+import { TYPE } from '../queries/work-types.ts'
 import { erasure } from './erase.ts'
 import { type Item, resultsOf, type Targets } from './items.ts'
 import {
@@ -233,6 +234,7 @@ function isDecidedByJournal(request: WorkRequest): request is WorkRequest & Oper
  */
 function eligible(request: WorkRequest, { ids, state, waitsFor }: WorkSelection) {
   const states = STATES_OF_ACTION[request.action]
+  if (request.action === 'sagas.signal') return { states, condition: sql`${TYPE} = 'saga'` }
   if (
     ids !== undefined ||
     state === 'retrying' ||
