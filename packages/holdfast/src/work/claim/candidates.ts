@@ -20,7 +20,14 @@ import { selectHeldWork } from '../rows/holders.ts'
 import { mayMatch } from '../rows/mismatches.ts'
 import { inIndex } from '../rows/tables.ts'
 import type { DueKind } from './poll.ts'
-import { hasRate, hasRoomInWindow, isRatedUrgency, usedInWindow } from './rates.ts'
+import {
+  hasRate,
+  hasRatedRetries,
+  hasRoomInWindow,
+  isRatedUrgency,
+  retriesHoldTheirKey,
+  usedInWindow,
+} from './rates.ts'
 import { type Candidate, freeSlots, type Usage } from './scheduler.ts'
 
 /** How many items of a kind are read in their exact order, before the claim walks the keys. */
@@ -132,7 +139,7 @@ export async function readHeadsOfKeys(
   const where = sql`${inLaneOfKey(definition.name)} and ${isWanted(store, search)}`
   const walk = sql`with recursive ${freeKeysOf(store, definition, full, firstKey)}`
   const rows = await tx.query<StoredCandidate & { last_key: string | null }>(
-    sql`${walk} select ${COLUMNS}, s.is_rated, s.used, walked.last_key
+    sql`${walk} select ${COLUMNS}, s.is_rated, s.used, s.is_behind_retry, walked.last_key
       from (select case when count(*) = ${KEYS_MAX} then max(work_key) end as last_key from free) as walked
       left join (${select(store, headsOf(store, sql`free`, where, { ...search, room }), KEY_HEADS_MAX, definition)}) as s on true`,
   )
@@ -225,15 +232,49 @@ function headsOf(
 /** `limit` applies to each definition, so that one definition cannot hide the others. */
 function select(store: Store, heads: Sql, limit: number, limited: ResolvedDefinition | undefined): Sql {
   const isRated = limited && hasRate(limited) ? isRatedUrgency(limited, sql`s.urgency`) : sql`false`
-  return sql`select ${COLUMNS}, case when ${isRated} then 1 else 0 end as is_rated,
+  const isBehind = limited && retriesHoldTheirKey(limited) ? isBehindRetry(store) : sql`false`
+  // If retries have no precedence, they must not hide the jobs that have not begun.
+  const group = limited && hasRatedRetries(limited) ? sql`s.name, s.begun` : sql`s.name`
+  return sql`
+    select ${COLUMNS},
+      case when ${isRated} then 1 else 0 end as is_rated,
+      case when ${isBehind} then 1 else 0 end as is_behind_retry,
       ${usedInWindow(store, limited?.name ?? '', limited?.options.ratePerKey, sql`s.work_key`)} as used
-    from (select ${COLUMNS}, row_number() over (partition by s.name order by s.urgency desc, s.poll_at_ms, s.place) as n from ${heads}) as s
+    from (
+      select ${COLUMNS},
+        row_number() over (partition by ${group} order by s.urgency desc, s.poll_at_ms, s.place) as n
+      from ${heads}
+    ) as s
     where n <= ${limit}`
+}
+
+/**
+ * Returns the condition that the job `s` has not begun, and that a retry with its key and its priority is due. Call `markReady` before.
+ * The jobs without a key form one group, which the index of ready items omits.
+ */
+function isBehindRetry({ table, dialect }: Store): Sql {
+  const retries = sql`
+    select 1
+    from ${table('work')}
+    where name = s.name
+      and urgency = s.urgency + 1`
+  const ofKey = sql`${retries} and ${inIndex('ready')} and work_key = s.work_key`
+  const withoutKey = sql`${retries} and ${inIndex('urgency')} and poll_at_ms <= ${evaluatedOnce(dialect.nowMs)} and work_key is null`
+  return sql`s.begun = 0
+    and case when s.work_key is null then (${withoutKey} limit 1) else (${ofKey} limit 1) end is not null`
 }
 
 interface StoredCandidate
   extends Record<
-    'urgency' | 'poll_at_ms' | 'place' | 'begun' | 'cancel' | 'crashes' | 'is_rated' | 'used',
+    | 'urgency'
+    | 'poll_at_ms'
+    | 'place'
+    | 'begun'
+    | 'cancel'
+    | 'crashes'
+    | 'is_rated'
+    | 'used'
+    | 'is_behind_retry',
     unknown
   > {
   readonly id: string
@@ -258,6 +299,7 @@ function toCandidate(row: StoredCandidate): Candidate {
     crashes: Number(row.crashes),
     isRated: Number(row.is_rated) === 1,
     usedByKey: Number(row.used),
+    isBehindRetry: Number(row.is_behind_retry) === 1,
   }
 }
 

@@ -18,7 +18,7 @@ import { readSignals, type Signal } from '../rows/signals.ts'
 import { type StoredItem, toWorkRow, WORK_COLUMNS } from '../rows/work-columns.ts'
 import { DEEP_HEAD, markReady, readHeads, readHeadsOfKeys, readUsage, type Search } from './candidates.ts'
 import type { DueKind } from './poll.ts'
-import { countClaims } from './rates.ts'
+import { countClaims, retriesHoldTheirKey } from './rates.ts'
 import {
   type Candidate,
   type Capacity,
@@ -127,11 +127,14 @@ async function pick(
     return found.length
   }
   const choose = () => schedule([...candidates.values()], usages, options)
-  /** True if a key has kept the kind from filling its slots. */
+  /** True if a key has kept the kind from filling its slots, or may hide a job that was due before a picked retry. */
   const isBlocked = ({ name }: DueKind): boolean => {
     const { picked, blockedByKey } = choose()
     const wanted = Math.min(room, shares.roomFor(name), freeSlots(usages.get(name) as Usage))
-    return blockedByKey.has(name) && picked.filter((item) => item.name === name).length < wanted
+    const own = picked.filter((item) => item.name === name)
+    return (
+      blockedByKey.has(name) && (own.length < wanted || own.some((item) => item.isRated && item.hasBegun))
+    )
   }
   if (unlimited.length > 0) add(await readHeads(tx, unlimited, { ...search, locksHeads: locked.length > 0 }))
   for (const kind of due.filter((one) => definitionOf(one).isLimited)) {
@@ -139,6 +142,7 @@ async function pick(
     const begun = locked.filter(({ name, hasBegun }) => name === definition.name && hasBegun)
     const usage = withPlacesOf(begun, await readUsage(tx, definition))
     usages.set(definition.name, usage)
+    if (retriesHoldTheirKey(definition)) await markReady(tx, definition.name)
     // Read the heads even if no slot is free, because cancelled items need none.
     add(
       await readHeads(
@@ -149,7 +153,7 @@ async function pick(
       ),
     )
     if (!isBlocked(kind)) continue
-    await markReady(tx, definition.name)
+    if (!retriesHoldTheirKey(definition)) await markReady(tx, definition.name)
     const isComplete =
       add(await readHeads(tx, [kind], { ...search, room: DEEP_HEAD }, definition)) < DEEP_HEAD
     if (!isComplete && isBlocked(kind)) add(await walkKeys(tx, definition, usage, search, walks))

@@ -15,6 +15,16 @@ export function hasRate({ options }: ResolvedDefinition): boolean {
   return (options.rate ?? options.ratePerKey) !== undefined
 }
 
+/** True for a kind whose retries count towards a rate. They wait in line with the jobs that have not begun. */
+export function hasRatedRetries(definition: ResolvedDefinition): boolean {
+  return definition.kind === 'job' && hasRate(definition)
+}
+
+/** True if the jobs of a key must still wait for a retry of that key, although the retry has no precedence over other keys. */
+export function retriesHoldTheirKey(definition: ResolvedDefinition): boolean {
+  return hasRatedRetries(definition) && definition.options.concurrencyPerKey !== undefined
+}
+
 /**
  * Returns the SQL condition that a claim counts towards the rates, for a value of the column `urgency`. From 10,000 on, the work only
  * has to end. An odd value means that it has begun, which frees a saga, but not a job.

@@ -25,6 +25,8 @@ export interface Candidate {
   readonly isRated: boolean
   /** What the current window of `ratePerKey` has counted for its key. */
   readonly usedByKey: number
+  /** True if it must not begin yet, because a retry of its key is due. See `isBehindRetry` in candidates.ts. */
+  readonly isBehindRetry: boolean
 }
 
 /** The limits of one definition, and the number of its items that all runners have in memory, by key. */
@@ -75,7 +77,7 @@ export function schedule(
   const picked: Candidate[] = []
   const shares = capacity.shares.copy()
   const sorted = candidates.toSorted(
-    (a, b) => b.urgency - a.urgency || a.dueAtMs - b.dueAtMs || a.place - b.place,
+    (a, b) => precedenceOf(b) - precedenceOf(a) || a.dueAtMs - b.dueAtMs || a.place - b.place,
   )
   for (const item of inTurns(sorted, shares)) {
     if (picked.length >= capacity.maxCount) break
@@ -113,6 +115,14 @@ export function divideSlots(
   return counts
 }
 
+/**
+ * Within a priority, an item that has begun comes first. That does not hold for a retry that counts towards a rate, because a few
+ * failing jobs would then take every window.
+ */
+function precedenceOf(item: Candidate): number {
+  return item.isRated ? 2 * rankOf(item) : item.urgency
+}
+
 /** Returns the item's priority, or a higher number if it is cancelled. See the column `urgency`. */
 function rankOf({ urgency }: Candidate): number {
   return Math.floor(urgency / 2)
@@ -146,11 +156,12 @@ class Slots {
     this.#leftInWindow = usage.leftInWindow
   }
 
-  take({ key, isRated, usedByKey }: Candidate): boolean {
+  take({ key, isRated, usedByKey, isBehindRetry }: Candidate): boolean {
     if (this.#free <= 0 || (isRated && this.#leftInWindow <= 0)) return false
     const { concurrencyPerKey = Infinity, ratePerKey } = this.#usage
     const [held, used] = [this.#held.get(key) ?? 0, this.#usedByKey.get(key) ?? usedByKey]
-    if (held >= concurrencyPerKey || (isRated && used >= (ratePerKey?.limit ?? Infinity))) {
+    const isAtRate = isRated && used >= (ratePerKey?.limit ?? Infinity)
+    if (held >= concurrencyPerKey || isAtRate || isBehindRetry) {
       this.isBlockedByKey = true
       return false
     }

@@ -1,4 +1,5 @@
 /** `rate` and `ratePerKey` count every attempt of a job, and the start of a saga. */
+import type { JobContext } from 'holdfast'
 import { advance } from 'holdfast/testing'
 import { describe, expect, it } from 'vitest'
 import { inThisRun, storeKinds } from '#support/stores'
@@ -47,6 +48,88 @@ describe.each(inThisRun(storeKinds))('a rate on %s', (kind) => {
     expect([await worker.drain(), calls]).toEqual([true, 5])
     await advance(worker, HOUR)
     expect(calls).toBe(10)
+  })
+
+  it.for([
+    ['rate', { rate: perHour(5) }],
+    ['ratePerKey', { ratePerKey: perHour(5) }],
+    ['rate and a limit per key', { rate: perHour(5), key: String, concurrencyPerKey: 1 }],
+  ] as const)('with %s gives retries no precedence over jobs that were due earlier', async ([, limits]) => {
+    const { hf } = await freshShop(kind)
+    const attempts: number[] = []
+    function work(n: number): void {
+      attempts.push(n)
+      if (n < 5) throw new Error('503')
+    }
+    const webhook = hf.job('webhook', work, { ...limits, retry: QUICKLY })
+    await webhook.startMany(hf, inputs(15))
+    const worker = hf.worker([webhook])
+    const windows: number[][] = []
+    for (let window = 0; window < 4; window++) {
+      await advance(worker, window === 0 ? 0 : HOUR)
+      windows.push(attempts.splice(0))
+    }
+    expect(windows.map((window) => window.filter((n) => n < 5).length)).toEqual([5, 0, 0, 5])
+    expect(windows.flat()).toHaveLength(20)
+  })
+
+  it('still begins a retry of a higher priority first', async () => {
+    const { hf } = await freshShop(kind)
+    const attempts: string[] = []
+    function work(name: string, { attempt }: JobContext): void {
+      attempts.push(name)
+      if (name === 'urgent' && attempt === 1) throw new Error('503')
+    }
+    const webhook = hf.job('webhook', work, { rate: perHour(1), retry: QUICKLY })
+    await webhook.startMany(hf, [{ input: 'usual' }, { input: 'urgent', priority: 1 }])
+    const worker = hf.worker([webhook])
+    for (const ms of [0, HOUR, HOUR]) await advance(worker, ms)
+    expect(attempts).toEqual(['urgent', 'urgent', 'usual'])
+  })
+
+  it.for([
+    ['a key', 3, (name: string) => name.slice(0, 1)],
+    ['more keys than a claim reads at first', 30, (name: string) => name.slice(0, -1)],
+    ['a kind without keys', 1, undefined],
+  ] as const)('keeps the order of %s through retries', async ([, keys, key]) => {
+    const { hf } = await freshShop(kind)
+    const attempts: string[] = []
+    function work(name: string, { attempt }: JobContext): void {
+      attempts.push(name)
+      if (name.endsWith('a') && attempt === 1) throw new Error('503')
+    }
+    const limits = { rate: perHour(keys), concurrencyPerKey: 1, concurrencyPerWorker: 2, ...(key && { key }) }
+    const webhook = hf.job('webhook', work, { ...limits, retry: QUICKLY })
+    const names = inputs(keys).map(({ input }) => String(input))
+    // The retries become due in the opposite order to that of the jobs behind them.
+    const items = [...names.map((name) => `${name}a`), ...names.toReversed().map((name) => `${name}b`)]
+    await webhook.startMany(
+      hf,
+      items.map((input) => ({ input })),
+    )
+    const worker = hf.worker([webhook])
+    for (const ms of [0, HOUR, HOUR]) await advance(worker, ms)
+    for (const name of names)
+      expect(attempts.filter((one) => one.slice(0, -1) === name)).toEqual([
+        `${name}a`,
+        `${name}a`,
+        `${name}b`,
+      ])
+  })
+
+  it('reaches the jobs behind a key whose retry holds back a long backlog', async () => {
+    const { hf } = await freshShop(kind)
+    const attempts: string[] = []
+    function work(receiver: string): void {
+      attempts.push(receiver)
+      if (receiver === 'down') throw new Error('503')
+    }
+    const limits = { rate: perHour(1), key: String, concurrencyPerKey: 1 }
+    const webhook = hf.job('webhook', work, { ...limits, retry: QUICKLY })
+    await webhook.startMany(hf, [...inputs(250).map(() => ({ input: 'down' })), { input: 'healthy' }])
+    const worker = hf.worker([webhook])
+    for (const ms of [0, HOUR, HOUR]) await advance(worker, ms)
+    expect(attempts).toEqual(['down', 'healthy', 'down'])
   })
 
   it('holds across workers, and counts an attempt that a stop has interrupted', async () => {
