@@ -361,7 +361,10 @@ export function assembleHoldfast<Tx>(
       )
       return reportToAttempt(store, committed)
     },
-    once: (request, work, given) => reportToAttempt(store, once(internals, request, work, given)) as never,
+    once: (request, work, given) =>
+      reportToAttempt(store, once(internals, request, work, given), () => [
+        ['once', request.scope ?? '', request.idempotencyKey],
+      ]) as never,
     worker: (definitions, given) => createWorker(internals, definitions, given),
     async migrate() {
       await migrate(store, migrations, ({ state, ...fields }) => {

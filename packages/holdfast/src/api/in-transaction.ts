@@ -1,7 +1,7 @@
 import { type CallOptions, callIn, isHoldfast, stepsIn } from '../store/orm/call-in.ts'
 import type { AnyTransaction, Transaction } from '../store/store.ts'
 import { runSteps, type Steps } from '../store/transaction/steps.ts'
-import { reportToAttempt } from '../work/attempts/application-function.ts'
+import { reportToAttempt, type WriteIdentity } from '../work/attempts/application-function.ts'
 import { type AnyHoldfast, internalsOf } from './internals.ts'
 
 type Options = Pick<CallOptions, 'hasCallback' | 'mayLackTables' | 'mayRunAlone'>
@@ -22,14 +22,15 @@ export function inTransactionOf<T>(
   return isHoldfast(tx) ? reportToAttempt(store, called) : called
 }
 
-/** Runs `steps` in `tx`. If `tx` is `hf`, they commit by themselves, and a running attempt is told if that fails. */
+/** Runs `steps` in `tx`. If `tx` is `hf`, they commit by themselves, and a running attempt is told how that ends. */
 export function stepsInOrAlone<T>(
   tx: unknown,
   options: CallOptions & { readonly mayRunAlone: true },
+  identify: () => WriteIdentity | undefined,
   steps: (open: Transaction) => Steps<T>,
 ): Promise<T> {
   const called = stepsIn(tx as AnyTransaction, options, steps)
-  return isHoldfast(tx) ? reportToAttempt(options.store, called) : called
+  return isHoldfast(tx) ? reportToAttempt(options.store, called, () => [identify()]) : called
 }
 
 /** Like `inTransactionOf`, but `steps` is a generator, so it can also run in a synchronous SQLite transaction. */

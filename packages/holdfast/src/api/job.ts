@@ -121,8 +121,8 @@ export interface JobDefinition<Tx, Input, Output> extends WorkDefinition {
    * Starts the job if and only if `tx` commits. If you have no other writes, pass `hf` instead of `tx`: the start has then committed
    * when the promise resolves.
    *
-   * Inside a callback that has a transaction, only `tx` is accepted. Inside another job, a start with `hf` needs an `id`, a
-   * `uniqueKey` or a `debounce`, because each attempt would start one more.
+   * Inside a callback that has a transaction, only `tx` is accepted. Inside another job, each attempt repeats a start with `hf`,
+   * unless it has an `id`, a `uniqueKey` or a `debounce`. Such a start logs a warning, and throws under `alwaysReplay`.
    *
    * A repeated start with the same `id` and input changes nothing, and its handle has `isNew: false`. The input can hold JSON values, dates,
    * bigints, bytes, Map and Set, up to 1 MiB. With `debounce`, the start takes no `id` or `delayMs`, and locks its key until `tx` ends.

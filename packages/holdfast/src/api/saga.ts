@@ -110,8 +110,8 @@ export interface SagaDefinition<Tx, Input, Output, Signals extends SignalSchemas
    *
    * If you have no other writes, pass `hf` instead of `tx`. The start has then committed when the promise
    * resolves. Inside the callback of a transaction, `hf` is refused, because the start would survive a
-   * rollback. Inside a job or a step, `hf` needs an `id`, a `uniqueKey` or a `debounce`, because each attempt
-   * would start another saga.
+   * rollback. Inside a job or a step, each attempt repeats a start with `hf`, unless it has an `id`, a
+   * `uniqueKey` or a `debounce`. Such a start logs a warning, and throws under `alwaysReplay`.
    *
    * If a saga with the same `id` and input exists, the call starts nothing, and returns its handle with
    * `isNew: false`. That also holds if the saga has failed. With `debounce`, you cannot pass an `id` or a

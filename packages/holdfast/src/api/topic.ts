@@ -37,7 +37,7 @@ import { applicationTx, checkHasRun } from '../store/orm/application-tx.ts'
 import { isHoldfast } from '../store/orm/call-in.ts'
 import type { Transaction } from '../store/store.ts'
 import { runSteps } from '../store/transaction/steps.ts'
-import { refuseInAttempt } from '../work/attempts/application-function.ts'
+import { noteRepeatableCall } from '../work/attempts/application-function.ts'
 import type { CommandTopic } from '../work/definition/definition.ts'
 import { type ClientRecord, handleRecord } from './handle-record.ts'
 import { stepsInOrAlone } from './in-transaction.ts'
@@ -194,7 +194,8 @@ export interface Topic<Tx, E extends Events> extends CommandTopic<E> {
    *
    * If you have no other writes, pass `hf` instead of `tx`. The event has then committed when the promise
    * resolves. Inside the callback of a transaction, `hf` is refused, because the event would survive a
-   * rollback. Inside a job or a step, `hf` needs an `id`, because each attempt would publish the event again.
+   * rollback. Inside a job or a step, each attempt publishes again with `hf`, unless the event has an `id`.
+   * Such a call logs a warning, and throws under `alwaysReplay`.
    *
    * The event travels as JSON, and the schema checks that JSON. A `Date` becomes a string, so its schema must
    * accept a string, as `z.coerce.date()` does.
@@ -408,17 +409,27 @@ export function defineTopic<Tx, E extends Events>(
     name: topic,
 
     publish: (tx, type, data, options) =>
-      stepsInOrAlone(tx, publishCall, (open) => {
-        if (isHoldfast(tx) && options?.id === undefined) refuseInAttempt('topic.publish', owner.store)
-        return publish(open, type, data, options)
-      }),
+      stepsInOrAlone(
+        tx,
+        publishCall,
+        () => (options?.id === undefined ? undefined : ['publish', topic, options.id]),
+        (open) => {
+          if (isHoldfast(tx) && options?.id === undefined) noteRepeatableCall('topic.publish', owner.store)
+          return publish(open, type, data, options)
+        },
+      ),
 
     cancel: (tx, id) =>
-      stepsInOrAlone(tx, { subject: 'topic.cancel', store: owner.store, mayRunAlone: true }, (open) => {
-        checkArguments('topic.cancel', isName('id', id))
-        noteCancelled(open, topic, id)
-        return outbox.cancelSteps(open, topic, id)
-      }),
+      stepsInOrAlone(
+        tx,
+        { subject: 'topic.cancel', store: owner.store, mayRunAlone: true },
+        () => ['cancel event', topic, id],
+        (open) => {
+          checkArguments('topic.cancel', isName('id', id))
+          noteCancelled(open, topic, id)
+          return outbox.cancelSteps(open, topic, id)
+        },
+      ),
 
     consumer(name, given, options) {
       checkArguments('topic.consumer', isObject('handlers', given))

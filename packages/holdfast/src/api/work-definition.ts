@@ -18,7 +18,7 @@ import {
 import { checkAlone, type HasStore, isHoldfast, stepsIn } from '../store/orm/call-in.ts'
 import type { AnyTransaction, Transaction } from '../store/store.ts'
 import { runSteps, type Steps, wait } from '../store/transaction/steps.ts'
-import { reportToAttempt } from '../work/attempts/application-function.ts'
+import type { WriteIdentity } from '../work/attempts/application-function.ts'
 import type {
   ResolvedDefinition,
   ResolvedWorkOptions,
@@ -153,12 +153,14 @@ export function createDefinition<Tx, Output, Signals extends SignalSchemas = Sig
   const startedHandle = ({ id, isNew }: Started) => ({ ...handleOf(id, true), isNew })
   async function startOn(hf: HasStore, input: unknown, start: unknown, call = subject) {
     checkAlone(call, store, hf)
-    return startedHandle(
-      await reportToAttempt(store, startAlone(store, definition, input, resolveStart(call, start))),
-    )
+    return startedHandle(await startAlone(store, definition, input, resolveStart(call, start)))
   }
-  const inTransaction = <T>(call: string, tx: unknown, steps: (open: Transaction) => Steps<T>) =>
-    stepsInOrAlone(tx, { subject: call, store, mayRunAlone: true }, steps)
+  const inTransaction = <T>(
+    call: string,
+    tx: unknown,
+    identify: () => WriteIdentity,
+    steps: (open: Transaction) => Steps<T>,
+  ) => stepsInOrAlone(tx, { subject: call, store, mayRunAlone: true }, identify, steps)
   const prepareItems = (items: unknown) => prepareMany(store, definition, items, resolveStart)
   return {
     [WORK]: { owner, definition },
@@ -174,7 +176,7 @@ export function createDefinition<Tx, Output, Signals extends SignalSchemas = Sig
       async function startAll(hf: HasStore) {
         checkAlone(subject, store, hf)
         const rows = await runSteps(prepareItems(items))
-        return (await reportToAttempt(store, startTogether(store, definition, rows))).map(startedHandle)
+        return (await startTogether(store, definition, rows)).map(startedHandle)
       }
       if (isHoldfast(tx)) return startAll(tx)
       return stepsIn(tx as AnyTransaction, { subject, store }, function* (open) {
@@ -185,18 +187,28 @@ export function createDefinition<Tx, Output, Signals extends SignalSchemas = Sig
       (await startOn({ [INTERNALS]: owner }, input, start, `run of ${kind} "${name}"`)).result(),
     schedule(tx, input, given) {
       const call = `schedule of ${kind} "${name}"`
-      return inTransaction(call, tx, function* (open) {
-        const schedule = resolveOptions(call, ScheduleSchema, given)
-        checkArguments(call, mayBeScheduled(definition), isCron(schedule.cron, schedule.timezone))
-        yield* setSchedule(open, yield* wait(prepareStart(store, definition, input, {})), schedule)
-      })
+      return inTransaction(
+        call,
+        tx,
+        () => ['schedule', name, given?.id],
+        function* (open) {
+          const schedule = resolveOptions(call, ScheduleSchema, given)
+          checkArguments(call, mayBeScheduled(definition), isCron(schedule.cron, schedule.timezone))
+          yield* setSchedule(open, yield* wait(prepareStart(store, definition, input, {})), schedule)
+        },
+      )
     },
     unschedule(tx, id) {
       const call = `schedule of ${kind} "${name}"`
-      return inTransaction(call, tx, (open) => {
-        checkArguments(call, isName('the id', id, SCHEDULE_ID_LENGTH_MAX))
-        return removeSchedule(open, name, id)
-      })
+      return inTransaction(
+        call,
+        tx,
+        () => ['unschedule', name, id],
+        (open) => {
+          checkArguments(call, isName('the id', id, SCHEDULE_ID_LENGTH_MAX))
+          return removeSchedule(open, name, id)
+        },
+      )
     },
     get(id) {
       checkArguments(`${kind}.get`, isName('id', id, 500))

@@ -50,6 +50,7 @@ export async function judgeReturn<T>(
   } catch (error) {
     throw running?.misuse ?? error
   }
+  if (running !== undefined) running.returned = { value: result }
   if (running?.misuse !== undefined) throw running.misuse
   if (hasReadSignal || running?.hasFailedTransaction) attempt.signal.throwIfAborted()
   for (const error of running?.outages?.values() ?? []) throw error
@@ -58,30 +59,65 @@ export async function judgeReturn<T>(
   return result
 }
 
-/** Tells the running attempt, if there is one, when a call that commits by itself has failed. */
-export function reportToAttempt<T>(store: Store, call: Promise<T>): Promise<T> {
-  const running = runningStep.getStore()
-  if (running === undefined) return call
-  return call.catch((error: unknown) => {
-    running.transactionFailed(call, error, { isOutage: running.isOwnStore(store) && isStoreFailure(error) })
-    throw error
-  })
-}
+/**
+ * Identifies a write among all writes to a store, such as `['once', scope, key]`. Two calls with the same identity have the
+ * same effect, so the second makes up for a failure of the first.
+ */
+export type WriteIdentity = readonly unknown[]
 
 /**
- * Call this before a start or an event that has no id commits by itself. Each attempt would add another one. A branch of an attempt
- * that has failed is refused too, because the next attempt runs it again.
- * @throws CONFIG_INVALID inside an attempt, which then fails
+ * Tells the running attempt, if there is one, how a call that commits by itself has ended. `identify` returns one entry for each write
+ * of the call. An entry is undefined if the write has no key or id, so that no later call can repair it.
  */
-export function refuseInAttempt(subject: string, store: Store): void {
+export function reportToAttempt<T>(
+  store: Store,
+  call: Promise<T>,
+  identify: () => readonly (WriteIdentity | undefined)[] = () => [undefined],
+): Promise<T> {
   const running = runningStep.getStore()
-  if (running === undefined || running.hasSucceeded) return
-  const { isJob } = running.run
+  if (running === undefined) return call
+  const isOwn = running.isOwnStore(store)
+  const writes = () =>
+    identify().map((identity) => (identity === undefined ? call : JSON.stringify(identity)))
+  return call.then(
+    (result) => {
+      if (isOwn && running.outages?.size) for (const write of writes()) running.outages.delete(write)
+      return result
+    },
+    (error: unknown) => {
+      running.hasFailedTransaction = true
+      if (isOwn && isStoreFailure(error))
+        for (const write of writes()) running.transactionFailed(write, error, { isOutage: true })
+      throw error
+    },
+  )
+}
+
+/** The definitions that this process has warned about. */
+const warned = new WeakSet<object>()
+
+/**
+ * Call this before a start or an event that has no id commits by itself. If the running attempt is repeated, the call is repeated too.
+ * That can be what the code wants, as for an alert in a `catch`, so it is only logged.
+ * @throws CONFIG_INVALID under `alwaysReplay`, while the attempt is running. The attempt then fails.
+ */
+export function noteRepeatableCall(subject: string, store: Store): void {
+  const running = runningStep.getStore()
+  if (running === undefined || running.state === 'succeeded') return
+  const { isJob, env } = running.run
   const remedy =
     isJob && running.isOwnStore(store)
       ? "make it with the tx of the job's transaction(name, (tx) => …), or pass an id"
       : "pass an id made from the attempt's idempotencyKey and the id of the item"
-  const problem = `each attempt of this ${isJob ? 'job' : 'step'} would repeat this call; ${remedy}`
-  running.misuse ??= new HoldfastError('CONFIG_INVALID', { subject, problems: [problem] })
-  throw running.misuse
+  if (env.alwaysReplay && running.state === 'running') {
+    const problem = `each attempt of this ${isJob ? 'job' : 'step'} would repeat this call; ${remedy}`
+    running.misuse ??= new HoldfastError('CONFIG_INVALID', { subject, problems: [problem] })
+    throw running.misuse
+  }
+  if (warned.has(env.definition)) return
+  warned.add(env.definition)
+  env.log.warn(`a start or an event without an id is repeated if its attempt is; ${remedy}`, {
+    name: env.definition.name,
+    call: subject,
+  })
 }

@@ -1,6 +1,7 @@
 import type { AsyncLocalStorage } from 'node:async_hooks'
 import { channels } from '../../core/diagnostics/channels.ts'
 import { failpoint } from '../../core/diagnostics/failpoint.ts'
+import type { Log } from '../../core/diagnostics/log.ts'
 import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
 import { runningAttempt } from '../../participant/repeated-calls.ts'
 import { forwardOf, idempotencyKey } from '../../participant/step.ts'
@@ -52,7 +53,9 @@ export class RunningStep {
   hasFailedTransaction = false
   /** The errors of the transactions that have failed because the store was away, unless they have committed since. */
   outages: Map<unknown, unknown> | undefined
-  hasSucceeded = false
+  /** Set if the application's function has returned, even if that is no success. */
+  returned: { readonly value: unknown } | undefined
+  state: 'running' | 'succeeded' | 'failed' = 'running'
   readonly #subject: AttemptSubject
 
   constructor(run: AttemptLimits['run'], subject: AttemptSubject) {
@@ -108,7 +111,13 @@ interface AttemptLimits {
     readonly retryMs: number
     readonly isJob: boolean
     readonly subject: { readonly type: 'job' | 'saga' | 'schedule' }
-    readonly env: { readonly store: Store; readonly lease?: HeldLease | undefined }
+    readonly env: {
+      readonly store: Store
+      readonly lease?: HeldLease | undefined
+      readonly log: Log
+      readonly definition: { readonly name: string }
+      readonly alwaysReplay: boolean
+    }
   }
 }
 
@@ -229,11 +238,15 @@ export class SingleAttempt<T> {
   #begin(work: (attempt: SingleAttempt<T>) => Promise<T>): Promise<T> {
     return new Promise((resolve, reject) => {
       const running = new RunningStep(this.#limits.run, this.#subject)
+      function fail(error: unknown): void {
+        running.state = 'failed'
+        reject(error)
+      }
       runningStep.run(running, work, this).then((value) => {
-        running.hasSucceeded = true
+        running.state = 'succeeded'
         resolve(value)
-      }, reject)
-      this.#stopWaiting = () => reject(new AbortedError(this.signal.reason, true))
+      }, fail)
+      this.#stopWaiting = () => fail(new AbortedError(this.signal.reason, true))
       if (this.#state === 'abandoned') this.#stopWaiting()
     })
   }

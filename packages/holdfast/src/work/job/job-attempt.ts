@@ -139,15 +139,16 @@ class JobTransactions {
       throw this.#running.misuse
     }
     this.#names.add(name)
+    const identity = `transaction ${name}`
     const evidence: Evidence = { hasBegun: false }
     try {
       this.#attempt.signal.throwIfAborted()
       const { result } = await this.#write(name, work, options, evidence)
-      this.#running.outages?.delete(name)
+      this.#running.outages?.delete(identity)
       return decodeResult(result)
     } catch (error) {
       this.#names.delete(name)
-      this.#running.transactionFailed(name, error, { isOutage: blame(error, evidence) !== 'callback' })
+      this.#running.transactionFailed(identity, error, { isOutage: blame(error, evidence) !== 'callback' })
       // Nobody awaits the other branches of a `Promise.all` that has failed.
       if (this.#end === 'threw')
         this.#run.env.log.warn(

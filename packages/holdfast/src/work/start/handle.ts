@@ -7,7 +7,7 @@ import { abortSignal, resolveOptions, storedName } from '../../core/validation/o
 import { callIn, checkAlone, type HasStore, isHoldfast, splitTx } from '../../store/orm/call-in.ts'
 import { sql } from '../../store/sql/sql.ts'
 import type { AnyTransaction, Store, Transaction } from '../../store/store.ts'
-import { reportToAttempt } from '../attempts/application-function.ts'
+import { reportToAttempt, type WriteIdentity } from '../attempts/application-function.ts'
 import type { ResolvedDefinition, SignalSchemas } from '../definition/definition.ts'
 import type { SagaHandle, SignalArguments } from '../definition/handles.ts'
 import { currentState } from '../rows/current-state.ts'
@@ -40,6 +40,7 @@ export function workHandle<Output>(
   function change(
     subject: string,
     given: AnyTransaction,
+    identity: WriteIdentity | undefined,
     prepare: () => (tx: Transaction) => Promise<boolean>,
   ): Promise<boolean> {
     async function apply(tx: Transaction, work = prepare()): Promise<boolean> {
@@ -57,6 +58,7 @@ export function workHandle<Output>(
       return reportToAttempt(
         store,
         store.transaction((tx) => apply(tx, work), { isolation: 'read-committed' }),
+        () => [identity],
       )
     }
     return isHoldfast(given) ? inNewTransaction(given) : callIn(given, { subject, store }, apply)
@@ -86,14 +88,15 @@ export function workHandle<Output>(
     },
     cancel(...given) {
       const [on, unexpected] = splitTx(store, given)
-      return change(`${kind}.cancel`, on, () => {
+      return change(`${kind}.cancel`, on, ['cancel', id], () => {
         checkArguments(`${kind}.cancel`, unexpected === undefined || 'the only argument is tx')
         return (tx) => cancelIfPossible(tx, { id, name: of?.name, isExact: isHoldfast(on) })
       })
     },
     signal(...given: unknown[]) {
       const [on, name, payload, options] = splitTx<SignalArguments>(store, given)
-      return change(`${kind}.signal`, on, () => {
+      const identity = options?.id === undefined ? undefined : ['signal', id, name, options.id]
+      return change(`${kind}.signal`, on, identity, () => {
         const { id: signalId } = resolveOptions(`${kind}.signal`, SignalOptions, options)
         checkArguments(
           `${kind}.signal`,

@@ -9,7 +9,7 @@ import { wakeAfter } from '../../store/orm/call-in.ts'
 import { sql } from '../../store/sql/sql.ts'
 import type { Store, Transaction } from '../../store/store.ts'
 import { runSteps, type Steps, wait } from '../../store/transaction/steps.ts'
-import { refuseInAttempt } from '../attempts/application-function.ts'
+import { noteRepeatableCall, reportToAttempt, type WriteIdentity } from '../attempts/application-function.ts'
 import type { ResolvedDefinition } from '../definition/definition.ts'
 import type { Guard } from '../journal/journal-statements.ts'
 import { leaseOf } from '../rows/holders.ts'
@@ -196,12 +196,35 @@ export function startTogether(
   definition: ResolvedDefinition,
   rows: readonly NewItem[],
 ): Promise<Started[]> {
-  refuseRepeats(store, definition, rows)
-  return store.transaction(async (tx) => runSteps(startManySteps(tx, rows)), OWN_TRANSACTION)
+  return commitAlone(store, definition, rows, () =>
+    store.transaction(async (tx) => runSteps(startManySteps(tx, rows)), OWN_TRANSACTION),
+  )
 }
 
-function refuseRepeats(store: Store, { kind, name }: ResolvedDefinition, rows: readonly NewItem[]): void {
-  if (rows.some((row) => !row.isNamed && !hasKey(row))) refuseInAttempt(`start of ${kind} "${name}"`, store)
+/** Applies the rules of a running attempt to starts that commit by themselves. */
+function commitAlone<T>(
+  store: Store,
+  { kind, name }: ResolvedDefinition,
+  rows: readonly NewItem[],
+  commit: () => Promise<T>,
+): Promise<T> {
+  if (rows.some((row) => !row.isNamed && !hasKey(row)))
+    noteRepeatableCall(`start of ${kind} "${name}"`, store)
+  return reportToAttempt(store, commit(), () => rows.map(identityOf))
+}
+
+/** Many rows of a loop can share one key, so a start with a key repairs only a start with the same input. */
+function identityOf({
+  name,
+  id,
+  isNamed,
+  uniqueKey,
+  debounce,
+  inputHash,
+}: NewItem): WriteIdentity | undefined {
+  if (isNamed) return ['start', name, id]
+  const key = uniqueKey ?? debounce?.key
+  return key === undefined ? undefined : ['start with key', name, key, inputHash]
 }
 
 function hasKey({ debounce, uniqueKey }: NewItem): boolean {
@@ -244,7 +267,10 @@ export async function startAlone(
   options: ResolvedStart,
 ): Promise<Started> {
   const row = await prepareStart(store, definition, input, options)
-  refuseRepeats(store, definition, [row])
+  return commitAlone(store, definition, [row], () => commitStart(store, row))
+}
+
+async function commitStart(store: Store, row: NewItem): Promise<Started> {
   for (const runner of hasKey(row) ? [] : runnersOf(store)) {
     const guard = runner.holds(row.name)
     if (guard === undefined) continue

@@ -1,6 +1,11 @@
 import { type HoldfastOptions, silentLog } from 'holdfast'
+import { onTestFinished } from 'vitest'
 import type { StoreKind } from '#support/stores'
-import { freshShop } from '../messages/shop.ts'
+import { tcpProxy } from '#support/tcp-proxy'
+import { freshShop, openShop } from '../messages/shop.ts'
+
+export const HOUR = 3_600_000
+export const ADA = { actor: 'ada' }
 
 export const refusal = (message = 'no') => Object.assign(new Error(message), { final: true })
 export const refuse = (message?: string) => Promise.reject(refusal(message))
@@ -19,4 +24,29 @@ export async function loggedShop(kind: StoreKind, options?: HoldfastOptions) {
     )
   const shop = await freshShop(kind, { log: { ...silentLog, warn }, ...options })
   return { ...shop, warningsWith: (text: string) => warnings.filter((warning) => warning.includes(text)) }
+}
+
+/** A shop on PostgreSQL whose database can be away for the time of one call. */
+export async function unreliableShop() {
+  const { url, effects } = await freshShop('postgres')
+  const { hostname, port } = new URL(url)
+  let isAway = false
+  const proxy = await tcpProxy({
+    target: { host: hostname, port: Number(port) },
+    onChunk: (_chunk, direction) => (isAway && direction === 'up' ? 'cut' : undefined),
+  })
+  onTestFinished(() => proxy.close())
+  const shop = openShop(Object.assign(new URL(url), { port: proxy.port }).href)
+
+  /** Makes the call while the database is away, and catches its error. Throws if the call has not failed. */
+  async function failInOutage(call: () => Promise<unknown>): Promise<void> {
+    isAway = true
+    const outcome = await call().then(
+      () => 'succeeded',
+      () => 'failed',
+    )
+    isAway = false
+    if (outcome === 'succeeded') throw refusal('the call has succeeded during the outage')
+  }
+  return { ...shop, effects, failInOutage }
 }

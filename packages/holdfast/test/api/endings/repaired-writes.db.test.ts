@@ -1,0 +1,126 @@
+/** A call with `hf` fails in a short outage, and the attempt catches the error. Only the same call can make up for it. */
+
+import { describe, expect, it } from 'vitest'
+import { Order, record } from '../messages/shop.ts'
+import { HOUR, refuse, retry, unreliableShop } from './shop.ts'
+
+type Shop = Awaited<ReturnType<typeof unreliableShop>>
+type Call = () => Promise<unknown>
+
+/** Builds the calls that a test can make. Each takes what identifies it. */
+async function callsOf({ hf, orders }: Shop) {
+  const plain = hf.job('plain', (_: unknown) => {})
+  const unique = hf.job('unique', (_: string[]) => {}, { uniqueKey: ([key]) => String(key) })
+  const debounced = hf.job('debounced', (_: string) => {}, { debounce: { periodMs: HOUR } })
+  const refunds = hf.topic('refunds', { events: { placed: Order }, key: ({ id }) => id })
+  const approval = hf.saga('approval', (s) => s.receive('approved'))
+  await approval.startMany(hf, [
+    { input: undefined, id: 'saga a' },
+    { input: undefined, id: 'saga b' },
+  ])
+  const event = { id: 'a', n: 1 }
+  return {
+    once: (scope: string, idempotencyKey: string) => () =>
+      hf.once({ scope, idempotencyKey }, (tx) => record(tx, 'once')),
+    start: (id?: string) => () => plain.start(hf, 1, id === undefined ? {} : { id }),
+    startMany:
+      (...ids: string[]) =>
+      () =>
+        plain.startMany(
+          hf,
+          ids.map((id) => ({ input: 1, id })),
+        ),
+    unique:
+      (...input: string[]) =>
+      () =>
+        unique.start(hf, input),
+    debounced: (input: string) => () => debounced.start(hf, input),
+    publish: (id: string) => () => orders.publish(hf, 'placed', event, { id }),
+    publishRefund: (id: string) => () => refunds.publish(hf, 'placed', event, { id }),
+    cancelEvent: (id: string) => () => orders.cancel(hf, id),
+    signal: (saga: string, id?: string) => () =>
+      approval.get(`saga ${saga}`).signal('approved', true, id === undefined ? {} : { id }),
+    cancel: (saga: string) => () => approval.get(`saga ${saga}`).cancel(),
+    schedule: (id: string) => () => plain.schedule(hf, 1, { id, cron: '@yearly' }),
+    unschedule: (id: string) => () => plain.unschedule(hf, id),
+    transaction: () => hf.transaction((tx) => record(tx, 'transaction')),
+  }
+}
+
+/** The first call fails in the outage, and the others follow it. */
+type Program = (calls: Awaited<ReturnType<typeof callsOf>>) => [Call, ...Call[]]
+
+const REPAIRED: Record<string, Program> = {
+  once: ({ once }) => [once('a', '1'), once('a', '1')],
+  'a start with an id': ({ start }) => [start('1'), start('1')],
+  'startMany, repaired by single starts': ({ startMany, start }) => [
+    startMany('1', '2'),
+    start('2'),
+    start('1'),
+  ],
+  'a start with a unique key': ({ unique }) => [unique('a'), unique('a')],
+  'a debounced start': ({ debounced }) => [debounced('a'), debounced('a')],
+  'an event with an id': ({ publish }) => [publish('1'), publish('1')],
+  'the cancellation of an event': ({ cancelEvent }) => [cancelEvent('1'), cancelEvent('1')],
+  'a signal with an id': ({ signal }) => [signal('a', '1'), signal('a', '1')],
+  'the cancellation of a saga': ({ cancel }) => [cancel('a'), cancel('a')],
+  schedule: ({ schedule }) => [schedule('1'), schedule('1')],
+  unschedule: ({ unschedule }) => [unschedule('1'), unschedule('1')],
+}
+
+const SKIPPED: Record<string, Program> = {
+  'once, followed by another key': ({ once }) => [once('a', '1'), once('a', '2')],
+  'once, followed by its key in another scope': ({ once }) => [once('a', '1'), once('b', '1')],
+  'a start without an id': ({ start }) => [start(), start()],
+  'startMany, followed by a part of it': ({ startMany }) => [startMany('1', '2'), startMany('1')],
+  'a start, followed by another input for its key': ({ unique }) => [unique('a', '1'), unique('a', '2')],
+  'an event, followed by its id in another topic': (calls) => [calls.publish('1'), calls.publishRefund('1')],
+  'an event, followed by its cancellation': ({ publish, cancelEvent }) => [publish('1'), cancelEvent('1')],
+  'a signal, followed by its id for another saga': ({ signal }) => [signal('a', '1'), signal('b', '1')],
+  'a signal without an id': ({ signal }) => [signal('a'), signal('a')],
+  'hf.transaction, which has no name': ({ transaction }) => [transaction, transaction],
+}
+
+/** Sends a mail, and then runs the program in the first attempt. Returns the number of mails. */
+async function mailsAfter(program: Program, place: 'job' | 'step' | 'compensation' | 'onFailure' = 'job') {
+  const shop = await unreliableShop()
+  const { hf } = shop
+  const [failing, ...others] = program(await callsOf(shop))
+  let mails = 0
+  async function work() {
+    mails += 1
+    if (mails > 1) return
+    await shop.failInOutage(failing)
+    for (const call of others) await call()
+  }
+  const fail = () => refuse()
+  const definitions = {
+    job: () => hf.job('mail', work, { retry: retry(5) }),
+    onFailure: () => hf.job('mail', fail, { onFailure: work }),
+    step: () => hf.saga('mail', (s) => s.step('mail', work)),
+    compensation: () => hf.saga('mail', (s) => s.step('mail', fail, { compensate: work })),
+  }
+  const mail = definitions[place]()
+  await hf.worker([mail]).start()
+  const handle = await mail.start(hf, undefined)
+  await handle.result().catch(() => {})
+  expect(await handle.state()).toBe(place === 'job' || place === 'step' ? 'completed' : 'failed')
+  return mails
+}
+
+describe('an attempt that has caught an outage', () => {
+  it.for(Object.entries(REPAIRED))('completes after it has repeated %s', async ([, program]) => {
+    expect(await mailsAfter(program)).toBe(1)
+  })
+
+  it.for(['step', 'compensation', 'onFailure'] as const)(
+    'completes after a repair in %s too',
+    async (place) => {
+      expect(await mailsAfter(REPAIRED.once as Program, place)).toBe(1)
+    },
+  )
+
+  it.for(Object.entries(SKIPPED))('runs again after %s', async ([, program]) => {
+    expect(await mailsAfter(program)).toBe(2)
+  })
+})
