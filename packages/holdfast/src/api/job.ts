@@ -26,7 +26,13 @@ import {
 } from './work-definition.ts'
 
 export interface JobOptions<Input, Tx = OwnTransaction, Given = Input> {
-  /** Validates the input when the job is started. A start takes the schema's input, and the job gets its output. Default: no validation. */
+  /**
+   * Validates the input when the job is started. A start takes the schema's input, and the job gets its output. Default: no validation.
+   *
+   * The worker applies its schema again before each attempt, so that a waiting job gets the defaults that a deploy has added. If that
+   * schema refuses the input, the job waits for other code. A schema must therefore not depend on the time or on stored data. An input
+   * is not checked again if the schema of its start would change or refuse its own output.
+   */
   readonly schema?: StandardSchemaV1<Given, Input>
   /** How a failed attempt is retried. Default: 100 attempts, with delays from 100 ms to 5 minutes. That lasts about five hours. */
   readonly retry?: RetryPolicy

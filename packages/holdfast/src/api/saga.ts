@@ -38,6 +38,9 @@ export interface SagaOptions<Input, Given = Input, Signals extends SignalSchemas
    * Validates the input of each start. If the input does not fit, the start throws PAYLOAD_INVALID and writes
    * nothing. If the schema transforms the input, the saga's code gets the transformed value. Default: no
    * validation.
+   *
+   * The worker applies its schema again before the saga's first call, as for a job. A saga that has made a call
+   * keeps its input.
    */
   readonly schema?: StandardSchemaV1<Given, Input>
   /**

@@ -31,6 +31,7 @@ export const jobCommands: readonly Command[] = [
     name: 'jobs retry',
     summary: 'run failed jobs again, or end the delay before the next attempt',
     description: `A job keeps its idempotency key, and repeats none of its committed transactions.
+A job whose input the schema refuses runs with that input as it is stored.
 If its onFailure has committed a transaction, such as a refund, the retry is refused and names it.`,
     options: {
       'accept-repeat': {

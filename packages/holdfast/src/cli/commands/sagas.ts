@@ -124,9 +124,10 @@ const NAME_EFFECTS = {
 
 const skipCommand: Command = {
   name: 'sagas skip',
-  summary: 'mark a failing call as done, and resume its saga',
+  summary: 'mark a failing call as done, or give up an open one, and resume its saga',
   description: `The step, compensation or confirm does not run again, so do its work by hand first.
-To correct the result of a skipped step, skip it again.`,
+To correct the result of a skipped step, skip it again.
+If the saga has returned with open calls, they are given up: all of them, or the one that --step names.`,
   positionals: ['ID'],
   options: {
     ...STORE_OPTIONS,

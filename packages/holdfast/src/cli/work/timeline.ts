@@ -79,6 +79,7 @@ function describeCall(call: TimelineEntry, isSaga: boolean): string {
   if (status === 'decided')
     return kind === 'compensate' ? `compensates: ${error}` : 'confirms its reservations'
   if (status === 'not-run') return `${step.slice(step.lastIndexOf('/') + 1)} did not run: ${error}`
+  if (kind === 'given-up') return `${step.slice(step.lastIndexOf('/') + 1)} was given up by an operator`
   const name = isSaga ? nameOf(call) : step
   const value = result?.text ? ` → ${truncateToLine(result.text)}` : ''
   switch (status) {

@@ -736,10 +736,11 @@ const workErrors = {
   WORK_NOT_FOUND: {
     outcome: 'not-applied',
     message: (d: { readonly id: string; readonly type?: OfWork['type'] | undefined }) =>
-      `there is no ${d.type ?? 'work with the id'} "${d.id}"`,
+      `there is no ${d.type ?? 'work with the id'} "${d.id}"; if it has ended, it may have expired after its retentionMs`,
     cause:
-      'The job or saga was never started or has been deleted, or the transaction that starts it has not committed.',
-    remedy: 'Check the id and the store.',
+      'The job or saga was never started, has expired or was deleted, or the transaction that starts it has not committed.',
+    remedy:
+      'Check the id and the store. By default, a job without an `id` expires one day after it has completed. Raise its `retentionMs` if you need its result for longer.',
   },
   WORK_ID_TAKEN: {
     outcome: 'not-applied',
@@ -766,6 +767,17 @@ const workErrors = {
     cause:
       'During replay, the code made different calls than the journal recorded. The saga waits for matching code.',
     remedy: 'Deploy the old code, or use `s.patched`.',
+  },
+  SAGA_CALLS_OPEN: {
+    outcome: 'unknown',
+    message: (d: { readonly calls: readonly string[] }) =>
+      `the saga has returned without the outcome of "${d.calls.slice(0, 5).join('", "')}"` +
+      `${d.calls.length > 5 ? ` and ${d.calls.length - 5} more` : ''}; await each call, give one up with s.race, ` +
+      'and run several with s.all or Promise.allSettled',
+    cause:
+      'The function has returned while a step, a message or a child was open. The code may have forgotten the call or given it up, so the saga is stuck.',
+    remedy:
+      'Run `holdfast sagas skip` to give up the call, or `holdfast sagas compensate` to undo the saga. If you deploy code that awaits the call, run `holdfast sagas retry`.',
   },
   SAGA_TOO_LONG: {
     outcome: 'not-applied',

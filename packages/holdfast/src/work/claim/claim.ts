@@ -77,10 +77,7 @@ export function claimOwn(store: Store, holder: Holder, ids: readonly string[]): 
     async (tx) => {
       const rows = await tx.query<HeldRow>(hold(store, holder, isOwn))
       await markUnknown(tx, rows)
-      const claimed = await withJournals(
-        tx,
-        rows.map((row) => ({ ...row, had_begun: 1 })),
-      )
+      const claimed = await withJournals(tx, rows)
       return claimed.map((item) => ({ ...item, isUncounted: true }))
     },
     { isolation: 'read-committed', urgent: true },
@@ -230,12 +227,10 @@ async function markHeld(
     ${dialect.forUpdate({ skipLocked: dialect.skipLocked })})`
   const rows = await tx.query<HeldRow>(hold(tx.store, holder, isPicked))
   const byId = new Map(rows.map((row) => [row.id, row]))
-  return picked.flatMap(({ id, hasBegun }) =>
-    byId.has(id) ? [{ ...(byId.get(id) as HeldRow), had_begun: hasBegun }] : [],
-  )
+  return picked.flatMap(({ id }) => byId.get(id) ?? [])
 }
 
-export interface HeldRow extends StoredItem, Record<'had_begun' | 'has_journal', unknown> {}
+export interface HeldRow extends StoredItem, Record<'has_journal', unknown> {}
 
 /** `isPicked` must lock its rows FOR UPDATE, which conflicts with the writes of a former holder. */
 export function hold(store: Store, holder: Holder, isPicked: Sql): Sql {
@@ -261,7 +256,7 @@ export async function withJournals(
   const calls = await readCalls(tx, incarnations)
   const signals = await readSignals(tx, incarnations)
   return rows.map((stored) => {
-    const row = { ...toWorkRow(stored), hasBegun: Number(stored.had_begun) === 1 }
+    const row = toWorkRow(stored)
     return { row, calls: calls.get(row.incarnation) ?? [], signals: signals.get(row.incarnation) ?? [] }
   })
 }

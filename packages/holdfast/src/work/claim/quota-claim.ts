@@ -69,7 +69,7 @@ interface ClaimedRow extends HeldRow {
   readonly turn: unknown
 }
 
-const CLAIMED = sql`${WORK_COLUMNS}, has_journal, had_begun, turn`
+const CLAIMED = sql`${WORK_COLUMNS}, has_journal, turn`
 const QUOTA = columns('kind due_at_ms quota lock_id concurrency concurrency_per_key')
 const NO_LIMIT = Number.MAX_SAFE_INTEGER
 

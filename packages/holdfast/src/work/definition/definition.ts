@@ -88,14 +88,15 @@ export interface CompensationContext<Input, Result> extends AttemptContext {
   readonly stepIdempotencyKey: string
   /** The step's declared input, or undefined if it has none. */
   readonly input: Input
-  /** The step's stored result. Undefined if neither the journal nor a barrier knows the step's outcome. */
+  /** The step's stored result. Undefined if no attempt is known to have returned. */
   readonly result: Stored<Result> | undefined
 }
 
 export interface StepOptions<Input, Result> {
   /**
    * Undoes the step if the saga fails or is cancelled. It also runs if the step itself gives up and may have
-   * had an effect. `result` is then undefined, and the function must also work if the step has done nothing.
+   * had an effect. `result` is then undefined, unless an attempt has returned after its abort. So the
+   * function must also work if the step has done nothing.
    * It does not run if every attempt has thrown your own STEP_REFUSED.
    *
    * It can run more than once, always with the same `idempotencyKey`. Default: the step keeps its effect.

@@ -12,6 +12,7 @@ import { currentState } from '../rows/current-state.ts'
 import type { CallRow, WorkRow } from '../rows/rows.ts'
 import type { WorkState } from '../rows/states.ts'
 import { type StoredItem, toWorkRow, WORK_COLUMNS } from '../rows/work-columns.ts'
+import { applySchema, needsInputCheck } from '../runner/check-input.ts'
 import { executeCode } from '../runner/execute-code.ts'
 
 export interface UpgradeProblem {
@@ -31,7 +32,7 @@ const BATCH = 200
 
 /**
  * Replays every saga that a runner may still replay, and reports calls that do not match the journal, including
- * calls in flight. These are the unfinished sagas, those that an operator can retry, and their completed
+ * calls in flight. Also reports inputs that a worker's schema would refuse. These are the unfinished sagas, those that an operator can retry, and their completed
  * descendants, which are replayed to compensate them. Runs no steps and writes nothing: each replay stops at the
  * first new call.
  */
@@ -76,7 +77,7 @@ function isReplayable({ table }: Store): Sql {
 async function replay(
   store: Store,
   definition: ResolvedDefinition,
-  row: WorkRow,
+  row: WorkRow & { readonly state: WorkState },
   calls: readonly CallRow[],
 ): Promise<string | undefined> {
   const run = new WorkRun(
@@ -104,6 +105,11 @@ async function replay(
     },
     { calls, signals: [] },
   )
+  // A completed child is replayed only to compensate it.
+  if (needsInputCheck(run) && row.state !== 'completed') {
+    const checked = await run.inContext(() => applySchema(run))
+    if ('refusal' in checked) return checked.refusal
+  }
   const root = new BranchPosition(run, {
     path: '',
     signal: run.cancellation.signal,

@@ -16,8 +16,8 @@ import { type JournalTree, readTrees } from '../replay/restart/journal-tree.ts'
 import { restart } from '../replay/restart/restart.ts'
 import { effectsOf, planRetry, type RetryPlan } from '../replay/restart/retry-plan.ts'
 import type { StuckReason } from '../replay/work-run.ts'
-import { insertDecision, recordJobAttempts } from '../rows/call-statements.ts'
-import { ABANDONED, type CallRow, STAGE } from '../rows/rows.ts'
+import { insertCalls, insertDecision, recordJobAttempts } from '../rows/call-statements.ts'
+import { ABANDONED, type CallRow, givenUpPosition, INPUT_CHECK, markerRow, STAGE } from '../rows/rows.ts'
 import { announceAbandonment, announceEnd } from '../rows/signals.ts'
 import { NOT_PARKED } from '../rows/tables.ts'
 import { encodeWorkResult, UnstorableResult } from '../rows/value.ts'
@@ -78,6 +78,7 @@ function decideRetry(item: JournalTree, from: string | undefined, accepted?: rea
   if (item.hasEnded && item.parentId !== null) return refuseEndedChild(item, from)
   if (item.state === 'cancelled' && item.calls.every(({ step }) => step === ''))
     return { refusal: 'is cancelled, and has made no call; start it again instead' }
+  if (item.isInputRefused && from === undefined) return runAsStored(item)
   if (from !== undefined)
     return item.hasEnded || item.state === 'stuck' || item.waitsForCode
       ? approveRestart(planRetry(item, { from }), accepted)
@@ -92,6 +93,19 @@ function decideRetry(item: JournalTree, from: string | undefined, accepted?: rea
   if (failingCalls(item).length === 0)
     return { refusal: `is ${item.state}, and none of its calls is failing` }
   return item.isHeld ? ATTEMPT_RUNS : { warnings: [], apply: (tx) => tryNow(tx, item) }
+}
+
+function runAsStored(item: JournalTree): Approval {
+  return {
+    warnings: ['runs with its stored input, although the schema of a worker has refused it'],
+    async apply(tx) {
+      await tx.execute(sql`
+        update ${tx.store.table('work')}
+        set input_check = ${INPUT_CHECK.waived}, mismatched_by = null
+        where id = ${item.id}`)
+      await tryNow(tx, item)
+    },
+  }
 }
 
 function decideResume(item: JournalTree, accepted: readonly string[] = []): Decision {
@@ -208,6 +222,8 @@ function decideSkip(
   item: JournalTree,
   { step, result, acceptRepeats }: Extract<OperatorRequest, { action: 'work.skip' }>,
 ): Decision {
+  const { openCalls } = parseError(item.reason ?? '') as StuckReason
+  if (item.state === 'stuck' && openCalls !== undefined) return decideGivingUp(item, openCalls, step, result)
   const isNamed = (row: CallRow): boolean => row.step === (step ?? row.step)
   const text = encodeWorkResult('the result of a skipped step', result)
   const [failing, ...others] = failingCalls(item).filter(({ row }) => isNamed(row))
@@ -235,6 +251,48 @@ function decideSkip(
     async apply(tx) {
       await markSkipped(tx, item, failing, text)
       await (item.state === 'stuck' ? resume(tx, item) : tryNow(tx, item))
+    },
+  }
+}
+
+/** Gives up one or all of the calls that were open when the saga returned. See replay/open-calls.ts. */
+function decideGivingUp(
+  item: JournalTree,
+  openCalls: readonly string[],
+  step: string | undefined,
+  result: unknown,
+): Decision {
+  if (step !== undefined && !openCalls.includes(step))
+    return {
+      refusal: `does not have an open call named "${step}"; its open calls are "${openCalls.join('", "')}"`,
+    }
+  if (result !== undefined)
+    return { refusal: 'has returned, so its code would not receive a result; skip the call without one' }
+  const steps = step === undefined ? openCalls : [step]
+  const rowOf = (name: string) => item.calls.find((row) => row.step === name)
+  const hasCompletedChild = (name: string): boolean => item.children.get(name)?.state === 'completed'
+  function fateOf(name: string): string {
+    const row = rowOf(name)
+    if (row?.outcome === 'done' || hasCompletedChild(name)) return 'has succeeded, and keeps its effect'
+    if (item.children.get(name)?.hasEnded === false) return 'has not ended, and is cancelled'
+    if (row === undefined || effectsOf(item, row).length === 0) return 'has had no effect, and does not run'
+    return 'may have taken effect, and is compensated if it has a compensation'
+  }
+  return {
+    warnings: steps.map((name) => `"${name}" ${fateOf(name)}`),
+    async apply(tx) {
+      const [clock] = await tx.query<{ now_ms: unknown }>(sql`select ${tx.store.dialect.nowMs} as now_ms`)
+      const order = item.calls.reduce((last, { beginOrder }) => Math.max(last, beginOrder), 0) + 1
+      const marker = markerRow('given-up', null, order, Number(clock?.now_ms))
+      await insertCalls(
+        tx,
+        item.incarnation,
+        steps.map((name) => ({ ...marker, position: givenUpPosition(name) })),
+      )
+      // The parent has not seen these ends, so its replay would otherwise compensate the children.
+      for (const row of steps.filter(hasCompletedChild).flatMap((name) => rowOf(name) ?? []))
+        if (row.stage === STAGE.begun) await markSkipped(tx, item, { row, phase: 'do' }, null)
+      await resume(tx, item)
     },
   }
 }

@@ -132,7 +132,7 @@ export class BranchPosition {
     } catch (error) {
       if (this.#ending.hasEnded && path !== '') noteNotRun(run, `${path}${name}`)
       run.invalidCalls.push(error)
-      return run.promises.handOut(kind, `${path}${name}`, signal, Promise.reject(error))
+      return run.promises.handOutInvalid(kind, `${path}${name}`, signal, error)
     }
     run.receives?.noteProgress(run.timeline, path)
     if (call.row === undefined && this.#becomesStuck(kind, name)) return never()
@@ -148,7 +148,7 @@ export class BranchPosition {
     )
     if (kind === 'receive') {
       run.receives ??= new LostReceives()
-      run.receives.add(run.timeline, { name, path, promise }, delivered)
+      run.receives.add(run.timeline, { name, path, usage: promise.usage }, delivered)
     }
     return promise
   }

@@ -1,70 +1,98 @@
 /**
- * The promises that a saga's code has received from its calls. They answer the two questions of a saga that has returned: which steps
+ * The promises that a saga's code has received from its calls. They answer the two questions of a saga that has returned: which calls
  * are still open, and which failures have no handler. See docs/design/endings.md.
  */
 import { setImmediate as nextTurn } from 'node:timers/promises'
-import { StatementPromise } from '../../store/engine/statement-promise.ts'
 import type { CallKind } from '../rows/rows.ts'
 import { FloatingRejections } from './floating-rejections.ts'
+
+/** The promise of a call, or a promise that the code has derived from it with `then`, `catch` or `finally`. */
+export class CallPromise<T> extends Promise<T> {
+  /** The promises of one call share this object. */
+  usage: Usage = { isUsed: false }
+
+  /** Wraps the outcome of a call. A failure is not an unhandled rejection, because the saga reports it. */
+  static of<T>(outcome: Promise<T>): CallPromise<T> {
+    const promise = new CallPromise<T>((resolve, reject) => outcome.then(resolve, reject))
+    Promise.prototype.then.call(promise, undefined, () => {})
+    return promise
+  }
+
+  // biome-ignore lint/suspicious/noThenProperty: overriding `then` is the only way to detect `await`
+  override then<A = T, B = never>(
+    fulfilled?: ((value: T) => A | PromiseLike<A>) | null,
+    rejected?: ((reason: unknown) => B | PromiseLike<B>) | null,
+  ): Promise<A | B> {
+    const { usage } = this
+    usage.isUsed = true
+    usage.onUse?.()
+    return Object.assign(super.then(fulfilled, rejected), { usage })
+  }
+}
+
+/** The code *uses* a promise if it awaits the promise, or attaches a handler to it. */
+export interface Usage {
+  isUsed: boolean
+  onUse?: () => void
+}
 
 interface Failure {
   readonly step: string
   readonly error: unknown
-  readonly promise: StatementPromise<unknown>
-  readonly isAfterReturn: boolean
+  readonly usage: Usage
 }
 
+/** These calls have no effect of their own, so a saga that returns can abort them. */
+const WITHOUT_EFFECT: ReadonlySet<CallKind> = new Set(['sleep', 'receive', 'all', 'race'])
+
 export class CodePromises {
-  /** True once the saga's function has returned. Its sleeps and receives then end only by an abort. */
-  hasReturned = false
-  /** Each resolves when the code has received the outcome of a call that is neither a wait nor a group. */
-  readonly openSteps = new Set<Promise<void>>()
-  #openGroups = 0
+  /** The names of the steps, messages and children whose outcome the code has not received. */
+  readonly open = new Set<string>()
   readonly #failures: Failure[] = []
-  readonly #abortedWaits: Pick<Failure, 'step' | 'error'>[] = []
+  readonly #abortedWaits: Failure[] = []
   readonly #floating = new FloatingRejections()
 
-  get hasOpenWork(): boolean {
-    return this.openSteps.size + this.#openGroups > 0
+  /** Returns the promise for the code. It causes no unhandled rejection. `signal` is that of the call's branch. */
+  handOut<T>(kind: CallKind, step: string, signal: AbortSignal, outcome: Promise<T>): CallPromise<T> {
+    if (!WITHOUT_EFFECT.has(kind)) {
+      const close = (): void => void this.open.delete(step)
+      this.open.add(step)
+      outcome.then(close, close)
+    }
+    return this.#watch(kind, step, signal, outcome)
   }
 
-  /** Returns the promise for the code. It causes no unhandled rejection. `signal` is that of the call's branch. */
-  handOut<T>(kind: CallKind, step: string, signal: AbortSignal, outcome: Promise<T>): StatementPromise<T> {
-    const isWait = kind === 'sleep' || kind === 'receive'
-    const isGroup = kind === 'all' || kind === 'race'
-    const onSettled = (): void => {
-      this.openSteps.delete(settled)
-      this.#openGroups -= Number(isGroup)
-    }
-    const settled: Promise<void> = outcome.then(onSettled, (error: unknown) => {
-      onSettled()
+  /** Like `handOut`, for a call that was refused before it got its number. Its name may be that of an open call. */
+  handOutInvalid(kind: CallKind, step: string, signal: AbortSignal, error: unknown): CallPromise<never> {
+    return this.#watch(kind, step, signal, Promise.reject(error))
+  }
+
+  #watch<T>(kind: CallKind, step: string, signal: AbortSignal, outcome: Promise<T>): CallPromise<T> {
+    outcome.catch((error: unknown) => {
       this.#floating.watch(error)
-      if (isWait && this.hasReturned) this.#abortedWaits.push({ step, error })
+      const isWait = kind === 'sleep' || kind === 'receive'
       const isAbort = signal.aborted && error === signal.reason
-      if (!isWait && !isAbort) this.#failures.push({ step, error, promise, isAfterReturn: this.hasReturned })
+      const failure = { step, error, usage: promise.usage }
+      if (isWait && isAbort) this.#abortedWaits.push(failure)
+      else if (!isWait && !isAbort) this.#failures.push(failure)
     })
-    const promise = StatementPromise.of(outcome)
-    if (isGroup) this.#openGroups += 1
-    else if (!isWait) this.openSteps.add(settled)
+    const promise = CallPromise.of(outcome)
     return promise
   }
 
-  /** Returns the failures without a handler, and the others that came after the return. */
-  async failures(): Promise<{ unhandled: readonly Failure[]; late: readonly Failure[] }> {
+  /** Returns the first failure that has no handler. */
+  async unhandledFailure(): Promise<{ readonly error: unknown } | undefined> {
     if (this.#failures.length > 0) await nextTurn()
     const floating = new Set(this.#floating.unhandled.values())
-    const isUnhandled = ({ promise, error }: Failure): boolean => !promise.observed || floating.has(error)
-    return {
-      unhandled: this.#failures.filter(isUnhandled),
-      late: this.#failures.filter((failure) => failure.isAfterReturn && !isUnhandled(failure)),
-    }
+    return this.#failures.find(({ usage, error }) => !usage.isUsed || floating.has(error))
   }
 
-  /** Returns the waits that were aborted after the return, if code that nobody awaits would have continued after one of them. */
-  async droppedWaits(): Promise<string[]> {
-    if (this.#abortedWaits.length > 0) await nextTurn()
-    const floating = new Set(this.#floating.unhandled.values())
-    return this.#abortedWaits.filter(({ error }) => floating.has(error)).map(({ step }) => step)
+  /** Returns the waits that `reason` has aborted, if code that nobody awaits would have continued after one of them. */
+  async droppedWaits(reason: unknown): Promise<string[]> {
+    const waits = this.#abortedWaits.filter(({ error }) => error === reason)
+    if (waits.length > 0) await nextTurn()
+    const isDropped = new Set(this.#floating.unhandled.values()).has(reason)
+    return isDropped ? waits.map(({ step }) => step) : []
   }
 
   stop(): void {

@@ -156,9 +156,7 @@ async function compensateOne(run: WorkRun, position: string): Promise<boolean> {
   const abandoned = reversal.lacksBarrier
     ? lateAttempts(stepIdempotencyKey).filter(({ success }) => !success)
     : []
-  const found = (await prepare?.(row)) ?? {
-    result: row.outcome === 'done' ? decodeResult(row.result) : undefined,
-  }
+  const found = (await prepare?.(row)) ?? { result: decodeResult(row.result ?? reversal.lateResult ?? null) }
   if (found !== false) {
     if (reversal.keepsResult) return true
     const tried = await attemptWithRetries(
@@ -192,14 +190,15 @@ async function compensateOne(run: WorkRun, position: string): Promise<boolean> {
 async function compensateAgain(
   run: WorkRun,
   row: CallRow,
-  { phase, compensate, timeoutMs }: Reversal,
+  reversal: Reversal,
   running: Promise<unknown>,
 ): Promise<void> {
   const { env, id, identity } = run
+  const { phase, compensate, timeoutMs } = reversal
   // Compensate even if the attempt fails, because it may still have taken effect.
   const result = await running.then(
     (text) => decodeResult(text as string | null),
-    () => undefined,
+    () => decodeResult(reversal.lateResult ?? null),
   )
   const { step } = row
   const caller = row.caller ?? identity

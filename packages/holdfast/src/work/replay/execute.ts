@@ -7,6 +7,7 @@ import type { BranchPosition } from './branch-position.ts'
 import { withCallsNotRun } from './calls-not-run.ts'
 import type { CompensationCause } from './cancellation.ts'
 import { compensateRun, compensateUnknownCalls, confirmAll } from './compensate.ts'
+import { refuseOpenCalls } from './open-calls.ts'
 import type { WorkRun } from './work-run.ts'
 
 /** An item becomes stuck if its runner crashes this many times in a row while the item makes no progress. */
@@ -39,7 +40,7 @@ export async function executeRun(
 
 /** Checks for repeated crashes, cancellation and timeout. Returns false if the item's code must not run. */
 function prepare(run: WorkRun): boolean {
-  const { crashes, deadlineAtMs, hasBegun } = run.row
+  const { crashes, deadlineAtMs } = run.row
   if (crashes >= CRASHES_MAX) {
     const died = `its runner died, or lost its lease, ${crashes} times in a row while the ${run.env.definition.kind} ran`
     run.stuck(new Error(died), undefined)
@@ -47,8 +48,7 @@ function prepare(run: WorkRun): boolean {
   }
   const { cancellation, timeline } = run
   const leftMs = (deadlineAtMs ?? Infinity) - run.env.nowMs()
-  // A saga that has begun may have been waiting for a signal, which leaves no row. Its code must see the abort.
-  if (run.calls.size === 0 && !(hasBegun && !run.isJob)) {
+  if (run.calls.size === 0) {
     if (run.isCancelRequested) cancellation.request('cancellation')
     if (leftMs <= 0) cancellation.request('time-out')
     const { cause } = cancellation
@@ -94,28 +94,17 @@ async function runCode(run: WorkRun, code: () => Promise<unknown>): Promise<Sett
   }
 }
 
-/**
- * Waits for the steps that the code has left open, with their retries and with the steps that follow them. A cancellation and the time
- * limit abort them, and so end the wait. Returns the first failure that has no handler, or else `returned`.
- */
+/** Makes the saga stuck if it has left a call open. Returns the first failure that has no handler, or else `returned`. */
 async function afterReturn(run: WorkRun, returned: Settled): Promise<Settled> {
-  const { promises } = run
   // A replay can reach the end of the code before the timeline has released a cancellation.
   if (run.isCancelRequested) run.cancellation.request('cancellation')
-  promises.hasReturned = true
-  if (promises.hasOpenWork) {
-    run.wake() // the waits give up their timers
-    do {
-      await run.pause(Promise.all(promises.openSteps))
-      await run.quiet()
-    } while (promises.openSteps.size > 0)
-  }
-  run.disarm() // a later deadline comes too late, and the store decides about a later cancellation
-  const { unhandled, late } = await promises.failures()
-  if (run.over || run.timeline.isFrozen) return returned
-  for (const { step, error } of late)
-    run.env.log.warn('a step failed after its saga had returned', { ...run.logFields, step, error })
-  return unhandled[0] === undefined ? returned : { kind: 'threw', error: unhandled[0].error }
+  run.timeline.close() // this also holds back the time limit
+  if (run.cancellation.cause === undefined) await refuseOpenCalls(run)
+  run.disarm() // the store decides about a later cancellation
+  const unhandled = await run.promises.unhandledFailure()
+  return unhandled === undefined || run.timeline.isFrozen
+    ? returned
+    : { kind: 'threw', error: unhandled.error }
 }
 
 async function finish(
@@ -129,7 +118,8 @@ async function finish(
   if (hasReturned || run.openCalls.size === 0) await run.quiet()
   // A call was held back for the next run, and must not be skipped.
   if (run.timeline.isFrozen && !run.env.dry) return run.leave()
-  const abortsCalls = run.hasOtherCalls && (hasReturned || !run.cancellation.pivotPassed)
+  const abortsCalls =
+    (run.hasOtherCalls || run.openCalls.size > 0) && (hasReturned || !run.cancellation.pivotPassed)
   if (abortsCalls) {
     run.cancellation.abortCalls(
       new HoldfastError('WORK_CANCELLED', {
@@ -140,7 +130,7 @@ async function finish(
     await nextTurn() // the aborted calls become active again
   }
   await run.quiet()
-  const waits = abortsCalls ? await run.promises.droppedWaits() : []
+  const waits = abortsCalls ? await run.promises.droppedWaits(run.cancellation.signal.reason) : []
   if (run.over) return
   if (!run.checkReplayed('') || run.env.dry) return
   const cause = run.cancellation.cause

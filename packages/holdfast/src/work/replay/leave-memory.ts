@@ -8,7 +8,6 @@ import {
   recordError,
   restoreError,
 } from '../../core/error-record.ts'
-import type { HoldfastError } from '../../core/errors/errors.ts'
 import type { OpenAttempts } from '../attempts/late-attempts.ts'
 import {
   AheadOfStore,
@@ -118,35 +117,6 @@ export function logFailed(
 /** The sender was told that the saga would get this signal. */
 export function logUnread(log: Log, name: string, { workId, name: signal, id }: Signal): void {
   log.warn('a saga has ended without receiving a signal', { saga: workId, name, signal, signalId: id })
-}
-
-const REPLAY_DELAY = { minMs: 5_000, maxMs: 300_000 }
-
-/**
- * Logs a new mismatch, and returns the change that parks the item. The delay is the age of the mismatch, so it
- * doubles with each replay. The item's deadline does not shorten it, because compensating needs the code too.
- */
-export function awaitMatchingCode(
-  { env, row }: LeavingRun,
-  error: HoldfastError<'SAGA_CHANGED'>,
-): Partial<WorkChange> {
-  const { place, recorded, called } = error.details
-  const nowMs = env.nowMs()
-  const ageMs = nowMs - (row.mismatchedAtMs ?? nowMs)
-  if (row.mismatchedAtMs === null)
-    env.log.warn(`${env.definition.kind} waits for a worker whose code matches its journal`, {
-      [env.definition.kind]: row.id,
-      name: row.name,
-      error,
-    })
-  return {
-    held: false,
-    dueAtMs: nowMs + Math.min(REPLAY_DELAY.maxMs, Math.max(REPLAY_DELAY.minMs, ageMs)),
-    parked: {
-      atMs: nowMs,
-      waits: [{ for: 'code', name: `at ${place}, journal: ${recorded}, code: ${called}` }],
-    },
-  }
 }
 
 function writeChange(

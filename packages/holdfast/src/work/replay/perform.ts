@@ -27,7 +27,12 @@ import {
   retryPolicy,
   STEP_DELAYS,
 } from '../attempts/retry-policy.ts'
-import { type AttemptContext, type AttemptPhase, laterContext } from '../attempts/single-attempt.ts'
+import {
+  type AttemptContext,
+  type AttemptPhase,
+  laterContext,
+  runningStep,
+} from '../attempts/single-attempt.ts'
 import type { CompensationContext } from '../definition/definition.ts'
 import { encodeJobResult } from '../rows/job-result.ts'
 import { type CallKind, type CallRow, PLAIN_KINDS, STAGE } from '../rows/rows.ts'
@@ -38,6 +43,7 @@ import { compensateCalls, owesCompensation } from './compensate.ts'
 import { attemptWithRetries } from './retry-loop.ts'
 import type { Reversal } from './reversal.ts'
 import { CAUGHT_UP, REPLAYED } from './timeline.ts'
+import type { WorkRun } from './work-run.ts'
 
 /** Describes how to run and compensate a step of any kind. */
 interface StepSpec extends Omit<Reversal, 'phase'> {
@@ -242,7 +248,13 @@ async function attemptUntilSettled(
     return never()
   } else if (attempted.unknown && spec.close !== undefined) {
     run.adopt(await spec.close(settledAs(branch, current, 'refused', attempted.error)))
-  } else run.put(settledAs(branch, current, attempted.unknown ? 'failed' : 'refused', attempted.error))
+  } else {
+    const result = run.reversals.get(position)?.lateResult ?? null
+    run.put({
+      ...settledAs(branch, current, attempted.unknown ? 'failed' : 'refused', attempted.error),
+      result,
+    })
+  }
   const settled = run.calls.get(position) as CallRow
   if (isPivot) run.cancellation.endPivot(settled.outcome === 'done')
   await failpoint('work.step.recorded')
@@ -256,9 +268,28 @@ async function attemptAndEncode(
   row: CallRow,
   supervisor: Supervisor,
 ): Promise<unknown> {
-  const value = await spec.attempt(context, row, supervisor)
+  let value: unknown
+  try {
+    value = await spec.attempt(context, row, supervisor)
+  } catch (error) {
+    keepLateResult(run, row)
+    throw error
+  }
+  if (context.signal.aborted) keepLateResult(run, row)
   if (value instanceof RecordedByAttempt) return value
   return run.isJob ? encodeJobResult(run.env, value) : encodeStepResult(context.step, value)
+}
+
+/** A plain step that returns after an abort may have booked a room. Its compensation needs the number of that booking. */
+function keepLateResult(run: WorkRun, { position, step }: CallRow): void {
+  const reversal = run.reversals.get(position)
+  const returned = runningStep.getStore()?.returned
+  if (returned === undefined || reversal?.compensate === undefined || !reversal.lacksBarrier) return
+  try {
+    reversal.lateResult = encodeStepResult(step, returned.value)
+  } catch {
+    // The compensation of an unknown outcome must also work without a result.
+  }
 }
 
 export function settledAs(

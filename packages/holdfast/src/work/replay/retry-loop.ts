@@ -30,9 +30,10 @@ import { withFailedAttempt } from '../rows/failed-attempts.ts'
 import { type CallRow, PLAIN_KINDS, STAGE } from '../rows/rows.ts'
 import { never } from './active-calls.ts'
 import { EarlierAttempts } from './earlier-attempts.ts'
+import { givenUpError, isGivenUp } from './open-calls.ts'
 import { retryStatement } from './retry-statement.ts'
 import { SimulatedCrash } from './simulated-crashes.ts'
-import { REPLAYED } from './timeline.ts'
+import { CAUGHT_UP, REPLAYED } from './timeline.ts'
 import type { WorkRun } from './work-run.ts'
 
 export type RetryLoopResult<T> =
@@ -128,10 +129,18 @@ async function beforeAttempt<T>(
   await earlier.ended(signal)
   const late = earlier.takeSuccess()
   if (late !== undefined) return { kind: 'done', value: late.value as T }
+  if (isLeftOpen(run, row)) await run.turn({ atMs: CAUGHT_UP, signal }) // only an abort ends this wait
   if (signal.aborted) return { kind: 'failed', error: signal.reason, unknown }
+  if (row.stage === STAGE.begun && isGivenUp(run, row.step))
+    return { kind: 'failed', error: givenUpError(), unknown }
   if (!needsClaim(run, row)) return undefined
   void run.park(run.env.nowMs())
   return never()
+}
+
+/** True if the saga has returned without the outcome of this call. See open-calls.ts. */
+function isLeftOpen({ timeline }: WorkRun, { stage }: CallRow): boolean {
+  return stage === STAGE.begun && timeline.isClosed
 }
 
 /** True if the attempt counts towards a rate, which only a claim can grant. See claim/rates.ts. */
@@ -223,7 +232,8 @@ async function attemptInTurn<T>(
     if (visible !== undefined) await visible
     const ended = await runApplicationCode({ turns, signal, timeoutMs, evidence }, async (supervisor) => {
       const hasWaited = supervisor.hasWaited || visible !== undefined
-      if (hasWaited && (run.over || run.isYielding || signal.aborted)) return undefined
+      if (hasWaited && (run.over || run.isYielding || signal.aborted || isLeftOpen(run, call)))
+        return undefined
       hasTurn = true
       const value = await attemptOnce(context, { timeoutMs, abandonTimeoutMs, signal, run }, (attempt) => {
         const limitAtMs = store.clock.monotonic() + timeoutMs

@@ -17,8 +17,10 @@ export interface Reversal {
   /** If true, a call for which `prepare` finds a result keeps its effect, and does not count as compensated. */
   readonly keepsResult?: boolean
   readonly phase: 'compensate' | 'cancel'
+  /** The encoded value that an attempt has returned too late to count as a success. The compensation gets it. */
+  lateResult?: string | null
   /**
-   * The call's compensation, if it has one. `result` is undefined if the call's outcome is unknown. If the
+   * The call's compensation, if it has one. `result` is undefined if no attempt has returned. If the
    * compensation writes the journal row in its own transaction, it must return that row.
    */
   readonly compensate:

@@ -13,6 +13,7 @@
  * 5. It releases the callers that are about to cause an effect (`CAUGHT_UP`).
  *
  * A *frozen* timeline skips step 4. The events stay in the store, and the next run continues with them.
+ * A *closed* timeline belongs to code that has returned. It skips steps 4 and 5, so that no further attempt begins.
  */
 import type { CallRow } from '../rows/rows.ts'
 
@@ -58,6 +59,7 @@ export class Timeline {
   #isActive = false
   #isScheduled = false
   #isFrozen = false
+  #isClosed = false
   #isStopped = false
   #blockedMs = BLOCKED_MS
   #blockedTimer: NodeJS.Timeout | undefined
@@ -80,6 +82,10 @@ export class Timeline {
 
   get isFrozen(): boolean {
     return this.#isFrozen
+  }
+
+  get isClosed(): boolean {
+    return this.#isClosed
   }
 
   get lastOrder(): number {
@@ -110,6 +116,10 @@ export class Timeline {
 
   freeze(): void {
     this.#isFrozen = true
+  }
+
+  close(): void {
+    this.#isClosed = true
   }
 
   /** Tells a blocked replay that waiting is useless, because the code has ended. */
@@ -161,6 +171,7 @@ export class Timeline {
     let first: Queued | undefined
     for (const event of this.#queued) {
       if (this.#isFrozen && Number.isFinite(event.atMs)) continue
+      if (this.#isClosed && event.atMs !== REPLAYED) continue
       if (first === undefined || isBefore(event, first)) first = event
     }
     if (first === undefined) {

@@ -31,7 +31,7 @@ import { describePhase } from '../../participant/step.ts'
 import { type Attempt, OpenAttempts, rememberAttempt } from '../attempts/late-attempts.ts'
 import type { AttemptPhase, BegunAttempt } from '../attempts/single-attempt.ts'
 import type { JournalWriter, PendingWrites } from '../journal/journal.ts'
-import { offerToOtherRunners } from '../rows/mismatches.ts'
+import { offerToOtherRunners, replayDelayMs } from '../rows/mismatches.ts'
 import {
   type CallRow,
   callerOf,
@@ -48,7 +48,6 @@ import { ActiveCalls, never } from './active-calls.ts'
 import { Cancellation, type Subject } from './cancellation.ts'
 import { CodePromises } from './code-promises.ts'
 import {
-  awaitMatchingCode,
   changeOf,
   drop,
   isLost,
@@ -64,19 +63,22 @@ import { RecordedCalls } from './recorded-calls.ts'
 import { retryStatement } from './retry-statement.ts'
 import type { Reversal } from './reversal.ts'
 import type { RunEnvironment } from './run-environment.ts'
-import { CAUGHT_UP, type REPLAYED, Timeline, type TimelineEvent } from './timeline.ts'
+import { CAUGHT_UP, REPLAYED, Timeline, type TimelineEvent } from './timeline.ts'
 
 /** The content of the `reason` column of a stuck item. Operator commands read it. */
 export interface StuckReason extends Reason {
   /** Undefined if the item is not stuck on a particular call. */
   readonly phase?: AttemptPhase
+  /** The names of the calls that were open when the saga returned. See open-calls.ts. */
+  readonly openCalls?: readonly string[]
 }
 
 /** How often an item that cannot be parked looks for a free slot. */
 const SLOT_POLL_MS = 50
 
 export class WorkRun {
-  readonly row: WorkRow
+  /** Replaced if the worker's schema adds fields to the input. */
+  row: WorkRow
   readonly env: RunEnvironment
   /** Identifies the saga to participants. */
   readonly identity: string
@@ -578,11 +580,11 @@ export class WorkRun {
     return asApplicationWork(() => restoreContext(this.env.store.context, this.row.context, run))
   }
 
-  /** Marks the item as stuck until an operator acts. `at` identifies the failed call, if there is one. */
-  stuck(error: unknown, at: { readonly position: string; readonly phase: AttemptPhase } | undefined): void {
+  /** Marks the item as stuck until an operator acts. `at` identifies the calls that are the cause, if there are any. */
+  stuck(error: unknown, at: Pick<StuckReason, 'position' | 'phase' | 'openCalls'> | undefined): void {
     if (this.#over) return
-    const step = at && this.calls.get(at.position)?.step
-    const call = at && this.describe(at.phase, String(step))
+    const step = at?.position && this.calls.get(at.position)?.step
+    const call = at?.phase && this.describe(at.phase, String(step))
     const reason: StuckReason = { ...recordError(error, call), ...at }
     this.#abandonCalls(at?.position)
     void this.#leaveStuck(reason)
@@ -653,9 +655,11 @@ export class WorkRun {
   }
 
   #noteCancellation(signals: readonly Signal[]): void {
-    for (const { name, sentAtMs } of signals)
-      if (name === CANCEL)
-        this.timeline.add({ atMs: sentAtMs }, () => this.cancellation.request('cancellation'))
+    for (const { name, sentAtMs } of signals) {
+      if (name !== CANCEL) continue
+      const atMs = this.timeline.isClosed ? REPLAYED : sentAtMs
+      this.timeline.add({ atMs }, () => this.cancellation.request('cancellation'))
+    }
   }
 
   async #readSignals(untilMs: number): Promise<void> {
@@ -689,9 +693,25 @@ export class WorkRun {
     this.changed ??= error
     if (this.env.alwaysReplay) this.stuck(error, undefined) // a test must fail, and not replay until it passes
     if (this.env.dry || this.#over) return
+    if (this.row.mismatchedAtMs === null)
+      this.env.log.warn(`${this.env.definition.kind} waits for a worker whose code matches its journal`, {
+        ...this.logFields,
+        error,
+      })
     this.#abandonCalls()
-    this.addStatement((tx) => offerToOtherRunners(tx, this.row))
-    void this.#leaveWith(this.change(awaitMatchingCode(this, error)), undefined)
+    // The deadline does not shorten the wait, because compensating needs the code too.
+    this.awaitOtherCode({ for: 'code', name: `at ${place}, journal: ${recorded}, code: ${called}` }, null)
     this.#abortAttempts(error)
+  }
+
+  /** Parks the item, and offers it to the other runners. This runner tries again by `deadlineAtMs` at the latest. */
+  awaitOtherCode(wait: Wait, deadlineAtMs: number | null): void {
+    const nowMs = this.env.nowMs()
+    const dueAtMs = Math.min(nowMs + replayDelayMs(this.row, nowMs), deadlineAtMs ?? Infinity)
+    this.addStatement((tx) => offerToOtherRunners(tx, this.row))
+    void this.#leaveWith(
+      this.change({ held: false, dueAtMs, parked: { atMs: nowMs, waits: [wait] } }),
+      undefined,
+    )
   }
 }

@@ -13,6 +13,7 @@ const TYPES: Readonly<Record<string, InsertColumn['type']>> = Object.fromEntries
     'failures',
     'priority',
     'place',
+    'input_check',
     'begun',
     'is_decisive',
     'quota',

@@ -44,8 +44,8 @@ function upsert(store: Store, items: readonly NewItem[]): Sql {
     timeoutMs === undefined ? sql`1 = 0` : sql`${latest} <= ${store.dialect.nowMs} and ${isFirstOfKey(store)}`
   return sql`insert into ${store.table('work')} as s (${START_NAMES}) ${selectStarts(store, startRows(store, items))}
     on conflict (name, dedup_key, ${sql.raw(TAKES_STARTS)}) where ${inIndex('dedup')}
-    do update set input = excluded.input, input_hash = excluded.input_hash, context = excluded.context,
-      priority = excluded.priority, work_key = excluded.work_key, due_at_ms = ${due}, is_ready = 0,
+    do update set input = excluded.input, input_hash = excluded.input_hash, input_check = excluded.input_check,
+      context = excluded.context, priority = excluded.priority, work_key = excluded.work_key, due_at_ms = ${due}, is_ready = 0,
       deadline_at_ms = ${due} + excluded.deadline_at_ms - excluded.due_at_ms, dedup = case when ${closes} then 'closed' else 'debounce' end
     returning id, dedup_key`
 }

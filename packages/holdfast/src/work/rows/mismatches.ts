@@ -1,7 +1,7 @@
 /**
- * During a deploy, a saga can wake on a runner whose code does not match its journal. That delays only this runner:
- * it adds itself to `mismatched_by`, and the saga stays due for the others. When all have tried, the list is
- * emptied, and the saga waits with back-off or until a new runner starts.
+ * During a deploy, an item can wake on a runner whose code does not match its journal, or whose schema refuses its input. That delays only
+ * this runner: it adds itself to `mismatched_by`, and the item stays due for the others. When all have tried, the list is
+ * emptied, and the item waits with back-off or until a new runner starts.
  */
 import { wakeAfter } from '../../store/orm/call-in.ts'
 import { type Sql, sql } from '../../store/sql/sql.ts'
@@ -13,7 +13,14 @@ import { wakeRunner } from './wake-runners.ts'
 /** The runners that have not tried may stop meanwhile, so the others try again after this time. */
 const EXCLUDED_MS = 60_000
 
-/** Call it in the transaction that parks the saga. */
+const REPLAY_DELAY = { minMs: 5_000, maxMs: 300_000 }
+
+/** Returns the wait before the next try. It is the age of the mismatch, so it doubles each time. */
+export function replayDelayMs({ mismatchedAtMs }: WorkRow, nowMs: number): number {
+  return Math.min(REPLAY_DELAY.maxMs, Math.max(REPLAY_DELAY.minMs, nowMs - (mismatchedAtMs ?? nowMs)))
+}
+
+/** Call it in the transaction that parks the item. */
 export async function offerToOtherRunners(tx: Transaction, { id, name }: WorkRow): Promise<void> {
   const { store } = tx
   const tried = sql`(coalesce(s.mismatched_by, '') || ${entryOf(sql`s.holder`)})`
@@ -26,7 +33,7 @@ export async function offerToOtherRunners(tx: Transaction, { id, name }: WorkRow
   wakeAfter(tx, () => wakeRunner(store, name))
 }
 
-/** Returns a condition that is false if the runner must leave the saga with the alias `s` to others. */
+/** Returns a condition that is false if the runner must leave the item with the alias `s` to others. */
 export function mayMatch({ dialect }: Store, owner: string): Sql {
   return sql`(s.mismatched_by is null or not ${lists(sql`s.mismatched_by`, sql`cast(${owner} as text)`)}
     or s.due_at_ms < ${dialect.nowMs} - ${EXCLUDED_MS})`

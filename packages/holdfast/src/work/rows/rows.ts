@@ -65,6 +65,8 @@ export type CallKind =
   | 'seeds'
   /** A call that the code has made after an abort. See replay/calls-not-run.ts. */
   | 'not-run'
+  /** An operator's decision that the saga may complete without one of its calls. See replay/open-calls.ts. */
+  | 'given-up'
   /** A named transaction inside an attempt of a job. No replay loads it. See job/job-attempt.ts. */
   | 'job-transaction'
 
@@ -76,6 +78,23 @@ export const JOB_CALL = { position: '0', kind: 'step', step: 'run' } as const
 
 /** Begins the position of each transaction of a job's `onFailure`. */
 export const ON_FAILURE_PATH = '#compensate/'
+
+/** Begins the position of each row of the kind `given-up`. The name of its call follows. */
+export const GIVEN_UP_PATH = '#given-up/'
+
+export function givenUpPosition(step: string): string {
+  return `${GIVEN_UP_PATH}${step}`
+}
+
+/** Whether a worker applies its schema to the stored input. See start/input-schema.ts. */
+export const INPUT_CHECK = {
+  /** The schema of the start would have changed or refused its own output. */
+  impossible: 0,
+  applies: 1,
+  /** A worker's schema has refused the input, and an operator has let the item run anyway. */
+  waived: 2,
+} as const
+export type InputCheck = (typeof INPUT_CHECK)[keyof typeof INPUT_CHECK]
 
 /** The stages of a call. A call never returns to a lower stage. */
 export const STAGE = {
@@ -150,8 +169,6 @@ export interface WorkRow {
   readonly epoch: bigint
   /** True if it was started as a job. A deploy may have changed the definition since. */
   readonly isJob: boolean
-  /** True if an earlier run has executed the item's code. */
-  readonly hasBegun: boolean
   /** How many times in a row the item was interrupted by a runner crash or a lost lease. */
   readonly crashes: number
   /** How many times in a row an orderly stop has aborted the item's step. */
@@ -163,6 +180,7 @@ export interface WorkRow {
   readonly deadlineAtMs: number | null
   readonly parentId: string | null
   readonly input: string | null
+  readonly inputCheck: InputCheck
   /** A random number that each retry replaces. Null until the first retry. See `callerOf`. */
   readonly retryId: number | null
   readonly context: string | null
@@ -195,6 +213,9 @@ export interface NewItem {
   readonly isLimited: boolean
   readonly inputHash: string | null
   readonly input: string | null
+  readonly inputCheck: InputCheck
+  /** The input before the schema. It is only compared with that of an earlier start, and never stored, because it may have secrets. */
+  readonly given?: { readonly input: unknown }
   readonly retryId: number | null
   readonly context: string | null
   readonly retentionMs: number

@@ -57,7 +57,7 @@ export const WORK_WAITS = ['code', 'retry', 'reply', 'signal', 'child', 'timer']
 
 /**
  * What an item waits for. The less obvious values are:
- * - `code`: the journal does not match the code, so the item waits for a worker with another version.
+ * - `code`: the journal does not match the code, or the schema refuses the input. The item waits for a worker with another version.
  * - `retry`: a call or a compensation has failed, and will be retried.
  * - `reply`: the saga has sent a message.
  */
@@ -66,6 +66,8 @@ export type WorkWait = (typeof WORK_WAITS)[number]
 /** One entry of the column `waits`. */
 export interface Wait {
   readonly for: WorkWait
-  /** The name of the call or the signal, the id of the child, or the difference between journal and code. */
+  /** The name of the call or the signal, the id of the child, or what keeps the code from running. */
   readonly name: string
+  /** Set if the item waits for code because the worker's schema has refused its input. */
+  readonly isInputRefused?: true
 }

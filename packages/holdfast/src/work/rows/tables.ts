@@ -54,6 +54,7 @@ export function inIndex(name: keyof typeof INDEXED): Sql {
  * - `epoch` and `retry_id`: see `WorkRow`. `holder` is the runner that loaded the item last.
  * - `held_epoch`: the lease epoch of the runner that has the item in memory, or still runs an attempt after its end. Otherwise null.
  * - `context`: the value that the application's `context.capture` returned at the start, as JSON.
+ * - `input_check`: see `INPUT_CHECK`. `input_hash` stays that of the start, even if a worker adds fields to `input`.
  * - `is_erased`: 1 if the data of the item or of a descendant was erased, so that it cannot be replayed.
  * - `kept_ms`: how long the cleanup has extended the retention, because an ancestor was still kept.
  * - `kind`: `job`, `schedule` for the function of `hf.cron`, `declared` for a transaction of `holdfast serve`, or null.
@@ -103,6 +104,7 @@ export const workTables: Ddl = ({ table, index, nameOf }, { dialect, bigint, clu
   input text,
   context text,
   dedup text,
+  input_check smallint not null default 0,
   is_erased smallint not null default 0,
   events smallint not null default 0,
   begun smallint not null default 0,
@@ -214,6 +216,7 @@ export const workTables: Ddl = ({ table, index, nameOf }, { dialect, bigint, clu
   next_at_ms ${bigint},
   paused_by text,
   is_declared smallint not null default 1,
+  input_check smallint not null default 0,
   work_key text,
   input text,
   context text

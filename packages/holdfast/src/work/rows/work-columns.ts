@@ -1,6 +1,6 @@
 /** Reads the columns of `WorkRow`. */
 import { sql } from '../../store/sql/sql.ts'
-import type { WorkRow } from './rows.ts'
+import type { InputCheck, WorkRow } from './rows.ts'
 
 export interface StoredItem {
   readonly id: string
@@ -8,7 +8,6 @@ export interface StoredItem {
   readonly name: string
   readonly kind: string | null
   readonly epoch: string | number | bigint
-  readonly begun: unknown
   readonly crashes: unknown
   readonly interruptions: unknown
   readonly mismatched_at_ms: unknown
@@ -17,13 +16,14 @@ export interface StoredItem {
   readonly deadline_at_ms: unknown
   readonly parent_id: string | null
   readonly input: string | null
+  readonly input_check: unknown
   readonly retry_id: unknown
   readonly context: string | null
 }
 
 export const WORK_COLUMNS = sql.raw(
-  'id, incarnation, name, kind, epoch, begun, crashes, interruptions, mismatched_at_ms, priority, started_at_ms, deadline_at_ms, ' +
-    'parent_id, input, retry_id, context',
+  'id, incarnation, name, kind, epoch, crashes, interruptions, mismatched_at_ms, priority, started_at_ms, deadline_at_ms, ' +
+    'parent_id, input, input_check, retry_id, context',
 )
 
 export function toWorkRow(row: StoredItem): WorkRow {
@@ -33,7 +33,6 @@ export function toWorkRow(row: StoredItem): WorkRow {
     name: row.name,
     epoch: BigInt(row.epoch),
     isJob: row.kind === 'job',
-    hasBegun: Number(row.begun) === 1,
     crashes: Number(row.crashes),
     interruptions: Number(row.interruptions),
     mismatchedAtMs: row.mismatched_at_ms === null ? null : Number(row.mismatched_at_ms),
@@ -42,6 +41,7 @@ export function toWorkRow(row: StoredItem): WorkRow {
     deadlineAtMs: row.deadline_at_ms === null ? null : Number(row.deadline_at_ms),
     parentId: row.parent_id,
     input: row.input,
+    inputCheck: Number(row.input_check) as InputCheck,
     retryId: row.retry_id === null ? null : Number(row.retry_id),
     context: row.context,
   }

@@ -21,11 +21,11 @@ export async function runRefusedStart(
     throw new HoldfastError('WORK_ID_TAKEN', { ...run.subject, id: refused.takenId, reason })
   }
   const { store } = run.env
-  const { input, inputHash, key } = await checkRequest(store, definition, refused)
+  const { input, inputHash, inputCheck, key } = await checkRequest(store, definition, refused)
   if (run.over) return never()
   run.addStatement((tx) =>
     tx.execute(sql`update ${store.table('work')}
-      set input = ${input}, input_hash = ${inputHash}, work_key = ${key}, begun = 0
+      set input = ${input}, input_hash = ${inputHash}, input_check = ${inputCheck}, work_key = ${key}, begun = 0
       where id = ${run.id}`),
   )
   await run.park(Math.max(run.env.nowMs(), run.row.startedAtMs + (refused.options.delayMs ?? 0)))

@@ -33,6 +33,7 @@ import { addRunner, type LocalRunner } from '../start/local-runners.ts'
 import { announceResult } from '../start/results.ts'
 import { startRequested } from '../start/start-requests.ts'
 import { BesidePoll } from './beside-poll.ts'
+import { checkInput, needsInputCheck } from './check-input.ts'
 import { executeCode } from './execute-code.ts'
 import { WorkLoader } from './loader.ts'
 import { runRefusedStart } from './requests.ts'
@@ -387,6 +388,17 @@ export class WorkRunner extends BackgroundPart implements LocalRunner {
   }
 
   #execute(run: WorkRun): void {
+    if (!needsInputCheck(run)) this.#executeChecked(run)
+    else
+      run
+        .inContext(() => checkInput(run))
+        .then(
+          () => run.over || this.#executeChecked(run),
+          (error: unknown) => run.stuck(error, undefined), // the context could not be restored
+        )
+  }
+
+  #executeChecked(run: WorkRun): void {
     const { code } = run.env.definition
     if (typeof code !== 'function' && isFreshJob(run) && readRefusedStart(run.row.input) === undefined)
       void asBackgroundWork(() => runFirstAttempt(run, code, () => this.#executeCode(run)))
@@ -528,7 +540,6 @@ function rowOf(item: NewItem): WorkRow {
   const { id, incarnation, name, epoch, priority, timeoutMs, delayMs, parentId, input } = item
   const deadlineAtMs = timeoutMs === null ? null : startedAtMs + delayMs + timeoutMs
   const fixed = {
-    hasBegun: false,
     crashes: 0,
     interruptions: 0,
     mismatchedAtMs: null,
@@ -541,6 +552,7 @@ function rowOf(item: NewItem): WorkRow {
     priority,
     parentId,
     input,
+    inputCheck: item.inputCheck,
     isJob: item.kind === 'job',
     retryId: item.retryId,
     context: item.context,

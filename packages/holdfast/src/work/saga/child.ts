@@ -8,6 +8,7 @@ import type { Transaction } from '../../store/store.ts'
 import type { ChildOptions, ChildSaga, ResolvedDefinition } from '../definition/definition.ts'
 import { never } from '../replay/active-calls.ts'
 import type { BranchPosition, PositionedCall } from '../replay/branch-position.ts'
+import { givenUpError, isGivenUp } from '../replay/open-calls.ts'
 import {
   checkNames,
   compensateFirst,
@@ -100,6 +101,7 @@ async function beginChild(
   const { run } = branch
   let start: NewItem | { readonly error: unknown }
   try {
+    if (isGivenUp(run, call.step)) throw givenUpError()
     start = await prepareStart(run.env.store, definition, input, { id, parent: run.row })
   } catch (error) {
     start = { error }

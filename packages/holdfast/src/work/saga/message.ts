@@ -6,6 +6,7 @@ import type { Transaction } from '../../store/store.ts'
 import type { CommandTopic, MessageOptions, Schemas } from '../definition/definition.ts'
 import { never } from '../replay/active-calls.ts'
 import type { BranchPosition, PositionedCall } from '../replay/branch-position.ts'
+import { givenUpError, isGivenUp } from '../replay/open-calls.ts'
 import { CALL_DEFAULTS, checkNames, compensateFirst, mayBegin, settledAs } from '../replay/perform.ts'
 import type { WorkRun } from '../replay/work-run.ts'
 import { type CallRow, STAGE } from '../rows/rows.ts'
@@ -161,6 +162,7 @@ async function checkBoth(
   call: PositionedCall,
   { command, reversal, reply }: MessageCall,
 ): Promise<Prepared | { readonly error: unknown }> {
+  if (isGivenUp(run, call.step)) return { error: givenUpError() }
   try {
     const prepared = await prepare(run, call, 'do', command, { replyTopic: reply?.on[INTERNALS].replyTopic })
     if (reversal !== undefined) await prepare(run, call, 'compensate', reversal)

@@ -95,7 +95,8 @@ export function callTransaction(
 
 /** True if no other outcome can be delivered before this call's, so that its row can include its number. */
 function isAlone(run: WorkRun): boolean {
-  return run.openCalls.size === 1 && run.timeline.isEmpty && run.writer.isDurable
+  const { openCalls, timeline, writer } = run
+  return openCalls.size === 1 && timeline.isEmpty && !timeline.isClosed && writer.isDurable
 }
 
 /**

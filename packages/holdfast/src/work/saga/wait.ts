@@ -8,7 +8,6 @@ import type { ReceiveOptions } from '../definition/definition.ts'
 import { type BranchPosition, isDelivered, type PositionedCall } from '../replay/branch-position.ts'
 import { mayBegin, settledAs } from '../replay/perform.ts'
 import { REPLAYED } from '../replay/timeline.ts'
-import type { WorkRun } from '../replay/work-run.ts'
 import { type CallRow, STAGE, WAIT_MAX_MS } from '../rows/rows.ts'
 import { noteRefusal, type Signal } from '../rows/signals.ts'
 import type { Wait } from '../rows/states.ts'
@@ -47,20 +46,9 @@ export function callSleep(branch: BranchPosition, name: string, length: number |
         }),
       )
     const untilMs = row.dueAtMs as number
-    while (untilMs > run.env.nowMs() && !run.promises.hasReturned)
-      await run.wait(untilMs, { for: 'timer', name: call.step }, signal)
-    if (!run.promises.hasReturned)
-      await run.turn({ atMs: untilMs, rank: TIMER_RANK + row.beginOrder, isTimer: true, signal })
-    if (run.promises.hasReturned) await untilAborted(run, signal)
+    while (untilMs > run.env.nowMs()) await run.wait(untilMs, { for: 'timer', name: call.step }, signal)
+    await run.turn({ atMs: untilMs, rank: TIMER_RANK + row.beginOrder, isTimer: true, signal })
   })
-}
-
-/**
- * Holds a sleep or a receive while its saga, which has returned, waits for its open steps. The abort comes after them, because no
- * call runs after an abort.
- */
-async function untilAborted(run: WorkRun, signal: AbortSignal): Promise<never> {
-  for (;;) await run.wait(undefined, undefined, signal)
 }
 
 export function callReceive(
@@ -76,7 +64,8 @@ export function callReceive(
     if (row?.stage !== STAGE.settled) {
       await mayBegin(branch, REPLAYED)
       const dueAtMs = timeoutMs === undefined ? null : endOfWait(run.env.nowMs(), timeoutMs)
-      row ??= timeoutMs === undefined ? branch.newRow(call, {}) : run.put(branch.newRow(call, { dueAtMs }))
+      // Also without a time limit: the row shows `s.patched` and `checkUpgrade` that the code has come this far.
+      row ??= run.put(branch.newRow(call, { dueAtMs }))
       const signal = await nextValidSignal(branch, call, name, row.dueAtMs, schema)
       row =
         signal === undefined
@@ -147,13 +136,11 @@ export async function nextSignal(
     const signal = mailbox.peek(name, setAside)
     return signal === early || !isOver() || Number(signal?.sentAtMs) <= Number(untilMs) ? signal : undefined
   }
-  const isHeldBack = (): boolean => wait.for === 'signal' && run.promises.hasReturned
   await run.mayBegin(REPLAYED, closed)
   mailbox.waiters += 1
   try {
     for (;;) {
       closed.throwIfAborted()
-      if (isHeldBack()) await untilAborted(run, closed)
       const signal = inTime()
       if (signal === undefined && !isOver()) {
         await run.wait(untilMs ?? undefined, wait, closed)
@@ -170,7 +157,7 @@ export async function nextSignal(
       await run.turn({ ...event, signal: closed })
       // Another call may have taken the signal, or the timeline may have found an earlier one.
       const next = signal === undefined ? inTime() : mailbox.peek(name, setAside)
-      if (closed.aborted || isHeldBack() || next !== signal) continue
+      if (closed.aborted || next !== signal) continue
       if (signal !== undefined) mailbox.receive(signal.key, call.position)
       return signal
     }

@@ -14,7 +14,7 @@ import type { Store, Transaction } from '../../store/store.ts'
 import { runSteps } from '../../store/transaction/steps.ts'
 import type { ResolvedDefinition } from '../definition/definition.ts'
 import { columns } from '../rows/columns.ts'
-import { type NewItem, TICK_PRIORITY } from '../rows/rows.ts'
+import { type InputCheck, type NewItem, TICK_PRIORITY } from '../rows/rows.ts'
 import { insertUnlessTaken } from '../rows/start-statements.ts'
 import { wakeRunner } from '../rows/wake-runners.ts'
 import { newItem, prepareStart } from '../start/start.ts'
@@ -45,6 +45,7 @@ interface Pass {
 /** What a schedule that was set at run time passes to its runs. */
 interface StoredStart extends Record<'input' | 'context' | 'work_key', string | null> {
   readonly name: string
+  readonly input_check: unknown
 }
 
 interface Advance {
@@ -65,7 +66,7 @@ export async function startDueRuns(store: Store, definition: ResolvedDefinition,
       signal,
     )
   // Skips the rows that another runner is advancing, or that an open transaction of the application has changed.
-  const lock = sql`select name, input, context, work_key from ${due}
+  const lock = sql`select name, input, input_check, context, work_key from ${due}
     order by next_at_ms limit ${sql.raw(String(BATCH_MAX))}${dialect.forUpdate({ skipLocked: dialect.skipLocked })}`
   for (let count = BATCH_MAX; count === BATCH_MAX; )
     count = await store.transaction(
@@ -129,13 +130,14 @@ async function advance(
   return { row, nextAtMs: nextAtMsOf(row), start }
 }
 
-/** The schema has accepted the stored input. The key is computed again, because a deploy may have changed it. */
+/** The worker that runs the item applies its schema, as for any start. The key is computed again, because a deploy may have changed it. */
 async function startOf(
   store: Store,
   definition: ResolvedDefinition,
   id: string,
-  { input, context, work_key }: StoredStart,
+  { input, input_check, context, work_key }: StoredStart,
 ): Promise<NewItem> {
+  const inputCheck = Number(input_check) as InputCheck
   const unchecked = {
     ...definition,
     options: { ...definition.options, schema: undefined, debounce: undefined },
@@ -144,10 +146,11 @@ async function startOf(
     return {
       ...(await prepareStart(store, unchecked, decodeResult(input), { id, hasContext: false })),
       context,
+      inputCheck,
     }
   } catch {
     // The run then fails where operators see it, if its code cannot use the old input either.
-    return newItem(definition, id, input, { key: work_key ?? undefined, context })
+    return { ...newItem(definition, id, input, { key: work_key ?? undefined, context }), inputCheck }
   }
 }
 

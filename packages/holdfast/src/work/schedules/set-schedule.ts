@@ -36,11 +36,11 @@ export function* setSchedule(
   const hasSameTicks = sql`c.cron = excluded.cron and c.timezone = excluded.timezone`
   const written = yield* execute(
     tx,
-    sql`insert into ${table('work_schedule')} as c (name, work_name, is_declared, cron, timezone, last_tick_ms, next_at_ms, work_key, input, context, run_id)
-      values (${name}, ${start.name}, 0, ${cron}, ${timezone}, ${lastTickMs}, ${nextAtMs}, ${start.key}, ${start.input}, ${start.context},
-        ${selectOpenRun(store, name)})
+    sql`insert into ${table('work_schedule')} as c (name, work_name, is_declared, cron, timezone, last_tick_ms, next_at_ms, work_key, input, input_check, context, run_id)
+      values (${name}, ${start.name}, 0, ${cron}, ${timezone}, ${lastTickMs}, ${nextAtMs}, ${start.key}, ${start.input},
+        ${start.inputCheck}, ${start.context}, ${selectOpenRun(store, name)})
       on conflict (name) do update set cron = excluded.cron, timezone = excluded.timezone,
-        work_key = excluded.work_key, input = excluded.input, context = excluded.context,
+        work_key = excluded.work_key, input = excluded.input, input_check = excluded.input_check, context = excluded.context,
         last_tick_ms = case when ${hasSameTicks} then c.last_tick_ms else ${dialect.greatest}(c.last_tick_ms, excluded.last_tick_ms) end,
         next_at_ms = case when ${hasSameTicks} then c.next_at_ms else coalesce(c.requested_at_ms, excluded.next_at_ms) end
       where ${isOf(start.name)}`,

@@ -18,9 +18,10 @@ import type { Transaction } from '../../store/store.ts'
 import { execute, query, type Steps } from '../../store/transaction/steps.ts'
 import { runningStep } from '../attempts/single-attempt.ts'
 import { startDebounced } from '../rows/debounce.ts'
-import type { NewItem } from '../rows/rows.ts'
+import { INPUT_CHECK, type NewItem } from '../rows/rows.ts'
 import { insertUnlessTaken } from '../rows/start-statements.ts'
 import { inIndex } from '../rows/tables.ts'
+import { encodeWorkValue, hashValue } from '../rows/value.ts'
 
 export interface Started {
   /** The id of the item that does the work. */
@@ -35,6 +36,7 @@ interface Existing extends Record<'input_hash' | 'unique_key', string | null> {
   readonly id: string
   readonly name: string
   readonly incarnation: unknown
+  readonly input_check: unknown
   readonly is_free: unknown
 }
 
@@ -83,7 +85,7 @@ const IS_FREE = sql.raw("phase = 'cancelled' and begun = 0 and retry_id is null 
 /** Takes no lock, so a repeated start in an open transaction delays no runner. */
 function* readExisting(tx: Transaction, items: readonly NewItem[]): Steps<Existing[]> {
   const { table, dialect } = tx.store
-  const select = sql`select id, name, incarnation, input_hash,
+  const select = sql`select id, name, incarnation, input_hash, input_check,
     case when ended_at_ms is null and dedup = 'unique' then dedup_key end as unique_key,
     case when ${IS_FREE} then 1 else 0 end as is_free from ${table('work')}`
   const ids = items.map(({ id }) => id)
@@ -103,7 +105,21 @@ const OWN_KEY =
 function differenceOf(item: NewItem, found: Existing): string | undefined {
   if (found.id !== item.id) return found.id === runningStep.getStore()?.workId ? OWN_KEY : undefined
   if (found.name !== item.name) return `it was started under the name "${found.name}", not "${item.name}"`
-  return found.input_hash === item.inputHash ? undefined : 'it was started with another input'
+  return hasSameInput(item, found) ? undefined : 'it was started with another input'
+}
+
+/**
+ * If the schema has gained a default since the first start, only the input before the schema equals the stored one. That proves nothing
+ * if the first schema has transformed its input: 500 euros are not the stored 500 cents.
+ */
+function hasSameInput({ inputHash, given }: NewItem, found: Existing): boolean {
+  if (found.input_hash === inputHash) return true
+  if (given === undefined || Number(found.input_check) === INPUT_CHECK.impossible) return false
+  try {
+    return found.input_hash === hashValue(encodeWorkValue('input', given.input))
+  } catch {
+    return false // only the schema's output can be stored
+  }
 }
 
 /** Deletes the items that this call has inserted, because the application may catch the error and commit. */

@@ -14,6 +14,7 @@ import type { ResolvedDefinition } from '../definition/definition.ts'
 import type { Guard } from '../journal/journal-statements.ts'
 import { leaseOf } from '../rows/holders.ts'
 import {
+  INPUT_CHECK,
   incarnationOfChild,
   isReady,
   JOB_RETENTION_MS,
@@ -24,6 +25,7 @@ import {
 } from '../rows/rows.ts'
 import { encodeWorkResult, encodeWorkValue, hashValue } from '../rows/value.ts'
 import { wakeRunner } from '../rows/wake-runners.ts'
+import { acceptsUnchanged } from './input-schema.ts'
 import { insertStarts, type Started } from './insert-starts.ts'
 import { runnersOf } from './local-runners.ts'
 import { storedKindOf } from './stored-kind.ts'
@@ -68,6 +70,7 @@ export function newItem(
     isLimited: definition.isLimited,
     inputHash: hashValue(input),
     input,
+    inputCheck: INPUT_CHECK.impossible,
     retryId: parent?.retryId ? incarnationOfChild(parent.retryId, id) : null,
     retentionMs: retentionOf(definition, about.isNamed === true),
     failureRetentionMs: definition.options.failureRetentionMs ?? null,
@@ -137,9 +140,20 @@ export function prepareStart(
       debounce: { key: debounceKey, timeoutMs: debounce.timeoutMs },
     }
   }
-  if (schema === undefined) return make(given)
+  if (schema === undefined) return { ...make(given), inputCheck: INPUT_CHECK.applies }
+  function withCheck(row: NewItem, mayBeAsync: boolean): NewItem | Promise<NewItem> {
+    const marked = (isUnchanged: boolean): NewItem => ({
+      ...row,
+      given: { input: given },
+      inputCheck: isUnchanged ? INPUT_CHECK.applies : INPUT_CHECK.impossible,
+    })
+    const answer = acceptsUnchanged(schema as NonNullable<typeof schema>, row.input, mayBeAsync)
+    return answer instanceof Promise ? answer.then(marked) : marked(answer)
+  }
   const checked = checkSchema(subject, schema, given)
-  return checked instanceof Promise ? checked.then(make) : make(checked)
+  return checked instanceof Promise
+    ? checked.then((output) => withCheck(make(output), true))
+    : withCheck(make(checked), false)
 }
 
 /**

@@ -2,15 +2,15 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { type JobContext, type Sql, sql } from 'holdfast'
 import { createAdmin } from 'holdfast/admin'
+import { advance } from 'holdfast/testing'
 import { describe, expect, it } from 'vitest'
 import { inThisRun, storeKinds } from '#support/stores'
 import { until } from '#support/wait'
 import { deferred } from '../../../src/core/time/deferred.ts'
 import { INTERNALS } from '../../../src/core/validation/private-keys.ts'
 import { freshShop, record } from '../messages/shop.ts'
-import { loggedShop, refuse, retry } from './shop.ts'
+import { ADA, HOUR, loggedShop, refuse, retry } from './shop.ts'
 
-const ADA = { actor: 'ada' }
 const range = (length: number) => Array.from({ length }, (_, n) => n)
 
 describe.each(inThisRun(storeKinds))('on %s', (kind) => {
@@ -94,46 +94,91 @@ describe.each(inThisRun(storeKinds))('on %s', (kind) => {
   describe('a start or an event with hf inside an attempt', () => {
     const CALLS = ['start', 'startMany', 'run', 'publish'] as const
 
-    it.for(CALLS)('fails the job at once if %s has no id, also if that is caught', async (call) => {
-      const { hf, orders } = await freshShop(kind)
-      let [bills, attempts] = [0, 0]
-      const bill = hf.job('bill', () => void bills++)
+    /** Runs two jobs of one kind, whose first attempts make the call and then fail. */
+    async function billMonths(call: (typeof CALLS)[number], alwaysReplay: boolean) {
+      const { hf, orders, warningsWith } = await loggedShop(kind)
+      const counts = { bills: 0, attempts: 0 }
+      const bill = hf.job('bill', () => void counts.bills++)
       const calls = {
         start: () => bill.start(hf, undefined),
-        startMany: () => bill.startMany(hf, [{ input: undefined, id: 'a' }, { input: undefined }]),
+        startMany: () => bill.startMany(hf, [{ input: undefined }]),
         run: () => bill.run(undefined),
         publish: () => orders.publish(hf, 'placed', { id: 'a', n: 1 }),
       }
-      const month = hf.job('month', async () => {
-        attempts += 1
+      async function work(_: unknown, { attempt }: JobContext) {
+        counts.attempts += 1
         await calls[call]().catch(() => {})
-      })
-      const worker = hf.worker([month, bill, orders.consumer('bills', { placed: () => void bills++ })])
-      const job = await month.start(hf, undefined)
-      await worker.drain()
-      await expect(job.result()).rejects.toThrow("the job's transaction(name")
-      expect([bills, attempts]).toEqual([0, 1])
+        if (attempt === 1) throw new Error('503')
+      }
+      const month = hf.job('month', work, { retry: retry(2) })
+      const bills = orders.consumer('bills', { placed: () => void counts.bills++ })
+      const jobs = await month.startMany(hf, [{ input: 1 }, { input: 2 }])
+      await hf.worker([month, bill, bills], { alwaysReplay }).drain()
+      return { jobs, counts, warnings: warningsWith('without an id') }
+    }
+
+    it.for(CALLS)('repeats %s without an id in each attempt, and warns once', async (call) => {
+      const { jobs, counts, warnings } = await billMonths(call, false)
+      expect(await Promise.all(jobs.map((job) => job.state()))).toEqual(['completed', 'completed'])
+      expect(counts).toEqual({ bills: 4, attempts: 4 })
+      expect(warnings).toEqual([expect.stringMatching(/the job's transaction\(name.*"name":"month"/)])
     })
 
-    it('names the idempotency key in a step and for another store, and commits no transaction', async () => {
-      const [{ hf, effects }, other] = [await freshShop(kind), await freshShop(kind)]
-      const start = () =>
-        other.hf
-          .job('bill', () => {})
-          .start(other.hf, undefined)
-          .catch(() => {})
-      const work = [
-        hf.job('job', start),
-        hf.saga('step', (s) => s.step('bill', start)),
-        hf.saga('transaction', (s) => s.transaction('bill', (tx) => record(tx, 'billed').then(start))),
-      ]
-      await hf.worker(work).start()
-      for (const one of work) await expect(one.run(undefined)).rejects.toThrow("the attempt's idempotencyKey")
-      expect([await effects(), (await createAdmin(other.hf).work())?.items]).toEqual([[], []])
+    it.for(CALLS)(
+      'fails the job under alwaysReplay if %s has no id, also if that is caught',
+      async (call) => {
+        const { jobs, counts } = await billMonths(call, true)
+        for (const job of jobs) await expect(job.result()).rejects.toThrow("the job's transaction(name")
+        expect(counts).toEqual({ bills: 0, attempts: 2 })
+      },
+    )
+
+    it.for([false, true])(
+      'names the idempotency key in a step and for another store, with alwaysReplay %s',
+      async (alwaysReplay) => {
+        const [{ hf, effects, warningsWith }, other] = [await loggedShop(kind), await freshShop(kind)]
+        const start = () =>
+          other.hf
+            .job('bill', () => {})
+            .start(other.hf, undefined)
+            .then(
+              () => {},
+              () => {},
+            )
+        const work = [
+          hf.job('job', start),
+          hf.saga('step', (s) => s.step('bill', start)),
+          hf.saga('transaction', (s) => s.transaction('bill', (tx) => record(tx, 'billed').then(start))),
+        ]
+        await hf.worker(work, { alwaysReplay }).start()
+        const remedy = "the attempt's idempotencyKey"
+        for (const one of work)
+          await (alwaysReplay ? expect(one.run(undefined)).rejects.toThrow(remedy) : one.run(undefined))
+        const started = (await createAdmin(other.hf).work())?.items.length
+        if (alwaysReplay) expect([await effects(), started]).toEqual([[], 0])
+        else expect([await effects(), started, warningsWith(remedy).length]).toEqual([['billed'], 3, 3])
+      },
+    )
+
+    it.for(['returned', 'thrown'])('is allowed under alwaysReplay after the attempt has %s', async (end) => {
+      const { hf } = await freshShop(kind)
+      const hasEnded = deferred<void>()
+      const alert = hf.job('alert', () => {})
+      let later: Promise<{ isNew: boolean }> | undefined
+      const sync = hf.saga('sync', (s) =>
+        s.step('call', () => {
+          later = hasEnded.promise.then(() => alert.start(hf, undefined))
+          return end === 'thrown' ? refuse() : undefined
+        }),
+      )
+      await sync.start(hf, undefined)
+      await hf.worker([sync], { alwaysReplay: true }).drain()
+      hasEnded.resolve()
+      expect((await later)?.isNew).toBe(true)
     })
 
-    it('accepts an id, a unique key, a debounce and hf.transaction', async () => {
-      const { hf, orders } = await freshShop(kind)
+    it('needs no warning with an id, a unique key, a debounce or hf.transaction', async () => {
+      const { hf, orders, warningsWith } = await loggedShop(kind)
       const ran: string[] = []
       const note = (what: string) => void ran.push(what)
       const plain = hf.job('plain', note)
@@ -151,6 +196,7 @@ describe.each(inThisRun(storeKinds))('on %s', (kind) => {
         .worker([month, plain, unique, debounced, orders.consumer('bills', { placed: () => note('event') })])
         .drain()
       expect(ran.toSorted()).toEqual(['debounced', 'event', 'id', 'transaction', 'unique'])
+      expect(warningsWith('without an id')).toEqual([])
     })
   })
 
@@ -188,6 +234,26 @@ describe.each(inThisRun(storeKinds))('on %s', (kind) => {
     )
     expect(await states()).toEqual(['completed', 'completed'])
     expect((await effects()).toSorted()).toEqual(['charge', 'charge', 'refund', 'refund'])
+  })
+
+  it('tells a retried job that a job which it has started may have expired', async () => {
+    const { hf } = await freshShop(kind)
+    const admin = createAdmin(hf)
+    const render = hf.job('render', () => 'invoice.pdf')
+    async function work(_: unknown, { transaction }: JobContext) {
+      const id = await transaction('render', async (tx) => (await render.start(tx, undefined)).id)
+      await render.get(id).result()
+      throw new Error('503')
+    }
+    const send = hf.job('send', work, { retry: retry(1) })
+    const worker = hf.worker([send, render])
+    const job = await send.start(hf, undefined)
+    await worker.drain()
+    await advance(worker, 72 * HOUR)
+    await until(async () => worker.drain().then(async () => (await admin.work())?.items.length === 1))
+    await admin.run({ action: 'work.retry', filter: { ids: [job.id] } }, ADA)
+    await worker.drain()
+    await expect(job.result()).rejects.toThrow(/there is no job .* expired.*retentionMs/)
   })
 
   it('lets no runs overlap if a schedule is removed and set again', async () => {

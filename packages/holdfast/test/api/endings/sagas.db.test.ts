@@ -5,11 +5,11 @@ import { advance } from 'holdfast/testing'
 import { describe, expect, it } from 'vitest'
 import { inThisRun, storeKinds } from '#support/stores'
 import { until } from '#support/wait'
+import { aborted } from '../../../src/core/time/abort.ts'
 import { deferred } from '../../../src/core/time/deferred.ts'
 import { record } from '../messages/shop.ts'
-import { loggedShop, refuse, retry } from './shop.ts'
+import { ADA, HOUR, loggedShop, refuse, retry } from './shop.ts'
 
-const HOUR = 3_600_000
 const nothing = (): void => {}
 const WORLDS = inThisRun(storeKinds).flatMap((kind) =>
   [false, true].map((alwaysReplay) => ({ kind, alwaysReplay })),
@@ -27,11 +27,6 @@ describe.each(WORLDS)('on $kind, with alwaysReplay $alwaysReplay', ({ kind, alwa
   }
   const write = (s: SagaContext, name: string) =>
     s.transaction(name, (tx) => record(tx, name), { compensate: (tx) => record(tx, `undo ${name}`) })
-  /** A step that succeeds at its second attempt, an hour later. */
-  const slow = (s: SagaContext, name: string, then: () => unknown = nothing): Promise<unknown> =>
-    s.step(name, ({ attempt }) => (attempt === 1 ? Promise.reject(new Error('busy')) : then()), {
-      retry: retry(2, HOUR),
-    })
 
   describe('a call after an abort', () => {
     it.for(['cancellation', 'time-out'])(
@@ -88,74 +83,25 @@ describe.each(WORLDS)('on $kind, with alwaysReplay $alwaysReplay', ({ kind, alwa
     })
   })
 
-  describe('a saga that returns with open calls', () => {
-    it('waits for their retries, and for the steps that follow them', async () => {
-      const { handle, worker, effects } = await begin(async (s) => {
-        const mail = slow(s, 'mail').then(() => write(s, 'mailed'))
-        await Promise.all([s.step('sms', () => refuse()), mail]).catch(nothing)
-        return 'done'
-      })
-      expect(await handle.state()).toBe('retrying')
-      await advance(worker, HOUR)
-      expect([await handle.result(), await effects()]).toEqual(['done', ['mailed']])
-    })
-
-    it('waits after its pivot too', async () => {
-      let mails = 0
-      const { handle, worker } = await begin(async (s) => {
-        void slow((await s.pivot('charge', nothing)) as never, 'mail', () => void mails++)
-      })
-      await advance(worker, HOUR)
-      expect([await handle.state(), mails]).toEqual(['completed', 1])
-    })
-
-    it.for([
-      ['before', (s: SagaContext): void => void s.step('mail', () => refuse('550')), true],
-      ['after', (s: SagaContext): void => void slow(s, 'mail', () => refuse('550')), false],
-    ] as const)('fails if a step without a handler fails %s its return', async ([, code, waits]) => {
+  describe('a saga that returns', () => {
+    it('fails if a step without a handler has failed before', async () => {
       const { handle, worker, effects } = await begin(async (s) => {
         await write(s, 'reserve')
-        code(s)
-        if (waits) await s.sleep('pause', HOUR)
+        void s.step('mail', () => refuse('550'))
+        await s.sleep('pause', HOUR)
       })
       await advance(worker, HOUR)
       await expect(handle.result()).rejects.toThrow('550')
       expect(await effects()).toEqual(['reserve', 'undo reserve'])
     })
 
-    it.for([
-      ['catch', (_: SagaContext, step: Promise<unknown>): void => void step.catch(nothing)],
-      [
-        'a caught Promise.all',
-        (s: SagaContext, step: Promise<unknown>) =>
-          Promise.all([step, s.step('sms', () => refuse())]).catch(nothing),
-      ],
-      ['Promise.race', (s: SagaContext, step: Promise<unknown>) => Promise.race([step, s.sleep('soon', 1)])],
-    ] as const)('logs the failure of a step that %s handles', async ([, handleStep]) => {
-      const { handle, worker, warningsWith } = await begin(async (s) => {
-        await handleStep(
-          s,
-          slow(s, 'mail', () => refuse('550')),
-        )
-      })
-      await advance(worker, HOUR)
-      expect(await handle.state()).toBe('completed')
-      expect(warningsWith('failed after its saga had returned')).toEqual([
-        expect.stringContaining('"step":"mail"'),
-      ])
-    })
-
-    it('aborts its sleeps and receives, which then neither end nor take a signal', async () => {
-      const { handle, worker, effects, warningsWith } = await begin(async (s) => {
+    it('aborts its sleeps and receives', async () => {
+      const { handle, effects, warningsWith } = await begin(async (s) => {
         s.sleep('minute', 60_000).then(() => write(s, 'slept'), nothing)
         s.receive('paid').then(() => write(s, 'received'), nothing)
-        void slow(s, 'mail')
+        await write(s, 'mail')
       })
-      await handle.signal('paid')
-      await advance(worker, 120_000)
-      await advance(worker, HOUR)
-      expect([await handle.state(), await effects()]).toEqual(['completed', []])
-      expect(warningsWith('without receiving a signal')).toHaveLength(1)
+      expect([await handle.state(), await effects()]).toEqual(['completed', ['mail']])
       expect(warningsWith('without awaiting a wait')).toEqual([])
     })
 
@@ -166,20 +112,6 @@ describe.each(WORLDS)('on $kind, with alwaysReplay $alwaysReplay', ({ kind, alwa
       expect([await handle.state(), await effects()]).toEqual(['completed', []])
       expect(warningsWith('without awaiting a wait')).toEqual([expect.stringContaining('"reminder"')])
     })
-
-    it.for(['cancelled', 'failed'])(
-      'ends its wait as %s after a cancellation or a time-out',
-      async (state) => {
-        async function code(s: SagaContext) {
-          await write(s, 'reserve')
-          void slow(s, 'mail')
-        }
-        const { handle, worker, effects } = await begin(code, { timeoutMs: 600_000 })
-        if (state === 'cancelled') await handle.cancel()
-        await advance(worker, state === 'failed' ? 700_000 : 0)
-        expect([await handle.state(), await effects()]).toEqual([state, ['reserve', 'undo reserve']])
-      },
-    )
   })
 
   describe('a signal', () => {
@@ -196,7 +128,7 @@ describe.each(WORLDS)('on $kind, with alwaysReplay $alwaysReplay', ({ kind, alwa
       expect([await handle.state(), await handle.signal('paid')]).toEqual(['stuck', false])
       const report = await createAdmin(hf).run(
         { action: 'sagas.signal', name: 'paid', filter: { ids: [handle.id] } },
-        { actor: 'ada' },
+        ADA,
       )
       expect([report.ids, report.skipped.length]).toEqual([[], 1])
     })
@@ -271,6 +203,27 @@ describe.each(WORLDS)('on $kind, with alwaysReplay $alwaysReplay', ({ kind, alwa
       for (const vote of ['yes', 'no']) await handle.signal('vote', vote).then(() => worker.drain())
       expect(await handle.result()).toEqual(['yes', 'no'])
     })
+
+    it.for([
+      ['the promise of a receive', (s: SagaContext) => s.receive('vote')],
+      ['a promise derived from a receive', (s: SagaContext) => s.receive('vote').then(String)],
+    ] as const)('reaches a loop that keeps %s, and was busy when the signal came', async ([, receive]) => {
+      const { handle, worker } = await begin(async (s) => {
+        const votes: unknown[] = []
+        while (votes.length < 2) {
+          const next = receive(s)
+          while (!(await Promise.race([next, s.sleep('hour', HOUR)]))) await s.sleep('pause', HOUR)
+          votes.push(await next)
+        }
+        return votes
+      })
+      await advance(worker, HOUR)
+      await handle.signal('vote', 'yes')
+      await advance(worker, HOUR)
+      await handle.signal('vote', 'no')
+      await worker.drain()
+      expect(await handle.result()).toEqual(['yes', 'no'])
+    })
   })
 })
 
@@ -287,3 +240,52 @@ it('logs a signal whose transaction commits after the saga has ended', async () 
   })
   await until(() => warningsWith('without receiving a signal').length === 1, { deadlineMs: 20_000 })
 })
+
+describe.each(inThisRun(storeKinds))(
+  'a step that reads its signal, and returns after an abort, on %s',
+  (kind) => {
+    async function bookRoom(
+      abort: 'cancellation' | 'time limit',
+      { abandonTimeoutMs = 60_000, call = 'step' as 'step' | 'tcc' } = {},
+    ) {
+      const { hf } = await loggedShop(kind)
+      const [hasBegun, mayReturn] = [deferred<void>(), deferred<void>()]
+      const released: unknown[] = []
+      async function book({ signal }: { signal: AbortSignal }) {
+        hasBegun.resolve()
+        await aborted(signal)
+        if (abandonTimeoutMs < 1_000) await mayReturn.promise
+        return 'room 7'
+      }
+      const release = ({ result }: { result: unknown }) => void released.push(result)
+      const limits = abort === 'time limit' ? { timeoutMs: 20, retry: retry(1) } : {}
+      const trip = hf.saga('trip', (s) =>
+        call === 'step'
+          ? s.step('book', book, { compensate: release, ...limits })
+          : s.tcc('book', { try: book, confirm: nothing, cancel: release }),
+      )
+      await hf.worker([trip], { abandonTimeoutMs }).start()
+      const handle = await trip.start(hf, undefined)
+      await hasBegun.promise
+      if (abort === 'cancellation') await handle.cancel()
+      await handle.result().catch(nothing)
+      mayReturn.resolve()
+      return { released, timeline: (await createAdmin(hf).workItem(handle.id))?.timeline }
+    }
+
+    it.for([
+      ['cancellation', 'step'],
+      ['cancellation', 'tcc'],
+      ['time limit', 'step'],
+    ] as const)('passes its value to its compensation after a %s of a %s', async ([abort, call]) => {
+      const { released, timeline } = await bookRoom(abort, { call })
+      expect([released, timeline?.[0]?.status]).toEqual([['room 7'], 'failed'])
+    })
+
+    it('passes its value to the second compensation, if it has outlasted the first', async () => {
+      const { released } = await bookRoom('cancellation', { abandonTimeoutMs: 10 })
+      await until(() => released.length === 2)
+      expect(released).toEqual([undefined, 'room 7'])
+    })
+  },
+)

@@ -244,6 +244,7 @@ function eligible(request: WorkRequest, { ids, state, waitsFor }: WorkSelection)
     return { states }
   if (request.action === 'work.skip') return { states: ['stuck'] as const }
   if (request.action !== 'work.retry') return { states }
+  if (state === 'waiting' || waitsFor === 'code') return { states, condition: sql`waits_for = 'code'` }
   return { states: ['stuck', 'failed'] as const, condition: sql`(phase = 'stuck' or cause is not null)` }
 }
 

@@ -104,7 +104,7 @@ export type ActionRequest =
   | ({
       readonly action: 'work.skip'
       readonly filter: ActionTarget<WorkSelection>
-      /** The name of the call. Default: the only failing call, or else the last skipped one. */
+      /** The name of the call. Default: the only failing call, or all calls that the saga has left open, or else the last skipped one. */
       readonly step?: string | undefined
       /** The result that the saga's code receives for the call. Default: none. */
       readonly result?: unknown

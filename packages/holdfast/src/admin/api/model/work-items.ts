@@ -141,7 +141,7 @@ export interface TimelineEntry {
    * `failing`: the call is being retried, or is stuck.
    * `refused`: the call failed without an effect.
    * `failed`: the call failed, but may have taken effect.
-   * `skipped`: an operator has let the item continue without it.
+   * `skipped`: an operator has let the item continue without it. If the saga had returned with the call open, the `kind` is `given-up`.
    * `not-run`: the code has made the call after an abort, as in a `finally` after a cancellation. Its `kind` is `not-run` too.
    * `decided`: the entry is a decision. `error` is its reason.
    */

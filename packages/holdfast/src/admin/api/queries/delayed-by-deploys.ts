@@ -10,7 +10,7 @@ import { inIndex } from '../../../work/rows/tables.ts'
 import type { ScheduleView, Warning } from '../model.ts'
 import { type BoundedReader, COUNT_MAX } from '../paging/reader.ts'
 import { readWatchedSchedules } from './schedules.ts'
-import { describeWaits } from './work-summaries.ts'
+import { describeWaits, waitsOf } from './work-summaries.ts'
 import { readTypes } from './work-types.ts'
 
 type Delay = Warning & { readonly oldestAgeMs?: number }
@@ -29,18 +29,25 @@ export async function findDelayedByDeploys(reader: BoundedReader): Promise<Delay
   ]
 }
 
-async function findMismatched({ store, nowMs }: BoundedReader): Promise<Delay[]> {
+async function findMismatched(reader: BoundedReader): Promise<Delay[]> {
+  const { store, nowMs } = reader
   const rows = await store.read<Record<'name' | 'waits' | 'n' | 'since_ms', string>>(
     sql`select name, min(waits) as waits, count(*) as n, min(mismatched_at_ms) as since_ms
       from (select name, waits, mismatched_at_ms from ${store.table('work')} where ${inIndex('mismatched')} and waits_for = 'code' limit ${COUNT_MAX}) as s
       group by name order by name`,
   )
+  const typeOf = await readTypes(
+    reader,
+    rows.map(({ name }) => name),
+  )
   return rows.map(({ name, waits, n, since_ms }) => ({
     kind: 'mismatch',
     level: 'warning',
-    subject: `saga "${name}"`,
-    found: `${plural(Number(n), 'saga')} of "${name}" ${Number(n) === 1 ? 'waits' : 'wait'} for ${describeWaits(waits)}`,
-    advice: 'finish the deploy or roll it back, and the work continues by itself',
+    subject: `${typeOf(name)} "${name}"`,
+    found: `${plural(Number(n), typeOf(name) === 'saga' ? 'saga' : 'job')} of "${name}" ${Number(n) === 1 ? 'waits' : 'wait'} for ${describeWaits(waits)}`,
+    advice: `finish the deploy or roll it back, and the work continues by itself${
+      waitsOf(waits)[0]?.isInputRefused ? '; or retry the work, which runs it with its stored input' : ''
+    }`,
     oldestAgeMs: Math.max(0, nowMs - Number(since_ms)),
   }))
 }

@@ -5,7 +5,7 @@ import { NOT_RUN_ADVICE, nameOfNotRun } from '../../../work/replay/calls-not-run
 import type { CompensationCause } from '../../../work/replay/cancellation.ts'
 import type { StuckReason } from '../../../work/replay/work-run.ts'
 import { type FailedAttempt, parseFailedAttempts } from '../../../work/rows/failed-attempts.ts'
-import { type CallRow, STAGE } from '../../../work/rows/rows.ts'
+import { type CallRow, GIVEN_UP_PATH, STAGE } from '../../../work/rows/rows.ts'
 import type { AttemptView, TimelineEntry, WorkSummary } from '../model.ts'
 import { toContent, toReason } from '../paging/content.ts'
 import { type BoundedReader, numberOrNull } from '../paging/reader.ts'
@@ -68,7 +68,7 @@ export function toAttemptView({ reader, item }: Subject, attempt: FailedAttempt)
 function toCallEntry(subject: Subject, call: Call): TimelineEntry {
   const { reader, item } = subject
   const { kind } = call
-  const step = kind === 'not-run' ? nameOfNotRun(call) : call.step
+  const step = nameOf(call)
   const isOpen = Number(call.stage) === STAGE.begun
   const failure = isOpen ? currentFailure(subject, call) : null
   const cause = kind === 'compensate' ? parseObject<CompensationCause>(call.result) : undefined
@@ -93,13 +93,18 @@ function toCallEntry(subject: Subject, call: Call): TimelineEntry {
   }
 }
 
+function nameOf(call: Call): string {
+  if (call.kind === 'not-run') return nameOfNotRun(call)
+  return call.kind === 'given-up' ? call.position.slice(GIVEN_UP_PATH.length) : call.step
+}
+
 function statusOf(
   { stage, step, outcome, kind, due_at_ms, error }: Call,
   nowMs: number,
 ): TimelineEntry['status'] {
   if (kind === 'not-run') return 'not-run'
+  if (kind === 'given-up' || error === SKIPPED) return 'skipped'
   if (step === '') return 'decided'
-  if (error === SKIPPED) return 'skipped'
   if (Number(stage) === STAGE.begun || (kind === 'sleep' && Number(due_at_ms) > nowMs)) return 'begun'
   return outcome ?? 'begun'
 }

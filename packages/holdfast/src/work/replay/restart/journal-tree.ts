@@ -3,7 +3,7 @@ import type { TransactionBase } from '../../../store/store.ts'
 import { readCalls } from '../../rows/call-statements.ts'
 import { currentState } from '../../rows/current-state.ts'
 import { begunJobRow, type CallRow, childOf, ON_FAILURE_PATH, STAGE, type WorkRow } from '../../rows/rows.ts'
-import type { WorkState } from '../../rows/states.ts'
+import type { Wait, WorkState } from '../../rows/states.ts'
 
 /** The journal of an item, with those of its descendants. */
 export interface JournalTree extends Pick<WorkRow, 'id' | 'incarnation' | 'name' | 'retryId' | 'parentId'> {
@@ -19,6 +19,8 @@ export interface JournalTree extends Pick<WorkRow, 'id' | 'incarnation' | 'name'
   /** True if it has or had a debounce key or a unique key. */
   readonly isDeduplicated: boolean
   readonly waitsForCode: boolean
+  /** True if it waits for code because the schema of a worker has refused its input. */
+  readonly isInputRefused: boolean
   readonly calls: readonly CallRow[]
   /** The names of the transactions that a job's `onFailure` has committed. */
   readonly ofOnFailure: readonly string[]
@@ -30,7 +32,7 @@ type Reader = Pick<TransactionBase, 'store' | 'query'>
 
 interface TreeRow
   extends Record<'id' | 'name', string>,
-    Record<'kind' | 'parent_id' | 'reason' | 'cause' | 'dedup_key' | 'waits_for', string | null>,
+    Record<'kind' | 'parent_id' | 'reason' | 'cause' | 'dedup_key' | 'waits_for' | 'waits', string | null>,
     Record<
       'incarnation' | 'retry_id' | 'ended_at_ms' | 'held_epoch' | 'claimed_at_ms' | 'is_erased',
       unknown
@@ -42,7 +44,7 @@ interface TreeRow
 export async function readTrees(tx: Reader, ids: readonly string[]): Promise<JournalTree[]> {
   if (ids.length === 0) return []
   const rows = await tx.query<TreeRow>(
-    sql`select id, incarnation, name, kind, retry_id, ${currentState(tx.store)} as state, waits_for, parent_id, reason, cause, ended_at_ms, held_epoch,
+    sql`select id, incarnation, name, kind, retry_id, ${currentState(tx.store)} as state, waits_for, waits, parent_id, reason, cause, ended_at_ms, held_epoch,
         claimed_at_ms, is_erased, dedup_key from ${tx.store.table('work')} as s where ${tx.store.dialect.isOneOf(sql`id`, 'text', ids)} order by id`,
   )
   const journals = await readCalls(
@@ -72,6 +74,7 @@ export async function readTrees(tx: Reader, ids: readonly string[]): Promise<Jou
       isErased: Number(row.is_erased) === 1,
       isDeduplicated: row.dedup_key !== null,
       waitsForCode: row.waits_for === 'code',
+      isInputRefused: JSON.parse(row.waits ?? '[]').some((wait: Wait) => wait.isInputRefused),
       calls,
       ofOnFailure: ofOnFailure
         .filter((call) => Number(call.incarnation) === item.incarnation)

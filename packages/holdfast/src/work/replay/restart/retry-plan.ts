@@ -141,6 +141,7 @@ const WITHOUT_EFFECT: ReadonlySet<CallKind> = new Set([
   'confirm',
   'seeds',
   'not-run',
+  'given-up',
 ])
 
 // --- the cut -----------------------------------------------------------------------------------------------

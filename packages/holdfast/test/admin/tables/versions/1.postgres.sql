@@ -657,6 +657,7 @@ create table "holdfast_work" (
   input text,
   context text,
   dedup text,
+  input_check smallint not null default 0,
   is_erased smallint not null default 0,
   events smallint not null default 0,
   begun smallint not null default 0,
@@ -785,6 +786,7 @@ create table "holdfast_work_schedule" (
   next_at_ms bigint,
   paused_by text,
   is_declared smallint not null default 1,
+  input_check smallint not null default 0,
   work_key text,
   input text,
   context text

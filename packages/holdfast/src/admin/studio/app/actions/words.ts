@@ -144,7 +144,8 @@ export const ACTION_WORDS: Record<ActionName, Words> = {
   'work.skip': {
     verb: 'Skip step',
     noun: 'saga',
-    effect: 'Continues without the failed call. Use it after you did that work by hand.',
+    effect:
+      'Continues without the failed call, after you did that work by hand. A call that the saga has left open is given up.',
     isRisky: true,
   },
   'work.compensate': {

@@ -1,0 +1,45 @@
+/**
+ * A saga's function can return while a step, a message or a child is *open*: the code has not received its outcome. The code may have
+ * forgotten to await the call, or it may have given up the call, as after `Promise.race`. Both look the same. If Holdfast finished the
+ * call, it could charge a card after an invoice was sent. If it dropped the call, a mail could be lost. So the saga becomes stuck.
+ *
+ * An operator's `skip` then writes a row of the kind `given-up` for the call. The next replay aborts that call at the return, and
+ * compensates it if its outcome is unknown.
+ */
+import { HoldfastError } from '../../core/errors/errors.ts'
+import { sql } from '../../store/sql/sql.ts'
+import { givenUpPosition } from '../rows/rows.ts'
+import type { WorkRun } from './work-run.ts'
+
+/** The reason of a stuck saga lists at most this many calls. After their skip, the saga is stuck on the next ones. */
+const LISTED_MAX = 100
+
+/**
+ * Call it when the saga's function has returned. Lets the attempts in flight end, and makes the saga stuck if a call is open.
+ * No further attempt begins meanwhile, because the timeline is closed.
+ */
+export async function refuseOpenCalls(run: WorkRun): Promise<void> {
+  const openCalls = (): string[] => [...run.promises.open].filter((step) => !isGivenUp(run, step))
+  if (openCalls().length === 0 || run.env.dry) return
+  // The call may be invalid, or its delivery may be in the journal. It then ends in this wait.
+  await run.quiet()
+  const open = openCalls()
+  if (open.length === 0 || run.over || run.cancellation.cause !== undefined || !run.checkReplayed('')) return
+  if (run.row.deadlineAtMs !== null)
+    run.addStatement((tx) =>
+      tx.execute(sql`
+        update ${tx.store.table('work')}
+        set deadline_at_ms = null
+        where id = ${run.id}`),
+    )
+  run.stuck(new HoldfastError('SAGA_CALLS_OPEN', { calls: open }), { openCalls: open.slice(0, LISTED_MAX) })
+}
+
+export function isGivenUp(run: WorkRun, step: string): boolean {
+  return run.calls.get(givenUpPosition(step)) !== undefined
+}
+
+/** The error of a call that an operator has given up, if new code awaits that call. */
+export function givenUpError(): Error {
+  return new Error('an operator has given up this call')
+}

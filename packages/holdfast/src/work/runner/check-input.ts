@@ -1,0 +1,83 @@
+/** Applies the worker's schema to the input of work that is about to run. See start/input-schema.ts. */
+import { errorText } from '../../core/errors/error-text.ts'
+import { isHoldfastError } from '../../core/errors/errors.ts'
+import { orAbort } from '../../core/time/abort.ts'
+import { sql } from '../../store/sql/sql.ts'
+import type { WorkRun } from '../replay/work-run.ts'
+import { INPUT_CHECK, JOB_CALL, STAGE } from '../rows/rows.ts'
+import { completeInput } from '../start/input-schema.ts'
+
+/** An async schema that takes longer counts as one that has refused the input. */
+const TIMEOUT_MS = 60_000
+
+/** A saga that has made a call keeps its input, because its replay must take the same path. */
+export function needsInputCheck({ row, env, calls, isJob }: WorkRun): boolean {
+  if (env.definition.options.schema === undefined || row.inputCheck !== INPUT_CHECK.applies) return false
+  return isJob || ![...calls].some(({ step }) => step !== '')
+}
+
+/** Returns the input with the fields that the schema adds, or else says why the schema refuses it. Never rejects. */
+export async function applySchema({
+  row,
+  env: { definition },
+}: WorkRun): Promise<{ readonly input: string | null } | { readonly refusal: string }> {
+  const { schema } = definition.options
+  const subject = `input of ${definition.kind} "${definition.name}"`
+  try {
+    const input = schema === undefined ? row.input : completeInput(subject, schema, row.input)
+    return { input: input instanceof Promise ? await orAbort(input, AbortSignal.timeout(TIMEOUT_MS)) : input }
+  } catch (error) {
+    // Any other error comes from the application's schema, and may quote the input.
+    const problem = isHoldfastError(error, 'PAYLOAD_INVALID')
+      ? errorText(error)
+      : 'the schema has thrown an error'
+    return { refusal: `${problem.slice(0, 500)}; a schema must not depend on the time or on stored data` }
+  }
+}
+
+/** Stores the fields that the input has gained, so that every attempt sees the same values. Parks the item if its input is refused. */
+export async function checkInput(run: WorkRun): Promise<void> {
+  run.enter()
+  const checked = await applySchema(run)
+  if (run.over) return
+  if ('refusal' in checked) {
+    await run.durable() // a start in this process may still be on its way to the store
+    if (!onlyHasToEnd(run)) return awaitOtherSchema(run, checked.refusal)
+  } else if (checked.input !== run.row.input) {
+    run.row = { ...run.row, input: checked.input }
+    run.addStatement((tx) =>
+      tx.execute(sql`
+        update ${tx.store.table('work')}
+        set input = ${checked.input}
+        where id = ${run.id}`),
+    )
+    await run.durable()
+  }
+  run.leave()
+}
+
+/** True if no attempt will follow. A refused input must not hold back a cancellation, a time-out or `onFailure`. */
+function onlyHasToEnd({ row, env, calls, cancellation, isCancelRequested, isJob }: WorkRun): boolean {
+  const hasSettled = isJob && (calls.get(JOB_CALL.position)?.stage ?? STAGE.begun) !== STAGE.begun
+  const isOverdue = (row.deadlineAtMs ?? Infinity) <= env.nowMs()
+  return hasSettled || isOverdue || isCancelRequested || cancellation.cause !== undefined
+}
+
+function awaitOtherSchema(run: WorkRun, refusal: string): void {
+  // The claim has marked the item as begun. Without that mark, a cancellation needs no worker, and a saga still counts towards its
+  // rate when it really begins. A debounced item keeps the mark, because a newer item may be taking the starts of its key.
+  if (run.calls.size === 0)
+    run.addStatement((tx) =>
+      tx.execute(sql`
+        update ${tx.store.table('work')}
+        set begun = 0
+        where id = ${run.id}
+          and coalesce(dedup, 'unique') = 'unique'`),
+    )
+  if (run.row.mismatchedAtMs === null)
+    run.env.log.warn(`${run.env.definition.kind} waits for a worker whose schema accepts its input`, {
+      ...run.logFields,
+      reason: refusal,
+    })
+  run.awaitOtherCode({ for: 'code', name: refusal, isInputRefused: true }, run.row.deadlineAtMs)
+}

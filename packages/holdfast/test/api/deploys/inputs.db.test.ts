@@ -1,0 +1,279 @@
+/** A deploy changes the schema of a job or a saga while its work waits. */
+import { checkUpgrade, createAdmin } from 'holdfast/admin'
+import { advance } from 'holdfast/testing'
+import * as v from 'valibot'
+import { describe, expect, it } from 'vitest'
+import { z } from 'zod'
+import { inThisRun, storeKinds } from '#support/stores'
+import { until } from '#support/wait'
+import { holdfast } from '../../cli/run.ts'
+import { ADA, HOUR, retry } from '../endings/shop.ts'
+import { freshShop, openShop } from '../messages/shop.ts'
+
+type Schema = z.ZodType | v.GenericSchema | undefined
+
+const OLD = z.object({ cents: z.number() })
+const NEW = OLD.extend({ quantity: z.number().default(1) })
+const REQUIRES_MORE = OLD.extend({ currency: z.string() })
+
+describe.each(inThisRun(storeKinds))('on %s', (kind) => {
+  /** Returns a function that opens a process with one version of the schema. All versions add their inputs to `seen`. */
+  async function openVersions() {
+    const { url, hf } = await freshShop(kind)
+    const seen: unknown[] = []
+    function version(schema: Schema, { failsFirst = false } = {}) {
+      const { hf } = openShop(url)
+      const options = (schema === undefined ? {} : { schema }) as { schema?: z.ZodType }
+      const note = (input: unknown) => void seen.push(input)
+      const job = hf.job(
+        'bill',
+        (input: unknown, { attempt }) => {
+          note(input)
+          if (failsFirst && attempt === 1) throw new Error('503')
+        },
+        { ...options, retry: retry(2, HOUR), onFailure: (_, { input }) => note({ failed: input }) },
+      )
+      const saga = hf.saga('checkout', (s, input: unknown) => s.step('bill', () => note(input)), options)
+      const approval = hf.saga(
+        'approval',
+        (s, input: unknown) => s.receive('approved').then(() => s.step('bill', () => note(input))),
+        options,
+      )
+      const parent = hf.saga('parent', (s, input: unknown) => s.child('bill', job, input))
+      return { hf, job, saga, approval, parent, worker: hf.worker([job, saga, approval, parent]) }
+    }
+    return { url, admin: createAdmin(hf), seen, version }
+  }
+
+  /** Starts a job with one schema, and runs it with another. Returns the inputs that its function has got. */
+  async function inputsAfterDeploy(before: Schema, input: unknown, after: Schema) {
+    const { seen, version } = await openVersions()
+    const old = version(before)
+    await old.job.start(old.hf, input)
+    await version(after).worker.drain()
+    return seen
+  }
+
+  describe('waiting work', () => {
+    it('gets a new default as a job, a saga, a child, the run of a schedule and in onFailure', async () => {
+      const { admin, seen, version } = await openVersions()
+      const old = version(OLD)
+      await old.job.start(old.hf, { cents: 1 })
+      await old.saga.start(old.hf, { cents: 2 })
+      await old.parent.start(old.hf, { cents: 3 })
+      await old.hf.worker([old.parent]).drain()
+      await old.job.schedule(old.hf, { cents: 4 }, { id: 'a', cron: '@yearly' })
+      await admin.run({ action: 'schedules.run', filter: { name: 'bill/a' } }, ADA)
+      await version(NEW).worker.drain()
+      expect(seen).toEqual(expect.arrayContaining([1, 2, 3, 4].map((cents) => ({ cents, quantity: 1 }))))
+
+      await old.job.start(old.hf, { cents: 5 }, { totalTimeoutMs: 1_000, delayMs: HOUR })
+      await advance(version(NEW).worker, 2 * HOUR)
+      expect(seen.slice(4)).toEqual([{ failed: { cents: 5, quantity: 1 } }])
+    })
+
+    it('gets it between two attempts, and keeps a generated value from then on', async () => {
+      const { admin, seen, version } = await openVersions()
+      const old = version(OLD, { failsFirst: true })
+      await old.job.start(old.hf, { cents: 1 })
+      await old.worker.drain()
+      let tokens = 0
+      const generates = OLD.extend({ token: z.number().default(() => ++tokens) })
+      const failing = version(generates, { failsFirst: true })
+      await old.job.start(old.hf, { cents: 2 }, { id: 'b', delayMs: HOUR })
+      await advance(failing.worker, HOUR)
+      await advance(version(generates).worker, HOUR)
+      const [first, retried, ...ofSecond] = (seen as { cents: number }[]).sort((a, b) => a.cents - b.cents)
+      expect([first, retried]).toEqual([{ cents: 1 }, { cents: 1, token: expect.any(Number) }])
+      expect(ofSecond).toEqual([{ cents: 2, token: expect.any(Number) }, ofSecond[0]])
+      expect((await admin.workItem('b'))?.state).toBe('completed')
+    })
+
+    it('keeps its input as a saga that has begun, even if the new schema would refuse it', async () => {
+      const { seen, version } = await openVersions()
+      const old = version(OLD)
+      const handle = await old.approval.start(old.hf, { cents: 1 })
+      await old.worker.drain()
+      await handle.signal('approved')
+      await version(REQUIRES_MORE.extend(NEW.shape)).worker.drain()
+      expect(seen).toEqual([{ cents: 1 }])
+    })
+
+    const LINES = z.object({ lines: z.array(z.object({ sku: z.string(), note: z.string().optional() })) })
+    const Line = z.object({ sku: z.string(), note: z.string().optional(), quantity: z.number().default(1) })
+    const CASES: [string, Schema, unknown, Schema, unknown][] = [
+      ['no schema before', undefined, { cents: 1 }, NEW, { cents: 1, quantity: 1 }],
+      ['no input before', undefined, undefined, NEW.prefault({ cents: 0 }), { cents: 0, quantity: 1 }],
+      [
+        'valibot',
+        v.object({ at: v.date() }),
+        { at: new Date(0) },
+        v.object({ at: v.date(), quantity: v.optional(v.bigint(), 1n) }),
+        { at: new Date(0), quantity: 1n },
+      ],
+      ['an async schema', OLD, { cents: 1 }, NEW.refine(async () => true), { cents: 1, quantity: 1 }],
+      [
+        'fields in a list',
+        LINES,
+        { lines: [{ sku: 'a' }, { sku: 'b' }] },
+        z.object({ lines: z.array(Line.extend({ sku: z.string().toUpperCase() })) }),
+        { lines: ['a', 'b'].map((sku) => ({ sku, quantity: 1 })) },
+      ],
+      [
+        'a list that the new schema reorders',
+        LINES,
+        { lines: [{ sku: 'a' }, { sku: 'b', note: 'fragile' }] },
+        z.object({ lines: z.array(Line).transform((lines) => lines.toReversed()) }),
+        {
+          lines: [
+            { sku: 'a', quantity: 1 },
+            { sku: 'b', note: 'fragile', quantity: 1 },
+          ],
+        },
+      ],
+      [
+        'an older worker, which would strip a field',
+        NEW,
+        { cents: 1, quantity: 3 },
+        OLD,
+        { cents: 1, quantity: 3 },
+      ],
+      [
+        'a worker whose schema would change a field',
+        OLD,
+        { cents: 1 },
+        NEW.extend({ cents: z.number().transform((n) => n * 100) }),
+        { cents: 1, quantity: 1 },
+      ],
+      [
+        'a schema that changes its own output',
+        z.number().transform((euros) => euros * 100),
+        5,
+        z.number().max(10),
+        500,
+      ],
+      [
+        'a schema that refuses its own output',
+        z.string().transform((text) => ({ text })),
+        'a',
+        z.string(),
+        { text: 'a' },
+      ],
+      [
+        'a schema that throws for its own output',
+        z.any().transform((text) => ({ words: text.split(' ') })),
+        'a b',
+        z.string(),
+        { words: ['a', 'b'] },
+      ],
+    ]
+
+    it.for(CASES)('has the right input with %s', async ([, before, input, after, expected]) => {
+      expect(await inputsAfterDeploy(before, input, after)).toStrictEqual([expected])
+    })
+  })
+
+  describe('a repeated start', () => {
+    it('is accepted with the first input, before and after a worker has added a field', async () => {
+      const { version } = await openVersions()
+      const [old, next] = [version(OLD), version(NEW)]
+      await old.job.start(old.hf, { cents: 1 }, { id: 'a' })
+      for (const { job, hf } of [next, next, old]) {
+        expect((await job.start(hf, { cents: 1 }, { id: 'a' })).isNew).toBe(false)
+        await next.worker.drain()
+      }
+      await expect(next.job.start(next.hf, { cents: 2 }, { id: 'a' })).rejects.toThrow('another input')
+    })
+
+    it('is refused if its input equals only the transformed input of the first', async () => {
+      const { job, hf } = (await openVersions()).version(z.number().transform((euros) => euros * 100))
+      await job.start(hf, 5, { id: 'a' })
+      expect((await job.start(hf, 5, { id: 'a' })).isNew).toBe(false)
+      await expect(job.start(hf, 500, { id: 'a' })).rejects.toThrow('another input')
+    })
+  })
+
+  describe('work whose input the new schema refuses', () => {
+    async function refused(type: 'job' | 'saga', options = {}) {
+      const world = await openVersions()
+      const [old, next] = [world.version(OLD), world.version(REQUIRES_MORE)]
+      const handle = await old[type].start(old.hf, { cents: 1 }, { id: 'a', ...options })
+      await next.worker.drain()
+      return { ...world, old, next, handle }
+    }
+
+    it.for(['job', 'saga'] as const)('waits as a %s for other code, and shows in status', async (type) => {
+      const { url, admin, seen, old, next } = await refused(type)
+      expect(await admin.workItem('a')).toMatchObject({
+        state: 'waiting',
+        waitsFor: 'code',
+        why: expect.stringMatching(/\$\.currency.*must not depend on the time or on stored data/),
+      })
+      const status = (await holdfast(['status', '--store', url])).out.replaceAll(/\s+/g, ' ')
+      expect(status).toMatch(new RegExp(`1 ${type} of .* waits for .*\\$\\.currency`))
+      expect((await checkUpgrade(next.hf, [next[type]])).problems).toMatchObject([{ id: 'a' }])
+      expect((await checkUpgrade(old.hf, [old[type]])).problems).toEqual([])
+      expect(seen).toEqual([])
+      await old.worker.drain()
+      expect(seen).toEqual([{ cents: 1 }])
+    })
+
+    it.for([
+      ['job', { ids: ['a'] }],
+      ['saga', { ids: ['a'] }],
+      ['job', { state: 'waiting' }],
+    ] as const)('runs a %s as it is stored after a retry of %j', async ([type, filter]) => {
+      const { admin, seen, next, handle } = await refused(type)
+      await admin.run({ action: 'work.retry', filter }, ADA)
+      await next.worker.drain()
+      expect([await handle.state(), seen]).toEqual(['completed', [{ cents: 1 }]])
+    })
+
+    it.for(['job', 'saga'] as const)('can be cancelled as a %s', async (type) => {
+      const { seen, next, handle } = await refused(type)
+      expect(await handle.cancel()).toBe(true)
+      await next.worker.drain()
+      expect([await handle.state(), seen]).toEqual(['cancelled', []])
+    })
+
+    it('can be cancelled between two attempts, and as a child', async () => {
+      const { seen, version } = await openVersions()
+      const [old, next] = [version(OLD, { failsFirst: true }), version(REQUIRES_MORE)]
+      const handles = [await old.job.start(old.hf, { cents: 1 })]
+      await old.worker.drain()
+      handles.push((await old.parent.start(old.hf, { cents: 2 })) as never)
+      await old.hf.worker([old.parent]).drain()
+      await advance(next.worker, HOUR)
+      for (const handle of handles) await handle.cancel()
+      await next.worker.drain()
+      expect(await Promise.all(handles.map((handle) => handle.state()))).toEqual(['cancelled', 'cancelled'])
+      expect(seen).toEqual([{ cents: 1 }])
+    })
+
+    it('still fails at its time limit, and runs onFailure', async () => {
+      const { seen, next, handle } = await refused('job', { totalTimeoutMs: HOUR })
+      await advance(next.worker, 2 * HOUR)
+      expect([await handle.state(), seen]).toEqual(['failed', [{ failed: { cents: 1 } }]])
+    })
+
+    it('moves from an old worker with a strict schema to a new one', async () => {
+      const { seen, version } = await openVersions()
+      const [old, next] = [version(OLD.strict()), version(NEW)]
+      await Promise.all([old.worker.start(), next.worker.start()])
+      const inputs = Array.from({ length: 20 }, (_, cents) => ({ input: { cents } }))
+      await next.job.startMany(next.hf, inputs)
+      await until(() => seen.length === 20)
+      expect(seen).toEqual(expect.arrayContaining(inputs.map(({ input }) => ({ ...input, quantity: 1 }))))
+    })
+  })
+
+  it('stores nothing that the schema masks', async () => {
+    const { hf } = await freshShop(kind)
+    const schema = z.object({ pin: z.string().transform(() => '****') })
+    const job = hf.job('pay', () => {}, { schema })
+    await job.startMany(hf, [{ input: { pin: '1234' } }, { input: { pin: '9876' } }])
+    const table = kind === 'postgres' ? 'holdfast.holdfast_work' : 'holdfast_work'
+    const stored = await hf.transaction((tx) => tx.query(`select distinct input, input_hash from ${table}`))
+    expect(stored).toMatchObject([{ input: '{"pin":"****"}' }])
+  })
+})
