@@ -16,6 +16,10 @@ async function billForever(s: SagaContext): Promise<void> {
   }
 }
 
+function mailEach(s: SagaContext): void {
+  for (const to of ['ada', 'bob']) void (async () => await s.step(to, to === 'bob' ? refuse : nothing))()
+}
+
 /** The test cancels each saga that waits. Each entry has the state in which the saga must end. */
 export const HURRIED: Record<string, readonly [string, (s: SagaContext) => Promise<unknown>]> = {
   'catches in a loop': ['cancelled', billForever],
@@ -38,13 +42,22 @@ export const HURRIED: Record<string, readonly [string, (s: SagaContext) => Promi
       for (;;) await s.sleep('month', Number.NaN).catch(nothing)
     },
   ],
+  'returns after forEach': ['stuck', async (s) => mailEach(s)],
   'fails in forEach': [
     'failed',
     async (s) => {
-      for (const to of ['ada', 'bob']) void (async () => await s.step(to, to === 'bob' ? refuse : nothing))()
+      mailEach(s)
+      await s.sleep('month', MONTH)
     },
   ],
-  'fails in a chain without catch': ['failed', async (s) => void s.step('mail', refuse).then(nothing)],
+  'returns after a chain without catch': ['stuck', async (s) => void s.step('mail', refuse).then(nothing)],
+  'fails in a chain without catch': [
+    'failed',
+    async (s) => {
+      void s.step('mail', refuse).then(nothing)
+      await s.sleep('month', MONTH)
+    },
+  ],
   'handles the failure of a helper later': [
     'completed',
     async (s) => {

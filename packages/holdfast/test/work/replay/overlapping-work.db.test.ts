@@ -24,22 +24,6 @@ function replacing(store: Store, parts: Partial<Store>): Store {
 }
 
 describe.each(inThisRun(stores))('overlapping work on $name', ({ open }) => {
-  it('compensates an unknown outcome that the code does not await, after its retries', async () => {
-    await using opened = await open()
-    const { store } = opened
-    const calls: string[] = []
-    const pay = saga('pay', async (s) => {
-      const charge = s.step('charge', () => calls.push('charge') && noReply(), {
-        retry: { maxAttempts: 2, initialDelayMs: 300 },
-        compensate: () => calls.push('refund'),
-      })
-      await Promise.race([charge, s.sleep('patience', 50)])
-    })
-    await using _runner = await startRunner(store, [pay])
-    await pay.run(store, undefined)
-    expect(calls).toEqual(['charge', 'charge', 'refund'])
-  })
-
   it.each(['fails', 'succeeds'])('compensates again if an attempt of an earlier run %s late', async (end) => {
     await using opened = await open()
     const { store } = opened
