@@ -1,6 +1,8 @@
 /**
  * The only way to turn an error into text. Logs, spans, health, stored errors, answers and the command line all use it, so
  * none of them can forget to remove a secret. The error itself is never changed, and the application's `catch` gets all of it.
+ *
+ * A message can quote a long input of a stranger, so each pattern must take linear time.
  */
 import { withoutSecrets } from '../text/secrets.ts'
 import { harmlessFields } from './not-data.ts'
@@ -23,7 +25,7 @@ function messageOf(thrown: unknown, depth: number): string {
   if (typeof thrown !== 'object' || thrown === null) return cleaned(String(thrown))
   const { message, errors } = thrown as Partial<AggregateError>
   if (typeof message !== 'string') return cleaned(isError(thrown) ? String(message) : jsonOf(thrown))
-  if (isDriverError(thrown) && ANY_STATEMENT.test(message)) return cleaned(message, ANY_STATEMENT)
+  if (isDriverError(thrown) && ANY_STATEMENT.test(message)) return cleaned(message, () => 0)
   if (depth >= DEPTH_MAX) return cleaned(message)
   // If all addresses of a host refuse the connection, Node throws an AggregateError with an empty message.
   if (message === '' && Array.isArray(errors))
@@ -74,37 +76,57 @@ function jsonOf(thrown: object): string {
 
 /** The places where libraries and PostgreSQL quote the values of a statement, each with the part that remains. */
 const QUOTED_VALUES: readonly (readonly [RegExp, string])[] = [
-  // Prisma prints the arguments of the call, and then the problem.
-  [/(Invalid `[^`]+` invocation)[\s\S]*\n(.+)\s*$/, '$1: $2'],
-  // Drizzle
-  [/(Failed query: [\s\S]*?)\nparams: [\s\S]*/, '$1'],
   // MikroORM appends the detail of PostgreSQL, which has the row or its key.
-  [/\n? - detail: [\s\S]*/, ''],
+  [/(?:\n - detail: | - detail: (?=Key \(|Failing row ))[\s\S]*/, ''],
   // PostgreSQL quotes a value that does not fit its column.
-  [
-    /(invalid input (?:syntax|value) for .{1,200}?: |out of range: |malformed \w+ literal: )"[\s\S]*"/,
-    '$1"***"',
-  ],
+  [/(invalid input (?:syntax|value) for .{1,200}?: |malformed \w+ literal: )"[\s\S]*"/, '$1"***"'],
+  [/((?:field value|date|time|timestamp|interval|displacement) out of range: )"[\s\S]*"/, '$1"***"'],
   [/(value )"[^"]*"( is out of range for type)/, '$1"***"$2'],
 ]
 
-/** The start of a statement that a query builder has written. A sentence does not start like this. */
-const BUILT_STATEMENT =
-  /(?<=^|: )(?:insert into|update ["`]|delete from|select [\s\S]*? from ["`]|with ["`])/i
 /** The start of any statement. Only for errors of a driver. */
 const ANY_STATEMENT = /^\s*(?:insert|update|delete|select|with|merge|replace|call)\b/i
+/** The first words of a statement, at the start of a message or after the words of a wrapper. A sentence can have them too. */
+const FIRST_WORDS =
+  /(?<=^|: )(?:insert into |delete from |select |update \S{1,200}(?: as \S{1,200})? set |with .{1,200}? as [\w ]{0,20}\()/i
+/** What follows those words in a statement with values, and not in a sentence. */
+const SYNTAX =
+  /\bvalues ?\(|\) select |["`*)] from ["`(]|\b(?:set|where|join|having) .{1,200}?(?:[=<>]|\b(?:in \(|i?like '|between ))/is
 
-function cleaned(message: string, statement = BUILT_STATEMENT): string {
-  const rest = QUOTED_VALUES.reduce((text, [pattern, kept]) => text.replace(pattern, kept), message)
-  const text = withoutStatement(rest, statement)
+function cleaned(message: string, startOfStatement = findStatement): string {
+  const rest = QUOTED_VALUES.reduce(
+    (text, [pattern, kept]) => text.replace(pattern, kept),
+    withoutParameters(withoutArguments(message)),
+  )
+  const text = withoutStatement(rest, startOfStatement)
   return withoutSecrets(text === message ? text : text.trimStart())
 }
 
+/** Prisma prints the arguments of the call, and the problem in the last line. */
+function withoutArguments(message: string): string {
+  const call = /Invalid `[^`]+` invocation/.exec(message)
+  if (call === null) return message
+  const [start, end] = [call.index + call[0].length, message.trimEnd().lastIndexOf('\n')]
+  return end < start ? message : `${message.slice(0, start)}: ${message.slice(end + 1).trimEnd()}`
+}
+
+/** Drizzle prints the parameters after the statement. */
+function withoutParameters(message: string): string {
+  const query = message.indexOf('Failed query: ')
+  const start = query < 0 ? -1 : message.indexOf('\nparams: ', query)
+  return start < 0 ? message : message.slice(0, start)
+}
+
 /** Knex and MikroORM put the statement, with its values filled in, before the database's message. */
-function withoutStatement(message: string, statement: RegExp): string {
+function withoutStatement(message: string, startOfStatement: (text: string) => number): string {
   const end = message.lastIndexOf(' - ')
-  const start = end < 0 ? -1 : message.slice(0, end).search(statement)
+  const start = end < 0 ? -1 : startOfStatement(message.slice(0, end))
   return start < 0 ? message : message.slice(0, start) + message.slice(end + ' - '.length)
+}
+
+function findStatement(text: string): number {
+  const start = text.search(FIRST_WORDS)
+  return start >= 0 && SYNTAX.test(text.slice(start)) ? start : -1
 }
 
 function isDriverError({

@@ -3,8 +3,10 @@
 import { unescape as decode } from 'node:querystring'
 
 /** The login of a URL. A port that is followed by a path is no password. */
-const LOGIN = /(\b[a-z][a-z\d+.-]{0,30}:\/\/[^\s:/@]{0,200}):(?!\d{1,5}[/?][^\s]*@)\S{0,500}@/gi
-const PARAMETER = /([?&;](?:\w{0,20}(?:password|secret|token)|api_?key|pwd|sig(?:nature)?)=)[^\s&;"']+/gi
+const LOGIN = /(\b[a-z][a-z\d+.-]{0,30}:\/\/[^\s:/@]{0,200}):(?!\d{1,5}[/?])\S{0,500}@/gi
+/** A parameter whose name ends like that of a secret, such as `key`, `client_secret` or `X-Amz-Signature`. */
+const PARAMETER =
+  /([?&;#](?:[\w.-]{0,40}(?:password|secret|token|key|signature|credential)|pwd|sig)=)[^\s&;"']+/gi
 
 /** Replaces the passwords and tokens in the URLs of a text. */
 export function withoutSecrets(text: string): string {
@@ -13,7 +15,7 @@ export function withoutSecrets(text: string): string {
 
 /** Like `withoutSecrets`, but also for mistyped URLs, such as `postgres:/app:secret@db`. Use it on input. */
 export function withoutLogins(text: string): string {
-  return withoutSecrets(text).replace(/[^\s"']*@/g, (start) =>
+  return withoutSecrets(text).replace(/(?<![^\s"'])[^\s"']*@/g, (start) =>
     start.includes('://') ? start : start.replace(/:(?!\/).*@/, ':***@'),
   )
 }
