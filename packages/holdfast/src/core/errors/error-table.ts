@@ -624,9 +624,13 @@ const idErrors = {
 const replicaErrors = {
   REPLICA_STALE_CONTEXT: {
     outcome: 'not-applied',
-    message: (d: { readonly collection: string }) =>
-      `the record of "${d.collection}" was changed or deleted since it was read; read it again`,
-    cause: 'The record was changed or deleted after the writer read it. The HTTP status is 412.',
+    message: (d: { readonly collection: string; readonly withoutContext?: true }) =>
+      d.withoutContext
+        ? `the record of "${d.collection}" exists, and a multi-value write replaces only what it has read; pass the context of get(), or use update()`
+        : `the record of "${d.collection}" was changed or deleted since it was read; read it again`,
+    cause:
+      'The record was changed or deleted after the writer read it, or a `multi-value` write without a context has met a record, which ' +
+      'another request may just have created. The HTTP status is 412.',
     remedy: 'Read the record again, and write with the new context.',
   },
   REPLICA_BEHIND: {

@@ -22,6 +22,7 @@ import { readFloors, readWriteState } from './members.ts'
 import { encodeReplicaMessage, topicOf } from './message.ts'
 import { isMergeable, recordExists, settle } from './policy.ts'
 import { changeRecord, changeRecordOnce } from './record-rows.ts'
+import { checkRecordSize, type StoredState } from './record-size.ts'
 import {
   hashRecordId,
   isTombstone,
@@ -81,9 +82,6 @@ interface Write {
 /** The application's function in `update`. Only a value that merges has a writer. */
 export type ChangeValue = (value: never, writer: never) => unknown
 
-/** Room for the name and the counts of one writer, which do not count towards `maxPayloadBytes`. */
-const WRITER_BYTES = 200
-
 /** Writes a value, or deletes the record if `value` is undefined. Returns undefined if there is nothing to delete. */
 export async function putRecord(
   replica: ReplicaWriter,
@@ -116,20 +114,20 @@ export async function updateRecord(
   write: Write,
   change: ChangeValue,
 ): Promise<Change> {
-  const { id, maxPayloadBytes } = replica.options
+  const { id } = replica.options
   const { collection, record, given } = write
   const { merge } = collection
   let planned: Planned | undefined
   const before = await changeRecordOnce(tx, record, async (local) => {
     const writer = await writerFor(tx, id, collection)
     const readable = given.onUnreadable === 'replace' ? await withoutUnreadable(collection, local) : local
-    const { value, maxBytes } = isMergeable(merge)
-      ? await changeMergeable(collection, merge, { local: readable, writer, maxPayloadBytes }, change)
+    const { value, stored } = isMergeable(merge)
+      ? await changeMergeable(collection, merge, { local: readable, writer }, change)
       : {
           value: returned(await change((await readInput(collection, readable)) as never, undefined as never)),
-          maxBytes: maxPayloadBytes,
         }
-    const json = await encodeValue(collection, value, maxBytes)
+    const json = await encodeValue(collection, value, Number.POSITIVE_INFINITY)
+    checkRecordSize(replica.options, record, json, stored)
     planned = await plan(replica, tx, collection, {
       local,
       seen: { past: local.context },
@@ -146,13 +144,12 @@ async function writerFor(tx: Transaction, member: ReplicaId, { merge }: Collecti
   return merge === 'last-writer-wins' ? member : nameWriter(tx, member)
 }
 
-/** Also returns the size limit. Merges can make a value larger than `maxPayloadBytes`, and it must then be able to shrink. */
 async function changeMergeable<S>(
   collection: Collection,
   kind: Mergeable<S>,
-  { local, writer, maxPayloadBytes }: { local: RecordState; writer: ReplicaId; maxPayloadBytes: number },
+  { local, writer }: { local: RecordState; writer: ReplicaId },
   change: ChangeValue,
-): Promise<{ value: S; maxBytes: number }> {
+): Promise<{ value: S; stored: StoredState }> {
   // Each call decodes the state again, because a function may change its argument.
   const read = async (): Promise<S> => {
     const { exists, value } = await readValue(collection, local)
@@ -161,11 +158,13 @@ async function changeMergeable<S>(
   const stored = await read()
   using loan = lend('replica.update', kind, await read(), writer)
   const changed = loan.accept(returned(await change(loan.state as never, writer as never)) as S)
-  const storedBytes = Buffer.byteLength(JSON.stringify(kind.encode(stored)))
-  const room = local.context.has(writer) ? 0 : WRITER_BYTES
   return {
     value: kind.merge(stored, changed),
-    maxBytes: Math.max(maxPayloadBytes + local.context.size * WRITER_BYTES, storedBytes) + room,
+    stored: {
+      json: kind.encode(stored),
+      writers: local.context.size,
+      isNewWriter: !local.context.has(writer),
+    },
   }
 }
 
@@ -244,7 +243,7 @@ async function announce(
   return { id, replica: options.id, ...record, context: encodeContext(record, context) }
 }
 
-/** Returns the writer's context. @throws CONFIG_INVALID, REPLICA_BEHIND, REPLICA_STALE_CONTEXT, REPLICA_SIBLINGS */
+/** Returns the writer's context. @throws REPLICA_BEHIND, REPLICA_STALE_CONTEXT, REPLICA_SIBLINGS */
 async function checkWriterContext(
   tx: Transaction,
   { collection, record, given }: Write,
@@ -252,12 +251,8 @@ async function checkWriterContext(
   replica: ReplicaId,
 ): Promise<ClientContext> {
   if (given.context === undefined) {
-    checkArguments(
-      `record of "${collection.name}"`,
-      collection.merge !== 'multi-value' ||
-        isTombstone(local) ||
-        'it exists, and a multi-value write replaces only what you have read; pass the context of get(), or use update()',
-    )
+    if (collection.merge === 'multi-value' && !isTombstone(local))
+      throw new HoldfastError('REPLICA_STALE_CONTEXT', { collection: collection.name, withoutContext: true })
     return { past: local.context }
   }
   const seen = given.context === '' ? { past: emptyVector } : decodeContext(record, given.context)

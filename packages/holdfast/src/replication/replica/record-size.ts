@@ -1,0 +1,65 @@
+/** A record that `update` changes grows unnoticed, so it gets a warning long before it is full. */
+
+import { HoldfastError } from '../../core/errors/errors.ts'
+import type { RecordId } from './record-state.ts'
+import type { ResolvedReplica } from './replica-options.ts'
+
+/** The state of a value that merges, before an update. */
+export interface StoredState {
+  readonly json: unknown
+  /** The number of names that have changed the record. */
+  readonly writers: number
+  readonly isNewWriter: boolean
+}
+
+/** Room for the name and the counts of one writer, which do not count towards `maxPayloadBytes`. */
+const WRITER_BYTES = 200
+
+/** The collections that this process has warned about. */
+const warned = new Set<string>()
+
+/**
+ * Checks the result of an update. Pass `stored` if the value merges.
+ * @throws PAYLOAD_INVALID if the record is full
+ */
+export function checkRecordSize(
+  { set, maxPayloadBytes, log }: ResolvedReplica,
+  { collection, key }: RecordId,
+  json: unknown,
+  stored: StoredState | undefined,
+): void {
+  const bytes = sizeOf(json)
+  const limitBytes = stored === undefined ? maxPayloadBytes : limitOf(stored, maxPayloadBytes)
+  if (bytes <= limitBytes / 2) return
+  const remedy = remedyFor(stored)
+  if (bytes > limitBytes) {
+    const issues = [
+      { path: '$', message: `the value has ${bytes} bytes as JSON; the limit is ${limitBytes}` },
+    ]
+    throw new HoldfastError('PAYLOAD_INVALID', { subject: `value of "${collection}"`, issues, remedy })
+  }
+  const name = JSON.stringify([set, collection])
+  if (warned.has(name)) return
+  warned.add(name)
+  const message = `a replicated record is more than half full, and a full one refuses updates; ${remedy}`
+  log.warn(message, { collection, key, bytes, limitBytes })
+}
+
+/** Merges can make a value larger than `maxPayloadBytes`, and it must then be able to shrink. */
+function limitOf({ json, writers, isNewWriter }: StoredState, maxPayloadBytes: number): number {
+  return Math.max(maxPayloadBytes + writers * WRITER_BYTES, sizeOf(json)) + (isNewWriter ? WRITER_BYTES : 0)
+}
+
+function remedyFor(stored: StoredState | undefined): string {
+  const split = 'split it into several records, or raise maxPayloadBytes'
+  const writers = stored === undefined ? 0 : stored.writers + Number(stored.isNewWriter)
+  if (writers < 2) return `the value has grown; ${split}`
+  return (
+    `the value keeps the names of ${writers} writers, and a map keeps them in each key that they have changed; ` +
+    `each restart on SQLite adds a name; for a map use one record per key, and otherwise ${split}`
+  )
+}
+
+function sizeOf(json: unknown): number {
+  return Buffer.byteLength(JSON.stringify(json))
+}
