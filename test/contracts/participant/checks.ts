@@ -276,7 +276,7 @@ export const conformanceChecks: readonly ConformanceCheck[] = [
     },
   },
   {
-    name: 'rejects a body that is not JSON and writes nothing',
+    name: 'rejects a body that is empty or not JSON, and writes nothing',
     async run(client) {
       const headers = {
         [STEP_HEADERS.saga]: client.saga,
@@ -284,7 +284,13 @@ export const conformanceChecks: readonly ConformanceCheck[] = [
         [STEP_HEADERS.phase]: 'do',
         [STEP_HEADERS.epoch]: '1',
       }
-      expectError('do', await client.send({ headers, body: '{"account":' }), 400, 'STEP_INVALID')
+      for (const body of ['', '{"account":'])
+        expectError(
+          `do with ${JSON.stringify(body)}`,
+          await client.send({ headers, body }),
+          400,
+          'STEP_INVALID',
+        )
       await expectAccount(client, NONE)
     },
   },

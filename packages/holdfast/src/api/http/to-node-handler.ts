@@ -1,6 +1,7 @@
 import type { IncomingMessage, ServerResponse } from 'node:http'
 import { consoleLog } from '../../core/diagnostics/log.ts'
 import { checkArguments, isFunction } from '../../core/validation/arguments.ts'
+import { sentEmpty } from '../../core/validation/read-body.ts'
 import { isMalformedBody, problem, withWatchedParsers } from './client-errors.ts'
 
 /** A request of node:http, Express or Fastify. Fastify keeps Node's request in `raw`. */
@@ -120,7 +121,15 @@ function toRequest(
   const url = path.startsWith('/') ? base + path : new URL(path, base)
   if (method === 'GET' || method === 'HEAD') return new Request(url, { method, headers })
   const body = incoming.readableEnded ? parsedBody(parsed, headers) : unreadBody(incoming, upload)
-  return new Request(url, { method, headers, body, duplex: 'half' })
+  const request = new Request(url, { method, headers, body, duplex: 'half' })
+  if (wasEmpty(incoming)) sentEmpty.add(request)
+  return request
+}
+
+/** A platform that hands over a parsed body has no stream to read, but keeps the length. */
+function wasEmpty({ headers, readableEnded, readableDidRead }: IncomingMessage): boolean {
+  if (headers['content-length'] !== undefined) return Number(headers['content-length']) === 0
+  return 'transfer-encoding' in headers && readableEnded && readableDidRead === false
 }
 
 /** Keeps the connection open if the route stops reading, so that the client still receives status 413. */

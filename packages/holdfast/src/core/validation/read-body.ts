@@ -20,3 +20,6 @@ export function isUnread(request: Request): true | string {
     'other code has read the body of the request; let that code read request.clone(), or read the body only in the handler'
   )
 }
+
+/** The requests that have arrived without a body, although a parser has given them one. `express.json()` makes up `{}`. */
+export const sentEmpty = new WeakSet<Request>()

@@ -2,7 +2,7 @@ import { type Logger, toLog } from '../../core/diagnostics/log.ts'
 import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
 import type { Stored } from '../../core/validation/codec.ts'
 import { encodeResult, TAGGED } from '../../core/validation/codec.ts'
-import { isUnread, readBody } from '../../core/validation/read-body.ts'
+import { isUnread, readBody, sentEmpty } from '../../core/validation/read-body.ts'
 import { checkSchema, type StandardSchemaV1 } from '../../core/validation/standard-schema.ts'
 import { type Evidence, LostConnections } from '../../primitives/callback/blame.ts'
 import { runForRequest } from '../../primitives/callback/run-application-code.ts'
@@ -11,7 +11,7 @@ import type { BegunTransaction } from '../../store/store.ts'
 import { isAnswer } from '../errors.ts'
 import { isOutage } from '../outage.ts'
 import type { Participant, StepContext } from '../participant.ts'
-import { isForward, type StepPhase } from '../step.ts'
+import { isForward, type StepCall, type StepPhase } from '../step.ts'
 import { answerOfError, invalidCall, readStepHeaders, STEP_HEADERS } from './wire.ts'
 
 /** Runs one phase of a step. The handler must make all its changes through `tx`. */
@@ -66,39 +66,42 @@ export function stepRoute<Input, Tx = BegunTransaction, Result = unknown>(
   const losses = new LostConnections()
   return async (request) => {
     const evidence: Evidence = { hasBegun: false }
+    let call: StepCall | undefined
     try {
-      const { kind, result = null } = await performRequest(participant, step, request, evidence)
+      call = readCall(request)
+      const { kind, result = null } = await performCall(participant, step, call, request, evidence)
       const body = `{"result":${encodeResult('the result', result, Number.POSITIVE_INFINITY)}}`
       return respond(200, body, {
         [TAGGED.header]: TAGGED.value,
         ...(kind !== 'done' && { [STEP_HEADERS.repeated]: 'true' }),
       })
     } catch (error) {
-      const key = [STEP_HEADERS.saga, STEP_HEADERS.step, STEP_HEADERS.phase]
-        .map((name) => request.headers.get(name))
-        .join(' ')
-      return answerError(error, isOutage(error, evidence, losses, key), log)
+      const named = { saga: call?.saga, step: call?.step, phase: call?.phase }
+      const answer = answerOfError(error, isOutage(error, evidence, losses, JSON.stringify(named)))
+      if (answer.status >= 500) toLog(log).error('a step failed', { ...named, error })
+      return respondWithError(answer)
     }
   }
 }
 
-/** Returns the HTTP response for an error. Logs the error if the status is 5xx. */
-function answerError(error: unknown, mustWait: boolean, log?: Logger): Response {
-  const { status, body, retryAfterS } = answerOfError(error, mustWait)
-  if (status >= 500) toLog(log).error('a step failed', { error })
+function respondWithError({ status, body, retryAfterS }: ReturnType<typeof answerOfError>): Response {
   const headers: Record<string, string> = retryAfterS === undefined ? {} : { 'retry-after': `${retryAfterS}` }
   if (status === 405) headers.allow = 'POST'
   return respond(status, JSON.stringify(body), headers)
 }
 
-async function performRequest(
+function readCall(request: Request): StepCall {
+  if (request.method !== 'POST') throw invalidCall('the method must be POST', { status: 405 })
+  return readStepHeaders((name) => request.headers.get(name) ?? undefined)
+}
+
+async function performCall(
   participant: Participant,
   step: HttpStep,
+  call: StepCall,
   request: Request,
   evidence: Evidence,
 ) {
-  if (request.method !== 'POST') throw invalidCall('the method must be POST', { status: 405 })
-  const call = readStepHeaders((name) => request.headers.get(name) ?? undefined)
   if (step.step !== undefined && step.step !== call.step) {
     throw new HoldfastError('HANDLER_MISSING', {
       reason: `this endpoint serves only the step "${step.step}"`,
@@ -147,7 +150,7 @@ async function readInput(
   })
   if (body === undefined)
     throw invalidCall(`the body has more than ${maxPayloadBytes} bytes`, { status: 413 })
-  const value = parseBodyText(Buffer.from(body).toString('utf8'), request.headers.get('content-type'))
+  const value = parseBody(body, request)
   if (schema === undefined || !isForward(phase)) return value
   try {
     return await checkSchema('input of the step', schema, value)
@@ -157,12 +160,18 @@ async function readInput(
   }
 }
 
-function parseBodyText(text: string, contentType: string | null): unknown {
-  if (text === '') return null
+/** A step commits once. If it ran with a part of its input, the complete retry would count as a duplicate. */
+function parseBody(body: Uint8Array, request: Request): unknown {
+  const { headers } = request
+  if (body.byteLength < Number(headers.get('content-length')) && !headers.has('content-encoding'))
+    throw invalidCall('the body was cut off: it is shorter than its Content-Length')
+  if (body.byteLength === 0 || sentEmpty.has(request))
+    throw invalidCall('the body is empty; send null for a step without an input')
+  const contentType = headers.get('content-type')
   if (contentType !== null && !/^application\/(?:[\w.-]+\+)?json\b/i.test(contentType.trim()))
     throw invalidCall('the content type must be application/json', { status: 415 })
   try {
-    return JSON.parse(text)
+    return JSON.parse(new TextDecoder('utf-8', { fatal: true }).decode(body))
   } catch (cause) {
     throw invalidCall('the body is not valid JSON', { cause })
   }
