@@ -56,7 +56,7 @@ export const bench: Bench = {
 /** One cycle is two calls: it acquires and releases a free lock. */
 async function measureLocks(hf: Hf, options: BenchOptions): Promise<Sample[]> {
   const locks = createLocks(hf)
-  const server = await serveThrift(hf, { port: 0 })
+  const server = await serveThrift(hf, { port: 0, token: 'unauthenticated' })
   let n = 0
   const name = (): string => `lock ${n++ % 1_000}`
   const samples = await measure('lock', 'acquire+release/s', options, {

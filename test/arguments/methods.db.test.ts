@@ -346,7 +346,11 @@ const SUBJECTS: readonly Subject[] = [
       prepared: [options()],
     },
   },
-  { name: 'Thrift server', open: () => serveThrift(real, { port: 0 }), rows: BACKGROUND },
+  {
+    name: 'Thrift server',
+    open: () => serveThrift(real, { port: 0, token: 'unauthenticated' }),
+    rows: BACKGROUND,
+  },
   {
     name: 'admin',
     open: () => createAdmin(hf),

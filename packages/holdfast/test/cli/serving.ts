@@ -13,7 +13,7 @@ export function writeConfig(config: object | string) {
   const text =
     typeof config === 'string'
       ? config
-      : JSON.stringify({ store: 'sqlite:store.db', listen: { port: 0 }, ...config })
+      : JSON.stringify({ store: 'sqlite:store.db', listen: { port: 0, token: 'unauthenticated' }, ...config })
   writeFileSync(folder.file('holdfast.json'), text)
   return folder
 }

@@ -59,13 +59,13 @@ const Config = v.object({
     v.object({
       port: v.optional(count(0, 65_535), 9090),
       host: v.optional(storedName(253)),
-      token: v.optional(acceptedTokens),
+      token: acceptedTokens,
       tls: v.optional(v.object({ certFile: file, keyFile: file })),
       allowPlaintext: v.optional(flag),
       maxConnections: v.optional(count(1, 100_000)),
       maxPayloadBytes: v.optional(count(4_096, 100_000_000)),
     }),
-    {},
+    { token: undefined },
   ),
   /** The HTTP port for `/health` and `/metrics`. */
   monitor: v.optional(v.object({ port: count(0, 65_535), host: v.optional(storedName(253), '127.0.0.1') })),

@@ -15,22 +15,23 @@ import {
   valueThat,
 } from '../../core/validation/option-schemas.ts'
 import type { IdGenerator } from '../../id/permuted-ids.ts'
-import { acceptedTokens, pem } from '../../primitives/thrift/secret-options.ts'
+import { acceptedTokens, pem, UNAUTHENTICATED } from '../../primitives/thrift/secret-options.ts'
 import { DRAIN_TIMEOUT_MS } from '../../primitives/worker/drain.ts'
 
 const Options = v.object({
   /** The port to listen on. Pass 0 to get a free port. */
   port: count(0, 65_535),
   /**
-   * The address to listen on. A non-loopback address requires `token`, and either `tls` or `allowPlaintext`.
+   * The address to listen on. A non-loopback address requires a secret in `token`, and either `tls` or `allowPlaintext`.
    * Default `127.0.0.1`.
    */
   host: v.optional(storedName(253), '127.0.0.1'),
   /**
    * The secret that clients must send, of 16 to 1,000 characters of printable ASCII. During a rotation, pass a
-   * list of the valid tokens. Default: none.
+   * list of the valid tokens. Required, also on loopback: `undefined` is refused, and only `'unauthenticated'` admits
+   * every client.
    */
-  token: v.optional(acceptedTokens),
+  token: acceptedTokens,
   /** The server's certificate and key, as PEM. Default: no TLS. */
   tls: v.optional(v.object({ cert: pem, key: pem }, 'must be { cert, key }')),
   /**
@@ -84,7 +85,7 @@ export function resolveSettings(given: ServeThriftOptions, defaultLog: Log): Set
   if (host === 'localhost' || host === '::1' || (isIPv4(host) && host.startsWith('127.'))) return settings
   checkArguments(
     'serveThrift',
-    token !== undefined || 'a host other than loopback needs a token',
+    token !== UNAUTHENTICATED || 'a host other than loopback needs a token',
     tls !== undefined ||
       allowPlaintext ||
       'a host other than loopback needs TLS, unless plaintext is allowed',

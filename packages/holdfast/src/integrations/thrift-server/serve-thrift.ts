@@ -37,10 +37,10 @@ const PROBE_LIMIT_MS = 5_000
  * Serves jobs, sagas, locks and ids as the service `Holdfast` of holdfast.thrift. Resolves when the server is
  * listening. Its `ready` promise resolves when the database and the lock engine are usable too.
  *
- * @throws CONFIG_INVALID if an option is invalid or the port is in use
+ * @throws CONFIG_INVALID if an option is invalid, `token` is missing, or the port is in use
  * @example
  * ```ts
- * const server = await serveThrift(hf, { port: 9090, work: [checkout] })
+ * const server = await serveThrift(hf, { port: 9090, token: process.env.HOLDFAST_TOKEN, work: [checkout] })
  * ```
  */
 export async function serveThrift(hf: AnyHoldfast, options: ServeThriftOptions): Promise<ThriftServer> {

@@ -18,6 +18,7 @@ import {
   type Reply,
   UNKNOWN_METHOD,
 } from '../../primitives/thrift/idl.ts'
+import { UNAUTHENTICATED } from '../../primitives/thrift/secret-options.ts'
 import { exceptionOf } from './exceptions.ts'
 import type { MethodHandler } from './handler.ts'
 import { DURATION_MAX_MS, type Settings } from './options.ts'
@@ -44,7 +45,7 @@ export class ThriftSession {
   constructor(service: Service, client: string | undefined) {
     this.#service = service
     this.#client = client
-    this.state = service.settings.token === undefined ? 'authenticated' : 'unauthenticated'
+    this.state = service.settings.token === UNAUTHENTICATED ? 'authenticated' : 'unauthenticated'
   }
 
   get maxPayloadBytes(): number {
@@ -62,9 +63,9 @@ export class ThriftSession {
     if (request.kind !== KIND.call) throw malformedFrame('its message type is not CALL')
     if (request.name === authenticate.name) {
       const { token = '' } = request.body(authenticate.args)
-      const expected = this.#service.settings.token
+      const { token: expected = [] } = this.#service.settings
       const matches = (one: string) => timingSafeEqual(hashToken(token), hashToken(one))
-      if (expected !== undefined && ![expected].flat().some(matches)) return this.#reject(request)
+      if (expected !== UNAUTHENTICATED && ![expected].flat().some(matches)) return this.#reject(request)
       this.state = 'authenticated'
       return reply(request, authenticate, {})
     }

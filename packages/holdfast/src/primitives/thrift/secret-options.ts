@@ -21,11 +21,20 @@ export function token(lengthMin: number) {
   return v.custom<string>((value) => isToken(value, lengthMin), `must be ${describeToken(lengthMin)}`)
 }
 
-/** The token that a server accepts, or several during a rotation. An empty list is refused. */
-export const acceptedTokens = v.custom<string | readonly string[]>(
+/** Opens a server to everyone who reaches its port. The word is too short to be a token. */
+export const UNAUTHENTICATED = 'unauthenticated'
+
+/**
+ * The token that a server accepts, or several during a rotation. The type allows `undefined`, as a variable of the
+ * environment has it, but the value is refused: a missing secret must not open a server.
+ */
+export const acceptedTokens = v.custom<string | readonly string[] | undefined>(
   (value) => {
     const all = [value].flat()
-    return all.length > 0 && all.every((one) => isToken(one, 16))
+    return value === UNAUTHENTICATED || (all.length > 0 && all.every((one) => isToken(one, 16)))
   },
-  `must be ${describeToken(16)}, or a list of such strings`,
+  ({ input }) =>
+    input === undefined || input === null
+      ? `is missing; pass a secret of at least 16 characters, or "${UNAUTHENTICATED}" to admit every process of this machine`
+      : `must be ${describeToken(16)}, or a list of such strings`,
 )

@@ -28,7 +28,10 @@ const NEVER_MS = 3_000_000
 const idsBy = (fill: () => Promise<void>) => ({ fill, next: fill }) as never
 
 it.each([
-  [{ host: '0.0.0.0', token: undefined, allowPlaintext: true }, /needs a token/],
+  [{ token: undefined }, /token is missing.*"unauthenticated"/],
+  [{ token: null as never }, /token is missing/],
+  [{ token: ['unauthenticated'] }, /token must be/],
+  [{ host: '0.0.0.0', token: 'unauthenticated', allowPlaintext: true }, /needs a token/],
   [{ host: '127.example.com' }, /needs TLS/],
   [{ host: '' }, /host must be/],
   [{ token: '' }, /token must be/],
