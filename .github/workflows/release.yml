@@ -14,6 +14,22 @@ jobs:
     with:
       all: true
 
+  audit:
+    runs-on: ubuntu-latest
+    steps:
+      - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
+      - uses: actions/setup-node@a0853c24544627f65ddf259abe73b1d18a591444 # v5.0.0
+        with:
+          node-version: 24
+      - name: Check the advisories of the npm packages' dependencies
+        run: npm audit --workspaces --omit=dev --omit=peer
+      - name: Check the advisories of the oldest and the newest dependencies that the Python package allows
+        run: |
+          for resolution in lowest-direct highest; do
+            pipx run uv pip compile --all-extras --resolution "$resolution" --output-file "$resolution.txt" clients/python/pyproject.toml
+            pipx run pip-audit --strict --no-deps --disable-pip --requirement "$resolution.txt"
+          done
+
   build:
     runs-on: ubuntu-latest
     steps:
@@ -35,7 +51,7 @@ jobs:
           path: release
 
   npm:
-    needs: [test, build]
+    needs: [test, audit, build]
     runs-on: ubuntu-latest
     environment: release
     permissions:
@@ -57,7 +73,7 @@ jobs:
           npm publish ./holdfast-devtools-*.tgz --provenance --access public
 
   python:
-    needs: [test, build]
+    needs: [test, audit, build]
     runs-on: ubuntu-latest
     environment: release
     permissions:
