@@ -16,7 +16,7 @@ from wsgiref.simple_server import WSGIRequestHandler, WSGIServer
 
 import psycopg
 import thriftpy2
-from holdfast_client import Service, StepRefusedError
+from holdfast_client import UNAUTHENTICATED, Service, StepRefusedError
 from holdfast_client.thrift import IDL_PATH, extend
 from thriftpy2.rpc import make_client, make_server
 from thriftpy2.thrift import TDecodeException
@@ -106,7 +106,7 @@ class Quiet(WSGIRequestHandler):
 
 
 logging.disable()  # the suite causes failures on purpose
-service = Service("accounts", connect, token=None)
+service = Service("accounts", connect, token=UNAUTHENTICATED)
 service.step("step")(change(1)).compensate(change(-1))
 tcc = service.tcc("tcc")(change(0, 1))
 tcc.confirm(change(1, -1))

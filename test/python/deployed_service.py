@@ -11,7 +11,7 @@ import time
 import uuid
 from itertools import count
 
-from holdfast_client import Service, Step, StepRefusedError, Tcc, publish, submit
+from holdfast_client import UNAUTHENTICATED, Service, Step, StepRefusedError, Tcc, publish, submit
 from holdfast_client.thrift import extend
 from psycopg_pool import ConnectionPool
 from thriftpy2.rpc import make_server
@@ -19,7 +19,7 @@ from thriftpy2.rpc import make_server
 NAME, URL, VERSION = sys.argv[1], sys.argv[2], int(sys.argv[3])
 EVENTS = ["placed", "insured", "noted"] if VERSION == 2 else ["placed", "noted"]
 pool = ConnectionPool(URL, min_size=1, max_size=4, open=True)
-service = Service(NAME, pool.connection, token=None)
+service = Service(NAME, pool.connection, token=UNAUTHENTICATED)
 
 
 def recording(action):

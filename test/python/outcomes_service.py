@@ -11,7 +11,7 @@ from socketserver import ThreadingMixIn
 from wsgiref import simple_server
 
 import psycopg
-from holdfast_client import Service
+from holdfast_client import UNAUTHENTICATED, Service
 from holdfast_client.thrift import extend
 from psycopg_pool import ConnectionPool
 from thriftpy2.rpc import make_server
@@ -77,5 +77,5 @@ threading.Thread(target=http.serve_forever, daemon=True).start()
 with socket.create_server(("127.0.0.1", 0)) as probe:
     port = probe.getsockname()[1]
 print(http.server_port, port, flush=True)
-participant, _ = extend(Service("python", pool.connection, token=None))
+participant, _ = extend(Service("python", pool.connection, token=UNAUTHENTICATED))
 make_server(participant, Handler(), "127.0.0.1", port, client_timeout=0).serve()

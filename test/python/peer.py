@@ -8,7 +8,7 @@ from contextlib import nullcontext
 from types import SimpleNamespace
 
 import holdfast_client
-from holdfast_client import HoldfastError, Service, StepCall, StepRefusedError
+from holdfast_client import UNAUTHENTICATED, HoldfastError, Service, StepCall, StepRefusedError
 
 if sys.argv[1].startswith("postgres"):
     import psycopg2
@@ -24,7 +24,7 @@ def step(saga, phase, epoch, behavior, applied=False, schema="holdfast"):
             raise StepRefusedError("no", details={"é": 1})
         return {"forward": context.forward, "text": "!漢😀"} if behavior == "result" else None
 
-    service = Service("default", lambda: nullcontext(db), token=None, schema=schema)
+    service = Service("default", lambda: nullcontext(db), token=UNAUTHENTICATED, schema=schema)
     service._prune_at = float("inf")  # a new service would prune after each call
     service.step("step")(work).compensate(work)
     tcc = service.tcc("tcc")(work)

@@ -2,8 +2,9 @@
 import { execFileSync, spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { readFileSync, writeFileSync } from 'node:fs'
+import { connect } from 'node:net'
 import { fileURLToPath } from 'node:url'
-import { expect, it } from 'vitest'
+import { expect, it, onTestFinished } from 'vitest'
 import { z } from 'zod'
 import { tempFolder } from '#support/files'
 import { freePorts, isListening } from '#support/ports'
@@ -146,4 +147,44 @@ it('verifies the certificate even if the pool has a verified connection', async 
     callThriftStep(service.url.replace('thrifts', 'thrift'), { ...CALL, step: 'b' }),
   ).rejects.toThrow()
   expect(await service.seen()).toEqual(['do a'])
+})
+
+it('serves callers with a certificate through the TLS proxy of the reference, beside a silent connection', async () => {
+  using folder = tempFolder('proxy')
+  const openssl = (line: string) =>
+    execFileSync('openssl', line.split(' '), { cwd: folder.path, stdio: 'pipe' })
+  const issue = (name: string, more = '') =>
+    openssl(`req -x509 -newkey rsa:2048 -nodes -subj /CN=${name} -out ${name}.crt -keyout ${name}.key${more}`)
+  const keysOf = (name: string) => ({
+    cert: readFileSync(folder.file(`${name}.crt`)),
+    key: readFileSync(folder.file(`${name}.key`)),
+  })
+  for (const name of ['ca', 'stranger']) issue(name)
+  for (const name of ['stock', 'orders'])
+    issue(name, ' -CA ca.crt -CAkey ca.key -addext subjectAltName=IP:127.0.0.1')
+
+  await using service = await startParticipant()
+  const [port = 0] = await freePorts(1)
+  const reference = readFileSync(new URL('../../docs/reference/thrift.md', import.meta.url), 'utf8')
+  const [, recipe = ''] = /```ini\n(.*?)```/s.exec(reference) ?? []
+  writeFileSync(
+    folder.file('stunnel.conf'),
+    recipe.replace(/= 9092|:9091/g, (old) =>
+      old === ':9091' ? `:${new URL(service.url).port}` : `= 127.0.0.1:${port}`,
+    ),
+  )
+  const proxy = spawn('stunnel', ['stunnel.conf'], { cwd: folder.path, stdio: 'ignore' })
+  onTestFinished(() => void proxy.kill('SIGKILL'))
+  await until(() => isListening(port))
+  const silent = connect(port, '127.0.0.1').on('error', () => {})
+  await once(silent, 'connect')
+
+  const [url, ca] = [`thrifts://127.0.0.1:${port}/work`, keysOf('ca').cert]
+  await callThriftStep(url, { ...CALL, tls: { ca, ...keysOf('orders') } })
+  for (const tls of [{ ca }, { ca, ...keysOf('stranger') }])
+    await expect(callThriftStep(url, { ...CALL, step: 'b', tls })).rejects.toMatchObject({
+      code: 'STEP_UNANSWERED',
+    })
+  expect(await service.seen()).toEqual(['do a'])
+  await once(silent.resume(), 'close')
 })

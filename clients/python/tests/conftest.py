@@ -19,7 +19,7 @@ from django.core.management import call_command
 from django.db import connections, transaction
 from support import STACKS
 
-from holdfast_client import Service
+from holdfast_client import UNAUTHENTICATED, Service
 
 
 @pytest.fixture(scope="session")
@@ -83,7 +83,7 @@ class Stack:
 
     def service(self, **phases):
         """Returns a service with the action "a", whose phases are `do` and optionally `compensate`."""
-        service = Service("test", self.connect, token=None)
+        service = Service("test", self.connect, token=UNAUTHENTICATED)
         action = service.step("a")(phases["do"])
         if "compensate" in phases:
             action.compensate(phases["compensate"])

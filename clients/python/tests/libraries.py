@@ -17,7 +17,7 @@ from django.db import connections, transaction
 from sqlalchemy.ext.asyncio import async_sessionmaker, create_async_engine
 
 import holdfast_client
-from holdfast_client import Event, StepCall, aio
+from holdfast_client import UNAUTHENTICATED, Event, StepCall, aio
 from holdfast_client._coroutines import enter, run_blocking, settle
 
 SYNC = ["django", "session", "core", "psycopg", "psycopg2", "sqlite3"]
@@ -66,7 +66,10 @@ class Library:
             if getattr(self.context, "phase", "event") == self.place:
                 return await work(db)
 
-        service, phase = self.api.Service("test", self.connect, token=None), self.function(function)
+        service, phase = (
+            self.api.Service("test", self.connect, token=UNAUTHENTICATED),
+            self.function(function),
+        )
         service.on("t", "e")(phase)
         service.step("step")(phase).compensate(phase)
         tcc = service.tcc("tcc")(phase)

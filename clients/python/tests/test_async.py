@@ -12,7 +12,7 @@ from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 from support import raises
 
 import holdfast_client
-from holdfast_client import Event, StepCall, StepRefusedError, aio
+from holdfast_client import UNAUTHENTICATED, Event, StepCall, StepRefusedError, aio
 from holdfast_client.testing import published_async
 
 EVENT = Event("t", "e", 1, "m")
@@ -108,7 +108,7 @@ def test_failed_or_cancelled_work_leaves_nothing(kind, stack):
 
 
 def test_a_service_runs_concurrent_duplicates_once(kind, stack):
-    service = aio.Service("test", lambda: connect(kind, stack), token=None)
+    service = aio.Service("test", lambda: connect(kind, stack), token=UNAUTHENTICATED)
 
     @service.step("a")
     async def step(db, input, _):

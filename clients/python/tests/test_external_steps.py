@@ -23,7 +23,7 @@ from holdfast_client import Service, StepRefusedError
 def post(**body):
     return json.load(urllib.request.urlopen(f"http://127.0.0.1:{sys.argv[2]}", json.dumps(body).encode()))
 
-service = Service("payments", None, token=None)
+service = Service("payments", None, token=UNAUTHENTICATED)
 
 @service.external_step("charge")
 def charge(card, context):

@@ -20,6 +20,7 @@ from thriftpy2.rpc import client_context, make_aio_server, make_server
 from thriftpy2.transport import TBufferedTransportFactory, TFramedTransportFactory
 
 from holdfast_client import (
+    UNAUTHENTICATED,
     Event,
     HoldfastError,
     InvalidArgumentError,
@@ -85,7 +86,8 @@ def test_serves_an_async_service_on_the_asyncio_server(stack):
         await db.execute("insert into item (id) values (%s)", [input])
 
     service = with_step(
-        aio.Service("test", partial(psycopg.AsyncConnection.connect, stack.place), token=None), work
+        aio.Service("test", partial(psycopg.AsyncConnection.connect, stack.place), token=UNAUTHENTICATED),
+        work,
     )
     port = free_port()
 
@@ -134,13 +136,13 @@ def test_any_failure_to_obtain_a_connection_means_retry_later():
             sqlalchemy.orm.sessionmaker(engine),
         ):
             with pytest.raises(IDL.Unavailable):
-                call(with_step(Service("test", connect, token=None)))
+                call(with_step(Service("test", connect, token=UNAUTHENTICATED)))
 
 
 def test_a_wrong_connection_is_a_failure():
     for connect in (nullcontext, object):
         with pytest.raises(IDL.Failed):
-            call(with_step(Service("test", connect, token=None)))
+            call(with_step(Service("test", connect, token=UNAUTHENTICATED)))
 
 
 @on("plain-psycopg2")
@@ -151,9 +153,9 @@ def test_returns_connections_to_their_pool_and_replaces_dead_ones(stack, kind):
     with psycopg_pool.ConnectionPool(stack.place, min_size=2, timeout=5, open=True) as pool:
         pool.wait()
         service = {
-            "psycopg": Service("test", pool.connection, token=None),
-            "sqlalchemy": Service("test", sqlalchemy.orm.sessionmaker(engine), token=None),
-            "django": holdfast_django.Service("test", token=None, using="pooled"),
+            "psycopg": Service("test", pool.connection, token=UNAUTHENTICATED),
+            "sqlalchemy": Service("test", sqlalchemy.orm.sessionmaker(engine), token=UNAUTHENTICATED),
+            "django": holdfast_django.Service("test", token=UNAUTHENTICATED, using="pooled"),
         }[kind]
         port = serve_thrift(make_server, extend(with_step(service)))
         for n in range(6):
@@ -217,7 +219,7 @@ def test_an_inner_error_does_not_prove_that_a_step_had_no_effect(stack, inner, p
     def refuse(*_):
         raise StepRefusedError("no")
 
-    other = with_step(Service("other", stack.connect, token=None), refuse)
+    other = with_step(Service("other", stack.connect, token=UNAUTHENTICATED), refuse)
     with raises("STEP_REFUSED"):
         other.run_step("a", StepCall("s", "a", "do", 2))
 
@@ -264,7 +266,7 @@ def test_a_step_has_the_idempotency_key_that_typescript_gives_it():
 def test_refuses_definitions_that_cannot_work():
     async def work(*_): ...
 
-    service = with_step(Service("test", nullcontext, token=None))
+    service = with_step(Service("test", nullcontext, token=UNAUTHENTICATED))
     for define in (
         partial(with_step, service),
         lambda: service.ignore("t"),
@@ -295,7 +297,9 @@ def test_limits_the_idle_time_of_its_own_transactions(stack):
 def test_keeps_a_stricter_idle_limit(stack):
     connect = partial(psycopg.connect, stack.place, options="-c idle_in_transaction_session_timeout=9s")
     show = "show idle_in_transaction_session_timeout"
-    service = with_step(Service("test", connect, token=None), lambda db, *_: db.execute(show).fetchone()[0])
+    service = with_step(
+        Service("test", connect, token=UNAUTHENTICATED), lambda db, *_: db.execute(show).fetchone()[0]
+    )
     assert service.run_step("a", StepCall("s", "a", "do", 1)).result == "9s"
 
 
@@ -347,7 +351,7 @@ def test_an_external_step_needs_no_database_and_its_compensation_gets_its_key(ki
         outcome = service.run_step("charge", StepCall("s", "a", phase, 1), "visa")
         return (asyncio.run(outcome) if kind is aio.Service else outcome).result
 
-    service = kind("payments", None, token=None)
+    service = kind("payments", None, token=UNAUTHENTICATED)
     charge = service.external_step("charge")(lambda card, context: [card, context.idempotency_key])
     with raises("HANDLER_MISSING"):
         run("compensate")
@@ -372,7 +376,10 @@ def test_only_its_own_refusal_shows_that_an_external_step_had_no_effect(error, a
     def charge(*_):
         raise error
 
-    inner, outer = Service("inner", None, token=None), Service("outer", None, token=None)
+    inner, outer = (
+        Service("inner", None, token=UNAUTHENTICATED),
+        Service("outer", None, token=UNAUTHENTICATED),
+    )
     inner.external_step("a")(charge)
     outer.external_step("a")(lambda *_: inner.run_step("a", StepCall("s", "a", "do", 1)))
     with pytest.raises(answer):

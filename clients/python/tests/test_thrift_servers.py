@@ -14,7 +14,7 @@ from thriftpy2.server import TThreadedServer
 from thriftpy2.thrift import TMultiplexedProcessor, TProcessor
 from thriftpy2.transport import TFramedTransportFactory, TServerSocket
 
-from holdfast_client import Service, Step, WorkFailedError, aio
+from holdfast_client import UNAUTHENTICATED, Service, Step, WorkFailedError, aio
 from holdfast_client.thrift import extend
 
 
@@ -31,7 +31,7 @@ def test_calls_a_multiplexed_processor(stack, tmp_path):
         processor.register_processor("Holdfast", TProcessor(idl, handler))
         return TThreadedServer(processor, TServerSocket(host, port), itrans_factory=TFramedTransportFactory())
 
-    service, events = Service("test", stack.connect, token=None), []
+    service, events = Service("test", stack.connect, token=UNAUTHENTICATED), []
     service.step("a")(lambda *_: "paid")
     service.on("ends", "completed")(lambda _, event: events.append(event.key))
     url = f"thrift://127.0.0.1:{serve_thrift(make_server, extend(service))}?transport=framed"
@@ -49,7 +49,9 @@ def test_calls_a_multiplexed_processor(stack, tmp_path):
 
 @on("plain-psycopg2")
 def test_runs_a_long_step_on_the_asyncio_server_or_names_the_option_that_cuts_it(stack, tmp_path):
-    service = aio.Service("test", partial(psycopg.AsyncConnection.connect, stack.place), token=None)
+    service = aio.Service(
+        "test", partial(psycopg.AsyncConnection.connect, stack.place), token=UNAUTHENTICATED
+    )
     service.step("a")(lambda _, seconds, __: asyncio.sleep(seconds, "paid"))
 
     def serve(port, client_timeout):

@@ -16,6 +16,7 @@ from support import concurrently, on, raises
 
 import holdfast_client
 from holdfast_client import (
+    UNAUTHENTICATED,
     Event,
     HoldfastError,
     InvalidEventError,
@@ -129,7 +130,7 @@ def wrapping(stack, place, work):
     def request():
         with stack.connect() as db:
             if place == "step":
-                service = Service("test", lambda: nullcontext(db), token=None)
+                service = Service("test", lambda: nullcontext(db), token=UNAUTHENTICATED)
                 service.step("a")(lambda *_: work(db))
                 return service.run_step("a", DO)
             if place == "handler":
@@ -214,7 +215,7 @@ def test_keeps_a_refusal_without_its_writes(stack):
 
 def test_retries_a_step_and_stores_its_result(stack):
     failures = [psycopg.errors.DeadlockDetected(), psycopg.errors.SerializationFailure()]
-    service = Service("test", lambda: stack.connect(autocommit=stack.layer == "plain"), token=None)
+    service = Service("test", lambda: stack.connect(autocommit=stack.layer == "plain"), token=UNAUTHENTICATED)
 
     @service.step("a")
     def work(db, *_):
@@ -231,7 +232,7 @@ def test_retries_a_step_and_stores_its_result(stack):
 def test_does_not_commit_the_callers_transaction(stack):
     with stack.transaction() as cursor, raises("TRANSACTION_STATE"):
         stack.insert(cursor, 1)
-        service = Service("test", lambda: nullcontext(cursor), token=None)
+        service = Service("test", lambda: nullcontext(cursor), token=UNAUTHENTICATED)
         service.step("a")(lambda *_: None)
         service.run_step("a", DO)
 

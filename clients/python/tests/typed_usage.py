@@ -13,6 +13,7 @@ from sqlalchemy.ext.asyncio import AsyncSession, async_sessionmaker
 from sqlalchemy.orm import Session, sessionmaker
 
 from holdfast_client import (
+    UNAUTHENTICATED,
     Event,
     ExternalContext,
     Service,
@@ -29,9 +30,9 @@ from holdfast_client.client import AsyncClient, Client, Step, Tcc
 from holdfast_client.testing import published
 
 client, async_client = Client(), AsyncClient()
-service = Service("a", sessionmaker(), token=None)
-plain_service = Service("a", lambda: closing(sqlite3.connect("a.db")), token=None)
-async_service = aio.Service("a", async_sessionmaker(), token=None)
+service = Service("a", sessionmaker(), token=UNAUTHENTICATED)
+plain_service = Service("a", lambda: closing(sqlite3.connect("a.db")), token=UNAUTHENTICATED)
+async_service = aio.Service("a", async_sessionmaker(), token=UNAUTHENTICATED)
 
 
 @service.step("reserve")

@@ -2,6 +2,7 @@
 
 import os
 import random
+import secrets
 import socket
 import subprocess
 import sys
@@ -32,6 +33,7 @@ class System:
         ports = free_ports()
         if self.version == "with_holdfast":
             self._start_etcd(next(ports), next(ports))
+            os.environ["SHOP_TOKEN"] = secrets.token_hex(16)
         for service, port in zip(SERVICES, ports, strict=False):
             os.environ[f"{service.upper()}_PORT"] = str(port)
             url = f"{os.environ['POSTGRES_URL']}{self.version}_{service}"

@@ -1,12 +1,14 @@
 """The accounts service: a transfer as try, confirm and cancel. Each phase commits at most once."""
 
+import os
+
 from holdfast_client import Service, StepRefusedError
 from holdfast_client.thrift import extend
 from thriftpy2.rpc import make_server
 
 from shop import accounts, open_pool, port_of
 
-service = Service("accounts", open_pool("accounts").connection, token=None)
+service = Service("accounts", open_pool("accounts").connection, token=os.environ["SHOP_TOKEN"])
 
 
 @service.tcc("transfer")

@@ -1,5 +1,7 @@
 """The web application of the shop: it places an order, and learns from an event how the order has ended."""
 
+import os
+
 import psycopg
 from holdfast_client import Service, Step, Tcc, submit
 from holdfast_client.thrift import extend
@@ -29,7 +31,7 @@ def place(order):
         return db.execute("select outcome from orders where id = %(id)s", order).fetchone()[0]
 
 
-service = Service("checkout", connect, token=None)
+service = Service("checkout", connect, token=os.environ["SHOP_TOKEN"])
 
 
 @service.on("checkouts", "completed")

@@ -3,6 +3,8 @@
 The other hosts wait and take over if the leader dies. If the leader has finished, their plan is empty.
 """
 
+import os
+
 from holdfast_client import LockLostError, StaleFenceError, check_fence
 from holdfast_client.client import Client
 
@@ -22,7 +24,8 @@ def refill(pool, term):
 
 
 if __name__ == "__main__":
-    with open_pool("stock") as pool, Client("127.0.0.1", port_of("orders")) as holdfast:
+    token = os.environ["SHOP_TOKEN"]
+    with open_pool("stock") as pool, Client("127.0.0.1", port_of("orders"), token=token) as holdfast:
         try:
             with holdfast.elect("refill", ttl_ms=3_000) as term:
                 refill(pool, term)

@@ -1,12 +1,14 @@
 """The shipping service: a step and its compensation. Each runs in a transaction, and commits at most once."""
 
+import os
+
 from holdfast_client import Service, StepRefusedError
 from holdfast_client.thrift import extend
 from thriftpy2.rpc import make_server
 
 from shop import open_pool, port_of, shipping
 
-service = Service("shipping", open_pool("shipping").connection, token=None)
+service = Service("shipping", open_pool("shipping").connection, token=os.environ["SHOP_TOKEN"])
 
 
 @service.step("ship")

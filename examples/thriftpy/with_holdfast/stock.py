@@ -1,5 +1,7 @@
 """The stock service: a step of the transaction, and the service's own Thrift methods on the same port."""
 
+import os
+
 from holdfast_client import Service, StepRefusedError
 from holdfast_client.thrift import extend
 from thriftpy2.rpc import make_server
@@ -7,7 +9,7 @@ from thriftpy2.rpc import make_server
 from shop import idl, open_pool, port_of, stock
 
 pool = open_pool("stock")
-service = Service("stock", pool.connection, token=None)
+service = Service("stock", pool.connection, token=os.environ["SHOP_TOKEN"])
 
 
 @service.step("reserve")

@@ -1,47 +1,127 @@
-"""The only way in which the error of a handler or a driver reaches the log. TypeScript has error-text.ts."""
+"""The only way in which the error of a handler or a driver reaches the log. TypeScript has error-text.ts.
+
+The log gets a copy of the error. The copy has the names of the classes, the frames, the causes and the
+members of groups, so a tracker such as Sentry can group it. It lacks the values of statements, the secrets of
+addresses, and the variables of the frames, which a tracker would send too.
+"""
 
 from __future__ import annotations
 
+import logging
 import re
-import traceback
+from collections.abc import Iterator
+from functools import lru_cache
+from types import FunctionType, TracebackType
+from typing import Any
 
-# The places where libraries and PostgreSQL quote a value, each with the part that remains.
+_log = logging.getLogger("holdfast")
+
+# A wrapper that quotes the `repr` of its cause has the line breaks escaped.
+_LINE = r"(?:\n|\\n)"
+_QUOTED = r'"(?:(?!\n\[SQL: ).)*"'
+
+# The places where libraries and PostgreSQL quote a value, each with the part that remains. A message can
+# quote a long input of a stranger, so each pattern must take linear time.
 _SECRETS = [
-    (re.compile(r"\n\[parameters: .*", re.DOTALL), ""),  # SQLAlchemy
-    (re.compile(r"\n(?:DETAIL|CONTEXT|LINE \d+): .*?(?=\n\[SQL: |\Z)", re.DOTALL), ""),  # the row, or its key
-    (
-        re.compile(
-            r'(invalid input (?:syntax|value) for .{1,200}?: |out of range: |malformed \w+ literal: )".*"'
+    (re.compile(pattern, re.DOTALL), kept)
+    for pattern, kept in [
+        (r"\n\[parameters: .*", ""),  # SQLAlchemy
+        # The row or its key, and the statement. The drivers write two spaces, or a caret in the next line.
+        (rf"{_LINE}(?:(?:DETAIL|CONTEXT):  |LINE \d+: [^\n]{{0,300}}?{_LINE} *\^).*?(?=\n\[SQL: |\Z)", ""),
+        (
+            rf"(invalid input (?:syntax|value) for [^\n]{{1,200}}?: |malformed \w+ literal: ){_QUOTED}",
+            r'\1"***"',
         ),
-        r'\1"***"',
-    ),
-    (re.compile(r'(value )"[^"]*"( is out of range for type)'), r'\1"***"\2'),
-    (re.compile(r"(invalid input for query argument \$\d+).*", re.DOTALL), r"\1"),  # asyncpg
-    (
-        re.compile(r"(\b[a-z][a-z\d+.-]{0,30}://[^\s:/@]{0,200}):(?!\d{1,5}[/?]\S*@)\S{0,500}@", re.I),
-        r"\1:***@",
-    ),
-    (
-        re.compile(
-            r"""([?&;](?:\w{0,20}(?:password|secret|token)|api_?key|pwd|sig(?:nature)?)=)[^\s&;"']+""", re.I
+        (rf"((?:field value|date|time|timestamp|interval|displacement) out of range: ){_QUOTED}", r'\1"***"'),
+        (r'(value )"[^"]*"( is out of range for type)', r'\1"***"\2'),
+        (r"(invalid input for query argument \$\d+).*", r"\1"),  # asyncpg
+        (r"(?i)(\b[a-z][a-z\d+.-]{0,30}://[^\s:/@]{0,200}):(?!\d{1,5}[/?])\S{0,500}@", r"\1:***@"),
+        (
+            r"(?i)([?&;#](?:[\w.-]{0,40}(?:password|secret|token|key|signature|credential)|pwd|sig)=)"
+            r"""[^\s&;"']+""",
+            r"\1***",
         ),
-        r"\1***",
-    ),
+    ]
 ]
 
 
-def error_text(error: BaseException) -> str:
-    """Returns the traceback and its causes, without the values of statements and the secrets of URLs."""
-    chain: list[BaseException] = []
-    cause: BaseException | None = error
-    while cause is not None and all(cause is not other for other in chain):
-        chain.append(cause)
-        cause = cause.__cause__ or (None if cause.__suppress_context__ else cause.__context__)
-    return "\n\nIt caused:\n".join(_describe(one) for one in reversed(chain))
+def log_failure(level: int, error: BaseException, message: str, *args: object) -> None:
+    """Logs `message % args`, with a cleaned copy of the error as `exc_info`.
+
+    The message also names each error of a group, because a traceback shows only the first 15.
+    """
+    copy = _copy_with_causes(error)
+    _log.log(level, f"{message}: %s", *args, "; ".join(_headlines(copy)), exc_info=copy)
 
 
-def _describe(error: BaseException) -> str:
-    message = "".join(traceback.format_exception_only(error)).rstrip()
+def _headlines(copy: BaseException) -> Iterator[str]:
+    members = getattr(copy, "exceptions", ())
+    if not members:
+        first_line, _, _ = str(copy).partition("\n")
+        yield f"{type(copy).__name__}: {first_line}"
+    for member in members:
+        yield from _headlines(member)
+
+
+def _copy_with_causes(error: BaseException) -> BaseException:
+    copies: dict[int, BaseException] = {}
+    originals: list[BaseException] = []
+
+    def copy_of(original: Any) -> BaseException:
+        if id(original) not in copies:
+            kind = _stand_in(type(original))
+            if hasattr(kind, "exceptions"):
+                copy = kind(_cleaned(original.message), [copy_of(one) for one in original.exceptions])
+            else:
+                copy = kind(_cleaned(original))
+            if isinstance(notes := getattr(original, "__notes__", None), list):
+                vars(copy)["__notes__"] = [_cleaned(note) for note in notes]
+            copies[id(original)] = copy.with_traceback(_without_variables(original.__traceback__))
+            originals.append(original)
+        return copies[id(original)]
+
+    root = copy_of(error)
+    for original in originals:  # `copy_of` appends the causes
+        copy = copies[id(original)]
+        if original.__cause__ is not None:
+            copy.__cause__ = copy_of(original.__cause__)
+        elif original.__context__ is not None and not original.__suppress_context__:
+            copy.__context__ = copy_of(original.__context__)
+    return root
+
+
+@lru_cache(maxsize=1_000)
+def _stand_in(kind: type) -> type[BaseException]:
+    """Returns a class with the name of `kind`. Python 3.10 has groups only through a backport."""
+    base = next((one for one in kind.__mro__ if one.__name__ == "BaseExceptionGroup"), Exception)
+    return type(kind.__name__, (base,), {"__module__": kind.__module__, "__qualname__": kind.__qualname__})
+
+
+def _without_variables(trace: TracebackType | None) -> TracebackType | None:
+    """Rebuilds a traceback from empty frames with the same module, file, function and line."""
+    entries = []
+    while trace is not None:
+        entries.append((trace.tb_frame, trace.tb_lineno or 0))
+        trace = trace.tb_next
+    for frame, line in reversed(entries):
+        code = _empty.__code__.replace(
+            co_filename=frame.f_code.co_filename, co_name=frame.f_code.co_name, co_firstlineno=max(line, 0)
+        )
+        generator = FunctionType(code, {"__name__": frame.f_globals.get("__name__")})()
+        trace = TracebackType(trace, generator.gi_frame, -1, line)
+    return trace
+
+
+def _empty() -> Iterator[None]:
+    """A generator has a frame before it has run."""
+    yield
+
+
+def _cleaned(message: object) -> str:
+    try:
+        text = str(message)
+    except Exception:
+        return "the message cannot be shown"
     for pattern, kept in _SECRETS:
-        message = pattern.sub(kept, message)
-    return f"Traceback (most recent call last):\n{''.join(traceback.format_tb(error.__traceback__))}{message}"
+        text = pattern.sub(kept, text)
+    return text

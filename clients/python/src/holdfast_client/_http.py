@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import re
-from collections.abc import Awaitable, Callable, Iterable, Mapping, MutableMapping, Sequence
-from contextlib import AbstractAsyncContextManager, AbstractContextManager
+from collections.abc import Awaitable, Callable, Iterable, Mapping, MutableMapping
+from contextlib import AbstractAsyncContextManager, AbstractContextManager, suppress
 from http import HTTPStatus
 from typing import Any, NamedTuple
 from urllib.parse import unquote
@@ -16,7 +16,7 @@ from ._database import DEFAULT_SCHEMA
 from ._inbox import Event
 from ._json import write_json
 from ._outcomes import Evidence
-from ._service import BaseService, Db, R, invalid_call, read_call, read_json
+from ._service import BaseService, Db, R, Token, invalid_call, read_call, read_json
 from .errors import HoldfastError, StepRefusedError, UnauthorizedError
 
 ROUTE = r"(?:steps/(?P<action>[\w-]+)|events)$"
@@ -84,11 +84,12 @@ class _HttpService(BaseService[Db, R]):
             return _failure(invalid_call("the content type must be application/json"), 415)
         evidence = Evidence()
         try:
-            value = read_json(body or b"null")
-            if route["action"] is None:
-                await self._handle_event(_event_of(value), evidence)
-                return _response(200, {"handled": True})
-            outcome = await self._run_step(route["action"], _call_of(header), value, evidence)
+            value = read_json(_complete(body, header))
+            with self._serving():
+                if route["action"] is None:
+                    await self._handle_event(_event_of(value), evidence)
+                    return _response(200, {"handled": True})
+                outcome = await self._run_step(route["action"], _call_of(header), value, evidence)
             repeated = {} if outcome.kind == "done" else {"holdfast-repeated": "true"}
             return _response(200, {"result": outcome.result}, repeated)
         except Exception as error:
@@ -100,10 +101,13 @@ class Service(_HttpService[Db, object]):
 
     `connect()` returns a context manager with the connection for one call, as `pool.connection` and a
     `sessionmaker` do. Each call runs in one transaction, which Holdfast commits. Callers must send `token`,
-    or one of a list during a rotation. With None, everyone who reaches the port can call. The service
-    remembers calls for `retention_ms`, which must outlast the longest saga. Keep `name` stable, because it
-    identifies these records. PostgreSQL ends a transaction that sends no statement for `idle_timeout_ms`, so
-    that a frozen process cannot keep its locks. With only external steps, `connect` can be None.
+    or one of a list during a rotation. None is refused, because a missing secret must not open the service:
+    pass `UNAUTHENTICATED` to let everyone call who reaches the port.
+
+    The service remembers calls for `retention_ms`, which must outlast the longest saga. Keep `name` stable,
+    because it identifies these records. PostgreSQL ends a transaction that sends no statement for
+    `idle_timeout_ms`, so that a frozen process cannot keep its locks. With only external steps, `connect` can
+    be None.
     """
 
     def __init__(
@@ -111,7 +115,7 @@ class Service(_HttpService[Db, object]):
         name: str,
         connect: Callable[[], AbstractContextManager[Db]] | None,
         *,
-        token: str | Sequence[str] | None,
+        token: Token,
         schema: str = DEFAULT_SCHEMA,
         retention_ms: int = RETENTION_MS,
         idle_timeout_ms: int = IDLE_TIMEOUT_MS,
@@ -131,10 +135,9 @@ class Service(_HttpService[Db, object]):
 
         def header(name: str) -> str | None:
             key = name.upper().replace("-", "_")
-            return environ.get(key if key == "CONTENT_TYPE" else f"HTTP_{key}")
+            return environ.get(key if key.startswith("CONTENT_") else f"HTTP_{key}")
 
-        length = int(environ.get("CONTENT_LENGTH") or 0)
-        body = environ["wsgi.input"].read(min(max(length, 0), _LIMIT_BYTES + 1))
+        body = _read(environ["wsgi.input"], min(_length_of(header) or 0, _LIMIT_BYTES + 1))
         response = run_blocking(self._respond(environ["REQUEST_METHOD"], environ["PATH_INFO"], header, body))
         start_response(f"{response.status} {HTTPStatus(response.status).phrase}", [*response.headers.items()])
         return [response.body]
@@ -150,7 +153,7 @@ class AsyncService(_HttpService[Db, Awaitable[object]]):
         name: str,
         connect: Callable[[], AbstractAsyncContextManager[Db]] | None,
         *,
-        token: str | Sequence[str] | None,
+        token: Token,
         schema: str = DEFAULT_SCHEMA,
         retention_ms: int = RETENTION_MS,
         idle_timeout_ms: int = IDLE_TIMEOUT_MS,
@@ -164,6 +167,36 @@ class AsyncService(_HttpService[Db, Awaitable[object]]):
     async def handle_event(self, event: Event) -> bool:
         """Runs the handler. Returns False for a duplicate or an ignored type. Raises HandlerMissingError."""
         return await self._handle_event(event, Evidence())
+
+
+def _length_of(header: Callable[[str], str | None]) -> int | None:
+    """Returns None if the header is missing or malformed."""
+    length = header("content-length") or ""
+    return int(length) if re.fullmatch(r"[0-9]{1,19}", length) else None
+
+
+def _read(stream: Any, length: int) -> bytes:
+    """Returns fewer bytes if the connection ends or breaks."""
+    body = bytearray()
+    with suppress(OSError):
+        while len(body) < length and (part := stream.read(length - len(body))):
+            body += part
+    return bytes(body)
+
+
+def _complete(body: bytes, header: Callable[[str], str | None]) -> bytes:
+    """A step commits once. If it ran with a part of its input, the complete retry would be a duplicate."""
+    length = _length_of(header)
+    if header("content-length") and length is None:
+        raise invalid_call("Content-Length must be a whole number")
+    # WSGI passes on only as many bytes as Content-Length says, and may leave the sizes of chunks in them.
+    if header("transfer-encoding") and (length is not None or not body):
+        raise invalid_call("a chunked body is empty or cannot be read here; send it with Content-Length")
+    if length is not None and len(body) < length:
+        raise invalid_call("the body was cut off: it is shorter than its Content-Length")
+    if not body:
+        raise invalid_call("the body is empty; send null for a step without an input")
+    return body
 
 
 def _call_of(header: Callable[[str], str | None]) -> StepCall:

@@ -9,7 +9,7 @@ import logging
 from dataclasses import dataclass
 
 from ._driver_errors import RULES, causes_of, code_of, sqlstate_of
-from ._error_text import error_text
+from ._error_text import log_failure
 from .errors import (
     HandlerMissingError,
     HoldfastError,
@@ -21,7 +21,6 @@ from .errors import (
     error_of,
 )
 
-_log = logging.getLogger("holdfast")
 _LOSSES_KEPT = 10_000
 
 
@@ -29,8 +28,8 @@ _LOSSES_KEPT = 10_000
 class Evidence:
     """The observations about one call."""
 
-    key: object = None
-    """The same for all attempts of an event, or of a phase of a step."""
+    subject: str = "a call"
+    """Names the call in the log. It is the same for all attempts of an event, or of a phase of a step."""
     decision: type[HoldfastError] = StepRefusedError
     """The error with which the handler says that no retry can help."""
     has_begun: bool = False
@@ -41,7 +40,7 @@ class Evidence:
 
 class Outcomes:
     def __init__(self) -> None:
-        self._losses: dict[object, int] = {}
+        self._losses: dict[str, int] = {}
 
     def for_caller(self, error: Exception, evidence: Evidence) -> HoldfastError:
         """Returns the error to report. It never reveals the message of an unexpected error, but logs that."""
@@ -49,20 +48,19 @@ class Outcomes:
             return error
         # The caller retries forever after this answer, so use it only for temporary errors.
         if self._is_outage(error, evidence):
-            _log.warning(
-                "a call found its database busy or unavailable, and will be retried\n%s", error_text(error)
-            )
+            message = "%s found its database busy or unavailable, and will be retried"
+            log_failure(logging.WARNING, error, message, evidence.subject)
             return UnavailableError(
                 "the database is busy or unavailable", code="STEP_BUSY", outcome="unknown"
             )
-        _log.error("a step or an event handler failed\n%s", error_text(error))
+        log_failure(logging.ERROR, error, "%s failed", evidence.subject)
         # The call's record may have committed with a part of its writes, so a retry would report a success.
         if isinstance(error, TransactionStateError) and error.outcome == "unknown":
             return error_of("TRANSACTION_ENDED", error.message, "unknown")
         return error_of("STEP_FAILED", "the call failed; the log of the service has the cause", "unknown")
 
     def _is_outage(self, error: Exception, evidence: Evidence) -> bool:
-        losses = self._losses.pop(evidence.key, 0) + 1
+        losses = self._losses.pop(evidence.subject, 0) + 1
         is_unavailable = isinstance(error, UnavailableError) or code_of(error) in RULES["outages"]
         if not evidence.has_begun:
             return is_unavailable or code_of(error) in RULES["outages_before_handler"]
@@ -74,7 +72,7 @@ class Outcomes:
         # One lost connection is an outage. A handler that loses it every time is to blame.
         if len(self._losses) >= _LOSSES_KEPT:
             self._losses.clear()
-        self._losses[evidence.key] = losses
+        self._losses[evidence.subject] = losses
         return losses < int(RULES["losses_max"])
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import enum
 import hmac
 import inspect
 import json
@@ -9,9 +10,9 @@ import logging
 import random
 import time
 from collections.abc import Callable, Coroutine, Sequence
-from contextlib import AsyncExitStack
+from contextlib import AbstractContextManager, AsyncExitStack, nullcontext
 from functools import partial
-from typing import Any, Generic, TypeVar
+from typing import Any, Final, Generic, TypeVar
 
 from ._barrier import (
     Barrier,
@@ -26,8 +27,9 @@ from ._checks import TEN_YEARS_MS, check, is_count, is_name, is_token, is_word
 from ._connect import database_of
 from ._coroutines import enter, finish, settle, sleep
 from ._database import Database
+from ._django_requests import releasing_connections
 from ._driver_errors import code_of, is_retriable, store_error
-from ._error_text import error_text
+from ._error_text import log_failure
 from ._inbox import Event, handle, prune_handled
 from ._loan import Loan
 from ._migrate import begin_write
@@ -53,7 +55,20 @@ Phase = Callable[[Db, Any, StepContext], R]
 ExternalPhase = Callable[[Any, ExternalContext], R]
 """An external step or its compensation: `(input, context)`."""
 
-_log = logging.getLogger("holdfast")
+
+class Authentication(enum.Enum):
+    OFF = "off"
+
+
+UNAUTHENTICATED: Final = Authentication.OFF
+"""As the `token` of a `Service`, lets everyone call who reaches its port."""
+
+Token = str | Sequence[str] | Authentication
+
+_NO_TOKEN = (
+    "token is None; pass a secret of at least 16 characters,"
+    " or holdfast_client.UNAUTHENTICATED to let everyone call who reaches the port"
+)
 _DECLARED = "the event already has a handler, or is ignored"
 _ATTEMPTS = 10
 _PRUNE_SECONDS = 600
@@ -122,18 +137,19 @@ class BaseService(Generic[Db, R]):
         self,
         name: str,
         connect: Callable[[], Any] | None,
-        token: str | Sequence[str] | None,
+        token: Token,
         schema: str,
         retention_ms: int,
         idle_timeout_ms: int,
     ) -> None:
         is_list = isinstance(token, Sequence) and not isinstance(token, str)
-        tokens: Any = token if is_list else [] if token is None else [token]
+        tokens: Any = token if is_list else [] if token is None or token is UNAUTHENTICATED else [token]
         check(
             "Service",
             is_name("name", name, 150),
             connect is None or callable(connect) or "connect must be a function or None",
-            token is None or len(tokens) > 0 or "the list of tokens must not be empty",
+            token is not None or _NO_TOKEN,
+            not is_list or len(tokens) > 0 or "the list of tokens must not be empty",
             *(is_token(one, 16) for one in tokens),
             is_name("schema", schema, 63),
             is_count("retention_ms", retention_ms, 1_000, TEN_YEARS_MS),
@@ -227,11 +243,15 @@ class BaseService(Generic[Db, R]):
         if self._tokens and not any(hmac.compare_digest(presented, one) for one in self._tokens):
             raise UnauthorizedError("the token is missing or wrong")
 
+    def _serving(self) -> AbstractContextManager[None]:
+        """A transport holds this around each call. Django's connections are only for synchronous code."""
+        return nullcontext() if self._is_async else releasing_connections()
+
     def _missing(self, what: str) -> HandlerMissingError:
         return HandlerMissingError(f'the service "{self.name}" has no {what}')
 
     async def _run_step(self, action: str, call: StepCall, input: Any, evidence: Evidence) -> StepOutcome:
-        evidence.key = (call.saga, call.step, call.phase)
+        evidence.subject = f"the step {call.step!r} ({call.phase}) of the transaction {call.saga!r}"
         phases = self._actions.get(action, {})
         if "try" in phases and len(phases) < 3:
             raise self._missing(f'confirm or no cancel for the action "{action}"')
@@ -280,7 +300,8 @@ class BaseService(Generic[Db, R]):
         return StepOutcome("done", json.loads(encode_result(call, result)))
 
     async def _handle_event(self, event: Event, evidence: Evidence) -> bool:
-        evidence.key, evidence.decision = (event.topic, event.id), InvalidEventError
+        evidence.subject = f"the event {event.id!r} of the topic {event.topic!r}"
+        evidence.decision = InvalidEventError
         if event.type not in self._handlers.get(event.topic, {}):
             raise self._missing(
                 f'handler for the event "{event.type}" of "{event.topic}", and does not ignore it'
@@ -344,7 +365,7 @@ class BaseService(Generic[Db, R]):
             ):
                 self._prune_at = 0.0
         except Exception as error:
-            _log.warning("could not delete old records\n%s", error_text(error))
+            log_failure(logging.WARNING, error, "could not delete old records")
 
 
 class _Lease:

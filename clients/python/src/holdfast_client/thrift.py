@@ -86,7 +86,8 @@ class _Handler:
                 raise IDL.Unauthorized(error.code, error.message) from None
             evidence = Evidence()
             try:
-                return await run(evidence)
+                with self.__service._serving():
+                    return await run(evidence)
             except Exception as error:
                 raise _declared(self.__service._outcomes.for_caller(error, evidence), is_step) from None
 

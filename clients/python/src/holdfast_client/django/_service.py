@@ -1,6 +1,5 @@
 from __future__ import annotations
 
-from collections.abc import Sequence
 from contextlib import nullcontext
 from typing import Any
 
@@ -11,20 +10,23 @@ from django.urls import include, re_path
 from django.views.decorators.csrf import csrf_exempt
 
 from .. import _http
+from .._barrier import StepCall, StepOutcome
 from .._coroutines import run_blocking
+from .._inbox import Event
+from .._service import Token
 
 
 class Service(_http.Service[BaseDatabaseWrapper]):
     """A `Service` whose calls run in `transaction.atomic(using)`, so your functions can use the models.
 
-    After each call, the connection is closed or returned to its pool, as after a request.
+    Around each call, the connections of all aliases are closed or returned to their pools, as for a request.
     """
 
     def __init__(
         self,
         name: str,
         *,
-        token: str | Sequence[str] | None,
+        token: Token,
         using: str = DEFAULT_DB_ALIAS,
         retention_ms: int = _http.RETENTION_MS,
         idle_timeout_ms: int = _http.IDLE_TIMEOUT_MS,
@@ -36,6 +38,14 @@ class Service(_http.Service[BaseDatabaseWrapper]):
             retention_ms=retention_ms,
             idle_timeout_ms=idle_timeout_ms,
         )
+
+    def run_step(self, action: str, call: StepCall, input: Any = None) -> StepOutcome:
+        with self._serving():
+            return super().run_step(action, call, input)
+
+    def handle_event(self, event: Event) -> bool:
+        with self._serving():
+            return super().handle_event(event)
 
     @property
     def urls(self) -> Any:

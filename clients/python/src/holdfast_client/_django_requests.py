@@ -1,0 +1,36 @@
+"""Does around a call what Django does around a request. In the thread of another server, nothing else would.
+
+A handler can use any alias, also outside the call's transaction or without one. A connection that it has
+taken from a pool would otherwise stay with its thread.
+"""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
+from typing import Any
+
+
+@contextmanager
+def releasing_connections() -> Iterator[None]:
+    """Has no effect in a process without Django."""
+    in_use = [one for one in _connections() if one.connection is not None and not one.autocommit]
+
+    def release() -> None:
+        for one in _connections():
+            if one not in in_use and not one.in_atomic_block:  # the caller's transaction, or that of a test
+                one.close_if_unusable_or_obsolete()
+
+    release()
+    try:
+        yield
+    finally:
+        release()
+
+
+def _connections() -> list[Any]:
+    db, conf = sys.modules.get("django.db"), sys.modules.get("django.conf")
+    if db is None or conf is None or not conf.settings.configured:
+        return []
+    return list(db.connections.all(initialized_only=True))
