@@ -215,7 +215,11 @@ export interface NewItem {
   readonly input: string | null
   readonly inputCheck: InputCheck
   /** The input before the schema. It is only compared with that of an earlier start, and never stored, because it may have secrets. */
-  readonly given?: { readonly input: unknown }
+  readonly given?: {
+    readonly input: unknown
+    /** Returns the stored input of an earlier start with the fields that this start's schema adds. */
+    complete(stored: string | null): string | null | Promise<string | null>
+  }
   readonly retryId: number | null
   readonly context: string | null
   readonly retentionMs: number

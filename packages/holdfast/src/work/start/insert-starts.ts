@@ -38,6 +38,8 @@ interface Existing extends Record<'input_hash' | 'unique_key', string | null> {
   readonly incarnation: unknown
   readonly input_check: unknown
   readonly is_free: unknown
+  /** Only read if the hash of a start's input differs. */
+  input?: string | null
 }
 
 /**
@@ -57,6 +59,7 @@ export function* insertStarts(tx: Transaction, items: readonly NewItem[]): Steps
     const existing = yield* readExisting(tx, blocked)
     const byId = new Map(existing.map((row) => [row.id, row]))
     const byKey = new Map(existing.flatMap((row) => (row.unique_key === null ? [] : [[row.unique_key, row]])))
+    yield* readDifferingInputs(tx, blocked, byId)
     const free: Existing[] = []
     for (const item of blocked) {
       const found = byId.get(item.id) ?? byKey.get(item.uniqueKey as string)
@@ -99,6 +102,27 @@ function* readExisting(tx: Transaction, items: readonly NewItem[]): Steps<Existi
   return rows.map((row) => (row.name === items[0]?.name ? row : { ...row, unique_key: null }))
 }
 
+/** Sets `input` of the items whose ids are started with another output of the schema, which a deploy may have changed. */
+function* readDifferingInputs(
+  tx: Transaction,
+  items: readonly NewItem[],
+  byId: ReadonlyMap<string, Existing>,
+): Steps<void> {
+  const { table, dialect } = tx.store
+  const ids = items
+    .filter(({ id, given, inputHash }) => given && byId.has(id) && byId.get(id)?.input_hash !== inputHash)
+    .map(({ id }) => id)
+  if (ids.length === 0) return
+  const rows = yield* query<{ id: string; input: string | null }>(
+    tx,
+    sql`
+      select id, input
+      from ${table('work')}
+      where ${dialect.isOneOf(sql`id`, 'text', ids)}`,
+  )
+  for (const { id, input } of rows) (byId.get(id) as Existing).input = input
+}
+
 const OWN_KEY =
   'the caller holds this uniqueKey itself until it ends, so the start would be skipped; give the successor another key, such as one with its page'
 
@@ -109,16 +133,29 @@ function differenceOf(item: NewItem, found: Existing): string | undefined {
 }
 
 /**
- * If the schema has gained a default since the first start, only the input before the schema equals the stored one. That proves nothing
- * if the first schema has transformed its input: 500 euros are not the stored 500 cents.
+ * If the schema has gained a default since the first start, the outputs differ. The start is still a repeat if its input before the
+ * schema equals the stored one, or if its output equals what a worker would make of the stored one. Neither proves anything if the
+ * first schema has transformed its input: 500 euros are not the stored 500 cents.
  */
 function hasSameInput({ inputHash, given }: NewItem, found: Existing): boolean {
   if (found.input_hash === inputHash) return true
   if (given === undefined || Number(found.input_check) === INPUT_CHECK.impossible) return false
+  const { input: stored } = found
+  return (
+    hasHash(() => encodeWorkValue('input', given.input), found.input_hash) ||
+    (stored !== undefined && hasHash(() => given.complete(stored), inputHash))
+  )
+}
+
+/** False if the text cannot be made. A start may run in a synchronous transaction, so it cannot wait for an async schema. */
+function hasHash(makeText: () => string | null | Promise<unknown>, hash: string | null): boolean {
   try {
-    return found.input_hash === hashValue(encodeWorkValue('input', given.input))
+    const text = makeText()
+    if (!(text instanceof Promise)) return hashValue(text) === hash
+    text.catch(() => {})
+    return false
   } catch {
-    return false // only the schema's output can be stored
+    return false
   }
 }
 

@@ -25,7 +25,7 @@ import {
 } from '../rows/rows.ts'
 import { encodeWorkResult, encodeWorkValue, hashValue } from '../rows/value.ts'
 import { wakeRunner } from '../rows/wake-runners.ts'
-import { acceptsUnchanged } from './input-schema.ts'
+import { acceptsUnchanged, completeInput } from './input-schema.ts'
 import { insertStarts, type Started } from './insert-starts.ts'
 import { runnersOf } from './local-runners.ts'
 import { storedKindOf } from './stored-kind.ts'
@@ -142,12 +142,13 @@ export function prepareStart(
   }
   if (schema === undefined) return { ...make(given), inputCheck: INPUT_CHECK.applies }
   function withCheck(row: NewItem, mayBeAsync: boolean): NewItem | Promise<NewItem> {
+    const own = schema as NonNullable<typeof schema>
     const marked = (isUnchanged: boolean): NewItem => ({
       ...row,
-      given: { input: given },
+      given: { input: given, complete: (stored) => completeInput(subject, own, stored) },
       inputCheck: isUnchanged ? INPUT_CHECK.applies : INPUT_CHECK.impossible,
     })
-    const answer = acceptsUnchanged(schema as NonNullable<typeof schema>, row.input, mayBeAsync)
+    const answer = acceptsUnchanged(own, row.input, mayBeAsync)
     return answer instanceof Promise ? answer.then(marked) : marked(answer)
   }
   const checked = checkSchema(subject, schema, given)

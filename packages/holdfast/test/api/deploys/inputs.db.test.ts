@@ -185,6 +185,22 @@ describe.each(inThisRun(storeKinds))('on %s', (kind) => {
       await expect(next.job.start(next.hf, { cents: 2 }, { id: 'a' })).rejects.toThrow('another input')
     })
 
+    it('is accepted after a new default, although the first schema has already changed the input', async () => {
+      const { version } = await openVersions()
+      const first = z.object({ to: z.string().trim(), at: z.coerce.date(), copies: z.number().default(1) })
+      const [old, next] = [version(first), version(first.extend({ vat: z.number().default(19) }))]
+      const request = { to: ' ada ', at: '2030-01-01', stripped: true }
+      await old.job.start(old.hf, request, { id: 'a' })
+      for (const { job, hf } of [next, next, old]) {
+        expect((await job.start(hf, request, { id: 'a' })).isNew).toBe(false)
+        await next.worker.drain()
+      }
+      for (const other of [{ to: 'bob' }, { copies: 2 }, { vat: 7 }])
+        await expect(next.job.start(next.hf, { ...request, ...other }, { id: 'a' })).rejects.toThrow(
+          'another input',
+        )
+    })
+
     it('is refused if its input equals only the transformed input of the first', async () => {
       const { job, hf } = (await openVersions()).version(z.number().transform((euros) => euros * 100))
       await job.start(hf, 5, { id: 'a' })
