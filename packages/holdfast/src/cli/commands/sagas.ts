@@ -141,11 +141,7 @@ If the saga has returned with open calls, they are given up: all of them, or the
     const text = textValue(invocation, 'result')
     const result = text === undefined ? undefined : parseJson(text)
     const [step, acceptRepeats] = [textValue(invocation, 'step'), listValue(invocation, 'accept-repeat')]
-    return actOnOneItem(
-      invocation,
-      { action: 'work.skip', step, result, acceptRepeats },
-      'skipped the failed call',
-    )
+    return actOnOneItem(invocation, { action: 'work.skip', step, result, acceptRepeats }, 'skipped the call')
   },
 }
 
