@@ -94,7 +94,7 @@ function auditStep(
 
 function auditNode(node: HurriedNode, { state, has }: Facts): string[] {
   const problems: string[] = []
-  const isDecisive = node.kind !== 'race' && node.kind !== 'patch' && node.kind !== 'try'
+  const isDecisive = !['race', 'patch', 'try', 'floating'].includes(node.kind)
   if (state === 'completed' && isDecisive)
     for (const { name } of stepsOf(node)) if (!has(`do ${name}`)) problems.push(`${name} was not done`)
   if (node.kind === 'pivot' && has(`do ${node.name}`) !== (state === 'completed'))

@@ -13,6 +13,7 @@ import {
   type SagaContext,
   sql,
 } from 'holdfast'
+import { createAdmin } from 'holdfast/admin'
 import { seededRandom } from 'holdfast/internal/testing'
 import type { TwoPhaseCoordinator } from 'holdfast/two-phase'
 import { traceAttempt, traceTransaction } from './trace.ts'
@@ -176,6 +177,18 @@ export function stepsOf(node: HurriedNode): Step[] {
   if ('steps' in node) return [...node.steps]
   if ('step' in node) return [node.step]
   return 'fails' in node ? [node] : []
+}
+
+/** Acts as the operator of the programs that are stuck because they have returned with a floating call. Returns their number. */
+export async function skipOpenCalls(hf: Database, programs: readonly HurriedProgram[]): Promise<number> {
+  const admin = createAdmin(hf)
+  const floating = programs.filter(({ nodes }) => nodes.some(({ kind }) => kind === 'floating')).map(idOf)
+  const stuck = (await admin.work({ filter: { state: 'stuck' } }))?.items ?? []
+  const ids = stuck
+    .filter(({ id, why }) => floating.includes(id) && why.includes('has returned without'))
+    .map(({ id }) => id)
+  for (const id of ids) await admin.run({ action: 'work.skip', filter: { ids: [id] } }, { actor: 'operator' })
+  return ids.length
 }
 
 /** Returns the names of the signals that a program waits for. */

@@ -26,6 +26,7 @@ import {
   makeHurriedProgram,
   type ProgramStores,
   signalsOf,
+  skipOpenCalls,
   stepsOf,
   toSaga,
 } from './program.ts'
@@ -131,7 +132,7 @@ async function runWithRestore({ random, programs, at, stores }: Round): Promise<
   await goBack()
   await until(() => storeOf(own).read('select 1'))
   for (const program of after) await start(program)
-  await until(() => hasEnded(stores), { intervalMs: 50, what: 'the programs to end' })
+  await untilEnded(stores, programs)
   await untilSettled(stores)
   await runner.kill()
   // An attempt that was in flight during the restore has no row in the trace.
@@ -205,7 +206,7 @@ async function runWithKills({ random, programs, at, stores }: Round): Promise<vo
   await last.line((line) => line.ready)
   await (await joining).line((line) => line.ready)
   await sendEvents()
-  await until(() => hasEnded(stores), { intervalMs: 50, what: 'the programs to end' })
+  await untilEnded(stores, programs)
   // Resume the paused processes after all sagas have ended. They must not change anything.
   for (const child of frozen) child.thaw()
   if (frozen.length > 0) await lifetime(500)
@@ -218,6 +219,13 @@ async function runWithKills({ random, programs, at, stores }: Round): Promise<vo
 
 function launch(at: ProgramAddresses, settings: RunnerSettings) {
   return startFixture<{ ready: boolean }>(PROCESS, { args: [JSON.stringify({ ...at, ...settings })] })
+}
+
+async function untilEnded(stores: ProgramStores, programs: readonly HurriedProgram[]): Promise<void> {
+  await until(async () => (await hasEnded(stores)) && (await skipOpenCalls(stores.own, programs)) === 0, {
+    intervalMs: 50,
+    what: 'the programs to end',
+  })
 }
 
 async function hasEnded(stores: ProgramStores): Promise<boolean> {

@@ -16,8 +16,11 @@ async function billForever(s: SagaContext): Promise<void> {
   }
 }
 
-function mailEach(s: SagaContext): void {
-  for (const to of ['ada', 'bob']) void (async () => await s.step(to, to === 'bob' ? refuse : nothing))()
+/** Returns the steps. The promises of the async functions have no handler. */
+function mailEach(s: SagaContext): Promise<unknown>[] {
+  const mails = ['ada', 'bob'].map((to) => s.step(to, to === 'bob' ? refuse : nothing))
+  for (const mail of mails) void (async () => await mail)()
+  return mails
 }
 
 /** The test cancels each saga that waits. Each entry has the state in which the saga must end. */
@@ -42,20 +45,15 @@ export const HURRIED: Record<string, readonly [string, (s: SagaContext) => Promi
       for (;;) await s.sleep('month', Number.NaN).catch(nothing)
     },
   ],
-  'returns after forEach': ['stuck', async (s) => mailEach(s)],
-  'fails in forEach': [
-    'failed',
-    async (s) => {
-      mailEach(s)
-      await s.sleep('month', MONTH)
-    },
-  ],
+  'returns after forEach': ['stuck', async (s) => void mailEach(s)],
+  'fails in forEach': ['failed', async (s) => void (await Promise.allSettled(mailEach(s)))],
   'returns after a chain without catch': ['stuck', async (s) => void s.step('mail', refuse).then(nothing)],
   'fails in a chain without catch': [
     'failed',
     async (s) => {
-      void s.step('mail', refuse).then(nothing)
-      await s.sleep('month', MONTH)
+      const mail = s.step('mail', refuse)
+      void mail.then(nothing)
+      await mail.catch(nothing)
     },
   ],
   'handles the failure of a helper later': [

@@ -247,8 +247,11 @@ describe.each(storeKinds)('on %s', (kind) => {
         const place = id.slice(0, id.indexOf(' ')) as Place
         const saved = ITEMS.map((item) => effects.filter((what) => what === `${id} ${item}`).length)
         const state = expectedState(place, cause)
-        // Cancelled work may keep a part of its items, but its compensation must not be told that it has finished.
-        const mayBePartial = state === 'cancelled' && !effects.includes(`compensated ${id}: all`)
+        // Cancelled work may keep a part of its items. A compensation gets the value that its step has returned, so only a step
+        // that has chosen to return early may be partial although it says "all".
+        const mayBePartial =
+          state === 'cancelled' &&
+          (id.endsWith('on the signal') || !effects.includes(`compensated ${id}: all`))
         const compensations = effects.filter((what) => what.startsWith(`compensated ${id}`)).length
         found[id] = { state: await handle.state(), saved, compensations }
         expected[id] = {

@@ -93,7 +93,7 @@ describe.each(storeKinds)('a start on %s', (kind) => {
     const found = { key: 'ada', type: 'job' }
     expect((await admin.work({ filter: { key: 'ada' } }))?.items).toMatchObject([found, found])
     expect(
-      (await holdfast(['sagas', 'list', '--key', 'bob', '--json', '--store', url])).json().sagas,
+      (await holdfast(['jobs', 'list', '--key', 'bob', '--json', '--store', url])).json().jobs,
     ).toHaveLength(1)
   })
 
@@ -139,7 +139,7 @@ describe.each(storeKinds)('a start on %s', (kind) => {
     const { url, hf, job } = await scene()
     const handle = await job.start(hf, 1, { id: 'a', delayMs: HOUR })
     const printed = async (...args: string[]) => {
-      const { out, err } = await holdfast(['sagas', ...args, '--store', url])
+      const { out, err } = await holdfast(['jobs', ...args, '--store', url])
       return (out + err).replace(/\s+/g, ' ')
     }
     expect(await printed('list')).toContain('a remind scheduled')

@@ -42,7 +42,7 @@ describe.each(storeKinds)('states on %s', (kind) => {
         items: [{ id: state, state }],
         total: { value: 1 },
       })
-      const { out } = await holdfast(['sagas', 'list', '--state', state, '--store', url])
+      const { out } = await holdfast(['jobs', 'list', '--state', state, '--store', url])
       expect(out).toMatch(new RegExp(`^${state} +mail +${state} `, 'm'))
     }
     const groups = (await admin.workGroups())?.groups.map(({ state, count }) => `${state} ${count.value}`)

@@ -56,7 +56,7 @@ describe.each(stores)('operating sagas on $name', ({ name, open }) => {
       ])
     }
     expect((await cli('cancel', 'nowhere')).err).toContain(
-      'holdfast: there is no work with the id "nowhere"\n',
+      'holdfast: there is no work with the id "nowhere"; if it has ended, it may have expired',
     )
     expect((await cli('list', '--state', 'stuck', '--json')).json().sagas.length).toBe(3)
     expect((await cli('retry', '--all', '--dry-run')).out).toContain(
@@ -277,7 +277,7 @@ describe.each(stores)('operating sagas on $name', ({ name, open }) => {
     const file = folder.file('sagas.mjs')
     writeFileSync(
       file,
-      `const saga = { name: 'm', code: (s) => s.step('b', () => 1) }
+      `const saga = { name: 'm', options: {}, code: (s) => s.step('b', () => 1) }
        export const one = { [Symbol.for('holdfast.work')]: { definition: saga } }`,
     )
     const m = saga('m', async (s) => {

@@ -12,7 +12,15 @@ import { sql } from '../../../src/store/sql/sql.ts'
 import type { Store } from '../../../src/store/store.ts'
 import { auditProgram } from '../audit.ts'
 import { sagaOperations } from '../operator/operations.ts'
-import { createProgramTables, idOf, makeHurriedProgram, signalsOf, toChild, toSaga } from '../program.ts'
+import {
+  createProgramTables,
+  idOf,
+  makeHurriedProgram,
+  signalsOf,
+  skipOpenCalls,
+  toChild,
+  toSaga,
+} from '../program.ts'
 import { effectsOf } from '../stores.ts'
 import { recordTrace } from '../trace.ts'
 
@@ -39,7 +47,8 @@ describeWith(await pgbouncerServer(), 'sagas behind PgBouncer in transaction mod
       const handle = await definition.start(own.hf, program.seed, { id: idOf(program) })
       for (const signal of signalsOf(program)) await handle.signal(signal, 1, { id: signal })
     }
-    await until(async () => (await unfinished(storeOf(first.hf))) === 0, {
+    const isIdle = async () => (await unfinished(storeOf(first.hf))) === 0
+    await until(async () => (await isIdle()) && (await skipOpenCalls(first.hf, programs)) === 0, {
       intervalMs: 50,
       what: 'the programs to end',
     })
