@@ -770,6 +770,7 @@ CREATE TABLE holdfast.holdfast_work (
     input text,
     context text,
     dedup text,
+    input_check smallint DEFAULT 0 NOT NULL,
     is_erased smallint DEFAULT 0 NOT NULL,
     events smallint DEFAULT 0 NOT NULL,
     begun smallint DEFAULT 0 NOT NULL,
@@ -878,6 +879,7 @@ CREATE TABLE holdfast.holdfast_work_schedule (
     next_at_ms bigint,
     paused_by text,
     is_declared smallint DEFAULT 1 NOT NULL,
+    input_check smallint DEFAULT 0 NOT NULL,
     work_key text,
     input text,
     context text
@@ -903,221 +905,223 @@ INSERT INTO holdfast.holdfast_consumer VALUES
 	('tickets', 'kitchen', 'kitchen', 0, NULL, NULL, 0, NULL),
 	('replies', 'sagas', 'sagas', 0, NULL, NULL, 0, NULL);
 INSERT INTO holdfast.holdfast_dead_letter VALUES
-	('487e3573-8565-496a-8d14-7192d7ed0456', 'inbox/billing', 7, 1, 0, NULL, 0, 1798685769963, 1798685767082, 'dead', 'orders', 'dead', '{"type":"placed","data":{"key":"dead","name":"dead"}}', '{"holdfast-retention":"315360000000,"}', 'no such customer', '924c9702de', '{"group":"924c9702de","headline":"no such customer","name":"HoldfastError","message":"no such customer","code":"MESSAGE_INVALID","outcome":"not-applied"}');
+	('2f178f33-e306-4c08-bec1-c9ec87175a8e', 'inbox/billing', 7, 1, 0, NULL, 0, 1798688596581, 1798688595217, 'dead', 'orders', 'dead', '{"type":"placed","data":{"key":"dead","name":"dead"}}', '{"holdfast-retention":"315360000000,"}', 'no such customer', '924c9702de', '{"group":"924c9702de","headline":"no such customer","name":"HoldfastError","message":"no such customer","code":"MESSAGE_INVALID","outcome":"not-applied"}');
 INSERT INTO holdfast.holdfast_fence VALUES
-	('import', 1798685770970000, 'host:9867:8:edf0d31e-109c/1');
+	('import', 1798688597041000, 'host:19133:8:bcf18829-3cbb/1');
 INSERT INTO holdfast.holdfast_heartbeat VALUES
-	('ebac2459-7f71-4a74-9854-e618a8c46910', 1, 1798685776100, 10000),
-	('805f2385-4135-4a63-96c2-1ecb4eb17703', 4, 1798685780056, 10000),
-	('990c46cb-c289-4f5d-9aed-a79807d225c0', 4, 1798685781208, 10000);
+	('70bab2e6-eaa2-430a-96dc-82f516a7411e', 1, 1798688604837, 10000),
+	('36b9d1f4-1583-4102-8fb5-b4bbd59b389d', 4, 1798688605672, 10000),
+	('dfe46628-cbf3-4f92-a13b-f39d49bfb940', 3, 1798688607123, 10000);
 INSERT INTO holdfast.holdfast_history VALUES
-	(1798685760000, '', 4, 3, 2, 2576, NULL, NULL),
-	(1798685760000, 'inbox/billing/orders', 1, 1, 1, 2576, NULL, NULL),
-	(1798685760000, 'inbox/kitchen/tickets', 2, 0, 0, 0, NULL, NULL),
-	(1798685760000, 'inbox/mail/orders', 0, 0, 0, 2576, NULL, NULL),
-	(1798685760000, 'work/checkout', 1, 2, 1, 0, NULL, NULL);
+	(1798688580000, '', 4, 3, 2, 1169, NULL, NULL),
+	(1798688580000, 'inbox/billing/orders', 1, 1, 1, 1169, NULL, NULL),
+	(1798688580000, 'inbox/kitchen/tickets', 2, 0, 0, 0, NULL, NULL),
+	(1798688580000, 'inbox/mail/orders', 0, 0, 0, 1169, NULL, NULL),
+	(1798688580000, 'work/checkout', 1, 2, 1, 0, NULL, NULL);
 INSERT INTO holdfast.holdfast_id_counter VALUES
 	('ids', 1, 4096);
 INSERT INTO holdfast.holdfast_idempotency_record VALUES
-	('once', 'k', 'ada', 0, 'dCNOmK_nSY-12vHzasLXiswzlGT5UHA7jAGYkvmCuQs {"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', 1798685766959, 315360000000),
-	('inbox/billing', 'handled', 'orders', 1, NULL, 1798685769813, 315360000000),
-	('inbox/billing', 'dead', 'orders', 1, NULL, 1798685769945, 315360000000),
-	('inbox/kitchen', 'cancelled~7j1tyte1p/cook:do', 'tickets', 1, NULL, 1798685770123, 604800000),
-	('participant/messages', 'cancelled~7j1tyte1p', '', 0, NULL, 1798685770145, 315360000000),
-	('participant/messages', 'cancelled~7j1tyte1p', 'cook/do', 0, NULL, 1798685770145, 315360000000),
-	('inbox/kitchen', 'asking~nk9q5jq3l/cook:do', 'tickets', 1, NULL, 1798685770171, 604800000),
-	('participant/messages', 'asking~nk9q5jq3l', '', 0, NULL, 1798685770176, 315360000000),
-	('participant/messages', 'asking~nk9q5jq3l', 'cook/do', 0, NULL, 1798685770176, 315360000000);
+	('once', 'k', 'ada', 0, 'dCNOmK_nSY-12vHzasLXiswzlGT5UHA7jAGYkvmCuQs {"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', 1798688595188, 315360000000),
+	('inbox/billing', 'handled', 'orders', 1, NULL, 1798688596486, 315360000000),
+	('inbox/kitchen', 'asking~vuo8q766f/cook:do', 'tickets', 1, NULL, 1798688596515, 604800000),
+	('inbox/kitchen', 'cancelled~1tttry8372/cook:do', 'tickets', 1, NULL, 1798688596520, 604800000),
+	('participant/messages', 'asking~vuo8q766f', '', 0, NULL, 1798688596529, 315360000000),
+	('participant/messages', 'asking~vuo8q766f', 'cook/do', 0, NULL, 1798688596529, 315360000000),
+	('participant/messages', 'cancelled~1tttry8372', '', 0, NULL, 1798688596538, 315360000000),
+	('participant/messages', 'cancelled~1tttry8372', 'cook/do', 0, NULL, 1798688596538, 315360000000),
+	('inbox/billing', 'dead', 'orders', 1, NULL, 1798688596560, 315360000000);
 INSERT INTO holdfast.holdfast_inbox_parked VALUES
-	('inbox/billing', 'orders', 1, 'key parked', 1798685768941001, 2, 1798685767766, 1798738707202, '1798685767089', 'parked', 'parked', '{"holdfast-retention":"315360000000,"}', '{"type":"placed","data":{"key":"parked","name":"parked"}}', '{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}', NULL),
-	('inbox/billing', 'orders', 1, 'key parked', 1798685768941002, 1, 1798685767766, 1798685769997, '1798685767113', 'behind', 'parked', '{"holdfast-retention":"315360000000,"}', '{"type":"placed","data":{"key":"parked","name":"behind"}}', NULL, NULL);
+	('inbox/billing', 'orders', 1, 'key parked', 1798688596114001, 2, 1798688595570, 1798754060094, '1798688595227', 'parked', 'parked', '{"holdfast-retention":"315360000000,"}', '{"type":"placed","data":{"key":"parked","name":"parked"}}', '{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}', NULL),
+	('inbox/billing', 'orders', 1, 'key parked', 1798688596114002, 1, 1798688595570, 1798688596595, '1798688595238', 'behind', 'parked', '{"holdfast-retention":"315360000000,"}', '{"type":"placed","data":{"key":"parked","name":"behind"}}', NULL, NULL);
 INSERT INTO holdfast.holdfast_inbox_session VALUES
-	('inbox/billing/orders', 1, 'host:9867:11:edf0d31e-109c'),
-	('inbox/billing/orders', 0, 'host:9867:11:edf0d31e-109c'),
-	('inbox/billing/orders', 2, 'host:9867:11:edf0d31e-109c'),
-	('inbox/billing/orders', 4, 'host:9867:11:edf0d31e-109c'),
-	('inbox/billing/orders', 3, 'host:9867:11:edf0d31e-109c'),
-	('inbox/billing/orders', 6, 'host:9867:11:edf0d31e-109c'),
-	('inbox/billing/orders', 5, 'host:9867:11:edf0d31e-109c'),
-	('inbox/billing/orders', 7, 'host:9867:11:edf0d31e-109c'),
-	('inbox/sagas/replies', 0, 'host:9867:13:edf0d31e-109c'),
-	('inbox/sagas/replies', 1, 'host:9867:13:edf0d31e-109c'),
-	('inbox/sagas/replies', 3, 'host:9867:13:edf0d31e-109c'),
-	('inbox/sagas/replies', 4, 'host:9867:13:edf0d31e-109c'),
-	('inbox/sagas/replies', 5, 'host:9867:13:edf0d31e-109c'),
-	('inbox/sagas/replies', 2, 'host:9867:13:edf0d31e-109c'),
-	('inbox/sagas/replies', 7, 'host:9867:13:edf0d31e-109c'),
-	('inbox/sagas/replies', 6, 'host:9867:13:edf0d31e-109c'),
-	('inbox/kitchen/tickets', 1, 'host:9867:12:edf0d31e-109c'),
-	('inbox/kitchen/tickets', 0, 'host:9867:12:edf0d31e-109c'),
-	('inbox/kitchen/tickets', 2, 'host:9867:12:edf0d31e-109c'),
-	('inbox/kitchen/tickets', 3, 'host:9867:12:edf0d31e-109c'),
-	('inbox/kitchen/tickets', 4, 'host:9867:12:edf0d31e-109c'),
-	('inbox/kitchen/tickets', 6, 'host:9867:12:edf0d31e-109c'),
-	('inbox/kitchen/tickets', 5, 'host:9867:12:edf0d31e-109c'),
-	('inbox/kitchen/tickets', 7, 'host:9867:12:edf0d31e-109c');
+	('inbox/kitchen/tickets', 0, 'host:19133:12:bcf18829-3cbb'),
+	('inbox/kitchen/tickets', 1, 'host:19133:12:bcf18829-3cbb'),
+	('inbox/kitchen/tickets', 5, 'host:19133:12:bcf18829-3cbb'),
+	('inbox/kitchen/tickets', 4, 'host:19133:12:bcf18829-3cbb'),
+	('inbox/kitchen/tickets', 2, 'host:19133:12:bcf18829-3cbb'),
+	('inbox/kitchen/tickets', 3, 'host:19133:12:bcf18829-3cbb'),
+	('inbox/kitchen/tickets', 6, 'host:19133:12:bcf18829-3cbb'),
+	('inbox/kitchen/tickets', 7, 'host:19133:12:bcf18829-3cbb'),
+	('inbox/sagas/replies', 0, 'host:19133:13:bcf18829-3cbb'),
+	('inbox/sagas/replies', 1, 'host:19133:13:bcf18829-3cbb'),
+	('inbox/sagas/replies', 2, 'host:19133:13:bcf18829-3cbb'),
+	('inbox/sagas/replies', 3, 'host:19133:13:bcf18829-3cbb'),
+	('inbox/sagas/replies', 4, 'host:19133:13:bcf18829-3cbb'),
+	('inbox/sagas/replies', 5, 'host:19133:13:bcf18829-3cbb'),
+	('inbox/billing/orders', 0, 'host:19133:11:bcf18829-3cbb'),
+	('inbox/sagas/replies', 6, 'host:19133:13:bcf18829-3cbb'),
+	('inbox/sagas/replies', 7, 'host:19133:13:bcf18829-3cbb'),
+	('inbox/billing/orders', 1, 'host:19133:11:bcf18829-3cbb'),
+	('inbox/billing/orders', 2, 'host:19133:11:bcf18829-3cbb'),
+	('inbox/billing/orders', 3, 'host:19133:11:bcf18829-3cbb'),
+	('inbox/billing/orders', 4, 'host:19133:11:bcf18829-3cbb'),
+	('inbox/billing/orders', 5, 'host:19133:11:bcf18829-3cbb'),
+	('inbox/billing/orders', 7, 'host:19133:11:bcf18829-3cbb'),
+	('inbox/billing/orders', 6, 'host:19133:11:bcf18829-3cbb');
 INSERT INTO holdfast.holdfast_lease VALUES
-	('drained', 'inbox/mail/orders', 'drain', 1, 1798685766777, 600000, NULL),
-	('drained', 'outbox/default', 'drain', 1, 1798685766777, 600000, NULL),
-	('inbox/mail/orders', '2', 'host:9867:2:edf0d31e-109c', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '0', 'host:9867:2:edf0d31e-109c', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '7', 'host:9867:2:edf0d31e-109c', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '5', 'host:9867:2:edf0d31e-109c', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '3', 'host:9867:2:edf0d31e-109c', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '1', 'host:9867:2:edf0d31e-109c', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '4', 'host:9867:2:edf0d31e-109c', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '6', 'host:9867:2:edf0d31e-109c', 1, 0, 10000, NULL),
-	('drained', 'inbox/billing/orders', 'drain', 1, 1798685770344, 600000, NULL),
-	('inbox/billing/orders/members', 'host:9867:11:edf0d31e-109c', 'host:9867:11:edf0d31e-109c', 1, 1798685781176, 10000, NULL),
-	('inbox/billing/orders', '0', 'host:9867:11:edf0d31e-109c', 2, 1798685781262, 10000, NULL),
-	('inbox/billing/orders', '1', 'host:9867:11:edf0d31e-109c', 2, 1798685781262, 10000, NULL),
-	('inbox/billing/orders', '2', 'host:9867:11:edf0d31e-109c', 2, 1798685781262, 10000, NULL),
-	('inbox/billing/orders', '3', 'host:9867:11:edf0d31e-109c', 2, 1798685781262, 10000, NULL),
-	('inbox/billing/orders', '4', 'host:9867:11:edf0d31e-109c', 2, 1798685781262, 10000, NULL),
-	('inbox/billing/orders', '5', 'host:9867:11:edf0d31e-109c', 2, 1798685781262, 10000, NULL),
-	('inbox/billing/orders', '6', 'host:9867:11:edf0d31e-109c', 2, 1798685781262, 10000, NULL),
-	('drained', 'inbox/kitchen/tickets', 'drain', 1, 1798685770344, 600000, NULL),
-	('drained', 'inbox/sagas/replies', 'drain', 1, 1798685770344, 600000, NULL),
-	('drained', 'schedule/report', 'drain', 1, 1798685770344, 600000, NULL),
-	('drained', 'work/checkout', 'drain', 1, 1798685770344, 600000, NULL),
-	('drained', 'work/child', 'drain', 1, 1798685770344, 600000, NULL),
-	('drained', 'work/index', 'drain', 1, 1798685770344, 600000, NULL),
-	('drained', 'work/report', 'drain', 1, 1798685770344, 600000, NULL),
-	('inbox/billing/orders', '7', 'host:9867:11:edf0d31e-109c', 2, 1798685781262, 10000, NULL),
-	('inbox/sagas/replies', '0', 'host:9867:13:edf0d31e-109c', 2, 1798685781465, 10000, NULL),
-	('inbox/kitchen/tickets', '0', 'host:9867:12:edf0d31e-109c', 2, 1798685781566, 10000, NULL),
-	('inbox/kitchen/tickets', '1', 'host:9867:12:edf0d31e-109c', 2, 1798685781566, 10000, NULL),
-	('inbox/kitchen/tickets', '2', 'host:9867:12:edf0d31e-109c', 2, 1798685781566, 10000, NULL),
-	('inbox/kitchen/tickets', '3', 'host:9867:12:edf0d31e-109c', 2, 1798685781566, 10000, NULL),
-	('inbox/kitchen/tickets', '4', 'host:9867:12:edf0d31e-109c', 2, 1798685781566, 10000, NULL),
-	('inbox/kitchen/tickets', '5', 'host:9867:12:edf0d31e-109c', 2, 1798685781566, 10000, NULL),
-	('inbox/kitchen/tickets', '6', 'host:9867:12:edf0d31e-109c', 2, 1798685781566, 10000, NULL),
-	('inbox/kitchen/tickets', '7', 'host:9867:12:edf0d31e-109c', 2, 1798685781566, 10000, NULL),
-	('inbox/sagas/replies', '1', 'host:9867:13:edf0d31e-109c', 2, 1798685781465, 10000, NULL),
-	('inbox/sagas/replies', '2', 'host:9867:13:edf0d31e-109c', 2, 1798685781465, 10000, NULL),
-	('inbox/sagas/replies', '3', 'host:9867:13:edf0d31e-109c', 2, 1798685781465, 10000, NULL),
-	('inbox/sagas/replies', '4', 'host:9867:13:edf0d31e-109c', 2, 1798685781465, 10000, NULL),
-	('inbox/sagas/replies', '5', 'host:9867:13:edf0d31e-109c', 2, 1798685781465, 10000, NULL),
-	('inbox/sagas/replies', '6', 'host:9867:13:edf0d31e-109c', 2, 1798685781465, 10000, NULL),
-	('inbox/sagas/replies', '7', 'host:9867:13:edf0d31e-109c', 2, 1798685781465, 10000, NULL),
-	('outbox/default/members', 'host:9867:10:edf0d31e-109c', 'host:9867:10:edf0d31e-109c', 1, 1798685781154, 10000, NULL),
-	('work-runners/members', 'host:9867:9:edf0d31e-109c', 'host:9867:9:edf0d31e-109c', 1, 1798685781208, 10000, '990c46cb-c289-4f5d-9aed-a79807d225c0'),
-	('outbox/default', 'mover', 'host:9867:10:edf0d31e-109c', 1, 1798685781237, 10000, NULL),
-	('inbox/sagas/replies/members', 'host:9867:13:edf0d31e-109c', 'host:9867:13:edf0d31e-109c', 1, 1798685781274, 10000, NULL),
-	('inbox/kitchen/tickets/members', 'host:9867:12:edf0d31e-109c', 'host:9867:12:edf0d31e-109c', 1, 1798685781332, 10000, NULL);
+	('drained', 'inbox/mail/orders', 'drain', 1, 1798688595107, 600000, NULL),
+	('drained', 'outbox/default', 'drain', 1, 1798688595107, 600000, NULL),
+	('inbox/mail/orders', '0', 'host:19133:2:bcf18829-3cbb', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '1', 'host:19133:2:bcf18829-3cbb', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '3', 'host:19133:2:bcf18829-3cbb', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '6', 'host:19133:2:bcf18829-3cbb', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '4', 'host:19133:2:bcf18829-3cbb', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '5', 'host:19133:2:bcf18829-3cbb', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '2', 'host:19133:2:bcf18829-3cbb', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '7', 'host:19133:2:bcf18829-3cbb', 1, 0, 10000, NULL),
+	('inbox/kitchen/tickets/members', 'host:19133:12:bcf18829-3cbb', 'host:19133:12:bcf18829-3cbb', 1, 1798688607145, 10000, NULL),
+	('inbox/kitchen/tickets', '0', 'host:19133:12:bcf18829-3cbb', 2, 1798688607171, 10000, NULL),
+	('inbox/billing/orders', '0', 'host:19133:11:bcf18829-3cbb', 2, 1798688607199, 10000, NULL),
+	('inbox/billing/orders', '1', 'host:19133:11:bcf18829-3cbb', 2, 1798688607199, 10000, NULL),
+	('inbox/billing/orders', '2', 'host:19133:11:bcf18829-3cbb', 2, 1798688607199, 10000, NULL),
+	('inbox/billing/orders', '3', 'host:19133:11:bcf18829-3cbb', 2, 1798688607199, 10000, NULL),
+	('inbox/billing/orders', '4', 'host:19133:11:bcf18829-3cbb', 2, 1798688607199, 10000, NULL),
+	('inbox/billing/orders', '5', 'host:19133:11:bcf18829-3cbb', 2, 1798688607199, 10000, NULL),
+	('inbox/billing/orders', '6', 'host:19133:11:bcf18829-3cbb', 2, 1798688607199, 10000, NULL),
+	('inbox/billing/orders', '7', 'host:19133:11:bcf18829-3cbb', 2, 1798688607199, 10000, NULL),
+	('inbox/kitchen/tickets', '1', 'host:19133:12:bcf18829-3cbb', 2, 1798688607171, 10000, NULL),
+	('inbox/kitchen/tickets', '2', 'host:19133:12:bcf18829-3cbb', 2, 1798688607171, 10000, NULL),
+	('inbox/kitchen/tickets', '3', 'host:19133:12:bcf18829-3cbb', 2, 1798688607171, 10000, NULL),
+	('inbox/kitchen/tickets', '4', 'host:19133:12:bcf18829-3cbb', 2, 1798688607171, 10000, NULL),
+	('inbox/kitchen/tickets', '5', 'host:19133:12:bcf18829-3cbb', 2, 1798688607171, 10000, NULL),
+	('inbox/kitchen/tickets', '6', 'host:19133:12:bcf18829-3cbb', 2, 1798688607171, 10000, NULL),
+	('inbox/kitchen/tickets', '7', 'host:19133:12:bcf18829-3cbb', 2, 1798688607171, 10000, NULL),
+	('inbox/sagas/replies', '0', 'host:19133:13:bcf18829-3cbb', 2, 1798688607184, 10000, NULL),
+	('inbox/sagas/replies', '1', 'host:19133:13:bcf18829-3cbb', 2, 1798688607184, 10000, NULL),
+	('inbox/sagas/replies', '2', 'host:19133:13:bcf18829-3cbb', 2, 1798688607184, 10000, NULL),
+	('inbox/sagas/replies', '3', 'host:19133:13:bcf18829-3cbb', 2, 1798688607184, 10000, NULL),
+	('inbox/sagas/replies', '4', 'host:19133:13:bcf18829-3cbb', 2, 1798688607184, 10000, NULL),
+	('inbox/sagas/replies', '5', 'host:19133:13:bcf18829-3cbb', 2, 1798688607184, 10000, NULL),
+	('inbox/sagas/replies', '6', 'host:19133:13:bcf18829-3cbb', 2, 1798688607184, 10000, NULL),
+	('inbox/sagas/replies', '7', 'host:19133:13:bcf18829-3cbb', 2, 1798688607184, 10000, NULL),
+	('drained', 'inbox/billing/orders', 'drain', 1, 1798688596742, 600000, NULL),
+	('drained', 'inbox/kitchen/tickets', 'drain', 1, 1798688596742, 600000, NULL),
+	('drained', 'inbox/sagas/replies', 'drain', 1, 1798688596742, 600000, NULL),
+	('drained', 'schedule/report', 'drain', 1, 1798688596742, 600000, NULL),
+	('drained', 'work/checkout', 'drain', 1, 1798688596742, 600000, NULL),
+	('drained', 'work/child', 'drain', 1, 1798688596742, 600000, NULL),
+	('drained', 'work/index', 'drain', 1, 1798688596742, 600000, NULL),
+	('drained', 'work/report', 'drain', 1, 1798688596742, 600000, NULL),
+	('work-runners/members', 'host:19133:9:bcf18829-3cbb', 'host:19133:9:bcf18829-3cbb', 1, 1798688607118, 10000, NULL),
+	('outbox/default/members', 'host:19133:10:bcf18829-3cbb', 'host:19133:10:bcf18829-3cbb', 1, 1798688607148, 10000, NULL),
+	('inbox/billing/orders/members', 'host:19133:11:bcf18829-3cbb', 'host:19133:11:bcf18829-3cbb', 1, 1798688607149, 10000, NULL),
+	('inbox/sagas/replies/members', 'host:19133:13:bcf18829-3cbb', 'host:19133:13:bcf18829-3cbb', 1, 1798688607152, 10000, NULL),
+	('outbox/default', 'mover', 'host:19133:10:bcf18829-3cbb', 1, 1798688607190, 10000, NULL);
 INSERT INTO holdfast.holdfast_lock VALUES
-	('import', 1798685770970000, '[{"mode": "exclusive", "ageMs": 0, "limit": 1, "behind": 0, "holder": "host:9867:8:edf0d31e-109c/1", "leftMs": 5000}]', 1798685770970, 499635);
+	('import', 1798688597041000, '[{"mode": "exclusive", "ageMs": 0, "limit": 1, "behind": 0, "holder": "host:19133:8:bcf18829-3cbb/1", "leftMs": 5000}]', 1798688597041, 499636);
 INSERT INTO holdfast.holdfast_outbox VALUES
-	('replica', 6, 0, 7, 1798685772015, NULL, 'e0976682-c93f-4045-9369-12168d5471b1', 'replica.default', 'EtB9RYRIHuKtWhbV', '{"v":1,"kind":"change","from":"berlin","at":"01a2ca06c8b4-0000-berlin","collection":"cart","key":"ada","state":{"context":[["berlin~1o3G897Z",1798685771950001]],"alive":[["berlin~1o3G897Z",1798685771950001,{"at":"01a2ca06c8b4-0000-berlin","value":"soup"}]]}}', NULL),
-	('default', 9, 1, 8, 1798685772015, NULL, 'b7d630b3-8a28-49a2-9aeb-ba723f6e6103', 'orders', 'parked', '{"type":"placed","data":{"key":"parked","name":"unsent"}}', '{"holdfast-retention":"315360000000,"}');
+	('replica', 6, 0, 7, 1798688597534, NULL, '54b62e4d-3894-4d90-9d91-7b24c19bee31', 'replica.default', 'EtB9RYRIHuKtWhbV', '{"v":1,"kind":"change","from":"berlin","at":"01a2ca31e60b-0000-berlin","collection":"cart","key":"ada","state":{"context":[["berlin~-hV_hgdl",1798688597515001]],"alive":[["berlin~-hV_hgdl",1798688597515001,{"at":"01a2ca31e60b-0000-berlin","value":"soup"}]]}}', NULL),
+	('default', 9, 1, 8, 1798688597534, NULL, '82533aa6-f748-4eba-a022-68600ef11ccf', 'orders', 'parked', '{"type":"placed","data":{"key":"parked","name":"unsent"}}', '{"holdfast-retention":"315360000000,"}');
 INSERT INTO holdfast.holdfast_outbox_floor VALUES
-	('default', 3, '1798685765.08084 base/5/16461', '{6,6,6,6,6,6,6,6,6,6,6,6,6,6,6,6}', 6, 6, '{}');
+	('default', 2, '1798688594.46449 base/5/16461', '{6,6,6,6,6,6,6,6,6,6,6,6,6,6,6,6}', 6, 6, '{}');
 INSERT INTO holdfast.holdfast_outbox_later VALUES
-	(1, 'default', 13, 1798772167143, 1798685767144, 'delayed', 'orders', 'delayed', '{"type":"placed","data":{"key":"delayed","name":"delayed"}}', '{"holdfast-retention":"315360000000,"}');
+	(1, 'default', 13, 1798774995244, 1798688595244, 'delayed', 'orders', 'delayed', '{"type":"placed","data":{"key":"delayed","name":"delayed"}}', '{"holdfast-retention":"315360000000,"}');
 INSERT INTO holdfast.holdfast_queue_group VALUES
-	(129240895463546, 'orders', 'mail', 8, NULL),
-	(32990745145939, 'orders', 'billing', 8, NULL),
-	(116745670233690, 'replies', 'sagas', 8, NULL),
-	(94306008709229, 'tickets', 'kitchen', 8, NULL);
+	(45867524363601, 'orders', 'mail', 8, NULL),
+	(71585470364577, 'orders', 'billing', 8, NULL),
+	(59454143717029, 'tickets', 'kitchen', 8, NULL),
+	(118255427410661, 'replies', 'sagas', 8, NULL);
 INSERT INTO holdfast.holdfast_queue_head VALUES
 	(1, 6, NULL);
 INSERT INTO holdfast.holdfast_queue_message VALUES
-	(0, 1798685767054, 1798685767766, 13, 0, 'orders', 'handled', 'handled', '{"type":"placed","data":{"key":"handled","name":"handled"}}', '{"holdfast-retention":"315360000000,"}'),
-	(1, 1798685767082, 1798685767766, 7, 0, 'orders', 'dead', 'dead', '{"type":"placed","data":{"key":"dead","name":"dead"}}', '{"holdfast-retention":"315360000000,"}'),
-	(2, 1798685767089, 1798685767766, 9, 0, 'orders', 'parked', 'parked', '{"type":"placed","data":{"key":"parked","name":"parked"}}', '{"holdfast-retention":"315360000000,"}'),
-	(3, 1798685767113, 1798685767766, 9, 0, 'orders', 'behind', 'parked', '{"type":"placed","data":{"key":"parked","name":"behind"}}', '{"holdfast-retention":"315360000000,"}'),
-	(4, 1798685768768, 1798685768777, 11, 0, 'tickets', 'asking~nk9q5jq3l/cook:do', 'asking', '{"type":"create","data":"asking"}', '{"holdfast-reply-topic":"replies","holdfast-saga":"asking~nk9q5jq3l","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}'),
-	(5, 1798685768958, 1798685769136, 15, 0, 'tickets', 'cancelled~7j1tyte1p/cook:do', 'cancelled', '{"type":"create","data":"cancelled"}', '{"holdfast-reply-topic":"replies","holdfast-saga":"cancelled~7j1tyte1p","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
+	(0, 1798688595204, 1798688595570, 13, 0, 'orders', 'handled', 'handled', '{"type":"placed","data":{"key":"handled","name":"handled"}}', '{"holdfast-retention":"315360000000,"}'),
+	(1, 1798688595217, 1798688595570, 7, 0, 'orders', 'dead', 'dead', '{"type":"placed","data":{"key":"dead","name":"dead"}}', '{"holdfast-retention":"315360000000,"}'),
+	(2, 1798688595227, 1798688595570, 9, 0, 'orders', 'parked', 'parked', '{"type":"placed","data":{"key":"parked","name":"parked"}}', '{"holdfast-retention":"315360000000,"}'),
+	(3, 1798688595238, 1798688595570, 9, 0, 'orders', 'behind', 'parked', '{"type":"placed","data":{"key":"parked","name":"behind"}}', '{"holdfast-retention":"315360000000,"}'),
+	(4, 1798688596024, 1798688596034, 11, 0, 'tickets', 'asking~vuo8q766f/cook:do', 'asking', '{"type":"create","data":"asking"}', '{"holdfast-reply-topic":"replies","holdfast-saga":"asking~vuo8q766f","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}'),
+	(5, 1798688596122, 1798688596200, 15, 0, 'tickets', 'cancelled~1tttry8372/cook:do', 'cancelled', '{"type":"create","data":"cancelled"}', '{"holdfast-reply-topic":"replies","holdfast-saga":"cancelled~1tttry8372","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
 INSERT INTO holdfast.holdfast_queue_pending VALUES
-	(129240895463546, 0, 1798685767766, 5),
-	(129240895463546, 1, 1798685767766, 7),
-	(129240895463546, 2, 1798685767766, 1),
-	(129240895463546, 3, 1798685767766, 1);
+	(45867524363601, 0, 1798688595570, 5),
+	(45867524363601, 1, 1798688595570, 7),
+	(45867524363601, 2, 1798688595570, 1),
+	(45867524363601, 3, 1798688595570, 1);
 INSERT INTO holdfast.holdfast_queue_topic VALUES
 	('orders', 0, 0),
-	('replies', 0, 0),
-	('tickets', 0, 0);
+	('tickets', 0, 0),
+	('replies', 0, 0);
 INSERT INTO holdfast.holdfast_replica_change VALUES
-	(301, 1, 292049291125);
+	(301, 1, 302178960372);
 INSERT INTO holdfast.holdfast_replica_member VALUES
 	('berlin', 1, '{"set":"default","members":["berlin","paris"]}', NULL, NULL, 0, NULL, NULL, NULL, NULL);
 INSERT INTO holdfast.holdfast_replica_record VALUES
-	('cart', 'ada', '[["berlin~1o3G897Z",1798685771950001]]', '[["berlin~1o3G897Z",1798685771950001,{"at":"01a2ca06c8b4-0000-berlin","value":"soup"}]]', 0, 20686664205384, 231189491124085, 1798685771962, 0);
+	('cart', 'ada', '[["berlin~-hV_hgdl",1798688597515001]]', '[["berlin~-hV_hgdl",1798688597515001,{"at":"01a2ca31e60b-0000-berlin","value":"soup"}]]', 0, 20686664205384, 180622085915636, 1798688597518, 0);
 INSERT INTO holdfast.holdfast_schema VALUES
-	(1, 1, 1, '2180f1598a51444ab54a49068855ef9e');
+	(1, 1, 1, 'd60369b6bb7d402a88914da26e27e610');
 INSERT INTO holdfast.holdfast_two_phase VALUES
-	('2ccd485aaf21ab795a0080b9', '2ad26b8911b1fa04', 'commit', '{"bank":"7725296523670185877/5"}', '06d915ae-c449-479a-9a6d-e4e529a04f73', 1798685770713, 1798685770736, 1798685770823, NULL, 963, 315360000000),
-	('9d4f4341935cae4cf327e1d6', '2ad26b8911b1fa04', 'commit', '{"bank":"7725296523670185877/5"}', '06d915ae-c449-479a-9a6d-e4e529a04f73', 1798685770896, 1798685770914, NULL, NULL, 967, 315360000000);
+	('9c7345a6a1a5a64476ecb93f', '4b4c35782cf0fcd6', 'commit', '{"bank":"7725308684546788074/5"}', 'fe2a513d-462a-4e87-ac04-d1975b58c1ad', 1798688596922, 1798688596932, 1798688596968, NULL, 959, 315360000000),
+	('4c234e9f866a6e9527540184', '4b4c35782cf0fcd6', 'commit', '{"bank":"7725308684546788074/5"}', 'fe2a513d-462a-4e87-ac04-d1975b58c1ad', 1798688597004, 1798688597009, NULL, NULL, 963, 315360000000);
 INSERT INTO holdfast.holdfast_two_phase_log VALUES
-	('default', '2ad26b8911b1fa04', '{"shop":"7725296523670185877/5 5080840 7725296523670185877/5 5080840","bank":"7725296523670185877/5 5080840 7725296523670185877/5 5080840"}', 0);
+	('default', '4b4c35782cf0fcd6', '{"shop":"7725308684546788074/5 14464486 7725308684546788074/5 14464486","bank":"7725308684546788074/5 14464486 7725308684546788074/5 14464486"}', 0);
 INSERT INTO holdfast.holdfast_two_phase_receipt VALUES
-	('2ad26b8911b1fa04', 'bank', 1798685770713, '2ccd485aaf21ab795a0080b9');
+	('4b4c35782cf0fcd6', 'bank', 1798688596922, '9c7345a6a1a5a64476ecb93f');
 INSERT INTO holdfast.holdfast_work VALUES
-	(178637516745925, 1798685767409, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'delayed', 'checkout', NULL, NULL, NULL, NULL, 'JZxj9vS9O1HIWokS', '"delayed"', NULL, NULL, 0, 0, 0, 0, 0, 0, 0, NULL, NULL, NULL, 1798772167409, NULL, NULL, 0, NULL, NULL, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(40151155016788, 1798685767444, NULL, NULL, NULL, 2592000000, NULL, 0, 0, 0, 'ed5348a6-ca7c-48b0-acf9-9cba6609346e', 'index', NULL, NULL, NULL, 'page', 'hBSe1SrjMv-5LVbU', '"last"', NULL, 'debounce', 0, 0, 0, 0, 0, 0, 0, NULL, NULL, NULL, 1798772167459, NULL, NULL, 0, NULL, NULL, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(124712486011995, 1798685767183, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'sleeping', 'checkout', NULL, NULL, NULL, NULL, 'vtU38ODCjkEJXXvN', '"sleeping"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798772168505, 1798685768633, 1798685767938, 1, 'host:9867:3:edf0d31e-109c', NULL, NULL, 'forward', 'timer', '[{"for":"timer","name":"wait"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(88596294663499, 1798685767237, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'waiting', 'checkout', NULL, NULL, NULL, NULL, 'Wem_IMAoB8PLYXod', '"waiting"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798685768633, 1798685767938, 1, 'host:9867:3:edf0d31e-109c', NULL, NULL, 'forward', 'signal', '[{"for":"signal","name":"approved"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(192937460347262, 1798685767216, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'parent', 'checkout', NULL, NULL, NULL, NULL, 'Z9cwxzeiDFobfrmb', '"parent"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798685768748, 1798685767938, 1, 'host:9867:3:edf0d31e-109c', NULL, NULL, 'forward', 'child', '[{"for":"child","name":"parent/child"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(66473983633377, 1798685767328, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'asking', 'checkout', NULL, NULL, NULL, NULL, 'NSsBwZpdteKzNkN8', '"asking"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798685768683, 1798685767938, 1, 'host:9867:3:edf0d31e-109c', NULL, NULL, 'forward', 'reply', '[{"for":"reply","name":"cook"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(237319200460985, 1798685767308, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'signalled', 'checkout', NULL, NULL, NULL, NULL, 'MVHkhBTzvk0oRRp5', '"signalled"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798685768683, 1798685767938, 1, 'host:9867:3:edf0d31e-109c', NULL, NULL, 'forward', 'signal', '[{"for":"signal","name":"approved"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(81643925456172, 1798685767348, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'retrying', 'checkout', NULL, NULL, NULL, NULL, 'h9hbsnjpM2VrNDb-', '"retrying"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798766034288, 1798685768748, 1798685767938, 1, 'host:9867:3:edf0d31e-109c', NULL, NULL, 'forward', 'retry', '[{"for":"retry","name":"charge"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(21240677249629, 1798685767342, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'cancelled', 'checkout', NULL, NULL, NULL, NULL, 'Mv01wqzc6cDmFihD', '"cancelled"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798685768748, 1798685767938, 1, 'host:9867:3:edf0d31e-109c', NULL, NULL, 'forward', 'reply', '[{"for":"reply","name":"cook"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(50591404353881, 1798685767161, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'completed', 'checkout', NULL, NULL, NULL, NULL, 'jKfSbg1zaAx6lvfY', '"completed"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, 1798685767938, 1, 'host:9867:3:edf0d31e-109c', NULL, 1798685769010, 'completed', NULL, NULL, '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(216929068886433, 1798685768606, NULL, 192937460347262, NULL, 315360000000, NULL, 0, 0, 0, 'parent/child', 'child', NULL, 'parent', NULL, NULL, 'K-iMpCQsduglOsYk', 'null', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798772169017, 1798685769105, 1798685768969, 1, 'host:9867:3:edf0d31e-109c', NULL, NULL, 'forward', 'timer', '[{"for":"timer","name":"wait"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(168592985632960, 1798685767389, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'stuck', 'checkout', NULL, NULL, NULL, NULL, '8GKjV9dYpOPYHu5z', '"stuck"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, 1798685767938, 1, 'host:9867:3:edf0d31e-109c', NULL, NULL, 'stuck', NULL, NULL, NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","position":"0","phase":"compensate"}', 'ad87ef1434', DEFAULT, DEFAULT, DEFAULT),
-	(164844461268836, 1798685767378, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'compensating', 'checkout', NULL, NULL, NULL, NULL, 'vrutQc-XKEoNYDf3', '"compensating"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798746715381, 1798685769246, 1798685767938, 1, 'host:9867:3:edf0d31e-109c', NULL, NULL, 'compensating', 'retry', '[{"for":"retry","name":"reserve"}]', NULL, '{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}', NULL, DEFAULT, DEFAULT, DEFAULT),
-	(208400056340909, 1798685771865, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'crashed', 'checkout', NULL, NULL, NULL, NULL, 'oWISMgFX5keyYUOa', '"crashed"', NULL, NULL, 0, 0, 1, 1, 0, 0, 0, NULL, NULL, NULL, 1798685771865, NULL, 1798685771865, 1, 'host:9867:9:edf0d31e-109c', 1, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(7493672725629, 1798685771987, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'new', 'checkout', NULL, NULL, NULL, NULL, 'CDgtwqxAhKDGwSZg', '"new"', NULL, NULL, 0, 0, 1, 1, 0, 0, 0, NULL, NULL, NULL, 1798685771987, NULL, 1798685771987, 1, 'host:9867:9:edf0d31e-109c', 1, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT);
+	(153406005641144, 1798688595386, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'delayed', 'checkout', NULL, NULL, NULL, NULL, 'JZxj9vS9O1HIWokS', '"delayed"', NULL, NULL, 1, 0, 0, 0, 0, 0, 0, 0, NULL, NULL, NULL, 1798774995386, NULL, NULL, 0, NULL, NULL, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(139885620868551, 1798688595396, NULL, NULL, NULL, 2592000000, NULL, 0, 0, 0, '03631f81-ccb1-482c-8c61-beb82940a05a', 'index', NULL, NULL, NULL, 'page', 'hBSe1SrjMv-5LVbU', '"last"', NULL, 'debounce', 1, 0, 0, 0, 0, 0, 0, 0, NULL, NULL, NULL, 1798774995406, NULL, NULL, 0, NULL, NULL, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(275444395329989, 1798688595260, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'sleeping', 'checkout', NULL, NULL, NULL, NULL, 'vtU38ODCjkEJXXvN', '"sleeping"', NULL, NULL, 1, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798774995938, 1798688595986, 1798688595706, 1, 'host:19133:3:bcf18829-3cbb', NULL, NULL, 'forward', 'timer', '[{"for":"timer","name":"wait"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(260886367786053, 1798688595272, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'signalled', 'checkout', NULL, NULL, NULL, NULL, 'MVHkhBTzvk0oRRp5', '"signalled"', NULL, NULL, 1, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798688596024, 1798688595706, 1, 'host:19133:3:bcf18829-3cbb', NULL, NULL, 'forward', 'signal', '[{"for":"signal","name":"approved"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(159219073401617, 1798688595270, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'waiting', 'checkout', NULL, NULL, NULL, NULL, 'Wem_IMAoB8PLYXod', '"waiting"', NULL, NULL, 1, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798688596024, 1798688595706, 1, 'host:19133:3:bcf18829-3cbb', NULL, NULL, 'forward', 'signal', '[{"for":"signal","name":"approved"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(89858102564103, 1798688595281, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'asking', 'checkout', NULL, NULL, NULL, NULL, 'NSsBwZpdteKzNkN8', '"asking"', NULL, NULL, 1, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798688596024, 1798688595706, 1, 'host:19133:3:bcf18829-3cbb', NULL, NULL, 'forward', 'reply', '[{"for":"reply","name":"cook"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(250394275962700, 1798688595265, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'parent', 'checkout', NULL, NULL, NULL, NULL, 'Z9cwxzeiDFobfrmb', '"parent"', NULL, NULL, 1, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798688596082, 1798688595706, 1, 'host:19133:3:bcf18829-3cbb', NULL, NULL, 'forward', 'child', '[{"for":"child","name":"parent/child"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(224068545689222, 1798688595306, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'retrying', 'checkout', NULL, NULL, NULL, NULL, 'h9hbsnjpM2VrNDb-', '"retrying"', NULL, NULL, 1, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798747461468, 1798688596082, 1798688595706, 1, 'host:19133:3:bcf18829-3cbb', NULL, NULL, 'forward', 'retry', '[{"for":"retry","name":"charge"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(185709521502254, 1798688595284, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'cancelled', 'checkout', NULL, NULL, NULL, NULL, 'Mv01wqzc6cDmFihD', '"cancelled"', NULL, NULL, 1, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798688596100, 1798688595706, 1, 'host:19133:3:bcf18829-3cbb', NULL, NULL, 'forward', 'reply', '[{"for":"reply","name":"cook"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(120134402809323, 1798688596010, NULL, 250394275962700, NULL, 315360000000, NULL, 0, 0, 0, 'parent/child', 'child', NULL, 'parent', NULL, NULL, 'K-iMpCQsduglOsYk', 'null', NULL, NULL, 1, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798774996164, 1798688596178, 1798688596128, 1, 'host:19133:3:bcf18829-3cbb', NULL, NULL, 'forward', 'timer', '[{"for":"timer","name":"wait"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(83081798247977, 1798688595256, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'completed', 'checkout', NULL, NULL, NULL, NULL, 'jKfSbg1zaAx6lvfY', '"completed"', NULL, NULL, 1, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, 1798688595706, 1, 'host:19133:3:bcf18829-3cbb', NULL, 1798688596221, 'completed', NULL, NULL, '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(126521644765059, 1798688595380, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'stuck', 'checkout', NULL, NULL, NULL, NULL, '8GKjV9dYpOPYHu5z', '"stuck"', NULL, NULL, 1, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, 1798688595706, 1, 'host:19133:3:bcf18829-3cbb', NULL, NULL, 'stuck', NULL, NULL, NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","position":"0","phase":"compensate"}', 'ad87ef1434', DEFAULT, DEFAULT, DEFAULT),
+	(46717303746753, 1798688595343, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'compensating', 'checkout', NULL, NULL, NULL, NULL, 'vrutQc-XKEoNYDf3', '"compensating"', NULL, NULL, 1, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798759956972, 1798688596287, 1798688595706, 1, 'host:19133:3:bcf18829-3cbb', NULL, NULL, 'compensating', 'retry', '[{"for":"retry","name":"reserve"}]', NULL, '{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}', NULL, DEFAULT, DEFAULT, DEFAULT),
+	(101147798313498, 1798688597462, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'crashed', 'checkout', NULL, NULL, NULL, NULL, 'oWISMgFX5keyYUOa', '"crashed"', NULL, NULL, 1, 0, 0, 1, 1, 0, 0, 0, NULL, NULL, NULL, 1798688597462, NULL, 1798688597462, 1, 'host:19133:9:bcf18829-3cbb', 1, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(90463122671532, 1798688597524, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'new', 'checkout', NULL, NULL, NULL, NULL, 'CDgtwqxAhKDGwSZg', '"new"', NULL, NULL, 1, 0, 0, 1, 1, 0, 0, 0, NULL, NULL, NULL, 1798688597524, NULL, 1798688597524, 1, 'host:19133:9:bcf18829-3cbb', 1, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT);
 INSERT INTO holdfast.holdfast_work_call VALUES
-	(50591404353881, 1798685768042, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798685768119, NULL),
-	(192937460347262, 1798685768042, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798685768138, NULL),
-	(88596294663499, 1798685768042, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798685768159, NULL),
-	(124712486011995, 1798685768042, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798685768158, NULL),
-	(237319200460985, 1798685768042, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798685768178, NULL),
-	(66473983633377, 1798685768042, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798685768225, NULL),
-	(21240677249629, 1798685768042, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798685768397, NULL),
-	(81643925456172, 1798685768045, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798685768423, NULL),
-	(50591404353881, 1798685768224, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798685768502, NULL),
-	(192937460347262, 1798685768255, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798685768503, NULL),
-	(124712486011995, 1798685768270, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798685768503, NULL),
-	(88596294663499, 1798685768287, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798685768503, NULL),
-	(66473983633377, 1798685768377, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798685768617, NULL),
-	(237319200460985, 1798685768435, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798685768617, NULL),
-	(168592985632960, 1798685768045, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 1, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798685769154}', '[{"phase":"compensate","beganAtMs":1798685768917,"endedAtMs":1798685769154,"worker":"host:9867:3:edf0d31e-109c","number":1,"error":{"name":"Error","headline":"the service fails"}}]', NULL, 1798685768451, NULL),
-	(164844461268836, 1798685768045, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 1, 1, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798685769190}', '[{"phase":"compensate","beganAtMs":1798685768976,"retryAtMs":1798746715381,"endedAtMs":1798685769190,"worker":"host:9867:3:edf0d31e-109c","number":1,"error":{"name":"Error","headline":"the service fails"}}]', 1798746715381, 1798685768424, NULL),
-	(192937460347262, 1798685768519, 3, 0, 3, '2', 'child', 'child', NULL, 'K-iMpCQsduglOsYk', 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL),
-	(124712486011995, 1798685768505, 3, 0, 3, '2', 'sleep', 'wait', NULL, NULL, 0, 0, 0, 1, 'done', NULL, NULL, NULL, NULL, 1798772168505, 1798685768505, NULL),
-	(81643925456172, 1798685768485, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 1, 1, 0, 0, 'failed', NULL, '{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}', '{"group":"ad87ef1434","headline":"step \"charge\" failed: the service fails","name":"Error","message":"the service fails","during":"step \"charge\"","phase":"do","sinceMs":1798685768719}', '[{"phase":"do","beganAtMs":1798685768705,"retryAtMs":1798766034288,"endedAtMs":1798685768712,"worker":"host:9867:3:edf0d31e-109c","number":1,"error":{"name":"Error","headline":"the service fails"}}]', 1798766034288, NULL, NULL),
-	(21240677249629, 1798685768480, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798685768721, NULL),
-	(164844461268836, 1798685768489, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798685768721, NULL),
-	(216929068886433, 1798685769017, 1, 0, 0, '0', 'sleep', 'wait', NULL, NULL, 0, 0, 0, 1, 'done', NULL, NULL, NULL, NULL, 1798772169017, 1798685769017, NULL),
-	(66473983633377, 1798685768632, 3, 0, 3, '2', 'message', 'cook', NULL, 'NSsBwZpdteKzNkN8', 0, 0, 0, 0, NULL, '"asking"', NULL, NULL, NULL, NULL, NULL, NULL),
-	(21240677249629, 1798685768735, 3, 0, 3, '2', 'message', 'cook', NULL, 'Mv01wqzc6cDmFihD', 0, 0, 0, 0, NULL, '"cancelled"', NULL, NULL, NULL, NULL, NULL, NULL),
-	(164844461268836, 1798685768735, 3, 0, 0, '#compensate', 'compensate', '', NULL, NULL, 0, 0, 0, 1, 'done', '{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}', NULL, NULL, NULL, NULL, 1798685768735, NULL),
-	(168592985632960, 1798685768575, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798685768811, NULL),
-	(168592985632960, 1798685768812, 3, 0, 0, '#compensate', 'compensate', '', NULL, NULL, 0, 0, 0, 1, 'done', '{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}', NULL, NULL, NULL, NULL, 1798685768812, NULL),
-	(50591404353881, 1798685768519, 3, 0, 3, '2', 'transaction', 'ship', NULL, NULL, 0, 0, 5, 1, 'done', '1', NULL, NULL, NULL, NULL, 1798685768941, NULL),
-	(208400056340909, 1798685771866, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798685771883, NULL),
-	(208400056340909, 1798685771887, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL);
+	(83081798247977, 1798688595756, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798688595810, NULL),
+	(185709521502254, 1798688595756, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798688595902, NULL),
+	(83081798247977, 1798688595939, 3, 0, 3, '2', 'transaction', 'ship', NULL, NULL, 0, 0, 5, 1, 'done', '1', NULL, NULL, NULL, NULL, 1798688596197, NULL),
+	(250394275962700, 1798688595756, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798688595820, NULL),
+	(46717303746753, 1798688595756, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 1, 1, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798688596267}', '[{"phase":"compensate","beganAtMs":1798688596159,"retryAtMs":1798759956972,"endedAtMs":1798688596267,"worker":"host:19133:3:bcf18829-3cbb","number":1,"error":{"name":"Error","headline":"the service fails"}}]', 1798759956972, 1798688595910, NULL),
+	(260886367786053, 1798688595756, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798688595826, NULL),
+	(275444395329989, 1798688595938, 3, 0, 3, '2', 'sleep', 'wait', NULL, NULL, 0, 0, 0, 1, 'done', NULL, NULL, NULL, NULL, 1798774995938, 1798688595938, NULL),
+	(250394275962700, 1798688595939, 3, 0, 3, '2', 'child', 'child', NULL, 'K-iMpCQsduglOsYk', 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL),
+	(224068545689222, 1798688595947, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 1, 1, 0, 0, 'failed', NULL, '{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}', '{"group":"ad87ef1434","headline":"step \"charge\" failed: the service fails","name":"Error","message":"the service fails","during":"step \"charge\"","phase":"do","sinceMs":1798688596065}', '[{"phase":"do","beganAtMs":1798688596062,"retryAtMs":1798747461468,"endedAtMs":1798688596064,"worker":"host:19133:3:bcf18829-3cbb","number":1,"error":{"name":"Error","headline":"the service fails"}}]', 1798747461468, NULL, NULL),
+	(185709521502254, 1798688595943, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798688596066, NULL),
+	(46717303746753, 1798688595950, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798688596066, NULL),
+	(126521644765059, 1798688596055, 3, 0, 0, '#compensate', 'compensate', '', NULL, NULL, 0, 0, 0, 1, 'done', '{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}', NULL, NULL, NULL, NULL, 1798688596055, NULL),
+	(185709521502254, 1798688596068, 3, 0, 3, '2', 'message', 'cook', NULL, 'Mv01wqzc6cDmFihD', 0, 0, 0, 0, NULL, '"cancelled"', NULL, NULL, NULL, NULL, NULL, NULL),
+	(46717303746753, 1798688596068, 3, 0, 0, '#compensate', 'compensate', '', NULL, NULL, 0, 0, 0, 1, 'done', '{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}', NULL, NULL, NULL, NULL, 1798688596068, NULL),
+	(120134402809323, 1798688596164, 1, 0, 0, '0', 'sleep', 'wait', NULL, NULL, 0, 0, 0, 1, 'done', NULL, NULL, NULL, NULL, 1798774996164, 1798688596164, NULL),
+	(89858102564103, 1798688595756, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798688595830, NULL),
+	(83081798247977, 1798688595864, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798688595935, NULL),
+	(275444395329989, 1798688595871, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798688595935, NULL),
+	(250394275962700, 1798688595876, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798688595935, NULL),
+	(159219073401617, 1798688595756, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798688595825, NULL),
+	(126521644765059, 1798688595756, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 1, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798688596263}', '[{"phase":"compensate","beganAtMs":1798688596159,"endedAtMs":1798688596263,"worker":"host:19133:3:bcf18829-3cbb","number":1,"error":{"name":"Error","headline":"the service fails"}}]', NULL, 1798688595951, NULL),
+	(101147798313498, 1798688597463, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798688597475, NULL),
+	(101147798313498, 1798688597484, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL),
+	(89858102564103, 1798688595897, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798688595978, NULL),
+	(260886367786053, 1798688595916, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798688595978, NULL),
+	(159219073401617, 1798688595918, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798688595978, NULL),
+	(89858102564103, 1798688595985, 3, 0, 3, '2', 'message', 'cook', NULL, 'NSsBwZpdteKzNkN8', 0, 0, 0, 0, NULL, '"asking"', NULL, NULL, NULL, NULL, NULL, NULL),
+	(260886367786053, 1798688595984, 3, 0, 3, '2', 'receive', 'approved', NULL, NULL, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL),
+	(159219073401617, 1798688595984, 3, 0, 3, '2', 'receive', 'approved', NULL, NULL, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL),
+	(126521644765059, 1798688595975, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798688596043, NULL),
+	(275444395329989, 1798688595756, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798688595816, NULL),
+	(224068545689222, 1798688595756, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798688595907, NULL);
 INSERT INTO holdfast.holdfast_work_runner VALUES
 	('checkout', '', NULL, '{"concurrencyPerWorker":100}'),
 	('child', '', NULL, '{"concurrencyPerWorker":100}'),
 	('index', '', NULL, '{"concurrencyPerWorker":100,"rate":{"limit":1,"perMs":1000}}'),
 	('report', '', 'schedule', '{"concurrencyPerWorker":100}'),
-	('checkout', 'host:9867:9:edf0d31e-109c', NULL, '{"concurrencyPerWorker":100}'),
-	('child', 'host:9867:9:edf0d31e-109c', NULL, '{"concurrencyPerWorker":100}'),
-	('index', 'host:9867:9:edf0d31e-109c', NULL, '{"concurrencyPerWorker":100,"rate":{"limit":1,"perMs":1000}}'),
-	('report', 'host:9867:9:edf0d31e-109c', 'schedule', '{"concurrencyPerWorker":100}');
+	('checkout', 'host:19133:9:bcf18829-3cbb', NULL, '{"concurrencyPerWorker":100}'),
+	('child', 'host:19133:9:bcf18829-3cbb', NULL, '{"concurrencyPerWorker":100}'),
+	('index', 'host:19133:9:bcf18829-3cbb', NULL, '{"concurrencyPerWorker":100,"rate":{"limit":1,"perMs":1000}}'),
+	('report', 'host:19133:9:bcf18829-3cbb', 'schedule', '{"concurrencyPerWorker":100}');
 INSERT INTO holdfast.holdfast_work_schedule VALUES
-	('report', 1798685767909, '0 3 * * *', 'UTC', 'report', '[{"cron":"0 3 * * *","timezone":"UTC","workName":"report","owner":"host:9867:9:edf0d31e-109c","isFunction":true}]', NULL, NULL, 1798686000000, NULL, 1, NULL, NULL, NULL);
+	('report', 1798688595688, '0 3 * * *', 'UTC', 'report', '[{"cron":"0 3 * * *","timezone":"UTC","workName":"report","owner":"host:19133:9:bcf18829-3cbb","isFunction":true}]', NULL, NULL, 1798772400000, NULL, 1, 0, NULL, NULL, NULL);
 INSERT INTO holdfast.holdfast_work_signal VALUES
-	(1798685771995143, 'signalled', 237319200460985, 'checkout', 'approved', '8085efeb-26c7-4e16-8367-b6b7ab63e80b', 'null', 1798685771995, NULL),
-	(1798685772004874, 'cancelled', 21240677249629, 'checkout', '/cancel', 'ea90deae-be4f-4624-a67f-c608bbc8d214', NULL, 1798685772005, NULL);
+	(1798688597527079, 'signalled', 260886367786053, 'checkout', 'approved', 'eb96e387-dd92-46e8-9736-6bb3683e3f41', 'null', 1798688597527, NULL),
+	(1798688597530833, 'cancelled', 185709521502254, 'checkout', '/cancel', '25922bb4-8b97-4dee-b3f6-6aff94d1b69b', NULL, 1798688597531, NULL);
 INSERT INTO public.effect VALUES
 	('request', ''),
-	('parent reserve', ''),
-	('sleeping reserve', ''),
 	('completed reserve', ''),
+	('sleeping reserve', ''),
+	('parent reserve', ''),
 	('waiting reserve', ''),
 	('signalled reserve', ''),
 	('asking reserve', ''),
@@ -1127,14 +1131,14 @@ INSERT INTO public.effect VALUES
 	('stuck reserve', ''),
 	('completed ship', ''),
 	('billing handled', ''),
-	('cancelled cook', '["replies","cancelled~7j1tyte1p","cook"]'),
-	('asking cook', '["replies","asking~nk9q5jq3l","cook"]'),
+	('asking cook', '["replies","asking~vuo8q766f","cook"]'),
+	('cancelled cook', '["replies","cancelled~1tttry8372","cook"]'),
 	('transfer finished credit', ''),
 	('transfer finished debit', ''),
 	('transfer decided credit', ''),
 	('crashed reserve', ''),
-	('given', '{"key":"7db84b7d-7e2c-87a9-ba36-3110c123dea1","context":"EtB9RYRIHuKtWhbV.W1siYmVybGlufjFvM0c4OTdaIiwxNzk4Njg1NzcxOTUwMDAxXV0","id":"7825488622542424286","token":"1798685770970000"}');
-SELECT pg_catalog.setval('holdfast.holdfast_outbox_checked', 1798685765097266, true);
+	('given', '{"key":"cef501e7-bf8e-8ce5-9e0f-3058ea37ca05","context":"EtB9RYRIHuKtWhbV.W1siYmVybGlufi1oVl9oZ2RsIiwxNzk4Njg4NTk3NTE1MDAxXV0","id":"7825488622542424286","token":"1798688597041000"}');
+SELECT pg_catalog.setval('holdfast.holdfast_outbox_checked', 1798688594480912, true);
 SELECT pg_catalog.setval('holdfast.holdfast_outbox_later_id_seq', 1, true);
 SELECT pg_catalog.setval('holdfast.holdfast_outbox_sequence_seq', 8, true);
 ALTER TABLE ONLY holdfast.holdfast_audit
@@ -1308,13 +1312,13 @@ CREATE INDEX holdfast_work_unready ON holdfast.holdfast_work USING btree (name, 
 CREATE INDEX holdfast_work_urgency ON holdfast.holdfast_work USING btree (name, urgency, poll_at_ms, place) WHERE ((poll_at_ms IS NOT NULL) AND (priority >= 0));
 CREATE TRIGGER holdfast_count AFTER INSERT OR DELETE OR UPDATE ON holdfast.holdfast_replica_record FOR EACH ROW EXECUTE FUNCTION holdfast.holdfast_replica_count();
 CREATE TRIGGER holdfast_count_all AFTER TRUNCATE ON holdfast.holdfast_replica_record FOR EACH STATEMENT EXECUTE FUNCTION holdfast.holdfast_replica_count();
-UPDATE holdfast.holdfast_two_phase SET participants = replace(participants, '7725296523670185877/5', (select (pg_control_system()).system_identifier || '/' || oid from pg_database where datname = current_database()));
+UPDATE holdfast.holdfast_two_phase SET participants = replace(participants, '7725308684546788074/5', (select (pg_control_system()).system_identifier || '/' || oid from pg_database where datname = current_database()));
 COMMIT;
 BEGIN;
 INSERT INTO public.effect SELECT ('("transfer decided debit","")'::public.effect).*;
-INSERT INTO holdfast.holdfast_two_phase_receipt SELECT ('(2ad26b8911b1fa04,bank,1798685770896,9d4f4341935cae4cf327e1d6)'::holdfast.holdfast_two_phase_receipt).*;
-PREPARE TRANSACTION 'holdfast:2ad26b8911b1fa04:9d4f4341935cae4cf327e1d6:bank';
+INSERT INTO holdfast.holdfast_two_phase_receipt SELECT ('(4b4c35782cf0fcd6,bank,1798688597004,4c234e9f866a6e9527540184)'::holdfast.holdfast_two_phase_receipt).*;
+PREPARE TRANSACTION 'holdfast:4b4c35782cf0fcd6:4c234e9f866a6e9527540184:bank';
 BEGIN;
 INSERT INTO public.effect SELECT ('("transfer undecided debit","")'::public.effect).*;
-INSERT INTO holdfast.holdfast_two_phase_receipt SELECT ('(2ad26b8911b1fa04,bank,1798685770906,994e4e45b856dc6acdad842f)'::holdfast.holdfast_two_phase_receipt).*;
-PREPARE TRANSACTION 'holdfast:2ad26b8911b1fa04:994e4e45b856dc6acdad842f:bank';
+INSERT INTO holdfast.holdfast_two_phase_receipt SELECT ('(4b4c35782cf0fcd6,bank,1798688597009,81414c96bd236f732c80e801)'::holdfast.holdfast_two_phase_receipt).*;
+PREPARE TRANSACTION 'holdfast:4b4c35782cf0fcd6:81414c96bd236f732c80e801:bank';

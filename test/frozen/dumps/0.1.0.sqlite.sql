@@ -3,7 +3,7 @@ BEGIN TRANSACTION;
 CREATE TABLE IF NOT EXISTS "holdfast_schema" (id integer primary key,
     version integer not null, readable_from integer not null,
     store_id text not null default (lower(hex(randomblob(16)))));
-INSERT INTO holdfast_schema VALUES(1,1,1,'eefb58a34cff4a07e87d1fc2c5cc63f2');
+INSERT INTO holdfast_schema VALUES(1,1,1,'7ac7ba0c29e64803c920442eb339c1fd');
 CREATE TABLE IF NOT EXISTS "holdfast_lease" (
   scope text not null,
   name text not null,
@@ -14,53 +14,53 @@ CREATE TABLE IF NOT EXISTS "holdfast_lease" (
   heartbeat text,
   primary key (scope, name)
 ) without rowid;
-INSERT INTO holdfast_lease VALUES('drained','inbox/billing/orders','drain',1,1798685775049,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','inbox/kitchen/tickets','drain',1,1798685775049,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','inbox/mail/orders','drain',1,1798685774153,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','inbox/sagas/replies','drain',1,1798685775049,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','outbox/default','drain',1,1798685774153,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','schedule/report','drain',1,1798685775049,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','work/checkout','drain',1,1798685775049,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','work/child','drain',1,1798685775049,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','work/index','drain',1,1798685775049,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','work/report','drain',1,1798685775049,600000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','0','host:9867:24:edf0d31e-109c',2,1798685785352,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','1','host:9867:24:edf0d31e-109c',2,1798685785352,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','2','host:9867:24:edf0d31e-109c',2,1798685785352,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','3','host:9867:24:edf0d31e-109c',2,1798685785352,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','4','host:9867:24:edf0d31e-109c',2,1798685785352,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','5','host:9867:24:edf0d31e-109c',2,1798685785352,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','6','host:9867:24:edf0d31e-109c',2,1798685785352,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','7','host:9867:24:edf0d31e-109c',2,1798685785352,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders/members','host:9867:24:edf0d31e-109c','host:9867:24:edf0d31e-109c',1,1798685785300,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','0','host:9867:25:edf0d31e-109c',2,1798685785361,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','1','host:9867:25:edf0d31e-109c',2,1798685785361,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','2','host:9867:25:edf0d31e-109c',2,1798685785361,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','3','host:9867:25:edf0d31e-109c',2,1798685785361,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','4','host:9867:25:edf0d31e-109c',2,1798685785361,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','5','host:9867:25:edf0d31e-109c',2,1798685785361,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','6','host:9867:25:edf0d31e-109c',2,1798685785361,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','7','host:9867:25:edf0d31e-109c',2,1798685785361,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets/members','host:9867:25:edf0d31e-109c','host:9867:25:edf0d31e-109c',1,1798685785333,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','0','host:9867:15:edf0d31e-109c',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','1','host:9867:15:edf0d31e-109c',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','2','host:9867:15:edf0d31e-109c',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','3','host:9867:15:edf0d31e-109c',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','4','host:9867:15:edf0d31e-109c',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','5','host:9867:15:edf0d31e-109c',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','6','host:9867:15:edf0d31e-109c',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','7','host:9867:15:edf0d31e-109c',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','0','host:9867:26:edf0d31e-109c',2,1798685785367,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','1','host:9867:26:edf0d31e-109c',2,1798685785367,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','2','host:9867:26:edf0d31e-109c',2,1798685785367,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','3','host:9867:26:edf0d31e-109c',2,1798685785367,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','4','host:9867:26:edf0d31e-109c',2,1798685785367,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','5','host:9867:26:edf0d31e-109c',2,1798685785367,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','6','host:9867:26:edf0d31e-109c',2,1798685785367,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','7','host:9867:26:edf0d31e-109c',2,1798685785367,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies/members','host:9867:26:edf0d31e-109c','host:9867:26:edf0d31e-109c',1,1798685785343,10000,NULL);
-INSERT INTO holdfast_lease VALUES('outbox/default/members','host:9867:23:edf0d31e-109c','host:9867:23:edf0d31e-109c',1,1798685785286,10000,NULL);
-INSERT INTO holdfast_lease VALUES('work-runners/members','host:9867:22:edf0d31e-109c','host:9867:22:edf0d31e-109c',1,1798685785299,10000,'187fa104-0c34-4165-a8c6-39d9a4ce866b');
+INSERT INTO holdfast_lease VALUES('drained','inbox/billing/orders','drain',1,1798688598758,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','inbox/kitchen/tickets','drain',1,1798688598758,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','inbox/mail/orders','drain',1,1798688598342,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','inbox/sagas/replies','drain',1,1798688598758,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','outbox/default','drain',1,1798688598342,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','schedule/report','drain',1,1798688598758,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','work/checkout','drain',1,1798688598758,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','work/child','drain',1,1798688598758,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','work/index','drain',1,1798688598758,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','work/report','drain',1,1798688598758,600000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','0','host:19133:24:bcf18829-3cbb',2,1798688608854,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','1','host:19133:24:bcf18829-3cbb',2,1798688608854,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','2','host:19133:24:bcf18829-3cbb',2,1798688608854,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','3','host:19133:24:bcf18829-3cbb',2,1798688608854,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','4','host:19133:24:bcf18829-3cbb',2,1798688608854,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','5','host:19133:24:bcf18829-3cbb',2,1798688608854,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','6','host:19133:24:bcf18829-3cbb',2,1798688608854,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','7','host:19133:24:bcf18829-3cbb',2,1798688608854,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders/members','host:19133:24:bcf18829-3cbb','host:19133:24:bcf18829-3cbb',1,1798688608848,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','0','host:19133:25:bcf18829-3cbb',2,1798688608856,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','1','host:19133:25:bcf18829-3cbb',2,1798688608856,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','2','host:19133:25:bcf18829-3cbb',2,1798688608856,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','3','host:19133:25:bcf18829-3cbb',2,1798688608856,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','4','host:19133:25:bcf18829-3cbb',2,1798688608856,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','5','host:19133:25:bcf18829-3cbb',2,1798688608856,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','6','host:19133:25:bcf18829-3cbb',2,1798688608856,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','7','host:19133:25:bcf18829-3cbb',2,1798688608856,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets/members','host:19133:25:bcf18829-3cbb','host:19133:25:bcf18829-3cbb',1,1798688608851,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','0','host:19133:15:bcf18829-3cbb',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','1','host:19133:15:bcf18829-3cbb',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','2','host:19133:15:bcf18829-3cbb',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','3','host:19133:15:bcf18829-3cbb',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','4','host:19133:15:bcf18829-3cbb',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','5','host:19133:15:bcf18829-3cbb',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','6','host:19133:15:bcf18829-3cbb',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','7','host:19133:15:bcf18829-3cbb',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','0','host:19133:26:bcf18829-3cbb',2,1798688608859,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','1','host:19133:26:bcf18829-3cbb',2,1798688608859,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','2','host:19133:26:bcf18829-3cbb',2,1798688608859,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','3','host:19133:26:bcf18829-3cbb',2,1798688608859,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','4','host:19133:26:bcf18829-3cbb',2,1798688608859,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','5','host:19133:26:bcf18829-3cbb',2,1798688608859,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','6','host:19133:26:bcf18829-3cbb',2,1798688608859,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','7','host:19133:26:bcf18829-3cbb',2,1798688608859,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies/members','host:19133:26:bcf18829-3cbb','host:19133:26:bcf18829-3cbb',1,1798688608853,10000,NULL);
+INSERT INTO holdfast_lease VALUES('outbox/default/members','host:19133:23:bcf18829-3cbb','host:19133:23:bcf18829-3cbb',1,1798688608845,10000,'1c6fc9e7-5c42-4d6c-be44-70a573a046a9');
+INSERT INTO holdfast_lease VALUES('work-runners/members','host:19133:22:bcf18829-3cbb','host:19133:22:bcf18829-3cbb',1,1798688608842,10000,'1c6fc9e7-5c42-4d6c-be44-70a573a046a9');
 CREATE TABLE IF NOT EXISTS "holdfast_heartbeat" (
   id text not null,
   beat integer not null,
@@ -68,9 +68,9 @@ CREATE TABLE IF NOT EXISTS "holdfast_heartbeat" (
   ttl_ms integer not null,
   primary key (id, beat)
 );
-INSERT INTO holdfast_heartbeat VALUES('00e4c50e-76f9-4de9-9af0-cec93f5a9401',1,1798685783965,10000);
-INSERT INTO holdfast_heartbeat VALUES('d18b1a1d-4d86-4136-83d6-79e942b2ba10',4,1798685784468,10000);
-INSERT INTO holdfast_heartbeat VALUES('187fa104-0c34-4165-a8c6-39d9a4ce866b',4,1798685785288,10000);
+INSERT INTO holdfast_heartbeat VALUES('5d955f11-13a7-4051-866a-052c21cb17bb',1,1798688608283,10000);
+INSERT INTO holdfast_heartbeat VALUES('127eaa13-0a64-4bec-a153-5658c4e3b114',4,1798688608445,10000);
+INSERT INTO holdfast_heartbeat VALUES('1c6fc9e7-5c42-4d6c-be44-70a573a046a9',4,1798688608845,10000);
 CREATE TABLE IF NOT EXISTS "holdfast_idempotency_record" (
   scope text not null,
   id text not null,
@@ -81,21 +81,21 @@ CREATE TABLE IF NOT EXISTS "holdfast_idempotency_record" (
   retention_ms integer not null default 604800000,
   primary key (scope, id, phase)
 ) without rowid;
-INSERT INTO holdfast_idempotency_record VALUES('inbox/billing','dead','orders',1,NULL,1798685774843,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('inbox/billing','handled','orders',1,NULL,1798685774815,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('inbox/kitchen','asking~fjplibi7i/cook:do','tickets',1,NULL,1798685774987,604800000);
-INSERT INTO holdfast_idempotency_record VALUES('inbox/kitchen','cancelled~1w8fockarv/cook:do','tickets',1,NULL,1798685774994,604800000);
-INSERT INTO holdfast_idempotency_record VALUES('once','k','ada',0,'dCNOmK_nSY-12vHzasLXiswzlGT5UHA7jAGYkvmCuQs {"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',1798685774198,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('participant/messages','asking~fjplibi7i','',0,NULL,1798685774987,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('participant/messages','asking~fjplibi7i','cook/do',0,NULL,1798685774987,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('participant/messages','cancelled~1w8fockarv','',0,NULL,1798685774995,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('participant/messages','cancelled~1w8fockarv','cook/do',0,NULL,1798685774995,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('inbox/billing','dead','orders',1,NULL,1798688598625,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('inbox/billing','handled','orders',1,NULL,1798688598564,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('inbox/kitchen','asking~2f03g9qnc7/cook:do','tickets',1,NULL,1798688598735,604800000);
+INSERT INTO holdfast_idempotency_record VALUES('inbox/kitchen','cancelled~q9jn4t84f/cook:do','tickets',1,NULL,1798688598737,604800000);
+INSERT INTO holdfast_idempotency_record VALUES('once','k','ada',0,'dCNOmK_nSY-12vHzasLXiswzlGT5UHA7jAGYkvmCuQs {"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',1798688598357,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('participant/messages','asking~2f03g9qnc7','',0,NULL,1798688598736,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('participant/messages','asking~2f03g9qnc7','cook/do',0,NULL,1798688598736,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('participant/messages','cancelled~q9jn4t84f','',0,NULL,1798688598738,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('participant/messages','cancelled~q9jn4t84f','cook/do',0,NULL,1798688598738,315360000000);
 CREATE TABLE IF NOT EXISTS "holdfast_fence" (
   resource text primary key,
   token integer not null,
   holder text not null
 ) without rowid;
-INSERT INTO holdfast_fence VALUES('import',1798685775162000,'host:9867:21:edf0d31e-109c/1');
+INSERT INTO holdfast_fence VALUES('import',1798688598813000,'host:19133:21:bcf18829-3cbb/1');
 CREATE TABLE IF NOT EXISTS "holdfast_outbox" (
   sequence integer primary key autoincrement,
   name text not null,
@@ -109,8 +109,8 @@ CREATE TABLE IF NOT EXISTS "holdfast_outbox" (
   payload text not null,
   headers text
 );
-INSERT INTO holdfast_outbox VALUES(7,'replica',6,0,1798685775633,NULL,'5d5c098b-a6a9-496d-a974-755c09d7db0b','replica.default','EtB9RYRIHuKtWhbV','{"v":1,"kind":"change","from":"berlin","at":"01a2ca06d6f0-0000-berlin","collection":"cart","key":"ada","state":{"context":[["berlin~ppzB-e_w",1798685775600001]],"alive":[["berlin~ppzB-e_w",1798685775600001,{"at":"01a2ca06d6f0-0000-berlin","value":"soup"}]]}}',NULL);
-INSERT INTO holdfast_outbox VALUES(8,'default',9,1,1798685775633,NULL,'4dcf508a-ec72-448a-aa2f-d2ccbadf57de','orders','parked','{"type":"placed","data":{"key":"parked","name":"unsent"}}','{"holdfast-retention":"315360000000,"}');
+INSERT INTO holdfast_outbox VALUES(7,'replica',6,0,1798688598958,NULL,'6e146939-b985-4bbd-bb5b-28e3090661bc','replica.default','EtB9RYRIHuKtWhbV','{"v":1,"kind":"change","from":"berlin","at":"01a2ca31eb9f-0000-berlin","collection":"cart","key":"ada","state":{"context":[["berlin~-jzN_ykZ",1798688598943001]],"alive":[["berlin~-jzN_ykZ",1798688598943001,{"at":"01a2ca31eb9f-0000-berlin","value":"soup"}]]}}',NULL);
+INSERT INTO holdfast_outbox VALUES(8,'default',9,1,1798688598959,NULL,'73ef0ac7-e013-497b-8cfe-be95f8724ec6','orders','parked','{"type":"placed","data":{"key":"parked","name":"unsent"}}','{"holdfast-retention":"315360000000,"}');
 CREATE TABLE IF NOT EXISTS "holdfast_outbox_later" (
   id integer primary key autoincrement,
   name text not null,
@@ -123,7 +123,7 @@ CREATE TABLE IF NOT EXISTS "holdfast_outbox_later" (
   payload text not null,
   headers text
 );
-INSERT INTO holdfast_outbox_later VALUES(1,'default',13,1798772174228,1798685774228,'delayed','orders','delayed','{"type":"placed","data":{"key":"delayed","name":"delayed"}}','{"holdfast-retention":"315360000000,"}');
+INSERT INTO holdfast_outbox_later VALUES(1,'default',13,1798774998363,1798688598363,'delayed','orders','delayed','{"type":"placed","data":{"key":"delayed","name":"delayed"}}','{"holdfast-retention":"315360000000,"}');
 CREATE TABLE IF NOT EXISTS "holdfast_outbox_parked" (
   name text not null,
   partition_no integer not null,
@@ -165,7 +165,7 @@ CREATE TABLE IF NOT EXISTS "holdfast_dead_letter" (
   cause text not null default '',
   error text
 );
-INSERT INTO holdfast_dead_letter VALUES('0a11acdd-a309-4178-b513-2d1dba2537eb','inbox/billing',7,1,0,NULL,0,1798685774844,1798685774214,'dead','orders','dead','{"type":"placed","data":{"key":"dead","name":"dead"}}','{"holdfast-retention":"315360000000,"}','no such customer','924c9702de','{"group":"924c9702de","headline":"no such customer","name":"HoldfastError","message":"no such customer","code":"MESSAGE_INVALID","outcome":"not-applied"}');
+INSERT INTO holdfast_dead_letter VALUES('3100fae3-ca49-41ad-ba23-e2631e9aeb53','inbox/billing',7,1,0,NULL,0,1798688598626,1798688598361,'dead','orders','dead','{"type":"placed","data":{"key":"dead","name":"dead"}}','{"holdfast-retention":"315360000000,"}','no such customer','924c9702de','{"group":"924c9702de","headline":"no such customer","name":"HoldfastError","message":"no such customer","code":"MESSAGE_INVALID","outcome":"not-applied"}');
 CREATE TABLE IF NOT EXISTS "holdfast_inbox_attempt" (
   scope text not null,
   id text not null,
@@ -180,30 +180,30 @@ CREATE TABLE IF NOT EXISTS "holdfast_inbox_session" (
   owner text not null,
   primary key (scope, partition_no)
 );
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',0,'host:9867:24:edf0d31e-109c');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',1,'host:9867:24:edf0d31e-109c');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',2,'host:9867:24:edf0d31e-109c');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',3,'host:9867:24:edf0d31e-109c');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',4,'host:9867:24:edf0d31e-109c');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',5,'host:9867:24:edf0d31e-109c');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',6,'host:9867:24:edf0d31e-109c');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',7,'host:9867:24:edf0d31e-109c');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',0,'host:9867:25:edf0d31e-109c');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',1,'host:9867:25:edf0d31e-109c');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',2,'host:9867:25:edf0d31e-109c');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',3,'host:9867:25:edf0d31e-109c');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',4,'host:9867:25:edf0d31e-109c');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',5,'host:9867:25:edf0d31e-109c');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',6,'host:9867:25:edf0d31e-109c');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',7,'host:9867:25:edf0d31e-109c');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',0,'host:9867:26:edf0d31e-109c');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',1,'host:9867:26:edf0d31e-109c');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',2,'host:9867:26:edf0d31e-109c');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',3,'host:9867:26:edf0d31e-109c');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',4,'host:9867:26:edf0d31e-109c');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',5,'host:9867:26:edf0d31e-109c');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',6,'host:9867:26:edf0d31e-109c');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',7,'host:9867:26:edf0d31e-109c');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',0,'host:19133:24:bcf18829-3cbb');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',1,'host:19133:24:bcf18829-3cbb');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',2,'host:19133:24:bcf18829-3cbb');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',3,'host:19133:24:bcf18829-3cbb');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',4,'host:19133:24:bcf18829-3cbb');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',5,'host:19133:24:bcf18829-3cbb');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',6,'host:19133:24:bcf18829-3cbb');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',7,'host:19133:24:bcf18829-3cbb');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',0,'host:19133:25:bcf18829-3cbb');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',1,'host:19133:25:bcf18829-3cbb');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',2,'host:19133:25:bcf18829-3cbb');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',3,'host:19133:25:bcf18829-3cbb');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',4,'host:19133:25:bcf18829-3cbb');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',5,'host:19133:25:bcf18829-3cbb');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',6,'host:19133:25:bcf18829-3cbb');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',7,'host:19133:25:bcf18829-3cbb');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',0,'host:19133:26:bcf18829-3cbb');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',1,'host:19133:26:bcf18829-3cbb');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',2,'host:19133:26:bcf18829-3cbb');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',3,'host:19133:26:bcf18829-3cbb');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',4,'host:19133:26:bcf18829-3cbb');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',5,'host:19133:26:bcf18829-3cbb');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',6,'host:19133:26:bcf18829-3cbb');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',7,'host:19133:26:bcf18829-3cbb');
 CREATE TABLE IF NOT EXISTS "holdfast_inbox_parked" (
   scope text not null,
   topic text not null,
@@ -222,8 +222,8 @@ CREATE TABLE IF NOT EXISTS "holdfast_inbox_parked" (
   request text,
   primary key (message_id, scope, topic)
 );
-INSERT INTO holdfast_inbox_parked VALUES('inbox/billing','orders',1,'key parked',1798685774571001,2,1798685774567,1798752004408,'1798685774221','parked','parked','{"holdfast-retention":"315360000000,"}','{"type":"placed","data":{"key":"parked","name":"parked"}}','{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}',NULL);
-INSERT INTO holdfast_inbox_parked VALUES('inbox/billing','orders',1,'key parked',1798685774571002,1,1798685774567,1798685774826,'1798685774222','behind','parked','{"holdfast-retention":"315360000000,"}','{"type":"placed","data":{"key":"parked","name":"behind"}}',NULL,NULL);
+INSERT INTO holdfast_inbox_parked VALUES('inbox/billing','orders',1,'key parked',1798688598486001,2,1798688598476,1798737811330,'1798688598361','parked','parked','{"holdfast-retention":"315360000000,"}','{"type":"placed","data":{"key":"parked","name":"parked"}}','{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}',NULL);
+INSERT INTO holdfast_inbox_parked VALUES('inbox/billing','orders',1,'key parked',1798688598486002,1,1798688598476,1798688598566,'1798688598362','behind','parked','{"holdfast-retention":"315360000000,"}','{"type":"placed","data":{"key":"parked","name":"behind"}}',NULL,NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_queue_head" (
   id integer primary key,
   next_offset integer not null default 0,
@@ -246,10 +246,10 @@ CREATE TABLE IF NOT EXISTS "holdfast_queue_group" (
   store_mark text,
   unique (topic, group_name)
 );
-INSERT INTO holdfast_queue_group VALUES(29895186856946,'orders','billing',8,NULL);
-INSERT INTO holdfast_queue_group VALUES(45106155621487,'tickets','kitchen',8,NULL);
-INSERT INTO holdfast_queue_group VALUES(114841841761418,'orders','mail',8,NULL);
-INSERT INTO holdfast_queue_group VALUES(127286759352521,'replies','sagas',8,NULL);
+INSERT INTO holdfast_queue_group VALUES(33201868623115,'tickets','kitchen',8,NULL);
+INSERT INTO holdfast_queue_group VALUES(102868440232710,'orders','mail',8,NULL);
+INSERT INTO holdfast_queue_group VALUES(111115258608201,'orders','billing',8,NULL);
+INSERT INTO holdfast_queue_group VALUES(129744187440010,'replies','sagas',8,NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_consumer" (
   topic text not null,
   name text not null,
@@ -278,12 +278,12 @@ CREATE TABLE IF NOT EXISTS "holdfast_queue_message" (
   headers text,
   primary key (topic, log_offset)
 ) without rowid;
-INSERT INTO holdfast_queue_message VALUES(0,1798685774207,1798685774567,13,0,'orders','handled','handled','{"type":"placed","data":{"key":"handled","name":"handled"}}','{"holdfast-retention":"315360000000,"}');
-INSERT INTO holdfast_queue_message VALUES(1,1798685774214,1798685774567,7,0,'orders','dead','dead','{"type":"placed","data":{"key":"dead","name":"dead"}}','{"holdfast-retention":"315360000000,"}');
-INSERT INTO holdfast_queue_message VALUES(2,1798685774221,1798685774567,9,0,'orders','parked','parked','{"type":"placed","data":{"key":"parked","name":"parked"}}','{"holdfast-retention":"315360000000,"}');
-INSERT INTO holdfast_queue_message VALUES(3,1798685774222,1798685774567,9,0,'orders','behind','parked','{"type":"placed","data":{"key":"parked","name":"behind"}}','{"holdfast-retention":"315360000000,"}');
-INSERT INTO holdfast_queue_message VALUES(4,1798685774931,1798685774979,11,0,'tickets','asking~fjplibi7i/cook:do','asking','{"type":"create","data":"asking"}','{"holdfast-reply-topic":"replies","holdfast-saga":"asking~fjplibi7i","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
-INSERT INTO holdfast_queue_message VALUES(5,1798685774931,1798685774979,15,0,'tickets','cancelled~1w8fockarv/cook:do','cancelled','{"type":"create","data":"cancelled"}','{"holdfast-reply-topic":"replies","holdfast-saga":"cancelled~1w8fockarv","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
+INSERT INTO holdfast_queue_message VALUES(0,1798688598358,1798688598476,13,0,'orders','handled','handled','{"type":"placed","data":{"key":"handled","name":"handled"}}','{"holdfast-retention":"315360000000,"}');
+INSERT INTO holdfast_queue_message VALUES(1,1798688598361,1798688598476,7,0,'orders','dead','dead','{"type":"placed","data":{"key":"dead","name":"dead"}}','{"holdfast-retention":"315360000000,"}');
+INSERT INTO holdfast_queue_message VALUES(2,1798688598361,1798688598476,9,0,'orders','parked','parked','{"type":"placed","data":{"key":"parked","name":"parked"}}','{"holdfast-retention":"315360000000,"}');
+INSERT INTO holdfast_queue_message VALUES(3,1798688598362,1798688598476,9,0,'orders','behind','parked','{"type":"placed","data":{"key":"parked","name":"behind"}}','{"holdfast-retention":"315360000000,"}');
+INSERT INTO holdfast_queue_message VALUES(4,1798688598706,1798688598729,11,0,'tickets','asking~2f03g9qnc7/cook:do','asking','{"type":"create","data":"asking"}','{"holdfast-reply-topic":"replies","holdfast-saga":"asking~2f03g9qnc7","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
+INSERT INTO holdfast_queue_message VALUES(5,1798688598706,1798688598729,15,0,'tickets','cancelled~q9jn4t84f/cook:do','cancelled','{"type":"create","data":"cancelled"}','{"holdfast-reply-topic":"replies","holdfast-saga":"cancelled~q9jn4t84f","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
 CREATE TABLE IF NOT EXISTS "holdfast_queue_pending" (
   group_id integer not null,
   log_offset integer not null,
@@ -291,10 +291,10 @@ CREATE TABLE IF NOT EXISTS "holdfast_queue_pending" (
   partition_no integer not null,
   primary key (group_id, partition_no, log_offset)
 ) without rowid;
-INSERT INTO holdfast_queue_pending VALUES(114841841761418,2,1798685774567,1);
-INSERT INTO holdfast_queue_pending VALUES(114841841761418,3,1798685774567,1);
-INSERT INTO holdfast_queue_pending VALUES(114841841761418,0,1798685774567,5);
-INSERT INTO holdfast_queue_pending VALUES(114841841761418,1,1798685774567,7);
+INSERT INTO holdfast_queue_pending VALUES(102868440232710,2,1798688598476,1);
+INSERT INTO holdfast_queue_pending VALUES(102868440232710,3,1798688598476,1);
+INSERT INTO holdfast_queue_pending VALUES(102868440232710,0,1798688598476,5);
+INSERT INTO holdfast_queue_pending VALUES(102868440232710,1,1798688598476,7);
 CREATE TABLE IF NOT EXISTS "holdfast_two_phase_log" (
   name text primary key,
   id text not null,
@@ -334,7 +334,7 @@ CREATE TABLE IF NOT EXISTS "holdfast_lock" (
   changed_ms integer not null,
   listed_hour integer not null default 0
 ) without rowid;
-INSERT INTO holdfast_lock VALUES('import',1798685775162000,'[{"holder":"host:9867:21:edf0d31e-109c/1","mode":"exclusive","limit":1,"leftMs":5000,"ageMs":0,"behind":0}]',1798685775162,499635);
+INSERT INTO holdfast_lock VALUES('import',1798688598813000,'[{"holder":"host:19133:21:bcf18829-3cbb/1","mode":"exclusive","limit":1,"leftMs":5000,"ageMs":0,"behind":0}]',1798688598813,499636);
 CREATE TABLE IF NOT EXISTS "holdfast_id_counter" (
   name text not null,
   instance integer not null,
@@ -363,6 +363,7 @@ CREATE TABLE IF NOT EXISTS "holdfast_work" (
   input text,
   context text,
   dedup text,
+  input_check smallint not null default 0,
   is_erased smallint not null default 0,
   events smallint not null default 0,
   begun smallint not null default 0,
@@ -400,21 +401,21 @@ CREATE TABLE IF NOT EXISTS "holdfast_work" (
     when begun = 0 and due_at_ms > started_at_ms then 'scheduled'
     else 'queued' end) stored
 );
-INSERT INTO holdfast_work VALUES(253205807787698,1798685774246,NULL,NULL,NULL,315360000000,NULL,0,0,0,'completed','checkout',NULL,NULL,NULL,NULL,'jKfSbg1zaAx6lvfY','"completed"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,NULL,1798685774513,1,'host:9867:16:edf0d31e-109c',NULL,1798685774961,'completed',NULL,NULL,'{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL);
-INSERT INTO holdfast_work VALUES(221835982567463,1798685774248,NULL,NULL,NULL,315360000000,NULL,0,0,0,'sleeping','checkout',NULL,NULL,NULL,NULL,'vtU38ODCjkEJXXvN','"sleeping"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,1798772174876,1798685774969,1798685774513,1,'host:9867:16:edf0d31e-109c',NULL,NULL,'forward','timer','[{"for":"timer","name":"wait"}]',NULL,NULL,NULL);
-INSERT INTO holdfast_work VALUES(133914775423702,1798685774262,NULL,NULL,NULL,315360000000,NULL,0,0,0,'parent','checkout',NULL,NULL,NULL,NULL,'Z9cwxzeiDFobfrmb','"parent"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798685775003,1798685774513,1,'host:9867:16:edf0d31e-109c',NULL,NULL,'forward','child','[{"for":"child","name":"parent/child"}]',NULL,NULL,NULL);
-INSERT INTO holdfast_work VALUES(29790746017972,1798685774267,NULL,NULL,NULL,315360000000,NULL,0,0,0,'waiting','checkout',NULL,NULL,NULL,NULL,'Wem_IMAoB8PLYXod','"waiting"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798685774969,1798685774513,1,'host:9867:16:edf0d31e-109c',NULL,NULL,'forward','signal','[{"for":"signal","name":"approved"}]',NULL,NULL,NULL);
-INSERT INTO holdfast_work VALUES(266780800670317,1798685774271,NULL,NULL,NULL,315360000000,NULL,0,0,0,'signalled','checkout',NULL,NULL,NULL,NULL,'MVHkhBTzvk0oRRp5','"signalled"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798685774969,1798685774513,1,'host:9867:16:edf0d31e-109c',NULL,NULL,'forward','signal','[{"for":"signal","name":"approved"}]',NULL,NULL,NULL);
-INSERT INTO holdfast_work VALUES(43861287847662,1798685774273,NULL,NULL,NULL,315360000000,NULL,0,0,0,'asking','checkout',NULL,NULL,NULL,NULL,'NSsBwZpdteKzNkN8','"asking"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798685774969,1798685774513,1,'host:9867:16:edf0d31e-109c',NULL,NULL,'forward','reply','[{"for":"reply","name":"cook"}]',NULL,NULL,NULL);
-INSERT INTO holdfast_work VALUES(192496511045515,1798685774274,NULL,NULL,NULL,315360000000,NULL,0,0,0,'cancelled','checkout',NULL,NULL,NULL,NULL,'Mv01wqzc6cDmFihD','"cancelled"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798685774969,1798685774513,1,'host:9867:16:edf0d31e-109c',NULL,NULL,'forward','reply','[{"for":"reply","name":"cook"}]',NULL,NULL,NULL);
-INSERT INTO holdfast_work VALUES(101710213081471,1798685774275,NULL,NULL,NULL,315360000000,NULL,0,0,0,'retrying','checkout',NULL,NULL,NULL,NULL,'h9hbsnjpM2VrNDb-','"retrying"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,1798765776238,1798685774969,1798685774513,1,'host:9867:16:edf0d31e-109c',NULL,NULL,'forward','retry','[{"for":"retry","name":"charge"}]',NULL,NULL,NULL);
-INSERT INTO holdfast_work VALUES(91804373416892,1798685774284,NULL,NULL,NULL,315360000000,NULL,0,0,0,'compensating','checkout',NULL,NULL,NULL,NULL,'vrutQc-XKEoNYDf3','"compensating"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,1798733875849,1798685775003,1798685774513,1,'host:9867:16:edf0d31e-109c',NULL,NULL,'compensating','retry','[{"for":"retry","name":"reserve"}]',NULL,'{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}',NULL);
-INSERT INTO holdfast_work VALUES(25852139835727,1798685774308,NULL,NULL,NULL,315360000000,NULL,0,0,0,'stuck','checkout',NULL,NULL,NULL,NULL,'8GKjV9dYpOPYHu5z','"stuck"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,NULL,1798685774513,1,'host:9867:16:edf0d31e-109c',NULL,NULL,'stuck',NULL,NULL,NULL,'{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","position":"0","phase":"compensate"}','ad87ef1434');
-INSERT INTO holdfast_work VALUES(9246653756503,1798685774312,NULL,NULL,NULL,315360000000,NULL,0,0,0,'delayed','checkout',NULL,NULL,NULL,NULL,'JZxj9vS9O1HIWokS','"delayed"',NULL,NULL,0,0,0,0,0,0,0,NULL,NULL,NULL,1798772174312,NULL,NULL,0,NULL,NULL,NULL,'forward',NULL,NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_work VALUES(41365803340300,1798685774345,NULL,NULL,NULL,2592000000,NULL,0,0,0,'f5415864-d820-4028-b1c9-c9a6dc46fd77','index',NULL,NULL,NULL,'page','hBSe1SrjMv-5LVbU','"last"',NULL,'debounce',0,0,0,0,0,0,0,NULL,NULL,NULL,1798772174353,NULL,NULL,0,NULL,NULL,NULL,'forward',NULL,NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_work VALUES(34710124714183,1798685774931,NULL,133914775423702,NULL,315360000000,NULL,0,0,0,'parent/child','child',NULL,'parent',NULL,NULL,'K-iMpCQsduglOsYk','null',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,1798772174975,1798685775015,1798685774972,1,'host:9867:16:edf0d31e-109c',NULL,NULL,'forward','timer','[{"for":"timer","name":"wait"}]',NULL,NULL,NULL);
-INSERT INTO holdfast_work VALUES(46161841906775,1798685775503,NULL,NULL,NULL,315360000000,NULL,0,0,0,'crashed','checkout',NULL,NULL,NULL,NULL,'oWISMgFX5keyYUOa','"crashed"',NULL,NULL,0,0,1,1,0,0,0,NULL,NULL,NULL,1798685775503,NULL,1798685775503,1,'host:9867:22:edf0d31e-109c',1,NULL,'forward',NULL,NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_work VALUES(49273741610858,1798685775602,NULL,NULL,NULL,315360000000,NULL,0,0,0,'new','checkout',NULL,NULL,NULL,NULL,'CDgtwqxAhKDGwSZg','"new"',NULL,NULL,0,0,1,1,0,0,0,NULL,NULL,NULL,1798685775602,NULL,1798685775602,1,'host:9867:22:edf0d31e-109c',1,NULL,'forward',NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_work VALUES(238646711114216,1798688598364,NULL,NULL,NULL,315360000000,NULL,0,0,0,'completed','checkout',NULL,NULL,NULL,NULL,'jKfSbg1zaAx6lvfY','"completed"',NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,NULL,1798688598458,1,'host:19133:16:bcf18829-3cbb',NULL,1798688598681,'completed',NULL,NULL,'{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL);
+INSERT INTO holdfast_work VALUES(203190058492504,1798688598366,NULL,NULL,NULL,315360000000,NULL,0,0,0,'sleeping','checkout',NULL,NULL,NULL,NULL,'vtU38ODCjkEJXXvN','"sleeping"',NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,1798774998594,1798688598627,1798688598458,1,'host:19133:16:bcf18829-3cbb',NULL,NULL,'forward','timer','[{"for":"timer","name":"wait"}]',NULL,NULL,NULL);
+INSERT INTO holdfast_work VALUES(16118839762062,1798688598368,NULL,NULL,NULL,315360000000,NULL,0,0,0,'parent','checkout',NULL,NULL,NULL,NULL,'Z9cwxzeiDFobfrmb','"parent"',NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798688598689,1798688598458,1,'host:19133:16:bcf18829-3cbb',NULL,NULL,'forward','child','[{"for":"child","name":"parent/child"}]',NULL,NULL,NULL);
+INSERT INTO holdfast_work VALUES(159380337869096,1798688598370,NULL,NULL,NULL,315360000000,NULL,0,0,0,'waiting','checkout',NULL,NULL,NULL,NULL,'Wem_IMAoB8PLYXod','"waiting"',NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798688598627,1798688598458,1,'host:19133:16:bcf18829-3cbb',NULL,NULL,'forward','signal','[{"for":"signal","name":"approved"}]',NULL,NULL,NULL);
+INSERT INTO holdfast_work VALUES(189942432790249,1798688598371,NULL,NULL,NULL,315360000000,NULL,0,0,0,'signalled','checkout',NULL,NULL,NULL,NULL,'MVHkhBTzvk0oRRp5','"signalled"',NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798688598627,1798688598458,1,'host:19133:16:bcf18829-3cbb',NULL,NULL,'forward','signal','[{"for":"signal","name":"approved"}]',NULL,NULL,NULL);
+INSERT INTO holdfast_work VALUES(245444076114343,1798688598371,NULL,NULL,NULL,315360000000,NULL,0,0,0,'asking','checkout',NULL,NULL,NULL,NULL,'NSsBwZpdteKzNkN8','"asking"',NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798688598689,1798688598458,1,'host:19133:16:bcf18829-3cbb',NULL,NULL,'forward','reply','[{"for":"reply","name":"cook"}]',NULL,NULL,NULL);
+INSERT INTO holdfast_work VALUES(74096892739167,1798688598372,NULL,NULL,NULL,315360000000,NULL,0,0,0,'cancelled','checkout',NULL,NULL,NULL,NULL,'Mv01wqzc6cDmFihD','"cancelled"',NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798688598689,1798688598458,1,'host:19133:16:bcf18829-3cbb',NULL,NULL,'forward','reply','[{"for":"reply","name":"cook"}]',NULL,NULL,NULL);
+INSERT INTO holdfast_work VALUES(211788056162033,1798688598373,NULL,NULL,NULL,315360000000,NULL,0,0,0,'retrying','checkout',NULL,NULL,NULL,NULL,'h9hbsnjpM2VrNDb-','"retrying"',NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,1798769951060,1798688598689,1798688598458,1,'host:19133:16:bcf18829-3cbb',NULL,NULL,'forward','retry','[{"for":"retry","name":"charge"}]',NULL,NULL,NULL);
+INSERT INTO holdfast_work VALUES(44942056075175,1798688598375,NULL,NULL,NULL,315360000000,NULL,0,0,0,'compensating','checkout',NULL,NULL,NULL,NULL,'vrutQc-XKEoNYDf3','"compensating"',NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,1798772122319,1798688598737,1798688598458,1,'host:19133:16:bcf18829-3cbb',NULL,NULL,'compensating','retry','[{"for":"retry","name":"reserve"}]',NULL,'{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}',NULL);
+INSERT INTO holdfast_work VALUES(69850443729788,1798688598376,NULL,NULL,NULL,315360000000,NULL,0,0,0,'stuck','checkout',NULL,NULL,NULL,NULL,'8GKjV9dYpOPYHu5z','"stuck"',NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,NULL,1798688598458,1,'host:19133:16:bcf18829-3cbb',NULL,NULL,'stuck',NULL,NULL,NULL,'{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","position":"0","phase":"compensate"}','ad87ef1434');
+INSERT INTO holdfast_work VALUES(270505863645765,1798688598377,NULL,NULL,NULL,315360000000,NULL,0,0,0,'delayed','checkout',NULL,NULL,NULL,NULL,'JZxj9vS9O1HIWokS','"delayed"',NULL,NULL,1,0,0,0,0,0,0,0,NULL,NULL,NULL,1798774998377,NULL,NULL,0,NULL,NULL,NULL,'forward',NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_work VALUES(17344771665776,1798688598377,NULL,NULL,NULL,2592000000,NULL,0,0,0,'a52aedfb-64b4-468c-a635-985f474d74d5','index',NULL,NULL,NULL,'page','hBSe1SrjMv-5LVbU','"last"',NULL,'debounce',1,0,0,0,0,0,0,0,NULL,NULL,NULL,1798774998378,NULL,NULL,0,NULL,NULL,NULL,'forward',NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_work VALUES(263256362915329,1798688598663,NULL,16118839762062,NULL,315360000000,NULL,0,0,0,'parent/child','child',NULL,'parent',NULL,NULL,'K-iMpCQsduglOsYk','null',NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,1798774998688,1798688598696,1798688598682,1,'host:19133:16:bcf18829-3cbb',NULL,NULL,'forward','timer','[{"for":"timer","name":"wait"}]',NULL,NULL,NULL);
+INSERT INTO holdfast_work VALUES(100393413540543,1798688598910,NULL,NULL,NULL,315360000000,NULL,0,0,0,'crashed','checkout',NULL,NULL,NULL,NULL,'oWISMgFX5keyYUOa','"crashed"',NULL,NULL,1,0,0,1,1,0,0,0,NULL,NULL,NULL,1798688598910,NULL,1798688598910,1,'host:19133:22:bcf18829-3cbb',1,NULL,'forward',NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_work VALUES(253844498945671,1798688598949,NULL,NULL,NULL,315360000000,NULL,0,0,0,'new','checkout',NULL,NULL,NULL,NULL,'CDgtwqxAhKDGwSZg','"new"',NULL,NULL,1,0,0,1,1,0,0,0,NULL,NULL,NULL,1798688598949,NULL,1798688598949,1,'host:19133:22:bcf18829-3cbb',1,NULL,'forward',NULL,NULL,NULL,NULL,NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_work_call" (
   incarnation integer not null,
   began_at_ms integer not null,
@@ -440,36 +441,38 @@ CREATE TABLE IF NOT EXISTS "holdfast_work_call" (
   finished_at_ms integer,
   primary key (incarnation, position)
 ) without rowid;
-INSERT INTO holdfast_work_call VALUES(25852139835727,1798685774878,3,0,0,'#compensate','compensate','',NULL,NULL,0,0,0,1,'done','{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}',NULL,NULL,NULL,NULL,1798685774878,NULL);
-INSERT INTO holdfast_work_call VALUES(25852139835727,1798685774639,1,0,0,'0','transaction','reserve',NULL,NULL,1,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,'{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798685774961}','[{"phase":"compensate","beganAtMs":1798685774946,"endedAtMs":1798685774960,"worker":"host:9867:16:edf0d31e-109c","number":1,"error":{"name":"Error","headline":"the service fails"}}]',NULL,1798685774705,NULL);
-INSERT INTO holdfast_work_call VALUES(25852139835727,1798685774708,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,NULL,1798685774870,NULL);
-INSERT INTO holdfast_work_call VALUES(29790746017972,1798685774639,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798685774646,NULL);
-INSERT INTO holdfast_work_call VALUES(29790746017972,1798685774708,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,NULL,1798685774870,NULL);
-INSERT INTO holdfast_work_call VALUES(34710124714183,1798685774975,1,0,0,'0','sleep','wait',NULL,NULL,0,0,0,1,'done',NULL,NULL,NULL,NULL,1798772174975,1798685774975,NULL);
-INSERT INTO holdfast_work_call VALUES(43861287847662,1798685774639,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798685774680,NULL);
-INSERT INTO holdfast_work_call VALUES(43861287847662,1798685774708,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,NULL,1798685774870,NULL);
-INSERT INTO holdfast_work_call VALUES(43861287847662,1798685774878,3,0,3,'2','message','cook',NULL,'NSsBwZpdteKzNkN8',0,0,0,0,NULL,'"asking"',NULL,NULL,NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_work_call VALUES(46161841906775,1798685775513,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798685775573,NULL);
-INSERT INTO holdfast_work_call VALUES(46161841906775,1798685775575,2,0,2,'1','step','charge',NULL,NULL,0,0,0,0,NULL,NULL,NULL,NULL,NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_work_call VALUES(91804373416892,1798685774877,3,0,0,'#compensate','compensate','',NULL,NULL,0,0,0,1,'done','{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}',NULL,NULL,NULL,NULL,1798685774877,NULL);
-INSERT INTO holdfast_work_call VALUES(91804373416892,1798685774639,1,0,0,'0','transaction','reserve',NULL,NULL,1,1,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,'{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798685774960}','[{"phase":"compensate","beganAtMs":1798685774946,"retryAtMs":1798733875849,"endedAtMs":1798685774960,"worker":"host:9867:16:edf0d31e-109c","number":1,"error":{"name":"Error","headline":"the service fails"}}]',1798733875849,1798685774697,NULL);
-INSERT INTO holdfast_work_call VALUES(91804373416892,1798685774708,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,NULL,1798685774870,NULL);
-INSERT INTO holdfast_work_call VALUES(101710213081471,1798685774639,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798685774689,NULL);
-INSERT INTO holdfast_work_call VALUES(101710213081471,1798685774708,2,0,2,'1','step','charge',NULL,NULL,1,1,0,0,'failed',NULL,'{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}','{"group":"ad87ef1434","headline":"step \"charge\" failed: the service fails","name":"Error","message":"the service fails","during":"step \"charge\"","phase":"do","sinceMs":1798685774869}','[{"phase":"do","beganAtMs":1798685774868,"retryAtMs":1798765776238,"endedAtMs":1798685774869,"worker":"host:9867:16:edf0d31e-109c","number":1,"error":{"name":"Error","headline":"the service fails"}}]',1798765776238,NULL,NULL);
-INSERT INTO holdfast_work_call VALUES(133914775423702,1798685774639,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798685774644,NULL);
-INSERT INTO holdfast_work_call VALUES(133914775423702,1798685774708,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,NULL,1798685774870,NULL);
-INSERT INTO holdfast_work_call VALUES(133914775423702,1798685774878,3,0,3,'2','child','child',NULL,'K-iMpCQsduglOsYk',0,0,0,0,NULL,NULL,NULL,NULL,NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_work_call VALUES(192496511045515,1798685774639,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798685774681,NULL);
-INSERT INTO holdfast_work_call VALUES(192496511045515,1798685774708,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,NULL,1798685774870,NULL);
-INSERT INTO holdfast_work_call VALUES(192496511045515,1798685774878,3,0,3,'2','message','cook',NULL,'Mv01wqzc6cDmFihD',0,0,0,0,NULL,'"cancelled"',NULL,NULL,NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_work_call VALUES(221835982567463,1798685774639,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798685774643,NULL);
-INSERT INTO holdfast_work_call VALUES(221835982567463,1798685774708,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,NULL,1798685774870,NULL);
-INSERT INTO holdfast_work_call VALUES(221835982567463,1798685774876,3,0,3,'2','sleep','wait',NULL,NULL,0,0,0,1,'done',NULL,NULL,NULL,NULL,1798772174876,1798685774876,NULL);
-INSERT INTO holdfast_work_call VALUES(253205807787698,1798685774639,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798685774641,NULL);
-INSERT INTO holdfast_work_call VALUES(253205807787698,1798685774708,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,NULL,1798685774870,NULL);
-INSERT INTO holdfast_work_call VALUES(253205807787698,1798685774878,3,0,3,'2','transaction','ship',NULL,NULL,0,0,5,1,'done','1',NULL,NULL,NULL,NULL,1798685774946,NULL);
-INSERT INTO holdfast_work_call VALUES(266780800670317,1798685774639,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798685774661,NULL);
-INSERT INTO holdfast_work_call VALUES(266780800670317,1798685774708,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,NULL,1798685774870,NULL);
+INSERT INTO holdfast_work_call VALUES(16118839762062,1798688598464,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798688598546,NULL);
+INSERT INTO holdfast_work_call VALUES(16118839762062,1798688598551,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,NULL,1798688598594,NULL);
+INSERT INTO holdfast_work_call VALUES(16118839762062,1798688598595,3,0,3,'2','child','child',NULL,'K-iMpCQsduglOsYk',0,0,0,0,NULL,NULL,NULL,NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_work_call VALUES(44942056075175,1798688598676,3,0,0,'#compensate','compensate','',NULL,NULL,0,0,0,1,'done','{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}',NULL,NULL,NULL,NULL,1798688598676,NULL);
+INSERT INTO holdfast_work_call VALUES(44942056075175,1798688598464,1,0,0,'0','transaction','reserve',NULL,NULL,1,1,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,'{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798688598713}','[{"phase":"compensate","beganAtMs":1798688598707,"retryAtMs":1798772122319,"endedAtMs":1798688598713,"worker":"host:19133:16:bcf18829-3cbb","number":1,"error":{"name":"Error","headline":"the service fails"}}]',1798772122319,1798688598649,NULL);
+INSERT INTO holdfast_work_call VALUES(44942056075175,1798688598650,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,NULL,1798688598670,NULL);
+INSERT INTO holdfast_work_call VALUES(69850443729788,1798688598676,3,0,0,'#compensate','compensate','',NULL,NULL,0,0,0,1,'done','{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}',NULL,NULL,NULL,NULL,1798688598676,NULL);
+INSERT INTO holdfast_work_call VALUES(69850443729788,1798688598464,1,0,0,'0','transaction','reserve',NULL,NULL,1,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,'{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798688598714}','[{"phase":"compensate","beganAtMs":1798688598707,"endedAtMs":1798688598714,"worker":"host:19133:16:bcf18829-3cbb","number":1,"error":{"name":"Error","headline":"the service fails"}}]',NULL,1798688598653,NULL);
+INSERT INTO holdfast_work_call VALUES(69850443729788,1798688598654,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,NULL,1798688598670,NULL);
+INSERT INTO holdfast_work_call VALUES(74096892739167,1798688598464,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798688598633,NULL);
+INSERT INTO holdfast_work_call VALUES(74096892739167,1798688598634,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,NULL,1798688598670,NULL);
+INSERT INTO holdfast_work_call VALUES(74096892739167,1798688598676,3,0,3,'2','message','cook',NULL,'Mv01wqzc6cDmFihD',0,0,0,0,NULL,'"cancelled"',NULL,NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_work_call VALUES(100393413540543,1798688598911,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798688598922,NULL);
+INSERT INTO holdfast_work_call VALUES(100393413540543,1798688598923,2,0,2,'1','step','charge',NULL,NULL,0,0,0,0,NULL,NULL,NULL,NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_work_call VALUES(159380337869096,1798688598464,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798688598558,NULL);
+INSERT INTO holdfast_work_call VALUES(159380337869096,1798688598560,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,NULL,1798688598594,NULL);
+INSERT INTO holdfast_work_call VALUES(159380337869096,1798688598595,3,0,3,'2','receive','approved',NULL,NULL,0,0,0,0,NULL,NULL,NULL,NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_work_call VALUES(189942432790249,1798688598464,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798688598573,NULL);
+INSERT INTO holdfast_work_call VALUES(189942432790249,1798688598577,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,NULL,1798688598594,NULL);
+INSERT INTO holdfast_work_call VALUES(189942432790249,1798688598595,3,0,3,'2','receive','approved',NULL,NULL,0,0,0,0,NULL,NULL,NULL,NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_work_call VALUES(203190058492504,1798688598464,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798688598519,NULL);
+INSERT INTO holdfast_work_call VALUES(203190058492504,1798688598521,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,NULL,1798688598594,NULL);
+INSERT INTO holdfast_work_call VALUES(203190058492504,1798688598594,3,0,3,'2','sleep','wait',NULL,NULL,0,0,0,1,'done',NULL,NULL,NULL,NULL,1798774998594,1798688598594,NULL);
+INSERT INTO holdfast_work_call VALUES(211788056162033,1798688598464,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798688598641,NULL);
+INSERT INTO holdfast_work_call VALUES(211788056162033,1798688598643,2,0,2,'1','step','charge',NULL,NULL,1,1,0,0,'failed',NULL,'{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}','{"group":"ad87ef1434","headline":"step \"charge\" failed: the service fails","name":"Error","message":"the service fails","during":"step \"charge\"","phase":"do","sinceMs":1798688598669}','[{"phase":"do","beganAtMs":1798688598668,"retryAtMs":1798769951060,"endedAtMs":1798688598669,"worker":"host:19133:16:bcf18829-3cbb","number":1,"error":{"name":"Error","headline":"the service fails"}}]',1798769951060,NULL,NULL);
+INSERT INTO holdfast_work_call VALUES(238646711114216,1798688598464,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798688598479,NULL);
+INSERT INTO holdfast_work_call VALUES(238646711114216,1798688598482,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,NULL,1798688598594,NULL);
+INSERT INTO holdfast_work_call VALUES(238646711114216,1798688598595,3,0,3,'2','transaction','ship',NULL,NULL,0,0,5,1,'done','1',NULL,NULL,NULL,NULL,1798688598679,NULL);
+INSERT INTO holdfast_work_call VALUES(245444076114343,1798688598464,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798688598619,NULL);
+INSERT INTO holdfast_work_call VALUES(245444076114343,1798688598621,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,NULL,1798688598670,NULL);
+INSERT INTO holdfast_work_call VALUES(245444076114343,1798688598676,3,0,3,'2','message','cook',NULL,'NSsBwZpdteKzNkN8',0,0,0,0,NULL,'"asking"',NULL,NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_work_call VALUES(263256362915329,1798688598688,1,0,0,'0','sleep','wait',NULL,NULL,0,0,0,1,'done',NULL,NULL,NULL,NULL,1798774998688,1798688598688,NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_work_signal" (
   number integer primary key,
   work_id text not null,
@@ -482,8 +485,8 @@ CREATE TABLE IF NOT EXISTS "holdfast_work_signal" (
   refusal text,
   unique (incarnation, name, id)
 );
-INSERT INTO holdfast_work_signal VALUES(1,'signalled',266780800670317,'checkout','approved','44700e22-7a26-4d88-8832-87eb21f024e2','null',1798685775602,NULL);
-INSERT INTO holdfast_work_signal VALUES(2,'cancelled',192496511045515,'checkout','/cancel','0e2264eb-1e1e-4f56-b41f-49e0fe6dca9b',NULL,1798685775622,NULL);
+INSERT INTO holdfast_work_signal VALUES(1,'signalled',189942432790249,'checkout','approved','201e722a-6e93-46f3-a3a0-d44680a51871','null',1798688598950,NULL);
+INSERT INTO holdfast_work_signal VALUES(2,'cancelled',74096892739167,'checkout','/cancel','408cd1dc-b745-4730-bb62-3f48cc2b904c',NULL,1798688598950,NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_work_schedule" (
   name text primary key,
   last_tick_ms integer not null,
@@ -496,11 +499,12 @@ CREATE TABLE IF NOT EXISTS "holdfast_work_schedule" (
   next_at_ms integer,
   paused_by text,
   is_declared smallint not null default 1,
+  input_check smallint not null default 0,
   work_key text,
   input text,
   context text
 );
-INSERT INTO holdfast_work_schedule VALUES('report',1798685774490,'0 3 * * *','UTC','report','[{"cron":"0 3 * * *","timezone":"UTC","workName":"report","owner":"host:9867:22:edf0d31e-109c","isFunction":true}]',NULL,NULL,1798686000000,NULL,1,NULL,NULL,NULL);
+INSERT INTO holdfast_work_schedule VALUES('report',1798688598453,'0 3 * * *','UTC','report','[{"cron":"0 3 * * *","timezone":"UTC","workName":"report","owner":"host:19133:22:bcf18829-3cbb","isFunction":true}]',NULL,NULL,1798772400000,NULL,1,0,NULL,NULL,NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_work_runner" (
   name text not null,
   owner text not null,
@@ -509,13 +513,13 @@ CREATE TABLE IF NOT EXISTS "holdfast_work_runner" (
   primary key (name, owner)
 ) without rowid;
 INSERT INTO holdfast_work_runner VALUES('checkout','',NULL,'{"concurrencyPerWorker":100}');
-INSERT INTO holdfast_work_runner VALUES('checkout','host:9867:22:edf0d31e-109c',NULL,'{"concurrencyPerWorker":100}');
+INSERT INTO holdfast_work_runner VALUES('checkout','host:19133:22:bcf18829-3cbb',NULL,'{"concurrencyPerWorker":100}');
 INSERT INTO holdfast_work_runner VALUES('child','',NULL,'{"concurrencyPerWorker":100}');
-INSERT INTO holdfast_work_runner VALUES('child','host:9867:22:edf0d31e-109c',NULL,'{"concurrencyPerWorker":100}');
+INSERT INTO holdfast_work_runner VALUES('child','host:19133:22:bcf18829-3cbb',NULL,'{"concurrencyPerWorker":100}');
 INSERT INTO holdfast_work_runner VALUES('index','',NULL,'{"concurrencyPerWorker":100,"rate":{"limit":1,"perMs":1000}}');
-INSERT INTO holdfast_work_runner VALUES('index','host:9867:22:edf0d31e-109c',NULL,'{"concurrencyPerWorker":100,"rate":{"limit":1,"perMs":1000}}');
+INSERT INTO holdfast_work_runner VALUES('index','host:19133:22:bcf18829-3cbb',NULL,'{"concurrencyPerWorker":100,"rate":{"limit":1,"perMs":1000}}');
 INSERT INTO holdfast_work_runner VALUES('report','','schedule','{"concurrencyPerWorker":100}');
-INSERT INTO holdfast_work_runner VALUES('report','host:9867:22:edf0d31e-109c','schedule','{"concurrencyPerWorker":100}');
+INSERT INTO holdfast_work_runner VALUES('report','host:19133:22:bcf18829-3cbb','schedule','{"concurrencyPerWorker":100}');
 CREATE TABLE IF NOT EXISTS "holdfast_work_rate_window" (
   rate_key text primary key,
   window_at_ms integer not null,
@@ -545,7 +549,7 @@ CREATE TABLE IF NOT EXISTS "holdfast_replica_record" (
   retention_ms integer not null default 0,
   primary key (collection, record_key)
 );
-INSERT INTO holdfast_replica_record VALUES('cart','ada','[["berlin~ppzB-e_w",1798685775600001]]','[["berlin~ppzB-e_w",1798685775600001,{"at":"01a2ca06d6f0-0000-berlin","value":"soup"}]]',0,20686664205384,83778436779532,1798685775601,0);
+INSERT INTO holdfast_replica_record VALUES('cart','ada','[["berlin~-jzN_ykZ",1798688598943001]]','[["berlin~-jzN_ykZ",1798688598943001,{"at":"01a2ca31eb9f-0000-berlin","value":"soup"}]]',0,20686664205384,248696845438155,1798688598943,0);
 CREATE TABLE IF NOT EXISTS "holdfast_replica_member" (
   replica text primary key,
   is_self integer not null default 0,
@@ -576,10 +580,10 @@ CREATE TABLE IF NOT EXISTS "holdfast_replica_ack" (
   primary key (change_id, replica)
 ) without rowid;
 CREATE TABLE IF NOT EXISTS "holdfast_replica_epoch" (id text primary key, changes integer not null);
-INSERT INTO holdfast_replica_epoch VALUES('0599109c-6eff-4f77-b8ac-20d18739e93d',1);
+INSERT INTO holdfast_replica_epoch VALUES('850f68a9-d6da-4b92-be42-1c6a5d90f195',1);
 CREATE TABLE IF NOT EXISTS "holdfast_replica_sum" (bucket integer primary key, records integer not null, digests integer not null) without rowid;
 CREATE TABLE IF NOT EXISTS "holdfast_replica_change" (leaf integer not null, records integer not null, digest integer not null);
-INSERT INTO holdfast_replica_change VALUES(301,1,215553068556);
+INSERT INTO holdfast_replica_change VALUES(301,1,207217560779);
 CREATE TABLE IF NOT EXISTS "holdfast_audit" (
   id text primary key,
   at_ms integer not null,
@@ -604,11 +608,11 @@ CREATE TABLE IF NOT EXISTS "holdfast_history" (
   counted_by text,
   primary key (scope, at_ms)
 );
-INSERT INTO holdfast_history VALUES(1798685760000,'',4,3,2,481,NULL,NULL);
-INSERT INTO holdfast_history VALUES(1798685760000,'inbox/billing/orders',1,1,1,481,NULL,NULL);
-INSERT INTO holdfast_history VALUES(1798685760000,'inbox/kitchen/tickets',2,0,0,0,NULL,NULL);
-INSERT INTO holdfast_history VALUES(1798685760000,'inbox/mail/orders',0,0,0,481,NULL,NULL);
-INSERT INTO holdfast_history VALUES(1798685760000,'work/checkout',1,2,1,0,NULL,NULL);
+INSERT INTO holdfast_history VALUES(1798688580000,'',4,3,2,274,NULL,NULL);
+INSERT INTO holdfast_history VALUES(1798688580000,'inbox/billing/orders',1,1,1,274,NULL,NULL);
+INSERT INTO holdfast_history VALUES(1798688580000,'inbox/kitchen/tickets',2,0,0,0,NULL,NULL);
+INSERT INTO holdfast_history VALUES(1798688580000,'inbox/mail/orders',0,0,0,274,NULL,NULL);
+INSERT INTO holdfast_history VALUES(1798688580000,'work/checkout',1,2,1,0,NULL,NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_placement" (subject text primary key, value text not null) without rowid;
 CREATE TABLE effect (what text, detail text);
 INSERT INTO effect VALUES('request','');
@@ -616,18 +620,18 @@ INSERT INTO effect VALUES('completed reserve','');
 INSERT INTO effect VALUES('sleeping reserve','');
 INSERT INTO effect VALUES('parent reserve','');
 INSERT INTO effect VALUES('waiting reserve','');
+INSERT INTO effect VALUES('billing handled','');
 INSERT INTO effect VALUES('signalled reserve','');
 INSERT INTO effect VALUES('asking reserve','');
 INSERT INTO effect VALUES('cancelled reserve','');
 INSERT INTO effect VALUES('retrying reserve','');
 INSERT INTO effect VALUES('compensating reserve','');
 INSERT INTO effect VALUES('stuck reserve','');
-INSERT INTO effect VALUES('billing handled','');
 INSERT INTO effect VALUES('completed ship','');
-INSERT INTO effect VALUES('asking cook','["replies","asking~fjplibi7i","cook"]');
-INSERT INTO effect VALUES('cancelled cook','["replies","cancelled~1w8fockarv","cook"]');
+INSERT INTO effect VALUES('asking cook','["replies","asking~2f03g9qnc7","cook"]');
+INSERT INTO effect VALUES('cancelled cook','["replies","cancelled~q9jn4t84f","cook"]');
 INSERT INTO effect VALUES('crashed reserve','');
-INSERT INTO effect VALUES('given','{"key":"5f5938f3-c6ca-8d03-a196-2ed31b762847","context":"EtB9RYRIHuKtWhbV.W1siYmVybGlufnBwekItZV93IiwxNzk4Njg1Nzc1NjAwMDAxXV0","id":"7825488622542424286","token":"1798685775162000"}');
+INSERT INTO effect VALUES('given','{"key":"92ff782c-c227-8050-bc54-1f2343e0ea10","context":"EtB9RYRIHuKtWhbV.W1siYmVybGlufi1qek5feWtaIiwxNzk4Njg4NTk4OTQzMDAxXV0","id":"7825488622542424286","token":"1798688598813000"}');
 DELETE FROM sqlite_sequence;
 INSERT INTO sqlite_sequence VALUES('holdfast_outbox',8);
 INSERT INTO sqlite_sequence VALUES('holdfast_outbox_later',1);
