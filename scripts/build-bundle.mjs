@@ -29,6 +29,20 @@ const embedStudio = {
   },
 }
 
+/**
+ * Each set of entry points that share a module gets a chunk. These three use scattered parts of the main entry point, and are
+ * always loaded with it. If they count as using all of it, they do not split its chunks.
+ */
+const joinMainEntry = {
+  name: 'join the main entry point',
+  setup(builder) {
+    builder.onLoad({ filter: /api[\\/]entries[\\/](?:testing|admin|two-phase)\.ts$/ }, ({ path }) => ({
+      contents: `${readFileSync(path, 'utf8')}\nexport {} from '../../index.ts'\n`,
+      loader: 'ts',
+    }))
+  },
+}
+
 await build({
   absWorkingDir: join(root, PACKAGE),
   entryPoints: [
@@ -46,7 +60,7 @@ await build({
   platform: 'node',
   target: 'node20.19',
   sourcemap: true,
-  plugins: [embedStudio],
+  plugins: [embedStudio, joinMainEntry],
 })
 removeBareImports()
 deleteUnusedDeclarations()
