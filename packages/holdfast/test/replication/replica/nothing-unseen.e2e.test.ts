@@ -23,7 +23,7 @@ describe('under multi-value', () => {
     await office.replica.update(office.hf, 'allergens', 'soup', () => ['celery', 'nuts'])
     await shop.pull(office)
 
-    const refusal = { code: 'CONFIG_INVALID', message: expect.stringContaining('update()') }
+    const refusal = { code: 'REPLICA_STALE_CONTEXT', message: expect.stringContaining('update()') }
     await expect(replica.put(hf, 'allergens', 'soup', ['celery', 'milk'])).rejects.toMatchObject(refusal)
     await expect(replica.delete(hf, 'allergens', 'soup')).rejects.toMatchObject(refusal)
     await replica.put(hf, 'allergens', 'soup', ['celery', 'milk'], { context })
