@@ -212,7 +212,8 @@ describe.each(storeKinds)('on %s', (kind) => {
         return struck.promise
       })
       const endTimeLimits = captureTimeLimits()
-      const worker = hf.worker(definitions)
+      // A late branch can commit only until the next claim. If `onFailure` were parked for its retry, a slow machine would miss that.
+      const worker = hf.worker(definitions, { parkDelayMs: 10_000 })
       await worker.start()
       const outside = defineAll(shop.hf, async () => {}).definitions
       const [on, starters] = starter === 'another process' ? [shop.hf, outside] : [hf, definitions]
