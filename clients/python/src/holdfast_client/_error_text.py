@@ -10,7 +10,6 @@ from __future__ import annotations
 import logging
 import re
 from collections.abc import Iterator
-from functools import lru_cache
 from types import FunctionType, TracebackType
 from typing import Any
 
@@ -90,7 +89,6 @@ def _copy_with_causes(error: BaseException) -> BaseException:
     return root
 
 
-@lru_cache(maxsize=1_000)
 def _stand_in(kind: type) -> type[BaseException]:
     """Returns a class with the name of `kind`. Python 3.10 has groups only through a backport."""
     base = next((one for one in kind.__mro__ if one.__name__ == "BaseExceptionGroup"), Exception)
