@@ -18,7 +18,7 @@ SERVICE = """
 import json, sys, urllib.request
 from socketserver import ThreadingMixIn
 from wsgiref.simple_server import WSGIServer, make_server
-from holdfast_client import Service, StepRefusedError
+from holdfast_client import UNAUTHENTICATED, Service, StepRefusedError
 
 def post(**body):
     return json.load(urllib.request.urlopen(f"http://127.0.0.1:{sys.argv[2]}", json.dumps(body).encode()))

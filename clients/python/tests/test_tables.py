@@ -2,6 +2,7 @@
 
 import io
 import os
+import re
 import sqlite3
 import subprocess
 import sys
@@ -47,7 +48,9 @@ def connect(driver, place):
 
 def describe(driver, place):
     with connect(driver, place) as db:
-        return [sorted(map(str, db.execute(text))) for text in CATALOG[driver]]
+        *catalog, schema = [sorted(map(str, db.execute(text))) for text in CATALOG[driver]]
+    # Each store draws its own identity.
+    return [*catalog, [re.sub(r"'[0-9a-f]{32}'", "an identity", row) for row in schema]]
 
 
 @contextmanager
