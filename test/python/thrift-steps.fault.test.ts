@@ -186,5 +186,6 @@ it('serves callers with a certificate through the TLS proxy of the reference, be
       code: 'STEP_UNANSWERED',
     })
   expect(await service.seen()).toEqual(['do a'])
-  await once(silent.resume(), 'close')
+  silent.resume()
+  await until(() => silent.closed)
 })
