@@ -19,6 +19,9 @@ export default function setup(): void {
     const install = ['-m', 'pip', 'install', '--quiet', '--no-compile', '--requirement', requirements]
     execFileSync(base, ['-m', 'venv', '--clear', venv], { stdio: 'inherit' })
     execFileSync(python, install, { stdio: 'inherit' })
+    // The requirements pin no release. If a test fails after a new one, the log must show which releases it had.
+    const releases = execFileSync(python, ['-m', 'pip', 'freeze'], { encoding: 'utf8' })
+    console.log(`Python libraries: ${releases.trim().split(/\s+/).join(' ')}`)
     writeFileSync(stamp, wanted)
   }
 
