@@ -60,7 +60,7 @@ it("records Flask's test client, finds the database in a file, and blocks a paym
     PAY_URL: `http://${stub.host}`,
   })
   expect(out, all).toContain('balance is 70 instead of 40')
-  expect(err).toContain(`POST /pay calls ${stub.host}`)
+  expect(err).toContain(`calls to ${stub.host} do no harm`)
   expect(stub.calls).toBe(1)
 })
 

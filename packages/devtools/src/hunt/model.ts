@@ -22,8 +22,10 @@ export const KEY_LENGTH_MAX = 200
 export interface AdapterSettings {
   readonly socket: string
   readonly root: string
-  /** Outside servers that requests may use, as `host:port` or `any`. */
+  /** Outside servers that requests may use, as `host:port`, `localhost` or `any`. */
   readonly allow: readonly string[]
+  /** The local ports that listened when the hunt started. `localhost` does not admit them. */
+  readonly earlierPorts: readonly number[] | undefined
   /** `tests` and `server` are recorded. A search uses two of `copy`, which is the server, two of `paused`, or one `forked`. */
   readonly role: 'tests' | 'server' | 'copy' | 'paused' | 'forked'
   /** True with --serve. */
@@ -122,6 +124,8 @@ export interface RecordedCall extends CallStart, CallEnd, Pick<Action, 'kept' | 
   readonly commits: number
   /** Reasons why the call cannot be repeated. */
   readonly obstacles: ReadonlySet<string>
+  /** The outside services that the call has used, and that --allow does not admit. Each is an obstacle too. */
+  readonly blocked?: readonly string[]
   readonly database: UsedDatabase | undefined
   /** The rows before the call. */
   readonly state: DatabaseState | undefined
@@ -209,7 +213,13 @@ export type PairVerdict =
    * `apart` means that the two actions need different test data, so they cannot run together. `doubtful` means
    * that the test locks differently from production, so that the result of the search says nothing.
    */
-  | { readonly kind: 'apart' | 'doubtful' | 'unknown'; readonly reason: string; readonly remedy?: string }
+  | {
+      readonly kind: 'apart' | 'doubtful' | 'unknown'
+      readonly reason: string
+      readonly remedy?: string
+      /** The outside services that the actions have tried to call, if that is the reason. */
+      readonly blocked?: readonly string[]
+    }
 
 /** A conflict that the tests cannot decide. */
 export interface Gap {

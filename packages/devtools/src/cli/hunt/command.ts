@@ -24,6 +24,7 @@ import { type ConflictResult, HuntCache } from '../../hunt/search/cache.ts'
 import { Confirmation, type ConfirmOptions, type RunCounts } from '../../hunt/search/confirm.ts'
 import { ACCEPTED_FILE, addAccepted, readAccepted } from '../../hunt/search/findings/accepted.ts'
 import type { HuntFinding } from '../../hunt/search/findings/finding.ts'
+import { allowCommandOf } from './allow-command.ts'
 import { Progress, secondsNeeded } from './progress.ts'
 import { type HuntSession, withProject } from './with-project.ts'
 import { writeReports } from './write-reports.ts'
@@ -82,7 +83,8 @@ export const huntCommand: Command = {
     allow: {
       type: 'string',
       value: 'HOST:PORT,…',
-      summary: 'outside servers that the application may call during the search, or any',
+      summary:
+        'outside servers that the application may call during the search; localhost: those that start after hunt; or any',
     },
     html: { type: 'string', value: 'OUT', summary: 'write the report as one page' },
     sarif: { type: 'string', value: 'OUT', summary: 'write the findings as SARIF, for code scanning' },
@@ -123,13 +125,18 @@ export const huntCommand: Command = {
       width,
     }
     const allow = textValue(invocation, 'allow')?.split(',') ?? []
-    const wrong = allow.find((one) => !/^(any|.+:\d+|\/.+|the program .+)$/.test(one))
-    if (wrong !== undefined) throw usageError(`--allow takes HOST:PORT or any, not "${wrong}"`)
+    const wrong = allow.find((one) => !/^(any|localhost|.+:\d+|\/.+|the program .+)$/.test(one))
+    if (wrong !== undefined) throw usageError(`--allow takes HOST:PORT, localhost or any, not "${wrong}"`)
     const base = { accepted: options.accepted, acceptedFile: join(out, ACCEPTED_FILE) }
     // Write failing reports first, so that CI does not read an old report if this run crashes or is killed.
     writeReports(invocation, { ...base, requests: 0, results: [], problems: ['the hunt did not finish'] })
-    const hunted = await withProject(invocation, { command, serve, root: process.cwd(), allow }, (session) =>
-      runHunt(session, progress, options).finally(() => progress.clear()),
+    const hunted = await withProject(
+      invocation,
+      { command, serve, root: process.cwd(), allow },
+      async (session) => {
+        const ended = await runHunt(session, progress, options).finally(() => progress.clear())
+        return { ...ended, allowCommand: allowCommandOf(invocation, session.project, ended) }
+      },
     )
     const { gaps = [] } = hunted
     if (gapReason !== undefined)
@@ -171,8 +178,8 @@ export const huntCommand: Command = {
 }
 
 /** The cause only serves to group findings. */
-function dataOf({ cause: _, ...finding }: HuntFinding): object {
-  return finding
+function dataOf({ cause: _, alike, ...finding }: HuntFinding): object {
+  return { ...finding, alike: alike?.map(dataOf) }
 }
 
 async function acceptLastGaps(out: string, reason: string): ReturnType<Command['run']> {

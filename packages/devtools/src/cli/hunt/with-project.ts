@@ -2,6 +2,7 @@ import { constants } from 'node:os'
 import { CliError, type Invocation, textValue, usageError } from 'holdfast/internal/cli'
 import { Clones } from '../../hunt/proxy/clones.ts'
 import type { Project } from '../../hunt/record/launch.ts'
+import { LOCALHOST, listeningPorts } from '../../hunt/record/local-ports.ts'
 import { HuntCache } from '../../hunt/search/cache.ts'
 import { prepareHuntDatabase } from '../database/race-database.ts'
 import { asSearchFailure } from '../exit-guard.ts'
@@ -32,6 +33,9 @@ export async function withProject<T>(
   if (store?.startsWith('sqlite:'))
     throw usageError('hunt needs PostgreSQL: pass --store postgres://… or omit --store')
   if (process.platform === 'win32') throw usageError('hunt needs process groups: on Windows, run it in WSL')
+  const earlierPorts = listeningPorts()
+  if (earlierPorts === undefined && base.allow.includes(LOCALHOST))
+    throw usageError('--allow localhost needs /proc/net/tcp or netstat to list the ports: pass HOST:PORT')
   const session = new AbortController()
   let recording: AbortController | undefined
   let pressedMs = Number.NEGATIVE_INFINITY
@@ -59,7 +63,7 @@ export async function withProject<T>(
     await server.start?.()
     const progress = (text: string): void => invocation.io.err(`holdfast: ${text}\n`)
     const isTemporary = server.temporaryUrl === undefined ? undefined : true
-    const project = { ...base, env: process.env, clones, isTemporary, progress }
+    const project = { ...base, env: process.env, clones, isTemporary, earlierPorts, progress }
     return await use({ project, cache: new HuntCache(root), signal: session.signal, untilCtrlC })
   } catch (error) {
     throw asSearchFailure(error)

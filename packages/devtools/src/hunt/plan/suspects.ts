@@ -1,6 +1,6 @@
 /** Names the routes that write on the strength of an unlocked read. Needs only the recording, and proves nothing. Pure. */
 import { relative } from 'node:path'
-import { StepLocations } from '../../race/report/source-location.ts'
+import { placeText, StepLocations } from '../../race/report/source-location.ts'
 import type { Step } from '../../race/scheduler/task.ts'
 import { isBookkeeping, mayTouchSameRow } from '../../sql/accesses.ts'
 import type { RecordedCall } from '../model.ts'
@@ -12,7 +12,7 @@ export interface Suspect {
   readonly routes: readonly string[]
   /** For example `reads a row of account, and then overwrites it`. */
   readonly text: string
-  /** The read and the write, as `file:line`. Empty if the adapter does not know them. */
+  /** The read and the write, as `file:line` or only as the file. Empty if the adapter does not know them. */
   readonly lines: readonly string[]
 }
 
@@ -38,7 +38,10 @@ export function suspectsOf(calls: readonly RecordedCall[], root: string): Suspec
   const hasBetter = ({ route, text, lines }: (typeof all)[number]): boolean =>
     lines.length === 0 && all.some((one) => one.route === route && one.text === text && one.lines.length > 0)
   const best = all.filter((one) => !hasBetter(one))
-  return [...grouped(best, ({ text, lines }) => text + lines).values()].map((same) => {
+  // Equal texts show shared code only if they have the same lines. A file alone may hold many routes.
+  const codeOf = ({ route, text, lines }: (typeof all)[number]): string =>
+    text + lines + (lines.length > 0 && lines.every((place) => /:\d+( in \S+)?$/.test(place)) ? '' : route)
+  return [...grouped(best, codeOf).values()].map((same) => {
     const [{ text, lines }] = same as [(typeof all)[number]]
     return { routes: [...new Set(same.map(({ route }) => route))], text, lines }
   })
@@ -57,5 +60,5 @@ function placesOf({ statements }: RecordedCall, root: string): (string | undefin
   )
   const locations = new StepLocations()
   locations.learn(steps)
-  return locations.of(steps).map((one) => one && `${relative(root, one.file)}:${one.line}`)
+  return locations.of(steps).map((one) => one && placeText({ ...one, file: relative(root, one.file) }))
 }

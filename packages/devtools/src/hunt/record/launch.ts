@@ -11,6 +11,7 @@ import { type AdapterSettings, SETTINGS_VARIABLE, type ServerAddress } from '../
 import type { Clones } from '../proxy/clones.ts'
 import { listenOnLoopback, PgProxy, type ProxyHandler } from '../proxy/proxy.ts'
 import { AdapterChannel, type Handlers } from './channel.ts'
+import { LOCALHOST, NewLocalPorts } from './local-ports.ts'
 
 type Environment = Readonly<Record<string, string | undefined>>
 
@@ -22,6 +23,8 @@ export interface Project {
   readonly root: string
   readonly env: Environment
   readonly allow: readonly string[]
+  /** The local ports that listened when the hunt started. Undefined if the system does not tell. */
+  readonly earlierPorts?: readonly number[] | undefined
   /** True if the database is on a temporary server. */
   readonly isTemporary?: boolean | undefined
   /** The clones on which a server is recorded. Without a server, the command uses its databases as always. */
@@ -39,7 +42,7 @@ interface LaunchOptions {
 }
 
 export interface Launched {
-  /** Resolves with the exit code, or with null after a signal. Rejects if the command cannot start. */
+  /** Resolves with the exit code, or with null after a signal. Rejects if the command cannot start, or if an adapter stops the hunt. */
   readonly ended: Promise<number | null>
   readonly proxy: PgProxy
   readonly channels: ReadonlySet<AdapterChannel>
@@ -55,7 +58,7 @@ const KILL_MS = 5_000
 const WATCHDOG = 'read _; kill -9 "-$1"; rm -rf "$2"'
 
 export async function launch(project: Project, options: LaunchOptions): Promise<Launched> {
-  const { root, allow, serve = '' } = project
+  const { root, allow, earlierPorts, serve = '' } = project
   const { role } = options
   const [program = '', ...args] = role === 'server' || role === 'copy' ? ['sh', '-c', serve] : project.command
   // Secrets pass through the socket, so it is in a folder that only this user can access.
@@ -64,6 +67,7 @@ export async function launch(project: Project, options: LaunchOptions): Promise<
     socket: join(folder, 'socket'),
     root,
     allow,
+    earlierPorts,
     role,
     isServed: serve !== '',
     ...options.settings,
@@ -71,6 +75,8 @@ export async function launch(project: Project, options: LaunchOptions): Promise<
   const proxy = new PgProxy(options.handler, options.clones, project.progress)
   const channels = new Set<AdapterChannel>()
   const pids = new Set<number>()
+  const newPorts = new NewLocalPorts(earlierPorts)
+  let fail = (_: Error): void => {}
   const server = createServer((socket) => {
     const handlers = options.handlersOf(() => channel)
     const channel: AdapterChannel = new AdapterChannel(socket, {
@@ -82,7 +88,11 @@ export async function launch(project: Project, options: LaunchOptions): Promise<
       },
       route: (address: ServerAddress) => proxy.route(address, channel),
       outside: (target: string) =>
-        !proxy.hasPort(Number(target.replace(/.*:/, ''))) && handlers.outside?.(target as never),
+        !proxy.hasPort(Number(target.replace(/.*:/, ''))) &&
+        !(allow.includes(LOCALHOST) && newPorts.has(target)) &&
+        handlers.outside?.(target as never),
+      warn: (text: string) => warnOnce(project, text),
+      stop: (reason: string) => fail(new HoldfastError('HUNT_FAILED', { reason })),
     })
     channels.add(channel)
     if (role === 'forked') socket.on('close', () => channels.delete(channel))
@@ -110,6 +120,7 @@ export async function launch(project: Project, options: LaunchOptions): Promise<
       output = `${output}${chunk}`.slice(-OUTPUT_MAX)
     })
   const ended = new Promise<number | null>((resolve, reject) => {
+    fail = reject
     child.on('exit', resolve)
     child.on('error', (cause) =>
       reject(
@@ -117,8 +128,9 @@ export async function launch(project: Project, options: LaunchOptions): Promise<
       ),
     )
   })
-  const settled = ended.catch(() => {})
-  const gone = () => Promise.all([settled, ...[...channels].map(({ closed }) => closed)])
+  ended.catch(() => {}) // A caller may begin to wait for it only later.
+  const exited = once(child, 'exit').catch(() => {})
+  const gone = () => Promise.all([exited, ...[...channels].map(({ closed }) => closed)])
   return {
     ended,
     proxy,
@@ -137,6 +149,15 @@ export async function launch(project: Project, options: LaunchOptions): Promise<
       rmSync(folder, { recursive: true, force: true })
     },
   }
+}
+
+const warnings = new WeakMap<Project, Set<string>>()
+
+/** Each process of each run of the command sends the same warning. The user sees it once. */
+function warnOnce(project: Project, text: string): void {
+  const shown = warnings.get(project) ?? new Set<string>()
+  if (!shown.has(text)) project.progress(text)
+  warnings.set(project, shown.add(text))
 }
 
 /** Points the variables that name a PostgreSQL server to the proxy. Variables that are not set stay so. */
@@ -209,11 +230,10 @@ export async function freePort(): Promise<number> {
 
 /** Resolves with true when the port accepts connections, or with false when the command has ended. */
 export async function untilListening(port: number, { ended }: Launched): Promise<boolean> {
-  const hasEnded = ended.then(() => true)
   for (;;) {
     const socket = connect(port, '127.0.0.1')
     if (await once(socket, 'connect').catch(() => false)) return Boolean(socket.destroy())
-    if (await Promise.race([hasEnded, delay(50)])) return false
+    if (await Promise.race([ended.then(() => true), delay(50)])) return false
   }
 }
 

@@ -78,6 +78,8 @@ interface Open {
     isCertain: boolean
   }[]
   readonly obstacles: Set<string>
+  /** The outside services that the call has used, and that --allow does not admit. */
+  readonly blocked: Set<string>
   readonly writes: WriteLog
   /** The callers of the next statement, as an adapter has announced them. */
   frames?: readonly Frame[] | undefined
@@ -253,10 +255,7 @@ class Recorder {
           }),
         frames: (frames: readonly Frame[]) => void Object.assign(callOf(channel()) ?? {}, { frames }),
         obstacle: (text: string) => void callOf(channel())?.obstacles.add(text),
-        outside: (target: string) =>
-          void callOf(channel())?.obstacles.add(
-            `calls ${target}, and calls to outside services are not repeated without --allow`,
-          ),
+        outside: (target: string) => void callOf(channel())?.blocked.add(target),
         otherDriver: (name: string) => void this.#otherDrivers.add(name),
         listens: (port: number) => void this.#ports.add(port),
       }),
@@ -272,6 +271,7 @@ class Recorder {
       states: new Map(),
       sent: [],
       obstacles: new Set(),
+      blocked: new Set(),
       writes: new WriteLog(),
     }
     const id = this.#all.push(call) - 1
@@ -351,7 +351,7 @@ export interface AdapterEnd extends Pick<CallEnd, 'request' | 'route' | 'status'
 }
 
 function callOf(call: Open, id: number, background: ReadonlySet<string>): RecordedCall[] {
-  const { begun, ended, atMs, states, problem, obstacles } = call
+  const { begun, ended, atMs, states, problem, obstacles, blocked } = call
   if (ended === undefined) return []
   const catalog = [...states.values()].at(-1)?.catalog ?? EMPTY_CATALOG
   const sent = call.sent.filter(
@@ -360,6 +360,8 @@ function callOf(call: Open, id: number, background: ReadonlySet<string>): Record
   )
   const [name, second] = new Set(sent.map(({ session }) => databaseName(session.target)))
   const state = name === undefined ? [...states.values()].at(-1) : states.get(name)
+  for (const target of blocked)
+    obstacles.add(`calls ${target}, and calls to outside services are not repeated without --allow`)
   if (second !== undefined) obstacles.add('uses more than one database')
   if (state === undefined)
     obstacles.add(`has no recorded rows (${problem ?? 'its database was not known yet'})`)
@@ -383,6 +385,7 @@ function callOf(call: Open, id: number, background: ReadonlySet<string>): Record
       commits,
       kept: call.writes.kept,
       obstacles,
+      blocked: [...blocked],
       database,
       state,
     },

@@ -13,6 +13,7 @@ export interface CallCoverage {
   readonly leftOut: Readonly<Record<string, number>>
 }
 
+export const NO_SQL = 'no SQL'
 const SEARCHED = 'searched'
 /** A call can be in several conflicts. The first of these texts that applies describes it. */
 export const STATES = {
@@ -40,7 +41,7 @@ export function coverageOf(
   const kinds = new Set(calls.filter(stateOf).map(kindOf))
   const represented = new Set(calls.filter(stateOf).map(({ name }) => name))
   const reasonOf = (call: RecordedCall): string => {
-    if (call.statements.length === 0) return 'no SQL'
+    if (call.statements.length === 0) return NO_SQL
     if (call.status >= 400) return call.status < 500 ? 'refused' : 'failed'
     // A route may have only conflicts that the calls of other routes stand for.
     const isCovered = kinds.has(kindOf(call)) || (suspected.has(call.name) && !represented.has(call.name))

@@ -1,11 +1,13 @@
 /** Renders the results of a hunt as one page that loads nothing, with the colors and type of the studio. Pure. */
 import { plural } from 'holdfast/internal'
 import { cut, escapeText as escaped } from '../../race/report/escape-text.ts'
+import { placeText } from '../../race/report/source-location.ts'
 import { type Entry, fails, type Standing } from '../search/findings/entries.ts'
 import { type HuntFinding, summaryOf } from '../search/findings/finding.ts'
 import {
   acceptedGapsOf,
   acceptGapsCommand,
+  allowTexts,
   countTexts,
   coverageTexts,
   entriesIn,
@@ -14,6 +16,7 @@ import {
   isComplete,
   leftOutTexts,
   openGapsOf,
+  otherRouteTexts,
   type PairGroup,
   pairText,
   reasonsOf,
@@ -38,6 +41,8 @@ export function huntHtml(report: HuntReport): string {
     text: pairText(gap),
     pairs: [gap.reason, `Remedy: ${gap.remedy}`],
   }))
+  const [allowSentence, allowCommand = ''] = allowTexts(report)
+  const allow = allowSentence === undefined ? [] : [{ text: allowSentence, pairs: [allowCommand] }]
   return `<!doctype html>
 <html lang="en">
 <meta charset="utf-8">
@@ -49,7 +54,7 @@ export function huntHtml(report: HuntReport): string {
 ${all.length < 2 ? '' : `<nav class="panel">${all.map(link).join('\n')}</nav>`}
 ${all.map((entry, at) => card(entry, at, report)).join('\n')}
 ${groups('Gaps', gaps)}${gaps.length === 0 ? '' : `<p>To accept these gaps, run <code>${escaped(acceptGapsCommand(report))}</code>.</p>`}
-${groups('Accepted gaps', acceptedGapsOf(report))}${groups('No verdict', [...problems, ...reasonsOf(report)])}${groups('Other notes', remarksOf(report))}
+${groups('Accepted gaps', acceptedGapsOf(report))}${groups('No verdict', [...problems, ...reasonsOf(report), ...allow])}${groups('Other notes', remarksOf(report))}
 ${groups('Calls', [{ text: `${report.requests} recorded`, pairs: coverageTexts(report) }])}${groups('Not searched', unsearchedOf(report))}
 </html>
 `
@@ -71,7 +76,8 @@ function link(entry: Entry, at: number): string {
 
 function card(entry: Entry, at: number, { accepted, acceptedFile }: HuntReport): string {
   const { finding } = entry
-  const { id, pair, bodies, headline, difference, changes, remedy, file, otherRoutes } = finding
+  const { id, pair, bodies, headline, difference, changes, remedy, alike = [] } = finding
+  const all = [finding, ...alike]
   const code = (text: string): string => `<code>${escaped(text)}</code>`
   const isCrash = finding.anomaly === 'half done'
   const lanes = isCrash ? { kept: 'before the crash', lost: 'after the crash' } : { A: pair[0], B: pair[1] }
@@ -81,11 +87,19 @@ function card(entry: Entry, at: number, { accepted, acceptedFile }: HuntReport):
   )
   const facts = [
     ['Differences', changes.length > 1 && !isCrash ? changes.map(escaped).join('<br>') : ''],
-    ['Also in', otherRoutes.map(escaped).join('<br>')],
+    ['Also in', otherRouteTexts(finding).map(escaped).join('<br>')],
     ['Accepted', escaped(accepted.get(id) ?? '')],
     ['Remedy', fails(entry) ? escaped(remedy) : ''],
-    ['Repeat', file === undefined ? '' : code(`npx holdfast race ${file}`)],
-    ['Accept', fails(entry) ? `Add ${code(`"${id}": "your reason"`)} to ${code(acceptedFile)}.` : ''],
+    [
+      'Repeat',
+      all.flatMap(({ file }) => (file === undefined ? [] : code(`npx holdfast race ${file}`))).join('<br>'),
+    ],
+    [
+      'Accept',
+      fails(entry)
+        ? `Add ${code(all.map((one) => `"${one.id}": "your reason"`).join(', '))} to ${code(acceptedFile)}.`
+        : '',
+    ],
   ].flatMap(([name, html]) => (html === '' ? [] : `<dt>${name}</dt><dd>${html}</dd>`))
   return `<details class="panel" id="${id}"${fails(entry) ? ' open' : ''}>
 <summary>${badge(entry, at)}<b>${escaped(pairText(finding))}</b></summary>
@@ -105,9 +119,7 @@ function stepHtml(step: HuntFinding['steps'][number], at: number): string {
   const { request, action, sql, answer, location } = step
   return [
     `<li ${place('step')}><b>${request} ${escaped(action)}</b>`,
-    location === undefined
-      ? ''
-      : `<code class="place">${escaped(`${location.file}:${location.line}`)}</code>`,
+    location === undefined ? '' : `<code class="place">${escaped(placeText(location))}</code>`,
     location?.source ? `<pre>${escaped(location.source)}</pre>` : '',
     `<code>${escaped(cut(sql, 400))}</code>`,
     answer === undefined ? '' : `<code class="muted">→ ${escaped(cut(answer, 200))}</code>`,

@@ -5,13 +5,12 @@ import { summaryOf } from '../search/findings/finding.ts'
 import {
   byPair,
   coverageNotes,
-  entriesIn,
-  failuresOf,
   gapText,
   type HuntReport,
   isAllApart,
   pairText,
   type ReportedResult,
+  separateEntriesIn,
 } from './report.ts'
 import { raceLines } from './terminal.ts'
 
@@ -37,12 +36,11 @@ export function junitOf(report: HuntReport): string {
       result.reason,
     )
   }
-  const failing = entriesIn(report)
-    .filter(fails)
-    .flatMap(({ ids }) => ids)
+  const failures = separateEntriesIn(report).filter(fails)
+  const failing = failures.flatMap(({ ids }) => ids)
   const cases = [
     { name: 'recording', body: problems.length === 0 ? '' : element('error', problems.join('; ')) },
-    ...failuresOf(report).map((race) => ({
+    ...failures.map(({ finding: race }) => ({
       name: race.id,
       body: element('failure', `${pairText(race)}: ${summaryOf(race)}`, raceLines(race, 120)),
     })),

@@ -6,11 +6,12 @@ import type { Harm } from '../../race/oracle/harm.ts'
 import type { Gap } from '../model.ts'
 import { CRASH } from '../plan/crash-suspects.ts'
 import { grouped } from '../record/calls.ts'
+import { LOCALHOST } from '../record/local-ports.ts'
 import type { ConflictResult } from '../search/cache.ts'
 import type { Accepted } from '../search/findings/accepted.ts'
-import { type Entry, entriesOf, fails, type Standing } from '../search/findings/entries.ts'
-import type { HuntFinding } from '../search/findings/finding.ts'
-import { type CallCoverage, STATES } from './coverage.ts'
+import { type Entry, entriesOf, fails, type Standing, withAlikeJoined } from '../search/findings/entries.ts'
+import { type HuntFinding, placeOf } from '../search/findings/finding.ts'
+import { type CallCoverage, NO_SQL, STATES } from './coverage.ts'
 
 /** The result of a conflict, or of a check for crashes. */
 export type ReportedResult = ConflictResult & {
@@ -31,6 +32,8 @@ export interface HuntReport {
   readonly pairsLeftOut?: number
   /** Set if the time has expired: the limit that would have been enough. */
   readonly secondsNeeded?: number | undefined
+  /** Set if calls to outside services were blocked: the values that --allow lacks, and the whole command with them. */
+  readonly allowCommand?: { readonly missing: readonly string[]; readonly line: string } | undefined
   /** Reasons why the recording is not complete. */
   readonly problems: readonly string[]
   readonly accepted: Accepted
@@ -38,8 +41,13 @@ export interface HuntReport {
   readonly acceptedFile: string
 }
 
-/** Returns the entries of the report, the most harmful first. */
-export function entriesIn({ results, accepted }: HuntReport): Entry[] {
+/** Returns the entries as a reader sees them, the most harmful first. */
+export function entriesIn(report: HuntReport): Entry[] {
+  return withAlikeJoined(separateEntriesIn(report))
+}
+
+/** Returns one entry for each id that can be accepted. Code scanning and JUnit track each id on its own. */
+export function separateEntriesIn({ results, accepted }: HuntReport): Entry[] {
   return entriesOf(
     results.flatMap(({ findings }) => findings),
     accepted,
@@ -162,14 +170,19 @@ export function leftOutTexts({ pairsLeftOut: count = 0 }: HuntReport): string[] 
       ]
 }
 
-/** Returns a line for each label of a call, and one for the writes outside calls. */
+/** Returns a line for each route with SQL, one for all other routes, and one for the writes outside calls. */
 export function coverageTexts({ calls = [], outsideWrites = [] }: HuntReport): string[] {
-  const lines = calls.map(({ name, recorded, searched, leftOut }) =>
-    [
-      `${oneLine(name)}: ${recorded} recorded, ${searched} searched`,
-      ...Object.entries(leftOut).map(([reason, count]) => `${count} left out (${reason})`),
-    ].join(', '),
-  )
+  const withoutSql = calls.filter(({ recorded, leftOut }) => leftOut[NO_SQL] === recorded)
+  const lines = calls
+    .filter((one) => !withoutSql.includes(one))
+    .map(({ name, recorded, searched, leftOut }) =>
+      [
+        `${oneLine(name)}: ${recorded} recorded, ${searched} searched`,
+        ...Object.entries(leftOut).map(([reason, count]) => `${count} left out (${reason})`),
+      ].join(', '),
+    )
+  const count = withoutSql.reduce((sum, { recorded }) => sum + recorded, 0)
+  if (count > 0) lines.push(`${plural(count, 'call')} to ${plural(withoutSql.length, 'route')} sent no SQL`)
   return outsideWrites.length === 0
     ? lines
     : [
@@ -205,12 +218,24 @@ function groupPairs(
   return [...groups].map(([text, pairs]) => ({ text, pairs }))
 }
 
+const NEEDS_ALLOW = 'calls to outside services are not repeated without --allow'
+
 /** Groups the pairs without a verdict by reason. Incompatible rows matter only if no pair was searched. */
 export function reasonsOf(report: HuntReport): PairGroup[] {
   return groupPairs(report, (result) => {
     if (result.kind === 'apart') return isAllApart(report) ? [result.reason] : []
-    return result.kind === 'unknown' ? [result.reason] : []
+    if (result.kind !== 'unknown') return []
+    return [result.blocked?.length ? NEEDS_ALLOW : result.reason]
   })
+}
+
+/** Returns a sentence, and the command that also admits the blocked outside services. Returns nothing if none was blocked. */
+export function allowTexts({ allowCommand }: HuntReport): [] | [sentence: string, command: string] {
+  if (allowCommand === undefined) return []
+  const names = allowCommand.missing.map((one) =>
+    one === LOCALHOST ? 'the local servers that your tests start' : one,
+  )
+  return [`If hundreds of calls to ${names.join(' and ')} do no harm, run:`, allowCommand.line]
 }
 
 /** Groups the pairs of routes by the reason why some of their conflicts were not searched. */
@@ -235,6 +260,15 @@ export function remarksOf(report: HuntReport): PairGroup[] {
 
 export function pairText({ pair }: { readonly pair: readonly string[] }): string {
   return oneLine(pair.join(' × '))
+}
+
+/** Names the further routes of an entry. A route that needs a fix of its own comes with the place of its write. */
+export function otherRouteTexts({ otherRoutes, alike = [] }: HuntFinding): string[] {
+  const placed = alike.map((one) =>
+    [[...new Set(one.pair)].join(' × '), placeOf(one) ?? []].flat().join(' at '),
+  )
+  const rest = otherRoutes.filter((route) => !alike.some(({ pair }) => pair.includes(route)))
+  return [...placed, ...rest].map(oneLine)
 }
 
 const HARM_TEXTS: Readonly<Record<Harm, string>> = {

@@ -3,12 +3,13 @@
  * @see https://docs.oasis-open.org/sarif/sarif/v2.1.0/sarif-v2.1.0.html
  */
 import { join } from 'node:path'
+import { fails } from '../search/findings/entries.ts'
 import { type HuntFinding, type ShownStep, shownSteps, summaryOf } from '../search/findings/finding.ts'
 import { isNote } from '../search/findings/rank.ts'
 import {
+  allowTexts,
   coverageNotes,
   explanationOf,
-  failuresOf,
   findingsOf,
   gapText,
   type HuntReport,
@@ -16,12 +17,14 @@ import {
   openGapsOf,
   pairText,
   reasonsOf,
+  separateEntriesIn,
 } from './report.ts'
 
 /** @param folder the path of the project within its repository */
 export function sarifOf(report: HuntReport, folder: string): string {
   // GitHub ignores suppressions and would keep the alert open, so accepted findings are omitted.
-  const findings = [...failuresOf(report), ...findingsOf(report, 'note')]
+  const failures = separateEntriesIn(report).filter(fails)
+  const findings = [...failures.map(({ finding }) => finding), ...findingsOf(report, 'note')]
   const rules = [...new Set(findings.map(({ anomaly }) => anomaly))].map((anomaly) => ({
     id: ruleId(anomaly),
     ...(anomaly === 'half done' ? HALF_DONE_RULE : raceRule(anomaly)),
@@ -30,6 +33,7 @@ export function sarifOf(report: HuntReport, folder: string): string {
   const notifications = [
     ...report.problems,
     ...reasonsOf(report).map(({ text }) => text),
+    ...(report.allowCommand === undefined ? [] : [allowTexts(report).join(' ')]),
     ...openGapsOf(report).map(gapText),
   ]
   const run = {
@@ -71,10 +75,10 @@ function ruleId(anomaly: string): string {
 
 function resultOf(finding: HuntFinding, folder: string): object {
   const { id, rank, anomaly, remedy, file } = finding
-  const placeOf = (path: string, startLine: number): object => ({
+  const placeOf = (path: string, startLine: number | undefined): object => ({
     physicalLocation: {
       artifactLocation: { uri: join(folder, path).split('/').map(encodeURIComponent).join('/') },
-      region: { startLine },
+      region: startLine === undefined ? undefined : { startLine },
     },
   })
   const locationOf = ({ request, action, location }: ShownStep): object[] =>

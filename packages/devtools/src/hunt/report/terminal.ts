@@ -2,12 +2,14 @@
 
 import { oneLine, plural } from 'holdfast/internal'
 import { cut } from '../../race/report/escape-text.ts'
+import { placeText } from '../../race/report/source-location.ts'
 import { ONE_PROCESS } from '../model.ts'
-import { type HuntFinding, shownSteps, summaryOf } from '../search/findings/finding.ts'
+import { type HuntFinding, placeOf, summaryOf } from '../search/findings/finding.ts'
 import { isNote } from '../search/findings/rank.ts'
 import {
   acceptedGapsOf,
   acceptGapsCommand,
+  allowTexts,
   conflictResultsOf,
   countTexts,
   coverageTexts,
@@ -17,6 +19,7 @@ import {
   type HuntReport,
   leftOutTexts,
   openGapsOf,
+  otherRouteTexts,
   type PairGroup,
   pairText,
   reasonsOf,
@@ -41,22 +44,18 @@ export function findingLines(report: HuntReport, width: number): string[] {
       brief('ACCEPTED', one, report.accepted.get(one.id) ?? ''),
     ),
     ...findingsOf(report, 'note').flatMap((one) =>
-      brief('NOTE', one, [summaryOf(one), ...placeOf(one)].join(', at ')),
+      brief('NOTE', one, [summaryOf(one), placeOf(one) ?? []].flat().join(', at ')),
     ),
     ...remarksOf(report).flatMap((group) => groupLines('NOTE  ', group, width)),
   ]
   const failures = failuresOf(report)
   return [
-    ...failures.flatMap((finding) => {
-      const { otherRoutes: others } = finding
-      return [
-        `${titleOf(finding)}${isRemembered(finding) ? ' (remembered)' : ''}`,
-        ...raceLines(finding, width),
-        ...(others.length > 0 ? [`  the same cause is in ${plural(others.length, 'more route')}:`] : []),
-        ...others.map((route) => `    ${oneLine(route)}`),
-        '',
-      ]
-    }),
+    ...failures.flatMap((finding) => [
+      `${titleOf(finding)}${isRemembered(finding) ? ' (remembered)' : ''}`,
+      ...raceLines(finding, width),
+      ...otherRouteLines(finding),
+      '',
+    ]),
     ...lesser,
     ...(lesser.length > 0 ? [''] : []),
   ]
@@ -68,9 +67,12 @@ export function titleOf(finding: HuntFinding): string {
     : `RACE  ${pairText(finding)}`
 }
 
-function placeOf(finding: HuntFinding): string[] {
-  const location = shownSteps(finding).findLast((step) => step.location !== undefined)?.location
-  return location === undefined ? [] : [`${location.file}:${location.line}`]
+function otherRouteLines(finding: HuntFinding): string[] {
+  const { otherRoutes, alike } = finding
+  if (otherRoutes.length === 0 && alike === undefined) return []
+  const what = alike === undefined ? 'cause' : 'error on a duplicate key'
+  const where = otherRoutes.length > 0 ? plural(otherRoutes.length, 'more route') : 'other code of this route'
+  return [`  the same ${what} is in ${where}:`, ...otherRouteTexts(finding).map((text) => `    ${text}`)]
 }
 
 export function raceLines(finding: HuntFinding, width: number): string[] {
@@ -96,7 +98,7 @@ function stepLines({ steps }: HuntFinding, width: number): string[] {
   return steps.flatMap((step) => {
     if ('folded' in step) return `    ${step.request}  … ${plural(step.folded, 'other statement')}`
     const { request, action, sql, answer, location } = step
-    const place = location === undefined ? '' : ` at ${location.file}:${location.line}`
+    const place = location === undefined ? '' : ` at ${placeText(location)}`
     const source = location?.source && !printed.has(place) ? [detail(`| ${oneLine(location.source)}`)] : []
     printed.add(place)
     const both = answer === undefined ? sql : `${sql} -> ${answer}`
@@ -117,6 +119,7 @@ export function summaryLines(report: HuntReport, width: number): string[] {
   const [race] = failuresOf(report)
   const gaps = openGapsOf(report)
   const remembered = results.filter(({ isRemembered }) => isRemembered).length
+  const [allowSentence, allowCommand] = allowTexts(report)
   const calls = coverageTexts(report).flatMap((text) =>
     wrapped(text, width - 4, '').map((line, at) => (at === 0 ? '  ' : '    ') + line),
   )
@@ -124,6 +127,7 @@ export function summaryLines(report: HuntReport, width: number): string[] {
     ...(calls.length > 0 ? ['CALLS', ...calls, ''] : []),
     ...unsearchedOf(report).flatMap((group) => groupLines('NOT SEARCHED: ', group, width)),
     ...reasonsOf(report).flatMap((group) => groupLines('NO VERDICT: ', group, width)),
+    ...(allowSentence === undefined ? [] : [...wrapped(allowSentence, width, ''), `  ${allowCommand}`]),
     ...acceptedGapsOf(report).flatMap((group) => groupLines('ACCEPTED GAPS: ', group, width)),
     ...gaps.flatMap((gap) => [
       `GAP  ${pairText(gap)}`,
@@ -141,7 +145,10 @@ export function summaryLines(report: HuntReport, width: number): string[] {
       ? []
       : [
           `To accept a finding, add the name of its file and a reason to ${acceptedFile}:`,
-          `  { "${race.id}": "…" }`,
+          ...[race, ...(race.alike ?? [])].map(
+            ({ id }, at, all) =>
+              `  ${at === 0 ? '{' : ' '} "${id}": "…"${at === all.length - 1 ? ' }' : ','}`,
+          ),
         ]),
     ...(remembered > 0
       ? [`${plural(remembered, 'result')} remembered from an earlier run; --fresh searches again.`]

@@ -258,7 +258,9 @@ function jobOf(example: Example, relation: Relation, recording: HuntRecording, i
     isForked && relation === 'crash' ? crashScenarioOf(call, recording.calls) : { actions: example }
   const job = { example, relation, images: imagesOf(scenario), failures: 0, deeper: [] }
   const [reason] = example.flatMap(({ name, obstacles }) => [...obstacles].map((one) => `${name} ${one}`))
-  if (reason !== undefined) return { ...job, entries: [], result: { kind: 'unknown', reason, findings: [] } }
+  const blocked = example.flatMap((one) => one.blocked ?? [])
+  if (reason !== undefined)
+    return { ...job, entries: [], result: { kind: 'unknown', reason, blocked, findings: [] } }
   if (isServed || isForked) return { ...job, entries: isServed ? [SERVED] : forkEntries([]) }
   const ports = recording.ports.length > 0 ? recording.ports : undefined
   return { ...job, entries: entriesOf(example, recording).map((one) => ({ ...one, ports })) }

@@ -16,6 +16,8 @@ type Progress =
       readonly kind: 'apart' | 'doubtful' | 'unknown' | 'untried'
       readonly reason: string
       readonly remedy?: string | undefined
+      /** The outside services that the calls need, and that --allow does not admit. */
+      readonly blocked?: readonly string[] | undefined
     }
 
 /** A result of any kind can have findings, because each example is searched on its own. */

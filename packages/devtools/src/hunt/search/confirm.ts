@@ -236,6 +236,7 @@ export class Confirmation {
       return {
         kind: verdict.kind,
         remedy: verdict.remedy,
+        blocked: withoutSecrets(verdict.blocked, host.secrets),
         reason: withoutSecrets(verdict.reason, host.secrets),
         findings: [],
       }

@@ -26,7 +26,23 @@ import { Copy } from './copy.ts'
 import { STALL_MS } from './runs.ts'
 import type { Server } from './server.ts'
 
-type Outcome = Omit<Response, 'bytes'> | { readonly problem: string }
+/** How a fork has ended. */
+type Outcome =
+  | (Omit<Response, 'bytes'> & { readonly remarks?: readonly string[] })
+  | {
+      /** Continues the words "the call", as in "does not answer". */
+      readonly problem: string
+      /** True if the cause may be that the fork lacks a thread of its test. */
+      readonly needsThread?: boolean
+    }
+
+interface Run {
+  readonly key: string
+  pid?: number
+  /** The thread for which the fork waits after its response. */
+  thread?: string
+  finish(outcome: Outcome): void
+}
 
 /** Tells an image how to run its next fork. */
 interface Order {
@@ -42,6 +58,8 @@ interface ImageStart {
   readonly request: HttpRequest
   /** Its connections to the proxy, by their local ports. */
   readonly connections: readonly { readonly port: number; readonly isAutocommit: boolean }[]
+  /** True if the test has other threads than the one that forks. */
+  readonly hasThreads: boolean
 }
 
 interface Image extends ImageStart {
@@ -56,8 +74,10 @@ interface Image extends ImageStart {
   /** The runs for which the image has yet to fork. */
   readonly orders: (Order & { readonly id: number })[]
   wake?: (value?: unknown) => void
-  /** Why the call cannot be repeated. */
+  /** Why the call cannot be repeated, as a whole sentence. */
   problem?: string
+  /** What its latest fork has left out, such as the wait for a library's thread. */
+  remarks?: readonly string[] | undefined
 }
 
 /** A silent fork is ended before the scheduler gives up on it. */
@@ -77,7 +97,7 @@ export class ForkedTests {
   readonly #rows = new Map<string, DatabaseState>()
   readonly #readers = new Map<string, RowReader>()
   readonly #sessions: (SavedSession | undefined)[] = []
-  readonly #runs = new Map<number, { pid?: number; finish(outcome: Outcome): void }>()
+  readonly #runs = new Map<number, Run>()
   /** The database that each process has used last. */
   readonly #targets = new Map<object | undefined, DatabaseAddress>()
   /** The call that each process is making. */
@@ -139,6 +159,12 @@ export class ForkedTests {
           if (run === undefined) return signalAll('SIGKILL', [pid])
           run.pid = pid
           void channel().closed.then(() => run.finish({ problem: 'has crashed' }))
+        },
+        waits: ({ id, thread }: { id: number; thread: string }) =>
+          void Object.assign(this.#runs.get(id) ?? {}, { thread }),
+        failed: ({ key, problem }: { key: string; problem: string }) => {
+          Object.assign(this.#images.get(key) as Image, { problem })
+          for (const run of this.#runs.values()) if (run.key === key) run.finish({ problem })
         },
         finished: ({ id, ...outcome }: Outcome & { id: number }) => this.#runs.get(id)?.finish(outcome),
         outside: (target: string) => this.#missing.size === 0 && Boolean(this.#blocked.add(target)),
@@ -239,21 +265,28 @@ export class ForkedTests {
 
   async #perform(key: string, order: Order): ReturnType<Server['perform']> {
     const image = this.#images.get(key) as Image
-    const outcome = image.problem === undefined ? await this.#fork(image, order) : { problem: image.problem }
-    if (!('problem' in outcome)) return { response: { ...outcome, bytes: Buffer.from(outcome.body) } }
+    const outcome = image.problem === undefined ? await this.#fork(image, order) : undefined
+    if (outcome === undefined || image.problem !== undefined) throw new Error(image.problem)
+    if (!('problem' in outcome)) {
+      const { remarks, ...response } = outcome
+      image.remarks = remarks
+      return { response: { ...response, bytes: Buffer.from(response.body) } }
+    }
     // A moved request says nothing about the test's own call.
     if (order.request !== undefined) throw new Error(`it ${outcome.problem} in another test`)
-    image.problem = outcome.problem
-    throw new Error(this.problemOf(key))
+    const cause = outcome.needsThread ? '. Threads do not survive a fork: use --serve' : ''
+    image.problem = `the call ${key} ${outcome.problem} in a fork of its test${cause}`
+    throw new Error(image.problem)
   }
 
   /** Says why a fork has failed. No result that involves this call can be trusted then. */
   problemOf(key = ''): string | undefined {
-    const problem = this.#images.get(key)?.problem
-    return (
-      problem &&
-      `the call ${key} ${problem} in a fork of its test. Threads do not survive a fork: use --serve`
-    )
+    return this.#images.get(key)?.problem
+  }
+
+  /** Returns the notes for the report that the forks of this call have sent. */
+  remarksOf(key = ''): readonly string[] {
+    return this.#images.get(key)?.remarks ?? []
   }
 
   /** True if the test itself has made this call as it did in the recording. */
@@ -264,17 +297,20 @@ export class ForkedTests {
 
   async #fork(image: Image, order: Order): Promise<Outcome> {
     const [id, beganMs] = [++this.#count, performance.now()]
-    const finished = new Promise<Outcome>((finish) => this.#runs.set(id, { finish }))
+    const finished = new Promise<Outcome>((finish) => this.#runs.set(id, { key: image.key, finish }))
     image.orders.push({ id, ...order })
     image.wake?.()
     const leftMs = () =>
       Math.max(beganMs, ...this.#copies.map(({ lastMs }) => lastMs)) + SILENT_MS - performance.now()
     let outcome: Outcome | undefined
     while (outcome === undefined && leftMs() > 0) outcome = await orUndefinedAfter(leftMs(), finished)
-    const pid = this.#runs.get(id)?.pid
+    const { pid, thread } = this.#runs.get(id) as Run
     if (pid !== undefined) signalAll('SIGKILL', [pid])
     this.#runs.delete(id)
-    return outcome ?? { problem: 'does not answer' }
+    if (outcome !== undefined) return outcome
+    return thread === undefined
+      ? { problem: 'does not answer', needsThread: image.hasThreads }
+      : { problem: `leaves the thread "${thread}" running` }
   }
 }
 

@@ -154,7 +154,10 @@ export async function withHost<T>(
         return searcher?.runs ?? 0
       },
       search: async (search) =>
-        unlessForkFailed(search.scenario, await call((one) => one.search(search), search.options.seconds)),
+        withForkRemarks(
+          unlessForkFailed(search.scenario, await call((one) => one.search(search), search.options.seconds)),
+          forks,
+        ),
       checkCrash: async (scenario, isThorough = false) =>
         unlessForkFailed(scenario, await call((one) => one.checkCrash(scenario, isThorough))),
       remedy: async (search) => (await call((one) => one.remedy(search), search.seconds)) ?? [],
@@ -163,6 +166,12 @@ export async function withHost<T>(
     await Promise.all(copies.map((one) => one.stop()))
     await Promise.all(copies.map((one) => one.clones.drop()))
   }
+}
+
+function withForkRemarks(verdict: PairVerdict, forks: ForkedTests | undefined): PairVerdict {
+  if (verdict.kind !== 'searched' || forks === undefined) return verdict
+  const remarks = verdict.scenario.actions.flatMap(({ image }) => forks.remarksOf(image))
+  return { ...verdict, ignored: [...new Set([...verdict.ignored, ...remarks])] }
 }
 
 async function joined([a, b]: [RunningCopy, RunningCopy]): Promise<[Server, Server]> {

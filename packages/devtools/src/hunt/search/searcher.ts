@@ -296,7 +296,7 @@ function ignoredRemarks(places: readonly string[]): string[] {
   return names.length === 0 ? [] : [`${names.join(', ')} ${rest} not compared`]
 }
 
-function blockedCall(targets: ReadonlySet<string>): { kind: 'unknown'; reason: string } {
+function blockedCall(targets: ReadonlySet<string>): { kind: 'unknown'; reason: string; blocked: string[] } {
   const reason = `a call to ${[...targets].join(', ')} was blocked, because calls to outside services are not repeated without --allow`
-  return { kind: 'unknown', reason }
+  return { kind: 'unknown', reason, blocked: [...targets] }
 }

@@ -48,6 +48,8 @@ export interface Difference {
   readonly order: readonly string[]
   /** The changed rows, followed by the changed results of tasks. */
   readonly changes: readonly OutcomeChange[]
+  /** The changed values that another serial order does produce, as `valuesOf` names them. They may well be right. */
+  readonly fitting?: readonly string[]
   /** The harm of the worst change. */
   readonly harm: Harm
   /** Groups similar findings by describing where they differ, as in `account: balance; returned`. */
@@ -66,6 +68,8 @@ interface ComparedOutcomes {
   readonly partial?: readonly OrderOutcome[]
   /** Places in which serial runs differ from each other, as `placesOf` names them. They are not compared. */
   readonly unstable?: ReadonlySet<string>
+  /** The task that has written last. */
+  readonly lastWriter?: string | undefined
 }
 
 /**
@@ -74,7 +78,7 @@ interface ComparedOutcomes {
  */
 export function differenceOf(
   tasks: readonly string[],
-  { outcome, serial, partial = [], unstable = new Set() }: ComparedOutcomes,
+  { outcome, serial, partial = [], unstable = new Set(), lastWriter }: ComparedOutcomes,
 ): Difference | undefined {
   const all = [...serial, ...partial].map(({ order, outcome: other }, at) => {
     const [more, less] = [minus(outcome.rows, other.rows), minus(other.rows, outcome.rows)]
@@ -99,8 +103,67 @@ export function differenceOf(
       (a.distance.map((one, at) => one - (b.distance[at] as number)).find(Boolean) ?? 0),
   )
   if (nearest === undefined) return undefined
-  const { order, changes, harm } = nearest
-  return { order, changes, harm, kind: [...new Set(changes.map(kindOf))].sort().join('; ') }
+  const complete = all.filter(({ distance: [isPartial] }) => isPartial === 0)
+  const described = ({ order, changes, harm }: (typeof all)[number]): Difference => {
+    const fitting = changes.flatMap((change) =>
+      valuesOf(change).filter((value) => complete.some((other) => produces(other.changes, change, value))),
+    )
+    const kind = [...new Set(changes.map(kindOf))].sort().join('; ')
+    return { order, changes, harm, kind, ...(fitting.length > 0 && { fitting }) }
+  }
+  const difference = described(nearest)
+  // If each value fits some order, a row that both tasks write rightly has the value of the last writer. The order that
+  // ends with that task therefore shows what is stale.
+  const natural = complete.find(({ order, harm }) => order.at(-1) === lastWriter && harm === nearest.harm)
+  return natural !== undefined && isOnlyCombination(difference) ? described(natural) : difference
+}
+
+/** Names each changed column of a row. A surplus or a missing row is one value, and a task's result is none. */
+function valuesOf(change: OutcomeChange): string[] {
+  if (change.kind === 'result') return []
+  return change.kind === 'row'
+    ? change.columns.map(({ column }) => JSON.stringify([change.table, change.row, column]))
+    : [JSON.stringify([change.table])]
+}
+
+/** True if a serial order produces this value of `change`. `differing` is how the outcome differs from that order. */
+function produces(differing: readonly OutcomeChange[], change: OutcomeChange, value: string): boolean {
+  return !differing.some(
+    (other) =>
+      other.kind !== 'result' &&
+      change.kind !== 'result' &&
+      other.table === change.table &&
+      (other.kind !== 'row' || change.kind !== 'row' || valuesOf(other).includes(value)),
+  )
+}
+
+function withoutFitting({ changes, fitting = [] }: Difference): OutcomeChange[] {
+  return changes.flatMap((change): OutcomeChange[] => {
+    const isKept = valuesOf(change).map((value) => !fitting.includes(value))
+    if (isKept.length > 0 && !isKept.includes(true)) return []
+    return [
+      change.kind === 'row' ? { ...change, columns: change.columns.filter((_, at) => isKept[at]) } : change,
+    ]
+  })
+}
+
+/** True if the rows are wrong only in combination: each value, apart from the current time, fits some serial order. */
+export function isOnlyCombination(difference: Difference): boolean {
+  const isWrong = (change: OutcomeChange) =>
+    harmOf(change) === 'rows' &&
+    (change.kind !== 'row' || change.columns.some(({ is }) => !String(is).startsWith('<now')))
+  return (
+    difference.harm === 'rows' &&
+    difference.fitting !== undefined &&
+    !withoutFitting(difference).some(isWrong)
+  )
+}
+
+/** Returns the changes to show. If some stored values differ from every serial order, the others are left out. */
+export function tellingChanges(difference: Difference): readonly OutcomeChange[] {
+  return difference.harm !== 'rows' || isOnlyCombination(difference)
+    ? difference.changes
+    : withoutFitting(difference)
 }
 
 export function harmOf(change: OutcomeChange): Harm {

@@ -1,5 +1,5 @@
 import { relative } from 'node:path'
-import { isWrite } from '../../sql/accesses.ts'
+import { isWrite, mayTouchSameRow } from '../../sql/accesses.ts'
 import type { SqlCatalog } from '../../sql/catalog.ts'
 import { checkedKey, quotedName } from '../../sql/conditions.ts'
 import { isPlainSelect, outerJoinedTables, type RowLockClause, whyNotLockable } from '../../sql/rewrite.ts'
@@ -14,6 +14,7 @@ import {
   rowAccessesOf,
   whereOf,
 } from '../report/row-access.ts'
+import { placeText } from '../report/source-location.ts'
 import type { Step } from '../scheduler/task.ts'
 import { CheckedVersions, LockedReads, SerializableTransactions } from './statement-rewriters.ts'
 import { type TransactionUsage, transactionUsageOf } from './transaction-usage.ts'
@@ -44,6 +45,7 @@ export type Proposal = { readonly remedy: RemedyName } & (
 export type FindingToRemedy = Pick<RaceFinding, 'anomaly' | 'steps' | 'responsible' | 'deadlock'>
 
 const EMPTY_TRIAL: Trial = { how: '', change: '', wrapped: [], begin: 'begin', again: [], againOn: [] }
+const AROUND_ALL = 'in one transaction around all statements'
 const NO_DEADLOCK = 'the finding is not a deadlock'
 
 /** The accesses of a finding's steps, and those of them that cause the race. */
@@ -69,8 +71,8 @@ export function propose(finding: FindingToRemedy, tasks: readonly string[], cata
   return [
     rowLock(accesses, facts),
     versionCheck(all, facts),
-    uniqueConstraint(accesses),
-    serializableTasks(facts),
+    uniqueConstraint(accesses, facts),
+    serializableTasks(facts, finding.deadlock === undefined && tablesToOrder(all).length > 0),
     orderedLocking(finding, all),
     ...(finding.deadlock === undefined ? [] : [retryRemedy(facts, '40P01')]),
   ]
@@ -97,18 +99,39 @@ function rowLock({ all, responsible }: Accesses, facts: readonly TransactionUsag
   // because the fix may be a lock on a parent row.
   const trials = [near, writing].flatMap((some) => {
     const locked = some.filter(isLockable)
-    return locked.length === 0 ? [] : [{ ...lockTrial(locked, lockFor(locked, all), facts), ...partly }]
+    return locked.some(hasFoundRow) ? [{ ...lockTrial(locked, all, facts), ...partly }] : []
   })
   if (trials.length > 0)
     return { remedy, trials: trials.filter(({ how }, at) => at === 0 || how !== trials[0]?.how) }
   const [first] = stepsOf(near.length > 0 ? near : writing)
-  return {
-    remedy,
-    reason:
-      first === undefined
-        ? 'no task reads before it writes'
-        : `a row lock cannot be added to step ${first.number}: ${whyNotLockable(first.text)}`,
-  }
+  if (first === undefined) return { remedy, reason: 'no task reads before it writes' }
+  const why = whyNotLockable(first.text) ?? 'it has found no row'
+  return { remedy, reason: `a row lock cannot be added to step ${first.number}: ${why}` }
+}
+
+/** False if the read has returned no row, or only a count. Locking it would lock nothing. */
+export function hasFoundRow({ step, counts, isDirect }: RowAccess): boolean {
+  return step.result?.rowCount !== 0 && !(counts && isDirect)
+}
+
+/**
+ * Returns the tables of which one task locks or changes two different rows, in separate statements, as a transfer does.
+ * Inside a transaction, such a task deadlocks with one that takes the same rows in the opposite order.
+ */
+function tablesToOrder(accesses: readonly RowAccess[], locked: readonly RowAccess[] = []): string[] {
+  const locking = [...locked, ...accesses.filter((one) => isWrite(one) && one.kind !== 'insert')]
+  const isSecondRow = (a: RowAccess, b: RowAccess) =>
+    a.task === b.task &&
+    a.table === b.table &&
+    a.step.number < b.step.number &&
+    !mayTouchSameRow(a, b) &&
+    !mayTouchSameRow(b, a)
+  return [...new Set(locking.filter((b) => locking.some((a) => isSecondRow(a, b))).map(({ table }) => table))]
+}
+
+/** True if the task of `access` has written something before it. */
+function followsWrite(access: RowAccess, all: readonly RowAccess[]): boolean {
+  return all.some((own) => own.task === access.task && own.step.number < access.step.number && isWrite(own))
 }
 
 /**
@@ -128,33 +151,44 @@ function stepsOf(accesses: readonly RowAccess[]): Step[] {
   return [...new Set(accesses.map(({ step }) => step))]
 }
 
-/** Names the table and the line of each read to lock. A read that has found no row locks nothing, and is omitted. */
-export function rowLockText(reads: readonly RowAccess[], lock: RowLockClause = 'FOR NO KEY UPDATE'): string {
-  const locking = reads.filter(
-    ({ step, table }) => step.result?.rowCount !== 0 && !outerJoinedTables(step.text).includes(table),
-  )
+/**
+ * Names the table and the line of each read to lock. A read that has found no row locks nothing, and is omitted.
+ * @param all every access of the schedule
+ */
+export function rowLockText(
+  reads: readonly RowAccess[],
+  all: readonly RowAccess[],
+  lock: RowLockClause = 'FOR NO KEY UPDATE',
+): string {
+  const found = reads.filter(hasFoundRow)
+  const locking = found.filter(({ step, table }) => !outerJoinedTables(step.text).includes(table))
   const tablesAt = new Map<string, Set<string>>()
-  for (const { step, table } of locking.length > 0 ? locking : reads) {
+  for (const { step, table } of locking.length > 0 ? locking : found) {
     const { location } = step as Partial<ReportedStep>
-    const line =
-      location === undefined ? '' : ` at ${relative(process.cwd(), location.file)}:${location.line}`
-    tablesAt.set(line, (tablesAt.get(line) ?? new Set<string>()).add(table))
+    const line = location && ` at ${placeText({ ...location, file: relative(process.cwd(), location.file) })}`
+    tablesAt.set(line ?? '', (tablesAt.get(line ?? '') ?? new Set<string>()).add(table))
   }
-  const places = [...tablesAt].map(([line, tables]) => `on ${[...tables].join(', ')}${line}`)
-  return `a row lock ${places.join(' and ')} (SELECT … ${lock}, in one transaction with the writes that follow)`
+  const places = [...tablesAt].map(([line, tables]) => `on ${[...tables].join(', ')}${line}`).join(' and ')
+  // A trial runs the whole task in one transaction, where an earlier write holds its lock too. The remedy may depend on that.
+  const isFirst = found.some((read) => !followsWrite(read, all))
+  const extent = isFirst ? 'in one transaction with the writes that follow' : AROUND_ALL
+  const ordered = tablesToOrder(all, found)
+  return ordered.length === 0
+    ? `a row lock ${places} (SELECT … ${lock}, ${extent})`
+    : `ordered row locks ${places} (first lock all the rows that it uses of ${ordered.join(' and of ')}, with one SELECT … ORDER BY the key ${lock}, ${extent})`
 }
 
 function lockTrial(
   reads: readonly RowAccess[],
-  lock: RowLockClause,
+  all: readonly RowAccess[],
   facts: readonly TransactionUsage[],
 ): Trial {
-  const steps = stepsOf(reads)
+  const [steps, lock] = [stepsOf(reads), lockFor(reads, all)]
   const wrapped = inSeveralTransactions(facts)
   return {
     ...EMPTY_TRIAL,
     how: `${lock} at ${stepsText(steps)}${wrappedText(wrapped)}`,
-    change: rowLockText(reads, lock),
+    change: rowLockText(reads, all, lock),
     rewriter: new LockedReads(
       steps.map((step) => step.text),
       lock,
@@ -204,32 +238,33 @@ function isSameRow(read: RowAccess, update: RowAccess): boolean {
   )
 }
 
-function serializableTasks(facts: readonly TransactionUsage[]): Proposal {
+/** @param mayDeadlock true if other arguments could make the tasks lock the same rows in the opposite order */
+function serializableTasks(facts: readonly TransactionUsage[], mayDeadlock: boolean): Proposal {
   // A statement outside a transaction would keep the default isolation level.
   const wrapped = facts.flatMap(({ task, transactions, alone }) =>
     alone > 0 || transactions > 1 ? task : [],
   )
   const again = [...new Set([...wrapped, ...restartable(facts)])]
+  const retry = mayDeadlock
+    ? 'SERIALIZABLE with retry, also after a deadlock (40P01)'
+    : 'SERIALIZABLE with retry'
   return {
     remedy: 'serializable',
     trials: [
       {
         how: `every transaction SERIALIZABLE${wrappedText(wrapped)}${againText(again)}`,
-        change:
-          wrapped.length > 0
-            ? 'SERIALIZABLE with retry, in one transaction around all statements'
-            : 'SERIALIZABLE with retry',
+        change: wrapped.length > 0 ? `${retry}, ${AROUND_ALL}` : retry,
         rewriter: new SerializableTransactions(),
         wrapped,
         begin: 'begin isolation level serializable',
         again,
-        againOn: ['40001'],
+        againOn: mayDeadlock ? ['40001', '40P01'] : ['40001'],
       },
     ],
   }
 }
 
-function uniqueConstraint({ responsible }: Accesses): Proposal {
+function uniqueConstraint({ all, responsible }: Accesses, facts: readonly TransactionUsage[]): Proposal {
   const remedy = 'unique constraint'
   const insert = responsible.find(({ kind }) => kind === 'insert')
   const read = responsible.find(({ kind, table }) => kind === 'read' && table === insert?.table)
@@ -238,34 +273,48 @@ function uniqueConstraint({ responsible }: Accesses): Proposal {
   const table = [insert.schema ?? [], insert.table].flat().map(quotedName).join('.')
   const numbered = numberedColumn(read, insert)
   const key = read.isDirect ? checkedKey(read.condition) : undefined
-  if (numbered !== undefined)
-    return {
-      remedy,
-      trials: [
-        uniqueTrial(
-          { ...key, table, columns: [...(key?.columns ?? []), quotedName(numbered)] },
-          'retry with the next number',
-        ),
-      ],
-    }
+  // A task that starts again must not repeat the writes that it has committed before its insert.
+  const tasks = {
+    again: facts.map(({ task }) => task),
+    wrapped: followsWrite(insert, all) ? inSeveralTransactions(facts) : [],
+  }
+  if (numbered !== undefined) {
+    const columns = [...(key?.columns ?? []), quotedName(numbered)]
+    return { remedy, trials: uniqueTrials({ ...key, table, columns }, 'retry with the next number', tasks) }
+  }
   if (read.counts) return { remedy, reason: 'a unique key cannot limit the number of rows' }
   if (key === undefined)
     return {
       remedy,
       reason: `"${whereOf(read)}" at step ${read.step.number} does not compare columns with values`,
     }
-  return { remedy, trials: [uniqueTrial({ ...key, table }, 'repeat the check')] }
+  return { remedy, trials: uniqueTrials({ ...key, table }, 'repeat the check', tasks) }
 }
 
-/** @param handling what to do after a violation, which would otherwise be a server error */
-function uniqueTrial(index: UniqueKey, handling: string): Trial {
+/**
+ * The first trial only adds the index, which is enough if the code already handles a violation. The second also
+ * handles the violation, by running the task again.
+ * @param handling tells the user what to do after a violation, which would otherwise be a server error
+ */
+function uniqueTrials(
+  index: UniqueKey,
+  handling: string,
+  { again, wrapped }: Pick<Trial, 'again' | 'wrapped'>,
+): Trial[] {
   const how = `UNIQUE ${keyText(index)} on ${index.table}`
-  return {
-    ...EMPTY_TRIAL,
-    how,
-    change: `a unique constraint: ${how} (catch its violation, 23505, and ${handling})`,
-    index,
-  }
+  const change = (steps: string) => `a unique constraint: ${how} (catch its violation, 23505, and ${steps})`
+  return [
+    { ...EMPTY_TRIAL, how, change: change(handling), index },
+    {
+      ...EMPTY_TRIAL,
+      how: `${how}${wrappedText(wrapped)}${againText(again, '23505')}`,
+      change: change(wrapped.length > 0 ? `start again, ${AROUND_ALL}` : handling),
+      index,
+      wrapped,
+      again,
+      againOn: ['23505'],
+    },
+  ]
 }
 
 /** Suggests a lock order. This remedy cannot be tested, because we cannot reorder a task's statements. */

@@ -82,13 +82,7 @@ async function tryOne(
 ): Promise<[Tried, { schedules: number; seconds: number }]> {
   const { how, rewriter } = trial
   try {
-    // A remedy for wrong rows may make the database refuse a request. The code cannot handle that yet.
-    const rejectsServerErrors = race.rejectsServerErrors === true && before.finding.harm !== 'rows'
-    const { report, serial: treated } = await explore(
-      applyPgTrial({ ...race, rejectsServerErrors }, trial),
-      options,
-      trial,
-    )
+    const { report, serial: treated } = await explore(applyPgTrial(race, trial), options, trial)
     const { schedules, seconds, exhaustive } = report.coverage
     const used = { schedules, seconds }
     const other = before.serial.find(({ order, snapshot }) => {

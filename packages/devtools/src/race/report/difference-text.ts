@@ -1,7 +1,13 @@
 /** Describes a finding in plain sentences that include the actual values. */
 
 import { oneLine, plural } from 'holdfast/internal'
-import { fieldChanges, harmOf, type OutcomeChange } from '../oracle/difference.ts'
+import {
+  fieldChanges,
+  harmOf,
+  isOnlyCombination,
+  type OutcomeChange,
+  tellingChanges,
+} from '../oracle/difference.ts'
 import { byHarm } from '../oracle/harm.ts'
 import { cut } from './escape-text.ts'
 import type { RaceFinding } from './report.ts'
@@ -13,7 +19,7 @@ const UNCHANGED = ' (unchanged)'
 const VALUE_MAX = 60
 
 export function headline(finding: RaceFinding, tasks: readonly string[]): string {
-  const { deadlock, violated, explanation } = finding
+  const { deadlock, violated, explanation, difference } = finding
   if (violated) return oneLine(explanation)
   if (deadlock !== undefined) {
     const stuck = [...new Set(deadlock.map(({ task }) => task))]
@@ -27,7 +33,11 @@ export function headline(finding: RaceFinding, tasks: readonly string[]): string
   const [first, ...others] = sortedChanges(finding)
   if (first === undefined) return oneLine(explanation)
   const more = others.length === 0 ? '' : `, and ${plural(others.length, 'more difference')}`
-  return `${changeText(first)}${more}`
+  const text = `${changeText(first)}${more}`
+  // Another serial order has this value, so the reader must know which order is meant.
+  return difference !== undefined && isOnlyCombination(difference)
+    ? oneLine(`the other rows are as after ${difference.order.join(', then ')}, but ${text}`)
+    : text
 }
 
 /** Returns the changes, the worst first. Among those, the tables that the racing steps wrote come first. */
@@ -35,7 +45,7 @@ export function sortedChanges({ difference, steps, responsible }: RaceFinding): 
   const written = steps.flatMap(({ number, writes }) => (responsible.includes(number) ? writes : []))
   const isElsewhere = (change: OutcomeChange): number =>
     Number(change.kind === 'result' || !written.includes(change.table.replace(/^.*\./, '')))
-  return [...(difference?.changes ?? [])].sort(
+  return [...(difference === undefined ? [] : tellingChanges(difference))].sort(
     (a, b) => byHarm(harmOf(a), harmOf(b)) || isElsewhere(a) - isElsewhere(b) || weight(a) - weight(b),
   )
 }

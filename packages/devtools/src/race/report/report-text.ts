@@ -5,13 +5,13 @@ import { oneLine, plural } from 'holdfast/internal'
 import type { Step } from '../scheduler/task.ts'
 import { remedyText } from './remedy-result.ts'
 import type { RaceFinding, RaceReport } from './report.ts'
-import type { SourceLocation } from './source-location.ts'
+import { placeText, type SourceLocation } from './source-location.ts'
 import { valueText } from './value-text.ts'
 
 /** Returns `file:line`, with a path relative to the working directory if the file is inside it. */
-export function locationText({ file, line }: SourceLocation): string {
-  const path = relative(process.cwd(), file)
-  return `${path.startsWith('..') ? file : path}:${line}`
+export function locationText(location: SourceLocation): string {
+  const path = relative(process.cwd(), location.file)
+  return placeText(path.startsWith('..') ? location : { ...location, file: path })
 }
 
 /** Returns each line of code that sent a responsible step, with the numbers of those steps. */

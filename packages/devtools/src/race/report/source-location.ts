@@ -7,9 +7,17 @@ import type { Frame, Step } from '../scheduler/task.ts'
 
 export interface SourceLocation {
   readonly file: string
-  readonly line: number
+  /** Undefined if only the file is known. */
+  readonly line: number | undefined
+  /** Set if the line defines a class, and a method that the class inherits from a dependency has sent the statement. */
+  readonly className?: string | undefined
   /** The text of that line, or '' if the file cannot be read. */
   readonly source: string
+}
+
+/** Returns `file:line`, or only the file if the line is unknown. A class follows, as in `views.py:7 in OrderView`. */
+export function placeText({ file, line, className }: SourceLocation): string {
+  return `${file}${line === undefined ? '' : `:${line}`}${className === undefined ? '' : ` in ${className}`}`
 }
 
 /** Remembers the locations from traced runs, and applies them to the same statements of other runs. */
@@ -66,6 +74,7 @@ const placeOf = (frame: Frame | undefined): string => `${frame?.file}:${frame?.l
 /**
  * Chooses one frame for each statement of a task. The application's own lines are best. If they are the same
  * for all statements, the application only mounts a dependency, and the lines of that dependency say more.
+ * A class that inherits its methods from a dependency is the exception: the application must be fixed in that class.
  */
 function chooseFrames(calls: readonly Call[]): (Frame | undefined)[] {
   const own = withoutHelpers(calls.map(([shape, frames]) => [shape, frames.filter(({ isOwn }) => isOwn)]))
@@ -78,7 +87,7 @@ function chooseFrames(calls: readonly Call[]): (Frame | undefined)[] {
   const lines = (frames: readonly (Frame | undefined)[]): number =>
     new Set(frames.filter(Boolean).map(placeOf)).size
   const [first, second] = lines(own) > 1 || lines(inner) <= 1 ? [own, inner] : [inner, own]
-  return first.map((frame, at) => frame ?? second[at])
+  return first.map((frame, at) => (own[at]?.isClass ? own[at] : (frame ?? second[at])))
 }
 
 /** Returns the innermost frames outside helpers. A helper sends different statements for different callers. */
@@ -123,7 +132,9 @@ function inHandlers(calls: readonly Call[]): (Frame | undefined)[] {
 const CALLER_FRAMES = 8
 
 /** Applies the file's source map. Node does so only with `--enable-source-maps`. */
-function originalLocation({ file, line, column }: Frame): SourceLocation {
+function originalLocation({ file, line, column, name, isClass }: Frame): SourceLocation {
+  const inClass = isClass ? { className: name } : {}
+  if (!line) return { file, line: undefined, source: '', ...inClass }
   const code = textOf(file)
   const lineOf = (text: string | undefined, at: number): string => text?.split('\n')[at - 1]?.trim() ?? ''
   try {
@@ -150,7 +161,7 @@ function originalLocation({ file, line, column }: Frame): SourceLocation {
       }
     }
   } catch {} // The map is missing or damaged, or it names a source that is not a file.
-  return { file, line, source: lineOf(code, line) }
+  return { file, line, source: lineOf(code, line), ...inClass }
 }
 
 export function textOf(file: string): string | undefined {

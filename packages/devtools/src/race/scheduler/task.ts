@@ -31,12 +31,15 @@ export type StepKind = 'start' | 'statement' | 'checkout' | 'timer' | 'yield'
 /** One entry of a call stack. */
 export interface Frame {
   readonly file: string
+  /** 0 if the runtime does not know the line. */
   readonly line: number
   readonly column: number
   /** False if the file belongs to a dependency. */
   readonly isOwn: boolean
   /** The function, as the runtime names it. */
   readonly name?: string | undefined
+  /** True if this is not a call, but the application's class `name`, whose inherited method a dependency runs. */
+  readonly isClass?: boolean
 }
 
 /** State that a task left in a connection of a pool. */

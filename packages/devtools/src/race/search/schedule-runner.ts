@@ -1,5 +1,6 @@
 import { setTimeout as delay } from 'node:timers/promises'
 import { HoldfastError, isHoldfastError } from 'holdfast/internal'
+import { writesRows } from '../../sql/analyze.ts'
 import type { SqlCatalog } from '../../sql/catalog.ts'
 import { learnDurations } from '../oracle/detect-durations.ts'
 import { type Difference, differenceOf, placesOf, signatureOf } from '../oracle/difference.ts'
@@ -373,6 +374,7 @@ export class ScheduleRunner {
       serial: this.#oracle.seen(),
       partial: (verdict.serial ? undefined : verdict.partial) ?? [],
       unstable: this.#unstable,
+      lastWriter: run.steps.findLast(({ kind, text }) => kind === 'statement' && writesRows(text))?.task,
     })
     if (violated === undefined && difference?.changes.length === 0) return {}
     const explanation = violated ?? (verdict.serial ? '' : verdict.explanation)

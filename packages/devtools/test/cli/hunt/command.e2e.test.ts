@@ -113,7 +113,7 @@ it('has no verdict for a request that calls another server or is declined when r
   )
   const { code, out, all } = await ended
   expect(code, all).toBe(2)
-  expect(out).toContain('POST /pay calls 127.0.0.1:')
+  expect(out).toMatch(/without --allow\n {2}POST \/pay .*calls to 127\.0\.0\.1:\d+ do no harm/s)
   expect(out).toContain('POST /once returned status 403 when it was repeated')
   expect(out).not.toContain('no race')
 

@@ -1,7 +1,8 @@
 /** The shops in Go, Java and Ruby. They need `go`, a JDK, Maven and Rails, and download their drivers. */
 import { execSync } from 'node:child_process'
+import { writeFileSync } from 'node:fs'
 import { expect, it } from 'vitest'
-import { expectFourRaces, QUICK, shop } from './shops.ts'
+import { expectFourRaces, paymentStub, QUICK, shop } from './shops.ts'
 
 const JARS = ['org.postgresql:postgresql:42.7.4', 'com.zaxxer:HikariCP:5.1.0', 'org.slf4j:slf4j-api:2.0.16']
 const fetchJars = JARS.map((jar) => `mvn -q dependency:copy -Dartifact=${jar} -DoutputDirectory=lib`).join(
@@ -40,4 +41,23 @@ it('lets actions from different Rails tests meet, and confirms no race behind a 
     ],
     gaps: [{ reason: expect.stringContaining('NullStore') }],
   })
+})
+
+it('admits with --allow localhost the port that a Rails test has opened, and no earlier one', async () => {
+  const [{ run, folder }, tunnel] = [await shop(), await paymentStub()]
+  writeFileSync(
+    folder.file('calls.rb'),
+    `require './rails_shop'
+CACHE = TCPServer.new('127.0.0.1', 0)
+CACHE_PORT = CACHE.tap { |server| server.listen(4096) }.addr[1]
+ActiveSupport::Notifications.subscribe('start_processing.action_controller') do |*, request|
+  port = { '/withdraw' => CACHE_PORT, '/transfer' => ${tunnel.host.split(':')[1]} }[request[:path]]
+  TCPSocket.new('127.0.0.1', port).close if port
+end`,
+  )
+  const { out, err, all } = await run([...QUICK, '--allow', 'localhost', '--', 'ruby', 'calls.rb'])
+  const routes = JSON.stringify(JSON.parse(out).races.map(({ pair }: { pair: string[] }) => pair))
+  expect(routes, all).toContain('/withdraw')
+  expect(routes).not.toContain('/transfer')
+  expect(err).toContain(`--allow localhost,${tunnel.host} -- ruby calls.rb`)
 })

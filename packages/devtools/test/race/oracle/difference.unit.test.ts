@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest'
-import { differenceOf, type OutcomeChange } from '../../../src/race/oracle/difference.ts'
+import { differenceOf, type OutcomeChange, tellingChanges } from '../../../src/race/oracle/difference.ts'
 import type { RunOutcome } from '../../../src/race/oracle/outcome.ts'
 import { changeText } from '../../../src/race/report/difference-text.ts'
 
@@ -32,6 +32,22 @@ describe('the difference', () => {
     const difference = against(stock(25), far, stock(20))
     expect(texts(difference?.changes)).toEqual(['stock_level 1: stock is 25 instead of 20'])
     expect(difference).toMatchObject({ order: ['ben', 'ann'], harm: 'rows' })
+  })
+
+  it('shows only the values that differ from every serial order', () => {
+    const task = (assignee: string, title: string) => outcome([['task', { id: 1, assignee, title }]])
+    const difference = against(
+      task('ann', 'old'),
+      task('ben', 'new'),
+      outcome([
+        ['task', { id: 1, assignee: 'ann', title: 'new' }],
+        ['log', { n: 1 }],
+      ]),
+    )
+    expect(texts(difference?.changes)).toEqual([expect.stringContaining('assignee')])
+    expect(texts(difference && tellingChanges(difference))).toEqual([
+      "task 1: title is 'old' instead of 'new'",
+    ])
   })
 
   it('reports duplicate and missing rows', () => {

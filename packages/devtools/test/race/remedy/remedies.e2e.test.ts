@@ -142,7 +142,10 @@ describe('remedies', () => {
       if (rows.length === 0) await db.pool.query('insert into member (email) values ($1)', ['ann@x'])
     }
     const { of } = await runSearch({ first: join, second: join })
-    expect(of('row lock')).toMatchObject({ result: 'does not remove', anomaly: 'check-then-insert' })
+    expect(of('row lock')).toMatchObject({
+      result: 'not tried',
+      reason: expect.stringContaining('found no row'),
+    })
     expect(of('unique constraint')).toMatchObject({ ...CLEAN, how: 'UNIQUE (email) on member' })
     expect(of('serializable')).toMatchObject(CLEAN)
     const { rows } = await db.pool.query(`select from pg_class where relname like 'holdfast_race%'`)

@@ -4,11 +4,11 @@ import http2 from 'node:http2'
 import { syncBuiltinESMExports } from 'node:module'
 import { Server, Socket } from 'node:net'
 import { basename } from 'node:path'
+import { LOCALHOST, LOOPBACK, NewLocalPorts } from '../../record/local-ports.ts'
 import { type Adapter, type Any, wrap } from './adapter.ts'
 import { bytesOf, DatabaseSockets, isPostgresGreeting } from './database-sockets.ts'
 import { servers } from './servers.ts'
 
-const LOOPBACK = /^(localhost|127\.\d+\.\d+\.\d+|::1?|0\.0\.0\.0)$/
 /** Calls to tsx and esbuild are never blocked, because a request may need them to import TypeScript. */
 const LOADER = /[/\\]tsx-[^/]*[/\\]\d+\.pipe$|^the program esbuild$/
 
@@ -21,16 +21,18 @@ export function watchOutside(
   blocks: (target: string) => boolean,
   connects?: () => void,
 ): void {
-  const { allow, ports = {} } = adapter.settings
+  const { allow, earlierPorts, ports = {} } = adapter.settings
   const databases = new DatabaseSockets(adapter)
   const written = new WeakSet<object>()
   const canonical = (target: string): string => target.replace(/^localhost:/, '127.0.0.1:')
   const allowed = new Set(allow.map(canonical))
+  const newPorts = new NewLocalPorts(earlierPorts)
   const targets = new WeakMap<object, string>()
   const refusal = (target: string | undefined): Error | undefined =>
     target !== undefined &&
     !allowed.has('any') &&
     !allowed.has(canonical(target)) &&
+    !(allowed.has(LOCALHOST) && newPorts.has(target)) &&
     !LOADER.test(target) &&
     blocks(target)
       ? new Error(`holdfast hunt does not repeat calls to ${target}`)

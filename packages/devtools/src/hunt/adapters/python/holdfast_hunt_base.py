@@ -1,13 +1,17 @@
 """The state that the files of the adapter share, and its channel to the `holdfast` process."""
 
+import contextlib
 import contextvars
 import json
 import os
 import socket
+import sys
+import sysconfig
 import threading
 import weakref
 
 SETTINGS = json.loads(os.environ.get("HOLDFAST_HUNT", "null"))
+NOT_OWN = (sysconfig.get_path("stdlib"), os.path.dirname(__file__) + os.sep, "<")
 
 is_inside = contextvars.ContextVar("is_inside", default=False)  # True within a request or a job of a test
 psycopg_connections = weakref.WeakSet()
@@ -42,3 +46,38 @@ def channel(opened=[]):
 def wrap(holder, name, around):
     original = getattr(holder, name)
     setattr(holder, name, lambda *args, **kwargs: around(original, *args, **kwargs))
+
+
+def is_dependency(file):
+    return "-packages" + os.sep in file
+
+
+def is_own(file):
+    """True for a file of the application or of its tests, and False for a library, Python itself and this adapter."""
+    return not is_dependency(file) and not file.startswith(NOT_OWN)
+
+
+@contextlib.contextmanager
+def adapting(module, consequence, report):
+    """Surrounds code that relies on the internals of a library, which any release may change.
+
+    If that code raises an error, `report` gets a sentence with the library, its version, the error and `consequence`.
+    The error goes no further, so `report` must end the process if going on would be unsafe.
+    """
+    try:
+        yield
+    except Exception as error:
+        report(f"cannot adapt to {release_of(module)} ({type(error).__name__}: {error}), so {consequence}")
+
+
+def release_of(module):
+    """Returns a text like "sqlalchemy 2.0.36" for the module "sqlalchemy.orm". The standard library is "Python 3.12.1"."""
+    name = module.partition(".")[0]
+    # `getattr` would make some libraries warn that `__version__` is deprecated.
+    attributes = getattr(sys.modules.get(name), "__dict__", {})
+    file = attributes.get("__file__") or "<built-in>"
+    if not is_dependency(file) and not is_own(file):
+        return f"Python {sys.version.split()[0]}"
+    with contextlib.suppress(Exception):
+        return f"{name} {attributes.get('__version__') or __import__('importlib.metadata').metadata.version(name)}"
+    return f"{name} of an unknown version"

@@ -16,7 +16,8 @@ import time
 import types
 import urllib.parse
 
-from holdfast_hunt_base import SETTINGS, channel, is_inside, psycopg_connections, sqlalchemy_drivers, wrap
+from holdfast_hunt_base import SETTINGS, adapting, channel, is_inside, psycopg_connections, sqlalchemy_drivers, wrap
+from holdfast_hunt_threads import await_threads, skipped_libraries, waiting_threads, watch_lost_threads
 
 TRANSPORT = {"connection", "content-length", "transfer-encoding", "accept-encoding"}
 IS_SERVED = SETTINGS["isServed"]
@@ -24,9 +25,11 @@ WANTED = SETTINGS.get("entry", {}).get("operations", [])
 TESTS = SETTINGS.get("entry", {}).get("tests")
 RESUME = 80877200  # see proxy/proxy.ts
 NINJA_ROUTER = "x-ninja-router"  # the header that keeps a request with its router when it is moved to another test
+STAYS_IN_TRANSACTION = "a fork cannot leave the test's transaction: use --serve"
 
 counts, unit_tests, abandoned = collections.Counter(), [""], []
 shared_fixtures, ninja_routers = [], []
+remarks = []  # the notes for the report, which each fork sends with its result
 
 
 @contextlib.contextmanager
@@ -89,34 +92,53 @@ def leave_image(key, request):
     """Returns False in the test, and True in each fork of the image. The image itself never returns."""
     sockets = dict(database_sockets())
     connections = [{"port": port, "isAutocommit": is_autocommit(descriptor)} for descriptor, port in sockets.items()]
-    sessions = channel().call("image", {"key": key, "request": request, "connections": connections})
-    waiters = [frame.f_locals.get("waiter") for frame in sys._current_frames().values()]
+    start = {"key": key, "request": request, "connections": connections, "hasThreads": threading.active_count() > 1}
+    sessions = channel().call("image", start)
+    waiting = waiting_threads()
     loop = sys.modules["asyncio"]._get_running_loop() if "asyncio" in sys.modules else None
     task = loop and sys.modules["asyncio"].current_task(loop)
     if os.fork():
         return False
+
+    def required(module, consequence):
+        return adapting(module, consequence, lambda problem: fail(key, problem))
+
     try:
-        shift_clock()
+        with required("socket", "a fork would use the test's connections"):
+            for descriptor in sockets:
+                os.dup2(os.open(os.devnull, os.O_RDWR), descriptor)
+        with adapting("datetime", "hunt does not set the clock back, and a token of the test may expire", remarks.append):
+            shift_clock()
         if "sqlalchemy.orm.session" in sys.modules:
-            leave_sqlalchemy_transaction()
+            leave_sqlalchemy_transaction(lambda: required("sqlalchemy", STAYS_IN_TRANSACTION))
         gc.freeze()  # A collection would copy the pages that the forks share.
         signal_children(signal.SIG_IGN)
-        for descriptor in sockets:
-            os.dup2(os.open(os.devnull, os.O_RDWR), descriptor)
         while True:
             SETTINGS["run"] = channel().call("next", key)
             if not os.fork():
                 break
         signal_children(signal.SIG_DFL)
         channel().call("started", {"id": SETTINGS["run"]["id"], "pid": os.getpid()})
-        for descriptor, session in zip(sockets, sessions):
-            reconnect(descriptor, session)
-        leave_django_transaction()
+        with required("socket", "a fork cannot connect to the database"):
+            for descriptor, session in zip(sockets, sessions):
+                reconnect(descriptor, session)
+        with required("django", STAYS_IN_TRANSACTION):
+            leave_django_transaction()
         if loop is not None:
-            revive(loop, task)
-        watch_lost_threads(waiters)
+            with required(type(loop).__module__, "a fork has no event loop: use --serve"):
+                revive(loop, task)
+        with required("threading", "a fork would not notice work for the test's threads"):
+            watch_lost_threads(waiting, lambda: finish({"problem": "hands work to another thread", "needsThread": True}))
         return True
-    except BaseException:  # The hunt has ended. The rest of the test must not run again.
+    except BaseException as error:
+        fail(key, f"cannot fork a test ({type(error).__name__}: {error})")
+
+
+def fail(key, problem):
+    """Reports that no fork of this image can be trusted, and ends the process, so that the rest of the test does not run again."""
+    try:
+        channel().call("failed", {"key": key, "problem": problem})
+    finally:  # The call fails if the hunt has ended.
         os._exit(1)
 
 
@@ -128,12 +150,12 @@ def signal_children(handler):
 def repeat(outcome):
     try:
         yield outcome
-        for thread in threading.enumerate():
-            if thread is not threading.current_thread() and not thread.name.startswith(("AnyIO", "asyncio", "ThreadPool")):
-                thread.join()
+        await_threads(lambda name: channel().call("waits", {"id": SETTINGS["run"]["id"], "thread": name}))
     except BaseException as error:
         outcome.update(status=500, headers={}, body=type(error).__name__.encode())
-    finish({**outcome, "body": outcome["body"].decode("utf8", "replace")})
+    for library in sorted(skipped_libraries):
+        remarks.append(f"hunt did not wait for a daemon thread of {library}")
+    finish({**outcome, "body": outcome["body"].decode("utf8", "replace"), "remarks": remarks})
 
 
 def finish(result):
@@ -181,27 +203,35 @@ def leave_django_transaction():
                 one.connect()
 
 
-def leave_sqlalchemy_transaction():
-    """Makes a session that has joined the transaction of its test behave like the new session of a request."""
-    from sqlalchemy import event, inspect
-    from sqlalchemy.orm.session import Session, _sessions
+def leave_sqlalchemy_transaction(guarded):
+    """Makes a session that has joined the transaction of its test behave like the new session of a request.
+
+    `guarded()` returns a context that reports an error and ends the fork. Otherwise a search could miss every commit, and pass.
+    """
 
     # Such a session only releases a savepoint, or sends nothing. For any other session, this COMMIT does nothing.
-    @event.listens_for(Session, "after_commit")
     def commit(session):
-        if hasattr(session, "in_nested_transaction") and not session.in_nested_transaction():
-            for connection in {one[0] for one in session.get_transaction()._connections.values()}:
-                connection.dialect.do_commit(connection.connection)
+        connections = set()
+        with guarded():
+            if hasattr(session, "in_nested_transaction") and not session.in_nested_transaction():
+                connections = {one[0] for one in session.get_transaction()._connections.values()}
+        for connection in connections:  # An error of the COMMIT itself belongs to the application.
+            connection.dialect.do_commit(connection.connection)
 
-    # Objects that the test has loaded would hide the other call's writes, even in a serial order.
-    for session in list(_sessions.values()):
-        for instance in list(session.identity_map.values()):
-            state = inspect(instance)
-            if not state.modified:
-                session.expire(instance)
-                # A test may pass its user to an asynchronous view, which cannot load the id lazily.
-                for column, value in zip(state.mapper.primary_key, state.identity):
-                    state.dict[state.mapper.get_property_by_column(column).key] = value
+    with guarded():
+        from sqlalchemy import event, inspect
+        from sqlalchemy.orm.session import Session, _sessions
+
+        event.listen(Session, "after_commit", commit)
+        # Objects that the test has loaded would hide the other call's writes, even in a serial order.
+        for session in list(_sessions.values()):
+            for instance in list(session.identity_map.values()):
+                state = inspect(instance)
+                if not state.modified:
+                    session.expire(instance)
+                    # A test may pass its user to an asynchronous view, which cannot load the id lazily.
+                    for column, value in zip(state.mapper.primary_key, state.identity):
+                        state.dict[state.mapper.get_property_by_column(column).key] = value
 
 
 def patch_sqlalchemy_session(module):
@@ -252,18 +282,6 @@ def revive(loop, task):
     # Newer versions of AnyIO lack this variable, and replace their worker threads after a fork themselves.
     with contextlib.suppress(LookupError, AttributeError):
         sys.modules["anyio._backends._asyncio"]._threadpool_idle_workers.get().clear()
-
-
-def watch_lost_threads(waiters):
-    """Ends the run if it hands work to a thread of the test. That work would never be done."""
-    from concurrent.futures import ThreadPoolExecutor
-
-    def unless(is_lost):
-        problem = {"problem": "hands work to another thread"}
-        return lambda run, self, *args, **kwargs: finish(problem) if is_lost(self) else run(self, *args, **kwargs)
-
-    wrap(threading.Condition, "notify", unless(lambda self: any(one in waiters for one in self._waiters)))
-    wrap(ThreadPoolExecutor, "submit", unless(lambda self: not all(one.is_alive() for one in self._threads)))
 
 
 # Entries of applications

@@ -6,18 +6,17 @@ blocks calls to other services. It imports a library only after the application 
 
 import base64
 import contextlib
+import functools
 import importlib.machinery
 import importlib.util
 import json
 import os
 import socket
 import sys
-import sysconfig
 
-from holdfast_hunt_base import SETTINGS, channel, is_inside, psycopg_connections, sqlalchemy_drivers, wrap
+from holdfast_hunt_base import SETTINGS, adapting, channel, is_dependency, is_inside, is_own, psycopg_connections, sqlalchemy_drivers, wrap
 
 PLUMBING = {"django", "sqlalchemy", "sqlmodel", "psycopg", "asyncpg", "asgiref", "peewee", "sitecustomize", "holdfast_hunt_base"}
-STANDARD_LIBRARY = sysconfig.get_path("stdlib")
 MAX_FRAMES = 12
 
 
@@ -50,8 +49,9 @@ def patch_psycopg(psycopg):
         connection.connect = redirected(connection.connect.__func__)
         wrap(connection, "__init__", lambda init, self, *args, **kwargs: (init(self, *args, **kwargs), psycopg_connections.add(self))[0])
     psycopg.connect = psycopg.Connection.connect
-    for cursor in (psycopg.Cursor, psycopg.AsyncCursor):
-        wrap(cursor, "execute", lambda run, self, query, *args, **kwargs: run(self, located(query), *args, **kwargs))
+    with optional("psycopg"):  # This part only names the lines that send SQL.
+        for cursor in (psycopg.Cursor, psycopg.AsyncCursor):
+            wrap(cursor, "execute", lambda run, self, query, *args, **kwargs: run(self, located(query), *args, **kwargs))
 
 
 def patch_psycopg2(psycopg2):
@@ -130,15 +130,32 @@ def located(sql):
 def stack():
     frames = []
     for frame in callers():
-        if frame.f_globals.get("__name__", "").partition(".")[0] in PLUMBING:
-            continue
         file = frame.f_code.co_filename
-        is_dependency = "-packages" + os.sep in file
-        if is_dependency or not file.startswith((STANDARD_LIBRARY, "<")):
+        is_plumbing = frame.f_globals.get("__name__", "").partition(".")[0] in PLUMBING
+        if not is_plumbing and (is_dependency(file) or is_own(file)):
             name = getattr(frame.f_code, "co_qualname", None) or qualified_name(frame)
-            frames.append({"file": os.path.abspath(file), "line": frame.f_lineno, "column": 1, "isOwn": not is_dependency, "name": name})
+            # Python has no line for some instructions.
+            frames.append({"file": os.path.abspath(file), "line": frame.f_lineno or 0, "column": 1, "isOwn": is_own(file), "name": name})
+        # If a view inherits the method that sends the statement, its class is the nearest code of the application.
+        if is_dependency(file) and frame.f_code.co_varnames[:1] == ("self",) and not any(one["isOwn"] for one in frames):
+            kind = type(frame.f_locals.get("self"))
+            if hasattr(kind, "as_view"):
+                frames.extend(frames_of_class(kind))
     # The report compares the callers of a line, so the depth of a dependency must not cut them off.
     return [frame for at, frame in enumerate(frames) if at < MAX_FRAMES or frame["isOwn"]]
+
+
+@functools.lru_cache(maxsize=None)
+def frames_of_class(view):
+    """Returns one frame that points to the definition of the class, or none if the class belongs to a library."""
+    file = getattr(sys.modules.get(view.__module__), "__file__", None)
+    if file is None or not is_own(file):
+        return []
+    line = 0
+    with contextlib.suppress(Exception):  # A class that a function has generated has no source.
+        lines, first = importlib.import_module("inspect").getsourcelines(view)
+        line = first + next(at for at, text in enumerate(lines) if text.lstrip().startswith("class "))
+    return [{"file": os.path.abspath(file), "line": line, "column": 1, "isOwn": True, "name": view.__name__, "isClass": True}]
 
 
 def patch_django_cursor(utils):
@@ -179,7 +196,10 @@ def watch_cache(class_name, *methods):
 
 
 def watch_outside():
-    """Asks before the application sends data or starts a program. Libraries that do so in C are not seen."""
+    """Asks before the application sends data or starts a program. Libraries that do so in C are not seen.
+
+    The `holdfast` process decides which ports `--allow localhost` admits, when it gets the question "outside".
+    """
     allowed = {target.replace("localhost:", "127.0.0.1:") for target in SETTINGS["allow"]}
     hosts, targets = {}, {}
 
@@ -238,11 +258,37 @@ PATCHES = {
 }
 
 
+# Without these patches, a search would write to the application's real database, or call its services hundreds of times.
+UNPROTECTED = "hunt stops, because it could not keep the search away from your database and services"
+PROTECTING = {"psycopg", "psycopg2", "asyncpg.connect_utils", "ssl", "subprocess"}
+
+
+def required(module):
+    def stop(problem):
+        try:
+            channel().call("stop", problem)
+        finally:  # The application could catch an exception, and go on.
+            os._exit(1)
+
+    return adapting(module, UNPROTECTED, stop)
+
+
+def optional(module):
+    consequence = f"hunt goes on without its support for {module}, and may miss requests, lines or locks there"
+    return adapting(module, consequence, lambda problem: channel().call("warn", problem))
+
+
+def execute_and_patch(name, execute, module):
+    execute(module)
+    with (required if name in PROTECTING else optional)(name):
+        PATCHES[name](module)
+
+
 class PatchAfterImport:
     def find_spec(self, name, path, target=None):
         spec = importlib.machinery.PathFinder.find_spec(name, path) if name in PATCHES else None
         if spec is not None:
-            wrap(spec.loader, "exec_module", lambda run, module: (run(module), PATCHES[name](module)))
+            wrap(spec.loader, "exec_module", functools.partial(execute_and_patch, name))
         return spec
 
 
@@ -259,8 +305,10 @@ if SETTINGS is not None:
     if SETTINGS["role"] in ("tests", "forked"):
         PATCHES.update(importlib.import_module("holdfast_hunt_calls").PATCHES)
     if SETTINGS["role"] == "forked":
-        importlib.import_module("holdfast_hunt_passwords").patch_hashlib(importlib.import_module("hashlib"))
+        with optional("hashlib"):
+            importlib.import_module("holdfast_hunt_passwords").patch_hashlib(importlib.import_module("hashlib"))
     if "any" not in SETTINGS["allow"]:
-        watch_outside()
+        with required("socket"):
+            watch_outside()
     sys.meta_path.insert(0, PatchAfterImport())
     channel()  # This comes last, so that `hunt` does not rely on an adapter that has failed to start.

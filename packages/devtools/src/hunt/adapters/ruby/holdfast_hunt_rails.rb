@@ -40,6 +40,7 @@ module HoldfastHunt
       tests.nil? || tests.include?(name)
     end
 
+    # The `holdfast` process decides which ports `--allow localhost` admits, when it gets the question 'outside'.
     def check_outside(target)
       return unless run || Thread.current[:holdfast_call]
       allowed = settings['allow'].map { |one| one.sub('localhost:', '127.0.0.1:') }
@@ -134,7 +135,7 @@ module HoldfastHunt
 
     # Rails drops its connections after a fork, and with them the transaction of the test.
     def leave_image(key, request, env)
-      ask('image', { key: key, request: request, connections: [] })
+      ask('image', { key: key, request: request, connections: [], hasThreads: Thread.list.size > 1 })
       queues = ObjectSpace.each_object(Queue).select { |one| one.num_waiting > 0 }
       return if Process.fork
       begin
@@ -152,6 +153,8 @@ module HoldfastHunt
           yield
         end
         ask('finished', { id: run['id'], **result })
+      rescue Exception => e
+        ask('failed', { key: key, problem: "cannot fork a test (#{e.class}: #{e.message})" })
       ensure
         exit!(0) # The rest of the test must not run again.
       end
@@ -171,7 +174,7 @@ module HoldfastHunt
   # A queue whose reader has not survived the fork.
   module LostQueue
     %i[push << enq].each do |name|
-      define_method(name) { |*| HoldfastHunt.ask('finished', { id: HoldfastHunt.run['id'], problem: 'hands work to another thread' }) }
+      define_method(name) { |*| HoldfastHunt.ask('finished', { id: HoldfastHunt.run['id'], problem: 'hands work to another thread', needsThread: true }) }
     end
   end
 

@@ -38,6 +38,24 @@ export function entriesOf(findings: readonly HuntFinding[], accepted: Accepted):
     .sort((a, b) => bySeverity(a.finding, b.finding))
 }
 
+/**
+ * Shows all failing entries in which a duplicate key ends in a server error as one entry, whose finding lists the others in
+ * `alike`. Each keeps its id and its race file, so accepting them does not accept the same fault in a later route.
+ */
+export function withAlikeJoined(entries: readonly Entry[]): Entry[] {
+  const [first, ...others] = entries.filter((one) => fails(one) && one.finding.cause.isDuplicateKey)
+  if (first === undefined || others.length === 0) return [...entries]
+  const alike = others.map(({ finding }) => finding)
+  const routes = [first.finding, ...alike].flatMap(({ pair, otherRoutes }) => [...pair, ...otherRoutes])
+  const otherRoutes = [...new Set(routes)].filter((route) => !first.finding.pair.includes(route))
+  const joined: Entry = {
+    standing: first.standing,
+    finding: { ...first.finding, otherRoutes, alike },
+    ids: [first, ...others].flatMap(({ ids }) => ids),
+  }
+  return entries.filter((one) => !others.includes(one)).map((one) => (one === first ? joined : one))
+}
+
 /** Joins the findings that have a target in common. */
 function byFix(findings: readonly HuntFinding[]): HuntFinding[][] {
   let groups: HuntFinding[][] = []

@@ -12,6 +12,7 @@ import type {
 } from '../../../race/index.ts'
 import { changeText, headline, sortedChanges } from '../../../race/report/difference-text.ts'
 import { answerText, waitText } from '../../../race/report/report-text.ts'
+import { placeText } from '../../../race/report/source-location.ts'
 import { digest, type HuntScenario } from '../../model.ts'
 import { userOf } from '../../record/credentials.ts'
 import type { Cause, Identified } from './identity.ts'
@@ -32,6 +33,8 @@ export interface HuntFinding {
   readonly bodies: readonly string[]
   /** The further routes that have shown this race, or that share its statements. */
   readonly otherRoutes: readonly string[]
+  /** The findings of other code that the report shows under this one. Each needs its own fix or acceptance. */
+  readonly alike?: readonly HuntFinding[]
   readonly senders: 'one request' | 'same user' | 'different users' | 'unknown'
   /** Names the harm, unless `difference` does. */
   readonly headline?: string | undefined
@@ -150,6 +153,12 @@ export function shownStep(step: ReportedStep, root: string): ShownStep {
 
 export function shownSteps({ steps }: HuntFinding): ShownStep[] {
   return steps.filter((step) => 'sql' in step)
+}
+
+/** Returns the place of the last statement that the finding shows, as `file:line`. That is usually the write. */
+export function placeOf(finding: HuntFinding): string | undefined {
+  const location = shownSteps(finding).findLast((step) => step.location !== undefined)?.location
+  return location && placeText(location)
 }
 
 export function summaryOf({ headline: harm, difference }: HuntFinding): string {

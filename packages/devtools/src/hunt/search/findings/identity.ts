@@ -17,11 +17,11 @@ import { harmOf, type OutcomeChange } from '../../../race/oracle/difference.ts'
 import { byHarm } from '../../../race/oracle/harm.ts'
 import { textOf } from '../../../race/report/source-location.ts'
 import type { Frame } from '../../../race/scheduler/task.ts'
-import { accessesOf, isBookkeeping, isWrite } from '../../../sql/accesses.ts'
+import { accessesOf, isBookkeeping } from '../../../sql/accesses.ts'
 import { EMPTY_CATALOG } from '../../../sql/catalog.ts'
 import { digest, type HuntScenario } from '../../model.ts'
 import { type Use, usesOf } from '../../plan/uses.ts'
-import { byRank, type Calls, failedTasksOf, type Ranked, ranked, removalOf } from './rank.ts'
+import { byRank, type Calls, failedTasksOf, type Ranked, ranked, removalOf, updatedTablesOf } from './rank.ts'
 
 interface Origin {
   readonly calls: Calls
@@ -39,6 +39,8 @@ export interface Cause {
   readonly targets: readonly string[]
   /** The number of tables and columns that end up wrong. */
   readonly extent: number
+  /** True if the rows are right, and a request ends in a server error because it has violated a unique constraint. */
+  readonly isDuplicateKey?: boolean
 }
 
 export interface Identified extends Ranked {
@@ -62,7 +64,13 @@ export function identify(findings: readonly RaceFinding[], origin: Origin): Iden
       const { label, code, route } = culpritOf(finding, origin)
       // Which column is overwritten depends on the rival, and so on the tests.
       const wrong = wrongDataOf(finding, origin.calls[0]?.name === origin.calls[1]?.name)
-      const cause = { code: digest(code), routes: [route], targets: targetsOf(finding), extent: wrong.length }
+      const cause = {
+        code: digest(code),
+        routes: [route],
+        targets: targetsOf(finding),
+        extent: wrong.length,
+        isDuplicateKey: isDuplicateKey(one),
+      }
       const identified = { ...one, id: idOf(label, [rank, wrong, code]), cause }
       const staleRead = digest([code, racingSteps(finding)[0]?.reads])
       return {
@@ -96,6 +104,17 @@ export function racingUsesOf(finding: RaceFinding): { readonly task: number; rea
   const task = steps.at(-1)?.task ?? 'A'
   const statements = steps.filter((step) => step.task === task)
   return { task: 'AB'.indexOf(task), uses: usesOf({ statements, state: undefined }) }
+}
+
+const UNIQUE_VIOLATION = '23505'
+
+function isDuplicateKey({ rank, finding }: Ranked): boolean {
+  const failed = failedTasksOf(finding)
+  return (
+    rank === 'wrong status' &&
+    finding.deadlock === undefined &&
+    finding.steps.some(({ task, error }) => failed.includes(task) && error?.startsWith(UNIQUE_VIOLATION))
+  )
 }
 
 function asRemoval(one: Identified, { calls }: Origin): Identified {
@@ -150,9 +169,7 @@ function wrongRowsOf({ difference }: RaceFinding): Exclude<OutcomeChange, { kind
 }
 
 function wrongColumnsOf(finding: RaceFinding): { table: string; column: string }[] {
-  const updated = finding.steps.flatMap((step) =>
-    step.writes.length === 0 || onlyAddsOrRemoves(step) ? [] : step.writes,
-  )
+  const updated = updatedTablesOf(finding)
   return wrongRowsOf(finding).flatMap((change) =>
     change.kind === 'row' && updated.includes(change.table)
       ? change.columns
@@ -177,13 +194,6 @@ function lastCheckOf(finding: RaceFinding): ReportedStep[] {
       task === blamed.task && number < write.number && reads.length > 0 && reads[0] === blamed.reads[0],
   )
   return [last ?? blamed]
-}
-
-function onlyAddsOrRemoves(step: ReportedStep): boolean {
-  const kinds = accessesOf(step, EMPTY_CATALOG)
-    .filter(isWrite)
-    .map(({ kind }) => kind)
-  return kinds.length > 0 && kinds.every((kind) => kind === 'insert' || kind === 'delete')
 }
 
 /**

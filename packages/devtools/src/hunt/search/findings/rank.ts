@@ -5,11 +5,17 @@
  */
 import { unescape as decoded } from 'node:querystring'
 import type { RaceFinding, ReportedStep } from '../../../race/index.ts'
-import { GENERATED, harmOf, type OutcomeChange } from '../../../race/oracle/difference.ts'
+import {
+  GENERATED,
+  harmOf,
+  isOnlyCombination,
+  type OutcomeChange,
+  tellingChanges,
+} from '../../../race/oracle/difference.ts'
 import { byHarm, statusClassOf } from '../../../race/oracle/harm.ts'
 import type { RunOutcome } from '../../../race/oracle/outcome.ts'
 import { missingSerialError } from '../../../race/report/difference-text.ts'
-import { accessesOf, isBookkeeping, type TableAccess } from '../../../sql/accesses.ts'
+import { accessesOf, isBookkeeping, isWrite, type TableAccess } from '../../../sql/accesses.ts'
 import { EMPTY_CATALOG } from '../../../sql/catalog.ts'
 import { keyText } from '../../../sql/conditions.ts'
 import type { Action } from '../../model.ts'
@@ -95,15 +101,30 @@ function isDeclined(statusClass: string): boolean {
   return /^(refusal|failure)$|with an error$/.test(statusClass)
 }
 
-/** True if a row that the racing statements write ends up with a wrong value, and not only a surplus row elsewhere. */
-export function hasWrongColumn({ difference, steps }: RaceFinding): boolean {
-  const written = steps.flatMap(({ writes }) => writes)
-  return (difference?.changes ?? []).some(
+/** True if a row that the calls update ends up with a value that no serial order has. A wrong row that they insert does not count. */
+export function hasWrongColumn(finding: RaceFinding): boolean {
+  const { difference } = finding
+  if (difference === undefined || isOnlyCombination(difference)) return false
+  const updated = updatedTablesOf(finding)
+  return tellingChanges(difference).some(
     (change) =>
       change.kind === 'row' &&
       harmOf(change) === 'rows' &&
-      written.includes(change.table.replace(/^.*\./, '')),
+      updated.includes(change.table.replace(/^.*\./, '')),
   )
+}
+
+/** Returns the tables in which a step may have changed a row that existed. */
+export function updatedTablesOf({ steps }: RaceFinding): string[] {
+  return steps.flatMap((step) => step.writes.filter((table) => !onlyAddsOrRemoves(step, table)))
+}
+
+/** If the statement writes `table` through a view or a trigger, the kinds of its own writes decide. */
+function onlyAddsOrRemoves(step: ReportedStep, table: string): boolean {
+  const writes = accessesIn([step]).filter(isWrite)
+  const direct = writes.filter((one) => one.table === table)
+  const kinds = (direct.length > 0 ? direct : writes).map(({ kind }) => kind)
+  return kinds.length > 0 && kinds.every((kind) => kind === 'insert' || kind === 'delete')
 }
 
 function withoutTimeDrift(finding: RaceFinding): RaceFinding {

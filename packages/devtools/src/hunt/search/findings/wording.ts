@@ -1,7 +1,7 @@
 /** Words the headline and the remedy of a race for the people who own the application. Pure. */
 import { extname } from 'node:path'
 import type { RaceFinding } from '../../../race/index.ts'
-import { rowLockText } from '../../../race/remedy/propose.ts'
+import { hasFoundRow, rowLockText } from '../../../race/remedy/propose.ts'
 import { type Advice, type RemedyResult, recommended } from '../../../race/report/remedy-result.ts'
 import { rowAccessesOf } from '../../../race/report/row-access.ts'
 import { EMPTY_CATALOG } from '../../../sql/catalog.ts'
@@ -51,8 +51,8 @@ export function remedyOf(
   isOfTwoRoutes: boolean,
   results: readonly RemedyResult[] = [],
 ): string {
-  const advice = finding.advice.map((one): Advice => {
-    if (one.remedy === 'row lock') return { ...one, text: lockTextOf(finding) ?? one.text }
+  const advice = finding.advice.flatMap((one): Advice | Advice[] => {
+    if (one.remedy === 'row lock') return lockAdviceOf(finding, one)
     if (finding.anomaly !== 'lost update' || !one.isAlternative) return one
     // An UPDATE that computes its value would still pass the check, and would still write the other columns back.
     if (rank !== 'lost update')
@@ -64,18 +64,25 @@ export function remedyOf(
   return inLanguageOf(finding.steps, recommended(advice, results))
 }
 
-/** Names the stale read. If it has found no row or counts rows, the last row that the call has read before stands in. */
-function lockTextOf({ steps, responsible }: RaceFinding): string | undefined {
-  const reads = rowAccessesOf(steps, EMPTY_CATALOG).filter(({ kind }) => kind === 'read')
+/**
+ * Names the stale read as the one to lock. If it has found no row or counts rows, the last row that the call has read
+ * before stands in. Returns nothing if the call has not read any row, because there is nothing to lock then.
+ */
+function lockAdviceOf({ steps, responsible }: RaceFinding, advice: Advice): Advice[] {
+  const all = rowAccessesOf(steps, EMPTY_CATALOG)
+  const reads = all.filter(({ kind }) => kind === 'read')
   const stale = reads.find(({ step }) => step.number === responsible[0])
-  const lockable = reads.findLast(
-    ({ task, step }) =>
-      task === stale?.task &&
-      step.number <= stale.step.number &&
-      step.result?.rowCount !== 0 &&
-      whyNotLockable(step.text) === undefined,
+  if (stale === undefined) return reads.some(hasFoundRow) ? [advice] : []
+  const found = reads.filter(
+    (read) => read.task === stale.task && read.step.number <= stale.step.number && hasFoundRow(read),
   )
-  return lockable && rowLockText(reads.filter(({ step }) => step === lockable.step))
+  const lockable = found.findLast(({ step }) => whyNotLockable(step.text) === undefined)
+  if (lockable === undefined) return found.length > 0 ? [advice] : []
+  const text = rowLockText(
+    found.filter(({ step }) => step === lockable.step),
+    all,
+  )
+  return [{ ...advice, text }]
 }
 
 /** For each extension of a source file, how its usual libraries spell the SQL of a remedy. */

@@ -1,0 +1,47 @@
+import type { Invocation } from 'holdfast/internal/cli'
+import type { Project } from '../../hunt/record/launch.ts'
+import { LOCALHOST, NewLocalPorts } from '../../hunt/record/local-ports.ts'
+import { withoutSecrets } from '../../hunt/record/secrets.ts'
+import type { HuntReport } from '../../hunt/report/report.ts'
+import { localSecrets } from '../../hunt/search/host.ts'
+
+/**
+ * Returns the user's command again, with an --allow that also admits the outside services whose calls were blocked.
+ * Returns undefined if no call was blocked.
+ */
+export function allowCommandOf(
+  { values }: Pick<Invocation, 'values'>,
+  project: Pick<Project, 'command' | 'allow' | 'earlierPorts' | 'env' | 'root'>,
+  { results }: Pick<HuntReport, 'results'>,
+): HuntReport['allowCommand'] {
+  const { command, allow, earlierPorts } = project
+  const newPorts = new NewLocalPorts(earlierPorts)
+  // A server that the tests start usually has another port in the next run, so only `localhost` can admit it.
+  // If `localhost` was given and has not admitted a port, nothing was seen listening there.
+  const allowValueOf = (target: string) =>
+    !allow.includes(LOCALHOST) && newPorts.candidateOf(target) !== undefined ? LOCALHOST : target
+  const blocked = results.flatMap((result) => (result.kind === 'unknown' && result.blocked) || [])
+  const missing = [...new Set(blocked.map(allowValueOf))].sort(
+    (a, b) => Number(b === LOCALHOST) - Number(a === LOCALHOST),
+  )
+  if (missing.length === 0) return undefined
+  const { allow: _, ...others } = values
+  const options = Object.entries({ ...others, allow: [...allow, ...missing].join() }).flatMap(
+    ([name, value]: [string, unknown]) => {
+      if (typeof value === 'string') return [`--${name}`, value]
+      return value === true ? `--${name}` : []
+    },
+  )
+  const words = ['npx', 'holdfast', 'hunt', ...options, ...(command.length > 0 ? ['--', ...command] : [])]
+  // Reports end up in the logs of CI.
+  const shown = withoutSecrets(words.map(withoutPassword), localSecrets(project))
+  return { missing, line: shown.map(quoted).join(' ') }
+}
+
+function withoutPassword(word: string): string {
+  return word.replace(/(:\/\/[^\s:/@]*:)[^\s/]*@/g, '$1***@')
+}
+
+function quoted(word: string): string {
+  return /^[\w@%+=:,./-]+$/.test(word) ? word : `'${word.replaceAll("'", `'\\''`)}'`
+}

@@ -1,0 +1,64 @@
+/**
+ * Decides which addresses `--allow localhost` admits: the ports of this machine that began to listen after the hunt started.
+ * The tests have probably started those servers. A port that listened before may be a tunnel to production.
+ */
+import programs from 'node:child_process'
+import { existsSync, readFileSync } from 'node:fs'
+
+/** The value of `--allow` that admits these ports. */
+export const LOCALHOST = 'localhost'
+
+export const LOOPBACK = /^(localhost|127\.\d+\.\d+\.\d+|::1?|\[::1?]|0\.0\.0\.0)$/
+
+// The Node adapter later replaces this function by one that blocks programs.
+const { execFileSync } = programs
+const LINUX_TABLES = ['/proc/net/tcp', '/proc/net/tcp6']
+
+export class NewLocalPorts {
+  readonly #earlier: readonly number[] | undefined
+  readonly #admitted = new Set<number>()
+
+  /** @param earlier the result of `listeningPorts` at the start of the hunt */
+  constructor(earlier: readonly number[] | undefined) {
+    this.#earlier = earlier
+  }
+
+  /**
+   * True if `target` is such a port. The port must be seen listening, because a firewall or Docker can forward a port
+   * without a socket, and such a port is missing from both lists.
+   */
+  has(target: string): boolean {
+    const port = this.candidateOf(target)
+    if (port === undefined) return false
+    if (!this.#admitted.has(port) && listeningPorts()?.includes(port)) this.#admitted.add(port)
+    return this.#admitted.has(port)
+  }
+
+  /** Returns the port of a `HOST:PORT` on this machine, unless that port listened at the start. */
+  candidateOf(target: string): number | undefined {
+    const [, host = '', port] = /^(.*):(\d+)$/.exec(target) ?? []
+    return LOOPBACK.test(host) && this.#earlier?.includes(Number(port)) === false ? Number(port) : undefined
+  }
+}
+
+/** Returns the TCP ports that listen on any address of this machine, or undefined if the system does not tell. */
+export function listeningPorts(): number[] | undefined {
+  try {
+    const tables = LINUX_TABLES.filter((file) => existsSync(file)).map((file) => readFileSync(file, 'utf8'))
+    return tables.length > 0
+      ? portsInProc(tables.join(''))
+      : portsInNetstat(execFileSync('netstat', ['-an', '-p', 'tcp'], { encoding: 'utf8' }))
+  } catch {
+    return undefined
+  }
+}
+
+/** Reads lines like `0: 0100007F:18EB 00000000:0000 0A …`. The numbers are hexadecimal, and the state 0A is LISTEN. */
+function portsInProc(text: string): number[] {
+  return [...text.matchAll(/^ *\d+: \w+:(\w+) \S+ 0A /gm)].map(([, port = '']) => Number.parseInt(port, 16))
+}
+
+/** Reads the lines of macOS, like `tcp4 0 0 127.0.0.1.6379 *.* LISTEN`. */
+export function portsInNetstat(text: string): number[] {
+  return [...text.matchAll(/\.(\d+) +\S+ +LISTEN\b/g)].map(([, port]) => Number(port))
+}

@@ -1,0 +1,137 @@
+/**
+ * Tests what an entry of the report says: its headline, its remedy, and its routes.
+ * @module-tag slow
+ */
+import { readFileSync, writeFileSync } from 'node:fs'
+import { expect, it } from 'vitest'
+import type { HuntFinding } from '../../../src/hunt/search/findings/finding.ts'
+import { application } from './project.ts'
+
+async function hunted(schema: string, routes: Record<string, string>, client: string, options = '') {
+  const { hunt } = await application(schema, { routes, client })
+  const { out, ...result } = await hunt(`--json${options}`)
+  return { ...result, races: JSON.parse(out).races as HuntFinding[] }
+}
+
+/** Runs `work` in a transaction, and again after an error with one of the codes. */
+const TRANSACTION = `async function transaction(begin, codes, work) {
+  const client = await pool.connect()
+  try {
+    for (;;) {
+      try {
+        await client.query(begin)
+        const result = await work(async (sql, values) => (await client.query(sql, values)).rows)
+        await client.query('commit')
+        return result
+      } catch (error) {
+        await client.query('rollback')
+        if (!codes.includes(error.code)) throw error
+      }
+    }
+  } finally {
+    client.release()
+  }
+}`
+
+it('proposes no lock on a row that does not exist, and the next hunt passes with its remedy', async () => {
+  const schema = 'create table post (id int primary key, seen int); create table vote (post int, voter text)'
+  const vote = `await q('update post set seen = seen + 1 where id = 1')
+    if ((await q("select from vote where post = 1 and voter = 'ada'")).length > 0) return [200]
+    await q("insert into vote values (1, 'ada')")`
+  const client = `${TRANSACTION}\nawait q('truncate post, vote; insert into post values (1, 0)'); await send('POST /vote')`
+  const untried = await hunted(schema, { 'POST /vote': vote }, client, ' --no-remedies')
+  expect(untried.races[0]?.remedy, untried.all).not.toMatch(/lock/)
+  const { races, all } = await hunted(schema, { 'POST /vote': vote }, client)
+  expect(races[0]?.remedy, all).toMatch(
+    /^a unique constraint: UNIQUE \(post, voter\) on vote .*23505.*one transaction around all statements/,
+  )
+  const repaired = await hunted(
+    `${schema}; create unique index on vote (post, voter)`,
+    { 'POST /vote': `return transaction('begin', ['23505'], async (q) => { ${vote} })` },
+    client,
+  )
+  expect(repaired.code, repaired.all).toBe(0)
+})
+
+it('orders the locks of a transfer, so that the next hunt finds no deadlock of opposite transfers', async () => {
+  const schema = 'create table account (id int primary key, balance int)'
+  const transfer = `const [from] = await q('select balance from account where id = $1', [body.from])
+    const [to] = await q('select balance from account where id = $1', [body.to])
+    await q('update account set balance = $2 where id = $1', [body.from, from.balance - 30])
+    await q('update account set balance = $2 where id = $1', [body.to, to.balance + 30])`
+  const client = `${TRANSACTION}\nawait q('truncate account; insert into account values (1, 100), (2, 100)')
+    await send('POST /transfer', { from: 1, to: 2 }); await send('POST /transfer', { from: 2, to: 1 })`
+  const { races, all } = await hunted(schema, { 'POST /transfer': transfer }, client)
+  expect(races[0]?.remedy, all).toMatch(/^ordered row locks on account.*ORDER BY(?!.*not tried)/)
+  const lock = `await q('select from account where id in ($1, $2) order by id for no key update', [body.from, body.to])`
+  const repaired = await hunted(
+    schema,
+    { 'POST /transfer': `return transaction('begin', [], async (q) => { ${lock}\n${transfer} })` },
+    client,
+  )
+  expect(repaired.code, repaired.all).toBe(0)
+})
+
+it('names the stale title of a notification, and not the assignee, which is right', async () => {
+  const { races, all } = await hunted(
+    'create table task (id int primary key, title text, assignee text); create table notification (id int, title text)',
+    {
+      'PUT /task': `const [task] = await q('select * from task where id = 1')
+        if (body.title) return void (await q('update task set title = $1, assignee = $2 where id = 1', [body.title, body.assignee]))
+        await q('with changed as (update task set assignee = $1 where id = 1) insert into notification values (1, $2)', [body.assignee, task.title])`,
+    },
+    `await q("truncate task, notification; insert into task values (1, 'old', 'nobody')")
+    await send('PUT /task', { assignee: 'ada' }); await send('PUT /task', { title: 'new', assignee: 'bob' })`,
+    ' --no-remedies',
+  )
+  expect(races, all).toMatchObject([
+    { rank: 'wrong rows', difference: expect.stringContaining("title is 'old' instead of 'new'") },
+  ])
+  expect(races[0]?.difference).not.toContain('assignee')
+})
+
+it('shows one server error on a duplicate key once, and accepts it only for the routes that had it', async () => {
+  const tables = ['tag', 'team', 'topic']
+  const { hunt, folder } = await application(
+    tables.map((table) => `create table ${table} (name text unique)`).join(';'),
+    {
+      routes: {
+        ...Object.fromEntries(
+          tables.map((table) => [
+            `POST /${table}`,
+            `if ((await q("select from ${table} where name = 'a'")).length > 0) return [409]
+            await q("insert into ${table} values ('a')")`,
+          ]),
+        ),
+        'GET /health': '',
+        'GET /version': '',
+      },
+      client: `await q('truncate ${tables}')
+        for (const route of Object.keys(routes).filter((one) => one !== 'POST /topic')) await send(route)`,
+    },
+  )
+  const { code, out, all } = await hunt('--no-remedies --html h.html --sarif h.sarif')
+  expect(code, all).toBe(1)
+  expect(out.match(/^RACE /gm), all).toHaveLength(1)
+  expect(out).toMatch(
+    /the same error on a duplicate key is in 1 more route:\n {4}POST \/team at app\.mjs:\d+\n/,
+  )
+  expect(out).toContain('1 race confirmed')
+  expect(out).toContain('  2 calls to 2 routes sent no SQL\n')
+  expect(out).not.toContain('/health')
+  expect(readFileSync(folder.file('h.html'), 'utf8').match(/<details/g)).toHaveLength(1)
+  // Code scanning marks lines, so each route keeps its alert.
+  expect(readFileSync(folder.file('h.sarif'), 'utf8').match(/holdfastFinding/g)).toHaveLength(2)
+
+  writeFileSync(
+    folder.file('races/accepted.json'),
+    /^ {2}\{.*\}$/ms.exec(out.split('To accept')[1] ?? '')?.[0] ?? '',
+  )
+  const app = folder.file('app.mjs')
+  writeFileSync(app, readFileSync(app, 'utf8').replace("one !== 'POST /topic'", 'one'))
+  const grown = await hunt('--json --no-remedies')
+  expect(JSON.parse(grown.out), grown.all).toMatchObject({
+    races: [{ pair: ['POST /topic', 'POST /topic'], otherRoutes: [] }],
+    accepted: [{}, {}],
+  })
+})
