@@ -162,8 +162,19 @@ export interface HuntScenario {
   readonly state: DatabaseState
   /** True if the first action is the request at which the copies are paused. See `plan/own-test.ts`. */
   readonly isInOwnTest?: boolean | undefined
+  /** Set if the actions use the stub of another test, in which the copies are paused. See `plan/borrowed-stub.ts`. */
+  readonly borrowedIds?: readonly BorrowedId[] | undefined
   /** The statements of the actions that many routes share, if no lines are known. See `identity.ts`. */
   readonly shared?: readonly string[] | undefined
+}
+
+/** A recorded primary key, and the row of the paused test whose key replaces it. */
+export interface BorrowedId {
+  readonly value: string
+  readonly table: string
+  readonly column: string
+  /** The place of that row in its table. The last row is 0. */
+  readonly fromLast: number
 }
 
 /** A request to check for crashes, followed by the requests that came after it in the recording. */
@@ -191,7 +202,7 @@ export type PairVerdict =
       readonly report: RaceReport | undefined
       /** The suspected writes that did not happen or were not committed. With these, the search cannot pass. */
       readonly untested: readonly string[]
-      /** The ids of the conflicts that the actions have had. */
+      /** The ids of the conflicts that the actions have had, without those that a paused search has yet to run. */
       readonly conflicts: readonly string[]
       /** The `statement` of each use in the serial orders. */
       readonly statements: readonly string[]
@@ -199,6 +210,7 @@ export type PairVerdict =
       readonly passesFirst: boolean
       /** True if a body has differed in a split. */
       readonly hasNotes: boolean
+      /** False if the search has paused, or has run out of time. */
       readonly isComplete: boolean
       /** True if the actions worked only after their logins were repeated. */
       readonly needsLogin: boolean

@@ -144,6 +144,23 @@ it.each([
   expect(byDefault(calls).some(({ pair: [a, b] }) => a !== b)).toBe(expected)
 })
 
+const BOOK = ['select count(*) from t', 'insert into t (n) values ($1)']
+it.each([
+  ['a role', true, ['insert into t (id) values ($1)'], [READ, 'update post set n = 1']],
+  ['an owner', true, ['insert into t (id) values ($1)'], [READ, WRITE]],
+  ['a deleted row', true, ['delete from t where id = $1'], [READ, WRITE]],
+  ['a row that the route only shows', true, [WRITE], [READ]],
+  ['a state', false, [READ, 'update t set n = 0 where id = $1'], [READ, WRITE]],
+  ['a limit of two routes', false, BOOK, BOOK],
+])('takes a failed check of %s for unlikely (%s), and keeps it', (_, isUnlikely, cause, route) => {
+  const calls = [
+    { ...call('/refused', route), script: 'other.js' },
+    call('/cause', cause),
+    { ...call('/refused', route.slice(0, 1)), status: 403 },
+  ]
+  expect(byDefault(calls).filter(({ relation }) => relation === 'refusal')).toMatchObject([{ isUnlikely }])
+})
+
 it('searches each route that sends a common statement from its own line', () => {
   const interrupted = predict(routes(20, (route) => route)).map(({ pair }) => pair[0])
   expect(new Set(interrupted).size).toBe(20)

@@ -50,8 +50,12 @@ function check(...verdicts: CrashVerdict[]) {
 }
 
 it('confirms again if a repetition has missed a late write', async () => {
-  const { findings } = await check(HALF_DONE, MISSED_LATE_WRITE, HALF_DONE)
-  expect(findings).toHaveLength(1)
+  const result = await check(HALF_DONE, MISSED_LATE_WRITE, HALF_DONE)
+  expect(result?.findings).toHaveLength(1)
+})
+
+it('has no result if some commits were not checked in time', async () => {
+  expect(await check({ kind: 'checked', leavesRowsOut: false, isUnfinished: true })).toBeUndefined()
 })
 
 it.each([MISSED_LATE_WRITE, SERVER_DIED])(

@@ -162,7 +162,9 @@ export const huntCommand: Command = {
         conflicts: conflictResultsOf(report).length,
         pairsLeftOut: report.pairsLeftOut,
         runs: hunted.runs,
+        searchSeconds: hunted.searchSeconds,
         secondsNeeded: report.secondsNeeded,
+        unfinished: report.unfinished,
         suspects: hunted.suspects,
         races: findingsOf(report, 'race').map(dataOf),
         halfDone: findingsOf(report, 'half done').map((one) => ({ request: one.pair[0], ...dataOf(one) })),
@@ -204,6 +206,8 @@ async function acceptLastGaps(out: string, reason: string): ReturnType<Command['
 interface Hunted extends Omit<HuntReport, 'accepted' | 'acceptedFile'> {
   readonly suspects: readonly Suspect[]
   readonly runs: RunCounts
+  /** The time that counts against the limit. */
+  readonly searchSeconds: number
 }
 
 async function runHunt(
@@ -237,7 +241,12 @@ async function runHunt(
   const confirmation = new Confirmation(
     project,
     recording,
-    { conflicts, names },
+    {
+      conflicts,
+      names,
+      suspects: suspects.flatMap(({ routes }) => routes),
+      remembered: [...remembered].flatMap(([{ id }, { hasRun }]) => (hasRun ? id : [])),
+    },
     { ...options, signal, known, progress: progress.say, advance: progress.advance },
   )
   await confirmation.run()
@@ -247,13 +256,16 @@ async function runHunt(
     problems.push('the tests wrote to the database, but there was nothing to search for races')
   const gaps = gapsOf(results)
   cache.remember(results, settings, gaps)
-  const { progress: reached, runs } = confirmation
+  const { progress: reached, runs, unfinished, secondsToFinish } = confirmation
   return {
     gaps,
     pairsLeftOut: leftOut,
     suspects,
     runs,
-    secondsNeeded: reached.left > 0 && !signal.aborted ? secondsNeeded(reached, all.length) : undefined,
+    searchSeconds: Math.round(reached.seconds),
+    secondsNeeded:
+      reached.left > 0 && !signal.aborted ? secondsNeeded(reached, all.length, secondsToFinish) : undefined,
+    unfinished,
     requests: calls.length,
     calls: coverageOf(calls, results),
     outsideWrites,

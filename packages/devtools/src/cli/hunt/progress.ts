@@ -63,7 +63,11 @@ export class Progress {
   }
 }
 
-/** Returns the time limit that would be enough for `total` conflicts, in whole tens of seconds. */
-export function secondsNeeded({ done, seconds }: SearchProgress, total: number): number {
-  return Math.ceil((MARGIN * seconds * total) / Math.max(1, done) / 10) * 10
+/**
+ * Returns the time limit that would be enough for `total` conflicts, in whole tens of seconds.
+ * @param toFinish an estimate for the open conflicts. They are often slower than the average, because slow routes go last.
+ */
+export function secondsNeeded({ done, seconds }: SearchProgress, total: number, toFinish = 0): number {
+  const needed = Math.max((seconds * total) / Math.max(1, done), seconds + toFinish)
+  return Math.ceil((MARGIN * needed) / 10) * 10
 }

@@ -21,6 +21,7 @@ import {
   type Example,
   endsOf,
   lastOfSeries,
+  mayPassLimit,
   meetingsOf,
   neighboursOf,
   refusalsOf,
@@ -55,6 +56,8 @@ export interface Conflict {
   readonly split?: Split
   /** True if two different routes meet only because the first may overwrite the second. */
   readonly isOverwrite?: boolean
+  /** True for a refusal that is probably no race, such as a failed check of a role. It is searched last. */
+  readonly isUnlikely?: boolean
 }
 
 const EXAMPLES_MAX = 8
@@ -169,6 +172,7 @@ function refusalSightings(calls: readonly RecordedCall[]): Sighting[] {
     id: digest(['refusal', ...example.map(({ name }) => name), pathOf(example[1])]),
     relation: 'refusal',
     suspicion: 'refusal',
+    isUnlikely: !mayPassLimit(example, calls),
     pair: [example[0].name, example[1].name],
     examples: () => [example],
   }))

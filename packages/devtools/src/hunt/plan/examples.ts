@@ -166,6 +166,32 @@ export function refusalsOf(calls: readonly RecordedCall[]): Example[] {
     })
 }
 
+/**
+ * Guesses whether the refused call competes with its cause, so that both might pass if they were sent at once. The
+ * status does not tell, because a limit may answer 403, and a check of the owner 404. These look like competition:
+ *
+ * - Both calls go to one route.
+ * - The cause updates what the refused call reads, as when it cancels an order that then cannot be shipped.
+ * - The cause inserts into a table into which the refused route inserts too, as with two ways to book a seat.
+ *
+ * Otherwise the cause has probably just prepared the test, by adding a member without the role or by deleting the row.
+ */
+export function mayPassLimit([cause, refused]: Example, calls: readonly RecordedCall[]): boolean {
+  if (cause.name === refused.name) return true
+  const successes = calls.filter(({ name, status }) => name === refused.name && status < 400)
+  const [own, sent] = [usesOf(refused), new Set(usesOf(refused).map(({ statement }) => statement))]
+  // A statement that the refused call has sent too, such as the update of a session, belongs to a middleware.
+  const writesOf = (call: RecordedCall) =>
+    usesOf(call).filter((use) => use.writes && !sent.has(use.statement))
+  const writes = successes.flatMap(writesOf)
+  if (successes.length > 0 && writes.length === 0) return false
+  return writesOf(cause)
+    .filter(({ table }) => own.some((read) => read.table === table))
+    .some(({ kind, table }) =>
+      kind === 'insert' ? writes.some((use) => use.inserts && use.table === table) : kind !== 'delete',
+    )
+}
+
 /** For each call that starts from its own rows, returns the tables in which it writes what the other reads. */
 export function contestedTables([a, b]: Example): string[][] {
   const tablesOf = (own: Use[], other: Use[]): string[] =>

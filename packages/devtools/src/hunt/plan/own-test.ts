@@ -19,7 +19,7 @@ export interface PausedCall {
 }
 
 /** A shorter value, such as a quantity of 1, can equal an id by accident. It is replaced only in a path. */
-const DISTINCTIVE_LENGTH = 6
+export const DISTINCTIVE_LENGTH = 6
 
 export function inOwnTest<S extends HuntScenario | CrashScenario>(scenario: S, paused: PausedCall): S {
   const recorded = scenario.actions[0].request as HttpRequest
@@ -70,7 +70,7 @@ function pairOf(recorded: string | null, now: string | null | undefined): Renami
   return recorded && now && recorded !== now ? [[recorded, now]] : []
 }
 
-function renamedRequest(
+export function renamedRequest(
   { url, headers, body, ...rest }: HttpRequest,
   names: ReadonlyMap<string, string>,
 ): HttpRequest {
@@ -87,7 +87,7 @@ function renamedRequest(
   }
 }
 
-function renamedState(state: DatabaseState, names: ReadonlyMap<string, string>): DatabaseState {
+export function renamedState(state: DatabaseState, names: ReadonlyMap<string, string>): DatabaseState {
   const renamed = (value: string | null) =>
     value !== null && value.length >= DISTINCTIVE_LENGTH ? (names.get(value) ?? value) : value
   const tables = Object.entries(state.tables).map(([name, table]) => [

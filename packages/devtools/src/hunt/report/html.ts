@@ -21,6 +21,7 @@ import {
   pairText,
   reasonsOf,
   remarksOf,
+  unfinishedTexts,
   unsearchedOf,
   verdictOf,
 } from './report.ts'
@@ -43,6 +44,9 @@ export function huntHtml(report: HuntReport): string {
   }))
   const [allowSentence, allowCommand = ''] = allowTexts(report)
   const allow = allowSentence === undefined ? [] : [{ text: allowSentence, pairs: [allowCommand] }]
+  const left = report.unfinished?.length
+    ? [{ text: 'left to search, by route', pairs: unfinishedTexts(report) }]
+    : []
   return `<!doctype html>
 <html lang="en">
 <meta charset="utf-8">
@@ -55,7 +59,7 @@ ${all.length < 2 ? '' : `<nav class="panel">${all.map(link).join('\n')}</nav>`}
 ${all.map((entry, at) => card(entry, at, report)).join('\n')}
 ${groups('Gaps', gaps)}${gaps.length === 0 ? '' : `<p>To accept these gaps, run <code>${escaped(acceptGapsCommand(report))}</code>.</p>`}
 ${groups('Accepted gaps', acceptedGapsOf(report))}${groups('No verdict', [...problems, ...reasonsOf(report), ...allow])}${groups('Other notes', remarksOf(report))}
-${groups('Calls', [{ text: `${report.requests} recorded`, pairs: coverageTexts(report) }])}${groups('Not searched', unsearchedOf(report))}
+${groups('Calls', [{ text: `${report.requests} recorded`, pairs: coverageTexts(report) }])}${groups('Not searched', [...left, ...unsearchedOf(report)])}
 </html>
 `
 }

@@ -11,6 +11,7 @@ import type { ConflictResult } from '../search/cache.ts'
 import type { Accepted } from '../search/findings/accepted.ts'
 import { type Entry, entriesOf, fails, type Standing, withAlikeJoined } from '../search/findings/entries.ts'
 import { type HuntFinding, placeOf } from '../search/findings/finding.ts'
+import type { UnfinishedRoute } from '../search/rounds.ts'
 import { type CallCoverage, NO_SQL, STATES } from './coverage.ts'
 
 /** The result of a conflict, or of a check for crashes. */
@@ -34,6 +35,8 @@ export interface HuntReport {
   readonly secondsNeeded?: number | undefined
   /** Set if calls to outside services were blocked: the values that --allow lacks, and the whole command with them. */
   readonly allowCommand?: { readonly missing: readonly string[]; readonly line: string } | undefined
+  /** The routes that own the conflicts which the time limit has left. */
+  readonly unfinished?: readonly UnfinishedRoute[]
   /** Reasons why the recording is not complete. */
   readonly problems: readonly string[]
   readonly accepted: Accepted
@@ -170,6 +173,17 @@ export function leftOutTexts({ pairsLeftOut: count = 0 }: HuntReport): string[] 
       ]
 }
 
+/** Returns texts like `POST /import: 1030 conflicts and 1 crash check, after 95 s`, the route with the most first. */
+export function unfinishedTexts({ unfinished = [] }: HuntReport): string[] {
+  return unfinished.map(({ route, conflicts, crashChecks, seconds }) => {
+    const left = [
+      ...(conflicts > 0 ? [plural(conflicts, 'conflict')] : []),
+      ...(crashChecks > 0 ? [plural(crashChecks, 'crash check')] : []),
+    ]
+    return `${oneLine(route)}: ${left.join(' and ')}${seconds > 0 ? `, after ${seconds} s` : ''}`
+  })
+}
+
 /** Returns a line for each route with SQL, one for all other routes, and one for the writes outside calls. */
 export function coverageTexts({ calls = [], outsideWrites = [] }: HuntReport): string[] {
   const withoutSql = calls.filter(({ recorded, leftOut }) => leftOut[NO_SQL] === recorded)
@@ -196,6 +210,7 @@ export function coverageNotes(report: HuntReport): string[] {
   return [
     ...coverageTexts(report),
     ...leftOutTexts(report),
+    ...unfinishedTexts(report).map((text) => `left to search: ${text}`),
     ...unsearchedOf(report).flatMap(({ text, pairs }) =>
       pairs.map((pair) => `not searched: ${pair} (${text})`),
     ),

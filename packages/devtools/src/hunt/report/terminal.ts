@@ -24,12 +24,15 @@ import {
   pairText,
   reasonsOf,
   remarksOf,
+  unfinishedTexts,
   unsearchedOf,
   verdictOf,
 } from './report.ts'
 
 /** How many pairs are listed below one reason. */
 const MAX_PAIRS = 3
+/** How many unfinished routes are listed. */
+const MAX_ROUTES = 10
 
 /** Returns the races in full, followed by two lines for each note and each accepted finding. */
 export function findingLines(report: HuntReport, width: number): string[] {
@@ -126,6 +129,7 @@ export function summaryLines(report: HuntReport, width: number): string[] {
   return [
     ...(calls.length > 0 ? ['CALLS', ...calls, ''] : []),
     ...unsearchedOf(report).flatMap((group) => groupLines('NOT SEARCHED: ', group, width)),
+    ...unfinishedLines(report, width),
     ...reasonsOf(report).flatMap((group) => groupLines('NO VERDICT: ', group, width)),
     ...(allowSentence === undefined ? [] : [...wrapped(allowSentence, width, ''), `  ${allowCommand}`]),
     ...acceptedGapsOf(report).flatMap((group) => groupLines('ACCEPTED GAPS: ', group, width)),
@@ -168,6 +172,17 @@ export function summaryLines(report: HuntReport, width: number): string[] {
       : []),
     ...leftOutTexts(report),
     `${verdictOf(report)}: ${countTexts(report).join(', ')}`,
+  ]
+}
+
+function unfinishedLines(report: HuntReport, width: number): string[] {
+  const texts = unfinishedTexts(report)
+  const rest = texts.length - MAX_ROUTES
+  if (texts.length === 0) return []
+  return [
+    'LEFT TO SEARCH, by route:',
+    ...texts.slice(0, MAX_ROUTES).flatMap((text) => wrapped(text, width, '  ')),
+    ...(rest > 0 ? [`  and ${plural(rest, 'more route')}`] : []),
   ]
 }
 

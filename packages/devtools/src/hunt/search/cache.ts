@@ -25,6 +25,8 @@ export type ConflictResult = Progress & {
   readonly findings: readonly HuntFinding[]
   /** The indexes of the examples that were searched. */
   readonly searched?: readonly number[]
+  /** True if the conflict's own interleaving has run. A later hunt with the same code need not run it again. */
+  readonly hasRun?: boolean
   /** The tables in which the two calls have used a common row. */
   readonly met?: readonly string[]
   /** Observations that are not findings. */

@@ -1,23 +1,23 @@
 /**
- * Searches the conflicts, the most suspicious first, until the time limit expires. See docs/design/hunt.md.
+ * Searches the conflicts until all are decided or the time limit expires. See docs/design/hunt.md.
  *
- * A job is the search of one example, which is two recorded calls. It usually decides several conflicts. A conflict is
- * open until a job has shown it, or until all its jobs have ended. A job ends when it has a verdict, or when all of its
- * own entries have been tried.
+ * A *candidate* is two recorded calls that may show a conflict. `agenda.ts` tracks them, and `rounds.ts` orders them.
+ * They run on a *host*: two copies of the application. A copy of a test command is paused at a point called an *entry*.
+ * Starting the command is slow, so each host tries the candidates of all test files, unless it keeps failing them.
  *
- * Jobs run on two copies of the application, which are called a host. A copy of a test command is paused at a point
- * called an entry. Starting the command is slow, so each host tries all open jobs, including those of other test files,
- * unless it keeps failing them. The last entry of a request is that very request. See `plan/own-test.ts`.
+ * If the tests sign in through a stub, a request needs a host that is paused inside such a test, just before a request.
+ * That can be its own test (`plan/own-test.ts`) or another one (`plan/borrowed-stub.ts`).
  *
- * The phases are: the first pass, the checks for crashes, the deeper search, and the remedies. The first entries of the
- * report get their remedies at once, so that a hunt that runs out of time has them too.
+ * The phases are: the first pass with the checks for crashes, the deeper search, and the remedies. The three most
+ * harmful races get their remedies at once, so that a hunt that runs out of time has them too.
  * An acceptance never shortens a search, and a finding only spares the further rivals of the same overwrite. Otherwise,
  * accepting one race would uncover the next.
  */
 
 import { hasKind } from '../../sql/analyze.ts'
 import { shapeOf } from '../../sql/format.ts'
-import { EARLIEST, type PairVerdict, type StopCondition } from '../model.ts'
+import { EARLIEST, type PairVerdict, type RecordedCall, type StopCondition } from '../model.ts'
+import { borrowedIdsOf } from '../plan/borrowed-stub.ts'
 import type { Conflict } from '../plan/conflicts.ts'
 import { contestedTables } from '../plan/examples.ts'
 import { forkEntries, packImages } from '../plan/images.ts'
@@ -26,19 +26,20 @@ import { scenarioOf } from '../plan/scenario.ts'
 import type { Project } from '../record/launch.ts'
 import type { HuntRecording } from '../record/record.ts'
 import { withoutSecrets } from '../record/secrets.ts'
-import { Agenda, type Job } from './agenda.ts'
+import { Agenda, type Candidate, type Stubbing, UNTRIED } from './agenda.ts'
 import type { ConflictResult } from './cache.ts'
 import { checkForCrash } from './crash-finding.ts'
 import { canRun, Fitness, otherEntriesOf } from './fitness.ts'
 import { type Host, startingText, withHost } from './host.ts'
 import { Races, type RacesOptions } from './races.ts'
+import { Rounds, type UnfinishedRoute } from './rounds.ts'
 import type { Search } from './search.ts'
 
 export interface ConfirmOptions extends RacesOptions {
   readonly seconds: number
   readonly schedules: number | undefined
   readonly signal: AbortSignal
-  /** Called before each job of the first two phases. */
+  /** Called before each search of the first pass. */
   advance(progress: SearchProgress): void
 }
 
@@ -60,11 +61,44 @@ export interface RunCounts {
 const REMEDY_SHARE = 0.2
 /** Each part of the deeper search gets this share of the runs of the first pass, but at least `minRuns`. */
 const DEEPER = { share: 0.1, minRuns: 20, schedules: 24 }
-/** So many entries get their remedies at once. Each may take so long, even beyond the time limit. */
+/** So many races get their remedies at once. Each may take so long. */
 const FIRST_REMEDIES = { count: 3, seconds: 20 }
 const START_MS = 60_000
-/** A start is given up a little after the time limit, so that its jobs count as unfinished and not as failed. */
+/** A start is given up a little after the time limit, so that its conflicts count as unfinished and not as failed. */
 const LATE_MS = 100
+/** Work that is under way at the time limit may go on for so long. The hunt then needs a moment to end its copies. */
+const GRACE_SECONDS = 7
+
+export interface SearchPlan {
+  /** The most suspicious first. */
+  readonly conflicts: readonly Conflict[]
+  readonly names: ConflictNames
+  /** The routes that write after an unlocked read. */
+  readonly suspects: readonly string[]
+  /** The ids of the conflicts whose interleavings an earlier hunt has run. */
+  readonly remembered: readonly string[]
+}
+
+/** The use of one host. */
+interface Visit {
+  readonly host: Host
+  readonly entry: StopCondition
+  /** The candidate for which the host was started. */
+  readonly wanted: Candidate
+  readonly startSeconds: number
+  /** False once the time has expired, or the host has failed. */
+  goesOn(reserveSeconds?: number): boolean
+  /** The recorded call at which the host is paused, if the host is inside a test. Other calls may borrow its stub. */
+  readonly lender: RecordedCall | undefined
+  /** True if the latest calls have worked only with the stub of this host. The next ones probably need it too. */
+  needsStub: boolean
+}
+
+/** The result of one search. A paused search has more to run. */
+interface Attempt {
+  readonly result: ConflictResult
+  readonly state: 'ended' | 'paused' | 'failed'
+}
 
 export class Confirmation {
   readonly runs: RunCounts = { firstPass: 0, deeper: 0, remedies: 0 }
@@ -73,16 +107,21 @@ export class Confirmation {
   readonly #names: ConflictNames
   readonly #options: ConfirmOptions
   readonly #agenda: Agenda
+  readonly #rounds: Rounds
   readonly #races: Races
-  /** The jobs that the deeper search has yet to explore, if the user has asked for more schedules. */
-  #unexplored: Set<Job> | undefined
+  readonly #remembered: readonly string[]
+  /** Aborts when the time limit and the grace after it have expired. */
+  readonly #overrun = new AbortController()
+  #overrunTimer: NodeJS.Timeout | undefined
+  /** The candidates that the deeper search has yet to explore, if the user has asked for more schedules. */
+  #unexplored: Set<Candidate> | undefined
   /** When the first host became ready. Later starts count against the time limit. */
   #beganMs: number | undefined
 
   constructor(
     project: Project,
     recording: HuntRecording,
-    { conflicts, names }: { readonly conflicts: readonly Conflict[]; readonly names: ConflictNames },
+    { conflicts, names, suspects, remembered }: SearchPlan,
     options: ConfirmOptions,
   ) {
     this.#project = project
@@ -90,6 +129,8 @@ export class Confirmation {
     this.#names = names
     this.#options = options
     this.#agenda = new Agenda(conflicts, recording, project.serve !== undefined)
+    this.#rounds = new Rounds(conflicts, suspects, options.seconds)
+    this.#remembered = remembered
     this.#races = new Races(project, names, options)
   }
 
@@ -98,29 +139,22 @@ export class Confirmation {
     return { done: this.#agenda.conflicts.length - left, left, seconds: this.#seconds() }
   }
 
+  /** The routes that own the open conflicts. */
+  get unfinished(): UnfinishedRoute[] {
+    return this.#rounds.unfinished(this.#agenda.open())
+  }
+
+  /** An estimate of the time that the open conflicts would take. */
+  get secondsToFinish(): number {
+    return this.#rounds.secondsFor(this.#agenda.open())
+  }
+
   async run(): Promise<void> {
     try {
       await this.#useHosts()
     } finally {
+      clearTimeout(this.#overrunTimer)
       this.#races.removeSuperseded()
-    }
-  }
-
-  async #useHosts(): Promise<void> {
-    const { signal, progress } = this.#options
-    const { exitCode, durationMs } = this.#recording
-    const longestMs = START_MS + (exitCode === undefined ? Math.min(durationMs, START_MS) : 2 * durationMs)
-    for (let isFirst = true; this.#secondsLeft() > 0; isFirst = false) {
-      const jobs = this.#waitingJobs()
-      if (jobs[0] === undefined) return
-      const [entry, [call]] = [this.#entryFor(jobs, isFirst), jobs[0].example]
-      progress(startingText(entry))
-      const startMs = isFirst ? longestMs : Math.min(longestMs, this.#secondsLeft() * 1_000 + LATE_MS)
-      const options = { entry, startMs, signal, probe: call.request, recorded: call.database }
-      await withHost(this.#project, options, (host) => {
-        this.#beganMs ??= performance.now()
-        return this.#useHost(host, entry)
-      })
     }
   }
 
@@ -129,24 +163,46 @@ export class Confirmation {
     return { ...result, findings: this.#races.latest(result.findings) }
   }
 
-  /** Returns the jobs that need a host, the most urgent first. */
-  #waitingJobs(): Job[] {
-    return [
-      ...this.#agenda.waiting(),
-      ...(this.#unexplored ?? []),
-      ...this.#races.withoutRemedy().map(([, job]) => job),
-    ]
+  async #useHosts(): Promise<void> {
+    const { seconds, progress } = this.#options
+    const signal = AbortSignal.any([this.#options.signal, this.#overrun.signal])
+    const { exitCode, durationMs } = this.#recording
+    const longestMs = START_MS + (exitCode === undefined ? Math.min(durationMs, START_MS) : 2 * durationMs)
+    for (let isFirst = true; this.#secondsLeft() > 0; isFirst = false) {
+      const open = this.#rounds.inStartOrder(this.#agenda.open())
+      const waiting = [
+        ...this.#agenda.waiting(open),
+        ...(this.#unexplored ?? []),
+        ...this.#races.withoutRemedy().map(([, candidate]) => candidate),
+      ]
+      const [wanted] = waiting
+      if (wanted === undefined) return
+      const [entry, [call]] = [this.#entryFor(waiting, isFirst), wanted.example]
+      progress(startingText(entry))
+      const startMs = isFirst ? longestMs : Math.min(longestMs, this.#secondsLeft() * 1_000 + LATE_MS)
+      const options = { entry, startMs, signal, probe: call.request, recorded: call.database }
+      const launchedMs = performance.now()
+      await withHost(this.#project, options, (host) => {
+        this.#beganMs ??= performance.now()
+        this.#overrunTimer ??= setTimeout(() => this.#overrun.abort(), (seconds + GRACE_SECONDS) * 1_000)
+        const [startSeconds, hasStarted] = [(performance.now() - launchedMs) / 1_000, host.isAlive]
+        // The first start serves all routes, and does not count against the time limit.
+        if (!isFirst && open[0] !== undefined) this.#rounds.chargeStart(open[0], startSeconds)
+        const goesOn = (reserve = 0) => this.#secondsLeft() > reserve && host.isAlive === hasStarted
+        const lender = entry.occurrence === undefined ? undefined : call
+        return this.#useHost({ host, entry, wanted, startSeconds, goesOn, lender, needsStub: false })
+      })
+    }
   }
 
-  #entryFor(jobs: readonly Job[], isFirst: boolean): StopCondition {
-    const entryOf = (job: Job) => (job.entries[0] ?? job.searchedAt) as StopCondition
-    const entry = entryOf(jobs[0] as Job)
+  /** @param waiting the candidates that need a host, the most urgent first */
+  #entryFor(waiting: readonly Candidate[], isFirst: boolean): StopCondition {
+    const entryOf = ({ entries, searchedAt }: Candidate) => (entries[0] ?? searchedAt) as StopCondition
+    const entry = entryOf(waiting[0] as Candidate)
     const { calls } = this.#recording
     if (entry.isForked) {
-      const alike = jobs.filter((job) => job.images.length > 0 && !entryOf(job).tests === !entry.tests)
-      // A check for crashes needs many images. They must not push out a fallback, which would cost another run of the tests.
-      const isCrash = ({ relation }: Job) => Number(relation === 'crash')
-      const needs = alike.sort((a, b) => isCrash(a) - isCrash(b)).map(({ images }) => images)
+      const alike = waiting.filter((one) => one.images.length > 0 && !entryOf(one).tests === !entry.tests)
+      const needs = alike.map(({ images }) => images)
       return forkEntries(packImages(needs, calls))[entry.tests ? 0 : 1]
     }
     // Reaching a later test file would run all earlier ones again.
@@ -155,22 +211,16 @@ export class Confirmation {
     return isFirst && isLate && isRequest ? { ...EARLIEST, ports: entry.ports } : entry
   }
 
-  async #useHost(host: Host, entry: StopCondition): Promise<void> {
-    const hasStarted = host.isAlive
-    const goesOn = (reserve = 0) => this.#secondsLeft() > reserve && host.isAlive === hasStarted
-    const counted = (phase: keyof RunCounts, work: () => Promise<void>) => this.#counted(host, phase, work)
-    for (const isCrash of [false, true]) {
-      const open = () => this.#agenda.open().filter(({ relation }) => (relation === 'crash') === isCrash)
-      await counted('firstPass', () => this.#decide(host, entry, open(), goesOn))
-      // Forked tests have left their images for the crashes, and would have to run again for each later host.
-      if (open().length > 0 && !entry.isForked) return
-    }
+  async #useHost(visit: Visit): Promise<void> {
+    const { host, entry, goesOn } = visit
+    await this.#counted(host, 'firstPass', () => this.#firstPass(visit))
     if (this.#agenda.open().length > 0) return
     const { remedies, seconds } = this.#options
-    await counted('deeper', () =>
+    await this.#counted(host, 'deeper', () =>
       this.#searchDeeper(host, entry, () => goesOn(remedies ? seconds * REMEDY_SHARE : 0)),
     )
-    if (!this.#unexplored?.size) await counted('remedies', () => this.#tryRemedies(host, entry, goesOn))
+    if (!this.#unexplored?.size)
+      await this.#counted(host, 'remedies', () => this.#tryRemedies(host, entry, goesOn))
   }
 
   /** Counts the runs of `work`, except for those that an inner call has counted. */
@@ -181,111 +231,166 @@ export class Confirmation {
     this.runs[phase] += uncounted() - before
   }
 
-  /** Tries the jobs of each conflict, until one has shown it. */
-  async #decide(
-    host: Host,
-    entry: StopCondition,
-    all: readonly Conflict[],
-    goesOn: () => boolean,
-  ): Promise<void> {
-    const fitness = new Fitness()
-    for (const conflict of all)
-      for (const job of this.#agenda.jobsOf(conflict)) {
-        if (!goesOn()) return
-        if (!this.#agenda.isOpen(conflict)) break
-        if (job.entries.length === 0 || !canRun(job, entry)) continue
-        if (fitness.isWorthTrying(job, entry)) {
-          this.#options.advance(this.progress)
-          fitness.note(job, await this.#tryJob(host, entry, job))
-        } else job.entries = otherEntriesOf(job, entry)
+  /** Searches the open conflicts until this host can do no more, or until other routes need a start more urgently. */
+  async #firstPass(visit: Visit): Promise<void> {
+    const { entry, wanted, startSeconds } = visit
+    const [fitness, beganSeconds] = [new Fitness(entry), this.#seconds()]
+    const canSearch = (conflict: Conflict) =>
+      this.#agenda.pendingOf(conflict).some((one) => fitness.isLeft(one))
+    for (let isFirst = true; visit.goesOn(); isFirst = false) {
+      const open = this.#rounds.inSearchOrder(this.#agenda.open())
+      // The candidate for which the host was started goes first. It shows whether the host has a stub.
+      const [conflict, candidate] =
+        (isFirst ? this.#nextAmong(open, (one) => one === wanted && fitness.accepts(one)) : undefined) ??
+        this.#nextAmong(open, (one) => fitness.accepts(one)) ??
+        []
+      if (conflict === undefined || candidate === undefined) return
+      const copies = {
+        startSeconds,
+        usedSeconds: this.#seconds() - beganSeconds,
+        secondsLeft: this.#secondsLeft(),
       }
-  }
-
-  /** Returns false if the host could not repeat the calls. That counts only at one of the job's own entries. */
-  async #tryJob(host: Host, entry: StopCondition, job: Job): Promise<boolean> {
-    const rest = otherEntriesOf(job, entry)
-    const isOwn = rest.length < job.entries.length
-    const attempt = () =>
-      job.relation === 'crash'
-        ? this.#checkForCrash(host, entry, job)
-        : this.#firstSearch(host, entry, job, isOwn)
-    const fails = ({ kind }: ConflictResult) => kind === 'unknown' && job.searchedAt === undefined
-    let result = await attempt()
-    if (fails(result) && isOwn && entry.occurrence !== undefined) {
-      job.isInOwnTest = true
-      result = await attempt()
-      job.isInOwnTest = !fails(result)
-      if (fails(result)) this.#agenda.noteOwnTestFailure(job, result)
+      const waiting = open.filter((one) => !canSearch(one))
+      if (!isFirst && this.#rounds.shouldGiveWay(conflict, waiting, copies)) return
+      this.#options.advance(this.progress)
+      fitness.note(candidate, await this.#tryCandidate(visit, conflict, candidate))
     }
-    const hasFailed = fails(result)
-    const isHopeless = job.example.every((call) => host.isAsRecorded(call))
-    job.entries = hasFailed && !isHopeless ? rest : []
-    job.failures += Number(hasFailed)
-    // The first reason says more than the failure of a fallback entry.
-    if (!hasFailed || (isOwn && job.result === undefined)) job.result = result
-    return !hasFailed
   }
 
-  async #firstSearch(host: Host, entry: StopCondition, job: Job, isOwn: boolean): Promise<ConflictResult> {
-    const searched = this.#agenda.searched
-    const verdict = await this.#search(host, job, isOwn || Boolean(entry.isForked), {
-      depth: 'splits',
-      searched,
-    })
-    if (verdict.kind !== 'searched')
-      return {
-        kind: verdict.kind,
-        remedy: verdict.remedy,
-        blocked: withoutSecrets(verdict.blocked, host.secrets),
-        reason: withoutSecrets(verdict.reason, host.secrets),
-        findings: [],
+  #nextAmong(
+    open: readonly Conflict[],
+    accepts: (one: Candidate) => boolean,
+  ): [Conflict, Candidate] | undefined {
+    for (const conflict of open) {
+      const candidate = this.#agenda.pendingOf(conflict).find(accepts)
+      if (candidate !== undefined) return [conflict, candidate]
+    }
+    return undefined
+  }
+
+  /** Returns false if the host could not repeat the calls. That uses up an entry only if it is one of their own. */
+  async #tryCandidate(visit: Visit, conflict: Conflict, candidate: Candidate): Promise<boolean> {
+    const { host, entry } = visit
+    const rest = otherEntriesOf(candidate, entry)
+    const isOwn = rest.length < candidate.entries.length
+    const beganSeconds = this.#seconds()
+    const { result, state } = await this.#attemptEachWay(visit, conflict, candidate, isOwn)
+    const seconds = this.#seconds() - beganSeconds
+    this.#rounds.chargeSearch(conflict, seconds, state !== 'failed')
+    // An interrupted search says nothing about the calls, so their conflicts stay open.
+    if (host.isInterrupted && result.kind === 'unknown' && result.findings.length === 0) return false
+    const earlier = candidate.pausedFor && candidate.result
+    if (state === 'failed') {
+      const isHopeless = candidate.example.every((call) => host.isAsRecorded(call))
+      candidate.entries = isHopeless ? [] : rest
+      candidate.failures += 1
+      if (isOwn && entry.occurrence !== undefined) this.#agenda.noteOwnTestFailure(candidate, result)
+      // A host inside a test can do whatever one at the beginning of its file can, and has the test's stubs too.
+      else if (isOwn) this.#agenda.preferOwnTests()
+      // The first reason says more than the failure of a fallback entry.
+      if (isOwn) candidate.result ??= result
+      if (!candidate.pausedFor || candidate.entries.length > 0) return false
+    }
+    candidate.result = earlier ? joined(earlier, result) : result
+    candidate.pausedFor = state === 'paused' ? (candidate.pausedFor ?? conflict) : undefined
+    if (state !== 'paused') candidate.entries = []
+    // The remedies of a slow route would take the time of the others, so they wait for the end of the first pass.
+    if (state === 'ended' && !earlier && seconds < FIRST_REMEDIES.seconds)
+      await this.#tryFirstRemedies(host, candidate)
+    return state !== 'failed'
+  }
+
+  /** Tries the calls as they were recorded, and with the stub of the paused test. Stops at the first way that works. */
+  async #attemptEachWay(
+    visit: Visit,
+    conflict: Conflict,
+    candidate: Candidate,
+    isOwn: boolean,
+  ): Promise<Attempt> {
+    const stubbed = stubbingOf(candidate, visit.lender, isOwn)
+    const ways = stubbed === undefined ? [{}] : visit.needsStub ? [stubbed, {}] : [{}, stubbed]
+    const failures = new Map<Stubbing, Attempt>()
+    for (const stubbing of ways) {
+      const attempt =
+        candidate.relation === 'crash'
+          ? await this.#checkForCrash(visit, conflict, candidate, stubbing)
+          : await this.#firstSearch(visit, conflict, candidate, stubbing, isOwn)
+      if (attempt.state === 'failed') {
+        failures.set(stubbing, attempt)
+        continue
       }
-    const result = await this.#races.keep(host, entry, job, verdict)
-    this.#agenda.record(job, entry, verdict, result)
-    for (const [id] of this.#races.withoutRemedy(FIRST_REMEDIES.count))
-      if (this.#races.isFoundOn(host, id))
-        await this.#counted(host, 'remedies', () => this.#races.tryRemedies(host, id, FIRST_REMEDIES.seconds))
-    return result
+      candidate.stubbing = stubbing
+      if (stubbed !== undefined) visit.needsStub = stubbing === stubbed
+      if (visit.needsStub) this.#agenda.noteStub()
+      return attempt
+    }
+    // A failure with the stub says more than the refusal that a request gets without it.
+    return failures.get(stubbed ?? (ways[0] as Stubbing)) as Attempt
+  }
+
+  async #firstSearch(
+    { host, entry }: Visit,
+    conflict: Conflict,
+    candidate: Candidate,
+    stubbing: Stubbing,
+    isOwn: boolean,
+  ): Promise<Attempt> {
+    const verdict = await this.#search(host, { ...candidate, stubbing }, isOwn || Boolean(entry.isForked), {
+      depth: 'splits',
+      searched: new Set([...this.#remembered, ...this.#agenda.searched]),
+      sliceSeconds: this.#rounds.sliceSecondsOf(conflict),
+    })
+    if (verdict.kind !== 'searched') {
+      const { kind, remedy, reason, blocked } = verdict
+      const result = { kind, remedy, ...withoutSecrets({ reason, blocked }, host.secrets), findings: [] }
+      return { result, state: kind === 'unknown' ? 'failed' : 'ended' }
+    }
+    const result = await this.#races.keep(host, entry, candidate, verdict)
+    this.#agenda.record(candidate, entry, verdict, result)
+    return { result, state: result.kind === 'clean' && !verdict.isComplete ? 'paused' : 'ended' }
   }
 
   async #checkForCrash(
-    host: Host,
-    entry: StopCondition,
-    { example: [call], isInOwnTest }: Job,
-  ): Promise<ConflictResult> {
+    { host, entry }: Visit,
+    conflict: Conflict,
+    { example: [call] }: Candidate,
+    stubbing: Stubbing,
+  ): Promise<Attempt> {
     const [project, { calls }, known] = [this.#project, this.#recording, this.#races.all]
-    const result = await checkForCrash(call, {
-      ...this.#options,
-      project,
-      calls,
-      known,
-      host,
-      entry,
-      isInOwnTest,
-    })
+    const sliceSeconds = Math.min(this.#rounds.sliceSecondsOf(conflict), this.#secondsLeft())
+    const context = { project, calls, known, host, entry, stubbing, sliceSeconds }
+    const result = await checkForCrash(call, { ...this.#options, ...context })
+    if (result === undefined) return { result: UNTRIED, state: 'paused' }
     this.#races.add(result.findings)
-    return result
+    return { result, state: result.kind === 'unknown' ? 'failed' : 'ended' }
   }
 
-  /** @param isOwn false if the host may run other code than the test of this job */
+  /** Tries the remedies of this candidate's races, if they are among the most harmful so far. */
+  async #tryFirstRemedies(host: Host, candidate: Candidate): Promise<void> {
+    for (const [id, finder] of this.#races.withoutRemedy(FIRST_REMEDIES.count)) {
+      const seconds = Math.min(FIRST_REMEDIES.seconds, this.#secondsLeft() + GRACE_SECONDS)
+      if (finder === candidate && this.#races.isFoundOn(host, id))
+        await this.#counted(host, 'remedies', () => this.#races.tryRemedies(host, id, seconds))
+    }
+  }
+
+  /** @param isOwn false if the host may run other code than the test of these calls */
   #search(
     host: Host,
-    { example, relation, isInOwnTest }: Job,
+    { example, relation, stubbing }: Candidate,
     isOwn: boolean,
-    given: Pick<Search, 'depth' | 'searched'>,
+    given: Pick<Search, 'depth' | 'searched' | 'sliceSeconds'>,
   ): Promise<PairVerdict> {
     const [a, b] = example.map(({ name }) => name) as [string, string]
-    const scenario = { ...scenarioOf(example, this.#recording.calls, this.#names), isInOwnTest }
+    const scenario = { ...scenarioOf(example, this.#recording.calls, this.#names), ...stubbing }
     const { schedules = DEEPER.schedules } = this.#options
+    const seconds = Math.max(1, this.#secondsLeft())
     return host.search({
+      sliceSeconds: seconds,
       ...given,
       scenario,
       contested: contestedTables(example),
-      options: {
-        seconds: Math.max(1, this.#secondsLeft()),
-        remedies: false,
-        ...(given.depth === 'schedules' && { schedules }),
-      },
+      options: { seconds, remedies: false, ...(given.depth === 'schedules' && { schedules }) },
       conflictOf: (task, split) => this.#names.idOf(relation, task === 0 ? [a, b] : [b, a], split),
       isKnown: (finding, calls) => this.#races.isKnown(finding, scenario, calls),
       expected: isOwn
@@ -296,35 +401,37 @@ export class Confirmation {
 
   /** A deeper search can add findings, but does not change the verdict of the first pass. */
   async #searchDeeper(host: Host, entry: StopCondition, goesOn: () => boolean): Promise<void> {
-    const search = async (job: Job, depth: Search['depth']): Promise<void> => {
-      const verdict = await this.#search(host, job, Boolean(entry.isForked), { depth })
-      if (verdict.kind === 'searched') job.deeper.push(await this.#races.keep(host, entry, job, verdict))
+    const search = async (candidate: Candidate, depth: Search['depth']): Promise<void> => {
+      const verdict = await this.#search(host, candidate, Boolean(entry.isForked), { depth })
+      if (verdict.kind === 'searched')
+        candidate.deeper.push(await this.#races.keep(host, entry, candidate, verdict))
     }
     if (this.#options.schedules !== undefined) {
       this.#unexplored ??= new Set(this.#agenda.explorable())
-      for (const job of this.#unexplored) {
-        if (!canRun(job, entry) && goesOn()) continue
-        this.#unexplored.delete(job)
-        if (goesOn()) await search(job, 'schedules')
+      for (const candidate of this.#unexplored) {
+        if (!canRun(candidate, entry) && goesOn()) continue
+        this.#unexplored.delete(candidate)
+        if (goesOn()) await search(candidate, 'schedules')
       }
       return
     }
     if (this.#unexplored !== undefined) return
     this.#unexplored = new Set()
-    for (const [depth, jobs] of this.#agenda.deeper()) {
+    for (const [depth, candidates] of this.#agenda.deeper()) {
       const lastRun = host.runs + Math.max(DEEPER.minRuns, DEEPER.share * this.runs.firstPass)
-      for (const job of jobs)
-        if (canRun(job, entry) && goesOn() && host.runs < lastRun) await search(job, depth)
+      for (const candidate of candidates)
+        if (canRun(candidate, entry) && goesOn() && host.runs < lastRun) await search(candidate, depth)
     }
   }
 
   async #tryRemedies(host: Host, entry: StopCondition, goesOn: () => boolean): Promise<void> {
-    for (const [id, job] of this.#races.withoutRemedy()) {
-      if (!goesOn() || !canRun(job, entry)) continue
+    for (const [id, candidate] of this.#races.withoutRemedy()) {
+      if (!goesOn() || !canRun(candidate, entry)) continue
       // Each host has its own rows and ids, so the trials need a finding of this host.
       if (!this.#races.isFoundOn(host, id)) {
-        const verdict = await this.#search(host, job, true, { depth: 'splits' })
-        if (verdict.kind === 'searched') job.deeper.push(await this.#races.keep(host, entry, job, verdict))
+        const verdict = await this.#search(host, candidate, true, { depth: 'splits' })
+        if (verdict.kind === 'searched')
+          candidate.deeper.push(await this.#races.keep(host, entry, candidate, verdict))
       }
       await this.#races.tryRemedies(
         host,
@@ -341,4 +448,22 @@ export class Confirmation {
   #secondsLeft(): number {
     return this.#options.signal.aborted ? 0 : this.#options.seconds - this.#seconds()
   }
+}
+
+/** Returns how the calls can use the stub of the test that is paused at `lender`. Undefined if they cannot. */
+function stubbingOf(
+  { example: [call] }: Candidate,
+  lender: RecordedCall | undefined,
+  isOwn: boolean,
+): Stubbing | undefined {
+  if (lender === undefined) return undefined
+  if (isOwn) return { isInOwnTest: true }
+  const borrowedIds = borrowedIdsOf(call, lender)
+  return borrowedIds.length === 0 ? undefined : { borrowedIds }
+}
+
+/** Adds what a search has found before its pause to the result of its continuation. */
+function joined(earlier: ConflictResult, later: ConflictResult): ConflictResult {
+  const remarks = earlier.remarks && [...earlier.remarks, ...(later.remarks ?? [])]
+  return { ...later, findings: [...earlier.findings, ...later.findings], ...(remarks && { remarks }) }
 }

@@ -44,7 +44,16 @@ export type CrashVerdict =
       /** False if the last action failed even without a crash, so that it could not show any harm. */
       readonly reachesLast?: boolean
       readonly needsLogin?: boolean
+      /** True if `sliceSeconds` has expired, so that some commits were not checked. */
+      readonly isUnfinished?: boolean
     }
+
+export interface CrashCheckOptions {
+  /** Also finds the lines of the writes, and waits for pollers. Both are slow. */
+  readonly isThorough?: boolean
+  /** After so long, the check of no further commit begins. Without this, all commits are checked. */
+  readonly sliceSeconds?: number
+}
 
 /** The sender of such a request relies on its retry, and no later request shows a loss. */
 const KEY_HEADER = /signature|hmac|idempotency/
@@ -56,8 +65,10 @@ const SEQUENCE_SHIFT = 1_000n
 export async function checkCrash(
   scenario: CrashScenario,
   replayer: Replayer,
-  isThorough: boolean,
+  { isThorough = false, sliceSeconds = Infinity }: CrashCheckOptions,
 ): Promise<CrashVerdict> {
+  const endMs = performance.now() + sliceSeconds * 1_000
+  const isLate = (commit: number) => commit > 0 && performance.now() > endMs
   const { actions, state, after, sessions, atMs } = scenario
   const [action] = actions
   await replayer.load(state)
@@ -89,6 +100,7 @@ export async function checkCrash(
   let control: string[] | undefined
   let leavesRowsOut = false
   for (const [at, commit] of commits.slice(0, -1).entries()) {
+    if (isLate(at)) return { kind: 'checked', leavesRowsOut, isUnfinished: true }
     const retry = at + 1 < answeredAt ? await sendFrom(commit.rows) : undefined
     const { rows } = retry ?? commit
     const [left, end] = [effects.of(commit.rows), effects.of(rows)]
@@ -114,8 +126,12 @@ export async function checkCrash(
     }
     return { kind: 'checked', leavesRowsOut, halfDone }
   }
-  const reachesLast = control === undefined || actions.length === 1 || control.at(-1) !== FAILED
-  return { kind: 'checked', leavesRowsOut, reachesLast }
+  return { kind: 'checked', leavesRowsOut, reachesLast: reachesLast(control) }
+}
+
+/** @param control the results of the later requests without a crash, if they were sent */
+function reachesLast(control: readonly string[] = []): boolean {
+  return control.at(-1) !== FAILED
 }
 
 /** @param at the index of the last commit before the crash */

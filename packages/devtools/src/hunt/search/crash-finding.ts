@@ -6,6 +6,7 @@ import { type Action, type CrashScenario, digest, type RecordedCall, type StopCo
 import { CRASH, crashScenarioOf } from '../plan/crash-suspects.ts'
 import type { Project } from '../record/launch.ts'
 import { withoutSecrets, withSecrets } from '../record/secrets.ts'
+import type { Stubbing } from './agenda.ts'
 import type { ConflictResult } from './cache.ts'
 import type { CrashVerdict, HalfDone } from './crash-check.ts'
 import type { Accepted } from './findings/accepted.ts'
@@ -26,16 +27,22 @@ interface Context {
   readonly known: readonly HuntFinding[]
   readonly host: Host
   readonly entry: StopCondition
-  readonly isInOwnTest?: boolean | undefined
+  readonly stubbing: Stubbing
+  readonly sliceSeconds: number
   progress(text: string): void
 }
 
-export async function checkForCrash(call: RecordedCall, context: Context): Promise<ConflictResult> {
+/** Returns undefined if the check has not finished within `sliceSeconds`. */
+export async function checkForCrash(
+  call: RecordedCall,
+  context: Context,
+): Promise<ConflictResult | undefined> {
   const { project, calls, known, host, entry, out, accepted } = context
   const { secrets } = host
-  const scenario = { ...crashScenarioOf(call, calls), isInOwnTest: context.isInOwnTest }
-  const verdict = await host.checkCrash(scenario)
+  const scenario = { ...crashScenarioOf(call, calls), ...context.stubbing }
+  const verdict = await host.checkCrash(scenario, { sliceSeconds: context.sliceSeconds })
   if (verdict.kind === 'unknown') return { ...withoutSecrets(verdict, secrets), findings: [] }
+  if (verdict.isUnfinished) return undefined
   const clean = { kind: 'clean', findings: [] } as const
   const actions = scenario.actions.map((one) => (verdict.needsLogin ? one : { ...one, login: undefined }))
   const confirm = () =>
@@ -64,8 +71,10 @@ export async function checkForCrash(call: RecordedCall, context: Context): Promi
     const halfDone = halfDoneOf(await host.checkCrash(smaller))
     return halfDone && [...describe(halfDone), halfDone.cause]
   })
-  const file = writeRaceFile(project, { out, id: finding.id, secrets }, { entry, ...needed })
   context.progress(`confirmed that a crash leaves ${call.name} half done`)
+  // After an interruption, the scenario may still hold secrets that it does not need. The next hunt writes the file.
+  if (host.isInterrupted) return { ...clean, findings: [finding] }
+  const file = writeRaceFile(project, { out, id: finding.id, secrets }, { entry, ...needed })
   return { ...clean, findings: [{ ...finding, file }] }
 }
 
@@ -78,7 +87,9 @@ export async function repeatCrash(
   root: string,
   host: Host,
 ): Promise<HuntFinding | undefined> {
-  const verdict = await host.checkCrash(host.isAlive ? withSecrets(scenario, host.secrets) : scenario, true)
+  const verdict = await host.checkCrash(host.isAlive ? withSecrets(scenario, host.secrets) : scenario, {
+    isThorough: true,
+  })
   if (verdict.kind === 'unknown')
     throw new HoldfastError('HUNT_FAILED', withoutSecrets({ reason: verdict.reason }, host.secrets))
   if (verdict.reachesLast === false)
@@ -102,7 +113,7 @@ async function confirmed(
   let leavesRowsOut = false
   for (const some of needed.length > 1 ? [needed.slice(-1), needed] : [needed]) {
     const reduced: CrashScenario = { ...scenario, actions: [action, ...some] }
-    const verdict = await host.checkCrash(reduced, true)
+    const verdict = await host.checkCrash(reduced, { isThorough: true })
     leavesRowsOut = verdict.kind === 'checked' && verdict.leavesRowsOut
     const halfDone = halfDoneOf(verdict)
     if (halfDone && digest([halfDone.missing, halfDone.affected?.got]) === digest([missing, affected?.got]))

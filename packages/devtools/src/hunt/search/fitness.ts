@@ -1,53 +1,84 @@
-/** Decides which jobs a host tries. Does no I/O. */
+/**
+ * Decides which recorded calls are worth trying on a *host*: two running copies of the application. Does no I/O.
+ *
+ * A *candidate* is two recorded calls to search. An *entry* is the point at which the tests of a host are paused. Each
+ * candidate has its *own* entries, which lie in its test file, but it usually works at those of other files too.
+ */
 import { digest, type StopCondition } from '../model.ts'
 import { canRunAt } from '../plan/scenario.ts'
-import type { Job } from './agenda.ts'
+import type { Candidate } from './agenda.ts'
 
 /** A host that fails so many routes in a row, and most of all that it has tried, runs another application or has a stub. */
 const FAILED_ROUTES_MAX = 3
-/** A job that so many hosts have failed waits for one of its own entries. */
-const JOB_FAILURES_MAX = 2
+/** A candidate that so many hosts have failed waits for a host in its own test file. */
+const FAILED_HOSTS_MAX = 2
 
 /** Follows how well one host repeats the calls of other tests. */
 export class Fitness {
+  readonly #entry: StopCondition
+  /** The candidates that this host has failed, or has no hope of repeating. */
+  readonly #declined = new Set<Candidate>()
   readonly #worked = new Set<string>()
   readonly #failed = new Set<string>()
   readonly #failedInARow = new Set<string>()
 
-  note({ example: [{ name }] }: Job, hasWorked: boolean): void {
+  constructor(entry: StopCondition) {
+    this.#entry = entry
+  }
+
+  /** True if the host has what the candidate needs, and has not declined it. */
+  isLeft(candidate: Candidate): boolean {
+    return !this.#declined.has(candidate) && canRun(candidate, this.#entry)
+  }
+
+  /** True if the host should try the candidate now. Declining a candidate at one of its own entries uses up that entry. */
+  accepts(candidate: Candidate): boolean {
+    if (!this.isLeft(candidate)) return false
+    if (this.#isWorthTrying(candidate)) return true
+    candidate.entries = otherEntriesOf(candidate, this.#entry)
+    this.#declined.add(candidate)
+    return false
+  }
+
+  note(candidate: Candidate, hasWorked: boolean): void {
+    const { name } = candidate.example[0]
     if (hasWorked) {
       this.#worked.add(name)
       this.#failedInARow.clear()
     } else {
+      this.#declined.add(candidate)
       this.#failed.add(name)
       this.#failedInARow.add(name)
     }
   }
 
-  isWorthTrying(job: Job, entry: StopCondition): boolean {
-    const { length } = otherEntriesOf(job, entry)
-    const isOwn = length < job.entries.length
+  #isWorthTrying(candidate: Candidate): boolean {
+    const entry = this.#entry
+    const { length } = otherEntriesOf(candidate, entry)
+    const isOwn = length < candidate.entries.length
     if (isOwn && (length === 0 || entry.isForked || entry.occurrence !== undefined)) return true
-    if (entry.isForked) return job.result === undefined
+    if (entry.isForked) return candidate.result === undefined || candidate.pausedFor !== undefined
     const keepsFailing = this.#failedInARow.size >= FAILED_ROUTES_MAX && this.#failed.size > this.#worked.size
-    const { name } = job.example[0]
+    const { name, script } = candidate.example[0]
     const lacksRoute = this.#failed.has(name) && !this.#worked.has(name)
-    return !keepsFailing && (isOwn || (!lacksRoute && job.failures < JOB_FAILURES_MAX))
+    const hasChance = candidate.failures < FAILED_HOSTS_MAX || script === entry.script
+    return !keepsFailing && (isOwn || (!lacksRoute && hasChance))
   }
 }
 
-/** Returns the entries that remain if the job fails at this one. */
-export function otherEntriesOf({ entries }: Job, entry: StopCondition): StopCondition[] {
+/** Returns the entries that are left to try if the candidate fails at `entry`. */
+export function otherEntriesOf({ entries }: Candidate, entry: StopCondition): StopCondition[] {
   return entries.filter((one) => !covers(entry, one))
 }
 
-export function canRun({ example, images, entries, searchedAt }: Job, entry: StopCondition): boolean {
+export function canRun(candidate: Candidate, entry: StopCondition): boolean {
+  const { example, images, entries, searchedAt, pausedFor } = candidate
   if (entry.isForked) return images.length > 0 && images.every((key) => entry.operations.includes(key))
-  if (searchedAt !== undefined) return covers(entry, searchedAt)
-  return entries.some((one) => covers(entry, one)) || (images.length === 0 && canRunAt(example, entry))
+  if (searchedAt !== undefined && pausedFor === undefined) return covers(entry, searchedAt)
+  return (images.length === 0 && canRunAt(example, entry)) || entries.some((one) => covers(entry, one))
 }
 
-/** True if trying a job at `entry` uses up one of its own entries. A run of all tests includes a run of some. */
+/** True if trying a candidate at `entry` uses up its entry `own`. A run of all tests includes a run of some. */
 function covers(entry: StopCondition, own: StopCondition): boolean {
   return entry.isForked && own.isForked
     ? entry.tests === undefined || own.tests !== undefined

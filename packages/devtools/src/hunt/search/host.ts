@@ -45,7 +45,7 @@ import {
 import { RowReader } from '../record/recorded-rows.ts'
 import { type Secrets, secretsIn, secretsInFiles } from '../record/secrets.ts'
 import { POLLER_MS } from './copy.ts'
-import type { CrashVerdict } from './crash-check.ts'
+import type { CrashCheckOptions, CrashVerdict } from './crash-check.ts'
 import { ForkedTests } from './forks.ts'
 import { Lanes } from './lanes.ts'
 import type { Observe } from './minimize.ts'
@@ -56,11 +56,12 @@ import type { Server } from './server.ts'
 export interface Host {
   /** False once a copy has ended or stopped replying. */
   readonly isAlive: boolean
+  /** True once the signal has aborted. All calls then return at once, without a result. */
+  readonly isInterrupted: boolean
   /** How often two actions have run. */
   readonly runs: number
   search(search: Search): Promise<PairVerdict>
-  /** @param isThorough also finds the lines of the writes, and waits for pollers. Both are slow. */
-  checkCrash(scenario: CrashScenario, isThorough?: boolean): Promise<CrashVerdict>
+  checkCrash(scenario: CrashScenario, options?: CrashCheckOptions): Promise<CrashVerdict>
   /** Tries remedies for a finding, until one removes it. */
   remedy(search: RemedySearch): Promise<RemedyResult[]>
   /** True if a forked test has made this call as recorded, and so does not need the tests before it. */
@@ -150,6 +151,9 @@ export async function withHost<T>(
       get isAlive() {
         return problem === undefined
       },
+      get isInterrupted() {
+        return signal.aborted
+      },
       get runs() {
         return searcher?.runs ?? 0
       },
@@ -158,8 +162,11 @@ export async function withHost<T>(
           unlessForkFailed(search.scenario, await call((one) => one.search(search), search.options.seconds)),
           forks,
         ),
-      checkCrash: async (scenario, isThorough = false) =>
-        unlessForkFailed(scenario, await call((one) => one.checkCrash(scenario, isThorough))),
+      checkCrash: async (scenario, options = {}) =>
+        unlessForkFailed(
+          scenario,
+          await call((one) => one.checkCrash(scenario, options), options.sliceSeconds),
+        ),
       remedy: async (search) => (await call((one) => one.remedy(search), search.seconds)) ?? [],
     })
   } finally {

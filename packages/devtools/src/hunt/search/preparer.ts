@@ -12,6 +12,7 @@ import {
   writeDatabaseState,
 } from '../database-state.ts'
 import { type Action, type CrashScenario, digest, type HuntScenario } from '../model.ts'
+import { withBorrowedIds } from '../plan/borrowed-stub.ts'
 import { imageAfter } from '../plan/images.ts'
 import { inOwnTest } from '../plan/own-test.ts'
 import { versionTablesOf } from '../plan/version-tables.ts'
@@ -81,13 +82,13 @@ export class Preparer {
     b.lingers = a.lingers
   }
 
-  /** Returns the scenario with the request and the rows of the paused test, if it needs them. */
+  /** Returns the scenario with the request, the rows or the ids of the paused test, if it needs them. */
   resolved<S extends HuntScenario | CrashScenario>(scenario: S): S {
-    if (!scenario.isInOwnTest) return scenario
+    if (!usesStub(scenario)) return scenario
     const [{ pausedCall }] = this.#application.servers
     if (pausedCall === undefined)
       throw new Error(`the second run of your command did not reach ${scenario.actions[0].name}`)
-    return inOwnTest(scenario, pausedCall)
+    return scenario.isInOwnTest ? inOwnTest(scenario, pausedCall) : withBorrowedIds(scenario, pausedCall)
   }
 
   /** Returns the actions of a resolved scenario, with the requests that are really sent. */
@@ -195,7 +196,7 @@ export class Preparer {
    */
   async secondServer(scenario: HuntScenario): Promise<Server> {
     const [{ guest }, second] = this.#application.servers
-    const isBound = scenario.isInOwnTest || scenario.actions.every(({ operation }) => operation !== undefined)
+    const isBound = usesStub(scenario) || scenario.actions.every(({ operation }) => operation !== undefined)
     if (guest === undefined || !isBound) return second
     const key = digest(scenario.actions)
     const behavior = async (server: Server) =>
@@ -298,6 +299,10 @@ export class Preparer {
     await this.#drain()
     await writeDatabaseState(await this.#connected(), state, this.#cache)
   }
+}
+
+function usesStub({ isInOwnTest, borrowedIds }: HuntScenario | CrashScenario): boolean {
+  return isInOwnTest === true || borrowedIds !== undefined
 }
 
 function pairKeyOf({ actions }: HuntScenario): string {

@@ -8,7 +8,7 @@ import type { Action, HuntScenario, StopCondition } from '../model.ts'
 import type { ConflictNames } from '../plan/names.ts'
 import type { Project } from '../record/launch.ts'
 import { withoutSecrets } from '../record/secrets.ts'
-import type { Job, Searched } from './agenda.ts'
+import type { Candidate, Searched } from './agenda.ts'
 import type { ConflictResult } from './cache.ts'
 import type { Accepted } from './findings/accepted.ts'
 import { entriesOf, fails } from './findings/entries.ts'
@@ -41,8 +41,8 @@ export class Races {
   readonly #options: RacesOptions
   readonly #first = new Map<string, HuntFinding>()
   readonly #sightings = new WeakMap<Host, Map<string, Sighting>>()
-  /** For each new race whose remedies are not tried yet, the job that has found it. */
-  readonly #untried = new Map<string, Job>()
+  /** For each new race whose remedies are not tried yet, the recorded calls that have shown it. */
+  readonly #untried = new Map<string, Candidate>()
   /** The ids whose files did not exist before this hunt. */
   readonly #created = new Set<string>()
 
@@ -76,11 +76,13 @@ export class Races {
     )
   }
 
-  /** Returns the id and the job of each entry that still needs a remedy, among the first `count` of the report. */
-  withoutRemedy(count?: number): [string, Job][] {
+  /** Returns the id and the recorded calls of each entry that still needs a remedy, among the first `count` of the report. */
+  withoutRemedy(count?: number): [string, Candidate][] {
     return this.#shownIds()
       .slice(0, count)
-      .flatMap((id) => (this.#untried.has(id) ? [[id, this.#untried.get(id) as Job] as [string, Job]] : []))
+      .flatMap((id) =>
+        this.#untried.has(id) ? [[id, this.#untried.get(id) as Candidate] as [string, Candidate]] : [],
+      )
   }
 
   isFoundOn(host: Host, id: string): boolean {
@@ -110,7 +112,12 @@ export class Races {
   }
 
   /** Stores the findings of a search, and writes a file for each one that its entry now shows. */
-  async keep(host: Host, entry: StopCondition, job: Job, verdict: Searched): Promise<ConflictResult> {
+  async keep(
+    host: Host,
+    entry: StopCondition,
+    candidate: Candidate,
+    verdict: Searched,
+  ): Promise<ConflictResult> {
     const [{ report, scenario, calls }, { secrets }, { root }] = [verdict, host, this.#project]
     const sightings = this.#sightings.get(host) ?? new Map<string, Sighting>()
     this.#sightings.set(host, sightings)
@@ -125,8 +132,10 @@ export class Races {
       // Findings of different code may still part, if that code turns out to be shared.
       const ofSameCode = this.all.filter(({ cause }) => cause.code === shown.cause.code)
       if (isNew && this.#shownIds(ofSameCode).includes(id)) {
-        this.#writeFile(id, host, { entry, ...(await neededPartOf(verdict, finding, host)) })
-        if (this.#options.remedies) this.#untried.set(id, job)
+        const needed = await neededPartOf(verdict, finding, host)
+        // After an interruption, the scenario may still hold secrets that it does not need. The next hunt writes the file.
+        if (!host.isInterrupted) this.#writeFile(id, host, { entry, ...needed })
+        if (this.#options.remedies) this.#untried.set(id, candidate)
         this.#options.progress(`confirmed a race of ${shown.pair.join(' and ')}`)
       }
       findings.push(shown)

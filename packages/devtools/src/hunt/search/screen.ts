@@ -7,6 +7,7 @@ import { isMarked } from '../../race/oracle/generated-value-names.ts'
 import { statusClassOf } from '../../race/oracle/harm.ts'
 import { learnNoise } from '../../race/oracle/learn-noise.ts'
 import { Noise, type Snapshot } from '../../race/oracle/noise.ts'
+import { realNow } from '../../race/scheduler/real-time.ts'
 import type { StepStatement } from '../../race/scheduler/task.ts'
 import { writesRows } from '../../sql/analyze.ts'
 import type { DatabaseState } from '../database-state.ts'
@@ -20,8 +21,10 @@ import type { Search } from './search.ts'
 export type Schedule = readonly number[]
 
 export interface Screened {
-  /** The ids of the conflicts that the calls have. */
+  /** The ids of the conflicts that the calls have, without those whose splits have yet to run. */
   readonly conflicts: readonly string[]
+  /** False if the search has paused before the last split. */
+  readonly isComplete: boolean
   /** The schedules whose rows or statuses need a closer look. */
   readonly suspects: readonly Schedule[]
   /** The schedules in which only a body has differed. */
@@ -37,12 +40,16 @@ const GENERATED = /^(?!\d{4}-\d\d-\d\d)(?![\d.-]+$)\S{12,}$/
 /** Limits the schedules with two interruptions that follow from one split. */
 const DOUBLE_SPLITS_MAX = 6
 
-/** @param reversed is undefined if A and B are the same request, whose two orders mirror each other */
+/**
+ * @param reversed is undefined if A and B are the same request, whose two orders mirror each other
+ * @param pauseAtMs no split begins after this time, except the first, so that each call makes progress
+ */
 export async function screen(
   run: RunPair,
   [forward, reversed]: readonly [PairRun, PairRun | undefined],
   state: DatabaseState,
   { conflictOf = shapeOfSplit, searched }: Pick<Search, 'conflictOf' | 'searched'>,
+  pauseAtMs: number,
 ): Promise<Screened> {
   const mirrored: Sent = [forward.sent[1], forward.sent[0]]
   const orders = [forward.sent, reversed?.sent ?? mirrored] as const
@@ -59,19 +66,24 @@ export async function screen(
     if (!endsLike((one) => one)) notes.push(schedule)
     return ran
   }
-  for (const task of reversed === undefined ? ([0] as const) : ([0, 1] as const)) {
-    const points = new Set<number>()
-    for (const split of splitsIn(orders, task, state)) {
+  const points = (reversed === undefined ? ([0] as const) : ([0, 1] as const)).flatMap((task) => {
+    const fresh = splitsIn(orders, task, state).flatMap((split) => {
       const id = conflictOf(task, split)
-      if (!conflicts.has(id) && !searched?.has(id)) points.add(split.steps)
+      const isNew = !conflicts.has(id) && !searched?.has(id)
       conflicts.add(id)
-    }
-    for (const steps of points) {
-      const ran = await judge(scheduleOf(task, [steps]))
-      for (const double of ran ? doubleSplitsOf(ran, orders, task, steps, state) : []) await judge(double)
-    }
+      return isNew ? { id, task, steps: split.steps } : []
+    })
+    return [...grouped(fresh, ({ steps }) => String(steps)).values()]
+  })
+  // One run decides all conflicts that interrupt the same call after the same number of steps.
+  for (let point = points.shift(); point?.[0] !== undefined; point = points.shift()) {
+    const { task, steps } = point[0]
+    const ran = await judge(scheduleOf(task, [steps]))
+    for (const double of ran ? doubleSplitsOf(ran, orders, task, steps, state) : []) await judge(double)
+    if (realNow() > pauseAtMs) break
   }
-  return { conflicts: [...conflicts], suspects, notes }
+  for (const { id } of points.flat()) conflicts.delete(id)
+  return { conflicts: [...conflicts], isComplete: points.length === 0, suspects, notes }
 }
 
 /** Returns the schedules of all splits, from the statements of the serial orders AB and BA. */

@@ -16,6 +16,8 @@ export interface Search {
   conflictOf?(task: 0 | 1, split: Split): string
   /** The conflicts whose splits need not run again. */
   readonly searched?: ReadonlySet<string> | undefined
+  /** After so long, no further split begins, and the verdict is not complete. Without this, all splits run. */
+  readonly sliceSeconds?: number
   /** True if an earlier search has confirmed this finding. */
   isKnown?(finding: RaceFinding, calls: Calls): boolean
   /** The first action must send these statements. This shows that the process runs the recorded code. */

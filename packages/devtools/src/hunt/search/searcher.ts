@@ -25,7 +25,7 @@ import {
 } from '../model.ts'
 import { usesOf } from '../plan/uses.ts'
 import { RowReader } from '../record/recorded-rows.ts'
-import { type CrashVerdict, checkCrash } from './crash-check.ts'
+import { type CrashCheckOptions, type CrashVerdict, checkCrash } from './crash-check.ts'
 import { findingsIn } from './findings/finding.ts'
 import { byRank, isNote, ranked } from './findings/rank.ts'
 import { Preparer, type Setting, settingsFor } from './preparer.ts'
@@ -67,7 +67,7 @@ export class Searcher {
 
   async search(given: Search): Promise<PairVerdict> {
     const search = { ...given, scenario: this.#preparer.resolved(given.scenario) }
-    const key = digest([search.scenario.actions[0], search.scenario.atMs])
+    const key = digest([search.scenario.actions[0], search.scenario.atMs, search.scenario.borrowedIds])
     const verdict: SearchAttempt = this.#failing.get(key) ?? (await this.#searchWithEachSetting(search))
     if (verdict.kind === 'unknown' && verdict.failsAlone) this.#failing.set(key, verdict)
     return verdict.kind === 'searched' ? { ...verdict, scenario: given.scenario } : verdict
@@ -103,7 +103,7 @@ export class Searcher {
     return apart ?? (verdicts['warm cache'] as SearchAttempt)
   }
 
-  async checkCrash(given: CrashScenario, isThorough: boolean): Promise<CrashVerdict> {
+  async checkCrash(given: CrashScenario, options: CrashCheckOptions): Promise<CrashVerdict> {
     const scenario = this.#preparer.resolved(given)
     const { database, blocked } = this.#application
     const reader = new RowReader(database)
@@ -112,7 +112,7 @@ export class Searcher {
     for (const setting of settingsFor(scenario, this.#setting)) {
       if (setting === 'new login' && scenario.actions[0].login === undefined) continue
       const [prepared, replayer] = await this.#preparer.prepareCrash(scenario, setting, reader)
-      const tried = await checkCrash(prepared, replayer, isThorough)
+      const tried = await checkCrash(prepared, replayer, options)
         .catch((error): CrashVerdict => ({ kind: 'unknown', reason: errorText(error) }))
         .finally(() => reader.close())
       if (blocked.size > 0) return blockedCall(blocked)
@@ -159,7 +159,9 @@ export class Searcher {
   }
 
   async #attempt(search: Search, setting: Setting, endMs: number, used: Set<string>): Promise<SearchAttempt> {
-    const { scenario } = search
+    const { scenario, sliceSeconds } = search
+    const pauseAtMs =
+      sliceSeconds === undefined ? Infinity : Math.min(endMs, realNow() + sliceSeconds * 1_000)
     const [a, b] = this.#application.servers
     for (const { copy } of [a, b]) copy.cacheKeys.clear()
     const race = await this.#preparer.prepare(scenario, setting)
@@ -167,7 +169,7 @@ export class Searcher {
     const searched = await withRuns(
       race,
       async (run, explore) => {
-        const screened = await this.#screen(race, run, search, setting, used)
+        const screened = await this.#screen(race, run, search, { setting, used, pauseAtMs })
         if ('reason' in screened) return screened
         const { suspects, notes } = screened
         const guesses = search.depth === 'splits' ? suspects : [...suspects, ...notes]
@@ -197,7 +199,7 @@ export class Searcher {
       calls: this.#preparer.callsOf(scenario),
       ...facts,
       report,
-      isComplete: explored?.isComplete ?? true,
+      isComplete: facts.isComplete && (explored?.isComplete ?? true),
       untested: [...untested, ...(report?.untested ?? [])],
       hasNotes: notes.length > 0,
       needsLogin: setting === 'new login',
@@ -211,7 +213,12 @@ export class Searcher {
   }
 
   /** Rehearses the actions, and runs their splits. */
-  async #screen(race: PreparedRace, given: RunPair, search: Search, setting: Setting, used: Set<string>) {
+  async #screen(
+    race: PreparedRace,
+    given: RunPair,
+    search: Search,
+    { setting, used, pauseAtMs }: { setting: Setting; used: Set<string>; pauseAtMs: number },
+  ) {
     const actions = search.scenario.actions.map(digest)
     const twice = setting === 'no cache' && !actions.every((one) => this.#steady.has(one))
     const run: RunPair = async (unit) => {
@@ -231,7 +238,7 @@ export class Searcher {
     const uses = orders.flatMap(
       (one) => one?.sent.flatMap((statements) => usesOf({ statements, state })) ?? [],
     )
-    const screened = await screen(run, orders, state, search)
+    const screened = await screen(run, orders, state, search, pauseAtMs)
     return { ...facts, ...screened, statements: uses.map((use) => use.statement), hasRun: this.runs > runs }
   }
 

@@ -30,8 +30,10 @@ it('finds the races of the example shop, remembers them, and finds none after th
     conflicts: expect.any(Number),
     pairsLeftOut: expect.any(Number),
     runs: expect.objectContaining({ remedies: 0 }),
+    searchSeconds: expect.any(Number),
     suspects: expect.any(Array),
     notSearched: [],
+    unfinished: [],
     gaps: [],
     calls: expect.arrayContaining([{ name: buy, recorded: 1, searched: 1, leftOut: {} }]),
     outsideWrites: expect.arrayContaining(['product']),
@@ -61,7 +63,7 @@ it('finds the races of the example shop, remembers them, and finds none after th
 
   const second = await run(line)
   const runs = { firstPass: 0, deeper: 0, remedies: 0 }
-  expect(JSON.parse(second.out), second.all).toEqual({ ...JSON.parse(first.out), runs })
+  expect(JSON.parse(second.out), second.all).toEqual({ ...JSON.parse(first.out), runs, searchSeconds: 0 })
   expect(second.err).not.toContain('starting two copies')
 
   const repaired = await run(line, { SHOP: 'repaired' })

@@ -102,7 +102,7 @@ it('leaves a copy that lacks the routes of later suites', async () => {
     {
       routes: {
         '*': `const name = request.url.slice(1)
-          if (!server.names.includes(name)) return [404, (await import('node:fs')).appendFileSync('misdirected.txt', '.')]
+          if (!server.names.includes(name)) return [404, (await import('node:fs')).appendFileSync('misdirected.txt', name + ' ')]
           const [{ n }] = await q('select n from ' + name + ' where id = 1')
           await q('update ' + name + ' set n = ' + (name === 'stock' ? n - 1 : 'n - 1') + ' where id = 1')`,
       },
@@ -112,7 +112,9 @@ it('leaves a copy that lacks the routes of later suites', async () => {
   writeFileSync(folder.file('misdirected.txt'), '')
   const { code, all } = await hunt()
   expect(code, all).toBe(1)
-  expect(readFileSync(folder.file('misdirected.txt'), 'utf8').length).toBeLessThanOrEqual(tables.length)
+  // The copy fails the suspect, serves its own route, and is left after three failures in a row.
+  const misdirected = readFileSync(folder.file('misdirected.txt'), 'utf8').trim().split(' ')
+  expect([...new Set(misdirected)]).toEqual(['stock', 'carts', 'orders', 'pages'])
 })
 
 it.each([

@@ -46,9 +46,10 @@ export function writeRaceFile(
     ...(race.entry.isForked && { entry: forkEntries(imagesOf(race))[race.entry.tests ? 0 : 1] }),
   }
   const rows = race.isInOwnTest ? 'uses the request and the rows of that test' : 'loads the rows in "state"'
+  const ids = race.borrowedIds === undefined ? '' : ' with the "borrowedIds" of that test'
   const start = race.entry.isForked
     ? 'runs the tests of "entry", forks them at its calls'
-    : `starts two copies of ${serve === undefined ? '"command", pauses them at "entry"' : '"serve"'}, ${rows}`
+    : `starts two copies of ${serve === undefined ? '"command", pauses them at "entry"' : '"serve"'}, ${rows}${ids}`
   mkdirSync(folder, { recursive: true })
   writeFileSync(
     file,

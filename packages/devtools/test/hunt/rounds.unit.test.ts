@@ -1,0 +1,78 @@
+import { expect, it } from 'vitest'
+import type { Conflict } from '../../src/hunt/plan/conflicts.ts'
+import type { Relation } from '../../src/hunt/plan/names.ts'
+import { Rounds } from '../../src/hunt/search/rounds.ts'
+
+function conflict(route: string, relation: Relation, more: Partial<Conflict> = {}): Conflict {
+  const pair = [route, route] as const
+  return {
+    id: `${route} ${relation}`,
+    relation,
+    suspicion: 'decides',
+    routes: [route],
+    pair,
+    examples: [],
+    ...more,
+  }
+}
+const idsOf = (conflicts: readonly Conflict[]) => conflicts.map(({ id }) => id)
+
+const role = conflict('edit', 'refusal', { pair: ['join', 'edit'], isUnlikely: true })
+const [edit, editTwo] = [conflict('edit', 'twice'), conflict('edit', 'two calls')]
+const [load, loadTwo, loadCrash] = [
+  conflict('load', 'twice'),
+  conflict('load', 'two calls'),
+  conflict('load', 'crash'),
+]
+const [pay, book] = [conflict('pay', 'twice'), conflict('book', 'twice')]
+const ALL = [role, load, loadTwo, edit, editTwo, pay, book, loadCrash]
+/** Each of the four routes has a share of 75 s. */
+const newRounds = () => new Rounds(ALL, ['pay', 'book'], 300)
+
+it('searches the suspects, one conflict and the crashes of each route, the rest, and then the checks of a role', () => {
+  expect(idsOf(newRounds().inSearchOrder(ALL))).toEqual(
+    idsOf([pay, book, load, edit, loadCrash, loadTwo, editTwo, role]),
+  )
+})
+
+it('lets a route that has used its share wait for all others, except for its first check for crashes', () => {
+  const rounds = newRounds()
+  rounds.chargeSearch(load, 80, true)
+  expect(idsOf(rounds.inSearchOrder(ALL))).toEqual(
+    idsOf([pay, book, edit, loadCrash, editTwo, role, load, loadTwo]),
+  )
+  rounds.chargeSearch(loadCrash, 1, true)
+  expect(rounds.inSearchOrder(ALL).at(-1)).toBe(loadCrash)
+})
+
+it('gives each suspect one start before any gets a second, and then turns to the other routes', () => {
+  const rounds = newRounds()
+  const started = Array.from({ length: 6 }, () => {
+    const [next] = rounds.inStartOrder(ALL) as [Conflict]
+    rounds.chargeStart(next, 10)
+    return next
+  })
+  expect(idsOf(started)).toEqual(idsOf([pay, book, pay, book, load, edit]))
+})
+
+it.each([
+  ['within its share', false, 70, {}],
+  ['beyond its share', true, 80, {}],
+  ['beyond its share, if a start takes longer', false, 80, { startSeconds: 90 }],
+  ['beyond its share, if the time is nearly over', false, 80, { secondsLeft: 15 }],
+  ['within its share, after a third of the time', true, 70, { usedSeconds: 110 }],
+])('ends the copies of a route %s (%s) for one that needs a start', (_, expected, seconds, given) => {
+  const rounds = newRounds()
+  rounds.chargeSearch(load, seconds, true)
+  const copies = { startSeconds: 10, usedSeconds: seconds, secondsLeft: 200, ...given }
+  expect(rounds.shouldGiveWay(loadTwo, [pay], copies)).toBe(expected)
+})
+
+it('counts an open refusal for the refused route, and lists the route with the most conflicts first', () => {
+  const rounds = newRounds()
+  rounds.chargeSearch(load, 80, true)
+  expect(rounds.unfinished([role, load, loadTwo, loadCrash])).toEqual([
+    { route: 'load', conflicts: 2, crashChecks: 1, seconds: 80 },
+    { route: 'edit', conflicts: 1, crashChecks: 0, seconds: 0 },
+  ])
+})
