@@ -15,6 +15,7 @@ const BENCHES: Readonly<Record<string, () => Promise<{ bench: Bench }>>> = {
   replicas: () => import('./replicas/bench.ts'),
   thrift: () => import('./thrift/bench.ts'),
   hunt: () => import('./hunt/bench.ts'),
+  'hunt-suites': () => import('./hunt-suites/bench.ts'),
   'hunt-recall': () => import('./hunt-recall/bench.ts'),
   'id-index': () => import('./id-index/bench.ts'),
 }
