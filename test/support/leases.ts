@@ -4,9 +4,10 @@ import { isLeased } from '../../packages/holdfast/src/primitives/lease/heartbeat
 import { PAUSED } from '../../packages/holdfast/src/primitives/lease/pause.ts'
 import { sql } from '../../packages/holdfast/src/store/sql/sql.ts'
 import type { Store } from '../../packages/holdfast/src/store/store.ts'
+import { LONG_WAIT_MS } from './time/limits.ts'
 
 /** Outlasts any stall. A lease that is granted just after `endLeases` still expires before `until` gives up. */
-export const LONG_TTL_MS = 30_000
+export const LONG_TTL_MS = LONG_WAIT_MS / 4
 
 /**
  * Makes the leases in a database expire now. `owner` and `scope` select leases by the start of these names.

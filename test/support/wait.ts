@@ -1,8 +1,9 @@
 import { setTimeout as sleep } from 'node:timers/promises'
+import { LONG_WAIT_MS } from './time/limits.ts'
 
 export interface UntilOptions {
   /**
-   * The longest wait (default 120,000). The limit exists only to stop a hanging test, so change it only in
+   * The longest wait (default `LONG_WAIT_MS`). The limit exists only to stop a hanging test, so change it only in
    * tests about timing.
    */
   readonly deadlineMs?: number
@@ -21,7 +22,7 @@ export async function until<T>(
   condition: () => T | Promise<T>,
   options: UntilOptions = {},
 ): Promise<NonNullable<T>> {
-  const { deadlineMs = 120_000, intervalMs = 10, what = 'the condition' } = options
+  const { deadlineMs = LONG_WAIT_MS, intervalMs = 10, what = 'the condition' } = options
   const endMs = performance.now() + deadlineMs
   let cause: unknown
   for (;;) {

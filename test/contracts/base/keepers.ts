@@ -1,4 +1,5 @@
 /** Runs the lease primitives on their own. In the package, only consumers, sagas and relays run them. */
+import { LONG_WAIT_MS } from '#support/time/limits'
 import { type Logger, toLog } from '../../../packages/holdfast/src/core/diagnostics/log.ts'
 import type { HeldLease } from '../../../packages/holdfast/src/primitives/lease/held-lease.ts'
 import {
@@ -61,7 +62,7 @@ export async function renewLeases(
 ): Promise<Lease[]> {
   const sentAtMs = store.clock.monotonic()
   const renewals = [{ scope, owner: ownerInProcess(owner), ttlMs }]
-  const rows = await pollLeases(store, { scopes: [scope], renewals, timeoutMs: 20_000 })
+  const rows = await pollLeases(store, { scopes: [scope], renewals, timeoutMs: LONG_WAIT_MS })
   return rows
     .filter((row) => Number(row.is_renewed) === 1)
     .map((row) => toLease(row, { ttlMs, sentAtMs, readAtMs: sentAtMs }))

@@ -51,13 +51,14 @@ export function describeLease({ describe, it, expect }: TestKit, fixture: BaseUn
       for (const name of ['x', 'y']) await acquire(fixture.store, 'a', name)
       await acquire(fixture.store, 'b', 'z')
       await passTime(fixture.store, 50_000)
+      const renewedAtMs = performance.now()
       const renewed = await renewLeases(fixture.store, { scope: 's', owner: 'a', ttlMs: 60_000 })
       expect(renewed.map(({ name, epoch }) => [name, epoch])).toEqual([
         ['x', 1n],
         ['y', 1n],
       ])
       const left = new Map((await listLeases(fixture.other, { scope: 's' })).map((l) => [l.name, l.leftMs]))
-      expect(left.get('x')).toBeGreaterThan(55_000)
+      expect(left.get('x')).toBeGreaterThan(59_000 - (performance.now() - renewedAtMs))
       expect(left.get('z')).toBeLessThanOrEqual(10_000)
       expect(left.get('ended')).toBe(0)
     })

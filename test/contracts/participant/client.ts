@@ -1,9 +1,8 @@
 import { randomUUID } from 'node:crypto'
+import { LONG_WAIT_MS } from '#support/time/limits'
 import { parseJsonOr } from '../../../packages/holdfast/src/core/validation/json.ts'
 import { STEP_HEADERS } from '../../../packages/holdfast/src/participant/http/wire.ts'
 import type { StepPhase } from '../../../packages/holdfast/src/participant/step.ts'
-
-const TIMEOUT_MS = 120_000
 
 /** The state that the service under test stores for each account. See ../participant.ts. */
 export interface Account {
@@ -62,7 +61,7 @@ export class ConformanceClient {
       method: 'POST',
       headers: { 'content-type': 'application/json', ...request.headers },
       body: request.body,
-      signal: AbortSignal.timeout(TIMEOUT_MS),
+      signal: AbortSignal.timeout(LONG_WAIT_MS),
     })
     return {
       status: response.status,
@@ -74,7 +73,7 @@ export class ConformanceClient {
 
   async readAccount(account = this.account): Promise<Account> {
     const response = await fetch(`${this.#url}/accounts/${encodeURIComponent(account)}`, {
-      signal: AbortSignal.timeout(TIMEOUT_MS),
+      signal: AbortSignal.timeout(LONG_WAIT_MS),
     })
     if (response.status !== 200)
       throw new Error(`GET /accounts/…: expected status 200, got ${response.status}`)

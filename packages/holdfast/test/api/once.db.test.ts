@@ -3,6 +3,7 @@ import { advance } from 'holdfast/testing'
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest'
 import { type FreshHoldfast, freshHoldfast } from '#support/fresh-holdfast'
 import { inThisRun, storeKinds } from '#support/stores'
+import { LONG_WAIT_MS } from '#support/time/limits'
 import { describeOnceContract, onceIn } from '../../../../test/contracts/once.ts'
 import { failpoints } from '../../src/api/testing/failpoints.ts'
 
@@ -79,7 +80,7 @@ describe.each(inThisRun(storeKinds))('once on %s', (kind) => {
 
   it('refuses to run inside another transaction, whose caller could catch its error and commit', async () => {
     const nested = db.hf.transaction(() => db.hf.once({ idempotencyKey: 'nested' }, (tx) => debit(tx)), {
-      timeoutMs: 5_000,
+      timeoutMs: LONG_WAIT_MS,
     })
     await expect(nested).rejects.toMatchObject({ code: 'CONFIG_INVALID' })
     expect(await debits()).toBe(0)

@@ -1,4 +1,5 @@
 /** Ids and locks need separate transactions, which cannot begin on SQLite while that of their caller has the write lock. */
+
 import { silentLog } from 'holdfast'
 import { createIdGenerator, feistel } from 'holdfast/id'
 import { createLocks } from 'holdfast/lock'
@@ -6,9 +7,10 @@ import { holdfast as onSqlite } from 'holdfast/sqlite'
 import { describe, expect, it } from 'vitest'
 import { freshHoldfast } from '#support/fresh-holdfast'
 import { openSqlite } from '#support/sqlite'
+import { LONG_WAIT_MS } from '#support/time/limits'
 
 const permutation = feistel({ key: 0x1234567n })
-const LIMIT = { timeoutMs: 10_000 }
+const LIMIT = { timeoutMs: LONG_WAIT_MS }
 const refusal = (call: string) => ({
   code: 'TRANSACTION_STATE',
   message: expect.stringMatching(`^${call} .* before the transaction`),

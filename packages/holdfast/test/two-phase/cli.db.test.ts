@@ -101,7 +101,7 @@ it('status and doctor warn of unfinished commits', async () => {
     (await holdfast(['doctor', '--store', url, '--json']))
       .json()
       .findings.filter((f: { check: string }) => /two-phase|old-tr/.test(f.check))
-  expect((await holdfast(['status', '--store', world.at.orders])).out).toMatch(/default +1 +\d+ ms/)
+  expect((await holdfast(['status', '--store', world.at.orders])).out).toMatch(/default +1 +[\d.]+ m?s/)
   expect((await holdfast(['status', '--store', world.at.payments])).out).toMatch(
     /prepared transactions: 1, the oldest for \d+/,
   )

@@ -1,6 +1,7 @@
 /** `takeOver` immediately recovers earlier attempts with the same `attemptOf`, and no other transactions. */
 
 import { afterEach, describe, expect, it } from 'vitest'
+import { LONG_WAIT_MS } from '#support/time/limits'
 import { failpoints } from '../../src/api/testing/index.ts'
 import { moved, NOTHING, places, useWorld, type World } from './world.ts'
 
@@ -22,7 +23,9 @@ describe.each(places)('log: %s', (place) => {
       { attemptOf, retry: { maxAttempts: 1, initialDelayMs: 1, maxDelayMs: 1 } },
     )
   const takeOver = (attemptOf: string) =>
-    world.coordinator().takeOver({ stores: [world.orders, world.payments], attemptOf, timeoutMs: 1_000 })
+    world
+      .coordinator()
+      .takeOver({ stores: [world.orders, world.payments], attemptOf, timeoutMs: LONG_WAIT_MS })
 
   it('commits a decided attempt regardless of its age', async () => {
     failpoints.arm('two-phase.committing', 'throw', { times: 2 })

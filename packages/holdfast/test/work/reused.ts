@@ -6,6 +6,7 @@
 import { afterEachFile } from '#support/each-file/cleanups'
 import { openStoreAt, type StoreAt } from '#support/store-at'
 import { freshStore } from '#support/stores'
+import { LONG_WAIT_MS } from '#support/time/limits'
 import { sql } from '../../src/store/sql/sql.ts'
 import type { Store } from '../../src/store/store.ts'
 import { EFFECTS, stores } from './stores.ts'
@@ -58,10 +59,10 @@ async function tablesOf(store: Store): Promise<string[]> {
   return rows.map((row) => row.name)
 }
 
-/** Resets a database for the next test. Fails after 10 s if the previous test still holds a lock. */
+/** Resets a database for the next test. Fails if the previous test keeps holding a lock. */
 async function empty({ store, tables }: Reused): Promise<void> {
   const statements = (await tablesOf(store)).map((name) =>
     tables.has(name) ? `delete from ${name}` : `drop table ${name} cascade`,
   )
-  await store.execute(`set local lock_timeout = '10s'; ${statements.join('; ')}`)
+  await store.execute(`set local lock_timeout = ${LONG_WAIT_MS}; ${statements.join('; ')}`)
 }

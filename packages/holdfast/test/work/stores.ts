@@ -1,4 +1,5 @@
 import { type GoBack, keepState } from '#support/go-back'
+import { LONG_TTL_MS } from '#support/leases'
 import type { StoreAt } from '#support/store-at'
 import { freshStore, type StoreKind, storeKinds } from '#support/stores'
 import { deferred } from '../../src/core/time/deferred.ts'
@@ -47,7 +48,13 @@ export async function startRunner(
   sagas: readonly ResolvedDefinition[],
   options: Partial<RunnerOptions> = {},
 ): Promise<WorkRunner> {
-  const runner = sagaRunner(store, { sagas, pollIntervalMs: 20, parkDelayMs: 0, ttlMs: 5_000, ...options })
+  const runner = sagaRunner(store, {
+    sagas,
+    pollIntervalMs: 20,
+    parkDelayMs: 0,
+    ttlMs: LONG_TTL_MS,
+    ...options,
+  })
   await runner.ready
   return runner
 }

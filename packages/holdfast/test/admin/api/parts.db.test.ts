@@ -25,7 +25,7 @@ describe.each(inThisRun(storeKinds))('operations on %s', (kind) => {
     async function shows(...expected: RegExp[]): Promise<void> {
       const found = async () => (await operations.find('order-7')).messages
       await expect
-        .poll(async () => (await found()).map(({ state, why }) => `${state}: ${why}`), { timeout: 20_000 })
+        .poll(async () => (await found()).map(({ state, why }) => `${state}: ${why}`))
         .toEqual(expected.map((text) => expect.stringMatching(text)))
       for (const { id, state } of await found()) {
         expect((await operations.message(id))?.payload.text).toBe('{"card":"hidden"}')

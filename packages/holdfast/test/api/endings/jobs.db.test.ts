@@ -43,7 +43,7 @@ describe.each(inThisRun(storeKinds))('on %s', (kind) => {
       const isParked = async () => (await admin.run(retryNow, { ...ADA, dryRun: true })).ids.length > 0
       await until(async () => (delayMs > 1_000 ? isParked() : (await admin.workItem(job.id))?.error))
       failed.resolve()
-      await until(async () => (await effects()).length === 2, { deadlineMs: 20_000 })
+      await until(async () => (await effects()).length === 2)
       if (delayMs > 1_000) await admin.run(retryNow, ADA)
       await expect(job.result()).rejects.toThrow('550')
       expect(mails).toEqual(['ada', 'bob'])

@@ -141,7 +141,7 @@ describe.each(WORLDS)('on $kind, with alwaysReplay $alwaysReplay', ({ kind, alwa
       await cancelled.cancel()
       expect(await cancelled.signal('paid')).toBe(false)
       const overdue = await order.start(hf, undefined, { timeoutMs: 1 })
-      await until(async () => !(await overdue.signal('paid')), { deadlineMs: 10_000 })
+      await until(async () => !(await overdue.signal('paid')))
     })
 
     it('is logged if the saga ends without it', async () => {
@@ -238,7 +238,7 @@ it('logs a signal whose transaction commits after the saga has ended', async () 
     mayEnd.resolve()
     await handle.result()
   })
-  await until(() => warningsWith('without receiving a signal').length === 1, { deadlineMs: 20_000 })
+  await until(() => warningsWith('without receiving a signal').length === 1)
 })
 
 describe.each(inThisRun(storeKinds))(

@@ -1,4 +1,5 @@
 /** The first program that comes to mind must give the right result, or be refused before it commits. */
+
 import { drizzle } from 'drizzle-orm/node-postgres'
 import { pgTable, text } from 'drizzle-orm/pg-core'
 import { HoldfastError, type JobDefinition, type OwnTransaction } from 'holdfast'
@@ -14,6 +15,7 @@ import pg from 'pg'
 import { describe, expect, it, onTestFinished } from 'vitest'
 import { z } from 'zod'
 import { storeKinds } from '#support/stores'
+import { LONG_WAIT_MS } from '#support/time/limits'
 import { freshShop, record } from '../messages/shop.ts'
 
 const through =
@@ -241,7 +243,7 @@ describe.each(storeKinds)('on %s', (kind) => {
         collections: { dish: { merge: 'last-writer-wins' } },
       })
       const change = () =>
-        hf.transaction((tx) => record(tx, 'written'), { timeoutMs: 5_000 }).then(() => ({}))
+        hf.transaction((tx) => record(tx, 'written'), { timeoutMs: LONG_WAIT_MS }).then(() => ({}))
       const changed =
         form === 'update'
           ? replica.update(hf, 'dish', 'a', change)

@@ -2,6 +2,7 @@ import { replyToSaga } from 'holdfast'
 import { createReplica } from 'holdfast/replica'
 import { memoryBroker } from 'holdfast/testing'
 import { expect, it } from 'vitest'
+import { LONG_WAIT_MS } from '#support/time/limits'
 import { freshShop } from './shop.ts'
 
 it('refuses a broker for a replica that can only publish', async () => {
@@ -25,7 +26,9 @@ it('refuses a reply address without a saga', async () => {
 it('refuses a key that is not a string in the memory broker', async () => {
   await using broker = memoryBroker()
   const message = { id: 'a', key: 5 as never, topic: 't', headers: {}, payload: '1', publishedAtMs: 1 }
-  await expect(broker.publish([message], { signal: AbortSignal.timeout(5_000) })).rejects.toMatchObject({
+  await expect(
+    broker.publish([message], { signal: AbortSignal.timeout(LONG_WAIT_MS) }),
+  ).rejects.toMatchObject({
     code: 'CONFIG_INVALID',
   })
 })

@@ -101,7 +101,7 @@ describe.each(storeKinds)('on %s', (kind) => {
       for (const n of [1, 2]) await orders.publish(tx, 'placed', { id: 'same key', n })
     })
     await hf.worker([mail]).start()
-    await expect.poll(() => seen.length, { timeout: 20_000 }).toBe(3)
+    await expect.poll(() => seen.length).toBe(3)
     await hf.worker([billing]).drain()
     expect([seen[1], seen.length, new Set(seen).size]).toEqual([seen[0], 5, 4])
   })

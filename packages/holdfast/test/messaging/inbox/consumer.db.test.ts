@@ -1,6 +1,7 @@
 import { describe, expect, it } from 'vitest'
 import { createOutbox, startConsumer, storeQueue } from '#support/message-engines'
 import { inThisRun } from '#support/stores'
+import { LONG_WAIT_MS } from '#support/time/limits'
 import { until } from '#support/wait'
 import { memoryBroker, testMessage } from '../../../src/api/testing/index.ts'
 import { silentLog } from '../../../src/core/diagnostics/log.ts'
@@ -18,7 +19,7 @@ const ledger = {
 } as const
 
 function send(broker: Broker, messages: readonly Message[]) {
-  return broker.publish(messages, { signal: AbortSignal.timeout(5_000) })
+  return broker.publish(messages, { signal: AbortSignal.timeout(LONG_WAIT_MS) })
 }
 
 function numbered(count: number, key: (i: number) => string | null, topic = 'paid'): Message[] {

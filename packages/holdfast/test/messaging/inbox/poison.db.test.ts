@@ -1,6 +1,7 @@
 import { describe, expect, it } from 'vitest'
 import { startConsumer } from '#support/message-engines'
 import { inThisRun } from '#support/stores'
+import { LONG_WAIT_MS } from '#support/time/limits'
 import { memoryBroker, testMessage } from '../../../src/api/testing/index.ts'
 import { silentLog } from '../../../src/core/diagnostics/log.ts'
 import { HoldfastError } from '../../../src/core/errors/errors.ts'
@@ -22,7 +23,7 @@ const quick = {
 }
 
 const send = (broker: Broker, messages: readonly Message[]) =>
-  broker.publish(messages, { signal: AbortSignal.timeout(5_000) })
+  broker.publish(messages, { signal: AbortSignal.timeout(LONG_WAIT_MS) })
 
 const reasons = async (store: Store): Promise<string[]> =>
   (await store.query<{ reason: string }>('select reason from holdfast_dead_letter')).map((row) => row.reason)
@@ -104,7 +105,7 @@ describe.each(inThisRun(stores))('a consumer with unusual failures on $name', ({
     await store.execute('update holdfast_dead_letter set retry_requested = 1')
     await store.transaction((tx) => restoreRequest(tx, id))
     expect(await readDeadLetters()).toEqual([{ attempts: 3, retry_requested: 1 }])
-    expect(await takeRequest(store, id, AbortSignal.timeout(5_000))).toEqual({ isOvertaken: false })
+    expect(await takeRequest(store, id, AbortSignal.timeout(LONG_WAIT_MS))).toEqual({ isOvertaken: false })
     await store.transaction((tx) => restoreRequest(tx, id))
     expect(await readDeadLetters()).toEqual([{ attempts: 3, retry_requested: 1 }])
   })

@@ -1,6 +1,8 @@
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
+import { LONG_TTL_MS } from '#support/leases'
 import type { StoreAt } from '#support/store-at'
 import { freshStore } from '#support/stores'
+import { LONG_WAIT_MS } from '#support/time/limits'
 import { until } from '#support/wait'
 import { type Log, silentLog } from '../../../src/core/diagnostics/log.ts'
 import { HoldfastError } from '../../../src/core/errors/errors.ts'
@@ -37,25 +39,27 @@ function work(
   more: Partial<RunPartitionsOptions> = {},
   log: Log = silentLog,
 ) {
-  const part = background({ name: 'test part', clock: systemClock, log, drainTimeoutMs: 2_000 }, (life) =>
-    runPartitions(life, store, {
-      scope: 'partitions',
-      names,
-      owner,
-      ttlMs: 2_000,
-      pollIntervalMs: 50,
-      drainTimeoutMs: 1_000,
-      open(lease) {
-        const one = { lease, drains: 0 }
-        worked.push(one)
-        return {
-          async drain() {
-            one.drains++
-          },
-        }
-      },
-      ...more,
-    }),
+  const part = background(
+    { name: 'test part', clock: systemClock, log, drainTimeoutMs: LONG_WAIT_MS },
+    (life) =>
+      runPartitions(life, store, {
+        scope: 'partitions',
+        names,
+        owner,
+        ttlMs: LONG_TTL_MS,
+        pollIntervalMs: 50,
+        drainTimeoutMs: LONG_WAIT_MS / 2,
+        open(lease) {
+          const one = { lease, drains: 0 }
+          worked.push(one)
+          return {
+            async drain() {
+              one.drains++
+            },
+          }
+        },
+        ...more,
+      }),
   )
   parts.push(part)
   return part

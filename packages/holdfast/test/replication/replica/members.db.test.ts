@@ -5,6 +5,7 @@ import { createReplica, defineCollection } from 'holdfast/replica'
 import { describe, expect, it, onTestFinished } from 'vitest'
 import { freshHoldfast } from '#support/fresh-holdfast'
 import { inThisRun, storeKinds } from '#support/stores'
+import { LONG_WAIT_MS } from '#support/time/limits'
 import { until } from '#support/wait'
 import { holdfast as command } from '../../cli/run.ts'
 
@@ -58,7 +59,7 @@ describe.each(inThisRun(storeKinds))('members on %s', (kind) => {
     await c.pull(a)
     const deletion = (await a.delete()) ?? expect.unreachable()
     const pulling = await b.start([a])
-    expect(await a.replica.confirmed(deletion, { writtenBy: 2, timeoutMs: 120_000 })).toEqual(['a', 'b'])
+    expect(await a.replica.confirmed(deletion, { writtenBy: 2, timeoutMs: LONG_WAIT_MS })).toEqual(['a', 'b'])
     await pulling.stop()
     a.isDown = true
     await b.pull(c)

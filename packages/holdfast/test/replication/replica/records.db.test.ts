@@ -1,6 +1,7 @@
 import { describe, expect, it } from 'vitest'
 import { hfOn } from '#support/on-store'
 import { freshStore, inThisRun, storeKinds } from '#support/stores'
+import { LONG_WAIT_MS } from '#support/time/limits'
 import { until } from '#support/wait'
 import { createReplica } from '../../../src/api/replica.ts'
 import { pnCounter } from '../../../src/replication/crdt/index.ts'
@@ -197,7 +198,7 @@ describe.each(inThisRun(storeKinds))('a replica on %s', (kind) => {
     await expect(
       paris.store.transaction((tx) => paris.replica.put(tx, 'cart', 'k', ['plum'], { context })),
     ).rejects.toMatchObject(behind)
-    const waiting = paris.replica.get('cart', 'k', { atLeast: context, waitTimeoutMs: 120_000 })
+    const waiting = paris.replica.get('cart', 'k', { atLeast: context, waitTimeoutMs: LONG_WAIT_MS })
     await exchange(berlin, paris)
     expect((await waiting).value).toEqual(['pear'])
     await paris.store.transaction((tx) => paris.replica.put(tx, 'cart', 'k', ['plum'], { context }))

@@ -2,6 +2,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { describe, expect, it } from 'vitest'
 import { startReplication } from '#support/on-store'
 import { inThisRun, storeKinds } from '#support/stores'
+import { LONG_WAIT_MS } from '#support/time/limits'
 import { until } from '#support/wait'
 import { createCleanup } from '../../../src/admin/tables/cleanup.ts'
 import { memoryBroker } from '../../../src/api/testing/index.ts'
@@ -30,7 +31,7 @@ describe.each(inThisRun(storeKinds))('a running replica on %s', (kind) => {
     const change = await berlin.store.transaction((tx) =>
       berlin.replica.put(tx, 'cart', 'k', ['pear'], { confirm: true }),
     )
-    const having = await berlin.replica.confirmed(change, { writtenBy: 3, timeoutMs: 120_000 })
+    const having = await berlin.replica.confirmed(change, { writtenBy: 3, timeoutMs: LONG_WAIT_MS })
     expect(having).toEqual(['berlin', 'oslo', 'paris'])
     expect((await paris.replica.get('cart', 'k')).value).toEqual(['pear'])
     await until(async () =>

@@ -3,6 +3,7 @@ import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest'
 import { tempFolder } from '#support/files'
 import { type FreshPool, freshPool, inTransaction } from '#support/postgres'
 import { postgres, sqlite } from '#support/store-engines'
+import { LONG_WAIT_MS } from '#support/time/limits'
 import { sql } from '../../../src/store/sql/sql.ts'
 import type { JoinedTransaction, Store } from '../../../src/store/store.ts'
 import { join } from './join.ts'
@@ -63,7 +64,9 @@ describe('join on PostgreSQL', () => {
       await join(store, handle, async (tx) => {
         expect(tx.joined).toBe(true)
         expect(await tx.query(sql`select id from mine where id = ${1}`)).toEqual([{ id: 1 }])
-        expect(await tx.lockRows('mine', { id: 1 }, { wait: { waitTimeoutMs: 100 } })).toEqual([{ id: 1 }])
+        expect(await tx.lockRows('mine', { id: 1 }, { wait: { waitTimeoutMs: LONG_WAIT_MS } })).toEqual([
+          { id: 1 },
+        ])
         expect(await tx.execute(sql`update mine set id = ${1}`)).toBe(1)
       })
     })

@@ -3,6 +3,7 @@ import type pg from 'pg'
 import { expect, it, vi } from 'vitest'
 import { freshPool } from '#support/postgres'
 import { postgres } from '#support/store-engines'
+import { LONG_WAIT_MS } from '#support/time/limits'
 import { until } from '#support/wait'
 import { sql } from '../../../src/store/sql/sql.ts'
 
@@ -112,7 +113,7 @@ it('does not bypass a connect method that is replaced later', async () => {
 it('retries if the extra connection is refused', async () => {
   await using full = await fullPool()
   Object.assign(full.pool.options, { onConnect: vi.fn().mockRejectedValueOnce(new Error('refused')) })
-  expect(await full.store.autocommit(PID, { ...URGENT, timeoutMs: 10_000 })).toHaveLength(1)
+  expect(await full.store.autocommit(PID, { ...URGENT, timeoutMs: LONG_WAIT_MS })).toHaveLength(1)
 })
 
 it('closes the extra connection when the pool becomes empty', async () => {

@@ -2,6 +2,7 @@ import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest'
 import { type FreshPool, freshPool } from '#support/postgres'
 import { startFixture } from '#support/process'
 import { postgres } from '#support/store-engines'
+import { LONG_WAIT_MS } from '#support/time/limits'
 import { until } from '#support/wait'
 import type { LockStrength } from '../../../src/store/sql/dialect.ts'
 import { sql } from '../../../src/store/sql/sql.ts'
@@ -82,7 +83,11 @@ describe('row locks of PostgreSQL', () => {
         expect(skip).toHaveLength(free ? 1 : 0)
 
         const bounded = store.transaction((tx) =>
-          tx.lockRows('job', { id: 1 }, { strength: wanted, wait: { waitTimeoutMs: 30 } }),
+          tx.lockRows(
+            'job',
+            { id: 1 },
+            { strength: wanted, wait: { waitTimeoutMs: free ? LONG_WAIT_MS : 30 } },
+          ),
         )
         if (free) expect(await bounded).toHaveLength(1)
         else
@@ -113,8 +118,10 @@ describe('row locks of PostgreSQL', () => {
       () => 'locked',
       (error) => error.code,
     )
+    let hasEnded = false
+    void outcome.then(() => (hasEnded = true))
     const leaving = (async () => {
-      await until(async () => (await waiting()) > 0)
+      await until(async () => hasEnded || (await waiting()) > 0)
       const startMs = performance.now()
       for (const [i, leave] of release.entries()) {
         await until(() => performance.now() - startMs > 250 * (i + 1))
@@ -128,7 +135,7 @@ describe('row locks of PostgreSQL', () => {
   it('restores statement_timeout after a lock with waitTimeoutMs', async () => {
     await store.transaction(async (tx) => {
       await tx.query("set local statement_timeout = '7s'")
-      await tx.lockRows('job', { id: 1 }, { wait: { waitTimeoutMs: 50 } })
+      await tx.lockRows('job', { id: 1 }, { wait: { waitTimeoutMs: LONG_WAIT_MS } })
       expect(await tx.query('show statement_timeout')).toEqual([{ statement_timeout: '7s' }])
     })
     expect(await store.query('show statement_timeout')).toEqual([{ statement_timeout: '0' }])
@@ -204,12 +211,14 @@ describe('row locks of PostgreSQL', () => {
     const order = await store.transaction(async (tx) => {
       const done: string[] = []
       await Promise.all([
-        tx.lockRows('job', { id: 1 }, { wait: { waitTimeoutMs: 50 } }).then(() => done.push('lock')),
-        tx.query('select pg_sleep(0.3)').then(() => done.push('sleep')),
+        tx
+          .lockRows('job', { id: 1 }, { wait: { waitTimeoutMs: LONG_WAIT_MS } })
+          .then(() => done.push('lock')),
+        tx.query('show statement_timeout').then(([row]) => done.push(`limit ${row?.statement_timeout}`)),
       ])
       return done
     })
-    expect(order).toEqual(['lock', 'sleep'])
+    expect(order).toEqual(['lock', 'limit 0'])
   })
 
   it('retries the transaction that the server aborts to break a deadlock', async () => {
@@ -240,7 +249,9 @@ describe('row locks of PostgreSQL', () => {
     ).rejects.toMatchObject({ code: 'ROW_LOCKED' })
     await child.kill('SIGKILL')
     expect(
-      await store.transaction((tx) => tx.lockRows('job', { id: 1 }, { wait: { waitTimeoutMs: 120_000 } })),
+      await store.transaction((tx) =>
+        tx.lockRows('job', { id: 1 }, { wait: { waitTimeoutMs: LONG_WAIT_MS } }),
+      ),
     ).toHaveLength(1)
   })
 })

@@ -212,9 +212,11 @@ describe.each(inThisRun(stores))('sagas that wait, on $name', ({ open }) => {
     await using _runner = await startRunner(store, [remind])
     const handle = await remind.start(store, undefined, { delayMs: 600_000 })
     await handle.signal('note')
-    // This call waits long enough for the runner to poll.
-    await remind.run(store, undefined, { timeoutMs: 50 }).catch(() => {})
-    expect(began.size).toBe(1)
+    // The runner must poll to find this saga.
+    const sooner = await remind.start(store, undefined, { delayMs: 50 })
+    await sooner.signal('note')
+    await sooner.result()
+    expect([...began]).toEqual([sooner.id])
     await handle.cancel()
     await expect(handle.result()).rejects.toMatchObject({ code: 'WORK_CANCELLED' })
     expect(began.size).toBe(1)

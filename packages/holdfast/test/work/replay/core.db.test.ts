@@ -222,9 +222,14 @@ describe.each(inThisRun(stores))('sagas on $name', ({ open }) => {
     await back.cancel()
     await expect(back.result()).rejects.toMatchObject({ code: 'WORK_CANCELLED' })
     expect(log).toEqual(['compensate a'])
-    const late = await order.start(store, false, { id: 'late', timeoutMs: 100 })
-    await expect(late.result()).rejects.toMatchObject({ details: { error: { code: 'WORK_TIMEOUT' } } })
-    expect(await late.state()).toBe('failed')
+    // The time limit must pass during the second step. If a busy machine has not got there, the next saga gets twice the time.
+    for (let timeoutMs = 100, hasGotThere = false; !hasGotThere; timeoutMs *= 2) {
+      log.length = 1
+      const late = await order.start(store, false, { timeoutMs })
+      await expect(late.result()).rejects.toMatchObject({ details: { error: { code: 'WORK_TIMEOUT' } } })
+      expect(await late.state()).toBe('failed')
+      hasGotThere = (await journalOf(store, late.id)).some((call) => call.startsWith('long '))
+    }
     const past = await order.start(store, true, { id: 'past' })
     await until(async () => (await journalOf(store, 'past')).includes('long done'))
     await past.cancel()
