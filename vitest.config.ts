@@ -2,7 +2,8 @@ import { randomInt } from 'node:crypto'
 import { readdirSync, readFileSync } from 'node:fs'
 import { fileURLToPath } from 'node:url'
 import { defaultExclude, defineConfig, type TestProjectInlineConfiguration } from 'vitest/config'
-import { BaseSequencer, type TestSpecification } from 'vitest/node'
+import { BaseSequencer, type Reporter, type TestSpecification } from 'vitest/node'
+import { LONG_TEST_MS, LONG_WAIT_MS } from './test/support/time/limits.ts'
 
 type Options = NonNullable<TestProjectInlineConfiguration['test']>
 
@@ -22,11 +23,10 @@ if (process.env.HOLDFAST_TEST_SEED === 'random') {
   console.log(`Repeat the random cases of this run with HOLDFAST_TEST_SEED=${process.env.HOLDFAST_TEST_SEED}`)
 }
 
-// These limits only stop tests that hang. They are generous, so that tests also pass on a busy machine.
 const shared = {
-  testTimeout: 240_000,
-  hookTimeout: 240_000,
-  expect: { poll: { timeout: 120_000, interval: 10 } },
+  testTimeout: LONG_TEST_MS,
+  hookTimeout: LONG_TEST_MS,
+  expect: { poll: { timeout: LONG_WAIT_MS, interval: 10 } },
   retry: 0,
   tags: [{ name: 'slow' }] as { name: string }[],
   pool: 'forks',
@@ -46,6 +46,27 @@ class LongestFirst extends BaseSequencer {
     const isLong = ({ moduleId }: TestSpecification): boolean => /\.(fault|e2e)\.test\.ts$/.test(moduleId)
     const sorted = await super.sort(files)
     return [...sorted.filter(isLong), ...sorted.filter((file) => !isLong(file))]
+  }
+}
+
+/** Prints a line after each twentieth of the test files. */
+class Progress implements Reporter {
+  #total = 0
+  #done = 0
+  #startMs = 0
+
+  onTestRunStart(files: readonly TestSpecification[]): void {
+    this.#total = files.length
+    this.#done = 0
+    this.#startMs = performance.now()
+    if (files.length > 1) console.log(`Running ${files.length} test files`)
+  }
+
+  onTestModuleEnd(): void {
+    this.#done += 1
+    if (this.#done % Math.ceil(this.#total / 20) !== 0 && this.#done < this.#total) return
+    const seconds = Math.round((performance.now() - this.#startMs) / 1_000)
+    console.log(`${this.#done} of ${this.#total} files done after ${seconds} s`)
   }
 }
 
@@ -176,8 +197,8 @@ export default defineConfig({
   test: {
     // CI has two cores. A third worker helps, because many tests wait for leases or for processes to start.
     maxWorkers: 3,
-    // Prints the failures and a summary. Add `--reporter=verbose` to see each test, and the reason of a skip.
-    reporters: 'minimal',
+    // Prints the progress, the failures and a summary. Add `--reporter=verbose` to see each test, and the reason of a skip.
+    reporters: ['minimal', new Progress()],
     // Holdfast writes warnings to the console by default, and most tests cause some.
     silent: 'passed-only',
     sequence: { sequencer: LongestFirst },

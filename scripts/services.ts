@@ -36,7 +36,6 @@ if (more.length > 0 || (option !== undefined && option !== '--docker')) {
   const folder = openRunFolder()
   const postgres = await startPostgres()
   const stop = (): void => {
-    postgres.killSync()
     stopSharedServers(folder.path)
     folder.remove()
   }

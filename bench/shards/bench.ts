@@ -52,7 +52,7 @@ async function onPlainServers(count: number, orders: number): Promise<Counts[]> 
   const servers = []
   try {
     while (servers.length < count)
-      servers.push(await startOwnServer(['-c', 'shared_preload_libraries=pg_stat_statements']))
+      servers.push(await startOwnServer({ shared_preload_libraries: 'pg_stat_statements' }))
     const pools = servers.map(({ url }) => openPool(url, 10))
     for (const pool of pools)
       await pool.query('create extension pg_stat_statements; create table effect (customer integer)')

@@ -5,14 +5,17 @@
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
+import { TemporaryPostgres } from 'holdfast-devtools/internal/postgres'
 import { readArguments } from './arguments.ts'
 import type { Address } from './bank.ts'
-import { startEmbeddedPostgres } from './embedded-postgres.ts'
 import { printConclusion, printRuns } from './print.ts'
 import { type Run, runWays } from './run-ways.ts'
 import { ways } from './ways.ts'
 
 const given = readArguments(process.argv.slice(2))
+
+// `exit` runs the hook that deletes the temporary server.
+for (const signal of ['SIGINT', 'SIGTERM'] as const) process.once(signal, () => process.exit(130))
 
 const cleanUp: (() => unknown)[] = []
 const runs: Run[] = []
@@ -45,7 +48,7 @@ async function addressOf(text: string): Promise<Address> {
     return { kind: 'sqlite', path: join(folder, 'bank.db') }
   }
   if (text === 'embedded-postgres') {
-    const server = await startEmbeddedPostgres()
+    const server = await TemporaryPostgres.start()
     cleanUp.push(() => server.stop())
     return { kind: 'postgres', url: server.url }
   }

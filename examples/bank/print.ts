@@ -42,5 +42,5 @@ export function printConclusion(runs: readonly Run[], verbose: boolean): string 
   const refusals = new Set(
     runs.flatMap(({ way, refusal }) => (verbose && refusal ? `${way}: ${refusal}\n` : [])),
   )
-  return `${[...refusals].join('')}The unsafe ways lost ${lostBy(false)} confirmed deposits. The safe ways lost ${lostBy(true) || 'none'}.\n`
+  return `${[...refusals].join('')}The unsafe ways lost ${lostBy(false)} confirmed deposits. The safe ways lost ${lostBy(true) || 'none'}.\n\nRead next: examples/bank/ways.ts\n`
 }

@@ -6,7 +6,6 @@ import type { OwnTransaction } from 'holdfast'
 import type { OwnScope } from 'holdfast/internal/testing'
 
 export {
-  armFailpointsFromEnv,
   barrierOf,
   failpoint,
   failpointNames,

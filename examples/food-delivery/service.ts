@@ -5,6 +5,7 @@ import { failpoints } from './fault-hooks.ts'
 import { startHoldfast } from './holdfast/start.ts'
 import { openNaiveDatabase } from './naive/database.ts'
 import { startNaive } from './naive/start.ts'
+import { crash } from './process/crash.ts'
 import { runAsChild } from './process/program.ts'
 import { faultyFetch } from './saga/network.ts'
 import { pauser } from './saga/pause.ts'
@@ -115,7 +116,7 @@ runAsChild<ServiceConfig, ServiceCommand, ServiceMessage>(async (config, parent)
     return startSaga(service, { ...given, without: version.without, fetch })
   }
 
-  if (config.killAt !== undefined) failpoints.arm(config.killAt, 'kill', { skip: 1 })
+  if (config.killAt !== undefined) failpoints.arm(config.killAt, crash, { skip: 1 })
   const { routes, handlers = {} } = running
   const { port } = await serve(routes, { losesAnswer, handlers })
 

@@ -1,11 +1,11 @@
 /** Prepares Python and a temporary PostgreSQL, then runs the package `demo`. */
-import { execFileSync, spawn, spawnSync } from 'node:child_process'
+import { execFileSync, spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { existsSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
+import { TemporaryPostgres } from 'holdfast-devtools/internal/postgres'
 import pg from 'pg'
-import { startEmbeddedPostgres } from '../bank/embedded-postgres.ts'
 
 // This file runs from dist/examples/thriftpy.
 const root = fileURLToPath(new URL('../../..', import.meta.url))
@@ -15,9 +15,9 @@ const python = join(cache, 'bin/python')
 const SIGNALS = ['SIGINT', 'SIGTERM'] as const
 
 const args = process.argv.slice(2)
-if (args.some((arg) => arg !== '--short')) exit('usage: npm run example -- thriftpy [--short]')
-if (spawnSync('etcd', ['--version']).error)
-  exit('the example needs etcd (Debian: etcd-server; Homebrew: etcd)')
+if (args.some((arg) => arg !== '--short')) exit('usage: npm run example -- thriftpy [--short]', 64)
+if (process.platform === 'win32')
+  exit('the example pauses a process, which Windows cannot do: run it in WSL', 64)
 installPackages()
 
 let isInterrupted = false
@@ -25,8 +25,7 @@ for (const name of SIGNALS)
   process.on(name, () => {
     isInterrupted = true
   })
-// fsync is unnecessary: the demo never kills PostgreSQL, and deletes the databases at the end.
-const server = await startEmbeddedPostgres({ fsync: 'off' })
+const server = await TemporaryPostgres.start()
 try {
   const url = new URL('/', server.url).href
   await createDatabases(url)
@@ -88,7 +87,7 @@ async function runDemo(url: string): Promise<number> {
   return status ?? 1
 }
 
-function exit(message: string): never {
+function exit(message: string, code = 2): never {
   console.error(message)
-  process.exit(2)
+  process.exit(code)
 }

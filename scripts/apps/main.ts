@@ -22,7 +22,6 @@ console.log(`Installing and compiling examples/apps/${app}`)
 await install(app, await pack(folder.path))
 
 const postgres = await startPostgres()
-process.prependOnceListener('exit', postgres.killSync)
 const rabbitmq = app === 'nestjs-prisma' ? await rabbitmqServer() : undefined
 if (rabbitmq && 'missing' in rabbitmq) console.log(`Using a queue in PostgreSQL: ${rabbitmq.missing}`)
 
@@ -42,6 +41,8 @@ The database is ${postgres.url}. Ctrl-C deletes it. In another terminal:
 
   curl ${url}/orders -H 'idempotency-key: 1' -H 'content-type: application/json' -d '{"show":"hamlet","seats":2,"card":"visa"}'
   curl ${url}/tickets
+
+Read next: examples/apps/${app}/src/${app === 'nestjs-prisma' ? 'shop.service.ts' : 'shop.ts'}
 `)
 const child = spawn(process.execPath, ['dist/main.js'], { cwd: folderOf(app), env, stdio: 'inherit' })
 process.prependOnceListener('exit', () => child.kill('SIGKILL'))

@@ -6,11 +6,17 @@ const { url, orders, storeUrl } = await startExample(Number(process.env.PORT ?? 
 console.log(`
 The studio is at ${url}/
 
-Customers are asking about these orders. Find out why each order is waiting, and resolve it:
+Customers are asking about these orders. Find out why each one is waiting,
+and resolve it:
 
   ${orders.stuckAfterPivot[0]}
   ${orders.withoutCourier[0]}
   ${orders.retrying[0]}
 
 The outages behind the first two orders have ended. The third one continues.
-The store is ${storeUrl}. Ctrl-C deletes it.`)
+The shop also has background jobs. Some run, some wait, and some have failed.
+
+The store is ${storeUrl}.
+Ctrl-C deletes it.
+
+Read next: scripts/studio/busy-jobs.ts`)

@@ -10,6 +10,6 @@ export function linkPackages(folder: string, ...dependencies: readonly string[])
   for (const name of ['holdfast', 'holdfast-devtools', ...dependencies]) {
     const path = join(folder, 'node_modules', name)
     mkdirSync(dirname(path), { recursive: true })
-    symlinkSync(join(root, 'node_modules', name), path)
+    symlinkSync(join(root, 'node_modules', name), path, 'junction')
   }
 }

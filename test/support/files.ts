@@ -26,7 +26,7 @@ const FREE_BYTES_MIN = 4 * 2 ** 30
  * Otherwise, /dev/shm is preferred unless TMPDIR is set. The tests create hundreds of databases, and none has
  * to survive a power failure. The mount must allow execution, because tests start programs from it.
  */
-function tempRoot(): string {
+export function tempRoot(): string {
   const runFolder = process.env[RUN_FOLDER]
   if (runFolder !== undefined) return runFolder
   return process.env.TMPDIR === undefined && isUsableRamDisk(MEMORY) ? MEMORY : tmpdir()

@@ -16,27 +16,31 @@ declare module 'vitest' {
 
 export default async function setup(project: TestProject): Promise<() => Promise<void>> {
   const folder = openRunFolder()
-  const given = process.env.HOLDFAST_TEST_POSTGRES_URL
-  const own = given === undefined ? await startPostgres() : undefined
-  const postgresUrl = given ?? own?.url ?? ''
-  project.provide('postgresUrl', postgresUrl)
-  process.env.HOLDFAST_TEST_POSTGRES_URL = postgresUrl
-
   const killSync = () => {
-    own?.killSync()
     stopSharedServers(folder.path)
     folder.remove()
   }
   process.once('exit', killSync) // an interrupted run does not reach the teardown
+  const given = process.env.HOLDFAST_TEST_POSTGRES_URL
+  const own = given === undefined ? await startPostgres().catch(endRun) : undefined
+  const postgresUrl = given ?? own?.url ?? ''
+  project.provide('postgresUrl', postgresUrl)
+  process.env.HOLDFAST_TEST_POSTGRES_URL = postgresUrl
+
   const { sources, remove } = await prepareDatabaseSources(postgresUrl)
   project.provide('databaseSources', sources)
   return async () => {
     process.off('exit', killSync)
     await remove()
-    stopSharedServers(folder.path)
-    folder.remove()
-    if (own === undefined) return
-    await own.stop()
-    delete process.env.HOLDFAST_TEST_POSTGRES_URL // in watch mode, the next run starts a new server
+    await own?.stop()
+    killSync()
+    // In watch mode, the next run starts a new server.
+    if (own !== undefined) delete process.env.HOLDFAST_TEST_POSTGRES_URL
   }
+}
+
+/** If the setup threw this error, Vitest would first report "No test files found". */
+function endRun(error: Error): never {
+  console.error(`${error.message}\nTo use a running server instead, set HOLDFAST_TEST_POSTGRES_URL.`)
+  process.exit(1)
 }

@@ -1,5 +1,6 @@
 import { type ChildProcess, fork } from 'node:child_process'
 import { fileURLToPath } from 'node:url'
+import { CRASH_NOTE } from './crash.ts'
 import type { ParentMessage } from './program.ts'
 
 /** The child processes of all runs. They are killed when this process exits. */
@@ -9,6 +10,9 @@ export function killAllProcesses(): void {
   for (const child of children) child.kill('SIGKILL')
 }
 process.once('exit', killAllProcesses)
+
+/** Windows has neither SIGSTOP nor SIGCONT. */
+export const CAN_PAUSE = process.platform !== 'win32'
 
 const START_MS = 120_000
 
@@ -95,7 +99,7 @@ export class Child<Config, Command, Message extends { kind: string }> {
 
   /** Resumes a process that has paused itself with SIGSTOP. */
   resume(): void {
-    this.#process.kill('SIGCONT')
+    if (CAN_PAUSE) this.#process.kill('SIGCONT')
   }
 
   /** Asks the process to stop and waits for its exit. Kills it after `withinMs`. */
@@ -119,8 +123,9 @@ export class Child<Config, Command, Message extends { kind: string }> {
   #end(code: number | null, signal: NodeJS.Signals | null): void {
     clearTimeout(this.#startTimer)
     this.#ready = false
-    this.#options?.onEnd(signal === 'SIGKILL' && !this.#stopping)
-    if (signal !== 'SIGKILL' && !this.#stopping) this.#failed(`exited unexpectedly (${code ?? signal})`)
+    const wasKilled = signal === 'SIGKILL' || this.#stderr.includes(CRASH_NOTE)
+    this.#options?.onEnd(wasKilled && !this.#stopping)
+    if (!wasKilled && !this.#stopping) this.#failed(`exited unexpectedly (${code ?? signal})`)
   }
 
   #failed(what: string): void {

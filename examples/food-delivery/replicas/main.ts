@@ -38,6 +38,7 @@ export async function main(argv: readonly string[], io: Io, signal: AbortSignal)
         ok,
         colour: io.colour,
         verbose: options.verbose,
+        readNext: 'replicas/holdfast-site.ts',
       }),
     )
   return ok ? 0 : 1

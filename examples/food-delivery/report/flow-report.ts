@@ -1,5 +1,5 @@
 import { formatAnomalyCount, totalAnomalies } from './rows.ts'
-import { paint } from './table.ts'
+import { paint, readNextLine } from './table.ts'
 import { wrap } from './wrap.ts'
 
 interface FlowRun<Kind extends string> {
@@ -14,12 +14,14 @@ interface FlowReportOptions<Kind, Run> {
   readonly ok: boolean
   readonly colour: boolean
   readonly verbose: boolean
+  /** The file to read next, in the demo's folder. */
+  readonly readNext: string
 }
 
 /** Formats the results of the two-phase or replicas flow, with one column for each run. */
 export function flowReport<Kind extends string, Run extends FlowRun<Kind>>(
   runs: readonly Run[],
-  { anomalies, figures, ok, colour, verbose }: FlowReportOptions<Kind, Run>,
+  { anomalies, figures, ok, colour, verbose, readNext }: FlowReportOptions<Kind, Run>,
 ): string {
   const { bad, good, dim, strong } = paint(colour)
   const nameOf = (run: Run) => run.mode.replaceAll('-', ' ')
@@ -38,5 +40,5 @@ export function flowReport<Kind extends string, Run extends FlowRun<Kind>>(
       text += dim(wrap(typeof finding === 'string' ? finding : finding.text, 4))
   }
   const totals = runs.map((run) => `${nameOf(run)}: ${formatAnomalyCount(totalAnomalies(run.anomalies))}.`)
-  return `${text}\n${(ok ? good : bad)(wrap(totals.join(' '), 2))}`
+  return `${text}\n${(ok ? good : bad)(wrap(totals.join(' '), 2))}${readNextLine(readNext)}`
 }

@@ -113,3 +113,8 @@ export function verdict(runs: readonly RunResult[], ok: boolean, { good, bad }: 
     'overdraws accounts, and leaves other orders half done.'
   return `${cancelsMore ? `\n${wrap(why, 2)}` : ''}\n${(ok ? good : bad)(wrap(sentences.join(' '), 2))}`
 }
+
+/** Formats the last line of a flow. `file` is in the demo's folder. */
+export function readNextLine(file: string): string {
+  return `\n  Read next: examples/food-delivery/${file}\n`
+}

@@ -3,7 +3,8 @@
  */
 import { holdfast } from 'holdfast'
 import { createTwoPhase } from 'holdfast/two-phase'
-import { armFailpointsFromEnv } from '../fault-hooks.ts'
+import { failpoints } from '../fault-hooks.ts'
+import { crash } from '../process/crash.ts'
 import { runAsChild } from '../process/program.ts'
 import type { Order } from './orders.ts'
 import {
@@ -19,8 +20,13 @@ export interface CoordinatorConfig {
   readonly mode: Mode
   readonly paymentUrl: string
   readonly restaurantUrl: string
-  /** The failpoint at which the process crashes, such as `two-phase.prepared=kill@3`. May be empty. */
-  readonly failpoints: string
+  readonly crashAt: CrashAt | undefined
+}
+
+/** The process passes `failpoint` `skip` times, and crashes when it reaches it again. */
+export interface CrashAt {
+  readonly failpoint: string
+  readonly skip: number
 }
 
 export type FromCoordinator =
@@ -54,7 +60,8 @@ runAsChild<CoordinatorConfig, Order, FromCoordinator>(async (config, parent) => 
     holdfast: (order: Order) => placeWithHoldfast(twoPhase, order),
     'without-decision': (order: Order) => placeWithoutDecision(databases, order),
   }[config.mode]
-  armFailpointsFromEnv(config.failpoints)
+  const { crashAt } = config
+  if (crashAt !== undefined) failpoints.arm(crashAt.failpoint, crash, { skip: crashAt.skip })
 
   parent.onCommand(async (order) => {
     try {

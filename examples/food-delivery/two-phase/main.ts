@@ -1,7 +1,7 @@
 /** `npm start -- --flow two-phase`: orders update two databases while their coordinators are killed. */
 
 import { randomBytes } from 'node:crypto'
-import { startEmbeddedPostgres } from '../../bank/embedded-postgres.ts'
+import { TemporaryPostgres } from 'holdfast-devtools/internal/postgres'
 import type { Io } from '../main.ts'
 import { flowReport } from '../report/flow-report.ts'
 import { totalAnomalies } from '../report/rows.ts'
@@ -10,6 +10,7 @@ import { openPgPool, type PgPool } from '../shared/database.ts'
 import { openHoldfast } from '../shared/open-holdfast.ts'
 import { chance } from '../shared/random.ts'
 import { type Anomalies, audit, type Finding } from './audit.ts'
+import type { CrashAt } from './coordinator.ts'
 import { type Answered, Coordinators } from './coordinators.ts'
 import { HELP, readTwoPhaseOptions, type TwoPhaseDemoOptions } from './options.ts'
 import { paymentTables, planOrders, portionsOf, restaurantTables } from './orders.ts'
@@ -67,7 +68,7 @@ export async function main(argv: readonly string[], io: Io, signal: AbortSignal)
   const { faults, json, orders, seed, only, without } = options
   const server =
     options.postgresUrl === undefined
-      ? await startEmbeddedPostgres({ max_prepared_transactions: '100', max_connections: '100' })
+      ? await TemporaryPostgres.start({ settings: { max_prepared_transactions: '100' } })
       : { url: options.postgresUrl, stop: async () => {} }
   try {
     if (!json)
@@ -91,6 +92,7 @@ export async function main(argv: readonly string[], io: Io, signal: AbortSignal)
           ok,
           colour: io.colour,
           verbose: options.verbose,
+          readNext: 'two-phase/place-order.ts',
         }),
       )
     return ok ? 0 : 1
@@ -118,7 +120,8 @@ async function run(
       mode,
       paymentUrl: payment.url,
       restaurantUrl: restaurant.url,
-      failpoints: intervalMs === undefined ? '' : chooseFailpoint({ mode, orders, seed, index, incarnation }),
+      crashAt:
+        intervalMs === undefined ? undefined : chooseFailpoint({ mode, orders, seed, index, incarnation }),
     }))
     const startMs = performance.now()
     let kills = 0
@@ -170,17 +173,17 @@ function chooseFailpoint(options: {
   seed: number
   index: number
   incarnation: number
-}): string {
+}): CrashAt | undefined {
   const { mode, orders, seed, index, incarnation } = options
   const hit = chance(seed, 'hit', index, incarnation)
   const failpoints = FAILPOINTS[mode]
   if (hasForcedCrash(index, incarnation)) {
     const most = Math.min(ORDERS_BEFORE_MAX, orders / COORDINATORS / 8)
-    return `${failpoints[0]}=kill@${1 + Math.floor(hit * most)}`
+    return { failpoint: failpoints[0] as string, skip: Math.floor(hit * most) }
   }
-  if (chance(seed, 'lives', index, incarnation) < 0.2) return ''
+  if (chance(seed, 'lives', index, incarnation) < 0.2) return undefined
   const failpoint = failpoints[Math.floor(chance(seed, 'place', index, incarnation) * failpoints.length)]
-  return `${failpoint}=kill@${3 + Math.floor(hit * ORDERS_BEFORE_MAX)}`
+  return { failpoint: failpoint as string, skip: 2 + Math.floor(hit * ORDERS_BEFORE_MAX) }
 }
 
 interface Database {

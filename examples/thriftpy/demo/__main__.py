@@ -25,6 +25,7 @@ def main():
         sys.exit("the version with Holdfast is inconsistent")
     if not all(before.values()):
         sys.exit("the run is inconclusive: a check found no damage even without Holdfast")
+    print("\nRead next: examples/thriftpy/with_holdfast/checkout.py")
 
 
 def run(version, kills):

@@ -9,7 +9,6 @@ import sys
 import time
 from contextlib import suppress
 from pathlib import Path
-from tempfile import TemporaryDirectory
 
 import psycopg
 from holdfast_client import migrate
@@ -32,7 +31,6 @@ class System:
     def start(self):
         ports = free_ports()
         if self.version == "with_holdfast":
-            self._start_etcd(next(ports), next(ports))
             os.environ["SHOP_TOKEN"] = secrets.token_hex(16)
         for service, port in zip(SERVICES, ports, strict=False):
             os.environ[f"{service.upper()}_PORT"] = str(port)
@@ -73,18 +71,6 @@ class System:
         self._cleanup.enter_context(process)
         self._cleanup.callback(process.kill)
         return process
-
-    def _start_etcd(self, port, peer_port):
-        os.environ["ETCD_PORT"] = str(port)
-        client, peer = f"http://127.0.0.1:{port}", f"http://127.0.0.1:{peer_port}"
-        options = {
-            "data-dir": self._cleanup.enter_context(TemporaryDirectory()),
-            "listen-client-urls": client,
-            "advertise-client-urls": client,
-            "listen-peer-urls": peer,
-        }
-        self._processes["etcd"] = self.spawn(["etcd", *(f"--{k}={v}" for k, v in options.items())])
-        wait_for("etcd to listen", lambda: self._is_listening("etcd"))
 
     def _is_listening(self, service):
         if self._processes[service].poll() is not None:

@@ -1,4 +1,4 @@
-"""Refills the stock. Every host starts this job at night, and etcd elects one as the leader.
+"""Refills the stock. Every host starts this job at night, and one is elected as the leader.
 
 The other hosts wait and take over if the leader dies. If the leader has finished, their plan is empty.
 """

@@ -3,15 +3,10 @@ import { randomBytes } from 'node:crypto'
 import { existsSync, readFileSync } from 'node:fs'
 import { type AddressInfo, createServer, type Server } from 'node:net'
 import { CliError, EXIT, type Invocation, storeAddress, textValue, usageError } from 'holdfast/internal/cli'
+import { findPostgres, type InstalledPostgres } from '../../postgres/binaries.ts'
 import type { Race } from '../../race/index.ts'
+import { type CommandPostgres, type ServerOptions, startCommandPostgres } from './command-postgres.ts'
 import { findRacePool, type RacePool } from './race-pool.ts'
-import {
-  findPostgres,
-  type InstalledPostgres,
-  type ServerOptions,
-  startTemporaryPostgres,
-  type TemporaryPostgres,
-} from './temporary-postgres.ts'
 
 /** The value of `--store` that selects a temporary server, regardless of the environment. */
 export const EMBEDDED = 'embedded-postgres'
@@ -120,12 +115,12 @@ async function reserve(
   const address = { port: (holder.address() as AddressInfo).port, password: randomBytes(12).toString('hex') }
   const temporaryUrl = `postgres://postgres:${address.password}@127.0.0.1:${address.port}/postgres`
   const restore = setEnvironment(environmentOf(temporaryUrl))
-  let server: TemporaryPostgres | undefined
+  let server: CommandPostgres | undefined
   const drivers = new Set<RacePool['Client']>()
   const start = async (): Promise<void> => {
     if (server !== undefined) return
     await close(holder)
-    server = await startTemporaryPostgres(installed, address, options)
+    server = await startCommandPostgres(installed, address, options)
     io.err(`holdfast: started a temporary PostgreSQL server from ${EMBEDDED} ${installed.version}\n`)
   }
   return {
