@@ -1,4 +1,4 @@
-/** `npm run example -- NAME [options]` builds if needed, and runs an example. */
+/** `npm run example -- NAME [options]` builds if needed, and runs an example. Without a name, it lists them. */
 import { join } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import { buildIfStale, root } from './tool.mjs'
@@ -9,17 +9,42 @@ const EXAMPLES = {
     'four services that are killed as they take orders',
   ],
   bank: ['dist/examples/bank/main.js', 'lost updates on a busy account, and their remedies'],
+  locks: ['dist/examples/locks/main.js', 'a paused holder or leader, without and with fencing tokens'],
+  ids: ['dist/examples/ids/main.js', 'ids that do not reveal how many orders you have'],
   shards: ['dist/examples/shards/main.js', 'one shop on two stores'],
-  thriftpy: ['dist/examples/thriftpy/main.js', 'three Python services'],
-  studio: ['scripts/studio/main.ts', 'the dashboard of a shop with stuck orders'],
+  thriftpy: ['dist/examples/thriftpy/main.js', 'a distributed transaction in Python (needs Python 3.10)'],
+  studio: ['scripts/studio/main.ts', 'the dashboard of a shop with stuck orders and jobs'],
   nestjs: ['scripts/apps/main.ts', 'an application with NestJS and Prisma', 'nestjs'],
   fastify: ['scripts/apps/main.ts', 'an application with Fastify and Drizzle', 'fastify'],
 }
 
-const [name, ...args] = process.argv.slice(2)
+const OTHERS = {
+  'npm start': 'the demo, which is food-delivery',
+  'npm start -- --flow saga': 'each order as a saga',
+  'npm start -- --flow two-phase': 'two-phase commit in two databases',
+  'npm start -- --flow replicas': 'copies that merge after a partition',
+  'npm run holdfast -- hunt --example': 'finds a race, and writes its test',
+}
+
+const LIST = [
+  'Usage: npm run example -- NAME [options]',
+  '',
+  ...Object.entries(EXAMPLES).map(([known, [, summary]]) => `  ${known.padEnd(15)}${summary}`),
+  '',
+  'Other commands:',
+  '',
+  ...Object.entries(OTHERS).map(([command, summary]) => `  ${command.padEnd(37)}${summary}`),
+  '',
+  'Read next: examples/README.md',
+].join('\n')
+
+const [name = '--help', ...args] = process.argv.slice(2)
+if (name === '--help') {
+  console.log(LIST)
+  process.exit(0)
+}
 if (!Object.hasOwn(EXAMPLES, name)) {
-  const lines = Object.entries(EXAMPLES).map(([known, [, summary]]) => `  ${known.padEnd(15)}${summary}`)
-  console.error(['Usage: npm run example -- NAME [options]', '', ...lines].join('\n'))
+  console.error(`unknown example "${name}"\n\n${LIST}`)
   process.exit(64)
 }
 

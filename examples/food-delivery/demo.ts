@@ -1,3 +1,4 @@
+import { mkdirSync } from 'node:fs'
 import { resolve } from 'node:path'
 import type { Anomalies } from './audit/audit.ts'
 import type { Io } from './main.ts'
@@ -6,7 +7,7 @@ import { checkOutputPaths } from './outputs.ts'
 import { writePage } from './report/page.ts'
 import { type Screen, screen } from './report/progress.ts'
 import { ANOMALY_ROWS, totalAnomalies } from './report/rows.ts'
-import { comparison, findings, paint, verdict } from './report/table.ts'
+import { comparison, findings, paint, readNextLine, verdict } from './report/table.ts'
 import { wrap } from './report/wrap.ts'
 import { type History, openHistory } from './run/history.ts'
 import { type RunResult, run } from './run/run.ts'
@@ -14,6 +15,8 @@ import { planWorkload } from './run/workload.ts'
 import { FAULT_LEVELS } from './shared/faults.ts'
 
 const EXIT = { ok: 0, problem: 1 }
+/** Git ignores this folder. */
+const REPORTS = '.cache'
 
 /**
  * Runs the four services and returns the exit code. The demo either compares the naive version with the
@@ -25,11 +28,14 @@ export async function runDemo<Mechanism extends string>(
   io: Io,
   signal: AbortSignal,
 ): Promise<number> {
-  const options = readOptions(argv, flow)
-  if (options.help) {
+  const given = readOptions(argv, flow)
+  if (given.help) {
     io.out(flow.help)
     return EXIT.ok
   }
+  const needsReport = given.htmlFile === undefined && !given.json && !given.ablation
+  if (needsReport) mkdirSync(REPORTS, { recursive: true })
+  const options = needsReport ? { ...given, htmlFile: `${REPORTS}/${flow.reportName}` } : given
   // With PostgreSQL, `--keep` leaves the databases on the server and does not use the folder.
   checkOutputPaths({
     ...options,
@@ -91,8 +97,8 @@ class Demo<Mechanism extends string> {
       print(comparison(runs, paints, verbose))
       for (const result of runs)
         if (verbose || (result.mode === 'holdfast' && without === undefined)) print(findings(result, paints))
-      if (htmlFile !== undefined) print(`\n  ${resolve(htmlFile)}\n`)
       print(verdict(runs, ok, paints))
+      print(nextSteps(this.#flow, htmlFile))
     }
     return ok ? EXIT.ok : EXIT.problem
   }
@@ -158,6 +164,17 @@ function isExpectedResult(runs: readonly RunResult[], faults: boolean): boolean 
       ? totalAnomalies(result.anomalies) === 0 && result.everythingEnded
       : !faults || runs.length === 1 || totalAnomalies(result.anomalies) > 0,
   )
+}
+
+function nextSteps<Mechanism extends string>(
+  { otherFlows = {}, readNext }: OrderFlow<Mechanism>,
+  htmlFile: string | undefined,
+): string {
+  const others = Object.entries(otherFlows).map(
+    ([name, subject]) => `    npm start -- --flow ${name.padEnd(12)}${subject}\n`,
+  )
+  const more = others.length === 0 ? '' : `  Other flows:\n${others.join('')}`
+  return `\n  The report, with a timeline of the faults: ${htmlFile}\n${more}${readNextLine(readNext)}`
 }
 
 function toJson(result: RunResult): object {

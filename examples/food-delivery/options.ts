@@ -12,6 +12,12 @@ export interface OrderFlow<Mechanism extends string> {
   readonly version: (without: Mechanism | undefined) => RunOptions['version']
   /** Maps each mechanism to the anomaly that it prevents. */
   readonly prevents: Readonly<Record<Mechanism, keyof Anomalies>>
+  /** The name of the HTML report, unless `--html` names a file. */
+  readonly reportName: string
+  /** The file to read next, in the demo's folder. */
+  readonly readNext: string
+  /** The other flows that the output recommends, each with its subject. */
+  readonly otherFlows?: Readonly<Record<string, string>>
 }
 
 export interface DemoOptions<Mechanism extends string> extends CommonOptions<Mechanism> {
@@ -49,7 +55,7 @@ ${own.options ?? ''}  --kill-at NAMES    crash each service at these failpoints,
   --without NAME     disable one mechanism in the Holdfast run: ${own.mechanisms.join(', ')}
   --ablation         disable one mechanism at a time, and show the anomalies that result
   --keep DIR         keep the databases (SQLite files in DIR, PostgreSQL databases on the server)
-  --html FILE        write an HTML report with a timeline of the faults
+  --html FILE        write the HTML report to FILE instead of the folder .cache
   --history FILE     write the customers' requests and responses as JSON lines
   --json             print one JSON object on standard output
   --verbose          show details, examples of anomalies, and stack traces
@@ -97,6 +103,13 @@ export const DEFAULT_FLOW: OrderFlow<Mechanism> = {
   orders: DEFAULT_ORDERS,
   version: (without) => ({ name: 'holdfast', without }),
   prevents: PREVENTS,
+  reportName: 'demo.html',
+  readNext: 'holdfast/order.ts',
+  otherFlows: {
+    saga: 'each order as a saga',
+    'two-phase': 'two-phase commit in two databases',
+    replicas: 'copies that merge after a partition',
+  },
 }
 
 /** @throws UsageError */

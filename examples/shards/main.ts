@@ -34,5 +34,6 @@ for (const { name, hf } of await shards.all()) {
   const invoices = await hf.transaction((tx) => tx.query('select customer from invoices order by 1'))
   console.log(`invoices in ${name}: ${invoices.map(({ customer }) => customer).join(', ')}`)
 }
+console.log('\nRead next: examples/shards/main.ts')
 await shards.close()
 rmSync(folder, { recursive: true })

@@ -1,4 +1,4 @@
-import { readdirSync } from 'node:fs'
+import { readdirSync, writeFileSync } from 'node:fs'
 import { expect, it, onTestFinished } from 'vitest'
 import { tempFolder } from '#support/files'
 import { DEFAULT_FLOW, readOptions as read } from '../../examples/food-delivery/options.ts'
@@ -52,8 +52,10 @@ it('rejects an unwritable --keep folder, and creates a missing folder', () => {
   onTestFinished(folder.remove)
   const keep = (keepFolder: string) =>
     checkOutputPaths({ keepFolder, htmlFile: undefined, historyFile: undefined })
+  writeFileSync(folder.file('file'), '')
+  expect(() => keep(folder.file('file/below'))).toThrow(/^--keep: .* cannot be written/)
   // On Linux, even root cannot create files in /proc.
-  for (const path of ['/proc/nosuch', '/proc/nosuch/deeper', '/proc'])
+  for (const path of process.platform === 'linux' ? ['/proc/nosuch', '/proc/nosuch/deeper', '/proc'] : [])
     expect(() => keep(path)).toThrow(/^--keep: \/proc.* cannot be written/)
   keep(folder.file('a/b'))
   expect(readdirSync(folder.file('a/b'))).toEqual([])

@@ -1,7 +1,9 @@
 /** `npm start -- --flow saga`: the order service runs each order as a saga. */
+import { UsageError } from '../arguments.ts'
 import { runDemo } from '../demo.ts'
 import type { Io } from '../main.ts'
 import { helpOf, type OrderFlow } from '../options.ts'
+import { CAN_PAUSE } from '../process/child.ts'
 import { SAGA_MECHANISMS, SAGA_PREVENTS, type SagaMechanism } from './without.ts'
 
 const ORDERS = 500
@@ -22,8 +24,12 @@ have expired and the other process has taken over.`,
   orders: ORDERS,
   version: (without) => ({ name: 'saga', without }),
   prevents: SAGA_PREVENTS,
+  reportName: 'demo-saga.html',
+  readNext: 'saga/place-order.ts',
 }
 
 export function main(argv: readonly string[], io: Io, signal: AbortSignal): Promise<number> {
+  if (!CAN_PAUSE && !argv.includes('--help'))
+    throw new UsageError('this flow pauses processes, which Windows cannot do: run it in WSL')
   return runDemo(SAGA_FLOW, argv, io, signal)
 }
