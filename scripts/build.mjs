@@ -41,9 +41,18 @@ const outputs = ['dist', ...PACKAGES.map((folder) => `${folder}/dist`)].map((pat
 const isCurrent = () => [STAMP, ...outputs].every(existsSync) && readFileSync(STAMP, 'utf8') === state
 if (process.argv.includes('--if-stale') && isCurrent()) process.exit(0)
 
+// Progress goes to standard error, because callers read the standard output of `npm pack` and the examples.
+let step = 0
+const announce = (what) => console.error(`build ${++step} of ${PACKAGES.length + 2}: ${what}`)
+
 for (const path of outputs) rmSync(path, { recursive: true, force: true })
-for (const folder of PACKAGES) runOrExit('tsc', ['-p', `${folder}/tsconfig.build.json`])
+for (const folder of PACKAGES) {
+  announce(`compiling ${folder}`)
+  runOrExit('tsc', ['-p', `${folder}/tsconfig.build.json`])
+}
+announce('compiling the examples')
 runOrExit('tsc', ['-p', 'examples/tsconfig.json'])
+announce('bundling')
 await import('./build-studio.mjs')
 await import('./build-bundle.mjs')
 await import('./build-commonjs.mjs')

@@ -49,3 +49,21 @@ jobs:
         with:
           node-version: ${{ matrix.node }}
       - run: npm ci && npm test
+
+  other-platforms:
+    runs-on: ${{ matrix.os }}
+    timeout-minutes: 30
+    # Holdfast has not yet run on these platforms. Once a job has passed, remove this line and update the README.
+    continue-on-error: true
+    strategy:
+      fail-fast: false
+      matrix:
+        os: [macos-latest, windows-latest]
+    steps:
+      - uses: actions/checkout@v5
+      - uses: actions/setup-node@v5
+        with:
+          node-version: 24
+      - run: npm ci
+      - run: npm start
+      - run: npm test

@@ -100,7 +100,8 @@ describe('failpoints', () => {
 })
 
 describe('spawnProcess', () => {
-  it('kills, freezes and thaws a process', async () => {
+  // Windows cannot freeze a process.
+  it.skipIf(process.platform === 'win32')('kills, freezes and thaws a process', async () => {
     await using child = spawnProcess(process.execPath, ['-e', 'setInterval(() => {}, 1000)'])
     expect(child.running).toBe(true)
     child.freeze()
