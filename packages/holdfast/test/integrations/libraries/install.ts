@@ -17,7 +17,7 @@ export function installPackages(folder: string) {
     execFileSync(command, given, { cwd, env: ENV, stdio: ['ignore', 2, 2] })
   const changedAt = (file: string) => statSync(cwd + file, { throwIfNoEntry: false })?.mtimeMs ?? 0
   if (changedAt('node_modules/.package-lock.json') < changedAt('package-lock.json'))
-    run('npm', 'ci', '--ignore-scripts', '--no-audit', '--no-fund')
+    run('npm', 'ci', '--ignore-scripts', '--no-audit', '--no-fund', '--loglevel=error')
   return { cwd, run }
 }
 
