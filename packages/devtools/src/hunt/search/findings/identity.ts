@@ -17,11 +17,11 @@ import { harmOf, type OutcomeChange } from '../../../race/oracle/difference.ts'
 import { byHarm } from '../../../race/oracle/harm.ts'
 import { textOf } from '../../../race/report/source-location.ts'
 import type { Frame } from '../../../race/scheduler/task.ts'
-import { accessesOf, isBookkeeping } from '../../../sql/accesses.ts'
+import { accessesOf, isBookkeeping, isWrite } from '../../../sql/accesses.ts'
 import { EMPTY_CATALOG } from '../../../sql/catalog.ts'
 import { digest, type HuntScenario } from '../../model.ts'
 import { type Use, usesOf } from '../../plan/uses.ts'
-import { byRank, type Calls, failedTasksOf, type Ranked, ranked, removalOf, updatedTablesOf } from './rank.ts'
+import { byRank, type Calls, failedTasksOf, type Ranked, ranked, removalOf } from './rank.ts'
 
 interface Origin {
   readonly calls: Calls
@@ -169,7 +169,9 @@ function wrongRowsOf({ difference }: RaceFinding): Exclude<OutcomeChange, { kind
 }
 
 function wrongColumnsOf(finding: RaceFinding): { table: string; column: string }[] {
-  const updated = updatedTablesOf(finding)
+  const updated = finding.steps.flatMap((step) =>
+    step.writes.length === 0 || onlyAddsOrRemoves(step) ? [] : step.writes,
+  )
   return wrongRowsOf(finding).flatMap((change) =>
     change.kind === 'row' && updated.includes(change.table)
       ? change.columns
@@ -194,6 +196,13 @@ function lastCheckOf(finding: RaceFinding): ReportedStep[] {
       task === blamed.task && number < write.number && reads.length > 0 && reads[0] === blamed.reads[0],
   )
   return [last ?? blamed]
+}
+
+function onlyAddsOrRemoves(step: ReportedStep): boolean {
+  const kinds = accessesOf(step, EMPTY_CATALOG)
+    .filter(isWrite)
+    .map(({ kind }) => kind)
+  return kinds.length > 0 && kinds.every((kind) => kind === 'insert' || kind === 'delete')
 }
 
 /**

@@ -114,17 +114,14 @@ export function hasWrongColumn(finding: RaceFinding): boolean {
   )
 }
 
-/** Returns the tables in which a step may have changed a row that existed. */
-export function updatedTablesOf({ steps }: RaceFinding): string[] {
-  return steps.flatMap((step) => step.writes.filter((table) => !onlyAddsOrRemoves(step, table)))
-}
-
-/** If the statement writes `table` through a view or a trigger, the kinds of its own writes decide. */
-function onlyAddsOrRemoves(step: ReportedStep, table: string): boolean {
-  const writes = accessesIn([step]).filter(isWrite)
-  const direct = writes.filter((one) => one.table === table)
-  const kinds = (direct.length > 0 ? direct : writes).map(({ kind }) => kind)
-  return kinds.length > 0 && kinds.every((kind) => kind === 'insert' || kind === 'delete')
+/** Returns the tables in which a step may have changed a row that existed. That includes each table that only a trigger writes. */
+function updatedTablesOf({ steps }: RaceFinding): string[] {
+  return steps.flatMap((step) =>
+    step.writes.filter((table) => {
+      const direct = accessesIn([step]).filter((one) => isWrite(one) && one.table === table)
+      return direct.length === 0 || direct.some(({ kind }) => kind !== 'insert' && kind !== 'delete')
+    }),
+  )
 }
 
 function withoutTimeDrift(finding: RaceFinding): RaceFinding {
