@@ -51,7 +51,7 @@ it('admits with --allow localhost the port that a Rails test has opened, and no 
 CACHE = TCPServer.new('127.0.0.1', 0)
 CACHE_PORT = CACHE.tap { |server| server.listen(4096) }.addr[1]
 ActiveSupport::Notifications.subscribe('start_processing.action_controller') do |*, request|
-  port = { '/withdraw' => CACHE_PORT, '/transfer' => ${tunnel.host.split(':')[1]} }[request[:path]]
+  port = { 'withdraw' => CACHE_PORT, 'transfer' => ${tunnel.host.split(':')[1]} }[request[:action]]
   TCPSocket.new('127.0.0.1', port).close if port
 end`,
   )
