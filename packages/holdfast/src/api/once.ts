@@ -83,7 +83,7 @@ export async function once<Tx, T>(
   refuseNesting('hf.once', owner.store)
   const forget = noteCall(owner, request, work)
   // The record must still exist when an operator retries the job or the saga that makes this call.
-  const onceRetentionMs = Math.min(FOREVER_MS, owner.onceRetentionMs + (runningStep.getStore()?.retryMs ?? 0))
+  const onceRetentionMs = Math.min(FOREVER_MS, owner.onceRetentionMs + (runningStep.get()?.retryMs ?? 0))
   try {
     return (
       await runOnce({ store: owner.store, onceRetentionMs }, request, work, {
@@ -103,7 +103,7 @@ export async function once<Tx, T>(
  * @throws CONFIG_INVALID for any other second call
  */
 function noteCall({ store }: Internals, request: OnceRequest, work: object): (() => void) | undefined {
-  const attempt = runningStep.getStore()
+  const attempt = runningStep.get()
   if (attempt === undefined) return undefined
   const { idempotencyKey, scope = '', input } = request
   checkArguments(

@@ -9,7 +9,7 @@ import { runningStep } from '../work/attempts/single-attempt.ts'
 const published = new WeakMap<object, Map<string, unknown>>()
 
 function payloadsOf(tx: Transaction, id: string): Map<string, unknown> {
-  const attempt = runningStep.getStore()
+  const attempt = runningStep.get()
   const work = attempt?.key === id ? attempt : tx
   const payloads = published.get(work) ?? new Map<string, unknown>()
   published.set(work, payloads)

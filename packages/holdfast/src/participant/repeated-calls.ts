@@ -1,10 +1,10 @@
-import { AsyncLocalStorage } from 'node:async_hooks'
+import { AsyncVariable } from '../core/context/async-variable.ts'
 import { checkArguments } from '../core/validation/arguments.ts'
 import { sharedByCopies } from '../store/engine/shared-by-copies.ts'
 import type { StepCall } from './step.ts'
 
 /** The running attempt of a job or a step. `work/attempts/single-attempt.ts` sets it. */
-export const runningAttempt = sharedByCopies('attempts', () => new AsyncLocalStorage<object>())
+export const runningAttempt = sharedByCopies('attempts', () => new AsyncVariable<object>())
 
 /** The path and input of each call that an attempt has sent and that has not failed. */
 const sentBy = sharedByCopies('attempts.sent', () => new WeakMap<object, Map<string, string>>())
@@ -18,7 +18,7 @@ export async function sendDistinct<T>(
   { url, call, inputJson }: { url: string | URL; call: StepCall; inputJson: string },
   send: () => Promise<T>,
 ): Promise<T> {
-  const attempt = runningAttempt.getStore()
+  const attempt = runningAttempt.get()
   if (attempt === undefined || !URL.canParse(String(url))) return send()
   const { host, pathname } = new URL(url)
   const [name, content] = [[host, call.saga, call.step, call.phase].join('\0'), `${pathname} ${inputJson}`]

@@ -4,8 +4,9 @@
  * A BEGIN is changed only if it is sent in the asynchronous context in which Holdfast opens a transaction, and before
  * the library has called back. The application's own transactions are therefore never changed.
  */
-import { AsyncLocalStorage } from 'node:async_hooks'
+
 import type { EventEmitter } from 'node:events'
+import { AsyncVariable } from '../../core/context/async-variable.ts'
 import { type DriverCallback, fieldsOf, isStream, textOf } from '../../store/engine/driver-statement.ts'
 import type { IdleLimit } from '../../store/engine/engine.ts'
 import { sharedByCopies } from '../../store/engine/shared-by-copies.ts'
@@ -21,7 +22,7 @@ export interface Opening {
 
 const BEGIN = /^(?:begin|start transaction)\b[\w ,]*;?$/i
 
-const openings = sharedByCopies('idleLimit.openings', () => new AsyncLocalStorage<Opening>())
+const openings = sharedByCopies('idleLimit.openings', () => new AsyncVariable<Opening>())
 const carriers = sharedByCopies('idleLimit.carriers', () => new WeakSet<object>())
 
 export function runAsOpening<T>(opening: Opening, open: () => T): T {
@@ -30,7 +31,7 @@ export function runAsOpening<T>(opening: Opening, open: () => T): T {
 
 /** True in the code that opens a transaction for Holdfast, which can be the application's option `transaction`. */
 export function isOpening(): boolean {
-  return openings.getStore()?.isOver === false
+  return openings.get()?.isOver === false
 }
 
 export function isCarrier(client: unknown): boolean {
@@ -52,7 +53,7 @@ export function carryOnClient(given: unknown): void {
   carriers.add(client)
   const original = originalOf(client, 'query')
   client.query = (...given: unknown[]) => {
-    const opening = openings.getStore()
+    const opening = openings.get()
     const [statement, ...rest] = given
     if (opening?.isOver !== false || !isPlainBegin(statement)) return original(client, given)
     opening.limited.add(client)

@@ -11,8 +11,9 @@
  * If a callback outlasts `drainTimeoutMs`, its signal fires and its renewals stop. Its lock is not released, so the callback
  * has the rest of its lease to react.
  */
-import { AsyncLocalStorage } from 'node:async_hooks'
+
 import { setMaxListeners } from 'node:events'
+import { AsyncVariable } from '../../core/context/async-variable.ts'
 import { isRunByWorker } from '../../core/diagnostics/channels.ts'
 import { HoldfastError } from '../../core/errors/errors.ts'
 import { type Deferred, deferred } from '../../core/time/deferred.ts'
@@ -36,7 +37,7 @@ interface Call {
 /** Asks for a lock until `signal` aborts. Returns undefined if the lock was not free. */
 export type RequestLock = (signal: AbortSignal | undefined) => Promise<KeptLock | undefined>
 
-const callbacks = new AsyncLocalStorage<readonly Call[]>()
+const callbacks = new AsyncVariable<readonly Call[]>()
 
 export class OpenCalls {
   readonly #keeper: LockKeeper
@@ -188,7 +189,7 @@ export class OpenCalls {
   }
 
   #runningCallbacks(): Call[] {
-    return callbacks.getStore()?.filter((call) => call.state === 'running' && this.#calls.has(call)) ?? []
+    return callbacks.get()?.filter((call) => call.state === 'running' && this.#calls.has(call)) ?? []
   }
 
   #closedError(): Error {

@@ -6,8 +6,8 @@
  * result in a promise, so `trace` publishes the events itself.
  */
 
-import { AsyncLocalStorage } from 'node:async_hooks'
 import { channel } from 'node:diagnostics_channel'
+import { AsyncVariable } from '../context/async-variable.ts'
 import { inEmptyContext } from './async-context.ts'
 import type { ChannelCalls, ContextChange } from './channel-calls.ts'
 
@@ -128,15 +128,15 @@ export function asApplicationWork<T>(run: () => T, message?: ContextChange['mess
 
 /** True in the application's code that a worker runs: jobs, sagas, handlers and leaders. */
 export function isRunByWorker(): boolean {
-  return workers().getStore() === true
+  return workers().get() === true
 }
 
 const WORKERS = Symbol.for('holdfast.context.workers')
 
 /** All copies of Holdfast in a process share this context. */
-function workers(): AsyncLocalStorage<true> {
-  const shared = globalThis as Record<symbol, AsyncLocalStorage<true>>
-  shared[WORKERS] ??= new AsyncLocalStorage()
+function workers(): AsyncVariable<true> {
+  const shared = globalThis as Record<symbol, AsyncVariable<true>>
+  shared[WORKERS] ??= new AsyncVariable()
   return shared[WORKERS]
 }
 

@@ -1,6 +1,6 @@
 /** Kysely and Prisma hide their `pg` client. It is the one that receives BEGIN in the caller's asynchronous context. */
 
-import { AsyncLocalStorage } from 'node:async_hooks'
+import { AsyncVariable } from '../../core/context/async-variable.ts'
 import { textOf } from '../../store/engine/driver-statement.ts'
 import { sharedByCopies } from '../../store/engine/shared-by-copies.ts'
 import { originalOf } from '../../store/orm/members.ts'
@@ -9,7 +9,7 @@ import { isPgPool } from './drivers.ts'
 type Work<Tx> = (tx: Tx) => Promise<void>
 
 const found = sharedByCopies('hiddenClients.found', () => new WeakMap<object, unknown>())
-const begun = sharedByCopies('hiddenClients.begun', () => new AsyncLocalStorage<object[]>())
+const begun = sharedByCopies('hiddenClients.begun', () => new AsyncVariable<object[]>())
 const watched = sharedByCopies('hiddenClients.watched', () => new WeakSet<object>())
 
 /** Calls `open`, which opens a transaction of the library, and notes its client for `hiddenClient`. */
@@ -35,7 +35,7 @@ function noteBegins(client: { query: unknown }): void {
   const original = originalOf(client, 'query')
   client.query = (...given: unknown[]) => {
     // The idle limit may already be appended.
-    const clients = /^begin(?:$|; set local )/i.test(String(textOf(given[0]))) ? begun.getStore() : undefined
+    const clients = /^begin(?:$|; set local )/i.test(String(textOf(given[0]))) ? begun.get() : undefined
     if (clients !== undefined && clients.length < 2) clients.push(client)
     return original(client, given)
   }

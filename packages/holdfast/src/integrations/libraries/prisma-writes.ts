@@ -4,7 +4,7 @@
  * Prisma's promises are lazy. The application's line is on the stack only while Prisma creates one, and only its request shows
  * whether it runs at all, whether it writes, and in which transaction. An asynchronous context takes the line to the request.
  */
-import { AsyncLocalStorage } from 'node:async_hooks'
+import { AsyncVariable } from '../../core/context/async-variable.ts'
 import { sharedByCopies } from '../../store/engine/shared-by-copies.ts'
 import { membersOf, originalOf } from '../../store/orm/members.ts'
 import { type CallInCallback, callInCallback, follow, isNew, isWrite, noteWrite } from './outside-writes.ts'
@@ -20,7 +20,7 @@ interface OriginalClient {
   $transaction(...given: unknown[]): unknown
 }
 
-const calls = sharedByCopies('prisma.calls', () => new AsyncLocalStorage<CallInCallback>())
+const calls = sharedByCopies('prisma.calls', () => new AsyncVariable<CallInCallback>())
 /** The clients that were passed to `holdfast`, for each original one. */
 const rootsOfClient = sharedByCopies('prisma.roots', () => new WeakMap<object, Set<object>>())
 
@@ -35,7 +35,7 @@ export function watchPrismaWrites(root: PrismaHandle): void {
 
   /** An extension or a `$transaction` makes further calls, which keep the line of the first. */
   function newCall(): CallInCallback | undefined {
-    if (calls.getStore()?.scope.hasEnded === false) return undefined
+    if (calls.get()?.scope.hasEnded === false) return undefined
     for (const one of roots) {
       const call = callInCallback(one)
       if (call !== undefined) return call
@@ -57,7 +57,7 @@ export function watchPrismaWrites(root: PrismaHandle): void {
   const handler = root._requestHandler
   const send = handler.request.bind(handler)
   handler.request = (request) => {
-    const call = calls.getStore()
+    const call = calls.get()
     if (call === undefined || call.scope.hasEnded) return send(request)
     const { action, transaction, protocolQuery } = request
     const isOutside = transaction?.id !== idOf(call.scope.handle as PrismaHandle)

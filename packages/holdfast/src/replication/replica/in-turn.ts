@@ -1,4 +1,4 @@
-import { AsyncLocalStorage } from 'node:async_hooks'
+import { AsyncVariable } from '../../core/context/async-variable.ts'
 import { checkArguments } from '../../core/validation/arguments.ts'
 import { sharedByCopies } from '../../store/engine/shared-by-copies.ts'
 import type { Store } from '../../store/store.ts'
@@ -13,7 +13,7 @@ interface Turn {
 /** The last write of each record, by the application's transaction. */
 const queues = sharedByCopies('replica.queues', () => new WeakMap<object, Map<string, Promise<unknown>>>())
 /** The writes whose `change` function has led to the current call. */
-const enclosing = sharedByCopies('replica.turns', () => new AsyncLocalStorage<readonly Turn[]>())
+const enclosing = sharedByCopies('replica.turns', () => new AsyncVariable<readonly Turn[]>())
 
 /**
  * Runs the writes of one record in one transaction one after another. The row's lock does not separate them, so two
@@ -25,7 +25,7 @@ export function inTurn<T>(
   write: () => Promise<T>,
 ): Promise<T> {
   const name = `${record.collection}\0${record.key}`
-  const outer = enclosing.getStore()?.filter(({ hasEnded }) => !hasEnded) ?? []
+  const outer = enclosing.get()?.filter(({ hasEnded }) => !hasEnded) ?? []
   checkArguments(
     subject,
     !outer.some((turn) => turn.store === store && turn.name === name) ||

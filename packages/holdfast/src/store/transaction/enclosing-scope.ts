@@ -1,15 +1,15 @@
-import { AsyncLocalStorage } from 'node:async_hooks'
+import { AsyncVariable } from '../../core/context/async-variable.ts'
 import { sharedByCopies } from '../engine/shared-by-copies.ts'
 import type { Transaction } from '../store.ts'
 import type { OwnScope } from './own-scope.ts'
 
-const callbacks = sharedByCopies('callbacks', () => new AsyncLocalStorage<readonly OwnScope[] | undefined>())
+const callbacks = sharedByCopies('callbacks', () => new AsyncVariable<readonly OwnScope[] | undefined>())
 
 /**
  * Runs the callback of `scopes`, so that `enclosingScopes` finds them. Pass undefined for Holdfast's own work.
  */
 export function runAsCallbackOf<T>(scopes: readonly OwnScope[] | undefined, run: () => T): T {
-  return callbacks.getStore() === scopes ? run() : callbacks.run(scopes, run)
+  return callbacks.get() === scopes ? run() : callbacks.run(scopes, run)
 }
 
 /** Runs code that calls the application inside `tx`, a transaction that Holdfast has opened for its own statements. */
@@ -19,7 +19,7 @@ export function runWithin<T>(tx: Transaction, run: () => T): T {
 
 /** Returns the open transactions whose callbacks have led to this call, on any database. */
 export function enclosingScopes(): OwnScope[] {
-  return callbacks.getStore()?.filter((scope) => !scope.hasEnded) ?? []
+  return callbacks.get()?.filter((scope) => !scope.hasEnded) ?? []
 }
 
 const REPLAYED: readonly OwnScope[] = []
@@ -31,5 +31,5 @@ export function runAsReplayed<T>(run: () => T): T {
 
 /** True in code that a replay runs again. */
 export function isReplayed(): boolean {
-  return callbacks.getStore() === REPLAYED
+  return callbacks.get() === REPLAYED
 }

@@ -1,5 +1,5 @@
 /** Lets code see the write locks of all transactions that it causes, also of those that the application opens in between. */
-import { AsyncLocalStorage } from 'node:async_hooks'
+import { AsyncVariable } from '../../core/context/async-variable.ts'
 import type { Deadline } from '../engine/deadline.ts'
 import type { WriteLock } from '../engine/write-lock.ts'
 import type { Store, TransactionOptions } from '../store.ts'
@@ -11,7 +11,7 @@ export interface WatchedTransaction {
   readonly writeLock: WriteLock
 }
 
-const watchers = new AsyncLocalStorage<(transaction: WatchedTransaction) => void>()
+const watchers = new AsyncVariable<(transaction: WatchedTransaction) => void>()
 
 /** Calls `watch` before each attempt of a transaction that `run` begins on a store with a single writer. */
 export function watchingLocks<T>(watch: (transaction: WatchedTransaction) => void, run: () => T): T {
@@ -19,5 +19,5 @@ export function watchingLocks<T>(watch: (transaction: WatchedTransaction) => voi
 }
 
 export function showToWatcher(transaction: WatchedTransaction): void {
-  watchers.getStore()?.(transaction)
+  watchers.get()?.(transaction)
 }

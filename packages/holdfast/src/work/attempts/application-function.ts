@@ -39,7 +39,7 @@ export async function judgeReturn<T>(
   attempt: Pick<AttemptContext, 'signal'>,
   work: (readSignal: () => AbortSignal) => T,
 ): Promise<Awaited<T>> {
-  const running = runningStep.getStore()
+  const running = runningStep.get()
   let hasReadSignal = false
   let result: Awaited<T>
   try {
@@ -74,7 +74,7 @@ export function reportToAttempt<T>(
   call: Promise<T>,
   identify: () => readonly (WriteIdentity | undefined)[] = () => [undefined],
 ): Promise<T> {
-  const running = runningStep.getStore()
+  const running = runningStep.get()
   if (running === undefined) return call
   const isOwn = running.isOwnStore(store)
   const writes = () =>
@@ -102,7 +102,7 @@ const warned = new WeakSet<object>()
  * @throws CONFIG_INVALID under `alwaysReplay`, while the attempt is running. The attempt then fails.
  */
 export function noteRepeatableCall(subject: string, store: Store): void {
-  const running = runningStep.getStore()
+  const running = runningStep.get()
   if (running === undefined || running.state === 'succeeded') return
   const { isJob, env } = running.run
   const remedy =

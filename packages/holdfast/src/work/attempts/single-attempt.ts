@@ -1,4 +1,4 @@
-import type { AsyncLocalStorage } from 'node:async_hooks'
+import type { AsyncVariable } from '../../core/context/async-variable.ts'
 import { channels } from '../../core/diagnostics/channels.ts'
 import { failpoint } from '../../core/diagnostics/failpoint.ts'
 import type { Log } from '../../core/diagnostics/log.ts'
@@ -98,7 +98,7 @@ export class RunningStep {
   }
 }
 
-export const runningStep = runningAttempt as AsyncLocalStorage<RunningStep>
+export const runningStep = runningAttempt as AsyncVariable<RunningStep>
 
 interface AttemptLimits {
   readonly timeoutMs: number

@@ -83,7 +83,7 @@ class JobTransactions {
   readonly #run: WorkRun
   readonly #call: CallRow
   readonly #attempt: AttemptContext
-  readonly #running = runningStep.getStore() as RunningStep
+  readonly #running = runningStep.get() as RunningStep
   /** The names of the transactions that are open or have committed. */
   readonly #names = new Set<string>()
   readonly #open = new Set<Promise<unknown>>()

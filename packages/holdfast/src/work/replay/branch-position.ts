@@ -1,5 +1,5 @@
-import { AsyncLocalStorage } from 'node:async_hooks'
 import { createHash } from 'node:crypto'
+import { AsyncVariable } from '../../core/context/async-variable.ts'
 import { parseError, restoreError } from '../../core/error-record.ts'
 import { HoldfastError } from '../../core/errors/errors.ts'
 import { checkArguments, isName } from '../../core/validation/arguments.ts'
@@ -26,7 +26,7 @@ export interface PositionedCall {
 export type ContextOf = (branch: BranchPosition) => object
 
 /** The branch of `s.race` whose code is running. */
-export const racingBranch = new AsyncLocalStorage<BranchPosition>()
+export const racingBranch = new AsyncVariable<BranchPosition>()
 
 const NAME_MAX = 100
 
@@ -158,7 +158,7 @@ export class BranchPosition {
     const { run, path } = this
     const ending = this.#ending
     // A replay may still be on its way to recorded calls, if the code awaits a promise that is not a saga call.
-    if (ending.hasThrownAbort && runningStep.getStore()?.run !== run && !this.#hasRowsAhead()) {
+    if (ending.hasThrownAbort && runningStep.get()?.run !== run && !this.#hasRowsAhead()) {
       noteNotRun(run, `${path}${name}`)
       ending.giveUp(this.signal.reason)
       return true
@@ -249,14 +249,14 @@ export class BranchPosition {
   }
 
   assertUsable(name: string): void {
-    if (runningStep.getStore()?.run === this.run)
+    if (runningStep.get()?.run === this.run)
       throw new HoldfastError('CONFIG_INVALID', {
         subject: `"${name}"`,
         problems: [
           'this call is not allowed inside the callback of a step; move it before or after the step',
         ],
       })
-    const racing = racingBranch.getStore()
+    const racing = racingBranch.get()
     if (racing?.run === this.run && racing.path !== this.path && racing.path.startsWith(this.path))
       throw new HoldfastError('CONFIG_INVALID', {
         subject: `"${name}"`,
@@ -408,7 +408,7 @@ export class BranchPosition {
   /** Returns pseudo-random bytes that are the same on every replay. */
   draw(what: Drawn): Buffer {
     const { run, path } = this
-    const work = runningStep.getStore()
+    const work = runningStep.get()
     const isInside = work?.run === run
     if (isInside) work.drawn += 1
     else this.#drawn += 1

@@ -283,7 +283,7 @@ async function attemptAndEncode(
 /** A plain step that returns after an abort may have booked a room. Its compensation needs the number of that booking. */
 function keepLateResult(run: WorkRun, { position, step }: CallRow): void {
   const reversal = run.reversals.get(position)
-  const returned = runningStep.getStore()?.returned
+  const returned = runningStep.get()?.returned
   if (returned === undefined || reversal?.compensate === undefined || !reversal.lacksBarrier) return
   try {
     reversal.lateResult = encodeStepResult(step, returned.value)

@@ -127,7 +127,7 @@ const OWN_KEY =
   'the caller holds this uniqueKey itself until it ends, so the start would be skipped; give the successor another key, such as one with its page'
 
 function differenceOf(item: NewItem, found: Existing): string | undefined {
-  if (found.id !== item.id) return found.id === runningStep.getStore()?.workId ? OWN_KEY : undefined
+  if (found.id !== item.id) return found.id === runningStep.get()?.workId ? OWN_KEY : undefined
   if (found.name !== item.name) return `it was started under the name "${found.name}", not "${item.name}"`
   return hasSameInput(item, found) ? undefined : 'it was started with another input'
 }
