@@ -60,6 +60,10 @@ export class PoolTurns {
     holdersOfPool.set(pool, this.#all)
   }
 
+  get hasWaiters(): boolean {
+    return this.#waiters.size > 0
+  }
+
   /** Returns undefined if a turn is free. Call `leave` unless it rejects. @throws the signal's reason */
   enter(signal: AbortSignal): Promise<void> | undefined {
     if (this.#waiters.size === 0 && this.#mayEnter()) {
@@ -127,7 +131,10 @@ export class PoolTurns {
         `these callbacks hold ${this.#held} of the ${this.#total} that all background work shares`
       const { library } = engineOf(this.#store)
       const pool = library === undefined ? 'the pool' : `the pool of ${library.name}`
-      this.#waiting?.failed(new Error(`${reason}; enlarge ${pool}, or shorten the slow callbacks`))
+      const remedy = this.#store.dialect.singleWriter
+        ? 'SQLite has one writer, so shorten the slow callbacks'
+        : `enlarge ${pool}, or shorten the slow callbacks`
+      this.#waiting?.failed(new Error(`${reason}; ${remedy}`))
     })
   }
 }

@@ -18,7 +18,7 @@ import timers from 'node:timers/promises'
 
 const ROUND_MS = 10
 const COLLECT_MS = 100
-/** An unused immediate is not free, so a round has about twice as many as recent rounds have used. */
+/** An unused immediate is not free, so a round has only a few more than recent rounds have used. */
 const IMMEDIATES = { min: 2, max: 256 }
 
 const waiting: (() => void)[] = []
@@ -55,7 +55,8 @@ function scheduleRound(): void {
       waiting.shift()?.()
     }
     if (--left > 0) return
-    immediates = Math.min(IMMEDIATES.max, Math.max(IMMEDIATES.min, 2 * used, Math.floor(immediates * 0.9)))
+    const wanted = used === immediates ? 2 * used : Math.max(used + 1, Math.floor(immediates * 0.9))
+    immediates = Math.min(IMMEDIATES.max, Math.max(IMMEDIATES.min, wanted))
     hasRound = false
     if (waiting.length > 0) scheduleRound()
   }

@@ -38,6 +38,11 @@ export class SqlitePool {
     return this.#closing !== undefined
   }
 
+  /** The write connection, if it is open. */
+  get openWriter(): SqliteConnection | undefined {
+    return this.#closed ? undefined : this.#writer
+  }
+
   /** Returns the write connection, and opens it if necessary. Concurrent callers share one attempt. */
   async writer(): Promise<SqliteConnection> {
     if (this.#closed) throw new HoldfastError('STORE_CLOSED', undefined)

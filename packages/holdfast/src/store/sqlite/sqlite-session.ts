@@ -145,7 +145,9 @@ export class SqliteSession implements Session {
   async #ready(waitTimeoutMs: number | undefined): Promise<void> {
     if (this.#released) throw endedError()
     if (this.#open !== undefined && this.#waitingForBegin === 0) return
-    this.#opening ??= this.#begin(waitTimeoutMs)
+    this.#opening ??= this.#options.readOnly
+      ? this.#beginRead(waitTimeoutMs)
+      : this.#beginWrite(waitTimeoutMs)
     this.#waitingForBegin += 1
     try {
       await this.#opening
@@ -158,31 +160,28 @@ export class SqliteSession implements Session {
     }
   }
 
-  async #begin(waitTimeoutMs: number | undefined): Promise<void> {
-    const open =
-      this.#options.readOnly && !(await this.#pool.inMemory())
-        ? await this.#beginRead()
-        : await this.#beginWrite(waitTimeoutMs)
+  #hold(open: HeldConnection): void {
     if (this.#released) open.release(false)
     else this.#open = open
   }
 
   /** In WAL mode, a reader sees one snapshot. Readers and the writer do not block each other. */
-  async #beginRead(): Promise<HeldConnection> {
+  async #beginRead(waitTimeoutMs: number | undefined): Promise<void> {
     const pool = this.#pool
+    if (await pool.inMemory()) return this.#beginWrite(waitTimeoutMs)
     const leave = pool.readers.tryEnter() ?? (await pool.readers.enter(this.#options.deadline))
     try {
       // A read inside a callback must not let other code run while that callback holds the write lock.
       if (!enclosingScopes().some(({ writeLock }) => writeLock?.isHeld)) await ownCallback()
       const connection = await pool.takeReader()
       connection.exec('begin')
-      return {
+      this.#hold({
         connection,
         release: (broken) => {
           pool.releaseReader(connection, broken)
           leave()
         },
-      }
+      })
     } catch (error) {
       leave()
       throw translateSqliteError(error)
@@ -195,14 +194,14 @@ export class SqliteSession implements Session {
    * `waitTimeoutMs` limits the total wait for the lock. By default, the transaction's deadline limits the
    * wait for writers in this process, and `busyTimeoutMs` limits the wait for other processes.
    */
-  async #beginWrite(waitTimeoutMs: number | undefined): Promise<HeldConnection> {
+  async #beginWrite(waitTimeoutMs: number | undefined): Promise<void> {
     const pool = this.#pool
     const { clock, busyTimeoutMs } = pool.options
     const startMs = clock.monotonic()
     const leave = pool.writers.tryEnter() ?? (await this.#queue(waitTimeoutMs))
     const deadline = waitTimeoutMs === undefined ? clock.monotonic() + busyTimeoutMs : startMs + waitTimeoutMs
     try {
-      const connection = await pool.writer()
+      const connection = pool.openWriter ?? (await pool.writer())
       await ownCallback()
       for (let tries = 1; !this.#released; tries++) {
         try {
@@ -223,7 +222,7 @@ export class SqliteSession implements Session {
       }
       if (this.#options.readOnly) connection.exec('pragma query_only = on')
       if (!this.#released) this.#options.writeLock.take()
-      return this.#writing(connection, leave)
+      this.#hold(this.#writing(connection, leave))
     } catch (error) {
       leave()
       throw error

@@ -27,6 +27,13 @@ export class StepTransactions {
     this.#turns.clear()
   }
 
+  /** True while a step waits for a connection for its transaction. */
+  get hasWaiters(): boolean {
+    return [...this.#turns.values()].some((holders) =>
+      [...holders.values()].some((turns) => turns.hasWaiters),
+    )
+  }
+
   turnsOf(name: string, stores: readonly Store[]): PoolTurns[] {
     return [
       ...new Set(stores.toSorted((a, b) => rankOf(a) - rankOf(b)).map((store) => this.#holder(name, store))),

@@ -336,7 +336,12 @@ export class WorkRunner extends BackgroundPart implements LocalRunner {
       try {
         const moreInMs = await this.#pollOnce(loader, polling)
         if (hasStarted()) life.started()
-        if (moreInMs === 0) continue
+        if (moreInMs === 0) {
+          // On SQLite, items end one by one. A claim for every few of them would cost more than their transactions.
+          if (this.#expectsWrites())
+            await new Promise<void>((resolve) => afterTurn(resolve, () => this.#expectsWrites()))
+          continue
+        }
         const idleMs = hasStarted() ? loader.polls.idleMs(loader.seen) : 0
         unwatch = watchIdle(loop, idleMs)
         const alerts = unwatch !== undefined ? 'watch' : wakeUps.working ? 'notifications' : 'none'
@@ -498,9 +503,8 @@ export class WorkRunner extends BackgroundPart implements LocalRunner {
   }
 
   #expectsWrites(): boolean {
-    return (
-      this.#store.dialect.singleWriter && this.#runs.all().some((run) => !run.idle && run.writer.isDurable)
-    )
+    if (!this.#store.dialect.singleWriter) return false
+    return this.#transactions.hasWaiters || this.#runs.all().some((run) => !run.idle && run.writer.isDurable)
   }
 
   // --- shutdown --------------------------------------------------------------------------------------------
