@@ -274,12 +274,19 @@ export class Journal {
     if (this.#scheduled || this.#inFlight.size >= this.#options.maxInFlight) return
     this.#scheduled = true
     this.#afterTurn(() => {
-      const claim = this.#options.claimInFlight?.()
-      if (claim !== undefined && [...this.#waiting].every((writer) => writer.isCompleting))
-        this.#sendAfter(claim)
-      else if (this.#options.expectsClaim?.()) setImmediate(() => this.#sendScheduled())
-      else this.#sendScheduled()
+      if (this.#waitForClaim()) return
+      if (!this.#options.expectsClaim?.()) return this.#sendScheduled()
+      // SQLite's claim cannot carry the batch. Waiting for it lets the items that it loads join the batch instead.
+      setImmediate(() => (this.#store.dialect.singleWriter && this.#waitForClaim()) || this.#sendScheduled())
     })
+  }
+
+  /** Returns true if only completions are waiting, and they now wait for a claim in flight. */
+  #waitForClaim(): boolean {
+    const claim = this.#options.claimInFlight?.()
+    if (claim === undefined || ![...this.#waiting].every((writer) => writer.isCompleting)) return false
+    this.#sendAfter(claim)
+    return true
   }
 
   #afterTurn(callback: () => void): void {

@@ -67,6 +67,7 @@ export class WorkLoader {
   /** For each kind, the key at which the scheduler's walk over the keys continues. */
   readonly #walks = new Map<string, string>()
   #suspects: WorkRun[] = []
+  #isLoading = false
 
   constructor(parts: LoaderOptions) {
     this.#parts = parts
@@ -99,9 +100,9 @@ export class WorkLoader {
   /** The claim in flight, if another one will follow it at once. */
   get claimOfBacklog(): Promise<unknown> | undefined {
     const { store, runs } = this.#parts
-    return runs.shares.claimed > 0 && this.claims.hasBacklog(store.clock.monotonic())
-      ? this.loaded
-      : undefined
+    // On PostgreSQL, only a claim by quota is worth the wait, because the next one can carry the journal's writes.
+    const isInFlight = store.dialect.singleWriter ? this.#isLoading : runs.shares.claimed > 0
+    return isInFlight && this.claims.hasBacklog(store.clock.monotonic()) ? this.loaded : undefined
   }
 
   /** A condition that is true if a poll would soon find work, or that the store's clock has jumped. */
@@ -162,6 +163,7 @@ export class WorkLoader {
     const { store, runs, journal } = this.#parts
     const claimed = new Map<string, number>()
     let left = plan.maxCount
+    this.#isLoading = true
     const startAll = async (items: readonly ClaimedItem[]): Promise<void> => {
       await failpoint('work.claimed')
       for (const item of items) {
@@ -189,6 +191,7 @@ export class WorkLoader {
       this.claims.noticed()
       throw error
     } finally {
+      this.#isLoading = false
       runs.shares.claimed = 0
     }
   }
