@@ -347,10 +347,10 @@ export function openService(deployment: Deployment, log: HoldfastOptions['log'])
   /** Serves a customer's request. `beforeCommit` runs only if the request is not a repetition. */
   const place = (order: Order, beforeCommit?: (tx: Tx) => unknown) =>
     hf.once({ idempotencyKey: order.id, scope: order.customer }, async (tx) => {
-      const { id, customer, isPoison, delayMs, timeoutMs } = order
+      const { id, customer, isPoison, delayMs, totalTimeoutMs } = order
       await note(tx, id, 'request')
       await orders.publish(tx, 'placed', { id, customer, isPoison }, { id, delayMs })
-      await sagas[order.saga].start(tx, order, { id, ...(timeoutMs && { timeoutMs }) })
+      await sagas[order.saga].start(tx, order, { id, ...(totalTimeoutMs && { totalTimeoutMs }) })
       await receipt.start(tx, id)
       await beforeCommit?.(tx)
       return id

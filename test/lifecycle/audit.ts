@@ -108,7 +108,7 @@ function* sagaEnd(record: OrderRecord, { ledger }: Outcome): Generator<Finding> 
       throws ||
       hasFailedCall ||
       had(record, 'work.compensate') ||
-      (record.order.timeoutMs !== undefined && /its time limit/.test(why)),
+      (record.order.totalTimeoutMs !== undefined && /its time limit/.test(why)),
     cancelled: had(record, 'work.cancel', 'work.compensate', 'work.abandon'),
     stuck:
       (hasFailedCall && nodes.some(({ kind }) => kind === 'pivot')) ||
@@ -177,7 +177,7 @@ function* retries(record: OrderRecord, { ledger }: Outcome): Generator<Finding> 
   if (retry === undefined || seen.state !== 'failed' || order.program.throws || had(record, ...OVERRIDES))
     return
   // The operator may have chosen a step behind the failure, and a time limit can have hidden a collected one.
-  if (retry.step !== undefined || (order.errors === 'collected' && order.timeoutMs !== undefined)) return
+  if (retry.step !== undefined || (order.errors === 'collected' && order.totalTimeoutMs !== undefined)) return
   // A race that has failed runs again, but another branch can win it at once. The code then throws an older error.
   // Likewise, it no longer awaits the other branches of a failed `Promise.all`. The journal does not show what
   // code awaits, so these retries cannot be refused.

@@ -121,7 +121,7 @@ export interface Order {
   readonly program: Program
   /** If set, the saga first reserves goods, and pays each of their sellers with this step. See `sellersOf`. */
   readonly payout: Step | undefined
-  readonly timeoutMs: number | undefined
+  readonly totalTimeoutMs: number | undefined
   readonly compensates: boolean
   /** With `collected`, the code continues after a failure, and throws the first error at its end. */
   readonly errors: 'thrown' | 'wrapped' | 'collected'
@@ -149,7 +149,7 @@ export function makeOrder(id: string, dice: Dice): Order {
     saga: isJob ? 'job' : 'checkout',
     program: isJob ? { ...program, nodes: [step], throws: false } : { ...program, nodes },
     payout: !isJob && dice.chance(0.4) ? { ...step, name: 'pay', compensates: dice.chance(0.3) } : undefined,
-    timeoutMs: dice.chance(0.2) ? dice.pick([1_000, 6 * HOUR_MS]) : undefined,
+    totalTimeoutMs: dice.chance(0.2) ? dice.pick([1_000, 6 * HOUR_MS]) : undefined,
     compensates: !isJob && dice.chance(0.75),
     errors: dice.pick(hasPivot ? ['thrown', 'wrapped'] : ['thrown', 'thrown', 'wrapped', 'collected']),
   }

@@ -283,7 +283,7 @@ def test_publishes_the_end_of_transactions_that_were_submitted_while_the_server_
         submit(db, [Step("http", "step", "refuse")], id="down refused", publish_to="ends")
         invalid = {"steps": [{"service": "no name", "action": "step"}], "publishTo": "ends"}
         start_work(db, "transaction", invalid, id="down invalid")
-        submit(db, [Step("http", "step")], id="down late", publish_to="ends", timeout_ms=1)
+        submit(db, [Step("http", "step")], id="down late", publish_to="ends", total_timeout_ms=1)
     shop.server.start()
     type, data = shop.end_of("down refused")
     assert (type, data["step"], data["reason"], data["details"]) == (
@@ -301,7 +301,7 @@ def test_publishes_the_end_of_transactions_that_were_submitted_while_the_server_
 def test_compensates_after_a_cancellation_or_a_deadline(shop):
     steps = [Step("thrift", "step"), Step("http", "never-deployed")]
     shop.client.submit(steps, id="asked", publish_to="ends")
-    shop.client.submit(steps, id="deadline", timeout_ms=1_000)
+    shop.client.submit(steps, id="deadline", total_timeout_ms=1_000)
     until(lambda: shop.seen("asked"))
     assert shop.client.cancel("asked")
     assert shop.end_of("asked")[0] == "cancelled"

@@ -27,7 +27,7 @@ def place(order):
     ]
     with connect() as db:
         if db.execute("insert into orders (id) values (%(id)s) on conflict do nothing", order).rowcount:
-            submit(db, steps, id=order["id"], timeout_ms=15 * 60_000, publish_to="checkouts")
+            submit(db, steps, id=order["id"], total_timeout_ms=15 * 60_000, publish_to="checkouts")
         return db.execute("select outcome from orders where id = %(id)s", order).fetchone()[0]
 
 

@@ -18,7 +18,7 @@ from ._connections import Connections
 from ._coroutines import sleep
 from ._json import encode_payload, payload_invalid
 from ._start_ids import DECLARED
-from ._starts import INPUT_LIMIT_BYTES, Step, Tcc, declare
+from ._starts import INPUT_LIMIT_BYTES, Step, Tcc, declare, starts_work
 from ._types import Payload
 from .errors import UnavailableError, WorkFailedError, WorkPendingError, WorkStuckError
 
@@ -67,12 +67,13 @@ class Calls:
         """Returns whether the server can use its store and its lock engine."""
         return bool(await self.call("health"))
 
+    @starts_work
     async def submit(
         self,
         steps: Sequence[Step | Tcc],
         *,
         id: str | UUID,
-        timeout_ms: int | None = None,
+        total_timeout_ms: int | None = None,
         publish_to: str | None = None,
     ) -> None:
         """Starts a distributed transaction. Its steps run in order, and are compensated if one fails.
@@ -80,14 +81,15 @@ class Calls:
         Repeating it with the same `id` is harmless. Raises WorkIdTakenError if that id has other steps.
         The options are those of `holdfast_client.submit`, which starts it together with your own writes.
         """
-        await self.start_work(DECLARED, declare(steps, publish_to), id=id, timeout_ms=timeout_ms)
+        await self.start_work(DECLARED, declare(steps, publish_to), id=id, total_timeout_ms=total_timeout_ms)
 
+    @starts_work
     async def run(
         self,
         steps: Sequence[Step | Tcc],
         *,
         id: str | UUID,
-        timeout_ms: int | None = None,
+        total_timeout_ms: int | None = None,
         publish_to: str | None = None,
         wait_timeout_ms: int = _WAIT_MS,
     ) -> list[Any]:
@@ -95,7 +97,7 @@ class Calls:
         check("run", is_count("wait_timeout_ms", wait_timeout_ms, 0, DURATION_MAX_MS))
         deadline = time.monotonic() + wait_timeout_ms / 1_000
         await self.retrying(
-            deadline, lambda: self.submit(steps, id=id, timeout_ms=timeout_ms, publish_to=publish_to)
+            deadline, lambda: self.submit(steps, id=id, total_timeout_ms=total_timeout_ms, publish_to=publish_to)
         )
         results: list[Any] = await self.result(id, wait_timeout_ms=ms_until(deadline))
         return results
@@ -132,8 +134,9 @@ class Calls:
                 raise pending
             await self._pause(0.25, deadline)  # a crowded server answers without waiting
 
+    @starts_work
     async def start_work(
-        self, name: str, input: Payload = None, *, id: str | UUID | None = None, timeout_ms: int | None = None
+        self, name: str, input: Payload = None, *, id: str | UUID | None = None, total_timeout_ms: int | None = None
     ) -> str:
         """Starts a job or a saga that a TypeScript process offers with `serveThrift`, and returns its id.
 
@@ -144,10 +147,10 @@ class Calls:
             "start_work",
             is_name("name", name, 150),
             id is None or is_name("id", id, 380),
-            timeout_ms is None or is_count("timeout_ms", timeout_ms, 1, TEN_YEARS_MS),
+            total_timeout_ms is None or is_count("total_timeout_ms", total_timeout_ms, 1, TEN_YEARS_MS),
         )
         text = encode_payload("input", input, INPUT_LIMIT_BYTES)
-        return str(await self.call("startWork", name=name, id=id, inputJson=text, timeoutMs=timeout_ms))
+        return str(await self.call("startWork", name=name, id=id, inputJson=text, totalTimeoutMs=total_timeout_ms))
 
     async def read_work(self, id: str | UUID, *, wait_timeout_ms: int = 0) -> Work:
         """Returns the state of a job or a saga. Waits up to `wait_timeout_ms` for it to end or be stuck."""

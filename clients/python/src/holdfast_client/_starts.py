@@ -6,10 +6,11 @@ Python only saves a request. A worker that has the definition applies the rules 
 from __future__ import annotations
 
 import uuid
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime
-from typing import TypedDict
+from functools import wraps
+from typing import ParamSpec, TypedDict, TypeVar
 
 from ._checks import (
     INT64_MAX,
@@ -28,6 +29,9 @@ from ._json import encode_payload, payload_invalid
 from ._migrate import begin_write
 from ._start_ids import DECLARED, take_id
 from ._types import Json, Payload
+
+P = ParamSpec("P")
+T = TypeVar("T")
 
 INPUT_LIMIT_BYTES = 1_048_576
 _STEPS_MAX = 100
@@ -73,29 +77,42 @@ class Tcc:
     retry: Retry | None = field(default=None, kw_only=True)
 
 
+def starts_work(function: Callable[P, T]) -> Callable[P, T]:
+    """Names the right option if a caller passes `timeout_ms`, which elsewhere limits one request."""
+
+    @wraps(function)
+    def call(*args: P.args, **kwargs: P.kwargs) -> T:
+        check(function.__name__, "timeout_ms" not in kwargs or "use total_timeout_ms instead of timeout_ms")
+        return function(*args, **kwargs)
+
+    return call
+
+
+@starts_work
 async def submit(
     db: Database,
     /,
     steps: Sequence[Step | Tcc],
     *,
     id: str | uuid.UUID,
-    timeout_ms: int | None = None,
+    total_timeout_ms: int | None = None,
     publish_to: str | None = None,
     schema: str = DEFAULT_SCHEMA,
 ) -> None:
     """Starts a distributed transaction if and only if your open transaction commits.
 
     `holdfast serve` runs it, and need not be up now. `db` must be its `store` or one of its `databases`.
-    If the steps have not succeeded within `timeout_ms` from this call, they are compensated. At its end, the
+    If the steps have not succeeded within `total_timeout_ms` from this call, they are compensated. At its end, the
     transaction publishes `completed`, `failed` or `cancelled` to the topic `publish_to`.
 
     Repeating the call with the same `id` and steps is harmless. Raises WorkIdTakenError if the id has other
     steps, also if those have failed, and InvalidArgumentError. Nothing is started then.
     """
     check("submit", is_name("id", as_text(id), 380))
-    await start_work(db, DECLARED, declare(steps, publish_to), id=id, timeout_ms=timeout_ms, schema=schema)
+    await start_work(db, DECLARED, declare(steps, publish_to), id=id, total_timeout_ms=total_timeout_ms, schema=schema)
 
 
+@starts_work
 async def start_work(
     db: Database,
     /,
@@ -105,7 +122,7 @@ async def start_work(
     id: str | uuid.UUID | None = None,
     delay_ms: int | datetime | None = None,
     priority: int | None = None,
-    timeout_ms: int | None = None,
+    total_timeout_ms: int | None = None,
     schema: str = DEFAULT_SCHEMA,
 ) -> str:
     """Starts a saga or a job of a TypeScript worker if and only if your open transaction commits.
@@ -124,7 +141,7 @@ async def start_work(
         id is None or is_name("id", id, 380),
         delay_ms is None or is_delay("delay_ms", delay_ms),
         priority is None or is_count("priority", priority, 0, 1_000),
-        timeout_ms is None or is_count("timeout_ms", timeout_ms, 1, TEN_YEARS_MS),
+        total_timeout_ms is None or is_count("total_timeout_ms", total_timeout_ms, 1, TEN_YEARS_MS),
     )
     text = encode_payload(f'input of "{name}"', input, INPUT_LIMIT_BYTES)
     request_id = str(uuid.uuid4())
@@ -139,8 +156,8 @@ async def start_work(
         delay, ms = "?", max(0, delay_ms or 0)
     await db.run(
         f"insert into {db.table(schema, 'work_request')}"
-        f" (request_id, name, id, input, priority, delay_ms, timeout_ms) values (?, ?, ?, ?, ?, {delay}, ?)",
-        *(request_id, name, id, text, priority, None if delay_ms is None else ms, timeout_ms),
+        f" (request_id, name, id, input, priority, delay_ms, total_timeout_ms) values (?, ?, ?, ?, ?, {delay}, ?)",
+        *(request_id, name, id, text, priority, None if delay_ms is None else ms, total_timeout_ms),
     )
     return id or request_id
 

@@ -112,7 +112,7 @@ service Holdfast {
    * It can also have "retry": {"maxAttempts", "initialDelayMs", "maxDelayMs"}.
    * Returns the id of the work. Omit `id` if and only if the work has `debounce`.
    */
-  string startWork(1: string name, 2: string id, 3: string inputJson, 4: i64 timeoutMs) throws (1: Unauthorized unauthorized, 2: Invalid invalid,
+  string startWork(1: string name, 2: string id, 3: string inputJson, 4: i64 totalTimeoutMs) throws (1: Unauthorized unauthorized, 2: Invalid invalid,
     3: Unavailable unavailable, 4: Failed failed, 6: Conflict conflict)
   /** Returns the state of a job or a saga. First waits up to `waitTimeoutMs` for it to end or become stuck. */
   Work readWork(1: string id, 2: i32 waitTimeoutMs) throws (1: Unauthorized unauthorized, 2: Invalid invalid,

@@ -94,7 +94,7 @@ export interface JobOptions<Input, Tx = OwnTransaction, Given = Input> {
     /** The job is due when its key has had no start for this time. */
     readonly periodMs: number
     /** The job is due at the latest this long after its first start. Default: no limit. */
-    readonly timeoutMs?: number
+    readonly maxDelayMs?: number
   }
   /**
    * An ended job is deleted after this time, and its id is free again. Pass `false` to keep the jobs forever.
@@ -206,15 +206,9 @@ const ATTEMPT_TIMEOUT_MS = 4 * 3_600_000
 const JobSchema = v.object({
   ...v.omit(WorkSchema, ['signals']).entries,
   timeoutMs: v.optional(durationMs(), ATTEMPT_TIMEOUT_MS),
-  totalTimeoutMs: v.optional(ageMs),
   retry: retryPolicy(CONSUMER_RETRY),
   onFailure: v.optional(functionOf<NonNullable<JobWork['onFailure']>>()),
 } satisfies EntriesOf<JobOptions<unknown>>)
-
-const JobStartSchema = v.object({
-  ...v.omit(StartSchema, ['timeoutMs']).entries,
-  totalTimeoutMs: v.optional(ageMs),
-} satisfies EntriesOf<JobStartOptions>)
 
 export function defineJob<Tx, Input, Output, Given>(
   owner: Internals,
@@ -223,18 +217,7 @@ export function defineJob<Tx, Input, Output, Given>(
   options?: JobOptions<Input, Tx, Given>,
 ): JobDefinition<Tx, Given, Stored<Output>> {
   checkArguments('hf.job', isName('the name', name, 150), isFunction('the work', work))
-  const { timeoutMs, totalTimeoutMs, retry, onFailure, ...limits } = resolveOptions(
-    'hf.job',
-    JobSchema,
-    options,
-  )
+  const { timeoutMs, retry, onFailure, ...limits } = resolveOptions('hf.job', JobSchema, options)
   const code = { work: work as JobWork['work'], timeoutMs, retry, onFailure }
-  return createDefinition(
-    owner,
-    { name, kind: 'job', code, options: { ...limits, timeoutMs: totalTimeoutMs } },
-    (subject, given) => {
-      const { totalTimeoutMs: limit, ...start } = resolveOptions(subject, JobStartSchema, given)
-      return { ...start, timeoutMs: limit }
-    },
-  )
+  return createDefinition(owner, { name, kind: 'job', code, options: limits })
 }

@@ -140,7 +140,7 @@ export function defineSagaReplies(hf: AnyHoldfast, topic: string): WorkDefinitio
     topic,
     name: 'sagas',
     group: 'sagas',
-    onFailure: 'skip',
+    whileRetrying: 'skip',
     handler: async (tx, message) => void (await deliverReply(tx, message)),
     maxBatchSize: 1,
     maxPayloadBytes: 1_048_576,

@@ -11,7 +11,6 @@ import {
   type Argument,
   createDefinition,
   type ScheduleOptions,
-  StartSchema,
   WorkSchema,
 } from './work-definition.ts'
 
@@ -21,7 +20,7 @@ export interface SagaOptions<Input, Given = Input, Signals extends SignalSchemas
    * wait for a worker or a limit all count. When the time is over, the saga compensates and fails with
    * WORK_TIMEOUT. With `debounce`, the time counts from when a worker begins the saga. Default: no limit.
    */
-  readonly timeoutMs?: number
+  readonly totalTimeoutMs?: number
   /**
    * Workers delete a saga this long after it has ended. A start with its id then creates a new saga. Pass
    * `false` to keep the sagas forever. Each start stores the value, so a change affects only new sagas.
@@ -99,7 +98,7 @@ export interface SagaOptions<Input, Given = Input, Signals extends SignalSchemas
     /** The saga is due when its key has had no start for this time. */
     readonly periodMs: number
     /** The saga is due at the latest this long after its first start. Default: no limit. */
-    readonly timeoutMs?: number
+    readonly maxDelayMs?: number
   }
 }
 
@@ -201,5 +200,5 @@ export function defineSaga<Tx, Input, Output, Given, Signals extends SignalSchem
     options: resolveOptions('hf.saga', WorkSchema, options),
     code: code as never,
   } as const
-  return createDefinition(owner, definition, (subject, given) => resolveOptions(subject, StartSchema, given))
+  return createDefinition(owner, definition)
 }

@@ -67,7 +67,7 @@ const workRetentionMs = v.optional(
 export const WorkSchema = v.object({
   retentionMs: workRetentionMs,
   failureRetentionMs: workRetentionMs,
-  timeoutMs: v.optional(ageMs),
+  totalTimeoutMs: v.optional(ageMs),
   schema: v.optional(standardSchema),
   signals: v.optional(v.record(v.string(), standardSchema, 'must be an object of schemas')),
   concurrency: v.optional(limitSize),
@@ -82,19 +82,23 @@ export const WorkSchema = v.object({
       {
         key: v.optional(functionOf<(input: never) => string>()),
         periodMs: count(1, TEN_YEARS_MS),
-        timeoutMs: v.optional(count(1, TEN_YEARS_MS)),
+        maxDelayMs: v.optional(count(1, TEN_YEARS_MS)),
       },
-      'must be { key, periodMs, timeoutMs }',
+      'must be { key, periodMs, maxDelayMs }',
     ),
   ),
 } satisfies EntriesOf<ResolvedWorkOptions>)
 
-export const StartSchema = v.object({
+const StartSchema = v.object({
   id: v.optional(storedName(WORK_ID_LENGTH_MAX)),
   priority: v.optional(count(0, 1_000)),
   delayMs: v.optional(delay(WAIT_MAX_MS)),
-  timeoutMs: v.optional(ageMs),
+  totalTimeoutMs: v.optional(ageMs),
 } satisfies EntriesOf<StartOptions>)
+
+function resolveStart(subject: string, options: unknown): ResolvedStart {
+  return resolveOptions(subject, StartSchema, options)
+}
 
 export interface ScheduleOptions {
   /** Identifies the schedule among those of its definition, such as the id of a customer. At most 200 characters. */
@@ -126,17 +130,16 @@ interface Methods<Tx, Output, Handle> extends WorkDefinition {
   get(id: string): Handle
 }
 
-/** Builds the result of `hf.saga` or `hf.job`. `resolveStart` checks the options of a start. */
+/** Builds the result of `hf.saga` or `hf.job`. */
 export function createDefinition<Tx, Output, Signals extends SignalSchemas = SignalSchemas>(
   owner: Internals,
   given: Omit<ResolvedDefinition, 'isLimited'>,
-  resolveStart: (subject: string, options: unknown) => ResolvedStart,
 ): Methods<Tx, Output, SagaHandle<Output, Tx, Signals>> {
   const { name, kind, options } = given
-  const { periodMs = 0, timeoutMs = periodMs } = options.debounce ?? {}
+  const { periodMs = 0, maxDelayMs = periodMs } = options.debounce ?? {}
   checkArguments(
     `hf.${kind}`,
-    timeoutMs >= periodMs || 'debounce.timeoutMs must be at least debounce.periodMs',
+    maxDelayMs >= periodMs || 'debounce.maxDelayMs must be at least debounce.periodMs',
     !(options.debounce && options.uniqueKey) || 'debounce and uniqueKey exclude each other',
   )
   const isLimited =

@@ -101,7 +101,7 @@ class Life {
     const [id, random] = [this.#id, this.#random]
     const { nodes, steps } = makeOperatedProgram(this.#seed, world.both !== undefined)
     down.set(id, this.#pick(steps)?.name)
-    const limit = random() < 0.2 && { timeoutMs: 1 + Math.floor(random() * 300) }
+    const limit = random() < 0.2 && { totalTimeoutMs: 1 + Math.floor(random() * 300) }
     // Each signal is accepted once, so a saga that loses one does not end. An overdue saga refuses signals.
     const unsent = new Set(nodes.filter(({ kind }) => kind === 'receive').map(({ name }) => name))
     const handle = await web.transaction(async (tx) => {

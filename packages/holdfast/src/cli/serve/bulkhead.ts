@@ -2,7 +2,7 @@
  * Keeps the steps of one service from occupying all slots of the runner, so that a service that is slow or
  * hangs delays only the transactions that call it.
  *
- * Only `concurrency` steps call the service at a time, so events need not wait behind a backlog of steps. Up to
+ * Only `concurrencyPerWorker` steps call the service at a time, so events need not wait behind a backlog of steps. Up to
  * `WAITING_MAX` further steps wait for their turn. The later calls of a transaction go first, so that a backlog does
  * not leave all its transactions half done.
  *
@@ -32,9 +32,9 @@ export class Bulkhead {
   #successes = 0
   #overloadedUntilMs = -Infinity
 
-  constructor(concurrency: number) {
-    this.limit = concurrency + WAITING_MAX
-    this.#turns = new PrioritySemaphore(concurrency)
+  constructor(concurrencyPerWorker: number) {
+    this.limit = concurrencyPerWorker + WAITING_MAX
+    this.#turns = new PrioritySemaphore(concurrencyPerWorker)
     this.#permits = new PrioritySemaphore(this.limit)
   }
 

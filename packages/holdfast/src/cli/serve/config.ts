@@ -40,7 +40,7 @@ const Service = v.object({
   topics: v.optional(v.array(storedName(100), 'must be an array of names'), []),
   timeoutMs: v.optional(durationMs(), 30_000),
   /** Limits the calls that this process has open at the service, steps and events together. Events get at most half. */
-  concurrency: v.optional(count(1, 10_000), 8),
+  concurrencyPerWorker: v.optional(count(1, 10_000), 8),
   /** The retries of an event. The default lasts about three hours. */
   retry: retryOption({
     defaults: { maxAttempts: 500, initialDelayMs: 100, maxDelayMs: 30_000 },

@@ -47,7 +47,7 @@ export function defineDelivery(
     topic,
     name: group,
     group,
-    concurrency: endpoint.calls.eventLimit,
+    concurrencyPerWorker: endpoint.calls.eventLimit,
     retry,
     forward,
     isRaw: true, // the payload is passed on as text, so that large integers stay exact

@@ -17,9 +17,9 @@ export type Endpoint = {
 )
 
 /** @throws CliError if a certificate cannot be read */
-export function endpointOf({ url, token, tls, timeoutMs, concurrency }: ServiceConfig): Endpoint {
-  const calls = new OpenCalls(concurrency, timeoutMs)
-  const steps = new Bulkhead(concurrency)
+export function endpointOf({ url, token, tls, timeoutMs, concurrencyPerWorker }: ServiceConfig): Endpoint {
+  const calls = new OpenCalls(concurrencyPerWorker, timeoutMs)
+  const steps = new Bulkhead(concurrencyPerWorker)
   const [base = '', query] = url.split('?')
   const urlOf = (path: string) => `${base.replace(/\/+$/, '')}/${path}${query ? `?${query}` : ''}`
   if (url.startsWith('http')) {

@@ -715,7 +715,7 @@ const workErrors = {
     message: (d: { readonly lastError: string | undefined }) =>
       `it did not end within its time limit${d.lastError === undefined ? '' : `; before that, ${d.lastError}`}`,
     cause:
-      'The `totalTimeoutMs` of a job or the `timeoutMs` of a saga has passed. Time spent waiting counts. `result` reports this as the error of WORK_FAILED.',
+      'The `totalTimeoutMs` of a job or a saga has passed. Time spent waiting counts. `result` reports this as the error of WORK_FAILED.',
     remedy:
       'Fix the last error, or raise that time or the limits that made it wait. `holdfast status` shows how to retry the work.',
   },

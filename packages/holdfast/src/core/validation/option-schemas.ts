@@ -1,5 +1,5 @@
 /**
- * Each options type is declared once, as a valibot schema that defines names, types, defaults and ranges.
+ * A valibot schema defines the names, types, defaults and ranges of a call's options. See docs/contributing/style.md.
  *
  * ```ts
  * const AcquireOptions = v.object({
@@ -83,14 +83,27 @@ function entryOf(schema: AnySchema | undefined, name: string): AnySchema | undef
 function unknownNames(entries: Entries, given: object, prefix: string): string[] {
   return Object.entries(given).flatMap(([name, value]) => {
     const schema = Object.hasOwn(entries, name) ? entries[name] : undefined
-    if (schema === undefined)
-      return [`unknown option "${prefix}${name}" (known: ${publicNames(entries).join(', ')})`]
+    if (schema === undefined) return [unknownOption(entries, `${prefix}${name}`)]
     const nested = entriesOf(schema)
     // valibot accepts an array as an object.
     if (nested !== undefined && Array.isArray(value))
       return [`${prefix}${name} must be an object, got an array`]
     return nested !== undefined && isRecord(value) ? unknownNames(nested, value, `${prefix}${name}.`) : []
   })
+}
+
+/** Names that are right for other calls, each with the options that a caller means by it elsewhere. */
+const MEANT = new Map([
+  ['concurrency', ['concurrencyPerWorker', 'concurrencyPerBatch']],
+  ['timeoutMs', ['totalTimeoutMs']],
+  ['debounce.timeoutMs', ['maxDelayMs']],
+  ['onFailure', ['whileRetrying']],
+])
+
+function unknownOption(entries: Entries, path: string): string {
+  const meant = MEANT.get(path)?.find((name) => Object.hasOwn(entries, name))
+  const help = meant === undefined ? `known: ${publicNames(entries).join(', ')}` : `use "${meant}"`
+  return `unknown option "${path}" (${help})`
 }
 
 const privateOptions = new WeakSet<AnySchema>()

@@ -6,14 +6,14 @@ import { sharedByCopies } from '../../store/engine/shared-by-copies.ts'
 import { originalOf } from '../../store/orm/members.ts'
 import { isPgPool } from './drivers.ts'
 
-type Work<Tx> = (tx: Tx) => Promise<void>
+type TransactionCallback<Tx> = (tx: Tx) => Promise<void>
 
 const found = sharedByCopies('hiddenClients.found', () => new WeakMap<object, unknown>())
 const begun = sharedByCopies('hiddenClients.begun', () => new AsyncVariable<object[]>())
 const watched = sharedByCopies('hiddenClients.watched', () => new WeakSet<object>())
 
 /** Calls `open`, which opens a transaction of the library, and notes its client for `hiddenClient`. */
-export function withHiddenClient<Tx, T>(pool: unknown, work: Work<Tx>, open: (work: Work<Tx>) => T): T {
+export function withHiddenClient<Tx, T>(pool: unknown, work: TransactionCallback<Tx>, open: (work: TransactionCallback<Tx>) => T): T {
   if (!isPgPool(pool)) return open(work)
   if (!watched.has(pool)) pool.on('acquire', noteBegins)
   watched.add(pool)

@@ -69,7 +69,7 @@ export function workHandlers(store: Store, definitions: readonly ResolvedDefinit
   }
 
   return [
-    handler(startWork, async ({ name, id, inputJson, timeoutMs: limit }) => {
+    handler(startWork, async ({ name, id, inputJson, totalTimeoutMs: limit }) => {
       const definition = byName.get(name)
       checkArguments(
         'startWork',
@@ -78,10 +78,10 @@ export function workHandlers(store: Store, definitions: readonly ResolvedDefinit
       // The id makes a repeated call harmless. With debounce, the key does that.
       if (definition?.options.debounce === undefined)
         checkArguments('startWork', isName('id', id, WORK_ID_LENGTH_MAX))
-      const timeoutMs = limit === undefined ? undefined : Number(limit)
-      checkArguments('startWork', timeoutMs === undefined || isCount('timeoutMs', timeoutMs, 1, TEN_YEARS_MS))
+      const totalTimeoutMs = limit === undefined ? undefined : Number(limit)
+      checkArguments('startWork', totalTimeoutMs === undefined || isCount('totalTimeoutMs', totalTimeoutMs, 1, TEN_YEARS_MS))
       const input = parseOptionalJson('input', inputJson)
-      return (await startAlone(store, definition as ResolvedDefinition, input, { id, timeoutMs })).id
+      return (await startAlone(store, definition as ResolvedDefinition, input, { id, totalTimeoutMs })).id
     }),
     handler(readWork, async ({ id, waitTimeoutMs = 0 }, signal) => {
       checkArguments('readWork', isCount('waitTimeoutMs', waitTimeoutMs, 0, DURATION_MAX_MS))

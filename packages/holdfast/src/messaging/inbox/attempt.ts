@@ -19,7 +19,7 @@ import type { MessageSource } from './message-source.ts'
 import { deleteParked } from './parked-rows.ts'
 import { type ReceivedMessage, receive } from './received-message.ts'
 import { traceHandling } from './trace-handling.ts'
-import { pendingRowsOf, type Work } from './work.ts'
+import { pendingRowsOf, type InFlightMessage } from './in-flight.ts'
 
 /** Runs the transactions in which a consumer calls its handler. */
 export class Attempts {
@@ -43,7 +43,7 @@ export class Attempts {
   }
 
   /** Handles the messages in one transaction, and returns how many were not duplicates. Fills `evidence`. */
-  run(source: MessageSource, works: readonly Work[], evidence: Evidence): Promise<number> {
+  run(source: MessageSource, works: readonly InFlightMessage[], evidence: Evidence): Promise<number> {
     const { group, broker } = this.#options
     const messages = works.map((work) => work.message)
     const call = { group, topic: source.topic, messages, broker: broker.name, attempt: works[0]?.attempt }
@@ -53,7 +53,7 @@ export class Attempts {
   }
 
   /** Errors of `afterCommit` hooks are only logged, because the transaction has already committed. */
-  async #transaction(source: MessageSource, works: readonly Work[], evidence: Evidence): Promise<number> {
+  async #transaction(source: MessageSource, works: readonly InFlightMessage[], evidence: Evidence): Promise<number> {
     const { group, handlerTimeoutMs: timeoutMs, isolation } = this.#options
     const { signal, topic } = source
     const key = () => JSON.stringify([group, topic, works[0]?.message.id, works[0]?.attempt])
@@ -96,7 +96,7 @@ export class Attempts {
     }
   }
 
-  async #forward(works: readonly Work[], signal: AbortSignal, evidence: Evidence): Promise<void> {
+  async #forward(works: readonly InFlightMessage[], signal: AbortSignal, evidence: Evidence): Promise<void> {
     const { forward } = this.#options
     try {
       for (const { message } of works) await forward?.(receive(message, this.#options), signal)
@@ -109,13 +109,13 @@ export class Attempts {
   async #handle(
     tx: BegunTransaction,
     source: MessageSource,
-    works: readonly Work[],
+    works: readonly InFlightMessage[],
     evidence: Evidence,
     call: Supervisor['call'],
   ): Promise<number> {
     const { group, handler, batchHandler } = this.#options
     const { singleWriter } = this.#store.dialect
-    const [first] = works as [Work]
+    const [first] = works as [InFlightMessage]
     const pending = pendingRowsOf(works)
     Object.assign(evidence, { hasBegun: false, connection: undefined }) // the store may repeat the transaction
     await failpoint('inbox.handle.begun')
@@ -153,9 +153,9 @@ export class Attempts {
   async #record(
     tx: BegunTransaction,
     { lease }: MessageSource,
-    works: readonly Work[],
-  ): Promise<readonly Work[]> {
-    const [{ retried, message }] = works as [Work]
+    works: readonly InFlightMessage[],
+  ): Promise<readonly InFlightMessage[]> {
+    const [{ retried, message }] = works as [InFlightMessage]
     if (retried !== undefined) return (await retried.claim(tx)) ? works : []
     const { scope, phase } = idempotencyRecordOf(this.#options.group, message)
     const ids = [...new Set(works.map((work) => work.message.id))]

@@ -52,7 +52,7 @@ export interface ConsumerOptions {
    * The maximum number of this consumer's handlers that run at once in this process. Each needs a connection,
    * so a smaller pool lowers that number. Default 16.
    */
-  readonly concurrency?: number | undefined
+  readonly concurrencyPerWorker?: number | undefined
   /**
    * The maximum number of events that this process keeps in memory for each partition, including those that
    * are being handled. Default 256, or 32 on RabbitMQ.
@@ -73,7 +73,7 @@ export interface ConsumerOptions {
    * they wait, which keeps their order. With `skip`, they are handled first, and the failing event is still
    * retried.
    */
-  readonly onFailure?: 'block' | 'skip' | undefined
+  readonly whileRetrying?: 'block' | 'skip' | undefined
   /** The isolation level of the handler's transaction. Default: the store's level. */
   readonly isolation?: Isolation | undefined
   /**
@@ -101,10 +101,10 @@ export interface ConsumerOptions {
 }
 
 export const ConsumerOptions = v.object({
-  concurrency: v.optional(count(1, 10_000), 16),
+  concurrencyPerWorker: v.optional(count(1, 10_000), 16),
   prefetch: v.optional(count(1, 65_535)),
   retry: consumerRetryOption,
-  onFailure: v.optional(oneOf('block', 'skip'), 'block'),
+  whileRetrying: v.optional(oneOf('block', 'skip'), 'block'),
   isolation: v.optional(isolation),
   handlerTimeoutMs: v.optional(durationMs(), 30_000),
   deadLetterPollIntervalMs: privateOption(v.optional(durationMs({ min: 0 }), 5_000)),

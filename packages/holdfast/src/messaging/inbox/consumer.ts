@@ -114,7 +114,7 @@ class ConsumerRun {
     this.#store = store
     this.#options = options
     this.scheduler = new MessageScheduler(life, runner, options)
-    const handlers = Math.min(options.concurrency, maxCallbackConnections(store))
+    const handlers = Math.min(options.concurrencyPerWorker, maxCallbackConnections(store))
     this.#parkingTurns = new PrioritySemaphore(Math.max(1, Math.floor(handlers / 2)))
   }
 

@@ -9,7 +9,7 @@ import { errorColumns, putDeadLetter } from '../dead-letters/insert-dead-letter.
 import { idempotencyRecordOf } from './handle.ts'
 import { fittingIds, MESSAGE_BYTES, type MessageRow, messageOfInboxRow, PAGE_MAX } from './page.ts'
 import type { ParkingPlace } from './parked-rows.ts'
-import type { Work } from './work.ts'
+import type { InFlightMessage } from './in-flight.ts'
 
 /**
  * Stores the message as a dead letter and marks it as handled, so that duplicates are skipped. Returns false
@@ -69,7 +69,7 @@ export async function markOvertaken(
   tx: BegunTransaction,
   group: string,
   deadKeys: Set<string>,
-  works: readonly Work[],
+  works: readonly InFlightMessage[],
 ): Promise<void> {
   for (const { message, retried } of works) {
     const { key, topic, publishedAtMs } = message

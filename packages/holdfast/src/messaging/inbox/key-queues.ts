@@ -9,10 +9,10 @@
  *
  * Invariant: only a ready key queue can be taken, so a key queue never has two handlers at the same time.
  */
-export interface KeyQueue<Work, Owner> {
+export interface KeyQueue<Item, Owner> {
   readonly key: string | null
   readonly owner: Owner
-  readonly items: Work[]
+  readonly items: Item[]
   state: 'idle' | 'ready' | 'busy' | 'waiting'
 }
 
@@ -23,10 +23,10 @@ export interface KeyQueue<Work, Owner> {
  * Each key queue belongs to one subscription, its owner. The subscription's `prefetch` limits the number of
  * items.
  */
-export class KeyQueues<Work, Owner> {
-  #ready: KeyQueue<Work, Owner>[] = []
+export class KeyQueues<Item, Owner> {
+  #ready: KeyQueue<Item, Owner>[] = []
   #readyHead = 0
-  readonly #byOwner = new Map<Owner, Map<string, KeyQueue<Work, Owner>>>()
+  readonly #byOwner = new Map<Owner, Map<string, KeyQueue<Item, Owner>>>()
   readonly #sizes = new Map<Owner, number>()
 
   /** The number of waiting and running items. */
@@ -56,25 +56,25 @@ export class KeyQueues<Work, Owner> {
   }
 
   /** Appends an item to the key queue of its key. An item without a key gets a separate queue. */
-  push(owner: Owner, key: string | null, work: Work): void {
+  push(owner: Owner, key: string | null, item: Item): void {
     if (!this.isOpen(owner)) return
     this.#resize(owner, 1)
-    const keyQueues = this.#byOwner.get(owner) as Map<string, KeyQueue<Work, Owner>>
+    const keyQueues = this.#byOwner.get(owner) as Map<string, KeyQueue<Item, Owner>>
     let keyQueue = key === null ? undefined : keyQueues.get(key)
     if (keyQueue === undefined) {
       keyQueue = { key, owner, items: [], state: 'idle' }
       if (key !== null) keyQueues.set(key, keyQueue)
     }
-    keyQueue.items.push(work)
+    keyQueue.items.push(item)
     if (keyQueue.state === 'idle') this.#enqueue(keyQueue)
   }
 
   /**
    * Returns the key queue (the queue of one key) that has waited longest for a handler, without removing it.
    */
-  peek(): KeyQueue<Work, Owner> | undefined {
+  peek(): KeyQueue<Item, Owner> | undefined {
     for (; this.#readyHead < this.#ready.length; this.#readyHead++) {
-      const keyQueue = this.#ready[this.#readyHead] as KeyQueue<Work, Owner>
+      const keyQueue = this.#ready[this.#readyHead] as KeyQueue<Item, Owner>
       if (keyQueue.state === 'ready' && this.isOpen(keyQueue.owner)) return keyQueue
     }
     this.#ready = []
@@ -83,7 +83,7 @@ export class KeyQueues<Work, Owner> {
   }
 
   /** Marks the key queue as busy, so that no second handler takes items from it. */
-  take(keyQueue: KeyQueue<Work, Owner>): void {
+  take(keyQueue: KeyQueue<Item, Owner>): void {
     keyQueue.state = 'busy'
     if (this.#ready[this.#readyHead] === keyQueue) this.#readyHead += 1
     if (this.#readyHead > 1024) {
@@ -95,14 +95,14 @@ export class KeyQueues<Work, Owner> {
   /**
    * Yields the owner's key queues (one per key) that wait for a handler. The caller fills a batch from them.
    */
-  *readyOf(owner: Owner): Generator<KeyQueue<Work, Owner>> {
+  *readyOf(owner: Owner): Generator<KeyQueue<Item, Owner>> {
     for (const keyQueue of this.#ready.slice(this.#readyHead)) {
       if (keyQueue.owner === owner && keyQueue.state === 'ready') yield keyQueue
     }
   }
 
   /** Removes the first `count` items from the key queue. Call it when those items have been handled. */
-  finish(keyQueue: KeyQueue<Work, Owner>, count: number): void {
+  finish(keyQueue: KeyQueue<Item, Owner>, count: number): void {
     if (!this.isOpen(keyQueue.owner)) return
     keyQueue.items.splice(0, count)
     this.#resize(keyQueue.owner, -count)
@@ -115,32 +115,32 @@ export class KeyQueues<Work, Owner> {
   }
 
   /** Removes the matching items from a busy key queue and returns them. The remaining items become ready. */
-  remove(keyQueue: KeyQueue<Work, Owner>, matches: (work: Work, index: number) => boolean): Work[] {
-    const removed: Work[] = []
+  remove(keyQueue: KeyQueue<Item, Owner>, matches: (item: Item, index: number) => boolean): Item[] {
+    const removed: Item[] = []
     for (const [i, work] of keyQueue.items.splice(0).entries())
-      (matches(work, i) ? removed : keyQueue.items).push(work)
+      (matches(item, i) ? removed : keyQueue.items).push(item)
     if (this.isOpen(keyQueue.owner)) this.#resize(keyQueue.owner, -removed.length)
     this.finish(keyQueue, 0)
     return removed
   }
 
   /** Makes the key queue ready again, so that its first item is repeated when a handler is free. */
-  requeue(keyQueue: KeyQueue<Work, Owner>): void {
+  requeue(keyQueue: KeyQueue<Item, Owner>): void {
     if (this.isOpen(keyQueue.owner)) this.#enqueue(keyQueue)
   }
 
   /** Pauses the key queue until `wake` is called. */
-  pause(keyQueue: KeyQueue<Work, Owner>): void {
+  pause(keyQueue: KeyQueue<Item, Owner>): void {
     keyQueue.state = 'waiting'
   }
 
-  wake(keyQueue: KeyQueue<Work, Owner>): void {
+  wake(keyQueue: KeyQueue<Item, Owner>): void {
     if (keyQueue.state === 'waiting' && this.isOpen(keyQueue.owner)) this.#enqueue(keyQueue)
   }
 
   /** Moves the first item to a separate, paused queue, so that the other items of its key can continue. */
-  setAside(keyQueue: KeyQueue<Work, Owner>): KeyQueue<Work, Owner> {
-    const aside: KeyQueue<Work, Owner> = {
+  setAside(keyQueue: KeyQueue<Item, Owner>): KeyQueue<Item, Owner> {
+    const aside: KeyQueue<Item, Owner> = {
       key: null,
       owner: keyQueue.owner,
       items: keyQueue.items.slice(0, 1),
@@ -153,7 +153,7 @@ export class KeyQueues<Work, Owner> {
     return aside
   }
 
-  #enqueue(keyQueue: KeyQueue<Work, Owner>): void {
+  #enqueue(keyQueue: KeyQueue<Item, Owner>): void {
     keyQueue.state = 'ready'
     this.#ready.push(keyQueue)
   }

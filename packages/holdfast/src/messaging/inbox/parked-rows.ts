@@ -9,7 +9,7 @@ import type { Broker, Message } from '../broker/broker.ts'
 import { partitionOf } from '../broker/partition.ts'
 import { inboxSource } from '../consumer-id.ts'
 import { fittingIds, MESSAGE_BYTES, type MessageRow, messageOfInboxRow } from './page.ts'
-import type { Work } from './work.ts'
+import type { InFlightMessage } from './in-flight.ts'
 
 export interface ParkingPlace {
   /** The consumer group, in the form `inbox/<group>`. */
@@ -21,7 +21,7 @@ export interface ParkingPlace {
 export interface ParkedWrite {
   readonly keyQueue: string
   readonly sequence: bigint
-  readonly work: Work
+  readonly work: InFlightMessage
   /** The pause before the next attempt. 0 for a message that only waits behind another one. */
   readonly waitMs: number
 }

@@ -46,7 +46,7 @@ import {
   type StoredKeyQueue,
   updateParked,
 } from './parked-rows.ts'
-import { newWork, pendingRowsOf, type Work } from './work.ts'
+import { newInFlight, pendingRowsOf, type InFlightMessage } from './in-flight.ts'
 
 /**
  * The maximum number of keys with parked messages per partition. If more keys fail, their messages wait in
@@ -63,7 +63,7 @@ const CHECK_MS = { withoutKeyQueues: 2_000, withKeyQueues: 30_000 }
 interface ParkedKeyQueue {
   readonly name: string
   /** The retry state of the message that failed last. It is cleared when the retry is queued. */
-  failed?: { readonly id: string; readonly state: Partial<Work> } | undefined
+  failed?: { readonly id: string; readonly state: Partial<InFlightMessage> } | undefined
   /** True if the key queue's first messages may have been in flight during a crash. */
   isSuspect: boolean
   /** True if the key has not failed. It then needs no turn. */
@@ -85,7 +85,7 @@ interface ParkingOptions {
    */
   readonly maxWaitMs: number
   /** Passes a message to the scheduler. */
-  readonly resume: (key: string | null, work: Work) => void
+  readonly resume: (key: string | null, work: InFlightMessage) => void
   /** Reports that the subscription is lost because of `error`, and ends it. */
   readonly lose: (error: unknown) => void
 }
@@ -143,7 +143,7 @@ export class Parking {
   /**
    * Parks a new message if a message with the same key or id is already parked. Returns true in that case.
    */
-  append(work: Work): boolean {
+  append(work: InFlightMessage): boolean {
     if (this.#keyQueues.size === 0) return false
     const keyQueue =
       this.#keyQueues.get(keyQueueOf(work.message, false)) ??
@@ -157,10 +157,10 @@ export class Parking {
    * are parked too.
    */
   park(
-    works: readonly Work[],
+    works: readonly InFlightMessage[],
     { waitMs, isOrdered, isBusy = false }: { waitMs: number; isOrdered: boolean; isBusy?: boolean },
   ): void {
-    const { message, attempt, storeFailures, losses, counted, hasRow, alone } = works[0] as Work
+    const { message, attempt, storeFailures, losses, counted, hasRow, alone } = works[0] as InFlightMessage
     const failed = { id: message.id, state: { attempt, storeFailures, losses, counted, hasRow, alone } }
     const keyQueue = {
       name: keyQueueOf(message, isOrdered),
@@ -202,7 +202,7 @@ export class Parking {
     this.#check ??= this.#checkLater(0)
   }
 
-  #add(keyQueue: ParkedKeyQueue, work: Work, waitMs = 0): void {
+  #add(keyQueue: ParkedKeyQueue, work: InFlightMessage, waitMs = 0): void {
     keyQueue.added += 1
     this.#unwritten.push({ keyQueue: keyQueue.name, sequence: ++this.#sequence, work, waitMs })
     if (this.#unwritten.length === 1)
@@ -309,10 +309,10 @@ function toWork(
   { message, attempt, begun, abandoned }: ParkedMessage,
   keyQueue: ParkedKeyQueue,
   ack: () => void,
-): Work {
+): InFlightMessage {
   const redelivered = keyQueue.isSuspect || begun > 0
   return {
-    ...newWork({ message, delivery: { ack }, redelivered, retried: undefined }),
+    ...newInFlight({ message, delivery: { ack }, redelivered, retried: undefined }),
     isParked: true,
     attempt,
     alone: begun > 0, // this attempt has started before but did not finish, which suggests a crash

@@ -13,7 +13,7 @@ import { type RetryOptions, retryOption } from '../../core/validation/retry-opti
  * - After a MESSAGE_INVALID error, or an error with `final: true`, the message becomes a dead letter immediately.
  * - An attempt counts only if the message or its handler caused the failure. Other failures, and errors with
  *   `isUnavailable: true`, are retried without limit, with the same pauses.
- * - Later messages of the key wait for the retry, unless the consumer has `onFailure: 'skip'`.
+ * - Later messages of the key wait for the retry, unless the consumer has `whileRetrying: 'skip'`.
  */
 export interface ConsumerRetry extends RetryOptions {
   /**

@@ -15,7 +15,7 @@ import { idempotencyRecordOf } from './handle.ts'
 import { holdLease } from './hold-lease.ts'
 import type { MessageSource } from './message-source.ts'
 import { deleteParked } from './parked-rows.ts'
-import { type DeadLetterRetry, type Disposition, pendingRowsOf, type Retry, type Work } from './work.ts'
+import { type DeadLetterRetry, type Disposition, pendingRowsOf, type Retry, type InFlightMessage } from './in-flight.ts'
 
 export interface HandlerTotals {
   handled: number
@@ -72,7 +72,7 @@ export class HandlerRunner {
     this.#attempts.close()
   }
 
-  async run(source: MessageSource, work: Work): Promise<Disposition> {
+  async run(source: MessageSource, work: InFlightMessage): Promise<Disposition> {
     work.recoveriesBefore = this.#recoveries
     if (work.retried !== undefined) return this.#runRetried(source, work, work.retried)
     if (work.abandoned !== undefined) return this.#storeDeadLetter(source, work, work.abandoned)
@@ -87,7 +87,7 @@ export class HandlerRunner {
   }
 
   /** Handles all messages in one transaction. If the batch fails, its messages are retried one by one. */
-  async runBatch(source: MessageSource, works: readonly Work[]): Promise<Disposition> {
+  async runBatch(source: MessageSource, works: readonly InFlightMessage[]): Promise<Disposition> {
     try {
       return await this.#settle(works, await this.#attempts.run(source, works, { hasBegun: false }))
     } catch (error) {
@@ -99,13 +99,13 @@ export class HandlerRunner {
       for (const work of works) work.counted = true
       if (mustNotRunAgain(error)) for (const work of works) work.abandoned = error
       // After a lost reply or a takeover, the messages may be finished. Their handler must not run again.
-      return (await this.#probe(source, works[0] as Work)) === 'lost'
+      return (await this.#probe(source, works[0] as InFlightMessage)) === 'lost'
         ? { kind: 'dropped' }
         : { kind: 'singly' }
     }
   }
 
-  async #settle(works: readonly Work[], handled: number): Promise<Disposition> {
+  async #settle(works: readonly InFlightMessage[], handled: number): Promise<Disposition> {
     this.#count(works, handled)
     await failpoint('inbox.consume.committed')
     for (const work of works) work.delivery.ack()
@@ -113,7 +113,7 @@ export class HandlerRunner {
     return { kind: 'settled' }
   }
 
-  #count(works: readonly Work[], handled: number): void {
+  #count(works: readonly InFlightMessage[], handled: number): void {
     this.#totals.handled += handled
     this.#totals.duplicates += works.length - handled
     if (!this.isFailing) return
@@ -126,7 +126,7 @@ export class HandlerRunner {
    * See crash-records.ts.
    * @throws MESSAGE_INVALID if the message has caused too many crashes
    */
-  async #countStart({ signal }: MessageSource, work: Work): Promise<boolean> {
+  async #countStart({ signal }: MessageSource, work: InFlightMessage): Promise<boolean> {
     const record = idempotencyRecordOf(this.#options.group, work.message)
     const starts = await this.#store.transaction((tx) => countStart(tx, record, work.alone), { signal })
     work.hasRow = true
@@ -144,11 +144,11 @@ export class HandlerRunner {
 
   async #afterFailure(
     source: MessageSource,
-    work: Work,
+    work: InFlightMessage,
     error: unknown,
     evidence: Evidence,
   ): Promise<Disposition> {
-    const { retry, onFailure } = this.#options
+    const { retry, whileRetrying } = this.#options
     const isInvalid =
       (isHoldfastError(error, 'MESSAGE_INVALID') || mustNotRunAgain(error)) && !source.signal.aborted
     // The handler must not run again, even if the dead letter cannot be stored now.
@@ -156,7 +156,7 @@ export class HandlerRunner {
     const cause = isInvalid ? 'callback' : await this.#findCause(source, work, error, evidence)
     if (cause === 'lost') return { kind: 'dropped' }
     if (cause === 'store') return this.#wait(source, work, error)
-    const kind = onFailure === 'skip' ? 'aside' : 'wait'
+    const kind = whileRetrying === 'skip' ? 'aside' : 'wait'
     // A deploy takes long. In memory, the message would use up the prefetch, and no operator would see its error.
     if (isHoldfastError(error, 'HANDLER_MISSING'))
       return { ...this.#wait(source, work, error), kind, isShortOutage: false }
@@ -179,7 +179,7 @@ export class HandlerRunner {
   }
 
   /** Unlike in a job, no code of Holdfast is final by itself. A deploy may fix it, and a dead letter would lose its place in the order. */
-  #isFinal(work: Work, error: unknown): boolean {
+  #isFinal(work: InFlightMessage, error: unknown): boolean {
     try {
       return retryHintOf(error) === 'final' || this.#options.retry.isFinal?.(error) === true
     } catch (second) {
@@ -194,7 +194,7 @@ export class HandlerRunner {
   /** Only a failure with the cause `callback` counts as an attempt. */
   async #findCause(
     source: MessageSource,
-    work: Work,
+    work: InFlightMessage,
     error: unknown,
     evidence: Evidence,
   ): Promise<'callback' | 'store' | 'lost'> {
@@ -209,7 +209,7 @@ export class HandlerRunner {
    * Finds out whether the store accepts a write, and whether the message still belongs to this subscription. Ends
    * the subscription if it does not. Also records that the attempt has ended without a crash.
    */
-  async #probe(source: MessageSource, work: Work): Promise<'working' | 'store' | 'lost'> {
+  async #probe(source: MessageSource, work: InFlightMessage): Promise<'working' | 'store' | 'lost'> {
     const { lease, signal } = source
     const record = idempotencyRecordOf(this.#options.group, work.message)
     const check = async (tx: Transaction): Promise<void> => {
@@ -231,7 +231,7 @@ export class HandlerRunner {
   }
 
   /** Waits for the store, a service or a deploy, without counting an attempt. */
-  #wait(source: MessageSource, work: Work, error: unknown): Retry {
+  #wait(source: MessageSource, work: InFlightMessage, error: unknown): Retry {
     const { retry } = this.#options
     work.storeFailures += 1
     work.error = errorJson(error)
@@ -248,7 +248,7 @@ export class HandlerRunner {
    * A series of failures makes the consumer `waiting`, and only its first failure is a warning. Attempts overlap,
    * so a failure can arrive after the success that has ended its series. It does not start a new one.
    */
-  #report(source: MessageSource, work: Work, error: unknown): void {
+  #report(source: MessageSource, work: InFlightMessage, error: unknown): void {
     const isOutdated = work.recoveriesBefore < this.#recoveries
     if (!isOutdated) this.#failedLast = source
     if (this.isFailing || isOutdated)
@@ -257,7 +257,7 @@ export class HandlerRunner {
   }
 
   /** Stores the message as a dead letter. If that fails, the message is handled again after a pause. */
-  async #storeDeadLetter(source: MessageSource, work: Work, error: unknown): Promise<Disposition> {
+  async #storeDeadLetter(source: MessageSource, work: InFlightMessage, error: unknown): Promise<Disposition> {
     const { group } = this.#options
     const { lease, partition, signal, parking, deadKeys } = source
     const { message, attempt: attempts } = work
@@ -289,7 +289,7 @@ export class HandlerRunner {
   }
 
   /** Makes one attempt to handle a dead letter whose retry was requested. */
-  async #runRetried(source: MessageSource, work: Work, retried: DeadLetterRetry): Promise<Disposition> {
+  async #runRetried(source: MessageSource, work: InFlightMessage, retried: DeadLetterRetry): Promise<Disposition> {
     const { log } = this.#life
     const evidence: Evidence = { hasBegun: false }
     try {
@@ -325,6 +325,6 @@ export class HandlerRunner {
   }
 }
 
-function logFieldsOf({ message, attempt }: Work): { topic: string; id: string; attempt: number } {
+function logFieldsOf({ message, attempt }: InFlightMessage): { topic: string; id: string; attempt: number } {
   return { topic: message.topic, id: message.id, attempt }
 }

@@ -7,20 +7,20 @@ import { type KeyQueue, KeyQueues } from './key-queues.ts'
 import type { MessageSource } from './message-source.ts'
 import { toStorableMessage } from './received-message.ts'
 import type { HandlerRunner } from './runner.ts'
-import { type DeadLetterRetry, type Disposition, mayBatch, newWork, type Retry, type Work } from './work.ts'
+import { type DeadLetterRetry, type Disposition, mayBatch, newInFlight, type Retry, type InFlightMessage } from './in-flight.ts'
 
 /** Parking costs writes, so busy keys first get this time to free half of the prefetch. */
 const FULL_MS = 100
 
 /**
- * Decides which message runs next: in order within a key, with at most `concurrency` handlers. The prefetch
+ * Decides which message runs next: in order within a key, with at most `concurrencyPerWorker` handlers. The prefetch
  * of the subscriptions limits the number of messages that wait here.
  */
 export class MessageScheduler {
   readonly #life: Life
   readonly #runner: HandlerRunner
-  readonly #options: Pick<ResolvedConsumer, 'concurrency' | 'maxBatchSize' | 'prefetch'>
-  readonly #keyQueues = new KeyQueues<Work, MessageSource>()
+  readonly #options: Pick<ResolvedConsumer, 'concurrencyPerWorker' | 'maxBatchSize' | 'prefetch'>
+  readonly #keyQueues = new KeyQueues<InFlightMessage, MessageSource>()
   readonly #runningOf = new Map<MessageSource, number>()
   readonly #onSourceIdle = new Map<MessageSource, () => void>()
   readonly #fullSinceMs = new WeakMap<MessageSource, number>()
@@ -31,7 +31,7 @@ export class MessageScheduler {
   constructor(
     life: Life,
     runner: HandlerRunner,
-    options: Pick<ResolvedConsumer, 'concurrency' | 'maxBatchSize' | 'prefetch'>,
+    options: Pick<ResolvedConsumer, 'concurrencyPerWorker' | 'maxBatchSize' | 'prefetch'>,
   ) {
     this.#life = life
     this.#runner = runner
@@ -67,7 +67,7 @@ export class MessageScheduler {
   accept(source: MessageSource, delivery: QueueDelivery): void {
     const redelivered = delivery.redelivered || source.suspects > 0
     if (source.suspects > 0) source.suspects -= 1
-    const work = newWork({
+    const work = newInFlight({
       message: toStorableMessage(delivery.message),
       delivery,
       redelivered,
@@ -89,20 +89,20 @@ export class MessageScheduler {
 
   acceptRetried(source: MessageSource, message: Message, retried: DeadLetterRetry): void {
     const delivery = { ack: () => {} }
-    this.push(source, message.key, newWork({ message, delivery, redelivered: true, retried }))
+    this.push(source, message.key, newInFlight({ message, delivery, redelivered: true, retried }))
   }
 
-  push(source: MessageSource, key: string | null, work: Work): void {
+  push(source: MessageSource, key: string | null, work: InFlightMessage): void {
     this.#keyQueues.push(source, key, work)
     this.#startHandlers()
   }
 
   /** Starts handlers up to the concurrency limit, unless the consumer is stopping. */
   #startHandlers(): void {
-    while (!this.#life.stopping.aborted && !this.#isExclusive && this.#running < this.#options.concurrency) {
+    while (!this.#life.stopping.aborted && !this.#isExclusive && this.#running < this.#options.concurrencyPerWorker) {
       const keyQueue = this.#keyQueues.peek()
       if (keyQueue === undefined) return
-      if ((keyQueue.items[0] as Work).alone) {
+      if ((keyQueue.items[0] as InFlightMessage).alone) {
         if (this.#running > 0) return
         this.#isExclusive = true
       }
@@ -110,7 +110,7 @@ export class MessageScheduler {
     }
   }
 
-  #start(keyQueue: KeyQueue<Work, MessageSource>): void {
+  #start(keyQueue: KeyQueue<InFlightMessage, MessageSource>): void {
     const source = keyQueue.owner
     this.#keyQueues.take(keyQueue)
     this.#running += 1
@@ -120,7 +120,7 @@ export class MessageScheduler {
     const run =
       works.length > 1
         ? this.#runner.runBatch(source, works)
-        : this.#runner.run(source, keyQueue.items[0] as Work)
+        : this.#runner.run(source, keyQueue.items[0] as InFlightMessage)
     run.then((disposition) => {
       for (const part of batch) this.#end(part.keyQueue, part.works.length, disposition)
       this.#running -= 1
@@ -146,16 +146,16 @@ export class MessageScheduler {
    * message. A batch handler gets up to `maxBatchSize` messages, which can have different keys.
    */
   #selectBatch(
-    first: KeyQueue<Work, MessageSource>,
-  ): { keyQueue: KeyQueue<Work, MessageSource>; works: readonly Work[] }[] {
-    const [work] = first.items as [Work]
+    first: KeyQueue<InFlightMessage, MessageSource>,
+  ): { keyQueue: KeyQueue<InFlightMessage, MessageSource>; works: readonly InFlightMessage[] }[] {
+    const [work] = first.items as [InFlightMessage]
     const { maxBatchSize } = this.#options
     if (maxBatchSize === 1 || !mayBatch(work)) return [{ keyQueue: first, works: [work] }]
     let left = maxBatchSize
     // A batch runs in one context, so it must not mix the messages of two tenants.
     const context = work.message.headers[CONTEXT_HEADER]
-    const fits = (other: Work) => mayBatch(other) && other.message.headers[CONTEXT_HEADER] === context
-    const part = (keyQueue: KeyQueue<Work, MessageSource>) => {
+    const fits = (other: InFlightMessage) => mayBatch(other) && other.message.headers[CONTEXT_HEADER] === context
+    const part = (keyQueue: KeyQueue<InFlightMessage, MessageSource>) => {
       const end = keyQueue.items.findIndex((w, i) => i === left || !fits(w))
       const works = keyQueue.items.slice(0, end === -1 ? undefined : end)
       left -= works.length
@@ -164,14 +164,14 @@ export class MessageScheduler {
     const batch = [part(first)]
     for (const keyQueue of this.#keyQueues.readyOf(first.owner)) {
       if (left === 0) break
-      if (!fits(keyQueue.items[0] as Work)) continue
+      if (!fits(keyQueue.items[0] as InFlightMessage)) continue
       this.#keyQueues.take(keyQueue)
       batch.push(part(keyQueue))
     }
     return batch
   }
 
-  #end(keyQueue: KeyQueue<Work, MessageSource>, count: number, disposition: Disposition): void {
+  #end(keyQueue: KeyQueue<InFlightMessage, MessageSource>, count: number, disposition: Disposition): void {
     switch (disposition.kind) {
       case 'settled':
         if (this.#crowdsOutOthers(keyQueue, count)) {
@@ -182,7 +182,7 @@ export class MessageScheduler {
           this.#fullSinceMs.delete(keyQueue.owner)
         return
       case 'alone':
-        ;(keyQueue.items[0] as Work).alone = true
+        ;(keyQueue.items[0] as InFlightMessage).alone = true
         this.#keyQueues.requeue(keyQueue)
         return
       case 'singly':
@@ -200,12 +200,12 @@ export class MessageScheduler {
    * True if the prefetch is full while handlers are free, and this key has more than a handler's share of it.
    * Ask only between two messages of the key: after a crash, a running message would return behind the parked ones.
    */
-  #crowdsOutOthers({ owner, items }: KeyQueue<Work, MessageSource>, finished: number): boolean {
-    const { concurrency, prefetch } = this.#options
+  #crowdsOutOthers({ owner, items }: KeyQueue<InFlightMessage, MessageSource>, finished: number): boolean {
+    const { concurrencyPerWorker, prefetch } = this.#options
     const sinceMs = this.#fullSinceMs.get(owner)
     if (
       sinceMs === undefined ||
-      this.#running >= concurrency ||
+      this.#running >= concurrencyPerWorker ||
       this.#life.clock.monotonic() - sinceMs < FULL_MS
     )
       return false
@@ -213,14 +213,14 @@ export class MessageScheduler {
     const waiting = items.slice(finished)
     return (
       waiting.every((work) => work.retried === undefined) &&
-      waiting.filter((work) => !work.isParked).length > prefetch / (2 * concurrency)
+      waiting.filter((work) => !work.isParked).length > prefetch / (2 * concurrencyPerWorker)
     )
   }
 
-  #retryLater(keyQueue: KeyQueue<Work, MessageSource>, { kind, waitMs, isShortOutage }: Retry): void {
+  #retryLater(keyQueue: KeyQueue<InFlightMessage, MessageSource>, { kind, waitMs, isShortOutage }: Retry): void {
     if (!this.#keyQueues.isOpen(keyQueue.owner)) return
     const { parking } = keyQueue.owner
-    const { isParked } = keyQueue.items[0] as Work
+    const { isParked } = keyQueue.items[0] as InFlightMessage
     const blocksKey = kind === 'wait'
     if (!isParked && (isShortOutage || parking.isFull)) {
       this.#wakeLater(blocksKey ? keyQueue : this.#keyQueues.setAside(keyQueue), waitMs)
@@ -233,7 +233,7 @@ export class MessageScheduler {
     parking.park(works, { waitMs, isOrdered: blocksKey && keyQueue.key !== null })
   }
 
-  #wakeLater(keyQueue: KeyQueue<Work, MessageSource>, waitMs: number): void {
+  #wakeLater(keyQueue: KeyQueue<InFlightMessage, MessageSource>, waitMs: number): void {
     this.#keyQueues.pause(keyQueue)
     this.#life.clock.sleep(waitMs, keyQueue.owner.signal).then(
       () => {

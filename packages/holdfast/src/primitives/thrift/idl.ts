@@ -96,7 +96,7 @@ export const authenticate = method('authenticate', struct({}, { token: [1, strin
 export const health = method('health', struct({}), bool)
 export const startWork = method(
   'startWork',
-  struct({ name: [1, string] }, { id: [2, string], inputJson: [3, string], timeoutMs: [4, i64] }),
+  struct({ name: [1, string] }, { id: [2, string], inputJson: [3, string], totalTimeoutMs: [4, i64] }),
   string,
 )
 export const readWork = method(

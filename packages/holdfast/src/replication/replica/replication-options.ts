@@ -42,8 +42,8 @@ const ReplicationOptions = v.object({
    * older messages cannot create a record. Use the same value at all members. Default: one day.
    */
   maxMessageAgeMs: v.optional(ageMs, 86_400_000),
-  /** How many messages are merged concurrently. Default 16. */
-  concurrency: v.optional(count(1, 10_000), 16),
+  /** How many messages each process merges at the same time. Default 16. */
+  concurrencyPerWorker: v.optional(count(1, 10_000), 16),
   /**
    * The lease duration of the relay and the consumer. If a process crashes, another process can take over its
    * work after this time. Default 10,000.

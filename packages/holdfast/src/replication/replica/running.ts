@@ -228,7 +228,7 @@ export class RunningReplica implements Background {
 
   #startMessages(broker: Broker): Background {
     const { set, id } = this.#replica.options
-    const { concurrency, ttlMs } = this.#given
+    const { concurrencyPerWorker, ttlMs } = this.#given
     const { store } = this.#replica
     const log = withInfoAsDebug(this.#replica.options.log)
     const relay = this.#startRelay(broker)
@@ -240,7 +240,7 @@ export class RunningReplica implements Background {
       broker,
       topic: topicOf(set),
       group: `replica/${id}`,
-      concurrency,
+      concurrencyPerWorker,
       ttlMs,
       log,
       handler: (tx, message) => this.#replica.receive(tx, message.payload, this.#maxAgeMs),

@@ -38,7 +38,7 @@ export type SagaCode = (s: SagaContext, input: any) => Promise<unknown>
 export interface ResolvedWorkOptions {
   readonly retentionMs?: number | undefined
   readonly failureRetentionMs?: number | undefined
-  readonly timeoutMs?: number | undefined
+  readonly totalTimeoutMs?: number | undefined
   readonly schema?: StandardSchemaV1<unknown, unknown> | undefined
   readonly signals?: SignalSchemas | undefined
   readonly concurrency?: number | undefined
@@ -52,7 +52,7 @@ export interface ResolvedWorkOptions {
     | {
         readonly key?: ((input: never) => string) | undefined
         readonly periodMs: number
-        readonly timeoutMs?: number | undefined
+        readonly maxDelayMs?: number | undefined
       }
     | undefined
 }
@@ -79,8 +79,8 @@ export interface StartOptions {
    * shorten the delay. Default 0.
    */
   readonly delayMs?: number | Date
-  /** Overrides the `timeoutMs` of the saga's definition. Default: that of the definition. */
-  readonly timeoutMs?: number
+  /** Overrides the `totalTimeoutMs` of the saga's definition. Default: that of the definition. */
+  readonly totalTimeoutMs?: number
 }
 
 export interface CompensationContext<Input, Result> extends AttemptContext {

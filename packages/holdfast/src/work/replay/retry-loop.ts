@@ -45,7 +45,7 @@ export type RetryLoopResult<T> =
       readonly unknown: boolean
     }
 
-type Work<T> = (context: AttemptContext, supervisor: Supervisor) => T | Promise<T>
+type AttemptFunction<T> = (context: AttemptContext, supervisor: Supervisor) => T | Promise<T>
 
 interface RetryLimits {
   readonly policy: ResolvedPolicy
@@ -63,7 +63,7 @@ export async function attemptWithRetries<T>(
   given: CallRow,
   phase: AttemptPhase,
   limits: RetryLimits,
-  work: Work<T>,
+  work: AttemptFunction<T>,
 ): Promise<RetryLoopResult<T>> {
   const { env } = run
   const { policy, signal } = limits
@@ -220,7 +220,7 @@ async function attemptInTurn<T>(
   context: AttemptSubject,
   { stores, timeoutMs, signal }: RetryLimits,
   rules: RetryRules,
-  work: Work<T>,
+  work: AttemptFunction<T>,
 ): Promise<AttemptOutcome<T> | undefined> {
   const { transactions, abandonTimeoutMs, store } = run.env
   const turns = stores === undefined ? [] : transactions.turnsOf(run.row.name, stores)

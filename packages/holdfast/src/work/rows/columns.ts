@@ -22,7 +22,7 @@ const TYPES: Readonly<Record<string, InsertColumn['type']>> = Object.fromEntries
     name,
     'bigint',
   ]),
-  ...['after_ms', 'not_before_ms', 'timeout_ms', 'started_at_ms', 'due_at_ms', 'ended_at_ms'].map((name) => [
+  ...['after_ms', 'not_before_ms', 'total_timeout_ms', 'started_at_ms', 'due_at_ms', 'ended_at_ms'].map((name) => [
     name,
     'bigint',
   ]),

@@ -8,7 +8,7 @@
  *
  * On a busy key, some start always has the lock. So the start that finds the time limit passed *closes* the burst, and
  * later starts leave that row alone. It does that only if no earlier item is unfinished. Otherwise an outage would
- * leave one item for each `timeoutMs`.
+ * leave one item for each `maxDelayMs`.
  *
  * The new item begins only after the earlier item has ended. A limit per key would not be enough: it frees its
  * slot while an item waits for a retry, and that retry would then overwrite the effect of the newer input.
@@ -37,11 +37,11 @@ export function* startDebounced(tx: Transaction, items: readonly NewItem[]): Ste
 }
 
 function upsert(store: Store, items: readonly NewItem[]): Sql {
-  const timeoutMs = items[0]?.debounce?.timeoutMs
-  const latest = timeoutMs === undefined ? sql`excluded.due_at_ms` : sql`s.started_at_ms + ${timeoutMs}`
+  const maxDelayMs = items[0]?.debounce?.maxDelayMs
+  const latest = maxDelayMs === undefined ? sql`excluded.due_at_ms` : sql`s.started_at_ms + ${maxDelayMs}`
   const due = sql`case when excluded.due_at_ms < ${latest} then excluded.due_at_ms else ${latest} end`
   const closes =
-    timeoutMs === undefined ? sql`1 = 0` : sql`${latest} <= ${store.dialect.nowMs} and ${isFirstOfKey(store)}`
+    maxDelayMs === undefined ? sql`1 = 0` : sql`${latest} <= ${store.dialect.nowMs} and ${isFirstOfKey(store)}`
   return sql`insert into ${store.table('work')} as s (${START_NAMES}) ${selectStarts(store, startRows(store, items))}
     on conflict (name, dedup_key, ${sql.raw(TAKES_STARTS)}) where ${inIndex('dedup')}
     do update set input = excluded.input, input_hash = excluded.input_hash, input_check = excluded.input_check,

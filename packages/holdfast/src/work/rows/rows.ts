@@ -206,7 +206,7 @@ export interface NewItem {
   readonly delayMs: number
   /** Set if the delay was given as an instant. */
   readonly notBeforeMs: number | null
-  readonly timeoutMs: number | null
+  readonly totalTimeoutMs: number | null
   readonly parentId: string | null
   readonly parentIncarnation: number | null
   /** True if the item must be claimed, because its definition has limits. */
@@ -234,7 +234,7 @@ export interface NewItem {
   readonly key: string | null
   readonly uniqueKey: string | null
   /** Set if the start replaces the waiting item of this key. See debounce.ts. */
-  readonly debounce?: { readonly key: string; readonly timeoutMs: number | undefined }
+  readonly debounce?: { readonly key: string; readonly maxDelayMs: number | undefined }
 }
 
 export interface WorkChange {

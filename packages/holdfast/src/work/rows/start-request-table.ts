@@ -7,14 +7,16 @@ import { MAX_INPUT_BYTES } from './value.ts'
 
 const INPUT_BYTES = { postgres: 'octet_length(input)', sqlite: 'length(cast(input as blob))' }
 
+/** `timeout_ms` exists only for its error message. Without it, PostgreSQL would say that there is no such function. */
 const parameters = (input: string): string => `(
   name text,
   input ${input},
   id text default null,
   delay_ms bigint default null,
   priority integer default null,
-  timeout_ms bigint default null,
-  due_at timestamptz default null
+  total_timeout_ms bigint default null,
+  due_at timestamptz default null,
+  timeout_ms bigint default null
 )`
 
 /**
@@ -37,7 +39,7 @@ export const startRequestTable: Ddl = ({ table, index, nameOf }, { dialect, bigi
   input text constraint input_has_at_most_1_mib check (${INPUT_BYTES[dialect]} <= ${MAX_INPUT_BYTES}),
   priority integer constraint priority_is_0_to_1000 check (priority between 0 and 1000),
   delay_ms ${bigint} constraint delay_is_at_most_10_years check (delay_ms <= ${TEN_YEARS_MS}),
-  timeout_ms ${bigint} constraint timeout_is_1_ms_to_10_years check (timeout_ms between 1 and ${TEN_YEARS_MS})
+  total_timeout_ms ${bigint} constraint total_timeout_is_1_ms_to_10_years check (total_timeout_ms between 1 and ${TEN_YEARS_MS})
 )`,
   `create index ${index('work_request_order')} on ${table('work_request')} (name, number)`,
   `create index ${index('work_request_id')} on ${table('work_request')} ((coalesce(id, request_id)))`,
@@ -47,18 +49,21 @@ export const startRequestTable: Ddl = ({ table, index, nameOf }, { dialect, bigi
   random_id text := gen_random_uuid();
   now_ms bigint := ${NOW_MS.postgres};
 begin
+  if timeout_ms is not null then
+    raise 'a start has no timeout_ms; pass total_timeout_ms' using errcode = 'invalid_parameter_value';
+  end if;
   if due_at is not null and delay_ms is not null then
     raise 'pass either delay_ms or due_at' using errcode = 'invalid_parameter_value';
   end if;
   delay_ms := coalesce(delay_ms, ceil(date_part('epoch', due_at) * 1000)::bigint - now_ms);
-  insert into ${table('work_request')} (request_id, requested_at_ms, name, id, input, priority, delay_ms, timeout_ms)
-    values (random_id, now_ms, name, id, input::text, priority, delay_ms, timeout_ms);
+  insert into ${table('work_request')} (request_id, requested_at_ms, name, id, input, priority, delay_ms, total_timeout_ms)
+    values (random_id, now_ms, name, id, input::text, priority, delay_ms, total_timeout_ms);
   return coalesce(id, random_id);
 end`)}`,
         // A literal, a parameter and null have no type. PostgreSQL passes them to the function that takes text.
         ...['json', 'text default null'].map(
           (input) => `create function ${nameOf('start')} ${parameters(input)} returns text language sql
-as ${quoteBody(`select ${nameOf('start')}(name, input::jsonb, id, delay_ms, priority, timeout_ms, due_at)`)}`,
+as ${quoteBody(`select ${nameOf('start')}(name, input::jsonb, id, delay_ms, priority, total_timeout_ms, due_at, timeout_ms)`)}`,
         ),
       ]
     : []),

@@ -14,7 +14,7 @@ const GIVEN = [
   'input_hash input input_check context retention_ms failure_retention_ms kind work_key dedup_key dedup',
 ].join(' ')
 
-export const START = columns(`${GIVEN} started_at_ms after_ms not_before_ms timeout_ms`)
+export const START = columns(`${GIVEN} started_at_ms after_ms not_before_ms total_timeout_ms`)
 
 export function startValues(item: NewItem): SqlValue[] {
   return [
@@ -42,7 +42,7 @@ export function startValues(item: NewItem): SqlValue[] {
     item.startedAtMs,
     item.delayMs,
     item.notBeforeMs,
-    item.timeoutMs,
+    item.totalTimeoutMs,
   ]
 }
 
@@ -57,7 +57,7 @@ export function selectStarts({ dialect: { nowMs, greatest } }: Store, from: Sql)
   const startedAtMs = sql`coalesce(g.started_at_ms, clock.now_ms)`
   const dueAtMs = sql`${greatest}(${startedAtMs} + g.after_ms, coalesce(g.not_before_ms, 0))`
   return sql`select ${GIVEN_COLUMNS}, 'forward', case when g.held_epoch is null then 0 else 1 end,
-    case when g.held_epoch is not null then ${startedAtMs} end, ${startedAtMs}, ${dueAtMs}, ${dueAtMs} + g.timeout_ms,
+    case when g.held_epoch is not null then ${startedAtMs} end, ${startedAtMs}, ${dueAtMs}, ${dueAtMs} + g.total_timeout_ms,
     case when ${dueAtMs} <= clock.now_ms then 1 else 0 end
     from ${from} cross join (select (select ${nowMs}) as now_ms) as clock where 1 = 1`
 }

@@ -541,8 +541,8 @@ export class WorkRunner extends BackgroundPart implements LocalRunner {
 
 function rowOf(item: NewItem): WorkRow {
   const startedAtMs = item.startedAtMs as number
-  const { id, incarnation, name, epoch, priority, timeoutMs, delayMs, parentId, input } = item
-  const deadlineAtMs = timeoutMs === null ? null : startedAtMs + delayMs + timeoutMs
+  const { id, incarnation, name, epoch, priority, totalTimeoutMs, delayMs, parentId, input } = item
+  const deadlineAtMs = totalTimeoutMs === null ? null : startedAtMs + delayMs + totalTimeoutMs
   const fixed = {
     crashes: 0,
     interruptions: 0,

@@ -37,7 +37,7 @@ interface StartRequest {
   readonly requestedAtMs: number
   readonly name: string
   readonly json: string | null
-  readonly options: RefusedStart['options'] & Partial<Record<'priority' | 'timeoutMs', number | undefined>>
+  readonly options: RefusedStart['options'] & Partial<Record<'priority' | 'totalTimeoutMs', number | undefined>>
 }
 
 interface PreparedStart {
@@ -122,12 +122,12 @@ function refusedRow(
   takenId?: string,
 ): NewItem {
   const { json, options, requestedAtMs } = request
-  const { priority, timeoutMs, ...checked } = options
+  const { priority, totalTimeoutMs, ...checked } = options
   const input = encodeRefusedStart({ json, options: checked, ...(takenId !== undefined && { takenId }) })
-  const row = newItem(definition, id, input, { priority, timeoutMs, context: null })
+  const row = newItem(definition, id, input, { priority, totalTimeoutMs, context: null })
   // It fails at once, and does not wait for its delay or for a limit.
-  const limitMs = row.timeoutMs === null ? null : row.timeoutMs + (options.delayMs ?? 0)
-  return { ...row, isLimited: false, startedAtMs: requestedAtMs, timeoutMs: limitMs }
+  const limitMs = row.totalTimeoutMs === null ? null : row.totalTimeoutMs + (options.delayMs ?? 0)
+  return { ...row, isLimited: false, startedAtMs: requestedAtMs, totalTimeoutMs: limitMs }
 }
 
 function subjectOf({ id, debounce, uniqueKey }: NewItem): string {
@@ -235,11 +235,11 @@ async function deleteRequests(tx: Transaction, starts: readonly PreparedStart[])
 interface RequestRow
   extends Record<'request_id' | 'name', string>,
     Record<'id' | 'input', string | null>,
-    Record<'requested_at_ms' | 'priority' | 'delay_ms' | 'timeout_ms', unknown> {}
+    Record<'requested_at_ms' | 'priority' | 'delay_ms' | 'total_timeout_ms', unknown> {}
 
 async function readRequests(store: Store, condition: Sql): Promise<StartRequest[]> {
   const rows = await store.read<RequestRow>(
-    sql`select request_id, requested_at_ms, name, id, input, priority, delay_ms, timeout_ms
+    sql`select request_id, requested_at_ms, name, id, input, priority, delay_ms, total_timeout_ms
       from ${store.table('work_request')} where ${condition} order by number limit ${sql.raw(String(BATCH_MAX))}`,
   )
   // A negative delay means now.
@@ -253,7 +253,7 @@ async function readRequests(store: Store, condition: Sql): Promise<StartRequest[
       id: row.id ?? undefined,
       delayMs: amount(row.delay_ms),
       priority: amount(row.priority),
-      timeoutMs: amount(row.timeout_ms),
+      totalTimeoutMs: amount(row.total_timeout_ms),
     },
   }))
 }

@@ -37,7 +37,7 @@ export interface ResolvedStart {
   readonly id?: string | undefined
   readonly priority?: number | undefined
   readonly delayMs?: number | Date | undefined
-  readonly timeoutMs?: number | undefined
+  readonly totalTimeoutMs?: number | undefined
 }
 
 /** Builds the row of a new item that no runner holds yet. */
@@ -52,7 +52,7 @@ export function newItem(
   },
 ): NewItem {
   const { parent, priority = 0, delayMs = 0, key } = about
-  const { timeoutMs = definition.options.timeoutMs } = about
+  const { totalTimeoutMs = definition.options.totalTimeoutMs } = about
   return {
     id,
     incarnation: parent === undefined ? newIncarnation() : incarnationOfChild(parent.incarnation, id),
@@ -64,7 +64,7 @@ export function newItem(
     startedAtMs: null,
     delayMs: typeof delayMs === 'number' ? Math.floor(delayMs) : 0,
     notBeforeMs: typeof delayMs === 'number' ? null : delayMs.getTime(),
-    timeoutMs: timeoutMs === undefined ? null : Math.floor(timeoutMs),
+    totalTimeoutMs: totalTimeoutMs === undefined ? null : Math.floor(totalTimeoutMs),
     parentId: parent?.id ?? null,
     parentIncarnation: parent?.incarnation ?? null,
     isLimited: definition.isLimited,
@@ -137,7 +137,7 @@ export function prepareStart(
     return {
       ...row,
       delayMs: debounce.periodMs,
-      debounce: { key: debounceKey, timeoutMs: debounce.timeoutMs },
+      debounce: { key: debounceKey, maxDelayMs: debounce.maxDelayMs },
     }
   }
   if (schema === undefined) return { ...make(given), inputCheck: INPUT_CHECK.applies }

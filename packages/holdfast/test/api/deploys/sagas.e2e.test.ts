@@ -29,7 +29,7 @@ describe.each(storeKinds)('sagas in a deploy on %s', (kind) => {
   async function mismatched() {
     const { url, hf, effects } = await freshShop(kind)
     const [old, next] = [version(url, false), version(url, true)]
-    const order = await next.checkout.start(next.hf, undefined, { id: 'a', timeoutMs: 3_600_000 })
+    const order = await next.checkout.start(next.hf, undefined, { id: 'a', totalTimeoutMs: 3_600_000 })
     await next.worker.drain()
     await order.signal('packed')
     expect(await old.worker.drain()).toBe(true)

@@ -31,7 +31,7 @@ async function openWorld(kind: StoreKind, alwaysReplay = false) {
       s.transaction(name, (tx) => record(tx, name), { compensate: (tx) => record(tx, `undo ${name}`) }),
     /** Starts the saga, and lets `ms` pass. */
     async begin(code: (s: SagaContext) => Promise<unknown>, ms = 0, others: readonly object[] = []) {
-      const saga = hf.saga('order', code, { timeoutMs: HOUR })
+      const saga = hf.saga('order', code, { totalTimeoutMs: HOUR })
       const worker = hf.worker([saga, ...(others as [])], { alwaysReplay })
       const handle = await saga.start(hf, undefined, { id: 'order' })
       await worker.drain()

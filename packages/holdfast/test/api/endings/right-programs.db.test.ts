@@ -152,7 +152,7 @@ const RULES: Record<string, Record<string, Program>> = {
               soon: (b) => b.sleep('wait', 60_000),
             })
           },
-          { timeoutMs: 2 * HOUR },
+          { totalTimeoutMs: 2 * HOUR },
         ),
     },
     'warns after a timer, and then awaits the slow step': {

@@ -17,7 +17,7 @@ const WORLDS = inThisRun(storeKinds).flatMap((kind) =>
 
 describe.each(WORLDS)('on $kind, with alwaysReplay $alwaysReplay', ({ kind, alwaysReplay }) => {
   /** Starts the saga, and drains its worker. */
-  async function begin(code: (s: SagaContext) => Promise<unknown>, options: { timeoutMs?: number } = {}) {
+  async function begin(code: (s: SagaContext) => Promise<unknown>, options: { totalTimeoutMs?: number } = {}) {
     const shop = await loggedShop(kind)
     const saga = shop.hf.saga('order', code, options)
     const worker = shop.hf.worker([saga], { alwaysReplay })
@@ -40,7 +40,7 @@ describe.each(WORLDS)('on $kind, with alwaysReplay $alwaysReplay', ({ kind, alwa
             await write(s, 'revoke')
           }
         }
-        const { handle, worker, effects, warningsWith, details } = await begin(code, { timeoutMs: HOUR })
+        const { handle, worker, effects, warningsWith, details } = await begin(code, { totalTimeoutMs: HOUR })
         if (cause === 'cancellation') await handle.cancel()
         await advance(worker, cause === 'time-out' ? 2 * HOUR : 0)
         await expect(handle.result()).rejects.toThrow(
@@ -140,7 +140,7 @@ describe.each(WORLDS)('on $kind, with alwaysReplay $alwaysReplay', ({ kind, alwa
       await hf.worker([order]).drain()
       await cancelled.cancel()
       expect(await cancelled.signal('paid')).toBe(false)
-      const overdue = await order.start(hf, undefined, { timeoutMs: 1 })
+      const overdue = await order.start(hf, undefined, { totalTimeoutMs: 1 })
       await until(async () => !(await overdue.signal('paid')))
     })
 

@@ -101,7 +101,7 @@ describe.each(storeKinds)('limits on %s', (kind) => {
         await s.sleep('render', 8 * DAY)
         await s.step('save', () => void indexed.push(version))
       },
-      { timeoutMs: 13 * DAY, debounce: { periodMs: 1 } },
+      { totalTimeoutMs: 13 * DAY, debounce: { periodMs: 1 } },
     )
     const worker = hf.worker([reindex])
     await reindex.start(hf, 1)

@@ -240,7 +240,7 @@ describe.each(storeKinds)('a start on %s', (kind) => {
   })
 
   it('leaves at most two debounced jobs of a key during an outage, and the last change wins', async () => {
-    const { hf, job, worker, sent } = await scene({ debounce: { periodMs: 1_000, timeoutMs: 2_000 } })
+    const { hf, job, worker, sent } = await scene({ debounce: { periodMs: 1_000, maxDelayMs: 2_000 } })
     for (const change of range(10)) {
       await job.start(hf, change)
       await advance(hf.worker([]), 3_000)
@@ -272,7 +272,7 @@ it('runs a debounced job while overlapping transactions keep its key locked', as
   const { hf } = await freshShop('postgres')
   const runs: number[] = []
   const index = hf.job('index', (change: number) => void runs.push(change), {
-    debounce: { periodMs: 500, timeoutMs: 1_000 },
+    debounce: { periodMs: 500, maxDelayMs: 1_000 },
   })
   await hf.worker([index]).start()
   await hf.transaction((tx) => tx.execute('create table page as select 0 as change'))

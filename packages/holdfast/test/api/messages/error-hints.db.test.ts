@@ -107,7 +107,7 @@ describe.each(inThisRun(storeKinds))('errors on %s', (kind) => {
         placed: (tx, { n }) =>
           n === 1 ? Promise.reject(failure({ isUnavailable: true })) : record(tx, `${n}`),
       },
-      { onFailure: 'skip' },
+      { whileRetrying: 'skip' },
     )
     await hf.worker([consumer]).start()
     await place(1, 2)

@@ -126,7 +126,7 @@ describe.each(storeKinds)('a time-out on %s', (kind) => {
     const { hf, url, admin, errors } = await scene()
     let sent = 0
     const mail = hf.saga('mail', (s) => s.step('send', () => void sent++), {
-      timeoutMs: 300_000,
+      totalTimeoutMs: 300_000,
       rate: { limit: 5, perMs: 600_000 },
     })
     await Promise.all(Array.from({ length: 20 }, () => mail.start(hf, undefined)))
@@ -151,7 +151,7 @@ describe.each(storeKinds)('a time-out on %s', (kind) => {
     const send = ({ idempotencyKey: key }: { idempotencyKey: string }) =>
       keys.add(key) && isDown && Promise.reject(new Error('no route'))
     const mail = hf.saga('mail', (s) => s.step('send', send, { retry: { maxAttempts: 1_000 } }), {
-      timeoutMs: 120_000,
+      totalTimeoutMs: 120_000,
     })
     const [worker, handle] = [hf.worker([mail]), await mail.start(hf, undefined, { id: 'a' })]
     await advance(worker, 200_000)

@@ -40,7 +40,7 @@ function pauseAt(name: string) {
 
 describe.each(inThisRun(storeKinds))('debounce on %s', (kind) => {
   it('runs the latest input of each key, one period after its last start', async () => {
-    const { hf, ran, index, worker } = await setUp(kind, 10 * MINUTE, { timeoutMs: 5 * MINUTE })
+    const { hf, ran, index, worker } = await setUp(kind, 10 * MINUTE, { totalTimeoutMs: 5 * MINUTE })
     const first = await index.start(hf, 'a1')
     await index.start(hf, 'b1')
     await advance(worker, 8 * MINUTE)
@@ -55,8 +55,8 @@ describe.each(inThisRun(storeKinds))('debounce on %s', (kind) => {
     expect(ran).toEqual(['b1', 'a2', 'a2'])
   })
 
-  it('runs after timeoutMs, although the starts continue', async () => {
-    const debounce = { periodMs: 10 * MINUTE, timeoutMs: 20 * MINUTE }
+  it('runs after maxDelayMs, although the starts continue', async () => {
+    const debounce = { periodMs: 10 * MINUTE, maxDelayMs: 20 * MINUTE }
     const { hf, ran, index, worker } = await setUp(kind, 0, { debounce })
     for (const edit of ['a', 'b', 'c', 'd']) {
       await index.start(hf, edit)
@@ -221,7 +221,7 @@ it('refuses what does not fit debounce, and stores nothing', async () => {
   await expect(index.start(hf, 'a', { delayMs: 0 })).rejects.toThrow('takes no id or delayMs')
   await expect(index.start(hf, '')).rejects.toThrow('the result of debounce.key')
   expect(await hf.transaction((tx) => tx.query('select 1 from holdfast_work'))).toEqual([])
-  expect(() => define(hf, { debounce: { periodMs: 2, timeoutMs: 1 } }, String)).toThrow('at least')
+  expect(() => define(hf, { debounce: { periodMs: 2, maxDelayMs: 1 } }, String)).toThrow('at least')
   expect(() => define(hf, { debounce: { periodMs: 2, timeout: 3 } as never }, String)).toThrow('timeout')
   expect(() => hf.cron('c', '* * * * *', index as never)).toThrow('has debounce')
   const parent = hf.saga('parent', (s) => s.child('index', index, 'a'))

@@ -87,7 +87,7 @@ describe.each(inThisRun(storeKinds))('the order of events on %s', (kind) => {
     for (const id of ids)
       await order.start(hf, id.split(':')[0] as string, {
         id,
-        ...(id.startsWith('deadline') && { timeoutMs: 400_000 }),
+        ...(id.startsWith('deadline') && { totalTimeoutMs: 400_000 }),
       })
     await hf.worker([order]).drain()
     const signal = async (suffix: string) => {

@@ -187,7 +187,7 @@ it('links a batch to the traces of its messages, and keeps a given traceparent',
     broker,
     topic: 't',
     group: 'g',
-    concurrency: 1,
+    concurrencyPerWorker: 1,
     batchHandler: async () => {},
   })
   const batch = await until(() => all('process t').find(({ links }) => links.length > 1))

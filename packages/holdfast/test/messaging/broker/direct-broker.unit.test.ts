@@ -17,8 +17,8 @@ const { signal } = new AbortController()
  * Publishes ids such as `'a1 b1 a2'`, whose first letter is the key. Returns one letter per result: s
  * (stored), r (refused) or u (unknown).
  */
-async function publish(text: string, handle: (id: string) => unknown, concurrency?: number): Promise<string> {
-  const broker = directBroker({ handle: ({ id }) => handle(id), ...(concurrency && { concurrency }) })
+async function publish(text: string, handle: (id: string) => unknown, concurrencyPerBatch?: number): Promise<string> {
+  const broker = directBroker({ handle: ({ id }) => handle(id), ...(concurrencyPerBatch && { concurrencyPerBatch }) })
   const results = await broker.publish(text.split(' ').map(message), { signal })
   return results.map((r) => r.kind[0]).join('')
 }
@@ -48,7 +48,7 @@ describe('directBroker', () => {
     expect(tried).not.toContain('a3')
   })
 
-  it('runs at most `concurrency` calls, and at most one per key', async () => {
+  it('runs at most `concurrencyPerBatch` calls, and at most one per key', async () => {
     let open = 0
     let most = 0
     const kinds = await publish(

@@ -27,7 +27,7 @@ describeWith(server ?? { missing: 'rabbitmq-server is not installed' }, 'RabbitM
             await invoices.publish(tx, 'sent', order)
           },
         },
-        { prefetch: 8, concurrency: 4 },
+        { prefetch: 8, concurrencyPerWorker: 4 },
       )
       const mails = invoices.consumer('mails', { sent: (tx) => record(tx, 'invoice') })
       return { hf, invoices, started: hf.worker([billing, mails]).start() }

@@ -59,7 +59,7 @@ describe.each(inThisRun(stores))('consumer on $name', ({ open }) => {
     })
   })
 
-  it('handles up to `concurrency` keys concurrently, but only one message per key', async () => {
+  it('handles up to `concurrencyPerWorker` keys concurrently, but only one message per key', async () => {
     await using opened = await open()
     const { store } = opened
     await using broker = memoryBroker({ partitions: 2 })
@@ -73,7 +73,7 @@ describe.each(inThisRun(stores))('consumer on $name', ({ open }) => {
     await using consumer = startConsumer(store, {
       broker,
       ...ledger,
-      concurrency: 4,
+      concurrencyPerWorker: 4,
       handler: async (_tx, { id, key }) => {
         const keyQueue = key ?? id
         running.set(keyQueue, (running.get(keyQueue) ?? 0) + 1)
@@ -166,7 +166,7 @@ describe.each(inThisRun(stores))('consumer on $name', ({ open }) => {
     )
     const seen: string[] = []
     await using consumer = startConsumer(store, {
-      onFailure: 'skip',
+      whileRetrying: 'skip',
       broker,
       ...ledger,
       retry: { initialDelayMs: 200, maxDelayMs: 200, maxAttempts: 3 },
@@ -261,7 +261,7 @@ describe.each(inThisRun(stores))('consumer on $name', ({ open }) => {
     await using consumer = startConsumer(store, {
       broker,
       ...ledger,
-      concurrency: 1,
+      concurrencyPerWorker: 1,
       maxBatchSize: 20,
       batchHandler: async (tx, messages) => {
         sizes.push(messages.length)

@@ -223,9 +223,9 @@ describe.each(inThisRun(stores))('sagas on $name', ({ open }) => {
     await expect(back.result()).rejects.toMatchObject({ code: 'WORK_CANCELLED' })
     expect(log).toEqual(['compensate a'])
     // The time limit must pass during the second step. If a busy machine has not got there, the next saga gets twice the time.
-    for (let timeoutMs = 100, hasGotThere = false; !hasGotThere; timeoutMs *= 2) {
+    for (let totalTimeoutMs = 100, hasGotThere = false; !hasGotThere; totalTimeoutMs *= 2) {
       log.length = 1
-      const late = await order.start(store, false, { timeoutMs })
+      const late = await order.start(store, false, { totalTimeoutMs })
       await expect(late.result()).rejects.toMatchObject({ details: { error: { code: 'WORK_TIMEOUT' } } })
       expect(await late.state()).toBe('failed')
       hasGotThere = (await journalOf(store, late.id)).some((call) => call.startsWith('long '))

@@ -146,7 +146,7 @@ describe.each(inThisRun(stores))('stopping a saga on $name', ({ open }) => {
     await using _runner = await startRunner(store, [job])
     const cancelled = await job.start(store, 'cancel')
     const startedAtMs = performance.now()
-    const late = await job.start(store, 'time', { timeoutMs: 1_000 })
+    const late = await job.start(store, 'time', { totalTimeoutMs: 1_000 })
     await until(() => waiting === 2, { what: 'both sagas to pass the pivot' })
     await cancelled.cancel()
     await until(() => performance.now() - startedAtMs > 1_100, { what: 'the timeout to expire' })

@@ -32,7 +32,7 @@ export interface DirectBrokerOptions {
     context: { readonly signal: AbortSignal; readonly record: BrokerRecord },
   ) => unknown
   /** The maximum number of concurrent calls of `handle` per batch. Default 64. */
-  readonly concurrency?: number | undefined
+  readonly concurrencyPerBatch?: number | undefined
   /**
    * The time limit of one asynchronous call of `handle`. After a timeout, `signal` is aborted and the message
    * counts as refused. Messages with the same key still wait for that call to end. Default 10,000.
@@ -44,7 +44,7 @@ export interface DirectBrokerOptions {
 
 const Options = v.object({
   handle: functionOf<DirectBrokerOptions['handle']>(),
-  concurrency: v.optional(count(1, 10_000), 64),
+  concurrencyPerBatch: v.optional(count(1, 10_000), 64),
   timeoutMs: v.optional(durationMs(), 10_000),
   clock: v.optional(clockOption, systemClock),
 } satisfies EntriesOf<DirectBrokerOptions>)
@@ -63,7 +63,7 @@ const STORED: PublishResult = Object.freeze({ kind: 'stored' })
  * ```
  */
 export function directBroker(options: DirectBrokerOptions): Broker {
-  const { handle, concurrency, timeoutMs, clock } = resolveOptions('directBroker', Options, options)
+  const { handle, concurrencyPerBatch, timeoutMs, clock } = resolveOptions('directBroker', Options, options)
   /** A key is blocked while its `handle` call is still running after a timeout. */
   const timedOut = new Set<string>()
 
@@ -96,7 +96,7 @@ export function directBroker(options: DirectBrokerOptions): Broker {
     publish: async (batch, { signal }) => {
       signal.throwIfAborted()
       const send = (message: Message) => call(message, signal)
-      return orAbort(publishInKeyOrder(batch, send, { maxInFlight: concurrency, signal }), signal)
+      return orAbort(publishInKeyOrder(batch, send, { maxInFlight: concurrencyPerBatch, signal }), signal)
     },
     subscribe: () =>
       Promise.reject(

@@ -72,7 +72,7 @@ export function countedFailure({ life, options }: RelayContext, refusal: Refusal
   const attempts = (row.attempts ?? 0) + 1
   if (isFinal || attempts >= maxAttempts) return { ...refusal, fate: 'dead-letter', attempts, delayMs: 0 }
   // A message without a key never makes other messages wait, because it is unordered.
-  const waits = row.message_key !== null && options.onFailure !== 'skip'
+  const waits = row.message_key !== null && options.whileRetrying !== 'skip'
   const delayMs = Math.ceil(life.pauseMs(attempts, options.retry))
   return { ...refusal, fate: waits ? 'wait' : 'aside', attempts, delayMs }
 }

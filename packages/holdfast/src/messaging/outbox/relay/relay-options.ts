@@ -39,7 +39,7 @@ export interface RelayOptions {
    * With `block` (the default), later messages of a key wait while a refused message is retried. With `skip`,
    * they overtake it.
    */
-  readonly onFailure?: 'block' | 'skip' | undefined
+  readonly whileRetrying?: 'block' | 'skip' | undefined
 }
 
 export const RelayOptions = v.pipe(
@@ -53,7 +53,7 @@ export const RelayOptions = v.pipe(
       defaults: { maxAttempts: 100, initialDelayMs: 200, maxDelayMs: 300_000 },
       attemptsLimit: 1_000_000,
     }),
-    onFailure: v.optional(oneOf('block', 'skip'), 'block'),
+    whileRetrying: v.optional(oneOf('block', 'skip'), 'block'),
   } satisfies EntriesOf<RelayOptions>),
   isAtMost('minPollIntervalMs', 'maxPollIntervalMs'),
 )

@@ -304,7 +304,7 @@ describe.each(storeKinds)('relay on %s', (kind) => {
         if (payload === '1' && failures-- > 0) throw new Error('no')
         seen.push(payload)
       },
-      { onFailure: 'skip' },
+      { whileRetrying: 'skip' },
     )
     expect(seen).toEqual(['0', '2', '3', '1'])
     expect(await outbox.stats()).toMatchObject({ backlog: 0, later: 0 })

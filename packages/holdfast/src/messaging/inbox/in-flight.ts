@@ -3,7 +3,7 @@ import type { Message } from '../broker/broker.ts'
 import type { PendingRow, QueueDelivery } from '../queue/claim.ts'
 
 /** One message in flight. */
-export interface Work {
+export interface InFlightMessage {
   readonly message: Message
   readonly delivery: Pick<QueueDelivery, 'ack' | 'pending'>
   /** The message was delivered before, or may have been. */
@@ -50,7 +50,7 @@ export interface DeadLetterRetry {
   ended(): void
 }
 
-export function newWork(given: Pick<Work, 'message' | 'delivery' | 'redelivered' | 'retried'>): Work {
+export function newInFlight(given: Pick<InFlightMessage, 'message' | 'delivery' | 'redelivered' | 'retried'>): InFlightMessage {
   return {
     ...given,
     isParked: false,
@@ -66,12 +66,12 @@ export function newWork(given: Pick<Work, 'message' | 'delivery' | 'redelivered'
 }
 
 /** Returns the rows that the transaction must claim if it finishes or parks these messages. */
-export function pendingRowsOf(works: readonly Work[]): PendingRow[] {
+export function pendingRowsOf(works: readonly InFlightMessage[]): PendingRow[] {
   return works.map(({ delivery }) => delivery.pending).filter((row) => row !== undefined)
 }
 
 /** Retried and redelivered messages are always handled individually. */
-export function mayBatch(work: Work): boolean {
+export function mayBatch(work: InFlightMessage): boolean {
   return work.attempt === 1 && !work.counted && !work.redelivered && work.retried === undefined
 }
 
