@@ -105,6 +105,11 @@ export function isRefusal(record: ErrorRecord): boolean {
   return chainOf(record).some(({ code }) => code === 'STEP_REFUSED')
 }
 
+/** True if the work has failed because a consumer or a service has no code for it yet. It waits for a deploy. */
+export function lacksHandler(record: ErrorRecord): boolean {
+  return chainOf(record).some(({ code }) => code === 'HANDLER_MISSING')
+}
+
 /** Describes one cause in one line. Adds its name and code unless they say nothing new. */
 export function headlineOf({ name, code, message }: ErrorCause, during?: string): string {
   const line = message.replaceAll(/\s+/g, ' ').trim().slice(0, 1_000).toWellFormed()

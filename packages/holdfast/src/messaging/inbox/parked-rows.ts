@@ -2,7 +2,7 @@
  * The statements on `inbox_parked`. Normally, only the holder of a partition writes its rows. See parking.ts.
  */
 
-import { parseError, restoreError } from '../../core/error-record.ts'
+import { lacksHandler, parseError, restoreError } from '../../core/error-record.ts'
 import { type Sql, type SqlValue, sql } from '../../store/sql/sql.ts'
 import type { Store, Transaction } from '../../store/store.ts'
 import type { Broker, Message } from '../broker/broker.ts'
@@ -41,7 +41,16 @@ const COLUMNS = [
   { name: 'headers', type: 'text' },
   { name: 'payload', type: 'text' },
   { name: 'error', type: 'text' },
+  { name: 'is_delay_asked', type: 'integer' },
+  { name: 'lacks_handler', type: 'integer' },
 ] as const
+
+/** Returns the columns `is_delay_asked` and `lacks_handler` for a stored error. */
+function factsOf(error: string | null): [isDelayAsked: number, lacksHandler: number] {
+  if (error === null) return [0, 0]
+  const record = parseError(error)
+  return [Number(record.retryAfterMs !== undefined), Number(lacksHandler(record))]
+}
 
 /** Inserts parked messages when the transaction commits. A message that is already parked keeps its position in the order. */
 export async function insertParked(
@@ -58,6 +67,7 @@ export async function insertParked(
     nowMs + waitMs,
     String(message.publishedAtMs), // other producers may send a number that no integer column accepts
     ...[message.id, message.key, JSON.stringify(message.headers ?? {}), message.payload, error],
+    ...factsOf(error),
   ])
   const insert = store.dialect.insertRows(store.table('inbox_parked'), COLUMNS, rows, {
     skipExisting: '(message_id, scope, topic)',
@@ -80,11 +90,19 @@ export async function updateParked(
   place: ParkingPlace,
   { keyQueue, work, waitMs }: ParkedWrite,
 ): Promise<void> {
-  await tx.execute(
-    sql`update ${tx.store.table('inbox_parked')} set key_queue = ${keyQueue}, attempt = ${work.attempt},
-        request = nullif(request, 'retry'), error = coalesce(${work.error}, error), due_at_ms = ${tx.store.dialect.nowMs} + ${waitMs}
-      where ${matchesIds(tx, place, [work.message.id])}`,
-  )
+  const [isDelayAsked, lacks] = factsOf(work.error)
+  // A message that has not failed in this process keeps its stored error.
+  const setError =
+    work.error === null
+      ? sql``
+      : sql`, error = ${work.error}, is_delay_asked = ${isDelayAsked}, lacks_handler = ${lacks}`
+  await tx.execute(sql`
+    update ${tx.store.table('inbox_parked')}
+    set key_queue = ${keyQueue},
+      attempt = ${work.attempt},
+      request = nullif(request, 'retry'),
+      due_at_ms = ${tx.store.dialect.nowMs} + ${waitMs}${setError}
+    where ${matchesIds(tx, place, [work.message.id])}`)
 }
 
 /** Deletes parked messages. Call it in the transaction that handles them or stores their dead letters. */
@@ -152,7 +170,7 @@ export interface StoredKeyQueue {
 export function readKeyQueues(tx: Transaction, place: ParkingPlace): Promise<StoredKeyQueue[]> {
   return tx.query<StoredKeyQueue>(
     sql`select key_queue, max(sequence) as last, max(due_at_ms) - ${tx.store.dialect.nowMs} as wait_ms,
-        max(case when error like '%"retryAfterMs":%' then 1 else 0 end) as is_asked
+        max(is_delay_asked) as is_asked
       from ${tx.store.table('inbox_parked')} where ${matchesPartition(place)} group by key_queue`,
   )
 }

@@ -5,7 +5,8 @@ import type { Ddl } from '../../store/migrations/ddl.ts'
  * - `inbox_attempt` counts the attempts of each message (crash-records.ts).
  * - `inbox_session` records which consumer reads each partition (crash-records.ts).
  * - `inbox_parked` holds the messages of failing and busy keys (parking.ts). An operator sets `request` to `retry` or
- *   `give-up`.
+ *   `give-up`. `is_delay_asked` is 1 if the last `error` has a `retryAfterMs`, and `lacks_handler` is 1 if that error says
+ *   that the consumer has no handler for the message.
  */
 export const inboxTables: Ddl = ({ table, index }, { bigint, clustered }) => [
   `create table ${table('inbox_attempt')} (
@@ -38,6 +39,8 @@ export const inboxTables: Ddl = ({ table, index }, { bigint, clustered }) => [
   headers text not null,
   payload text not null,
   error text,
+  is_delay_asked smallint not null default 0,
+  lacks_handler smallint not null default 0,
   request text,
   primary key (message_id, scope, topic)
 )`,

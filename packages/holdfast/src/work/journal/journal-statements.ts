@@ -306,7 +306,6 @@ function upsertChanges(store: Store, changes: readonly WorkWrites[], join: Sql):
     held_epoch = excluded.held_epoch, ended_at_ms = excluded.ended_at_ms,
     due_at_ms = excluded.due_at_ms, mismatched_by = case when ${IS_MISMATCH} then current.mismatched_by end,
     output = excluded.output, reason = excluded.reason, crashes = 0, interruptions = 0,
-    cancel = case when excluded.phase = 'compensating' and current.kind = 'job' and current.cancel = 0 then 2 else current.cancel end,
     mismatched_at_ms = case when ${IS_MISMATCH} then coalesce(current.mismatched_at_ms, ${store.dialect.nowMs}) end
     where current.incarnation = excluded.incarnation and current.epoch = excluded.epoch and current.held_epoch is not null`
 }

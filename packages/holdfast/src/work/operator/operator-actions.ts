@@ -302,7 +302,7 @@ function markSkipped(tx: Transaction, item: JournalTree, { row, phase }: Failing
   const outcome =
     row.stage === STAGE.begun
       ? sql`stage = ${STAGE.settled}, outcome = 'done', result = ${result}, error = ${SKIPPED}, settled_at_ms = ${dialect.nowMs}`
-      : sql`stage = ${phase === 'confirm' ? STAGE.confirmed : STAGE.compensated}, failure = ${SKIPPED}, finished_at_ms = ${dialect.nowMs}`
+      : sql`stage = ${phase === 'confirm' ? STAGE.confirmed : STAGE.compensated}, failure = ${SKIPPED}, lacks_handler = 0, finished_at_ms = ${dialect.nowMs}`
   return tx.execute(
     sql`update ${table('work_call')} set ${outcome}, attempts = 0, failures = 0, due_at_ms = null
       where incarnation = ${item.incarnation} and position = ${row.position}`,

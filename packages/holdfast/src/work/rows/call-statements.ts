@@ -1,4 +1,5 @@
 /** The statements that read and write the rows of calls. */
+import { lacksHandler, parseError } from '../../core/error-record.ts'
 import { type Sql, type SqlValue, sql } from '../../store/sql/sql.ts'
 import type { Store, Transaction, TransactionBase } from '../../store/store.ts'
 import { columns, columnsOf } from './columns.ts'
@@ -7,10 +8,11 @@ import { type CallRow, JOB_CALL, STAGE } from './rows.ts'
 
 export const CALL = columns(
   'incarnation position begin_order delivery_order stage kind step input_hash ids_drawn outcome result error failure attempts failures ' +
-    'due_at_ms began_at_ms settled_at_ms finished_at_ms caller made_after failed_attempts',
+    'due_at_ms began_at_ms settled_at_ms finished_at_ms caller made_after failed_attempts lacks_handler',
 )
 
 export function callValues(incarnation: number, row: CallRow): SqlValue[] {
+  const failure = row.attempts > 0 ? (row.failure ?? null) : null
   return [
     incarnation,
     row.position,
@@ -24,7 +26,7 @@ export function callValues(incarnation: number, row: CallRow): SqlValue[] {
     row.outcome,
     row.result,
     row.error,
-    row.attempts > 0 ? (row.failure ?? null) : null,
+    failure,
     row.attempts,
     row.failures,
     row.dueAtMs,
@@ -34,6 +36,7 @@ export function callValues(incarnation: number, row: CallRow): SqlValue[] {
     row.caller,
     row.madeAfter,
     row.failedAttempts ?? null,
+    Number(failure !== null && lacksHandler(parseError(failure))),
   ]
 }
 
@@ -51,7 +54,7 @@ export function upsertCallsFrom(store: Store, from: Sql): Sql {
     on conflict (incarnation, position) do update set stage = excluded.stage, outcome = excluded.outcome,
     result = excluded.result, error = excluded.error, attempts = excluded.attempts, failures = excluded.failures, due_at_ms = excluded.due_at_ms,
     failure = excluded.failure, input_hash = excluded.input_hash, settled_at_ms = excluded.settled_at_ms, finished_at_ms = excluded.finished_at_ms,
-    begin_order = excluded.begin_order, made_after = excluded.made_after, caller = excluded.caller,
+    begin_order = excluded.begin_order, made_after = excluded.made_after, caller = excluded.caller, lacks_handler = excluded.lacks_handler,
     failed_attempts = coalesce(excluded.failed_attempts, current.failed_attempts),
     delivery_order = ${store.dialect.greatest}(current.delivery_order, excluded.delivery_order)
     where (current.stage, current.attempts, current.delivery_order) < (excluded.stage, excluded.attempts, excluded.delivery_order)`

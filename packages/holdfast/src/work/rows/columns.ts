@@ -14,6 +14,7 @@ const TYPES: Readonly<Record<string, InsertColumn['type']>> = Object.fromEntries
     'priority',
     'place',
     'input_check',
+    'lacks_handler',
     'begun',
     'is_decisive',
     'quota',

@@ -19,10 +19,7 @@ export const NEVER_BEGUN = 'Cancelled'
 export const WAIT_MAX_MS = 3_155_760_000_000
 
 export const WORK_RETENTION_MS = 30 * 86_400_000
-/**
- * The default for a job whose start has not named an id. In the row of a job, this value always means that default, which
- * applies only if the job completes. See `RETENTION`.
- */
+/** The default for a completed job whose start has not named an id. See `RETENTION`. */
 export const JOB_RETENTION_MS = 86_400_000
 
 /** The name under which a kind of work is paused or drained. */
@@ -222,15 +219,16 @@ export interface NewItem {
   }
   readonly retryId: number | null
   readonly context: string | null
-  readonly retentionMs: number
+  /** Null for the default, which depends on the kind and on how the item ends. See `RETENTION`. */
+  readonly retentionMs: number | null
   /** Null for the default: `retentionMs`, and at least 30 days. */
   readonly failureRetentionMs: number | null
   /** The index of the item in a `startMany` whose rows are inserted in another order. Otherwise 0. */
   readonly place: number
   /** True if the application has chosen the id. */
   readonly isNamed: boolean
-  /** Null for a plain saga. See the column `kind`. */
-  readonly kind: 'job' | 'schedule' | 'declared' | null
+  /** See the column `kind`. */
+  readonly kind: 'job' | 'saga' | 'schedule' | 'declared'
   readonly key: string | null
   readonly uniqueKey: string | null
   /** Set if the start replaces the waiting item of this key. See debounce.ts. */

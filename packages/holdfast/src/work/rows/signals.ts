@@ -174,7 +174,7 @@ export async function cancelIfPossible(
 
 /** A child or a declared transaction needs a runner, to announce its end. */
 const CAN_END_AT_ONCE = sql.raw(
-  "begun = 0 and phase = 'forward' and retry_id is null and parent_id is null and coalesce(kind, '') <> 'declared'",
+  "begun = 0 and phase = 'forward' and retry_id is null and parent_id is null and kind <> 'declared'",
 )
 
 /** The row lock orders this and a claim. */

@@ -25,7 +25,7 @@ const INDEXED = {
   ready: 'poll_at_ms is not null and work_key is not null and is_ready = 1',
   unready: 'poll_at_ms is not null and work_key is not null and is_ready = 0',
   deadline:
-    "deadline_at_ms is not null and poll_at_ms is not null and cancel = 0 and (begun = 1 or coalesce(dedup, 'unique') = 'unique')",
+    "deadline_at_ms is not null and poll_at_ms is not null and urgency < 10000 and (begun = 1 or coalesce(dedup, 'unique') = 'unique')",
   state: 'state is not null',
   timed: "state in ('scheduled', 'waiting')",
   held: "held_epoch is not null and phase <> 'forward'",
@@ -49,15 +49,15 @@ export function inIndex(name: keyof typeof INDEXED): Sql {
  * - `parked_at_ms`, `claimed_at_ms`: when a runner parked it, while it is parked, and when one last loaded it.
  * - `events`: 1 if an event has woken the parked item. A signal does not wake an item that has not `begun`.
  *   In a held item, it is 1 after a cancellation. See `cancelIfPossible`.
- * - `cancel`: 1 if that event was a cancellation, or the item has timed out. Both bypass limits.
- *   2 if a job runs its `onFailure`, which bypasses only rates.
+ * - `cancel`: 1 if the item must end, because it was cancelled or has timed out. It then bypasses its limits.
  * - `epoch` and `retry_id`: see `WorkRow`. `holder` is the runner that loaded the item last.
  * - `held_epoch`: the lease epoch of the runner that has the item in memory, or still runs an attempt after its end. Otherwise null.
  * - `context`: the value that the application's `context.capture` returned at the start, as JSON.
  * - `input_check`: see `INPUT_CHECK`. `input_hash` stays that of the start, even if a worker adds fields to `input`.
  * - `is_erased`: 1 if the data of the item or of a descendant was erased, so that it cannot be replayed.
+ * - `retention_ms`, `failure_retention_ms`: null for the default. See `RETENTION`.
  * - `kept_ms`: how long the cleanup has extended the retention, because an ancestor was still kept.
- * - `kind`: `job`, `schedule` for the function of `hf.cron`, `declared` for a transaction of `holdfast serve`, or null.
+ * - `kind`: `job`, `saga`, `schedule` for the function of `hf.cron`, or `declared` for a transaction of `holdfast serve`.
  * - `work_key`: the result of the option `key` at the start.
  * - `dedup_key`: the unique key or the debounce key of the start. `dedup` is `unique` (insert-starts.ts), `debounce` or `closed`
  *   (debounce.ts), or null if the key no longer acts.
@@ -66,13 +66,15 @@ export function inIndex(name: keyof typeof INDEXED): Sql {
  * - `mismatched_at_ms`: since when the journal does not match the code of the runners that have replayed it.
  * - `mismatched_by`: the runners that leave the item to others for that reason. See mismatches.ts.
  * - `interruptions`: how many orderly stops in a row have aborted `interrupted_step`. Only operators read it.
- * - `urgency`: among due items, the highest value is loaded first.
+ * - `urgency`: among due items, the highest value is loaded first. Items that only have to end come before all others: from
+ *   10,000 those with `cancel`, and from 20,000 the jobs that run their `onFailure`. The latter bypass only rates.
  * - `poll_at_ms`: the time at which a runner must load the item.
  * - `reason`: the error with which the item compensates, is stuck or has ended. See `Reason`.
  * - `cause`: the group of that error if the item gave up: it is stuck, or has failed without a business refusal.
  *   The failure of a child belongs to its parent.
  *
  * `work_call`: one row per call of a saga's code, and per transaction or retried attempt of a job (see `CallRow`).
+ * `lacks_handler` is 1 if its `failure` says that the called service has no code for it yet.
  * `work_signal`: the events sent to items. `unread_in` is the item's name until a runner has seen it.
  * `refusal` tells operators why a call has set the signal aside.
  * `work_runner`: the kinds of work that each runner has, with their `kind` as in `work`, and their `limits` as JSON.
@@ -89,14 +91,14 @@ export const workTables: Ddl = ({ table, index, nameOf }, { dialect, bigint, clu
   deadline_at_ms ${bigint},
   parent_incarnation ${bigint},
   retry_id ${bigint},
-  retention_ms ${bigint} not null default ${WORK_RETENTION_MS},
+  retention_ms ${bigint},
   failure_retention_ms ${bigint},
   kept_ms ${bigint} not null default 0,
   priority integer not null default 0,
   place integer not null default 0,
   id text primary key,
   name text not null,
-  kind text,
+  kind text not null default 'saga',
   parent_id text,
   work_key text,
   dedup_key text,
@@ -132,7 +134,10 @@ export const workTables: Ddl = ({ table, index, nameOf }, { dialect, bigint, clu
     when phase not in ('forward', 'compensating') or held_epoch is not null then null
     when events > 0 then 0
     else due_at_ms end) ${dialect === 'postgres' ? 'stored' : 'virtual'},
-  urgency integer generated always as (cancel * 10000 + priority * 2 + begun) stored,
+  urgency integer generated always as (priority * 2 + begun + case
+    when cancel = 1 then 10000
+    when kind = 'job' and phase = 'compensating' then 20000
+    else 0 end) stored,
   state text generated always as (case
     when phase <> 'forward' then phase
     when held_epoch is not null then 'running'
@@ -180,6 +185,7 @@ export const workTables: Ddl = ({ table, index, nameOf }, { dialect, bigint, clu
   failures integer not null,
   delivery_order integer not null default 0,
   stage smallint not null,
+  lacks_handler smallint not null default 0,
   outcome text,
   result text,
   error text,
@@ -228,7 +234,7 @@ export const workTables: Ddl = ({ table, index, nameOf }, { dialect, bigint, clu
   `create table ${table('work_runner')} (
   name text not null,
   owner text not null,
-  kind text,
+  kind text not null,
   limits text not null default '{}',
   primary key (name, owner)
 )${clustered}`,
@@ -298,13 +304,17 @@ begin
 end`
 
 /**
- * How long an ended item is kept. One that gave up has its own time, which by default is at least 30 days. A job that was
- * refused or cancelled does not get the short default of completed jobs.
+ * How long an ended item is kept. An item that gave up (it has a `cause`) is kept for its `failure_retention_ms`, or by default
+ * for at least 30 days. Any other item is kept for its `retention_ms`. That defaults to one day for a completed job, and
+ * otherwise to 30 days.
  */
-export const RETENTION = `(case when cause is null then
-    case when kind = 'job' and retention_ms = ${JOB_RETENTION_MS} and phase <> 'completed' then ${WORK_RETENTION_MS} else retention_ms end
-  when failure_retention_ms is not null then failure_retention_ms
-  when retention_ms > ${WORK_RETENTION_MS} then retention_ms else ${WORK_RETENTION_MS} end)`
+export const RETENTION = `(case
+  when cause is not null and failure_retention_ms is not null then failure_retention_ms
+  when cause is not null and retention_ms > ${WORK_RETENTION_MS} then retention_ms
+  when cause is not null then ${WORK_RETENTION_MS}
+  when retention_ms is not null then retention_ms
+  when kind = 'job' and phase = 'completed' then ${JOB_RETENTION_MS}
+  else ${WORK_RETENTION_MS} end)`
 
 export const WORK_EXPIRES = `ended_at_ms + ${RETENTION} + kept_ms`
 

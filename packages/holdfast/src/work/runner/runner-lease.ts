@@ -116,7 +116,7 @@ export class RunnerLease {
       sql`insert into ${table('work_runner')} as r (name, owner, kind, limits)
         select g.name, g.owner, g.kind, g.limits from ${dialect.rowsAs('g', columns('name owner kind limits'), rows)} where 1 = 1
         on conflict (name, owner) do update set kind = excluded.kind, limits = excluded.limits
-        where r.limits <> excluded.limits or coalesce(r.kind, '') <> coalesce(excluded.kind, '')`,
+        where r.limits <> excluded.limits or r.kind <> excluded.kind`,
       { urgent: true },
     )
     // The other runners poll, and so learn that they must share.

@@ -17,7 +17,6 @@ import {
   INPUT_CHECK,
   incarnationOfChild,
   isReady,
-  JOB_RETENTION_MS,
   type NewItem,
   newIncarnation,
   WORK_RETENTION_MS,
@@ -83,12 +82,12 @@ export function newItem(
   }
 }
 
-/** An own id rejects duplicates for as long as its row exists. An explicit day is stored as 1 ms more, to differ from the default. */
-function retentionOf(definition: ResolvedDefinition, isNamed: boolean): number {
-  const { retentionMs } = definition.options
-  if (storedKindOf(definition) !== 'job') return retentionMs ?? WORK_RETENTION_MS
-  if (retentionMs === undefined) return isNamed ? WORK_RETENTION_MS : JOB_RETENTION_MS
-  return retentionMs === JOB_RETENTION_MS ? retentionMs + 1 : retentionMs
+/**
+ * If the caller chose a job's id, a repeated start is recognized only while the row exists. Such a job is therefore kept for
+ * 30 days instead of one.
+ */
+function retentionOf({ options }: ResolvedDefinition, isNamed: boolean): number | null {
+  return options.retentionMs ?? (isNamed ? WORK_RETENTION_MS : null)
 }
 
 /**

@@ -3,6 +3,5 @@ import type { NewItem } from '../rows/rows.ts'
 
 /** Returns the column `kind` of a definition's items. */
 export function storedKindOf({ hooks, kind }: ResolvedDefinition): NewItem['kind'] {
-  if (hooks !== undefined) return 'declared'
-  return kind === 'saga' ? null : kind
+  return hooks === undefined ? kind : 'declared'
 }

@@ -13,13 +13,11 @@ import { readTypes } from './work-types.ts'
 type Wait = Warning & { readonly oldestAgeMs: number }
 type WaitingRow = Record<'name' | 'error' | 'n' | 'since_ms', string>
 
-const LACKS_HANDLER = '%"code":"HANDLER_MISSING"%'
-
 export async function findEventsWithoutHandler({ store, nowMs }: BoundedReader): Promise<Wait[]> {
   const rows = await store.read<WaitingRow>(
     sql`select scope as name, min(error) as error, count(*) as n, min(parked_at_ms) as since_ms
-      from (select scope, error, parked_at_ms from ${store.table('inbox_parked')} limit ${COUNT_MAX}) as p
-      where error like ${LACKS_HANDLER} group by scope order by scope`,
+      from (select scope, error, lacks_handler, parked_at_ms from ${store.table('inbox_parked')} limit ${COUNT_MAX}) as p
+      where lacks_handler = 1 group by scope order by scope`,
   )
   return rows.map((row) => toWait(row, 'event', `"${row.name}"`, nowMs))
 }
@@ -37,7 +35,7 @@ export async function findStepsWithoutHandler(reader: BoundedReader): Promise<Wa
   const rows = await store.read<{ name: string; found: string | null }>(
     sql`select g.name, (select count(*) || ' ' || count(found) || ' ' || min(found) from (
         select (select began_at_ms || ' ' || failure from ${store.table('work_call')}
-          where incarnation = s.incarnation and attempts > 0 and failure like ${LACKS_HANDLER} order by position limit 1) as found
+          where incarnation = s.incarnation and attempts > 0 and lacks_handler = 1 order by position limit 1) as found
         from ${store.table('work')} as s where s.state = g.state and s.name = g.name order by s.started_at_ms limit ${limit}
       ) as checked) as found from ${keyRows(reader, ['state', 'name'], keys)} order by g.name`,
   )
