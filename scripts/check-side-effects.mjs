@@ -47,7 +47,7 @@ const TIMING_FILES = {
   'work/journal/journal.ts': 'retries one batch of calls, for which their sagas wait',
   'work/attempts/late-attempts.ts': 'forgets one abandoned attempt',
   'work/attempts/retry-policy.ts': 'retries one call',
-  'work/replay/work-run.ts': 'parks one saga',
+  'work/replay/run-activity.ts': 'parks one saga',
   'work/replay/cancellation.ts': 'cancels one saga at its deadline',
   'work/replay/timeline.ts': 'limits the wait of one blocked replay',
   'work/replay/retry-statement.ts': 'retries one statement',

@@ -29,6 +29,15 @@ def test_saves_a_start_only_with_the_commit(stack):
     assert stack.sql("select id, input, delay_ms from holdfast_work_request") == [("kept", '{"to":"%s?"}', 5)]
 
 
+def test_stores_the_limit_of_the_whole_work_and_names_its_option(stack):
+    with stack.transaction() as db:
+        with raises("CONFIG_INVALID") as refused:
+            submit(db, [Step("a", "b")], id="a", timeout_ms=5)
+        assert "use total_timeout_ms" in str(refused.value)
+        submit(db, [Step("a", "b")], id="a", total_timeout_ms=5)
+    assert stack.sql("select total_timeout_ms from holdfast_work_request") == [(5,)]
+
+
 def test_takes_an_instant_as_a_delay_and_the_past_as_now(stack):
     at = datetime.now(timezone.utc).replace(microsecond=0) + timedelta(days=1)
     with stack.transaction() as db:

@@ -358,29 +358,32 @@ begin
   if tg_op in ('UPDATE', 'INSERT') then insert into "holdfast"."holdfast_replica_change" values (new.key_hash >> 36, 1, (new.digest & 1099511627775)); end if;
   return null;
 end $$;
-CREATE FUNCTION holdfast.holdfast_start(name text, input json, id text DEFAULT NULL::text, delay_ms bigint DEFAULT NULL::bigint, priority integer DEFAULT NULL::integer, timeout_ms bigint DEFAULT NULL::bigint, due_at timestamp with time zone DEFAULT NULL::timestamp with time zone) RETURNS text
+CREATE FUNCTION holdfast.holdfast_start(name text, input json, id text DEFAULT NULL::text, delay_ms bigint DEFAULT NULL::bigint, priority integer DEFAULT NULL::integer, total_timeout_ms bigint DEFAULT NULL::bigint, due_at timestamp with time zone DEFAULT NULL::timestamp with time zone, timeout_ms bigint DEFAULT NULL::bigint) RETURNS text
     LANGUAGE sql
     AS $$
-select "holdfast"."holdfast_start"(name, input::jsonb, id, delay_ms, priority, timeout_ms, due_at) $$;
-CREATE FUNCTION holdfast.holdfast_start(name text, input jsonb, id text DEFAULT NULL::text, delay_ms bigint DEFAULT NULL::bigint, priority integer DEFAULT NULL::integer, timeout_ms bigint DEFAULT NULL::bigint, due_at timestamp with time zone DEFAULT NULL::timestamp with time zone) RETURNS text
+select "holdfast"."holdfast_start"(name, input::jsonb, id, delay_ms, priority, total_timeout_ms, due_at, timeout_ms) $$;
+CREATE FUNCTION holdfast.holdfast_start(name text, input jsonb, id text DEFAULT NULL::text, delay_ms bigint DEFAULT NULL::bigint, priority integer DEFAULT NULL::integer, total_timeout_ms bigint DEFAULT NULL::bigint, due_at timestamp with time zone DEFAULT NULL::timestamp with time zone, timeout_ms bigint DEFAULT NULL::bigint) RETURNS text
     LANGUAGE plpgsql
     AS $$
 declare
   random_id text := gen_random_uuid();
   now_ms bigint := (date_part('epoch', clock_timestamp()) * 1000)::bigint;
 begin
+  if timeout_ms is not null then
+    raise 'a start has no timeout_ms; pass total_timeout_ms' using errcode = 'invalid_parameter_value';
+  end if;
   if due_at is not null and delay_ms is not null then
     raise 'pass either delay_ms or due_at' using errcode = 'invalid_parameter_value';
   end if;
   delay_ms := coalesce(delay_ms, ceil(date_part('epoch', due_at) * 1000)::bigint - now_ms);
-  insert into "holdfast"."holdfast_work_request" (request_id, requested_at_ms, name, id, input, priority, delay_ms, timeout_ms)
-    values (random_id, now_ms, name, id, input::text, priority, delay_ms, timeout_ms);
+  insert into "holdfast"."holdfast_work_request" (request_id, requested_at_ms, name, id, input, priority, delay_ms, total_timeout_ms)
+    values (random_id, now_ms, name, id, input::text, priority, delay_ms, total_timeout_ms);
   return coalesce(id, random_id);
 end $$;
-CREATE FUNCTION holdfast.holdfast_start(name text, input text DEFAULT NULL::text, id text DEFAULT NULL::text, delay_ms bigint DEFAULT NULL::bigint, priority integer DEFAULT NULL::integer, timeout_ms bigint DEFAULT NULL::bigint, due_at timestamp with time zone DEFAULT NULL::timestamp with time zone) RETURNS text
+CREATE FUNCTION holdfast.holdfast_start(name text, input text DEFAULT NULL::text, id text DEFAULT NULL::text, delay_ms bigint DEFAULT NULL::bigint, priority integer DEFAULT NULL::integer, total_timeout_ms bigint DEFAULT NULL::bigint, due_at timestamp with time zone DEFAULT NULL::timestamp with time zone, timeout_ms bigint DEFAULT NULL::bigint) RETURNS text
     LANGUAGE sql
     AS $$
-select "holdfast"."holdfast_start"(name, input::jsonb, id, delay_ms, priority, timeout_ms, due_at) $$;
+select "holdfast"."holdfast_start"(name, input::jsonb, id, delay_ms, priority, total_timeout_ms, due_at, timeout_ms) $$;
 CREATE FUNCTION holdfast.holdfast_work_assert(held bigint, written bigint) RETURNS integer
     LANGUAGE plpgsql
     AS $$
@@ -519,6 +522,8 @@ CREATE TABLE holdfast.holdfast_inbox_parked (
     headers text NOT NULL,
     payload text NOT NULL,
     error text,
+    is_delay_asked smallint DEFAULT 0 NOT NULL,
+    lacks_handler smallint DEFAULT 0 NOT NULL,
     request text
 );
 CREATE TABLE holdfast.holdfast_inbox_session (
@@ -755,14 +760,14 @@ CREATE TABLE holdfast.holdfast_work (
     deadline_at_ms bigint,
     parent_incarnation bigint,
     retry_id bigint,
-    retention_ms bigint DEFAULT '2592000000'::bigint NOT NULL,
+    retention_ms bigint,
     failure_retention_ms bigint,
     kept_ms bigint DEFAULT 0 NOT NULL,
     priority integer DEFAULT 0 NOT NULL,
     place integer DEFAULT 0 NOT NULL,
     id text NOT NULL,
     name text NOT NULL,
-    kind text,
+    kind text DEFAULT 'saga'::text NOT NULL,
     parent_id text,
     work_key text,
     dedup_key text,
@@ -800,7 +805,12 @@ CASE
     WHEN (events > 0) THEN (0)::bigint
     ELSE due_at_ms
 END) STORED,
-    urgency integer GENERATED ALWAYS AS ((((cancel * 10000) + (priority * 2)) + begun)) STORED,
+    urgency integer GENERATED ALWAYS AS ((((priority * 2) + begun) +
+CASE
+    WHEN (cancel = 1) THEN 10000
+    WHEN ((kind = 'job'::text) AND (phase = 'compensating'::text)) THEN 20000
+    ELSE 0
+END)) STORED,
     state text GENERATED ALWAYS AS (
 CASE
     WHEN (phase <> 'forward'::text) THEN phase
@@ -828,6 +838,7 @@ CREATE TABLE holdfast.holdfast_work_call (
     failures integer NOT NULL,
     delivery_order integer DEFAULT 0 NOT NULL,
     stage smallint NOT NULL,
+    lacks_handler smallint DEFAULT 0 NOT NULL,
     outcome text,
     result text,
     error text,
@@ -853,18 +864,18 @@ CREATE TABLE holdfast.holdfast_work_request (
     input text,
     priority integer,
     delay_ms bigint,
-    timeout_ms bigint,
+    total_timeout_ms bigint,
     CONSTRAINT delay_is_at_most_10_years CHECK ((delay_ms <= '315576000000'::bigint)),
     CONSTRAINT id_has_1_to_380_characters CHECK (((length(id) >= 1) AND (length(id) <= 380))),
     CONSTRAINT input_has_at_most_1_mib CHECK ((octet_length(input) <= 1048576)),
     CONSTRAINT name_has_1_to_150_characters CHECK (((length(name) >= 1) AND (length(name) <= 150))),
     CONSTRAINT priority_is_0_to_1000 CHECK (((priority >= 0) AND (priority <= 1000))),
-    CONSTRAINT timeout_is_1_ms_to_10_years CHECK (((timeout_ms >= 1) AND (timeout_ms <= '315576000000'::bigint)))
+    CONSTRAINT total_timeout_is_1_ms_to_10_years CHECK (((total_timeout_ms >= 1) AND (total_timeout_ms <= '315576000000'::bigint)))
 );
 CREATE TABLE holdfast.holdfast_work_runner (
     name text NOT NULL,
     owner text NOT NULL,
-    kind text,
+    kind text NOT NULL,
     limits text DEFAULT '{}'::text NOT NULL
 );
 CREATE TABLE holdfast.holdfast_work_schedule (
@@ -905,218 +916,218 @@ INSERT INTO holdfast.holdfast_consumer VALUES
 	('tickets', 'kitchen', 'kitchen', 0, NULL, NULL, 0, NULL),
 	('replies', 'sagas', 'sagas', 0, NULL, NULL, 0, NULL);
 INSERT INTO holdfast.holdfast_dead_letter VALUES
-	('2f178f33-e306-4c08-bec1-c9ec87175a8e', 'inbox/billing', 7, 1, 0, NULL, 0, 1798688596581, 1798688595217, 'dead', 'orders', 'dead', '{"type":"placed","data":{"key":"dead","name":"dead"}}', '{"holdfast-retention":"315360000000,"}', 'no such customer', '924c9702de', '{"group":"924c9702de","headline":"no such customer","name":"HoldfastError","message":"no such customer","code":"MESSAGE_INVALID","outcome":"not-applied"}');
+	('0130821c-32be-47e9-9937-5a1e560ea8c5', 'inbox/billing', 7, 1, 0, NULL, 0, 1798700798437, 1798700795627, 'dead', 'orders', 'dead', '{"type":"placed","data":{"key":"dead","name":"dead"}}', '{"holdfast-retention":"315360000000,"}', 'no such customer', '924c9702de', '{"group":"924c9702de","headline":"no such customer","name":"HoldfastError","message":"no such customer","code":"MESSAGE_INVALID","outcome":"not-applied"}');
 INSERT INTO holdfast.holdfast_fence VALUES
-	('import', 1798688597041000, 'host:19133:8:bcf18829-3cbb/1');
+	('import', 1798700800033000, 'host:22997:8:bf71ad42-9a14/1');
 INSERT INTO holdfast.holdfast_heartbeat VALUES
-	('70bab2e6-eaa2-430a-96dc-82f516a7411e', 1, 1798688604837, 10000),
-	('36b9d1f4-1583-4102-8fb5-b4bbd59b389d', 4, 1798688605672, 10000),
-	('dfe46628-cbf3-4f92-a13b-f39d49bfb940', 3, 1798688607123, 10000);
+	('5a2a37ae-eee7-4d76-a4ee-1a879eaf5b65', 2, 1798700805152, 10000),
+	('036c7d66-2dad-41bb-8743-f9a53358323b', 5, 1798700808627, 10000),
+	('ad786fd2-3a29-4845-9ba1-97cf33cd97d5', 4, 1798700810284, 10000);
 INSERT INTO holdfast.holdfast_history VALUES
-	(1798688580000, '', 4, 3, 2, 1169, NULL, NULL),
-	(1798688580000, 'inbox/billing/orders', 1, 1, 1, 1169, NULL, NULL),
-	(1798688580000, 'inbox/kitchen/tickets', 2, 0, 0, 0, NULL, NULL),
-	(1798688580000, 'inbox/mail/orders', 0, 0, 0, 1169, NULL, NULL),
-	(1798688580000, 'work/checkout', 1, 2, 1, 0, NULL, NULL);
+	(1798700760000, '', 4, 3, 2, 2768, NULL, NULL),
+	(1798700760000, 'inbox/billing/orders', 1, 1, 1, 2768, NULL, NULL),
+	(1798700760000, 'inbox/kitchen/tickets', 2, 0, 0, 0, NULL, NULL),
+	(1798700760000, 'inbox/mail/orders', 0, 0, 0, 2768, NULL, NULL),
+	(1798700760000, 'work/checkout', 1, 2, 1, 0, NULL, NULL);
 INSERT INTO holdfast.holdfast_id_counter VALUES
 	('ids', 1, 4096);
 INSERT INTO holdfast.holdfast_idempotency_record VALUES
-	('once', 'k', 'ada', 0, 'dCNOmK_nSY-12vHzasLXiswzlGT5UHA7jAGYkvmCuQs {"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', 1798688595188, 315360000000),
-	('inbox/billing', 'handled', 'orders', 1, NULL, 1798688596486, 315360000000),
-	('inbox/kitchen', 'asking~vuo8q766f/cook:do', 'tickets', 1, NULL, 1798688596515, 604800000),
-	('inbox/kitchen', 'cancelled~1tttry8372/cook:do', 'tickets', 1, NULL, 1798688596520, 604800000),
-	('participant/messages', 'asking~vuo8q766f', '', 0, NULL, 1798688596529, 315360000000),
-	('participant/messages', 'asking~vuo8q766f', 'cook/do', 0, NULL, 1798688596529, 315360000000),
-	('participant/messages', 'cancelled~1tttry8372', '', 0, NULL, 1798688596538, 315360000000),
-	('participant/messages', 'cancelled~1tttry8372', 'cook/do', 0, NULL, 1798688596538, 315360000000),
-	('inbox/billing', 'dead', 'orders', 1, NULL, 1798688596560, 315360000000);
+	('once', 'k', 'ada', 0, 'dCNOmK_nSY-12vHzasLXiswzlGT5UHA7jAGYkvmCuQs {"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', 1798700795557, 315360000000),
+	('inbox/kitchen', 'asking~10r24rog36/cook:do', 'tickets', 1, NULL, 1798700798258, 604800000),
+	('participant/messages', 'asking~10r24rog36', '', 0, NULL, 1798700798264, 315360000000),
+	('participant/messages', 'asking~10r24rog36', 'cook/do', 0, NULL, 1798700798264, 315360000000),
+	('inbox/kitchen', 'cancelled~19m4evzzpd/cook:do', 'tickets', 1, NULL, 1798700798388, 604800000),
+	('inbox/billing', 'handled', 'orders', 1, NULL, 1798700798394, 315360000000),
+	('participant/messages', 'cancelled~19m4evzzpd', '', 0, NULL, 1798700798396, 315360000000),
+	('participant/messages', 'cancelled~19m4evzzpd', 'cook/do', 0, NULL, 1798700798396, 315360000000),
+	('inbox/billing', 'dead', 'orders', 1, NULL, 1798700798420, 315360000000);
 INSERT INTO holdfast.holdfast_inbox_parked VALUES
-	('inbox/billing', 'orders', 1, 'key parked', 1798688596114001, 2, 1798688595570, 1798754060094, '1798688595227', 'parked', 'parked', '{"holdfast-retention":"315360000000,"}', '{"type":"placed","data":{"key":"parked","name":"parked"}}', '{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}', NULL),
-	('inbox/billing', 'orders', 1, 'key parked', 1798688596114002, 1, 1798688595570, 1798688596595, '1798688595238', 'behind', 'parked', '{"holdfast-retention":"315360000000,"}', '{"type":"placed","data":{"key":"parked","name":"behind"}}', NULL, NULL);
+	('inbox/billing', 'orders', 1, 'key parked', 1798700796681001, 2, 1798700795984, 1798783632746, '1798700795641', 'parked', 'parked', '{"holdfast-retention":"315360000000,"}', '{"type":"placed","data":{"key":"parked","name":"parked"}}', '{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}', 0, 0, NULL),
+	('inbox/billing', 'orders', 1, 'key parked', 1798700796681002, 1, 1798700795984, 1798700798599, '1798700795643', 'behind', 'parked', '{"holdfast-retention":"315360000000,"}', '{"type":"placed","data":{"key":"parked","name":"behind"}}', NULL, 0, 0, NULL);
 INSERT INTO holdfast.holdfast_inbox_session VALUES
-	('inbox/kitchen/tickets', 0, 'host:19133:12:bcf18829-3cbb'),
-	('inbox/kitchen/tickets', 1, 'host:19133:12:bcf18829-3cbb'),
-	('inbox/kitchen/tickets', 5, 'host:19133:12:bcf18829-3cbb'),
-	('inbox/kitchen/tickets', 4, 'host:19133:12:bcf18829-3cbb'),
-	('inbox/kitchen/tickets', 2, 'host:19133:12:bcf18829-3cbb'),
-	('inbox/kitchen/tickets', 3, 'host:19133:12:bcf18829-3cbb'),
-	('inbox/kitchen/tickets', 6, 'host:19133:12:bcf18829-3cbb'),
-	('inbox/kitchen/tickets', 7, 'host:19133:12:bcf18829-3cbb'),
-	('inbox/sagas/replies', 0, 'host:19133:13:bcf18829-3cbb'),
-	('inbox/sagas/replies', 1, 'host:19133:13:bcf18829-3cbb'),
-	('inbox/sagas/replies', 2, 'host:19133:13:bcf18829-3cbb'),
-	('inbox/sagas/replies', 3, 'host:19133:13:bcf18829-3cbb'),
-	('inbox/sagas/replies', 4, 'host:19133:13:bcf18829-3cbb'),
-	('inbox/sagas/replies', 5, 'host:19133:13:bcf18829-3cbb'),
-	('inbox/billing/orders', 0, 'host:19133:11:bcf18829-3cbb'),
-	('inbox/sagas/replies', 6, 'host:19133:13:bcf18829-3cbb'),
-	('inbox/sagas/replies', 7, 'host:19133:13:bcf18829-3cbb'),
-	('inbox/billing/orders', 1, 'host:19133:11:bcf18829-3cbb'),
-	('inbox/billing/orders', 2, 'host:19133:11:bcf18829-3cbb'),
-	('inbox/billing/orders', 3, 'host:19133:11:bcf18829-3cbb'),
-	('inbox/billing/orders', 4, 'host:19133:11:bcf18829-3cbb'),
-	('inbox/billing/orders', 5, 'host:19133:11:bcf18829-3cbb'),
-	('inbox/billing/orders', 7, 'host:19133:11:bcf18829-3cbb'),
-	('inbox/billing/orders', 6, 'host:19133:11:bcf18829-3cbb');
+	('inbox/billing/orders', 0, 'host:22997:11:bf71ad42-9a14'),
+	('inbox/billing/orders', 3, 'host:22997:11:bf71ad42-9a14'),
+	('inbox/billing/orders', 1, 'host:22997:11:bf71ad42-9a14'),
+	('inbox/billing/orders', 4, 'host:22997:11:bf71ad42-9a14'),
+	('inbox/billing/orders', 2, 'host:22997:11:bf71ad42-9a14'),
+	('inbox/billing/orders', 6, 'host:22997:11:bf71ad42-9a14'),
+	('inbox/billing/orders', 5, 'host:22997:11:bf71ad42-9a14'),
+	('inbox/billing/orders', 7, 'host:22997:11:bf71ad42-9a14'),
+	('inbox/sagas/replies', 0, 'host:22997:13:bf71ad42-9a14'),
+	('inbox/sagas/replies', 1, 'host:22997:13:bf71ad42-9a14'),
+	('inbox/sagas/replies', 4, 'host:22997:13:bf71ad42-9a14'),
+	('inbox/sagas/replies', 5, 'host:22997:13:bf71ad42-9a14'),
+	('inbox/sagas/replies', 6, 'host:22997:13:bf71ad42-9a14'),
+	('inbox/sagas/replies', 7, 'host:22997:13:bf71ad42-9a14'),
+	('inbox/sagas/replies', 3, 'host:22997:13:bf71ad42-9a14'),
+	('inbox/sagas/replies', 2, 'host:22997:13:bf71ad42-9a14'),
+	('inbox/kitchen/tickets', 0, 'host:22997:12:bf71ad42-9a14'),
+	('inbox/kitchen/tickets', 1, 'host:22997:12:bf71ad42-9a14'),
+	('inbox/kitchen/tickets', 2, 'host:22997:12:bf71ad42-9a14'),
+	('inbox/kitchen/tickets', 3, 'host:22997:12:bf71ad42-9a14'),
+	('inbox/kitchen/tickets', 6, 'host:22997:12:bf71ad42-9a14'),
+	('inbox/kitchen/tickets', 7, 'host:22997:12:bf71ad42-9a14'),
+	('inbox/kitchen/tickets', 4, 'host:22997:12:bf71ad42-9a14'),
+	('inbox/kitchen/tickets', 5, 'host:22997:12:bf71ad42-9a14');
 INSERT INTO holdfast.holdfast_lease VALUES
-	('drained', 'inbox/mail/orders', 'drain', 1, 1798688595107, 600000, NULL),
-	('drained', 'outbox/default', 'drain', 1, 1798688595107, 600000, NULL),
-	('inbox/mail/orders', '0', 'host:19133:2:bcf18829-3cbb', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '1', 'host:19133:2:bcf18829-3cbb', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '3', 'host:19133:2:bcf18829-3cbb', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '6', 'host:19133:2:bcf18829-3cbb', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '4', 'host:19133:2:bcf18829-3cbb', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '5', 'host:19133:2:bcf18829-3cbb', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '2', 'host:19133:2:bcf18829-3cbb', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '7', 'host:19133:2:bcf18829-3cbb', 1, 0, 10000, NULL),
-	('inbox/kitchen/tickets/members', 'host:19133:12:bcf18829-3cbb', 'host:19133:12:bcf18829-3cbb', 1, 1798688607145, 10000, NULL),
-	('inbox/kitchen/tickets', '0', 'host:19133:12:bcf18829-3cbb', 2, 1798688607171, 10000, NULL),
-	('inbox/billing/orders', '0', 'host:19133:11:bcf18829-3cbb', 2, 1798688607199, 10000, NULL),
-	('inbox/billing/orders', '1', 'host:19133:11:bcf18829-3cbb', 2, 1798688607199, 10000, NULL),
-	('inbox/billing/orders', '2', 'host:19133:11:bcf18829-3cbb', 2, 1798688607199, 10000, NULL),
-	('inbox/billing/orders', '3', 'host:19133:11:bcf18829-3cbb', 2, 1798688607199, 10000, NULL),
-	('inbox/billing/orders', '4', 'host:19133:11:bcf18829-3cbb', 2, 1798688607199, 10000, NULL),
-	('inbox/billing/orders', '5', 'host:19133:11:bcf18829-3cbb', 2, 1798688607199, 10000, NULL),
-	('inbox/billing/orders', '6', 'host:19133:11:bcf18829-3cbb', 2, 1798688607199, 10000, NULL),
-	('inbox/billing/orders', '7', 'host:19133:11:bcf18829-3cbb', 2, 1798688607199, 10000, NULL),
-	('inbox/kitchen/tickets', '1', 'host:19133:12:bcf18829-3cbb', 2, 1798688607171, 10000, NULL),
-	('inbox/kitchen/tickets', '2', 'host:19133:12:bcf18829-3cbb', 2, 1798688607171, 10000, NULL),
-	('inbox/kitchen/tickets', '3', 'host:19133:12:bcf18829-3cbb', 2, 1798688607171, 10000, NULL),
-	('inbox/kitchen/tickets', '4', 'host:19133:12:bcf18829-3cbb', 2, 1798688607171, 10000, NULL),
-	('inbox/kitchen/tickets', '5', 'host:19133:12:bcf18829-3cbb', 2, 1798688607171, 10000, NULL),
-	('inbox/kitchen/tickets', '6', 'host:19133:12:bcf18829-3cbb', 2, 1798688607171, 10000, NULL),
-	('inbox/kitchen/tickets', '7', 'host:19133:12:bcf18829-3cbb', 2, 1798688607171, 10000, NULL),
-	('inbox/sagas/replies', '0', 'host:19133:13:bcf18829-3cbb', 2, 1798688607184, 10000, NULL),
-	('inbox/sagas/replies', '1', 'host:19133:13:bcf18829-3cbb', 2, 1798688607184, 10000, NULL),
-	('inbox/sagas/replies', '2', 'host:19133:13:bcf18829-3cbb', 2, 1798688607184, 10000, NULL),
-	('inbox/sagas/replies', '3', 'host:19133:13:bcf18829-3cbb', 2, 1798688607184, 10000, NULL),
-	('inbox/sagas/replies', '4', 'host:19133:13:bcf18829-3cbb', 2, 1798688607184, 10000, NULL),
-	('inbox/sagas/replies', '5', 'host:19133:13:bcf18829-3cbb', 2, 1798688607184, 10000, NULL),
-	('inbox/sagas/replies', '6', 'host:19133:13:bcf18829-3cbb', 2, 1798688607184, 10000, NULL),
-	('inbox/sagas/replies', '7', 'host:19133:13:bcf18829-3cbb', 2, 1798688607184, 10000, NULL),
-	('drained', 'inbox/billing/orders', 'drain', 1, 1798688596742, 600000, NULL),
-	('drained', 'inbox/kitchen/tickets', 'drain', 1, 1798688596742, 600000, NULL),
-	('drained', 'inbox/sagas/replies', 'drain', 1, 1798688596742, 600000, NULL),
-	('drained', 'schedule/report', 'drain', 1, 1798688596742, 600000, NULL),
-	('drained', 'work/checkout', 'drain', 1, 1798688596742, 600000, NULL),
-	('drained', 'work/child', 'drain', 1, 1798688596742, 600000, NULL),
-	('drained', 'work/index', 'drain', 1, 1798688596742, 600000, NULL),
-	('drained', 'work/report', 'drain', 1, 1798688596742, 600000, NULL),
-	('work-runners/members', 'host:19133:9:bcf18829-3cbb', 'host:19133:9:bcf18829-3cbb', 1, 1798688607118, 10000, NULL),
-	('outbox/default/members', 'host:19133:10:bcf18829-3cbb', 'host:19133:10:bcf18829-3cbb', 1, 1798688607148, 10000, NULL),
-	('inbox/billing/orders/members', 'host:19133:11:bcf18829-3cbb', 'host:19133:11:bcf18829-3cbb', 1, 1798688607149, 10000, NULL),
-	('inbox/sagas/replies/members', 'host:19133:13:bcf18829-3cbb', 'host:19133:13:bcf18829-3cbb', 1, 1798688607152, 10000, NULL),
-	('outbox/default', 'mover', 'host:19133:10:bcf18829-3cbb', 1, 1798688607190, 10000, NULL);
+	('drained', 'inbox/mail/orders', 'drain', 1, 1798700795301, 600000, NULL),
+	('drained', 'outbox/default', 'drain', 1, 1798700795301, 600000, NULL),
+	('inbox/mail/orders', '1', 'host:22997:2:bf71ad42-9a14', 1, 0, 10000, '5a2a37ae-eee7-4d76-a4ee-1a879eaf5b65'),
+	('inbox/mail/orders', '0', 'host:22997:2:bf71ad42-9a14', 1, 0, 10000, '5a2a37ae-eee7-4d76-a4ee-1a879eaf5b65'),
+	('inbox/mail/orders', '2', 'host:22997:2:bf71ad42-9a14', 1, 0, 10000, '5a2a37ae-eee7-4d76-a4ee-1a879eaf5b65'),
+	('inbox/mail/orders', '3', 'host:22997:2:bf71ad42-9a14', 1, 0, 10000, '5a2a37ae-eee7-4d76-a4ee-1a879eaf5b65'),
+	('inbox/mail/orders', '4', 'host:22997:2:bf71ad42-9a14', 1, 0, 10000, '5a2a37ae-eee7-4d76-a4ee-1a879eaf5b65'),
+	('inbox/mail/orders', '5', 'host:22997:2:bf71ad42-9a14', 1, 0, 10000, '5a2a37ae-eee7-4d76-a4ee-1a879eaf5b65'),
+	('inbox/mail/orders', '6', 'host:22997:2:bf71ad42-9a14', 1, 0, 10000, '5a2a37ae-eee7-4d76-a4ee-1a879eaf5b65'),
+	('inbox/mail/orders', '7', 'host:22997:2:bf71ad42-9a14', 1, 0, 10000, '5a2a37ae-eee7-4d76-a4ee-1a879eaf5b65'),
+	('inbox/billing/orders', '0', 'host:22997:11:bf71ad42-9a14', 2, 1798700810402, 10000, NULL),
+	('inbox/billing/orders', '1', 'host:22997:11:bf71ad42-9a14', 2, 1798700810402, 10000, NULL),
+	('inbox/billing/orders', '2', 'host:22997:11:bf71ad42-9a14', 2, 1798700810402, 10000, NULL),
+	('inbox/billing/orders', '3', 'host:22997:11:bf71ad42-9a14', 2, 1798700810402, 10000, NULL),
+	('inbox/billing/orders', '4', 'host:22997:11:bf71ad42-9a14', 2, 1798700810402, 10000, NULL),
+	('inbox/billing/orders', '5', 'host:22997:11:bf71ad42-9a14', 2, 1798700810402, 10000, NULL),
+	('inbox/billing/orders', '6', 'host:22997:11:bf71ad42-9a14', 2, 1798700810402, 10000, NULL),
+	('inbox/billing/orders', '7', 'host:22997:11:bf71ad42-9a14', 2, 1798700810402, 10000, NULL),
+	('inbox/kitchen/tickets', '0', 'host:22997:12:bf71ad42-9a14', 2, 1798700810493, 10000, NULL),
+	('inbox/kitchen/tickets', '1', 'host:22997:12:bf71ad42-9a14', 2, 1798700810493, 10000, NULL),
+	('inbox/kitchen/tickets', '2', 'host:22997:12:bf71ad42-9a14', 2, 1798700810493, 10000, NULL),
+	('inbox/kitchen/tickets', '3', 'host:22997:12:bf71ad42-9a14', 2, 1798700810493, 10000, NULL),
+	('inbox/kitchen/tickets', '4', 'host:22997:12:bf71ad42-9a14', 2, 1798700810493, 10000, NULL),
+	('inbox/kitchen/tickets', '5', 'host:22997:12:bf71ad42-9a14', 2, 1798700810493, 10000, NULL),
+	('inbox/kitchen/tickets', '6', 'host:22997:12:bf71ad42-9a14', 2, 1798700810493, 10000, NULL),
+	('inbox/kitchen/tickets', '7', 'host:22997:12:bf71ad42-9a14', 2, 1798700810493, 10000, NULL),
+	('drained', 'inbox/billing/orders', 'drain', 1, 1798700798763, 600000, NULL),
+	('drained', 'inbox/kitchen/tickets', 'drain', 1, 1798700798763, 600000, NULL),
+	('drained', 'inbox/sagas/replies', 'drain', 1, 1798700798763, 600000, NULL),
+	('drained', 'schedule/report', 'drain', 1, 1798700798763, 600000, NULL),
+	('drained', 'work/checkout', 'drain', 1, 1798700798763, 600000, NULL),
+	('drained', 'work/child', 'drain', 1, 1798700798763, 600000, NULL),
+	('drained', 'work/index', 'drain', 1, 1798700798763, 600000, NULL),
+	('drained', 'work/report', 'drain', 1, 1798700798763, 600000, NULL),
+	('work-runners/members', 'host:22997:9:bf71ad42-9a14', 'host:22997:9:bf71ad42-9a14', 1, 1798700810208, 10000, NULL),
+	('inbox/billing/orders/members', 'host:22997:11:bf71ad42-9a14', 'host:22997:11:bf71ad42-9a14', 1, 1798700810313, 10000, NULL),
+	('inbox/sagas/replies', '0', 'host:22997:13:bf71ad42-9a14', 2, 1798700810437, 10000, NULL),
+	('inbox/sagas/replies', '1', 'host:22997:13:bf71ad42-9a14', 2, 1798700810437, 10000, NULL),
+	('inbox/sagas/replies', '2', 'host:22997:13:bf71ad42-9a14', 2, 1798700810437, 10000, NULL),
+	('inbox/sagas/replies', '3', 'host:22997:13:bf71ad42-9a14', 2, 1798700810437, 10000, NULL),
+	('inbox/sagas/replies', '4', 'host:22997:13:bf71ad42-9a14', 2, 1798700810437, 10000, NULL),
+	('inbox/sagas/replies', '5', 'host:22997:13:bf71ad42-9a14', 2, 1798700810437, 10000, NULL),
+	('inbox/sagas/replies', '6', 'host:22997:13:bf71ad42-9a14', 2, 1798700810437, 10000, NULL),
+	('inbox/sagas/replies', '7', 'host:22997:13:bf71ad42-9a14', 2, 1798700810437, 10000, NULL),
+	('outbox/default/members', 'host:22997:10:bf71ad42-9a14', 'host:22997:10:bf71ad42-9a14', 1, 1798700810341, 10000, NULL),
+	('inbox/kitchen/tickets/members', 'host:22997:12:bf71ad42-9a14', 'host:22997:12:bf71ad42-9a14', 1, 1798700810347, 10000, NULL),
+	('outbox/default', 'mover', 'host:22997:10:bf71ad42-9a14', 1, 1798700810521, 10000, NULL),
+	('inbox/sagas/replies/members', 'host:22997:13:bf71ad42-9a14', 'host:22997:13:bf71ad42-9a14', 1, 1798700810351, 10000, NULL);
 INSERT INTO holdfast.holdfast_lock VALUES
-	('import', 1798688597041000, '[{"mode": "exclusive", "ageMs": 0, "limit": 1, "behind": 0, "holder": "host:19133:8:bcf18829-3cbb/1", "leftMs": 5000}]', 1798688597041, 499636);
+	('import', 1798700800033000, '[{"mode": "exclusive", "ageMs": 0, "limit": 1, "behind": 0, "holder": "host:22997:8:bf71ad42-9a14/1", "leftMs": 5000}]', 1798700800033, 499640);
 INSERT INTO holdfast.holdfast_outbox VALUES
-	('replica', 6, 0, 7, 1798688597534, NULL, '54b62e4d-3894-4d90-9d91-7b24c19bee31', 'replica.default', 'EtB9RYRIHuKtWhbV', '{"v":1,"kind":"change","from":"berlin","at":"01a2ca31e60b-0000-berlin","collection":"cart","key":"ada","state":{"context":[["berlin~-hV_hgdl",1798688597515001]],"alive":[["berlin~-hV_hgdl",1798688597515001,{"at":"01a2ca31e60b-0000-berlin","value":"soup"}]]}}', NULL),
-	('default', 9, 1, 8, 1798688597534, NULL, '82533aa6-f748-4eba-a022-68600ef11ccf', 'orders', 'parked', '{"type":"placed","data":{"key":"parked","name":"unsent"}}', '{"holdfast-retention":"315360000000,"}');
+	('replica', 6, 0, 7, 1798700801068, NULL, '6c2135ad-c500-43d8-9dbf-413ce3db45dc', 'replica.default', 'EtB9RYRIHuKtWhbV', '{"v":1,"kind":"change","from":"berlin","at":"01a2caec1bf9-0000-berlin","collection":"cart","key":"ada","state":{"context":[["berlin~hkEvKH5h",1798700801017001]],"alive":[["berlin~hkEvKH5h",1798700801017001,{"at":"01a2caec1bf9-0000-berlin","value":"soup"}]]}}', NULL),
+	('default', 9, 1, 8, 1798700801068, NULL, 'c7d99baf-ad00-4a03-90fe-27c5cad4de03', 'orders', 'parked', '{"type":"placed","data":{"key":"parked","name":"unsent"}}', '{"holdfast-retention":"315360000000,"}');
 INSERT INTO holdfast.holdfast_outbox_floor VALUES
-	('default', 2, '1798688594.46449 base/5/16461', '{6,6,6,6,6,6,6,6,6,6,6,6,6,6,6,6}', 6, 6, '{}');
+	('default', 4, '1798700790.87564 base/5/16461', '{6,6,6,6,6,6,6,6,6,6,6,6,6,6,6,6}', 6, 6, '{}');
 INSERT INTO holdfast.holdfast_outbox_later VALUES
-	(1, 'default', 13, 1798774995244, 1798688595244, 'delayed', 'orders', 'delayed', '{"type":"placed","data":{"key":"delayed","name":"delayed"}}', '{"holdfast-retention":"315360000000,"}');
+	(1, 'default', 13, 1798787195654, 1798700795654, 'delayed', 'orders', 'delayed', '{"type":"placed","data":{"key":"delayed","name":"delayed"}}', '{"holdfast-retention":"315360000000,"}');
 INSERT INTO holdfast.holdfast_queue_group VALUES
-	(45867524363601, 'orders', 'mail', 8, NULL),
-	(71585470364577, 'orders', 'billing', 8, NULL),
-	(59454143717029, 'tickets', 'kitchen', 8, NULL),
-	(118255427410661, 'replies', 'sagas', 8, NULL);
+	(1830493247526, 'orders', 'mail', 8, NULL),
+	(53601658905398, 'tickets', 'kitchen', 8, NULL),
+	(61324001703991, 'orders', 'billing', 8, NULL),
+	(136697437185075, 'replies', 'sagas', 8, NULL);
 INSERT INTO holdfast.holdfast_queue_head VALUES
 	(1, 6, NULL);
 INSERT INTO holdfast.holdfast_queue_message VALUES
-	(0, 1798688595204, 1798688595570, 13, 0, 'orders', 'handled', 'handled', '{"type":"placed","data":{"key":"handled","name":"handled"}}', '{"holdfast-retention":"315360000000,"}'),
-	(1, 1798688595217, 1798688595570, 7, 0, 'orders', 'dead', 'dead', '{"type":"placed","data":{"key":"dead","name":"dead"}}', '{"holdfast-retention":"315360000000,"}'),
-	(2, 1798688595227, 1798688595570, 9, 0, 'orders', 'parked', 'parked', '{"type":"placed","data":{"key":"parked","name":"parked"}}', '{"holdfast-retention":"315360000000,"}'),
-	(3, 1798688595238, 1798688595570, 9, 0, 'orders', 'behind', 'parked', '{"type":"placed","data":{"key":"parked","name":"behind"}}', '{"holdfast-retention":"315360000000,"}'),
-	(4, 1798688596024, 1798688596034, 11, 0, 'tickets', 'asking~vuo8q766f/cook:do', 'asking', '{"type":"create","data":"asking"}', '{"holdfast-reply-topic":"replies","holdfast-saga":"asking~vuo8q766f","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}'),
-	(5, 1798688596122, 1798688596200, 15, 0, 'tickets', 'cancelled~1tttry8372/cook:do', 'cancelled', '{"type":"create","data":"cancelled"}', '{"holdfast-reply-topic":"replies","holdfast-saga":"cancelled~1tttry8372","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
+	(0, 1798700795604, 1798700795984, 13, 0, 'orders', 'handled', 'handled', '{"type":"placed","data":{"key":"handled","name":"handled"}}', '{"holdfast-retention":"315360000000,"}'),
+	(1, 1798700795627, 1798700795984, 7, 0, 'orders', 'dead', 'dead', '{"type":"placed","data":{"key":"dead","name":"dead"}}', '{"holdfast-retention":"315360000000,"}'),
+	(2, 1798700795641, 1798700795984, 9, 0, 'orders', 'parked', 'parked', '{"type":"placed","data":{"key":"parked","name":"parked"}}', '{"holdfast-retention":"315360000000,"}'),
+	(3, 1798700795643, 1798700795984, 9, 0, 'orders', 'behind', 'parked', '{"type":"placed","data":{"key":"parked","name":"behind"}}', '{"holdfast-retention":"315360000000,"}'),
+	(4, 1798700797851, 1798700797852, 11, 0, 'tickets', 'asking~10r24rog36/cook:do', 'asking', '{"type":"create","data":"asking"}', '{"holdfast-reply-topic":"replies","holdfast-saga":"asking~10r24rog36","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}'),
+	(5, 1798700798111, 1798700798271, 15, 0, 'tickets', 'cancelled~19m4evzzpd/cook:do', 'cancelled', '{"type":"create","data":"cancelled"}', '{"holdfast-reply-topic":"replies","holdfast-saga":"cancelled~19m4evzzpd","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
 INSERT INTO holdfast.holdfast_queue_pending VALUES
-	(45867524363601, 0, 1798688595570, 5),
-	(45867524363601, 1, 1798688595570, 7),
-	(45867524363601, 2, 1798688595570, 1),
-	(45867524363601, 3, 1798688595570, 1);
+	(1830493247526, 0, 1798700795984, 5),
+	(1830493247526, 1, 1798700795984, 7),
+	(1830493247526, 2, 1798700795984, 1),
+	(1830493247526, 3, 1798700795984, 1);
 INSERT INTO holdfast.holdfast_queue_topic VALUES
-	('orders', 0, 0),
 	('tickets', 0, 0),
+	('orders', 0, 0),
 	('replies', 0, 0);
 INSERT INTO holdfast.holdfast_replica_change VALUES
-	(301, 1, 302178960372);
+	(301, 1, 691781159545);
 INSERT INTO holdfast.holdfast_replica_member VALUES
 	('berlin', 1, '{"set":"default","members":["berlin","paris"]}', NULL, NULL, 0, NULL, NULL, NULL, NULL);
 INSERT INTO holdfast.holdfast_replica_record VALUES
-	('cart', 'ada', '[["berlin~-hV_hgdl",1798688597515001]]', '[["berlin~-hV_hgdl",1798688597515001,{"at":"01a2ca31e60b-0000-berlin","value":"soup"}]]', 0, 20686664205384, 180622085915636, 1798688597518, 0);
+	('cart', 'ada', '[["berlin~hkEvKH5h",1798700801017001]]', '[["berlin~hkEvKH5h",1798700801017001,{"at":"01a2caec1bf9-0000-berlin","value":"soup"}]]', 0, 20686664205384, 142528781142649, 1798700801025, 0);
 INSERT INTO holdfast.holdfast_schema VALUES
-	(1, 1, 1, 'd60369b6bb7d402a88914da26e27e610');
+	(1, 1, 1, '544e3731d8c24d9ab1e031292d4fb928');
 INSERT INTO holdfast.holdfast_two_phase VALUES
-	('9c7345a6a1a5a64476ecb93f', '4b4c35782cf0fcd6', 'commit', '{"bank":"7725308684546788074/5"}', 'fe2a513d-462a-4e87-ac04-d1975b58c1ad', 1798688596922, 1798688596932, 1798688596968, NULL, 959, 315360000000),
-	('4c234e9f866a6e9527540184', '4b4c35782cf0fcd6', 'commit', '{"bank":"7725308684546788074/5"}', 'fe2a513d-462a-4e87-ac04-d1975b58c1ad', 1798688597004, 1798688597009, NULL, NULL, 963, 315360000000);
+	('962541df8177f1554757a6ee', '605af54006c30203', 'commit', '{"bank":"7725361054098840059/5"}', '7899935c-cdf6-4ac8-b513-e12a0b0720e6', 1798700799477, 1798700799512, 1798700799696, NULL, 965, 315360000000),
+	('23d7407893a7ca66a906978c', '605af54006c30203', 'commit', '{"bank":"7725361054098840059/5"}', '7899935c-cdf6-4ac8-b513-e12a0b0720e6', 1798700799956, 1798700799975, NULL, NULL, 969, 315360000000);
 INSERT INTO holdfast.holdfast_two_phase_log VALUES
-	('default', '4b4c35782cf0fcd6', '{"shop":"7725308684546788074/5 14464486 7725308684546788074/5 14464486","bank":"7725308684546788074/5 14464486 7725308684546788074/5 14464486"}', 0);
+	('default', '605af54006c30203', '{"shop":"7725361054098840059/5 30875640 7725361054098840059/5 30875640","bank":"7725361054098840059/5 30875640 7725361054098840059/5 30875640"}', 0);
 INSERT INTO holdfast.holdfast_two_phase_receipt VALUES
-	('4b4c35782cf0fcd6', 'bank', 1798688596922, '9c7345a6a1a5a64476ecb93f');
+	('605af54006c30203', 'bank', 1798700799477, '962541df8177f1554757a6ee');
 INSERT INTO holdfast.holdfast_work VALUES
-	(153406005641144, 1798688595386, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'delayed', 'checkout', NULL, NULL, NULL, NULL, 'JZxj9vS9O1HIWokS', '"delayed"', NULL, NULL, 1, 0, 0, 0, 0, 0, 0, 0, NULL, NULL, NULL, 1798774995386, NULL, NULL, 0, NULL, NULL, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(139885620868551, 1798688595396, NULL, NULL, NULL, 2592000000, NULL, 0, 0, 0, '03631f81-ccb1-482c-8c61-beb82940a05a', 'index', NULL, NULL, NULL, 'page', 'hBSe1SrjMv-5LVbU', '"last"', NULL, 'debounce', 1, 0, 0, 0, 0, 0, 0, 0, NULL, NULL, NULL, 1798774995406, NULL, NULL, 0, NULL, NULL, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(275444395329989, 1798688595260, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'sleeping', 'checkout', NULL, NULL, NULL, NULL, 'vtU38ODCjkEJXXvN', '"sleeping"', NULL, NULL, 1, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798774995938, 1798688595986, 1798688595706, 1, 'host:19133:3:bcf18829-3cbb', NULL, NULL, 'forward', 'timer', '[{"for":"timer","name":"wait"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(260886367786053, 1798688595272, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'signalled', 'checkout', NULL, NULL, NULL, NULL, 'MVHkhBTzvk0oRRp5', '"signalled"', NULL, NULL, 1, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798688596024, 1798688595706, 1, 'host:19133:3:bcf18829-3cbb', NULL, NULL, 'forward', 'signal', '[{"for":"signal","name":"approved"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(159219073401617, 1798688595270, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'waiting', 'checkout', NULL, NULL, NULL, NULL, 'Wem_IMAoB8PLYXod', '"waiting"', NULL, NULL, 1, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798688596024, 1798688595706, 1, 'host:19133:3:bcf18829-3cbb', NULL, NULL, 'forward', 'signal', '[{"for":"signal","name":"approved"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(89858102564103, 1798688595281, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'asking', 'checkout', NULL, NULL, NULL, NULL, 'NSsBwZpdteKzNkN8', '"asking"', NULL, NULL, 1, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798688596024, 1798688595706, 1, 'host:19133:3:bcf18829-3cbb', NULL, NULL, 'forward', 'reply', '[{"for":"reply","name":"cook"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(250394275962700, 1798688595265, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'parent', 'checkout', NULL, NULL, NULL, NULL, 'Z9cwxzeiDFobfrmb', '"parent"', NULL, NULL, 1, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798688596082, 1798688595706, 1, 'host:19133:3:bcf18829-3cbb', NULL, NULL, 'forward', 'child', '[{"for":"child","name":"parent/child"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(224068545689222, 1798688595306, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'retrying', 'checkout', NULL, NULL, NULL, NULL, 'h9hbsnjpM2VrNDb-', '"retrying"', NULL, NULL, 1, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798747461468, 1798688596082, 1798688595706, 1, 'host:19133:3:bcf18829-3cbb', NULL, NULL, 'forward', 'retry', '[{"for":"retry","name":"charge"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(185709521502254, 1798688595284, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'cancelled', 'checkout', NULL, NULL, NULL, NULL, 'Mv01wqzc6cDmFihD', '"cancelled"', NULL, NULL, 1, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798688596100, 1798688595706, 1, 'host:19133:3:bcf18829-3cbb', NULL, NULL, 'forward', 'reply', '[{"for":"reply","name":"cook"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(120134402809323, 1798688596010, NULL, 250394275962700, NULL, 315360000000, NULL, 0, 0, 0, 'parent/child', 'child', NULL, 'parent', NULL, NULL, 'K-iMpCQsduglOsYk', 'null', NULL, NULL, 1, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798774996164, 1798688596178, 1798688596128, 1, 'host:19133:3:bcf18829-3cbb', NULL, NULL, 'forward', 'timer', '[{"for":"timer","name":"wait"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(83081798247977, 1798688595256, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'completed', 'checkout', NULL, NULL, NULL, NULL, 'jKfSbg1zaAx6lvfY', '"completed"', NULL, NULL, 1, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, 1798688595706, 1, 'host:19133:3:bcf18829-3cbb', NULL, 1798688596221, 'completed', NULL, NULL, '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(126521644765059, 1798688595380, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'stuck', 'checkout', NULL, NULL, NULL, NULL, '8GKjV9dYpOPYHu5z', '"stuck"', NULL, NULL, 1, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, 1798688595706, 1, 'host:19133:3:bcf18829-3cbb', NULL, NULL, 'stuck', NULL, NULL, NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","position":"0","phase":"compensate"}', 'ad87ef1434', DEFAULT, DEFAULT, DEFAULT),
-	(46717303746753, 1798688595343, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'compensating', 'checkout', NULL, NULL, NULL, NULL, 'vrutQc-XKEoNYDf3', '"compensating"', NULL, NULL, 1, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798759956972, 1798688596287, 1798688595706, 1, 'host:19133:3:bcf18829-3cbb', NULL, NULL, 'compensating', 'retry', '[{"for":"retry","name":"reserve"}]', NULL, '{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}', NULL, DEFAULT, DEFAULT, DEFAULT),
-	(101147798313498, 1798688597462, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'crashed', 'checkout', NULL, NULL, NULL, NULL, 'oWISMgFX5keyYUOa', '"crashed"', NULL, NULL, 1, 0, 0, 1, 1, 0, 0, 0, NULL, NULL, NULL, 1798688597462, NULL, 1798688597462, 1, 'host:19133:9:bcf18829-3cbb', 1, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(90463122671532, 1798688597524, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'new', 'checkout', NULL, NULL, NULL, NULL, 'CDgtwqxAhKDGwSZg', '"new"', NULL, NULL, 1, 0, 0, 1, 1, 0, 0, 0, NULL, NULL, NULL, 1798688597524, NULL, 1798688597524, 1, 'host:19133:9:bcf18829-3cbb', 1, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT);
+	(67013665559056, 1798700795798, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'delayed', 'checkout', 'saga', NULL, NULL, NULL, 'JZxj9vS9O1HIWokS', '"delayed"', NULL, NULL, 1, 0, 0, 0, 0, 0, 0, 0, NULL, NULL, NULL, 1798787195798, NULL, NULL, 0, NULL, NULL, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(97863670846336, 1798700795811, NULL, NULL, NULL, NULL, NULL, 0, 0, 0, '896c1bb7-d7a3-4964-a671-b6e1c3b23c68', 'index', 'saga', NULL, NULL, 'page', 'hBSe1SrjMv-5LVbU', '"last"', NULL, 'debounce', 1, 0, 0, 0, 0, 0, 0, 0, NULL, NULL, NULL, 1798787195820, NULL, NULL, 0, NULL, NULL, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(189861177005075, 1798700795709, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'sleeping', 'checkout', 'saga', NULL, NULL, NULL, 'vtU38ODCjkEJXXvN', '"sleeping"', NULL, NULL, 1, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798787197670, 1798700797771, 1798700796688, 1, 'host:22997:3:bf71ad42-9a14', NULL, NULL, 'forward', 'timer', '[{"for":"timer","name":"wait"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(111292884449809, 1798700795743, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'waiting', 'checkout', 'saga', NULL, NULL, NULL, 'Wem_IMAoB8PLYXod', '"waiting"', NULL, NULL, 1, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798700797786, 1798700796688, 1, 'host:22997:3:bf71ad42-9a14', NULL, NULL, 'forward', 'signal', '[{"for":"signal","name":"approved"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(81767741540886, 1798700795756, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'signalled', 'checkout', 'saga', NULL, NULL, NULL, 'MVHkhBTzvk0oRRp5', '"signalled"', NULL, NULL, 1, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798700797853, 1798700796688, 1, 'host:22997:3:bf71ad42-9a14', NULL, NULL, 'forward', 'signal', '[{"for":"signal","name":"approved"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(103680431018610, 1798700795771, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'asking', 'checkout', 'saga', NULL, NULL, NULL, 'NSsBwZpdteKzNkN8', '"asking"', NULL, NULL, 1, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798700797853, 1798700796688, 1, 'host:22997:3:bf71ad42-9a14', NULL, NULL, 'forward', 'reply', '[{"for":"reply","name":"cook"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(106148103938563, 1798700795723, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'parent', 'checkout', 'saga', NULL, NULL, NULL, 'Z9cwxzeiDFobfrmb', '"parent"', NULL, NULL, 1, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798700798034, 1798700796688, 1, 'host:22997:3:bf71ad42-9a14', NULL, NULL, 'forward', 'child', '[{"for":"child","name":"parent/child"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(214227495619098, 1798700795780, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'retrying', 'checkout', 'saga', NULL, NULL, NULL, 'h9hbsnjpM2VrNDb-', '"retrying"', NULL, NULL, 1, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798771584061, 1798700798080, 1798700796688, 1, 'host:22997:3:bf71ad42-9a14', NULL, NULL, 'forward', 'retry', '[{"for":"retry","name":"charge"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(128683564848769, 1798700795777, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'cancelled', 'checkout', 'saga', NULL, NULL, NULL, 'Mv01wqzc6cDmFihD', '"cancelled"', NULL, NULL, 1, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798700798080, 1798700796688, 1, 'host:22997:3:bf71ad42-9a14', NULL, NULL, 'forward', 'reply', '[{"for":"reply","name":"cook"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(182179299039987, 1798700795791, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'stuck', 'checkout', 'saga', NULL, NULL, NULL, '8GKjV9dYpOPYHu5z', '"stuck"', NULL, NULL, 1, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, 1798700796688, 1, 'host:22997:3:bf71ad42-9a14', NULL, NULL, 'stuck', NULL, NULL, NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","position":"0","phase":"compensate"}', 'ad87ef1434', DEFAULT, DEFAULT, DEFAULT),
+	(106708111527121, 1798700795787, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'compensating', 'checkout', 'saga', NULL, NULL, NULL, 'vrutQc-XKEoNYDf3', '"compensating"', NULL, NULL, 1, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798782639161, 1798700798393, 1798700796688, 1, 'host:22997:3:bf71ad42-9a14', NULL, NULL, 'compensating', 'retry', '[{"for":"retry","name":"reserve"}]', NULL, '{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}', NULL, DEFAULT, DEFAULT, DEFAULT),
+	(101716156573564, 1798700795671, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'completed', 'checkout', 'saga', NULL, NULL, NULL, 'jKfSbg1zaAx6lvfY', '"completed"', NULL, NULL, 1, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, 1798700796688, 1, 'host:22997:3:bf71ad42-9a14', NULL, 1798700798388, 'completed', NULL, NULL, '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(6308493162560, 1798700797849, NULL, 106148103938563, NULL, 315360000000, NULL, 0, 0, 0, 'parent/child', 'child', 'saga', 'parent', NULL, NULL, 'K-iMpCQsduglOsYk', 'null', NULL, NULL, 1, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798787198390, 1798700798405, 1798700798285, 1, 'host:22997:3:bf71ad42-9a14', NULL, NULL, 'forward', 'timer', '[{"for":"timer","name":"wait"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(67299431865533, 1798700800955, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'crashed', 'checkout', 'saga', NULL, NULL, NULL, 'oWISMgFX5keyYUOa', '"crashed"', NULL, NULL, 1, 0, 0, 1, 1, 0, 0, 0, NULL, NULL, NULL, 1798700800955, NULL, 1798700800955, 1, 'host:22997:9:bf71ad42-9a14', 1, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(225688609298510, 1798700801035, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'new', 'checkout', 'saga', NULL, NULL, NULL, 'CDgtwqxAhKDGwSZg', '"new"', NULL, NULL, 1, 0, 0, 1, 1, 0, 0, 0, NULL, NULL, NULL, 1798700801035, NULL, 1798700801035, 1, 'host:22997:9:bf71ad42-9a14', 1, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT);
 INSERT INTO holdfast.holdfast_work_call VALUES
-	(83081798247977, 1798688595756, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798688595810, NULL),
-	(185709521502254, 1798688595756, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798688595902, NULL),
-	(83081798247977, 1798688595939, 3, 0, 3, '2', 'transaction', 'ship', NULL, NULL, 0, 0, 5, 1, 'done', '1', NULL, NULL, NULL, NULL, 1798688596197, NULL),
-	(250394275962700, 1798688595756, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798688595820, NULL),
-	(46717303746753, 1798688595756, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 1, 1, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798688596267}', '[{"phase":"compensate","beganAtMs":1798688596159,"retryAtMs":1798759956972,"endedAtMs":1798688596267,"worker":"host:19133:3:bcf18829-3cbb","number":1,"error":{"name":"Error","headline":"the service fails"}}]', 1798759956972, 1798688595910, NULL),
-	(260886367786053, 1798688595756, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798688595826, NULL),
-	(275444395329989, 1798688595938, 3, 0, 3, '2', 'sleep', 'wait', NULL, NULL, 0, 0, 0, 1, 'done', NULL, NULL, NULL, NULL, 1798774995938, 1798688595938, NULL),
-	(250394275962700, 1798688595939, 3, 0, 3, '2', 'child', 'child', NULL, 'K-iMpCQsduglOsYk', 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL),
-	(224068545689222, 1798688595947, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 1, 1, 0, 0, 'failed', NULL, '{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}', '{"group":"ad87ef1434","headline":"step \"charge\" failed: the service fails","name":"Error","message":"the service fails","during":"step \"charge\"","phase":"do","sinceMs":1798688596065}', '[{"phase":"do","beganAtMs":1798688596062,"retryAtMs":1798747461468,"endedAtMs":1798688596064,"worker":"host:19133:3:bcf18829-3cbb","number":1,"error":{"name":"Error","headline":"the service fails"}}]', 1798747461468, NULL, NULL),
-	(185709521502254, 1798688595943, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798688596066, NULL),
-	(46717303746753, 1798688595950, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798688596066, NULL),
-	(126521644765059, 1798688596055, 3, 0, 0, '#compensate', 'compensate', '', NULL, NULL, 0, 0, 0, 1, 'done', '{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}', NULL, NULL, NULL, NULL, 1798688596055, NULL),
-	(185709521502254, 1798688596068, 3, 0, 3, '2', 'message', 'cook', NULL, 'Mv01wqzc6cDmFihD', 0, 0, 0, 0, NULL, '"cancelled"', NULL, NULL, NULL, NULL, NULL, NULL),
-	(46717303746753, 1798688596068, 3, 0, 0, '#compensate', 'compensate', '', NULL, NULL, 0, 0, 0, 1, 'done', '{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}', NULL, NULL, NULL, NULL, 1798688596068, NULL),
-	(120134402809323, 1798688596164, 1, 0, 0, '0', 'sleep', 'wait', NULL, NULL, 0, 0, 0, 1, 'done', NULL, NULL, NULL, NULL, 1798774996164, 1798688596164, NULL),
-	(89858102564103, 1798688595756, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798688595830, NULL),
-	(83081798247977, 1798688595864, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798688595935, NULL),
-	(275444395329989, 1798688595871, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798688595935, NULL),
-	(250394275962700, 1798688595876, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798688595935, NULL),
-	(159219073401617, 1798688595756, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798688595825, NULL),
-	(126521644765059, 1798688595756, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 1, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798688596263}', '[{"phase":"compensate","beganAtMs":1798688596159,"endedAtMs":1798688596263,"worker":"host:19133:3:bcf18829-3cbb","number":1,"error":{"name":"Error","headline":"the service fails"}}]', NULL, 1798688595951, NULL),
-	(101147798313498, 1798688597463, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798688597475, NULL),
-	(101147798313498, 1798688597484, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL),
-	(89858102564103, 1798688595897, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798688595978, NULL),
-	(260886367786053, 1798688595916, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798688595978, NULL),
-	(159219073401617, 1798688595918, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798688595978, NULL),
-	(89858102564103, 1798688595985, 3, 0, 3, '2', 'message', 'cook', NULL, 'NSsBwZpdteKzNkN8', 0, 0, 0, 0, NULL, '"asking"', NULL, NULL, NULL, NULL, NULL, NULL),
-	(260886367786053, 1798688595984, 3, 0, 3, '2', 'receive', 'approved', NULL, NULL, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL),
-	(159219073401617, 1798688595984, 3, 0, 3, '2', 'receive', 'approved', NULL, NULL, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL),
-	(126521644765059, 1798688595975, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798688596043, NULL),
-	(275444395329989, 1798688595756, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798688595816, NULL),
-	(224068545689222, 1798688595756, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798688595907, NULL);
+	(101716156573564, 1798700796839, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 0, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798700797221, NULL),
+	(189861177005075, 1798700796840, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 0, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798700797259, NULL),
+	(106148103938563, 1798700796840, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 0, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798700797401, NULL),
+	(111292884449809, 1798700796840, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 0, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798700797416, NULL),
+	(103680431018610, 1798700796840, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 0, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798700797456, NULL),
+	(81767741540886, 1798700796840, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 0, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798700797448, NULL),
+	(101716156573564, 1798700797440, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 0, 'done', NULL, NULL, NULL, NULL, NULL, 1798700797662, NULL),
+	(189861177005075, 1798700797447, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 0, 'done', NULL, NULL, NULL, NULL, NULL, 1798700797662, NULL),
+	(106148103938563, 1798700797470, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 0, 'done', NULL, NULL, NULL, NULL, NULL, 1798700797662, NULL),
+	(111292884449809, 1798700797507, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 0, 'done', NULL, NULL, NULL, NULL, NULL, 1798700797662, NULL),
+	(189861177005075, 1798700797670, 3, 0, 3, '2', 'sleep', 'wait', NULL, NULL, 0, 0, 0, 1, 0, 'done', NULL, NULL, NULL, NULL, 1798787197670, 1798700797670, NULL),
+	(106148103938563, 1798700797671, 3, 0, 3, '2', 'child', 'child', NULL, 'K-iMpCQsduglOsYk', 0, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL),
+	(111292884449809, 1798700797670, 3, 0, 3, '2', 'receive', 'approved', NULL, NULL, 0, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL),
+	(81767741540886, 1798700797538, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 0, 'done', NULL, NULL, NULL, NULL, NULL, 1798700797753, NULL),
+	(103680431018610, 1798700797543, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 0, 'done', NULL, NULL, NULL, NULL, NULL, 1798700797753, NULL),
+	(81767741540886, 1798700797755, 3, 0, 3, '2', 'receive', 'approved', NULL, NULL, 0, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL),
+	(103680431018610, 1798700797762, 3, 0, 3, '2', 'message', 'cook', NULL, 'NSsBwZpdteKzNkN8', 0, 0, 0, 0, 0, NULL, '"asking"', NULL, NULL, NULL, NULL, NULL, NULL),
+	(128683564848769, 1798700797880, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 0, 'done', NULL, NULL, NULL, NULL, NULL, 1798700798043, NULL),
+	(6308493162560, 1798700798390, 1, 0, 0, '0', 'sleep', 'wait', NULL, NULL, 0, 0, 0, 1, 0, 'done', NULL, NULL, NULL, NULL, 1798787198390, 1798700798390, NULL),
+	(214227495619098, 1798700796840, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 0, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798700797809, NULL),
+	(128683564848769, 1798700796840, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 0, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798700797803, NULL),
+	(101716156573564, 1798700797671, 3, 0, 3, '2', 'transaction', 'ship', NULL, NULL, 0, 0, 5, 1, 0, 'done', '1', NULL, NULL, NULL, NULL, 1798700798278, NULL),
+	(106708111527121, 1798700796840, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 1, 1, 2, 1, 0, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798700798283}', '[{"phase":"compensate","beganAtMs":1798700798130,"retryAtMs":1798782639161,"endedAtMs":1798700798283,"worker":"host:22997:3:bf71ad42-9a14","number":1,"error":{"name":"Error","headline":"the service fails"}}]', 1798782639161, 1798700797816, NULL),
+	(182179299039987, 1798700796840, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 1, 0, 2, 1, 0, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798700798285}', '[{"phase":"compensate","beganAtMs":1798700798130,"endedAtMs":1798700798285,"worker":"host:22997:3:bf71ad42-9a14","number":1,"error":{"name":"Error","headline":"the service fails"}}]', NULL, 1798700797916, NULL),
+	(214227495619098, 1798700797897, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 1, 1, 0, 0, 0, 'failed', NULL, '{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}', '{"group":"ad87ef1434","headline":"step \"charge\" failed: the service fails","name":"Error","message":"the service fails","during":"step \"charge\"","phase":"do","sinceMs":1798700798041}', '[{"phase":"do","beganAtMs":1798700798035,"retryAtMs":1798771584061,"endedAtMs":1798700798037,"worker":"host:22997:3:bf71ad42-9a14","number":1,"error":{"name":"Error","headline":"the service fails"}}]', 1798771584061, NULL, NULL),
+	(106708111527121, 1798700797916, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 0, 'done', NULL, NULL, NULL, NULL, NULL, 1798700798043, NULL),
+	(182179299039987, 1798700798000, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 0, 'done', NULL, NULL, NULL, NULL, NULL, 1798700798044, NULL),
+	(128683564848769, 1798700798057, 3, 0, 3, '2', 'message', 'cook', NULL, 'Mv01wqzc6cDmFihD', 0, 0, 0, 0, 0, NULL, '"cancelled"', NULL, NULL, NULL, NULL, NULL, NULL),
+	(106708111527121, 1798700798056, 3, 0, 0, '#compensate', 'compensate', '', NULL, NULL, 0, 0, 0, 1, 0, 'done', '{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}', NULL, NULL, NULL, NULL, 1798700798056, NULL),
+	(182179299039987, 1798700798057, 3, 0, 0, '#compensate', 'compensate', '', NULL, NULL, 0, 0, 0, 1, 0, 'done', '{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}', NULL, NULL, NULL, NULL, 1798700798057, NULL),
+	(67299431865533, 1798700800956, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 0, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798700800966, NULL),
+	(67299431865533, 1798700800971, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL);
 INSERT INTO holdfast.holdfast_work_runner VALUES
-	('checkout', '', NULL, '{"concurrencyPerWorker":100}'),
-	('child', '', NULL, '{"concurrencyPerWorker":100}'),
-	('index', '', NULL, '{"concurrencyPerWorker":100,"rate":{"limit":1,"perMs":1000}}'),
+	('checkout', '', 'saga', '{"concurrencyPerWorker":100}'),
+	('child', '', 'saga', '{"concurrencyPerWorker":100}'),
+	('index', '', 'saga', '{"concurrencyPerWorker":100,"rate":{"limit":1,"perMs":1000}}'),
 	('report', '', 'schedule', '{"concurrencyPerWorker":100}'),
-	('checkout', 'host:19133:9:bcf18829-3cbb', NULL, '{"concurrencyPerWorker":100}'),
-	('child', 'host:19133:9:bcf18829-3cbb', NULL, '{"concurrencyPerWorker":100}'),
-	('index', 'host:19133:9:bcf18829-3cbb', NULL, '{"concurrencyPerWorker":100,"rate":{"limit":1,"perMs":1000}}'),
-	('report', 'host:19133:9:bcf18829-3cbb', 'schedule', '{"concurrencyPerWorker":100}');
+	('checkout', 'host:22997:9:bf71ad42-9a14', 'saga', '{"concurrencyPerWorker":100}'),
+	('child', 'host:22997:9:bf71ad42-9a14', 'saga', '{"concurrencyPerWorker":100}'),
+	('index', 'host:22997:9:bf71ad42-9a14', 'saga', '{"concurrencyPerWorker":100,"rate":{"limit":1,"perMs":1000}}'),
+	('report', 'host:22997:9:bf71ad42-9a14', 'schedule', '{"concurrencyPerWorker":100}');
 INSERT INTO holdfast.holdfast_work_schedule VALUES
-	('report', 1798688595688, '0 3 * * *', 'UTC', 'report', '[{"cron":"0 3 * * *","timezone":"UTC","workName":"report","owner":"host:19133:9:bcf18829-3cbb","isFunction":true}]', NULL, NULL, 1798772400000, NULL, 1, 0, NULL, NULL, NULL);
+	('report', 1798700796571, '0 3 * * *', 'UTC', 'report', '[{"cron":"0 3 * * *","timezone":"UTC","workName":"report","owner":"host:22997:9:bf71ad42-9a14","isFunction":true}]', NULL, NULL, 1798772400000, NULL, 1, 0, NULL, NULL, NULL);
 INSERT INTO holdfast.holdfast_work_signal VALUES
-	(1798688597527079, 'signalled', 260886367786053, 'checkout', 'approved', 'eb96e387-dd92-46e8-9736-6bb3683e3f41', 'null', 1798688597527, NULL),
-	(1798688597530833, 'cancelled', 185709521502254, 'checkout', '/cancel', '25922bb4-8b97-4dee-b3f6-6aff94d1b69b', NULL, 1798688597531, NULL);
+	(1798700801039860, 'signalled', 81767741540886, 'checkout', 'approved', '28269d19-bc84-4f57-af95-fd975ac86597', 'null', 1798700801040, NULL),
+	(1798700801049607, 'cancelled', 128683564848769, 'checkout', '/cancel', '5d852151-5722-4030-b563-3665a6ed7f3d', NULL, 1798700801050, NULL);
 INSERT INTO public.effect VALUES
 	('request', ''),
 	('completed reserve', ''),
@@ -1129,16 +1140,16 @@ INSERT INTO public.effect VALUES
 	('retrying reserve', ''),
 	('compensating reserve', ''),
 	('stuck reserve', ''),
+	('asking cook', '["replies","asking~10r24rog36","cook"]'),
 	('completed ship', ''),
+	('cancelled cook', '["replies","cancelled~19m4evzzpd","cook"]'),
 	('billing handled', ''),
-	('asking cook', '["replies","asking~vuo8q766f","cook"]'),
-	('cancelled cook', '["replies","cancelled~1tttry8372","cook"]'),
 	('transfer finished credit', ''),
 	('transfer finished debit', ''),
 	('transfer decided credit', ''),
 	('crashed reserve', ''),
-	('given', '{"key":"cef501e7-bf8e-8ce5-9e0f-3058ea37ca05","context":"EtB9RYRIHuKtWhbV.W1siYmVybGlufi1oVl9oZ2RsIiwxNzk4Njg4NTk3NTE1MDAxXV0","id":"7825488622542424286","token":"1798688597041000"}');
-SELECT pg_catalog.setval('holdfast.holdfast_outbox_checked', 1798688594480912, true);
+	('given', '{"key":"54041941-335d-8bd5-ad4c-ac05b47623d5","context":"EtB9RYRIHuKtWhbV.W1siYmVybGlufmhrRXZLSDVoIiwxNzk4NzAwODAxMDE3MDAxXV0","id":"7825488622542424286","token":"1798700800033000"}');
+SELECT pg_catalog.setval('holdfast.holdfast_outbox_checked', 1798700790892066, true);
 SELECT pg_catalog.setval('holdfast.holdfast_outbox_later_id_seq', 1, true);
 SELECT pg_catalog.setval('holdfast.holdfast_outbox_sequence_seq', 8, true);
 ALTER TABLE ONLY holdfast.holdfast_audit
@@ -1259,7 +1270,7 @@ CREATE INDEX holdfast_two_phase_expiry ON holdfast.holdfast_two_phase USING btre
 CREATE INDEX holdfast_two_phase_finished ON holdfast.holdfast_two_phase USING btree (log, decision, begun_at_ms, id) WHERE (finished_at_ms IS NOT NULL);
 CREATE INDEX holdfast_two_phase_open ON holdfast.holdfast_two_phase USING btree (log, begun_at_ms, id) WHERE (finished_at_ms IS NULL);
 CREATE INDEX holdfast_work_cause ON holdfast.holdfast_work USING btree (name, cause, started_at_ms, id) WHERE (cause IS NOT NULL);
-CREATE INDEX holdfast_work_deadline ON holdfast.holdfast_work USING btree (name, deadline_at_ms) WHERE ((deadline_at_ms IS NOT NULL) AND (poll_at_ms IS NOT NULL) AND (cancel = 0) AND ((begun = 1) OR (COALESCE(dedup, 'unique'::text) = 'unique'::text)));
+CREATE INDEX holdfast_work_deadline ON holdfast.holdfast_work USING btree (name, deadline_at_ms) WHERE ((deadline_at_ms IS NOT NULL) AND (poll_at_ms IS NOT NULL) AND (urgency < 10000) AND ((begun = 1) OR (COALESCE(dedup, 'unique'::text) = 'unique'::text)));
 CREATE UNIQUE INDEX holdfast_work_dedup ON holdfast.holdfast_work USING btree (name, dedup_key, (
 CASE
     WHEN (dedup = 'unique'::text) THEN 0
@@ -1270,23 +1281,19 @@ CREATE INDEX holdfast_work_dedup_key ON holdfast.holdfast_work USING btree (dedu
 CREATE INDEX holdfast_work_ended ON holdfast.holdfast_work USING btree (ended_at_ms) WHERE (ended_at_ms IS NOT NULL);
 CREATE INDEX holdfast_work_expiry ON holdfast.holdfast_work USING btree ((((ended_at_ms +
 CASE
-    WHEN (cause IS NULL) THEN
-    CASE
-        WHEN ((kind = 'job'::text) AND (retention_ms = 86400000) AND (phase <> 'completed'::text)) THEN '2592000000'::bigint
-        ELSE retention_ms
-    END
-    WHEN (failure_retention_ms IS NOT NULL) THEN failure_retention_ms
-    WHEN (retention_ms > '2592000000'::bigint) THEN retention_ms
+    WHEN ((cause IS NOT NULL) AND (failure_retention_ms IS NOT NULL)) THEN failure_retention_ms
+    WHEN ((cause IS NOT NULL) AND (retention_ms > '2592000000'::bigint)) THEN retention_ms
+    WHEN (cause IS NOT NULL) THEN '2592000000'::bigint
+    WHEN (retention_ms IS NOT NULL) THEN retention_ms
+    WHEN ((kind = 'job'::text) AND (phase = 'completed'::text)) THEN (86400000)::bigint
     ELSE '2592000000'::bigint
 END) + kept_ms))) WHERE (((ended_at_ms +
 CASE
-    WHEN (cause IS NULL) THEN
-    CASE
-        WHEN ((kind = 'job'::text) AND (retention_ms = 86400000) AND (phase <> 'completed'::text)) THEN '2592000000'::bigint
-        ELSE retention_ms
-    END
-    WHEN (failure_retention_ms IS NOT NULL) THEN failure_retention_ms
-    WHEN (retention_ms > '2592000000'::bigint) THEN retention_ms
+    WHEN ((cause IS NOT NULL) AND (failure_retention_ms IS NOT NULL)) THEN failure_retention_ms
+    WHEN ((cause IS NOT NULL) AND (retention_ms > '2592000000'::bigint)) THEN retention_ms
+    WHEN (cause IS NOT NULL) THEN '2592000000'::bigint
+    WHEN (retention_ms IS NOT NULL) THEN retention_ms
+    WHEN ((kind = 'job'::text) AND (phase = 'completed'::text)) THEN (86400000)::bigint
     ELSE '2592000000'::bigint
 END) + kept_ms) IS NOT NULL);
 CREATE INDEX holdfast_work_held ON holdfast.holdfast_work USING btree (name) WHERE ((held_epoch IS NOT NULL) AND (phase <> 'forward'::text));
@@ -1312,13 +1319,13 @@ CREATE INDEX holdfast_work_unready ON holdfast.holdfast_work USING btree (name, 
 CREATE INDEX holdfast_work_urgency ON holdfast.holdfast_work USING btree (name, urgency, poll_at_ms, place) WHERE ((poll_at_ms IS NOT NULL) AND (priority >= 0));
 CREATE TRIGGER holdfast_count AFTER INSERT OR DELETE OR UPDATE ON holdfast.holdfast_replica_record FOR EACH ROW EXECUTE FUNCTION holdfast.holdfast_replica_count();
 CREATE TRIGGER holdfast_count_all AFTER TRUNCATE ON holdfast.holdfast_replica_record FOR EACH STATEMENT EXECUTE FUNCTION holdfast.holdfast_replica_count();
-UPDATE holdfast.holdfast_two_phase SET participants = replace(participants, '7725308684546788074/5', (select (pg_control_system()).system_identifier || '/' || oid from pg_database where datname = current_database()));
+UPDATE holdfast.holdfast_two_phase SET participants = replace(participants, '7725361054098840059/5', (select (pg_control_system()).system_identifier || '/' || oid from pg_database where datname = current_database()));
 COMMIT;
 BEGIN;
 INSERT INTO public.effect SELECT ('("transfer decided debit","")'::public.effect).*;
-INSERT INTO holdfast.holdfast_two_phase_receipt SELECT ('(4b4c35782cf0fcd6,bank,1798688597004,4c234e9f866a6e9527540184)'::holdfast.holdfast_two_phase_receipt).*;
-PREPARE TRANSACTION 'holdfast:4b4c35782cf0fcd6:4c234e9f866a6e9527540184:bank';
+INSERT INTO holdfast.holdfast_two_phase_receipt SELECT ('(605af54006c30203,bank,1798700799956,23d7407893a7ca66a906978c)'::holdfast.holdfast_two_phase_receipt).*;
+PREPARE TRANSACTION 'holdfast:605af54006c30203:23d7407893a7ca66a906978c:bank';
 BEGIN;
 INSERT INTO public.effect SELECT ('("transfer undecided debit","")'::public.effect).*;
-INSERT INTO holdfast.holdfast_two_phase_receipt SELECT ('(4b4c35782cf0fcd6,bank,1798688597009,81414c96bd236f732c80e801)'::holdfast.holdfast_two_phase_receipt).*;
-PREPARE TRANSACTION 'holdfast:4b4c35782cf0fcd6:81414c96bd236f732c80e801:bank';
+INSERT INTO holdfast.holdfast_two_phase_receipt SELECT ('(605af54006c30203,bank,1798700799972,e6a64bb5a5916bd8d9067c4a)'::holdfast.holdfast_two_phase_receipt).*;
+PREPARE TRANSACTION 'holdfast:605af54006c30203:e6a64bb5a5916bd8d9067c4a:bank';

@@ -3,7 +3,7 @@ BEGIN TRANSACTION;
 CREATE TABLE IF NOT EXISTS "holdfast_schema" (id integer primary key,
     version integer not null, readable_from integer not null,
     store_id text not null default (lower(hex(randomblob(16)))));
-INSERT INTO holdfast_schema VALUES(1,1,1,'7ac7ba0c29e64803c920442eb339c1fd');
+INSERT INTO holdfast_schema VALUES(1,1,1,'835f62422053c42bfa2707f7ed367d95');
 CREATE TABLE IF NOT EXISTS "holdfast_lease" (
   scope text not null,
   name text not null,
@@ -14,53 +14,53 @@ CREATE TABLE IF NOT EXISTS "holdfast_lease" (
   heartbeat text,
   primary key (scope, name)
 ) without rowid;
-INSERT INTO holdfast_lease VALUES('drained','inbox/billing/orders','drain',1,1798688598758,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','inbox/kitchen/tickets','drain',1,1798688598758,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','inbox/mail/orders','drain',1,1798688598342,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','inbox/sagas/replies','drain',1,1798688598758,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','outbox/default','drain',1,1798688598342,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','schedule/report','drain',1,1798688598758,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','work/checkout','drain',1,1798688598758,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','work/child','drain',1,1798688598758,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','work/index','drain',1,1798688598758,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','work/report','drain',1,1798688598758,600000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','0','host:19133:24:bcf18829-3cbb',2,1798688608854,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','1','host:19133:24:bcf18829-3cbb',2,1798688608854,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','2','host:19133:24:bcf18829-3cbb',2,1798688608854,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','3','host:19133:24:bcf18829-3cbb',2,1798688608854,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','4','host:19133:24:bcf18829-3cbb',2,1798688608854,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','5','host:19133:24:bcf18829-3cbb',2,1798688608854,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','6','host:19133:24:bcf18829-3cbb',2,1798688608854,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','7','host:19133:24:bcf18829-3cbb',2,1798688608854,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders/members','host:19133:24:bcf18829-3cbb','host:19133:24:bcf18829-3cbb',1,1798688608848,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','0','host:19133:25:bcf18829-3cbb',2,1798688608856,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','1','host:19133:25:bcf18829-3cbb',2,1798688608856,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','2','host:19133:25:bcf18829-3cbb',2,1798688608856,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','3','host:19133:25:bcf18829-3cbb',2,1798688608856,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','4','host:19133:25:bcf18829-3cbb',2,1798688608856,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','5','host:19133:25:bcf18829-3cbb',2,1798688608856,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','6','host:19133:25:bcf18829-3cbb',2,1798688608856,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','7','host:19133:25:bcf18829-3cbb',2,1798688608856,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets/members','host:19133:25:bcf18829-3cbb','host:19133:25:bcf18829-3cbb',1,1798688608851,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','0','host:19133:15:bcf18829-3cbb',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','1','host:19133:15:bcf18829-3cbb',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','2','host:19133:15:bcf18829-3cbb',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','3','host:19133:15:bcf18829-3cbb',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','4','host:19133:15:bcf18829-3cbb',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','5','host:19133:15:bcf18829-3cbb',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','6','host:19133:15:bcf18829-3cbb',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','7','host:19133:15:bcf18829-3cbb',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','0','host:19133:26:bcf18829-3cbb',2,1798688608859,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','1','host:19133:26:bcf18829-3cbb',2,1798688608859,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','2','host:19133:26:bcf18829-3cbb',2,1798688608859,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','3','host:19133:26:bcf18829-3cbb',2,1798688608859,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','4','host:19133:26:bcf18829-3cbb',2,1798688608859,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','5','host:19133:26:bcf18829-3cbb',2,1798688608859,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','6','host:19133:26:bcf18829-3cbb',2,1798688608859,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','7','host:19133:26:bcf18829-3cbb',2,1798688608859,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies/members','host:19133:26:bcf18829-3cbb','host:19133:26:bcf18829-3cbb',1,1798688608853,10000,NULL);
-INSERT INTO holdfast_lease VALUES('outbox/default/members','host:19133:23:bcf18829-3cbb','host:19133:23:bcf18829-3cbb',1,1798688608845,10000,'1c6fc9e7-5c42-4d6c-be44-70a573a046a9');
-INSERT INTO holdfast_lease VALUES('work-runners/members','host:19133:22:bcf18829-3cbb','host:19133:22:bcf18829-3cbb',1,1798688608842,10000,'1c6fc9e7-5c42-4d6c-be44-70a573a046a9');
+INSERT INTO holdfast_lease VALUES('drained','inbox/billing/orders','drain',1,1798700806452,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','inbox/kitchen/tickets','drain',1,1798700806452,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','inbox/mail/orders','drain',1,1798700804105,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','inbox/sagas/replies','drain',1,1798700806452,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','outbox/default','drain',1,1798700804105,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','schedule/report','drain',1,1798700806452,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','work/checkout','drain',1,1798700806452,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','work/child','drain',1,1798700806452,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','work/index','drain',1,1798700806452,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','work/report','drain',1,1798700806452,600000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','0','host:22997:24:bf71ad42-9a14',2,1798700816761,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','1','host:22997:24:bf71ad42-9a14',2,1798700816761,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','2','host:22997:24:bf71ad42-9a14',2,1798700816761,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','3','host:22997:24:bf71ad42-9a14',2,1798700816761,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','4','host:22997:24:bf71ad42-9a14',2,1798700816761,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','5','host:22997:24:bf71ad42-9a14',2,1798700816761,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','6','host:22997:24:bf71ad42-9a14',2,1798700816761,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','7','host:22997:24:bf71ad42-9a14',2,1798700816761,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders/members','host:22997:24:bf71ad42-9a14','host:22997:24:bf71ad42-9a14',1,1798700816749,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','0','host:22997:25:bf71ad42-9a14',2,1798700816793,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','1','host:22997:25:bf71ad42-9a14',2,1798700816793,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','2','host:22997:25:bf71ad42-9a14',2,1798700816793,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','3','host:22997:25:bf71ad42-9a14',2,1798700816793,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','4','host:22997:25:bf71ad42-9a14',2,1798700816793,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','5','host:22997:25:bf71ad42-9a14',2,1798700816793,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','6','host:22997:25:bf71ad42-9a14',2,1798700816793,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','7','host:22997:25:bf71ad42-9a14',2,1798700816793,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets/members','host:22997:25:bf71ad42-9a14','host:22997:25:bf71ad42-9a14',1,1798700816751,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','0','host:22997:15:bf71ad42-9a14',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','1','host:22997:15:bf71ad42-9a14',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','2','host:22997:15:bf71ad42-9a14',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','3','host:22997:15:bf71ad42-9a14',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','4','host:22997:15:bf71ad42-9a14',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','5','host:22997:15:bf71ad42-9a14',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','6','host:22997:15:bf71ad42-9a14',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','7','host:22997:15:bf71ad42-9a14',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','0','host:22997:26:bf71ad42-9a14',2,1798700816802,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','1','host:22997:26:bf71ad42-9a14',2,1798700816802,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','2','host:22997:26:bf71ad42-9a14',2,1798700816802,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','3','host:22997:26:bf71ad42-9a14',2,1798700816802,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','4','host:22997:26:bf71ad42-9a14',2,1798700816802,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','5','host:22997:26:bf71ad42-9a14',2,1798700816802,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','6','host:22997:26:bf71ad42-9a14',2,1798700816802,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','7','host:22997:26:bf71ad42-9a14',2,1798700816802,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies/members','host:22997:26:bf71ad42-9a14','host:22997:26:bf71ad42-9a14',1,1798700816755,10000,NULL);
+INSERT INTO holdfast_lease VALUES('outbox/default/members','host:22997:23:bf71ad42-9a14','host:22997:23:bf71ad42-9a14',1,1798700816726,10000,'427413c1-9ab7-40af-89d7-ec111e5520a3');
+INSERT INTO holdfast_lease VALUES('work-runners/members','host:22997:22:bf71ad42-9a14','host:22997:22:bf71ad42-9a14',1,1798700816717,10000,'427413c1-9ab7-40af-89d7-ec111e5520a3');
 CREATE TABLE IF NOT EXISTS "holdfast_heartbeat" (
   id text not null,
   beat integer not null,
@@ -68,9 +68,9 @@ CREATE TABLE IF NOT EXISTS "holdfast_heartbeat" (
   ttl_ms integer not null,
   primary key (id, beat)
 );
-INSERT INTO holdfast_heartbeat VALUES('5d955f11-13a7-4051-866a-052c21cb17bb',1,1798688608283,10000);
-INSERT INTO holdfast_heartbeat VALUES('127eaa13-0a64-4bec-a153-5658c4e3b114',4,1798688608445,10000);
-INSERT INTO holdfast_heartbeat VALUES('1c6fc9e7-5c42-4d6c-be44-70a573a046a9',4,1798688608845,10000);
+INSERT INTO holdfast_heartbeat VALUES('cc9d4c46-90bd-4042-a7ca-0540156b22b5',1,1798700813999,10000);
+INSERT INTO holdfast_heartbeat VALUES('2ea54bd2-d2d3-4286-8a16-912684f93f56',4,1798700814655,10000);
+INSERT INTO holdfast_heartbeat VALUES('427413c1-9ab7-40af-89d7-ec111e5520a3',4,1798700816726,10000);
 CREATE TABLE IF NOT EXISTS "holdfast_idempotency_record" (
   scope text not null,
   id text not null,
@@ -81,21 +81,21 @@ CREATE TABLE IF NOT EXISTS "holdfast_idempotency_record" (
   retention_ms integer not null default 604800000,
   primary key (scope, id, phase)
 ) without rowid;
-INSERT INTO holdfast_idempotency_record VALUES('inbox/billing','dead','orders',1,NULL,1798688598625,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('inbox/billing','handled','orders',1,NULL,1798688598564,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('inbox/kitchen','asking~2f03g9qnc7/cook:do','tickets',1,NULL,1798688598735,604800000);
-INSERT INTO holdfast_idempotency_record VALUES('inbox/kitchen','cancelled~q9jn4t84f/cook:do','tickets',1,NULL,1798688598737,604800000);
-INSERT INTO holdfast_idempotency_record VALUES('once','k','ada',0,'dCNOmK_nSY-12vHzasLXiswzlGT5UHA7jAGYkvmCuQs {"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',1798688598357,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('participant/messages','asking~2f03g9qnc7','',0,NULL,1798688598736,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('participant/messages','asking~2f03g9qnc7','cook/do',0,NULL,1798688598736,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('participant/messages','cancelled~q9jn4t84f','',0,NULL,1798688598738,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('participant/messages','cancelled~q9jn4t84f','cook/do',0,NULL,1798688598738,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('inbox/billing','dead','orders',1,NULL,1798700805957,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('inbox/billing','handled','orders',1,NULL,1798700805575,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('inbox/kitchen','asking~2lu186kzua/cook:do','tickets',1,NULL,1798700806404,604800000);
+INSERT INTO holdfast_idempotency_record VALUES('inbox/kitchen','cancelled~1o9shboaa0/cook:do','tickets',1,NULL,1798700806431,604800000);
+INSERT INTO holdfast_idempotency_record VALUES('once','k','ada',0,'dCNOmK_nSY-12vHzasLXiswzlGT5UHA7jAGYkvmCuQs {"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',1798700804293,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('participant/messages','asking~2lu186kzua','',0,NULL,1798700806405,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('participant/messages','asking~2lu186kzua','cook/do',0,NULL,1798700806405,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('participant/messages','cancelled~1o9shboaa0','',0,NULL,1798700806431,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('participant/messages','cancelled~1o9shboaa0','cook/do',0,NULL,1798700806431,315360000000);
 CREATE TABLE IF NOT EXISTS "holdfast_fence" (
   resource text primary key,
   token integer not null,
   holder text not null
 ) without rowid;
-INSERT INTO holdfast_fence VALUES('import',1798688598813000,'host:19133:21:bcf18829-3cbb/1');
+INSERT INTO holdfast_fence VALUES('import',1798700806581000,'host:22997:21:bf71ad42-9a14/1');
 CREATE TABLE IF NOT EXISTS "holdfast_outbox" (
   sequence integer primary key autoincrement,
   name text not null,
@@ -109,8 +109,8 @@ CREATE TABLE IF NOT EXISTS "holdfast_outbox" (
   payload text not null,
   headers text
 );
-INSERT INTO holdfast_outbox VALUES(7,'replica',6,0,1798688598958,NULL,'6e146939-b985-4bbd-bb5b-28e3090661bc','replica.default','EtB9RYRIHuKtWhbV','{"v":1,"kind":"change","from":"berlin","at":"01a2ca31eb9f-0000-berlin","collection":"cart","key":"ada","state":{"context":[["berlin~-jzN_ykZ",1798688598943001]],"alive":[["berlin~-jzN_ykZ",1798688598943001,{"at":"01a2ca31eb9f-0000-berlin","value":"soup"}]]}}',NULL);
-INSERT INTO holdfast_outbox VALUES(8,'default',9,1,1798688598959,NULL,'73ef0ac7-e013-497b-8cfe-be95f8724ec6','orders','parked','{"type":"placed","data":{"key":"parked","name":"unsent"}}','{"holdfast-retention":"315360000000,"}');
+INSERT INTO holdfast_outbox VALUES(7,'replica',6,0,1798700807025,NULL,'04027adc-ec7d-4a06-89a4-04c309d0e16a','replica.default','EtB9RYRIHuKtWhbV','{"v":1,"kind":"change","from":"berlin","at":"01a2caec336c-0000-berlin","collection":"cart","key":"ada","state":{"context":[["berlin~SSKmyztT",1798700807019001]],"alive":[["berlin~SSKmyztT",1798700807019001,{"at":"01a2caec336c-0000-berlin","value":"soup"}]]}}',NULL);
+INSERT INTO holdfast_outbox VALUES(8,'default',9,1,1798700807025,NULL,'7849eee1-afc1-4b91-a232-014b16efd0f9','orders','parked','{"type":"placed","data":{"key":"parked","name":"unsent"}}','{"holdfast-retention":"315360000000,"}');
 CREATE TABLE IF NOT EXISTS "holdfast_outbox_later" (
   id integer primary key autoincrement,
   name text not null,
@@ -123,7 +123,7 @@ CREATE TABLE IF NOT EXISTS "holdfast_outbox_later" (
   payload text not null,
   headers text
 );
-INSERT INTO holdfast_outbox_later VALUES(1,'default',13,1798774998363,1798688598363,'delayed','orders','delayed','{"type":"placed","data":{"key":"delayed","name":"delayed"}}','{"holdfast-retention":"315360000000,"}');
+INSERT INTO holdfast_outbox_later VALUES(1,'default',13,1798787204349,1798700804349,'delayed','orders','delayed','{"type":"placed","data":{"key":"delayed","name":"delayed"}}','{"holdfast-retention":"315360000000,"}');
 CREATE TABLE IF NOT EXISTS "holdfast_outbox_parked" (
   name text not null,
   partition_no integer not null,
@@ -165,7 +165,7 @@ CREATE TABLE IF NOT EXISTS "holdfast_dead_letter" (
   cause text not null default '',
   error text
 );
-INSERT INTO holdfast_dead_letter VALUES('3100fae3-ca49-41ad-ba23-e2631e9aeb53','inbox/billing',7,1,0,NULL,0,1798688598626,1798688598361,'dead','orders','dead','{"type":"placed","data":{"key":"dead","name":"dead"}}','{"holdfast-retention":"315360000000,"}','no such customer','924c9702de','{"group":"924c9702de","headline":"no such customer","name":"HoldfastError","message":"no such customer","code":"MESSAGE_INVALID","outcome":"not-applied"}');
+INSERT INTO holdfast_dead_letter VALUES('4bf19a14-1972-4d87-9702-2fc246571d6f','inbox/billing',7,1,0,NULL,0,1798700805958,1798700804326,'dead','orders','dead','{"type":"placed","data":{"key":"dead","name":"dead"}}','{"holdfast-retention":"315360000000,"}','no such customer','924c9702de','{"group":"924c9702de","headline":"no such customer","name":"HoldfastError","message":"no such customer","code":"MESSAGE_INVALID","outcome":"not-applied"}');
 CREATE TABLE IF NOT EXISTS "holdfast_inbox_attempt" (
   scope text not null,
   id text not null,
@@ -180,30 +180,30 @@ CREATE TABLE IF NOT EXISTS "holdfast_inbox_session" (
   owner text not null,
   primary key (scope, partition_no)
 );
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',0,'host:19133:24:bcf18829-3cbb');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',1,'host:19133:24:bcf18829-3cbb');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',2,'host:19133:24:bcf18829-3cbb');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',3,'host:19133:24:bcf18829-3cbb');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',4,'host:19133:24:bcf18829-3cbb');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',5,'host:19133:24:bcf18829-3cbb');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',6,'host:19133:24:bcf18829-3cbb');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',7,'host:19133:24:bcf18829-3cbb');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',0,'host:19133:25:bcf18829-3cbb');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',1,'host:19133:25:bcf18829-3cbb');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',2,'host:19133:25:bcf18829-3cbb');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',3,'host:19133:25:bcf18829-3cbb');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',4,'host:19133:25:bcf18829-3cbb');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',5,'host:19133:25:bcf18829-3cbb');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',6,'host:19133:25:bcf18829-3cbb');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',7,'host:19133:25:bcf18829-3cbb');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',0,'host:19133:26:bcf18829-3cbb');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',1,'host:19133:26:bcf18829-3cbb');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',2,'host:19133:26:bcf18829-3cbb');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',3,'host:19133:26:bcf18829-3cbb');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',4,'host:19133:26:bcf18829-3cbb');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',5,'host:19133:26:bcf18829-3cbb');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',6,'host:19133:26:bcf18829-3cbb');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',7,'host:19133:26:bcf18829-3cbb');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',0,'host:22997:24:bf71ad42-9a14');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',1,'host:22997:24:bf71ad42-9a14');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',2,'host:22997:24:bf71ad42-9a14');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',3,'host:22997:24:bf71ad42-9a14');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',4,'host:22997:24:bf71ad42-9a14');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',5,'host:22997:24:bf71ad42-9a14');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',6,'host:22997:24:bf71ad42-9a14');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',7,'host:22997:24:bf71ad42-9a14');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',0,'host:22997:25:bf71ad42-9a14');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',1,'host:22997:25:bf71ad42-9a14');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',2,'host:22997:25:bf71ad42-9a14');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',3,'host:22997:25:bf71ad42-9a14');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',4,'host:22997:25:bf71ad42-9a14');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',5,'host:22997:25:bf71ad42-9a14');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',6,'host:22997:25:bf71ad42-9a14');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',7,'host:22997:25:bf71ad42-9a14');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',0,'host:22997:26:bf71ad42-9a14');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',1,'host:22997:26:bf71ad42-9a14');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',2,'host:22997:26:bf71ad42-9a14');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',3,'host:22997:26:bf71ad42-9a14');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',4,'host:22997:26:bf71ad42-9a14');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',5,'host:22997:26:bf71ad42-9a14');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',6,'host:22997:26:bf71ad42-9a14');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',7,'host:22997:26:bf71ad42-9a14');
 CREATE TABLE IF NOT EXISTS "holdfast_inbox_parked" (
   scope text not null,
   topic text not null,
@@ -219,11 +219,13 @@ CREATE TABLE IF NOT EXISTS "holdfast_inbox_parked" (
   headers text not null,
   payload text not null,
   error text,
+  is_delay_asked smallint not null default 0,
+  lacks_handler smallint not null default 0,
   request text,
   primary key (message_id, scope, topic)
 );
-INSERT INTO holdfast_inbox_parked VALUES('inbox/billing','orders',1,'key parked',1798688598486001,2,1798688598476,1798737811330,'1798688598361','parked','parked','{"holdfast-retention":"315360000000,"}','{"type":"placed","data":{"key":"parked","name":"parked"}}','{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}',NULL);
-INSERT INTO holdfast_inbox_parked VALUES('inbox/billing','orders',1,'key parked',1798688598486002,1,1798688598476,1798688598566,'1798688598362','behind','parked','{"holdfast-retention":"315360000000,"}','{"type":"placed","data":{"key":"parked","name":"behind"}}',NULL,NULL);
+INSERT INTO holdfast_inbox_parked VALUES('inbox/billing','orders',1,'key parked',1798700804784001,2,1798700804754,1798752635089,'1798700804326','parked','parked','{"holdfast-retention":"315360000000,"}','{"type":"placed","data":{"key":"parked","name":"parked"}}','{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}',0,0,NULL);
+INSERT INTO holdfast_inbox_parked VALUES('inbox/billing','orders',1,'key parked',1798700804784002,1,1798700804754,1798700805643,'1798700804327','behind','parked','{"holdfast-retention":"315360000000,"}','{"type":"placed","data":{"key":"parked","name":"behind"}}',NULL,0,0,NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_queue_head" (
   id integer primary key,
   next_offset integer not null default 0,
@@ -246,10 +248,10 @@ CREATE TABLE IF NOT EXISTS "holdfast_queue_group" (
   store_mark text,
   unique (topic, group_name)
 );
-INSERT INTO holdfast_queue_group VALUES(33201868623115,'tickets','kitchen',8,NULL);
-INSERT INTO holdfast_queue_group VALUES(102868440232710,'orders','mail',8,NULL);
-INSERT INTO holdfast_queue_group VALUES(111115258608201,'orders','billing',8,NULL);
-INSERT INTO holdfast_queue_group VALUES(129744187440010,'replies','sagas',8,NULL);
+INSERT INTO holdfast_queue_group VALUES(2054298780067,'orders','billing',8,NULL);
+INSERT INTO holdfast_queue_group VALUES(31550419720009,'replies','sagas',8,NULL);
+INSERT INTO holdfast_queue_group VALUES(65745880906165,'tickets','kitchen',8,NULL);
+INSERT INTO holdfast_queue_group VALUES(132739076329842,'orders','mail',8,NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_consumer" (
   topic text not null,
   name text not null,
@@ -278,12 +280,12 @@ CREATE TABLE IF NOT EXISTS "holdfast_queue_message" (
   headers text,
   primary key (topic, log_offset)
 ) without rowid;
-INSERT INTO holdfast_queue_message VALUES(0,1798688598358,1798688598476,13,0,'orders','handled','handled','{"type":"placed","data":{"key":"handled","name":"handled"}}','{"holdfast-retention":"315360000000,"}');
-INSERT INTO holdfast_queue_message VALUES(1,1798688598361,1798688598476,7,0,'orders','dead','dead','{"type":"placed","data":{"key":"dead","name":"dead"}}','{"holdfast-retention":"315360000000,"}');
-INSERT INTO holdfast_queue_message VALUES(2,1798688598361,1798688598476,9,0,'orders','parked','parked','{"type":"placed","data":{"key":"parked","name":"parked"}}','{"holdfast-retention":"315360000000,"}');
-INSERT INTO holdfast_queue_message VALUES(3,1798688598362,1798688598476,9,0,'orders','behind','parked','{"type":"placed","data":{"key":"parked","name":"behind"}}','{"holdfast-retention":"315360000000,"}');
-INSERT INTO holdfast_queue_message VALUES(4,1798688598706,1798688598729,11,0,'tickets','asking~2f03g9qnc7/cook:do','asking','{"type":"create","data":"asking"}','{"holdfast-reply-topic":"replies","holdfast-saga":"asking~2f03g9qnc7","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
-INSERT INTO holdfast_queue_message VALUES(5,1798688598706,1798688598729,15,0,'tickets','cancelled~q9jn4t84f/cook:do','cancelled','{"type":"create","data":"cancelled"}','{"holdfast-reply-topic":"replies","holdfast-saga":"cancelled~q9jn4t84f","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
+INSERT INTO holdfast_queue_message VALUES(0,1798700804325,1798700804754,13,0,'orders','handled','handled','{"type":"placed","data":{"key":"handled","name":"handled"}}','{"holdfast-retention":"315360000000,"}');
+INSERT INTO holdfast_queue_message VALUES(1,1798700804326,1798700804754,7,0,'orders','dead','dead','{"type":"placed","data":{"key":"dead","name":"dead"}}','{"holdfast-retention":"315360000000,"}');
+INSERT INTO holdfast_queue_message VALUES(2,1798700804326,1798700804754,9,0,'orders','parked','parked','{"type":"placed","data":{"key":"parked","name":"parked"}}','{"holdfast-retention":"315360000000,"}');
+INSERT INTO holdfast_queue_message VALUES(3,1798700804327,1798700804754,9,0,'orders','behind','parked','{"type":"placed","data":{"key":"parked","name":"behind"}}','{"holdfast-retention":"315360000000,"}');
+INSERT INTO holdfast_queue_message VALUES(4,1798700806347,1798700806358,11,0,'tickets','asking~2lu186kzua/cook:do','asking','{"type":"create","data":"asking"}','{"holdfast-reply-topic":"replies","holdfast-saga":"asking~2lu186kzua","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
+INSERT INTO holdfast_queue_message VALUES(5,1798700806367,1798700806419,15,0,'tickets','cancelled~1o9shboaa0/cook:do','cancelled','{"type":"create","data":"cancelled"}','{"holdfast-reply-topic":"replies","holdfast-saga":"cancelled~1o9shboaa0","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
 CREATE TABLE IF NOT EXISTS "holdfast_queue_pending" (
   group_id integer not null,
   log_offset integer not null,
@@ -291,10 +293,10 @@ CREATE TABLE IF NOT EXISTS "holdfast_queue_pending" (
   partition_no integer not null,
   primary key (group_id, partition_no, log_offset)
 ) without rowid;
-INSERT INTO holdfast_queue_pending VALUES(102868440232710,2,1798688598476,1);
-INSERT INTO holdfast_queue_pending VALUES(102868440232710,3,1798688598476,1);
-INSERT INTO holdfast_queue_pending VALUES(102868440232710,0,1798688598476,5);
-INSERT INTO holdfast_queue_pending VALUES(102868440232710,1,1798688598476,7);
+INSERT INTO holdfast_queue_pending VALUES(132739076329842,2,1798700804754,1);
+INSERT INTO holdfast_queue_pending VALUES(132739076329842,3,1798700804754,1);
+INSERT INTO holdfast_queue_pending VALUES(132739076329842,0,1798700804754,5);
+INSERT INTO holdfast_queue_pending VALUES(132739076329842,1,1798700804754,7);
 CREATE TABLE IF NOT EXISTS "holdfast_two_phase_log" (
   name text primary key,
   id text not null,
@@ -334,7 +336,7 @@ CREATE TABLE IF NOT EXISTS "holdfast_lock" (
   changed_ms integer not null,
   listed_hour integer not null default 0
 ) without rowid;
-INSERT INTO holdfast_lock VALUES('import',1798688598813000,'[{"holder":"host:19133:21:bcf18829-3cbb/1","mode":"exclusive","limit":1,"leftMs":5000,"ageMs":0,"behind":0}]',1798688598813,499636);
+INSERT INTO holdfast_lock VALUES('import',1798700806581000,'[{"holder":"host:22997:21:bf71ad42-9a14/1","mode":"exclusive","limit":1,"leftMs":5000,"ageMs":0,"behind":0}]',1798700806581,499640);
 CREATE TABLE IF NOT EXISTS "holdfast_id_counter" (
   name text not null,
   instance integer not null,
@@ -348,14 +350,14 @@ CREATE TABLE IF NOT EXISTS "holdfast_work" (
   deadline_at_ms integer,
   parent_incarnation integer,
   retry_id integer,
-  retention_ms integer not null default 2592000000,
+  retention_ms integer,
   failure_retention_ms integer,
   kept_ms integer not null default 0,
   priority integer not null default 0,
   place integer not null default 0,
   id text primary key,
   name text not null,
-  kind text,
+  kind text not null default 'saga',
   parent_id text,
   work_key text,
   dedup_key text,
@@ -391,7 +393,10 @@ CREATE TABLE IF NOT EXISTS "holdfast_work" (
     when phase not in ('forward', 'compensating') or held_epoch is not null then null
     when events > 0 then 0
     else due_at_ms end) virtual,
-  urgency integer generated always as (cancel * 10000 + priority * 2 + begun) stored,
+  urgency integer generated always as (priority * 2 + begun + case
+    when cancel = 1 then 10000
+    when kind = 'job' and phase = 'compensating' then 20000
+    else 0 end) stored,
   state text generated always as (case
     when phase <> 'forward' then phase
     when held_epoch is not null then 'running'
@@ -401,21 +406,21 @@ CREATE TABLE IF NOT EXISTS "holdfast_work" (
     when begun = 0 and due_at_ms > started_at_ms then 'scheduled'
     else 'queued' end) stored
 );
-INSERT INTO holdfast_work VALUES(238646711114216,1798688598364,NULL,NULL,NULL,315360000000,NULL,0,0,0,'completed','checkout',NULL,NULL,NULL,NULL,'jKfSbg1zaAx6lvfY','"completed"',NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,NULL,1798688598458,1,'host:19133:16:bcf18829-3cbb',NULL,1798688598681,'completed',NULL,NULL,'{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL);
-INSERT INTO holdfast_work VALUES(203190058492504,1798688598366,NULL,NULL,NULL,315360000000,NULL,0,0,0,'sleeping','checkout',NULL,NULL,NULL,NULL,'vtU38ODCjkEJXXvN','"sleeping"',NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,1798774998594,1798688598627,1798688598458,1,'host:19133:16:bcf18829-3cbb',NULL,NULL,'forward','timer','[{"for":"timer","name":"wait"}]',NULL,NULL,NULL);
-INSERT INTO holdfast_work VALUES(16118839762062,1798688598368,NULL,NULL,NULL,315360000000,NULL,0,0,0,'parent','checkout',NULL,NULL,NULL,NULL,'Z9cwxzeiDFobfrmb','"parent"',NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798688598689,1798688598458,1,'host:19133:16:bcf18829-3cbb',NULL,NULL,'forward','child','[{"for":"child","name":"parent/child"}]',NULL,NULL,NULL);
-INSERT INTO holdfast_work VALUES(159380337869096,1798688598370,NULL,NULL,NULL,315360000000,NULL,0,0,0,'waiting','checkout',NULL,NULL,NULL,NULL,'Wem_IMAoB8PLYXod','"waiting"',NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798688598627,1798688598458,1,'host:19133:16:bcf18829-3cbb',NULL,NULL,'forward','signal','[{"for":"signal","name":"approved"}]',NULL,NULL,NULL);
-INSERT INTO holdfast_work VALUES(189942432790249,1798688598371,NULL,NULL,NULL,315360000000,NULL,0,0,0,'signalled','checkout',NULL,NULL,NULL,NULL,'MVHkhBTzvk0oRRp5','"signalled"',NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798688598627,1798688598458,1,'host:19133:16:bcf18829-3cbb',NULL,NULL,'forward','signal','[{"for":"signal","name":"approved"}]',NULL,NULL,NULL);
-INSERT INTO holdfast_work VALUES(245444076114343,1798688598371,NULL,NULL,NULL,315360000000,NULL,0,0,0,'asking','checkout',NULL,NULL,NULL,NULL,'NSsBwZpdteKzNkN8','"asking"',NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798688598689,1798688598458,1,'host:19133:16:bcf18829-3cbb',NULL,NULL,'forward','reply','[{"for":"reply","name":"cook"}]',NULL,NULL,NULL);
-INSERT INTO holdfast_work VALUES(74096892739167,1798688598372,NULL,NULL,NULL,315360000000,NULL,0,0,0,'cancelled','checkout',NULL,NULL,NULL,NULL,'Mv01wqzc6cDmFihD','"cancelled"',NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798688598689,1798688598458,1,'host:19133:16:bcf18829-3cbb',NULL,NULL,'forward','reply','[{"for":"reply","name":"cook"}]',NULL,NULL,NULL);
-INSERT INTO holdfast_work VALUES(211788056162033,1798688598373,NULL,NULL,NULL,315360000000,NULL,0,0,0,'retrying','checkout',NULL,NULL,NULL,NULL,'h9hbsnjpM2VrNDb-','"retrying"',NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,1798769951060,1798688598689,1798688598458,1,'host:19133:16:bcf18829-3cbb',NULL,NULL,'forward','retry','[{"for":"retry","name":"charge"}]',NULL,NULL,NULL);
-INSERT INTO holdfast_work VALUES(44942056075175,1798688598375,NULL,NULL,NULL,315360000000,NULL,0,0,0,'compensating','checkout',NULL,NULL,NULL,NULL,'vrutQc-XKEoNYDf3','"compensating"',NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,1798772122319,1798688598737,1798688598458,1,'host:19133:16:bcf18829-3cbb',NULL,NULL,'compensating','retry','[{"for":"retry","name":"reserve"}]',NULL,'{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}',NULL);
-INSERT INTO holdfast_work VALUES(69850443729788,1798688598376,NULL,NULL,NULL,315360000000,NULL,0,0,0,'stuck','checkout',NULL,NULL,NULL,NULL,'8GKjV9dYpOPYHu5z','"stuck"',NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,NULL,1798688598458,1,'host:19133:16:bcf18829-3cbb',NULL,NULL,'stuck',NULL,NULL,NULL,'{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","position":"0","phase":"compensate"}','ad87ef1434');
-INSERT INTO holdfast_work VALUES(270505863645765,1798688598377,NULL,NULL,NULL,315360000000,NULL,0,0,0,'delayed','checkout',NULL,NULL,NULL,NULL,'JZxj9vS9O1HIWokS','"delayed"',NULL,NULL,1,0,0,0,0,0,0,0,NULL,NULL,NULL,1798774998377,NULL,NULL,0,NULL,NULL,NULL,'forward',NULL,NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_work VALUES(17344771665776,1798688598377,NULL,NULL,NULL,2592000000,NULL,0,0,0,'a52aedfb-64b4-468c-a635-985f474d74d5','index',NULL,NULL,NULL,'page','hBSe1SrjMv-5LVbU','"last"',NULL,'debounce',1,0,0,0,0,0,0,0,NULL,NULL,NULL,1798774998378,NULL,NULL,0,NULL,NULL,NULL,'forward',NULL,NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_work VALUES(263256362915329,1798688598663,NULL,16118839762062,NULL,315360000000,NULL,0,0,0,'parent/child','child',NULL,'parent',NULL,NULL,'K-iMpCQsduglOsYk','null',NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,1798774998688,1798688598696,1798688598682,1,'host:19133:16:bcf18829-3cbb',NULL,NULL,'forward','timer','[{"for":"timer","name":"wait"}]',NULL,NULL,NULL);
-INSERT INTO holdfast_work VALUES(100393413540543,1798688598910,NULL,NULL,NULL,315360000000,NULL,0,0,0,'crashed','checkout',NULL,NULL,NULL,NULL,'oWISMgFX5keyYUOa','"crashed"',NULL,NULL,1,0,0,1,1,0,0,0,NULL,NULL,NULL,1798688598910,NULL,1798688598910,1,'host:19133:22:bcf18829-3cbb',1,NULL,'forward',NULL,NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_work VALUES(253844498945671,1798688598949,NULL,NULL,NULL,315360000000,NULL,0,0,0,'new','checkout',NULL,NULL,NULL,NULL,'CDgtwqxAhKDGwSZg','"new"',NULL,NULL,1,0,0,1,1,0,0,0,NULL,NULL,NULL,1798688598949,NULL,1798688598949,1,'host:19133:22:bcf18829-3cbb',1,NULL,'forward',NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_work VALUES(166677756541634,1798700804356,NULL,NULL,NULL,315360000000,NULL,0,0,0,'completed','checkout','saga',NULL,NULL,NULL,'jKfSbg1zaAx6lvfY','"completed"',NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,NULL,1798700804691,1,'host:22997:16:bf71ad42-9a14',NULL,1798700806354,'completed',NULL,NULL,'{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL);
+INSERT INTO holdfast_work VALUES(74823984968252,1798700804359,NULL,NULL,NULL,315360000000,NULL,0,0,0,'sleeping','checkout','saga',NULL,NULL,NULL,'vtU38ODCjkEJXXvN','"sleeping"',NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,1798787205097,1798700805193,1798700804691,1,'host:22997:16:bf71ad42-9a14',NULL,NULL,'forward','timer','[{"for":"timer","name":"wait"}]',NULL,NULL,NULL);
+INSERT INTO holdfast_work VALUES(272546381054799,1798700804365,NULL,NULL,NULL,315360000000,NULL,0,0,0,'parent','checkout','saga',NULL,NULL,NULL,'Z9cwxzeiDFobfrmb','"parent"',NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798700805890,1798700804691,1,'host:22997:16:bf71ad42-9a14',NULL,NULL,'forward','child','[{"for":"child","name":"parent/child"}]',NULL,NULL,NULL);
+INSERT INTO holdfast_work VALUES(155285144261935,1798700804366,NULL,NULL,NULL,315360000000,NULL,0,0,0,'waiting','checkout','saga',NULL,NULL,NULL,'Wem_IMAoB8PLYXod','"waiting"',NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798700805655,1798700804691,1,'host:22997:16:bf71ad42-9a14',NULL,NULL,'forward','signal','[{"for":"signal","name":"approved"}]',NULL,NULL,NULL);
+INSERT INTO holdfast_work VALUES(219705783985066,1798700804367,NULL,NULL,NULL,315360000000,NULL,0,0,0,'signalled','checkout','saga',NULL,NULL,NULL,'MVHkhBTzvk0oRRp5','"signalled"',NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798700805890,1798700804691,1,'host:22997:16:bf71ad42-9a14',NULL,NULL,'forward','signal','[{"for":"signal","name":"approved"}]',NULL,NULL,NULL);
+INSERT INTO holdfast_work VALUES(264716817885298,1798700804373,NULL,NULL,NULL,315360000000,NULL,0,0,0,'asking','checkout','saga',NULL,NULL,NULL,'NSsBwZpdteKzNkN8','"asking"',NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798700806247,1798700804691,1,'host:22997:16:bf71ad42-9a14',NULL,NULL,'forward','reply','[{"for":"reply","name":"cook"}]',NULL,NULL,NULL);
+INSERT INTO holdfast_work VALUES(170033869363464,1798700804374,NULL,NULL,NULL,315360000000,NULL,0,0,0,'cancelled','checkout','saga',NULL,NULL,NULL,'Mv01wqzc6cDmFihD','"cancelled"',NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798700806359,1798700804691,1,'host:22997:16:bf71ad42-9a14',NULL,NULL,'forward','reply','[{"for":"reply","name":"cook"}]',NULL,NULL,NULL);
+INSERT INTO holdfast_work VALUES(235978074613120,1798700804381,NULL,NULL,NULL,315360000000,NULL,0,0,0,'retrying','checkout','saga',NULL,NULL,NULL,'h9hbsnjpM2VrNDb-','"retrying"',NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,1798758124640,1798700806359,1798700804691,1,'host:22997:16:bf71ad42-9a14',NULL,NULL,'forward','retry','[{"for":"retry","name":"charge"}]',NULL,NULL,NULL);
+INSERT INTO holdfast_work VALUES(147212034833573,1798700804382,NULL,NULL,NULL,315360000000,NULL,0,0,0,'compensating','checkout','saga',NULL,NULL,NULL,'vrutQc-XKEoNYDf3','"compensating"',NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,1798752081820,1798700806403,1798700804691,1,'host:22997:16:bf71ad42-9a14',NULL,NULL,'compensating','retry','[{"for":"retry","name":"reserve"}]',NULL,'{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}',NULL);
+INSERT INTO holdfast_work VALUES(22785286881196,1798700804393,NULL,NULL,NULL,315360000000,NULL,0,0,0,'stuck','checkout','saga',NULL,NULL,NULL,'8GKjV9dYpOPYHu5z','"stuck"',NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,NULL,1798700804691,1,'host:22997:16:bf71ad42-9a14',NULL,NULL,'stuck',NULL,NULL,NULL,'{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","position":"0","phase":"compensate"}','ad87ef1434');
+INSERT INTO holdfast_work VALUES(202275868396097,1798700804395,NULL,NULL,NULL,315360000000,NULL,0,0,0,'delayed','checkout','saga',NULL,NULL,NULL,'JZxj9vS9O1HIWokS','"delayed"',NULL,NULL,1,0,0,0,0,0,0,0,NULL,NULL,NULL,1798787204395,NULL,NULL,0,NULL,NULL,NULL,'forward',NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_work VALUES(54852004805389,1798700804402,NULL,NULL,NULL,NULL,NULL,0,0,0,'90c5da9d-6b53-4584-ba67-89cf0655fa22','index','saga',NULL,NULL,'page','hBSe1SrjMv-5LVbU','"last"',NULL,'debounce',1,0,0,0,0,0,0,0,NULL,NULL,NULL,1798787204409,NULL,NULL,0,NULL,NULL,NULL,'forward',NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_work VALUES(44411624941086,1798700805871,NULL,272546381054799,NULL,315360000000,NULL,0,0,0,'parent/child','child','saga','parent',NULL,NULL,'K-iMpCQsduglOsYk','null',NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,1798787205913,1798700806010,1798700805907,1,'host:22997:16:bf71ad42-9a14',NULL,NULL,'forward','timer','[{"for":"timer","name":"wait"}]',NULL,NULL,NULL);
+INSERT INTO holdfast_work VALUES(212417828530745,1798700806994,NULL,NULL,NULL,315360000000,NULL,0,0,0,'crashed','checkout','saga',NULL,NULL,NULL,'oWISMgFX5keyYUOa','"crashed"',NULL,NULL,1,0,0,1,1,0,0,0,NULL,NULL,NULL,1798700806994,NULL,1798700806994,1,'host:22997:22:bf71ad42-9a14',1,NULL,'forward',NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_work VALUES(214947204155742,1798700807021,NULL,NULL,NULL,315360000000,NULL,0,0,0,'new','checkout','saga',NULL,NULL,NULL,'CDgtwqxAhKDGwSZg','"new"',NULL,NULL,1,0,0,1,1,0,0,0,NULL,NULL,NULL,1798700807021,NULL,1798700807021,1,'host:22997:22:bf71ad42-9a14',1,NULL,'forward',NULL,NULL,NULL,NULL,NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_work_call" (
   incarnation integer not null,
   began_at_ms integer not null,
@@ -431,6 +436,7 @@ CREATE TABLE IF NOT EXISTS "holdfast_work_call" (
   failures integer not null,
   delivery_order integer not null default 0,
   stage smallint not null,
+  lacks_handler smallint not null default 0,
   outcome text,
   result text,
   error text,
@@ -441,38 +447,38 @@ CREATE TABLE IF NOT EXISTS "holdfast_work_call" (
   finished_at_ms integer,
   primary key (incarnation, position)
 ) without rowid;
-INSERT INTO holdfast_work_call VALUES(16118839762062,1798688598464,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798688598546,NULL);
-INSERT INTO holdfast_work_call VALUES(16118839762062,1798688598551,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,NULL,1798688598594,NULL);
-INSERT INTO holdfast_work_call VALUES(16118839762062,1798688598595,3,0,3,'2','child','child',NULL,'K-iMpCQsduglOsYk',0,0,0,0,NULL,NULL,NULL,NULL,NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_work_call VALUES(44942056075175,1798688598676,3,0,0,'#compensate','compensate','',NULL,NULL,0,0,0,1,'done','{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}',NULL,NULL,NULL,NULL,1798688598676,NULL);
-INSERT INTO holdfast_work_call VALUES(44942056075175,1798688598464,1,0,0,'0','transaction','reserve',NULL,NULL,1,1,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,'{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798688598713}','[{"phase":"compensate","beganAtMs":1798688598707,"retryAtMs":1798772122319,"endedAtMs":1798688598713,"worker":"host:19133:16:bcf18829-3cbb","number":1,"error":{"name":"Error","headline":"the service fails"}}]',1798772122319,1798688598649,NULL);
-INSERT INTO holdfast_work_call VALUES(44942056075175,1798688598650,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,NULL,1798688598670,NULL);
-INSERT INTO holdfast_work_call VALUES(69850443729788,1798688598676,3,0,0,'#compensate','compensate','',NULL,NULL,0,0,0,1,'done','{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}',NULL,NULL,NULL,NULL,1798688598676,NULL);
-INSERT INTO holdfast_work_call VALUES(69850443729788,1798688598464,1,0,0,'0','transaction','reserve',NULL,NULL,1,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,'{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798688598714}','[{"phase":"compensate","beganAtMs":1798688598707,"endedAtMs":1798688598714,"worker":"host:19133:16:bcf18829-3cbb","number":1,"error":{"name":"Error","headline":"the service fails"}}]',NULL,1798688598653,NULL);
-INSERT INTO holdfast_work_call VALUES(69850443729788,1798688598654,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,NULL,1798688598670,NULL);
-INSERT INTO holdfast_work_call VALUES(74096892739167,1798688598464,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798688598633,NULL);
-INSERT INTO holdfast_work_call VALUES(74096892739167,1798688598634,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,NULL,1798688598670,NULL);
-INSERT INTO holdfast_work_call VALUES(74096892739167,1798688598676,3,0,3,'2','message','cook',NULL,'Mv01wqzc6cDmFihD',0,0,0,0,NULL,'"cancelled"',NULL,NULL,NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_work_call VALUES(100393413540543,1798688598911,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798688598922,NULL);
-INSERT INTO holdfast_work_call VALUES(100393413540543,1798688598923,2,0,2,'1','step','charge',NULL,NULL,0,0,0,0,NULL,NULL,NULL,NULL,NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_work_call VALUES(159380337869096,1798688598464,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798688598558,NULL);
-INSERT INTO holdfast_work_call VALUES(159380337869096,1798688598560,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,NULL,1798688598594,NULL);
-INSERT INTO holdfast_work_call VALUES(159380337869096,1798688598595,3,0,3,'2','receive','approved',NULL,NULL,0,0,0,0,NULL,NULL,NULL,NULL,NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_work_call VALUES(189942432790249,1798688598464,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798688598573,NULL);
-INSERT INTO holdfast_work_call VALUES(189942432790249,1798688598577,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,NULL,1798688598594,NULL);
-INSERT INTO holdfast_work_call VALUES(189942432790249,1798688598595,3,0,3,'2','receive','approved',NULL,NULL,0,0,0,0,NULL,NULL,NULL,NULL,NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_work_call VALUES(203190058492504,1798688598464,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798688598519,NULL);
-INSERT INTO holdfast_work_call VALUES(203190058492504,1798688598521,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,NULL,1798688598594,NULL);
-INSERT INTO holdfast_work_call VALUES(203190058492504,1798688598594,3,0,3,'2','sleep','wait',NULL,NULL,0,0,0,1,'done',NULL,NULL,NULL,NULL,1798774998594,1798688598594,NULL);
-INSERT INTO holdfast_work_call VALUES(211788056162033,1798688598464,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798688598641,NULL);
-INSERT INTO holdfast_work_call VALUES(211788056162033,1798688598643,2,0,2,'1','step','charge',NULL,NULL,1,1,0,0,'failed',NULL,'{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}','{"group":"ad87ef1434","headline":"step \"charge\" failed: the service fails","name":"Error","message":"the service fails","during":"step \"charge\"","phase":"do","sinceMs":1798688598669}','[{"phase":"do","beganAtMs":1798688598668,"retryAtMs":1798769951060,"endedAtMs":1798688598669,"worker":"host:19133:16:bcf18829-3cbb","number":1,"error":{"name":"Error","headline":"the service fails"}}]',1798769951060,NULL,NULL);
-INSERT INTO holdfast_work_call VALUES(238646711114216,1798688598464,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798688598479,NULL);
-INSERT INTO holdfast_work_call VALUES(238646711114216,1798688598482,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,NULL,1798688598594,NULL);
-INSERT INTO holdfast_work_call VALUES(238646711114216,1798688598595,3,0,3,'2','transaction','ship',NULL,NULL,0,0,5,1,'done','1',NULL,NULL,NULL,NULL,1798688598679,NULL);
-INSERT INTO holdfast_work_call VALUES(245444076114343,1798688598464,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798688598619,NULL);
-INSERT INTO holdfast_work_call VALUES(245444076114343,1798688598621,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,NULL,1798688598670,NULL);
-INSERT INTO holdfast_work_call VALUES(245444076114343,1798688598676,3,0,3,'2','message','cook',NULL,'NSsBwZpdteKzNkN8',0,0,0,0,NULL,'"asking"',NULL,NULL,NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_work_call VALUES(263256362915329,1798688598688,1,0,0,'0','sleep','wait',NULL,NULL,0,0,0,1,'done',NULL,NULL,NULL,NULL,1798774998688,1798688598688,NULL);
+INSERT INTO holdfast_work_call VALUES(22785286881196,1798700806374,3,0,0,'#compensate','compensate','',NULL,NULL,0,0,0,1,0,'done','{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}',NULL,NULL,NULL,NULL,1798700806374,NULL);
+INSERT INTO holdfast_work_call VALUES(22785286881196,1798700804720,1,0,0,'0','transaction','reserve',NULL,NULL,1,0,2,1,0,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,'{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798700806414}','[{"phase":"compensate","beganAtMs":1798700806403,"endedAtMs":1798700806414,"worker":"host:22997:16:bf71ad42-9a14","number":1,"error":{"name":"Error","headline":"the service fails"}}]',NULL,1798700806323,NULL);
+INSERT INTO holdfast_work_call VALUES(22785286881196,1798700806337,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,0,'done',NULL,NULL,NULL,NULL,NULL,1798700806373,NULL);
+INSERT INTO holdfast_work_call VALUES(44411624941086,1798700805913,1,0,0,'0','sleep','wait',NULL,NULL,0,0,0,1,0,'done',NULL,NULL,NULL,NULL,1798787205913,1798700805913,NULL);
+INSERT INTO holdfast_work_call VALUES(74823984968252,1798700804720,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,0,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798700804884,NULL);
+INSERT INTO holdfast_work_call VALUES(74823984968252,1798700804899,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,0,'done',NULL,NULL,NULL,NULL,NULL,1798700805097,NULL);
+INSERT INTO holdfast_work_call VALUES(74823984968252,1798700805097,3,0,3,'2','sleep','wait',NULL,NULL,0,0,0,1,0,'done',NULL,NULL,NULL,NULL,1798787205097,1798700805097,NULL);
+INSERT INTO holdfast_work_call VALUES(147212034833573,1798700806351,3,0,0,'#compensate','compensate','',NULL,NULL,0,0,0,1,0,'done','{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}',NULL,NULL,NULL,NULL,1798700806351,NULL);
+INSERT INTO holdfast_work_call VALUES(147212034833573,1798700804720,1,0,0,'0','transaction','reserve',NULL,NULL,1,1,2,1,0,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,'{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798700806374}','[{"phase":"compensate","beganAtMs":1798700806372,"retryAtMs":1798752081820,"endedAtMs":1798700806374,"worker":"host:22997:16:bf71ad42-9a14","number":1,"error":{"name":"Error","headline":"the service fails"}}]',1798752081820,1798700806274,NULL);
+INSERT INTO holdfast_work_call VALUES(147212034833573,1798700806309,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,0,'done',NULL,NULL,NULL,NULL,NULL,1798700806350,NULL);
+INSERT INTO holdfast_work_call VALUES(155285144261935,1798700804720,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,0,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798700805539,NULL);
+INSERT INTO holdfast_work_call VALUES(155285144261935,1798700805548,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,0,'done',NULL,NULL,NULL,NULL,NULL,1798700805629,NULL);
+INSERT INTO holdfast_work_call VALUES(155285144261935,1798700805630,3,0,3,'2','receive','approved',NULL,NULL,0,0,0,0,0,NULL,NULL,NULL,NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_work_call VALUES(166677756541634,1798700804720,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,0,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798700804765,NULL);
+INSERT INTO holdfast_work_call VALUES(166677756541634,1798700804778,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,0,'done',NULL,NULL,NULL,NULL,NULL,1798700804922,NULL);
+INSERT INTO holdfast_work_call VALUES(166677756541634,1798700804923,3,0,3,'2','transaction','ship',NULL,NULL,0,0,5,1,0,'done','1',NULL,NULL,NULL,NULL,1798700806353,NULL);
+INSERT INTO holdfast_work_call VALUES(170033869363464,1798700804720,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,0,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798700806055,NULL);
+INSERT INTO holdfast_work_call VALUES(170033869363464,1798700806133,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,0,'done',NULL,NULL,NULL,NULL,NULL,1798700806350,NULL);
+INSERT INTO holdfast_work_call VALUES(170033869363464,1798700806351,3,0,3,'2','message','cook',NULL,'Mv01wqzc6cDmFihD',0,0,0,0,0,NULL,'"cancelled"',NULL,NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_work_call VALUES(212417828530745,1798700806995,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,0,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798700807004,NULL);
+INSERT INTO holdfast_work_call VALUES(212417828530745,1798700807010,2,0,2,'1','step','charge',NULL,NULL,0,0,0,0,0,NULL,NULL,NULL,NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_work_call VALUES(219705783985066,1798700804720,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,0,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798700805664,NULL);
+INSERT INTO holdfast_work_call VALUES(219705783985066,1798700805676,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,0,'done',NULL,NULL,NULL,NULL,NULL,1798700805882,NULL);
+INSERT INTO holdfast_work_call VALUES(219705783985066,1798700805882,3,0,3,'2','receive','approved',NULL,NULL,0,0,0,0,0,NULL,NULL,NULL,NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_work_call VALUES(235978074613120,1798700804720,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,0,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798700806227,NULL);
+INSERT INTO holdfast_work_call VALUES(235978074613120,1798700806247,2,0,2,'1','step','charge',NULL,NULL,1,1,0,0,0,'failed',NULL,'{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}','{"group":"ad87ef1434","headline":"step \"charge\" failed: the service fails","name":"Error","message":"the service fails","during":"step \"charge\"","phase":"do","sinceMs":1798700806349}','[{"phase":"do","beganAtMs":1798700806349,"retryAtMs":1798758124640,"endedAtMs":1798700806349,"worker":"host:22997:16:bf71ad42-9a14","number":1,"error":{"name":"Error","headline":"the service fails"}}]',1798758124640,NULL,NULL);
+INSERT INTO holdfast_work_call VALUES(264716817885298,1798700804720,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,0,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798700805890,NULL);
+INSERT INTO holdfast_work_call VALUES(264716817885298,1798700805901,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,0,'done',NULL,NULL,NULL,NULL,NULL,1798700806179,NULL);
+INSERT INTO holdfast_work_call VALUES(264716817885298,1798700806180,3,0,3,'2','message','cook',NULL,'NSsBwZpdteKzNkN8',0,0,0,0,0,NULL,'"asking"',NULL,NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_work_call VALUES(272546381054799,1798700804720,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,0,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798700805456,NULL);
+INSERT INTO holdfast_work_call VALUES(272546381054799,1798700805467,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,0,'done',NULL,NULL,NULL,NULL,NULL,1798700805629,NULL);
+INSERT INTO holdfast_work_call VALUES(272546381054799,1798700805630,3,0,3,'2','child','child',NULL,'K-iMpCQsduglOsYk',0,0,0,0,0,NULL,NULL,NULL,NULL,NULL,NULL,NULL,NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_work_signal" (
   number integer primary key,
   work_id text not null,
@@ -485,8 +491,8 @@ CREATE TABLE IF NOT EXISTS "holdfast_work_signal" (
   refusal text,
   unique (incarnation, name, id)
 );
-INSERT INTO holdfast_work_signal VALUES(1,'signalled',189942432790249,'checkout','approved','201e722a-6e93-46f3-a3a0-d44680a51871','null',1798688598950,NULL);
-INSERT INTO holdfast_work_signal VALUES(2,'cancelled',74096892739167,'checkout','/cancel','408cd1dc-b745-4730-bb62-3f48cc2b904c',NULL,1798688598950,NULL);
+INSERT INTO holdfast_work_signal VALUES(1,'signalled',219705783985066,'checkout','approved','308cb49c-b1c0-4994-8ef2-f29f065e3541','null',1798700807023,NULL);
+INSERT INTO holdfast_work_signal VALUES(2,'cancelled',170033869363464,'checkout','/cancel','26595cd5-fb91-41b0-bd55-985bed676913',NULL,1798700807024,NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_work_schedule" (
   name text primary key,
   last_tick_ms integer not null,
@@ -504,22 +510,22 @@ CREATE TABLE IF NOT EXISTS "holdfast_work_schedule" (
   input text,
   context text
 );
-INSERT INTO holdfast_work_schedule VALUES('report',1798688598453,'0 3 * * *','UTC','report','[{"cron":"0 3 * * *","timezone":"UTC","workName":"report","owner":"host:19133:22:bcf18829-3cbb","isFunction":true}]',NULL,NULL,1798772400000,NULL,1,0,NULL,NULL,NULL);
+INSERT INTO holdfast_work_schedule VALUES('report',1798700804663,'0 3 * * *','UTC','report','[{"cron":"0 3 * * *","timezone":"UTC","workName":"report","owner":"host:22997:22:bf71ad42-9a14","isFunction":true}]',NULL,NULL,1798772400000,NULL,1,0,NULL,NULL,NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_work_runner" (
   name text not null,
   owner text not null,
-  kind text,
+  kind text not null,
   limits text not null default '{}',
   primary key (name, owner)
 ) without rowid;
-INSERT INTO holdfast_work_runner VALUES('checkout','',NULL,'{"concurrencyPerWorker":100}');
-INSERT INTO holdfast_work_runner VALUES('checkout','host:19133:22:bcf18829-3cbb',NULL,'{"concurrencyPerWorker":100}');
-INSERT INTO holdfast_work_runner VALUES('child','',NULL,'{"concurrencyPerWorker":100}');
-INSERT INTO holdfast_work_runner VALUES('child','host:19133:22:bcf18829-3cbb',NULL,'{"concurrencyPerWorker":100}');
-INSERT INTO holdfast_work_runner VALUES('index','',NULL,'{"concurrencyPerWorker":100,"rate":{"limit":1,"perMs":1000}}');
-INSERT INTO holdfast_work_runner VALUES('index','host:19133:22:bcf18829-3cbb',NULL,'{"concurrencyPerWorker":100,"rate":{"limit":1,"perMs":1000}}');
+INSERT INTO holdfast_work_runner VALUES('checkout','','saga','{"concurrencyPerWorker":100}');
+INSERT INTO holdfast_work_runner VALUES('checkout','host:22997:22:bf71ad42-9a14','saga','{"concurrencyPerWorker":100}');
+INSERT INTO holdfast_work_runner VALUES('child','','saga','{"concurrencyPerWorker":100}');
+INSERT INTO holdfast_work_runner VALUES('child','host:22997:22:bf71ad42-9a14','saga','{"concurrencyPerWorker":100}');
+INSERT INTO holdfast_work_runner VALUES('index','','saga','{"concurrencyPerWorker":100,"rate":{"limit":1,"perMs":1000}}');
+INSERT INTO holdfast_work_runner VALUES('index','host:22997:22:bf71ad42-9a14','saga','{"concurrencyPerWorker":100,"rate":{"limit":1,"perMs":1000}}');
 INSERT INTO holdfast_work_runner VALUES('report','','schedule','{"concurrencyPerWorker":100}');
-INSERT INTO holdfast_work_runner VALUES('report','host:19133:22:bcf18829-3cbb','schedule','{"concurrencyPerWorker":100}');
+INSERT INTO holdfast_work_runner VALUES('report','host:22997:22:bf71ad42-9a14','schedule','{"concurrencyPerWorker":100}');
 CREATE TABLE IF NOT EXISTS "holdfast_work_rate_window" (
   rate_key text primary key,
   window_at_ms integer not null,
@@ -535,7 +541,7 @@ CREATE TABLE IF NOT EXISTS "holdfast_work_request" (
   input text constraint input_has_at_most_1_mib check (length(cast(input as blob)) <= 1048576),
   priority integer constraint priority_is_0_to_1000 check (priority between 0 and 1000),
   delay_ms integer constraint delay_is_at_most_10_years check (delay_ms <= 315576000000),
-  timeout_ms integer constraint timeout_is_1_ms_to_10_years check (timeout_ms between 1 and 315576000000)
+  total_timeout_ms integer constraint total_timeout_is_1_ms_to_10_years check (total_timeout_ms between 1 and 315576000000)
 );
 CREATE TABLE IF NOT EXISTS "holdfast_replica_record" (
   collection text not null,
@@ -549,7 +555,7 @@ CREATE TABLE IF NOT EXISTS "holdfast_replica_record" (
   retention_ms integer not null default 0,
   primary key (collection, record_key)
 );
-INSERT INTO holdfast_replica_record VALUES('cart','ada','[["berlin~-jzN_ykZ",1798688598943001]]','[["berlin~-jzN_ykZ",1798688598943001,{"at":"01a2ca31eb9f-0000-berlin","value":"soup"}]]',0,20686664205384,248696845438155,1798688598943,0);
+INSERT INTO holdfast_replica_record VALUES('cart','ada','[["berlin~SSKmyztT",1798700807019001]]','[["berlin~SSKmyztT",1798700807019001,{"at":"01a2caec336c-0000-berlin","value":"soup"}]]',0,20686664205384,224153175073638,1798700807020,0);
 CREATE TABLE IF NOT EXISTS "holdfast_replica_member" (
   replica text primary key,
   is_self integer not null default 0,
@@ -580,10 +586,10 @@ CREATE TABLE IF NOT EXISTS "holdfast_replica_ack" (
   primary key (change_id, replica)
 ) without rowid;
 CREATE TABLE IF NOT EXISTS "holdfast_replica_epoch" (id text primary key, changes integer not null);
-INSERT INTO holdfast_replica_epoch VALUES('850f68a9-d6da-4b92-be42-1c6a5d90f195',1);
+INSERT INTO holdfast_replica_epoch VALUES('eef26139-fb33-4d86-8ceb-8bdc4e56e1e7',1);
 CREATE TABLE IF NOT EXISTS "holdfast_replica_sum" (bucket integer primary key, records integer not null, digests integer not null) without rowid;
 CREATE TABLE IF NOT EXISTS "holdfast_replica_change" (leaf integer not null, records integer not null, digest integer not null);
-INSERT INTO holdfast_replica_change VALUES(301,1,207217560779);
+INSERT INTO holdfast_replica_change VALUES(301,1,952314635110);
 CREATE TABLE IF NOT EXISTS "holdfast_audit" (
   id text primary key,
   at_ms integer not null,
@@ -608,11 +614,11 @@ CREATE TABLE IF NOT EXISTS "holdfast_history" (
   counted_by text,
   primary key (scope, at_ms)
 );
-INSERT INTO holdfast_history VALUES(1798688580000,'',4,3,2,274,NULL,NULL);
-INSERT INTO holdfast_history VALUES(1798688580000,'inbox/billing/orders',1,1,1,274,NULL,NULL);
-INSERT INTO holdfast_history VALUES(1798688580000,'inbox/kitchen/tickets',2,0,0,0,NULL,NULL);
-INSERT INTO holdfast_history VALUES(1798688580000,'inbox/mail/orders',0,0,0,274,NULL,NULL);
-INSERT INTO holdfast_history VALUES(1798688580000,'work/checkout',1,2,1,0,NULL,NULL);
+INSERT INTO holdfast_history VALUES(1798700760000,'',4,3,2,1696,NULL,NULL);
+INSERT INTO holdfast_history VALUES(1798700760000,'inbox/billing/orders',1,1,1,1696,NULL,NULL);
+INSERT INTO holdfast_history VALUES(1798700760000,'inbox/kitchen/tickets',2,0,0,0,NULL,NULL);
+INSERT INTO holdfast_history VALUES(1798700760000,'inbox/mail/orders',0,0,0,1696,NULL,NULL);
+INSERT INTO holdfast_history VALUES(1798700760000,'work/checkout',1,2,1,0,NULL,NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_placement" (subject text primary key, value text not null) without rowid;
 CREATE TABLE effect (what text, detail text);
 INSERT INTO effect VALUES('request','');
@@ -628,10 +634,10 @@ INSERT INTO effect VALUES('retrying reserve','');
 INSERT INTO effect VALUES('compensating reserve','');
 INSERT INTO effect VALUES('stuck reserve','');
 INSERT INTO effect VALUES('completed ship','');
-INSERT INTO effect VALUES('asking cook','["replies","asking~2f03g9qnc7","cook"]');
-INSERT INTO effect VALUES('cancelled cook','["replies","cancelled~q9jn4t84f","cook"]');
+INSERT INTO effect VALUES('asking cook','["replies","asking~2lu186kzua","cook"]');
+INSERT INTO effect VALUES('cancelled cook','["replies","cancelled~1o9shboaa0","cook"]');
 INSERT INTO effect VALUES('crashed reserve','');
-INSERT INTO effect VALUES('given','{"key":"92ff782c-c227-8050-bc54-1f2343e0ea10","context":"EtB9RYRIHuKtWhbV.W1siYmVybGlufi1qek5feWtaIiwxNzk4Njg4NTk4OTQzMDAxXV0","id":"7825488622542424286","token":"1798688598813000"}');
+INSERT INTO effect VALUES('given','{"key":"c4472475-290a-883c-b947-97c690c10f7e","context":"EtB9RYRIHuKtWhbV.W1siYmVybGluflNTS215enRUIiwxNzk4NzAwODA3MDE5MDAxXV0","id":"7825488622542424286","token":"1798700806581000"}');
 DELETE FROM sqlite_sequence;
 INSERT INTO sqlite_sequence VALUES('holdfast_outbox',8);
 INSERT INTO sqlite_sequence VALUES('holdfast_outbox_later',1);
@@ -675,7 +681,7 @@ CREATE INDEX "holdfast_work_ready" on "holdfast_work" (name, urgency, work_key, 
 CREATE INDEX "holdfast_work_unready" on "holdfast_work" (name, poll_at_ms)
   where poll_at_ms is not null and work_key is not null and is_ready = 0;
 CREATE INDEX "holdfast_work_deadline" on "holdfast_work" (name, deadline_at_ms)
-  where deadline_at_ms is not null and poll_at_ms is not null and cancel = 0 and (begun = 1 or coalesce(dedup, 'unique') = 'unique');
+  where deadline_at_ms is not null and poll_at_ms is not null and urgency < 10000 and (begun = 1 or coalesce(dedup, 'unique') = 'unique');
 CREATE INDEX "holdfast_work_state" on "holdfast_work" (state, name, started_at_ms, id)
   where state is not null;
 CREATE INDEX "holdfast_work_timed" on "holdfast_work" (state, name, poll_at_ms)
@@ -696,14 +702,20 @@ CREATE INDEX "holdfast_work_cause" on "holdfast_work" (name, cause, started_at_m
   where cause is not null;
 CREATE INDEX "holdfast_work_ended" on "holdfast_work" (ended_at_ms)
   where ended_at_ms is not null;
-CREATE INDEX "holdfast_work_expiry" on "holdfast_work" ((ended_at_ms + (case when cause is null then
-    case when kind = 'job' and retention_ms = 86400000 and phase <> 'completed' then 2592000000 else retention_ms end
-  when failure_retention_ms is not null then failure_retention_ms
-  when retention_ms > 2592000000 then retention_ms else 2592000000 end) + kept_ms))
-  where ended_at_ms + (case when cause is null then
-    case when kind = 'job' and retention_ms = 86400000 and phase <> 'completed' then 2592000000 else retention_ms end
-  when failure_retention_ms is not null then failure_retention_ms
-  when retention_ms > 2592000000 then retention_ms else 2592000000 end) + kept_ms is not null;
+CREATE INDEX "holdfast_work_expiry" on "holdfast_work" ((ended_at_ms + (case
+  when cause is not null and failure_retention_ms is not null then failure_retention_ms
+  when cause is not null and retention_ms > 2592000000 then retention_ms
+  when cause is not null then 2592000000
+  when retention_ms is not null then retention_ms
+  when kind = 'job' and phase = 'completed' then 86400000
+  else 2592000000 end) + kept_ms))
+  where ended_at_ms + (case
+  when cause is not null and failure_retention_ms is not null then failure_retention_ms
+  when cause is not null and retention_ms > 2592000000 then retention_ms
+  when cause is not null then 2592000000
+  when retention_ms is not null then retention_ms
+  when kind = 'job' and phase = 'completed' then 86400000
+  else 2592000000 end) + kept_ms is not null;
 CREATE UNIQUE INDEX "holdfast_work_dedup" on "holdfast_work" (name, dedup_key, (case when dedup = 'unique' then 0 when dedup = 'debounce' and begun = 0 then 1 end))
   where dedup is not null and ended_at_ms is null;
 CREATE INDEX "holdfast_work_signal_order" on "holdfast_work_signal" (incarnation, number);

@@ -97,7 +97,8 @@ class Calls:
         check("run", is_count("wait_timeout_ms", wait_timeout_ms, 0, DURATION_MAX_MS))
         deadline = time.monotonic() + wait_timeout_ms / 1_000
         await self.retrying(
-            deadline, lambda: self.submit(steps, id=id, total_timeout_ms=total_timeout_ms, publish_to=publish_to)
+            deadline,
+            lambda: self.submit(steps, id=id, total_timeout_ms=total_timeout_ms, publish_to=publish_to),
         )
         results: list[Any] = await self.result(id, wait_timeout_ms=ms_until(deadline))
         return results
@@ -136,7 +137,12 @@ class Calls:
 
     @starts_work
     async def start_work(
-        self, name: str, input: Payload = None, *, id: str | UUID | None = None, total_timeout_ms: int | None = None
+        self,
+        name: str,
+        input: Payload = None,
+        *,
+        id: str | UUID | None = None,
+        total_timeout_ms: int | None = None,
     ) -> str:
         """Starts a job or a saga that a TypeScript process offers with `serveThrift`, and returns its id.
 
@@ -150,7 +156,9 @@ class Calls:
             total_timeout_ms is None or is_count("total_timeout_ms", total_timeout_ms, 1, TEN_YEARS_MS),
         )
         text = encode_payload("input", input, INPUT_LIMIT_BYTES)
-        return str(await self.call("startWork", name=name, id=id, inputJson=text, totalTimeoutMs=total_timeout_ms))
+        return str(
+            await self.call("startWork", name=name, id=id, inputJson=text, totalTimeoutMs=total_timeout_ms)
+        )
 
     async def read_work(self, id: str | UUID, *, wait_timeout_ms: int = 0) -> Work:
         """Returns the state of a job or a saga. Waits up to `wait_timeout_ms` for it to end or be stuck."""

@@ -102,14 +102,16 @@ async def submit(
     """Starts a distributed transaction if and only if your open transaction commits.
 
     `holdfast serve` runs it, and need not be up now. `db` must be its `store` or one of its `databases`.
-    If the steps have not succeeded within `total_timeout_ms` from this call, they are compensated. At its end, the
-    transaction publishes `completed`, `failed` or `cancelled` to the topic `publish_to`.
+    If the steps have not succeeded within `total_timeout_ms` from this call, they are compensated. At its
+    end, the transaction publishes `completed`, `failed` or `cancelled` to the topic `publish_to`.
 
     Repeating the call with the same `id` and steps is harmless. Raises WorkIdTakenError if the id has other
     steps, also if those have failed, and InvalidArgumentError. Nothing is started then.
     """
     check("submit", is_name("id", as_text(id), 380))
-    await start_work(db, DECLARED, declare(steps, publish_to), id=id, total_timeout_ms=total_timeout_ms, schema=schema)
+    await start_work(
+        db, DECLARED, declare(steps, publish_to), id=id, total_timeout_ms=total_timeout_ms, schema=schema
+    )
 
 
 @starts_work
@@ -156,7 +158,8 @@ async def start_work(
         delay, ms = "?", max(0, delay_ms or 0)
     await db.run(
         f"insert into {db.table(schema, 'work_request')}"
-        f" (request_id, name, id, input, priority, delay_ms, total_timeout_ms) values (?, ?, ?, ?, ?, {delay}, ?)",
+        f" (request_id, name, id, input, priority, delay_ms, total_timeout_ms)"
+        f" values (?, ?, ?, ?, ?, {delay}, ?)",
         *(request_id, name, id, text, priority, None if delay_ms is None else ms, total_timeout_ms),
     )
     return id or request_id

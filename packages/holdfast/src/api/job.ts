@@ -3,13 +3,7 @@
 import * as v from 'valibot'
 import { checkArguments, isFunction, isName } from '../core/validation/arguments.ts'
 import type { Stored } from '../core/validation/codec.ts'
-import {
-  ageMs,
-  durationMs,
-  type EntriesOf,
-  functionOf,
-  resolveOptions,
-} from '../core/validation/option-schemas.ts'
+import { durationMs, type EntriesOf, functionOf, resolveOptions } from '../core/validation/option-schemas.ts'
 import type { StandardSchemaV1 } from '../core/validation/standard-schema.ts'
 import { CONSUMER_RETRY } from '../messaging/inbox/retry-policy.ts'
 import type { OwnTransaction } from '../store/store.ts'
@@ -17,13 +11,7 @@ import { type RetryPolicy, retryPolicy } from '../work/attempts/retry-policy.ts'
 import type { JobHandle, StartedHandle } from '../work/definition/handles.ts'
 import type { JobContext, JobWork } from '../work/definition/job-context.ts'
 import type { AnyHoldfast, Internals, WorkDefinition } from './internals.ts'
-import {
-  type Argument,
-  createDefinition,
-  type ScheduleOptions,
-  StartSchema,
-  WorkSchema,
-} from './work-definition.ts'
+import { type Argument, createDefinition, type ScheduleOptions, WorkSchema } from './work-definition.ts'
 
 export interface JobOptions<Input, Tx = OwnTransaction, Given = Input> {
   /**

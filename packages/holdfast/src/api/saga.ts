@@ -7,12 +7,7 @@ import type { StandardSchemaV1 } from '../core/validation/standard-schema.ts'
 import type { SagaContext, SignalSchemas, StartOptions } from '../work/definition/definition.ts'
 import type { SagaHandle, StartedHandle } from '../work/definition/handles.ts'
 import type { AnyHoldfast, Internals, WorkDefinition } from './internals.ts'
-import {
-  type Argument,
-  createDefinition,
-  type ScheduleOptions,
-  WorkSchema,
-} from './work-definition.ts'
+import { type Argument, createDefinition, type ScheduleOptions, WorkSchema } from './work-definition.ts'
 
 export interface SagaOptions<Input, Given = Input, Signals extends SignalSchemas = SignalSchemas> {
   /**

@@ -19,6 +19,7 @@ import { checkAlone, type HasStore, isHoldfast, stepsIn } from '../store/orm/cal
 import type { AnyTransaction, Transaction } from '../store/store.ts'
 import { runSteps, type Steps, wait } from '../store/transaction/steps.ts'
 import type { WriteIdentity } from '../work/attempts/application-function.ts'
+import { isLimited } from '../work/claim/slot-shares.ts'
 import type {
   ResolvedDefinition,
   ResolvedWorkOptions,
@@ -142,9 +143,7 @@ export function createDefinition<Tx, Output, Signals extends SignalSchemas = Sig
     maxDelayMs >= periodMs || 'debounce.maxDelayMs must be at least debounce.periodMs',
     !(options.debounce && options.uniqueKey) || 'debounce and uniqueKey exclude each other',
   )
-  const isLimited =
-    (options.concurrency ?? options.concurrencyPerKey ?? options.rate ?? options.ratePerKey) !== undefined
-  const definition: ResolvedDefinition = { ...given, isLimited }
+  const definition: ResolvedDefinition = { ...given, isLimited: isLimited(options) }
   const { store } = owner
   const subject = `start of ${kind} "${name}"`
   const handleOf = (id: string, isStarted: boolean) =>

@@ -98,6 +98,7 @@ const MEANT = new Map([
   ['timeoutMs', ['totalTimeoutMs']],
   ['debounce.timeoutMs', ['maxDelayMs']],
   ['onFailure', ['whileRetrying']],
+  ['relay.onFailure', ['whileRetrying']],
 ])
 
 function unknownOption(entries: Entries, path: string): string {

@@ -13,7 +13,11 @@ const begun = sharedByCopies('hiddenClients.begun', () => new AsyncVariable<obje
 const watched = sharedByCopies('hiddenClients.watched', () => new WeakSet<object>())
 
 /** Calls `open`, which opens a transaction of the library, and notes its client for `hiddenClient`. */
-export function withHiddenClient<Tx, T>(pool: unknown, work: TransactionCallback<Tx>, open: (work: TransactionCallback<Tx>) => T): T {
+export function withHiddenClient<Tx, T>(
+  pool: unknown,
+  work: TransactionCallback<Tx>,
+  open: (work: TransactionCallback<Tx>) => T,
+): T {
   if (!isPgPool(pool)) return open(work)
   if (!watched.has(pool)) pool.on('acquire', noteBegins)
   watched.add(pool)

@@ -79,7 +79,10 @@ export function workHandlers(store: Store, definitions: readonly ResolvedDefinit
       if (definition?.options.debounce === undefined)
         checkArguments('startWork', isName('id', id, WORK_ID_LENGTH_MAX))
       const totalTimeoutMs = limit === undefined ? undefined : Number(limit)
-      checkArguments('startWork', totalTimeoutMs === undefined || isCount('totalTimeoutMs', totalTimeoutMs, 1, TEN_YEARS_MS))
+      checkArguments(
+        'startWork',
+        totalTimeoutMs === undefined || isCount('totalTimeoutMs', totalTimeoutMs, 1, TEN_YEARS_MS),
+      )
       const input = parseOptionalJson('input', inputJson)
       return (await startAlone(store, definition as ResolvedDefinition, input, { id, totalTimeoutMs })).id
     }),

@@ -15,11 +15,11 @@ import type { ResolvedConsumer } from './consumer-options.ts'
 import { deleteAttempts } from './crash-records.ts'
 import { markOvertaken } from './dead-letter-statements.ts'
 import { idempotencyRecordOf } from './handle.ts'
+import { type InFlightMessage, pendingRowsOf } from './in-flight.ts'
 import type { MessageSource } from './message-source.ts'
 import { deleteParked } from './parked-rows.ts'
 import { type ReceivedMessage, receive } from './received-message.ts'
 import { traceHandling } from './trace-handling.ts'
-import { pendingRowsOf, type InFlightMessage } from './in-flight.ts'
 
 /** Runs the transactions in which a consumer calls its handler. */
 export class Attempts {
@@ -53,7 +53,11 @@ export class Attempts {
   }
 
   /** Errors of `afterCommit` hooks are only logged, because the transaction has already committed. */
-  async #transaction(source: MessageSource, works: readonly InFlightMessage[], evidence: Evidence): Promise<number> {
+  async #transaction(
+    source: MessageSource,
+    works: readonly InFlightMessage[],
+    evidence: Evidence,
+  ): Promise<number> {
     const { group, handlerTimeoutMs: timeoutMs, isolation } = this.#options
     const { signal, topic } = source
     const key = () => JSON.stringify([group, topic, works[0]?.message.id, works[0]?.attempt])

@@ -7,9 +7,9 @@ import { inboxSource } from '../consumer-id.ts'
 import { matching } from '../dead-letters/dead-letters.ts'
 import { errorColumns, putDeadLetter } from '../dead-letters/insert-dead-letter.ts'
 import { idempotencyRecordOf } from './handle.ts'
+import type { InFlightMessage } from './in-flight.ts'
 import { fittingIds, MESSAGE_BYTES, type MessageRow, messageOfInboxRow, PAGE_MAX } from './page.ts'
 import type { ParkingPlace } from './parked-rows.ts'
-import type { InFlightMessage } from './in-flight.ts'
 
 /**
  * Stores the message as a dead letter and marks it as handled, so that duplicates are skipped. Returns false

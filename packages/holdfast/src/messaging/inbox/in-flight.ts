@@ -50,7 +50,9 @@ export interface DeadLetterRetry {
   ended(): void
 }
 
-export function newInFlight(given: Pick<InFlightMessage, 'message' | 'delivery' | 'redelivered' | 'retried'>): InFlightMessage {
+export function newInFlight(
+  given: Pick<InFlightMessage, 'message' | 'delivery' | 'redelivered' | 'retried'>,
+): InFlightMessage {
   return {
     ...given,
     isParked: false,

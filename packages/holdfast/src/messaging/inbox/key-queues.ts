@@ -117,7 +117,7 @@ export class KeyQueues<Item, Owner> {
   /** Removes the matching items from a busy key queue and returns them. The remaining items become ready. */
   remove(keyQueue: KeyQueue<Item, Owner>, matches: (item: Item, index: number) => boolean): Item[] {
     const removed: Item[] = []
-    for (const [i, work] of keyQueue.items.splice(0).entries())
+    for (const [i, item] of keyQueue.items.splice(0).entries())
       (matches(item, i) ? removed : keyQueue.items).push(item)
     if (this.isOpen(keyQueue.owner)) this.#resize(keyQueue.owner, -removed.length)
     this.finish(keyQueue, 0)

@@ -8,8 +8,8 @@ import type { Store, Transaction } from '../../store/store.ts'
 import type { Broker, Message } from '../broker/broker.ts'
 import { partitionOf } from '../broker/partition.ts'
 import { inboxSource } from '../consumer-id.ts'
-import { fittingIds, MESSAGE_BYTES, type MessageRow, messageOfInboxRow } from './page.ts'
 import type { InFlightMessage } from './in-flight.ts'
+import { fittingIds, MESSAGE_BYTES, type MessageRow, messageOfInboxRow } from './page.ts'
 
 export interface ParkingPlace {
   /** The consumer group, in the form `inbox/<group>`. */

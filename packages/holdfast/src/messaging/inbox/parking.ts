@@ -35,6 +35,7 @@ import type { Store, Transaction } from '../../store/store.ts'
 import type { Message } from '../broker/broker.ts'
 import { claim } from '../queue/claim.ts'
 import { holdLease } from './hold-lease.ts'
+import { type InFlightMessage, newInFlight, pendingRowsOf } from './in-flight.ts'
 import { PAGE_MAX } from './page.ts'
 import {
   countKeyQueues,
@@ -46,7 +47,6 @@ import {
   type StoredKeyQueue,
   updateParked,
 } from './parked-rows.ts'
-import { newInFlight, pendingRowsOf, type InFlightMessage } from './in-flight.ts'
 
 /**
  * The maximum number of keys with parked messages per partition. If more keys fail, their messages wait in

@@ -13,9 +13,15 @@ import { countStart, deleteAttempts, touchSession } from './crash-records.ts'
 import { storeDeadLetter } from './dead-letter-statements.ts'
 import { idempotencyRecordOf } from './handle.ts'
 import { holdLease } from './hold-lease.ts'
+import {
+  type DeadLetterRetry,
+  type Disposition,
+  type InFlightMessage,
+  pendingRowsOf,
+  type Retry,
+} from './in-flight.ts'
 import type { MessageSource } from './message-source.ts'
 import { deleteParked } from './parked-rows.ts'
-import { type DeadLetterRetry, type Disposition, pendingRowsOf, type Retry, type InFlightMessage } from './in-flight.ts'
 
 export interface HandlerTotals {
   handled: number
@@ -289,7 +295,11 @@ export class HandlerRunner {
   }
 
   /** Makes one attempt to handle a dead letter whose retry was requested. */
-  async #runRetried(source: MessageSource, work: InFlightMessage, retried: DeadLetterRetry): Promise<Disposition> {
+  async #runRetried(
+    source: MessageSource,
+    work: InFlightMessage,
+    retried: DeadLetterRetry,
+  ): Promise<Disposition> {
     const { log } = this.#life
     const evidence: Evidence = { hasBegun: false }
     try {

@@ -3,11 +3,18 @@ import type { Life } from '../../primitives/worker/background.ts'
 import type { Message } from '../broker/broker.ts'
 import type { QueueDelivery } from '../queue/claim.ts'
 import type { ResolvedConsumer } from './consumer-options.ts'
+import {
+  type DeadLetterRetry,
+  type Disposition,
+  type InFlightMessage,
+  mayBatch,
+  newInFlight,
+  type Retry,
+} from './in-flight.ts'
 import { type KeyQueue, KeyQueues } from './key-queues.ts'
 import type { MessageSource } from './message-source.ts'
 import { toStorableMessage } from './received-message.ts'
 import type { HandlerRunner } from './runner.ts'
-import { type DeadLetterRetry, type Disposition, mayBatch, newInFlight, type Retry, type InFlightMessage } from './in-flight.ts'
 
 /** Parking costs writes, so busy keys first get this time to free half of the prefetch. */
 const FULL_MS = 100
@@ -99,7 +106,11 @@ export class MessageScheduler {
 
   /** Starts handlers up to the concurrency limit, unless the consumer is stopping. */
   #startHandlers(): void {
-    while (!this.#life.stopping.aborted && !this.#isExclusive && this.#running < this.#options.concurrencyPerWorker) {
+    while (
+      !this.#life.stopping.aborted &&
+      !this.#isExclusive &&
+      this.#running < this.#options.concurrencyPerWorker
+    ) {
       const keyQueue = this.#keyQueues.peek()
       if (keyQueue === undefined) return
       if ((keyQueue.items[0] as InFlightMessage).alone) {
@@ -154,7 +165,8 @@ export class MessageScheduler {
     let left = maxBatchSize
     // A batch runs in one context, so it must not mix the messages of two tenants.
     const context = work.message.headers[CONTEXT_HEADER]
-    const fits = (other: InFlightMessage) => mayBatch(other) && other.message.headers[CONTEXT_HEADER] === context
+    const fits = (other: InFlightMessage) =>
+      mayBatch(other) && other.message.headers[CONTEXT_HEADER] === context
     const part = (keyQueue: KeyQueue<InFlightMessage, MessageSource>) => {
       const end = keyQueue.items.findIndex((w, i) => i === left || !fits(w))
       const works = keyQueue.items.slice(0, end === -1 ? undefined : end)
@@ -217,7 +229,10 @@ export class MessageScheduler {
     )
   }
 
-  #retryLater(keyQueue: KeyQueue<InFlightMessage, MessageSource>, { kind, waitMs, isShortOutage }: Retry): void {
+  #retryLater(
+    keyQueue: KeyQueue<InFlightMessage, MessageSource>,
+    { kind, waitMs, isShortOutage }: Retry,
+  ): void {
     if (!this.#keyQueues.isOpen(keyQueue.owner)) return
     const { parking } = keyQueue.owner
     const { isParked } = keyQueue.items[0] as InFlightMessage

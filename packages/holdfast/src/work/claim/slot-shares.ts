@@ -87,6 +87,11 @@ export interface Limits
   readonly concurrencyPerWorker: number
 }
 
+/** True if one of the limits holds across workers. Only a claim in the store can then begin an item. */
+export function isLimited(limits: Omit<Limits, 'concurrencyPerWorker'>): boolean {
+  return (limits.concurrency ?? limits.concurrencyPerKey ?? limits.rate ?? limits.ratePerKey) !== undefined
+}
+
 /** A kind has the default number of slots, unless the application has set a larger limit for it or for the worker. */
 export function limitsOf({ kind, options }: ResolvedDefinition, ofWorker: number | undefined): Limits {
   const { concurrency, concurrencyPerKey, rate, ratePerKey } = options

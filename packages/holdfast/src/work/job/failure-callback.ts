@@ -18,7 +18,7 @@ export function registerFailureCallback(run: WorkRun): void {
   const onFailure = typeof code === 'function' ? undefined : code.onFailure
   // The callback relies on its input's schema.
   if (onFailure === undefined || readRefusedStart(run.row.input) !== undefined) return
-  run.reversals.set('#compensate', {
+  run.replay.reversals.set('#compensate', {
     policy: COMPENSATION_RETRY,
     timeoutMs: TIMEOUT_MS,
     compensateLater: false,

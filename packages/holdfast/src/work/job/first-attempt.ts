@@ -36,12 +36,12 @@ export function isFreshJob(run: WorkRun): boolean {
 
 /** Completes a fresh job, or else calls `execute`. Never rejects. */
 export async function runFirstAttempt(run: WorkRun, job: JobWork, execute: () => void): Promise<void> {
-  run.enter()
+  run.activity.enter()
   if (!run.writer.isDurable) await run.durable()
   const first = new FirstAttempt(run)
   // An attempt can be left from a claim that a failover has lost.
   const hasEarlier = hasLateAttempts() && lateAttempts(first.key).length > 0
-  if (!run.isYielding && !run.idle && !run.isCancelRequested && !hasEarlier) {
+  if (!run.activity.isYielding && !run.activity.idle && !run.isCancelRequested && !hasEarlier) {
     try {
       const result = await first.begin(job)
       await failpoint('work.step.recorded')
@@ -52,7 +52,7 @@ export async function runFirstAttempt(run: WorkRun, job: JobWork, execute: () =>
   }
   if (run.over) return
   // After an attempt, the run stays active until `takeFirstAttempt`. Otherwise a stop could park the job without that outcome.
-  if (run.firstAttempt === undefined) run.leave()
+  if (run.job.firstAttempt === undefined) run.activity.leave()
   execute()
 }
 
@@ -102,14 +102,14 @@ class FirstAttempt implements AttemptSubject, AttemptContext, BegunAttempt {
   begin({ work, timeoutMs }: JobWork): Promise<string | null> {
     const run = this.#run
     const { abandonTimeoutMs, store } = run.env
-    run.keepUnwritten(this.call)
-    run.firstAttempt = this
+    run.job.keepUnwritten(this.call)
+    run.job.firstAttempt = this
     this.#single = new SingleAttempt(this, { timeoutMs, abandonTimeoutMs, run }, () => {
       this.limitAtMs = store.clock.monotonic() + timeoutMs
       this.running = runJobAttempt(run, this.call, this, (context) =>
         work(decodeResult(run.row.input), context),
       ).then((value) => encodeJobResult(run.env, value))
-      run.attempts.track(this)
+      run.attempts.open.track(this)
       return this.running
     })
     return this.ended

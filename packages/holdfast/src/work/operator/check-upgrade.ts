@@ -121,9 +121,9 @@ async function replay(
   })
   // A replay does no I/O, so it finishes within a few turns of the event loop.
   for (let turn = 0; turn < 5; turn++) await new Promise((resolve) => setImmediate(resolve))
-  const { awaited } = run.timeline
-  if (run.checkReplayed('') && awaited !== undefined) run.replayBlocked(awaited)
-  run.timeline.stop()
-  run.promises.stop()
-  return run.changed?.message
+  const { awaited } = run.replay.timeline
+  if (run.replay.checkReplayed('') && awaited !== undefined) run.replay.replayBlocked(awaited)
+  run.replay.timeline.stop()
+  run.sagaCalls.promises.stop()
+  return run.replay.changed?.message
 }

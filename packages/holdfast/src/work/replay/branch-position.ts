@@ -108,7 +108,7 @@ export class BranchPosition {
   /** Rejects all later calls. */
   close(): void {
     this.#ending.hasEnded = true
-    this.run.receives?.noteProgress(this.run.timeline, this.path)
+    this.run.sagaCalls.receives?.noteProgress(this.run.replay.timeline, this.path)
   }
 
   /**
@@ -131,24 +131,24 @@ export class BranchPosition {
       if (call.row !== undefined && !this.#matchesRow(call, call.row)) return never()
     } catch (error) {
       if (this.#ending.hasEnded && path !== '') noteNotRun(run, `${path}${name}`)
-      run.invalidCalls.push(error)
-      return run.promises.handOutInvalid(kind, `${path}${name}`, signal, error)
+      run.sagaCalls.invalid.push(error)
+      return run.sagaCalls.promises.handOutInvalid(kind, `${path}${name}`, signal, error)
     }
-    run.receives?.noteProgress(run.timeline, path)
+    run.sagaCalls.receives?.noteProgress(run.replay.timeline, path)
     if (call.row === undefined && this.#becomesStuck(kind, name)) return never()
-    run.enter()
+    run.activity.enter()
     const delivered = this.#deliver(call, work)
     // No code of the application holds the promise of a job's call.
     if (run.env.definition.kind === 'job') return delivered
-    const promise = run.promises.handOut(
+    const promise = run.sagaCalls.promises.handOut(
       kind,
       call.step,
       signal,
       onDelivered ? delivered.then(onDelivered) : delivered,
     )
     if (kind === 'receive') {
-      run.receives ??= new LostReceives()
-      run.receives.add(run.timeline, { name, path, usage: promise.usage }, delivered)
+      run.sagaCalls.receives ??= new LostReceives()
+      run.sagaCalls.receives.add(run.replay.timeline, { name, path, usage: promise.usage }, delivered)
     }
     return promise
   }
@@ -163,8 +163,8 @@ export class BranchPosition {
       ending.giveUp(this.signal.reason)
       return true
     }
-    if (run.invalidCalls.length < INVALID_CALLS_MAX) return false
-    const error = run.invalidCalls.at(-1)
+    if (run.sagaCalls.invalid.length < INVALID_CALLS_MAX) return false
+    const error = run.sagaCalls.invalid.at(-1)
     if (this.#isEnding || run.env.dry || (ending.hasEnded && path === '')) ending.giveUp(error)
     else run.stuck(error, undefined)
     return true
@@ -176,7 +176,7 @@ export class BranchPosition {
     if (this.#isEnding || run.env.dry) return false
     if (run.calls.size >= CALLS_MAX)
       run.stuck(new HoldfastError('SAGA_TOO_LONG', { maxCalls: CALLS_MAX }), undefined)
-    else if (kind === 'receive' && run.receives?.has(name)) {
+    else if (kind === 'receive' && run.sagaCalls.receives?.has(name)) {
       const problem =
         'the code has gone on without an earlier receive of this name, as after Promise.race, and that one would take the signal; ' +
         'use s.race, which aborts its losers, or s.all for concurrent branches'
@@ -197,7 +197,7 @@ export class BranchPosition {
       if (!isRecorded) this.#undelivered.set(position, reject)
       if (signal.aborted) this.#rejectUndelivered()
       const onEnded = (settle: () => void): void => {
-        run.openCalls.delete(position)
+        run.sagaCalls.open.delete(position)
         const row = run.calls.get(position)
         const deliver = (): void => {
           if (!isRecorded && !this.#undelivered.delete(position)) return
@@ -206,33 +206,34 @@ export class BranchPosition {
         }
         // A call without a row was invalid, and fails at the same point in every run.
         if (row === undefined || (signal.aborted && !isRecorded)) deliver()
-        else if (isRecorded) run.timeline.repeat(position, deliver)
+        else if (isRecorded) run.replay.timeline.repeat(position, deliver)
         else {
-          const atMs = WAITS.has(row.kind) ? run.timeline.nowMs : (row.settledAtMs ?? 0)
-          run.timeline.add({ atMs, rank: -1, signal }, deliver)
+          const atMs = WAITS.has(row.kind) ? run.replay.timeline.nowMs : (row.settledAtMs ?? 0)
+          run.replay.timeline.add({ atMs, rank: -1, signal }, deliver)
         }
-        run.leave()
+        run.activity.leave()
       }
       const ended = work(call).then(
         (value) => onEnded(() => resolve(value)),
         (error: unknown) => {
           // A group passes on the error of its branch.
-          if (!run.thrownBy.has(error)) run.thrownBy.set(error, position)
-          if (run.calls.get(position) === undefined && !signal.aborted) run.invalidCalls.push(error)
+          if (!run.sagaCalls.thrownBy.has(error)) run.sagaCalls.thrownBy.set(error, position)
+          if (run.calls.get(position) === undefined && !signal.aborted) run.sagaCalls.invalid.push(error)
           onEnded(() => reject(error))
         },
       )
-      run.openCalls.set(position, ended)
+      run.sagaCalls.open.set(position, ended)
     })
   }
 
   #noteDelivery(position: string, isRecorded: boolean): void {
     const { run } = this
     const row = run.calls.get(position) as CallRow
-    run.invalidCalls.length = 0
+    run.sagaCalls.invalid.length = 0
     // A transaction step may have written its number itself.
-    const isNumbered = isRecorded || (row.deliveryOrder > 0 && row.deliveryOrder === run.timeline.lastOrder)
-    if (!isNumbered) run.put({ ...row, deliveryOrder: run.timeline.nextOrder() })
+    const isNumbered =
+      isRecorded || (row.deliveryOrder > 0 && row.deliveryOrder === run.replay.timeline.lastOrder)
+    if (!isNumbered) run.put({ ...row, deliveryOrder: run.replay.timeline.nextOrder() })
     this.lastMs = Math.max(this.lastMs, (row.kind === 'sleep' ? row.dueAtMs : row.settledAtMs) ?? 0)
   }
 
@@ -241,7 +242,7 @@ export class BranchPosition {
     this.#ending.hasThrownAbort ||= this.#undelivered.size > 0
     for (const reject of this.#undelivered.values()) reject(this.signal.reason)
     this.#undelivered.clear()
-    this.run.timeline.advance()
+    this.run.replay.timeline.advance()
   }
 
   get #isEnding(): boolean {
@@ -289,7 +290,7 @@ export class BranchPosition {
     const position = `${this.path}${this.#number}`
     this.#number += 1
     const step = `${this.path}${count === 1 ? name : `${name}#${count}`}`
-    const madeAfter = this.run.timeline.lastDelivered
+    const madeAfter = this.run.replay.timeline.lastDelivered
     return {
       kind,
       step,
@@ -322,7 +323,7 @@ export class BranchPosition {
   #changed(call: PositionedCall, recorded: string, called: string): void {
     const where = this.path === '' ? 'the saga' : `branch "${this.path.slice(0, -1)}"`
     const location = `call ${call.position.slice(this.path.length)} of ${where}`
-    this.run.codeChanged(location, recorded, called)
+    this.run.replay.codeChanged(location, recorded, called)
   }
 
   /** Builds a row for a new call, without writing it. */
@@ -384,7 +385,7 @@ export class BranchPosition {
       position,
       idsDrawn: this.#drawn,
       row: undefined,
-      madeAfter: run.timeline.lastDelivered,
+      madeAfter: run.replay.timeline.lastDelivered,
     }
     run.put(this.newRow(call, { stage: STAGE.settled, outcome: 'done' }))
     this.#number += 1
@@ -393,7 +394,7 @@ export class BranchPosition {
 
   /** True if an earlier run has already passed this point in the code, according to the journal. */
   #isReplayed(): boolean {
-    return this.run.timeline.awaited !== undefined || this.#hasRowsAhead()
+    return this.run.replay.timeline.awaited !== undefined || this.#hasRowsAhead()
   }
 
   #hasRowsAhead(): boolean {

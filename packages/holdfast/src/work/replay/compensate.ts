@@ -12,7 +12,7 @@
  * If the code throws after the pivot, the saga does not compensate. It becomes stuck and waits for an
  * operator, who can retry it or force its compensation.
  *
- * Compensations are not stored. Each call registers its compensation in `run.reversals` when the code reaches
+ * Compensations are not stored. Each call registers its compensation in `run.replay.reversals` when the code reaches
  * the call, so an item that resumes after a crash first replays its code and then continues to compensate.
  *
  * Invariants:
@@ -72,7 +72,7 @@ export async function compensateUnknownCalls(run: WorkRun): Promise<boolean> {
 /** Records an unknown outcome for calls that were unfinished when the saga's code ended. */
 function abandonOpenCalls(run: WorkRun): void {
   for (const row of [...run.calls])
-    if (row.stage === STAGE.begun && run.reversals.has(row.position))
+    if (row.stage === STAGE.begun && run.replay.reversals.has(row.position))
       run.put({ ...row, stage: STAGE.settled, outcome: 'failed', attempts: 0, failures: 0, dueAtMs: null })
 }
 
@@ -90,7 +90,8 @@ export function finishedAs(run: WorkRun, position: string, stage: 'compensated' 
 }
 
 function needsCompensation(run: WorkRun, row: CallRow, includeSucceeded: boolean): boolean {
-  if (run.reversals.get(row.position)?.compensate === undefined || row.stage !== STAGE.settled) return false
+  if (run.replay.reversals.get(row.position)?.compensate === undefined || row.stage !== STAGE.settled)
+    return false
   return row.outcome === 'failed' || (includeSucceeded && row.outcome === 'done')
 }
 
@@ -121,35 +122,36 @@ export async function compensateCalls(
     .filter((row) => needsCompensation(run, row, includeSucceeded))
     .sort((a, b) => b.beginOrder - a.beginOrder)
   for (const { position, outcome } of owed) {
-    const isLater = outcome === 'failed' && run.reversals.get(position)?.compensateLater === true
-    const compensation = run.compensations.get(position) ?? begin(run, position)
-    if (!isLater && !(await run.pause(compensation))) return false
+    const isLater = outcome === 'failed' && run.replay.reversals.get(position)?.compensateLater === true
+    const compensation = run.replay.compensations.get(position) ?? begin(run, position)
+    if (!isLater && !(await run.activity.pause(compensation))) return false
   }
   return !run.over
 }
 
 /** Waits for all compensations, including those that run in the background because of `compensateLater`. */
 async function awaitCompensations(run: WorkRun): Promise<boolean> {
-  for (const compensation of run.compensations.values()) if (!(await run.pause(compensation))) return false
+  for (const compensation of run.replay.compensations.values())
+    if (!(await run.activity.pause(compensation))) return false
   return !run.over
 }
 
 function begin(run: WorkRun, position: string): Promise<boolean> {
-  run.enter()
+  run.activity.enter()
   const compensation = compensateOne(run, position)
     .catch((error: unknown) => {
       run.stuck(error, { position, phase: 'compensate' })
       return false
     })
-    .finally(() => run.leave())
-  run.compensations.set(position, compensation)
+    .finally(() => run.activity.leave())
+  run.replay.compensations.set(position, compensation)
   return compensation
 }
 
 async function compensateOne(run: WorkRun, position: string): Promise<boolean> {
-  const reversal = run.reversals.get(position) as Reversal
+  const reversal = run.replay.reversals.get(position) as Reversal
   const { phase, compensate, prepare } = reversal
-  if (run.parkIfYielding()) return never()
+  if (run.activity.parkIfYielding()) return never()
   await run.durable()
   let row = run.calls.get(position) as CallRow
   const stepIdempotencyKey = attemptKey(idempotencyKey(row.caller ?? run.identity, row.step, 'do'), row)
@@ -163,7 +165,7 @@ async function compensateOne(run: WorkRun, position: string): Promise<boolean> {
       run,
       row,
       phase,
-      { ...reversal, signal: run.dropSignal },
+      { ...reversal, signal: run.attempts.dropSignal },
       (context, supervisor) => compensate?.(context, found.result, row, supervisor),
     )
     if (tried.kind === 'failed') {
@@ -247,13 +249,13 @@ export async function confirmAll(run: WorkRun): Promise<boolean> {
   }
   for (const row of tried) {
     const { position } = row
-    const reversal = run.reversals.get(position) as Reversal
-    if (run.parkIfYielding()) return never()
+    const reversal = run.replay.reversals.get(position) as Reversal
+    if (run.activity.parkIfYielding()) return never()
     const confirmed = await attemptWithRetries(
       run,
       row,
       'confirm',
-      { ...reversal, signal: run.dropSignal },
+      { ...reversal, signal: run.attempts.dropSignal },
       async (context) => {
         await reversal.confirm?.(context, decodeResult(row.result))
       },

@@ -14,7 +14,7 @@ export class EarlierAttempts {
     this.#run = run
     this.#key = key
     this.#call = call
-    for (const attempt of lateAttempts(key)) run.watch(attempt)
+    for (const attempt of lateAttempts(key)) run.attempts.watch(attempt)
   }
 
   get hasSucceeded(): boolean {
@@ -27,7 +27,7 @@ export class EarlierAttempts {
     if (attempt === undefined) return undefined
     forgetAttempt(attempt)
     const { key, epoch, limitAtMs, running, success } = attempt
-    this.#run.attempts.track({ key, epoch, limitAtMs, running, success, call: this.#call })
+    this.#run.attempts.open.track({ key, epoch, limitAtMs, running, success, call: this.#call })
     return success
   }
 

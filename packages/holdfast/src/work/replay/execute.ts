@@ -23,12 +23,12 @@ export async function executeRun(
   root: BranchPosition,
   code: () => Promise<unknown>,
 ): Promise<void> {
-  run.enter()
+  run.activity.enter()
   try {
     if (!run.env.dry && !prepare(run)) return
     const ended = await runCode(run, () => root.runCode(code))
     if (run.over) return
-    run.timeline.expectNoCalls()
+    run.replay.timeline.expectNoCalls()
     const settled = ended.kind === 'returned' ? await afterReturn(run, ended) : ended
     root.close()
     await finish(run, settled, { hasReturned: ended.kind === 'returned' })
@@ -46,7 +46,8 @@ function prepare(run: WorkRun): boolean {
     run.stuck(new Error(died), undefined)
     return false
   }
-  const { cancellation, timeline } = run
+  const { cancellation } = run
+  const { timeline } = run.replay
   const leftMs = (deadlineAtMs ?? Infinity) - run.env.nowMs()
   if (run.calls.size === 0) {
     if (run.isCancelRequested) cancellation.request('cancellation')
@@ -54,7 +55,7 @@ function prepare(run: WorkRun): boolean {
     const { cause } = cancellation
     if (cause !== undefined) {
       // Only `onFailure` can be left to do.
-      void (run.reversals.size === 0 ? endCompensated : compensateAndEnd)(run, cause)
+      void (run.replay.reversals.size === 0 ? endCompensated : compensateAndEnd)(run, cause)
       return false
     }
   }
@@ -87,7 +88,7 @@ async function runCode(run: WorkRun, code: () => Promise<unknown>): Promise<Sett
     else abort.addEventListener('abort', startAbandonTimer, { once: true })
   })
   try {
-    return await run.pause(Promise.race([running, abandoned]))
+    return await run.activity.pause(Promise.race([running, abandoned]))
   } finally {
     abort.removeEventListener('abort', startAbandonTimer)
     clearTimeout(timer)
@@ -98,11 +99,11 @@ async function runCode(run: WorkRun, code: () => Promise<unknown>): Promise<Sett
 async function afterReturn(run: WorkRun, returned: Settled): Promise<Settled> {
   // A replay can reach the end of the code before the timeline has released a cancellation.
   if (run.isCancelRequested) run.cancellation.request('cancellation')
-  run.timeline.close() // this also holds back the time limit
+  run.replay.timeline.close() // this also holds back the time limit
   if (run.cancellation.cause === undefined) await refuseOpenCalls(run)
   run.disarm() // the store decides about a later cancellation
-  const unhandled = await run.promises.unhandledFailure()
-  return unhandled === undefined || run.timeline.isFrozen
+  const unhandled = await run.sagaCalls.promises.unhandledFailure()
+  return unhandled === undefined || run.replay.timeline.isFrozen
     ? returned
     : { kind: 'threw', error: unhandled.error }
 }
@@ -115,11 +116,12 @@ async function finish(
   if (run.over) return
   run.disarm()
   // Unless open calls must be aborted at once, let the timeline deliver the outcomes that it has.
-  if (hasReturned || run.openCalls.size === 0) await run.quiet()
+  if (hasReturned || run.sagaCalls.open.size === 0) await run.activity.quiet()
   // A call was held back for the next run, and must not be skipped.
-  if (run.timeline.isFrozen && !run.env.dry) return run.leave()
+  if (run.replay.timeline.isFrozen && !run.env.dry) return run.activity.leave()
   const abortsCalls =
-    (run.hasOtherCalls || run.openCalls.size > 0) && (hasReturned || !run.cancellation.pivotPassed)
+    (run.activity.hasOtherCalls || run.sagaCalls.open.size > 0) &&
+    (hasReturned || !run.cancellation.pivotPassed)
   if (abortsCalls) {
     run.cancellation.abortCalls(
       new HoldfastError('WORK_CANCELLED', {
@@ -129,10 +131,10 @@ async function finish(
     )
     await nextTurn() // the aborted calls become active again
   }
-  await run.quiet()
-  const waits = abortsCalls ? await run.promises.droppedWaits(run.cancellation.signal.reason) : []
+  await run.activity.quiet()
+  const waits = abortsCalls ? await run.sagaCalls.promises.droppedWaits(run.cancellation.signal.reason) : []
   if (run.over) return
-  if (!run.checkReplayed('') || run.env.dry) return
+  if (!run.replay.checkReplayed('') || run.env.dry) return
   const cause = run.cancellation.cause
   if (cause !== undefined) return compensateAndEnd(run, cause)
   if (waits.length > 0)
@@ -156,12 +158,12 @@ async function finish(
 const CAUSES_MAX = 10
 
 /** Records the error, with the call that has thrown it or one of its causes. A retry continues at that call. */
-function reasonOf({ thrownBy, env }: WorkRun, thrown: unknown): Reason {
+function reasonOf({ sagaCalls, env }: WorkRun, thrown: unknown): Reason {
   // The function of a schedule runs as a step, but its author knows of no step.
   const isWrapped = env.definition.kind === 'schedule' && isHoldfastError(thrown, 'SAGA_STEP_FAILED')
   const record = recordError(isWrapped ? thrown.cause : thrown)
   for (let error = thrown, depth = 0; error instanceof Error && depth < CAUSES_MAX; depth++) {
-    const position = thrownBy.get(error)
+    const position = sagaCalls.thrownBy.get(error)
     if (position !== undefined) return { ...record, position }
     error = error instanceof AggregateError ? error.errors[0] : error.cause
   }

@@ -29,8 +29,8 @@ interface LeavingRun {
   readonly env: RunEnvironment
   readonly writer: JournalWriter
   readonly calls: RecordedCalls
-  readonly attempts: OpenAttempts
-  readonly isCallImplied: boolean
+  readonly attempts: { readonly open: OpenAttempts }
+  readonly job: { readonly isImplied: boolean }
 }
 
 /**
@@ -51,7 +51,7 @@ export async function leaveMemory(
     const writes = run.writer.pending()
     const earlier = writes.statements.length
     // The call of a job that has completed at once would only repeat the job's own row.
-    const implied = run.isCallImplied && ended?.state === 'completed' && run.calls.get(JOB_CALL.position)
+    const implied = run.job.isImplied && ended?.state === 'completed' && run.calls.get(JOB_CALL.position)
     if (implied) writes.calls.delete(implied.position)
     if (ifCancelled !== undefined)
       writes.ifCancelled = () => {
@@ -138,7 +138,7 @@ const LOGGED_CALLS_MAX = 20
 /** Removes the item from memory without a write. */
 export function drop(run: LeavingRun, reason: unknown): void {
   const { env } = run
-  run.attempts.handOver()
+  run.attempts.open.handOver()
   // If the store has lost the item, this log entry is the only record of its calls.
   const calls = [...run.calls].slice(-LOGGED_CALLS_MAX).map(({ step }) => step)
   const level = reason instanceof AlreadyStarted ? 'info' : 'warn'

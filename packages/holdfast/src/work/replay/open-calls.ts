@@ -19,12 +19,13 @@ const LISTED_MAX = 100
  * No further attempt begins meanwhile, because the timeline is closed.
  */
 export async function refuseOpenCalls(run: WorkRun): Promise<void> {
-  const openCalls = (): string[] => [...run.promises.open].filter((step) => !isGivenUp(run, step))
+  const openCalls = (): string[] => [...run.sagaCalls.promises.open].filter((step) => !isGivenUp(run, step))
   if (openCalls().length === 0 || run.env.dry) return
   // The call may be invalid, or its delivery may be in the journal. It then ends in this wait.
-  await run.quiet()
+  await run.activity.quiet()
   const open = openCalls()
-  if (open.length === 0 || run.over || run.cancellation.cause !== undefined || !run.checkReplayed('')) return
+  if (open.length === 0 || run.over || run.cancellation.cause !== undefined || !run.replay.checkReplayed(''))
+    return
   if (run.row.deadlineAtMs !== null)
     run.addStatement((tx) =>
       tx.execute(sql`

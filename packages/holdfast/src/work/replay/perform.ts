@@ -141,8 +141,8 @@ export async function perform(
   spec: StepSpec,
 ): Promise<unknown> {
   const { run } = branch
-  if (!branch.isSameInput(call, spec.hash) || run.changed !== undefined) return never()
-  run.reversals.set(call.position, { ...spec, phase: call.kind === 'tcc' ? 'cancel' : 'compensate' })
+  if (!branch.isSameInput(call, spec.hash) || run.replay.changed !== undefined) return never()
+  run.replay.reversals.set(call.position, { ...spec, phase: call.kind === 'tcc' ? 'cancel' : 'compensate' })
   const { row = await recordBegin(branch, call, spec) } = call
   const settled = row.stage === STAGE.begun ? await attemptUntilSettled(branch, call, row, spec) : row
   if (settled.outcome === 'done') return decodeResult(settled.result)
@@ -162,7 +162,7 @@ export async function compensateFirst(
 ): Promise<void> {
   // After a reload, a cancellation may come first.
   if (call.row !== undefined && !isDelivered(call) && owesCompensation(run, rows, options))
-    await run.turn({ atMs: CAUGHT_UP, signal })
+    await run.replay.turn({ atMs: CAUGHT_UP, signal })
   if (!signal.aborted && !(await compensateCalls(run, rows, options))) await never()
 }
 
@@ -176,7 +176,7 @@ async function recordBegin(
   const row = branch.newRow(call, { inputHash: hash })
   if (close !== undefined) return row
   const { run } = branch
-  if (run.isJob) run.keepUnwritten(row)
+  if (run.isJob) run.job.keepUnwritten(row)
   else if (row.kind !== 'pivot') {
     run.put(row)
     await run.durable()
@@ -197,13 +197,15 @@ async function recordBegin(
  * reason if the branch was aborted.
  */
 export async function mayBegin({ run, signal }: BranchPosition, after = CAUGHT_UP): Promise<void> {
-  await run.mayBegin(after, signal)
+  await run.replay.mayBegin(after, signal)
   signal.throwIfAborted()
 }
 
 /** A stop must not park a job before the outcome of its first attempt is recorded. */
 function mayAttempt({ run, signal }: BranchPosition, { row }: PositionedCall): Promise<void> | undefined {
-  return run.firstAttempt ? undefined : run.mayBegin(row === undefined ? REPLAYED : CAUGHT_UP, signal)
+  return run.job.firstAttempt
+    ? undefined
+    : run.replay.mayBegin(row === undefined ? REPLAYED : CAUGHT_UP, signal)
 }
 
 async function attemptUntilSettled(
@@ -224,7 +226,7 @@ async function attemptUntilSettled(
     policy: spec.doPolicy,
     stores: spec.stores,
     timeoutMs: spec.timeoutMs,
-    signal: isPivot ? run.dropSignal : branch.signal,
+    signal: isPivot ? run.attempts.dropSignal : branch.signal,
   }
   const attempted = await attemptWithRetries(run, row, phase, bounds, (context, supervisor) =>
     attemptAndEncode(branch, spec, context, row, supervisor),
@@ -249,7 +251,7 @@ async function attemptUntilSettled(
   } else if (attempted.unknown && spec.close !== undefined) {
     run.adopt(await spec.close(settledAs(branch, current, 'refused', attempted.error)))
   } else {
-    const result = run.reversals.get(position)?.lateResult ?? null
+    const result = run.replay.reversals.get(position)?.lateResult ?? null
     run.put({
       ...settledAs(branch, current, attempted.unknown ? 'failed' : 'refused', attempted.error),
       result,
@@ -282,7 +284,7 @@ async function attemptAndEncode(
 
 /** A plain step that returns after an abort may have booked a room. Its compensation needs the number of that booking. */
 function keepLateResult(run: WorkRun, { position, step }: CallRow): void {
-  const reversal = run.reversals.get(position)
+  const reversal = run.replay.reversals.get(position)
   const returned = runningStep.get()?.returned
   if (returned === undefined || reversal?.compensate === undefined || !reversal.lacksBarrier) return
   try {

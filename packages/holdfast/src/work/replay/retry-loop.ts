@@ -81,7 +81,7 @@ export async function attemptWithRetries<T>(
   const rules = row.stage === STAGE.begun ? stepRules(run, row) : compensationRules(run, row, phase)
   const earlier = new EarlierAttempts(run, attemptKey(about.idempotencyKey, row), row)
   let unknown = rules.startsUnknown
-  for (let first = run.takeFirstAttempt(); ; first = undefined) {
+  for (let first = run.job.takeFirstAttempt(); ; first = undefined) {
     const decided = first ? undefined : await beforeAttempt<T>(run, row, limits, { rules, earlier, unknown })
     if (decided !== undefined) return decided
     const attempt = row.attempts + 1
@@ -100,7 +100,7 @@ export async function attemptWithRetries<T>(
       noteLastAttempt(run, row, { phase, beganAtMs }, error)
       return { kind: 'failed', error, unknown }
     }
-    run.hasUnusedClaim = false
+    run.job.hasUnusedClaim = false
     env.onRetry()
     rules.reportRetry(error, counts, attempt)
     const dueAtMs = Math.ceil(env.nowMs() + retryDelayMs(error, attempt, policy, env.store.clock))
@@ -129,7 +129,7 @@ async function beforeAttempt<T>(
   await earlier.ended(signal)
   const late = earlier.takeSuccess()
   if (late !== undefined) return { kind: 'done', value: late.value as T }
-  if (isLeftOpen(run, row)) await run.turn({ atMs: CAUGHT_UP, signal }) // only an abort ends this wait
+  if (isLeftOpen(run, row)) await run.replay.turn({ atMs: CAUGHT_UP, signal }) // only an abort ends this wait
   if (signal.aborted) return { kind: 'failed', error: signal.reason, unknown }
   if (row.stage === STAGE.begun && isGivenUp(run, row.step))
     return { kind: 'failed', error: givenUpError(), unknown }
@@ -139,14 +139,14 @@ async function beforeAttempt<T>(
 }
 
 /** True if the saga has returned without the outcome of this call. See open-calls.ts. */
-function isLeftOpen({ timeline }: WorkRun, { stage }: CallRow): boolean {
-  return stage === STAGE.begun && timeline.isClosed
+function isLeftOpen({ replay }: WorkRun, { stage }: CallRow): boolean {
+  return stage === STAGE.begun && replay.timeline.isClosed
 }
 
 /** True if the attempt counts towards a rate, which only a claim can grant. See claim/rates.ts. */
-function needsClaim({ isJob, hasUnusedClaim, env }: WorkRun, { stage }: CallRow): boolean {
+function needsClaim({ isJob, job, env }: WorkRun, { stage }: CallRow): boolean {
   const { rate, ratePerKey } = env.definition.options
-  return isJob && stage === STAGE.begun && !hasUnusedClaim && (rate ?? ratePerKey) !== undefined
+  return isJob && stage === STAGE.begun && !job.hasUnusedClaim && (rate ?? ratePerKey) !== undefined
 }
 
 /** Waits for the delay before an attempt, unless an earlier one succeeds meanwhile, and then for a slot. */
@@ -157,9 +157,9 @@ async function untilDue(
   earlier: EarlierAttempts,
 ): Promise<void> {
   while (!signal.aborted && !earlier.hasSucceeded && isPending(row, run.env.nowMs(), policy))
-    await run.wait(row.dueAtMs as number, { for: 'retry', name: row.step }, signal).catch(() => {})
+    await run.activity.wait(row.dueAtMs as number, { for: 'retry', name: row.step }, signal).catch(() => {})
   await run.durable()
-  if (run.idle) await run.regainSlot(signal)
+  if (run.activity.idle) await run.activity.regainSlot(signal)
 }
 
 /** Returns an `ErrorRecord` with the phase, and with the time of the first of the failures in a row. */
@@ -207,7 +207,7 @@ function outcomeOfFirst<T>(
     (value) => ({ value: value as T }),
     (thrown) => {
       const { error, unknown, isRunning } = failureOf(run, first.call, checkEpoch(thrown, first))
-      if (isRunning && !run.over) run.abandon(first)
+      if (isRunning && !run.over) run.attempts.abandon(first)
       return { error, unknown, counts: countsAsAttempt(run, error) }
     },
   )
@@ -232,7 +232,7 @@ async function attemptInTurn<T>(
     if (visible !== undefined) await visible
     const ended = await runApplicationCode({ turns, signal, timeoutMs, evidence }, async (supervisor) => {
       const hasWaited = supervisor.hasWaited || visible !== undefined
-      if (hasWaited && (run.over || run.isYielding || signal.aborted || isLeftOpen(run, call)))
+      if (hasWaited && (run.over || run.activity.isYielding || signal.aborted || isLeftOpen(run, call)))
         return undefined
       hasTurn = true
       const value = await attemptOnce(context, { timeoutMs, abandonTimeoutMs, signal, run }, (attempt) => {
@@ -245,17 +245,17 @@ async function attemptInTurn<T>(
           limitAtMs,
           running,
         }
-        run.attempts.track(current)
+        run.attempts.open.track(current)
         return running
       })
       return { value }
     })
-    if (ended === undefined && !rules.parkIfYielding()) await run.mayBegin(REPLAYED, signal)
+    if (ended === undefined && !rules.parkIfYielding()) await run.replay.mayBegin(REPLAYED, signal)
     return ended
   } catch (thrown) {
     if (!hasTurn || thrown instanceof SimulatedCrash) return undefined
     const { error, unknown, isRunning } = failureOf(run, call, checkEpoch(thrown, context))
-    if (isRunning && !run.over) run.abandon(current)
+    if (isRunning && !run.over) run.attempts.abandon(current)
     return {
       error,
       unknown,
@@ -324,7 +324,7 @@ function stepRules(run: WorkRun, row: CallRow): RetryRules {
 function compensationRules(run: WorkRun, { step }: CallRow, phase: AttemptPhase): RetryRules {
   return {
     startsUnknown: false,
-    parkIfYielding: () => run.parkIfYielding(),
+    parkIfYielding: () => run.activity.parkIfYielding(),
     reportRetry(error) {
       const { log, definition } = run.env
       if (definition.kind === 'job')

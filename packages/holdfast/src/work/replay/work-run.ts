@@ -3,13 +3,19 @@
  * can last for months and outlive many processes, so it usually has several runs. Each run executes the code
  * from the start and replays the calls that the journal has recorded.
  *
- * States:
- * - active: at least one call is working. The run counts towards the runner's `concurrency`.
- * - idle: all calls are waiting. A timer or an event makes the run active again. If that does not happen
- *   within `parkDelayMs`, the item is parked. It is also parked if its next attempt finds no free slot.
- * - yielding: the runner is stopping, or the kind is paused. Active calls finish, no new call begins, and then the
- *   item is parked.
- * - over: the final state, after a call of `end`, `park`, `stuck` or `lose`.
+ * This class has the item's identity and its journal, and decides how the run ends: with `end`, `park`, `stuck` or `lose`.
+ * The run is then *over*. Each other piece of state lives with its owner:
+ *
+ * | part           | owns                                                  | needed by                            |
+ * | -------------- | ----------------------------------------------------- | ------------------------------------ |
+ * | `activity`     | the slot, the waits, and the moment to park           | every run                            |
+ * | `attempts`     | the attempts in flight                                | every run                            |
+ * | `cancellation` | the abort signal, the time limit and the pivot        | every run                            |
+ * | `job`          | the shortcut of a job's first attempt                 | jobs                                 |
+ * | `replay`       | the order of events, signals and compensations        | sagas, and jobs that fail or wait    |
+ * | `sagaCalls`    | the promises and errors that the code has got from `s` | sagas, and jobs that fail or wait    |
+ *
+ * The last two are created at their first use, so a job that succeeds at once needs neither.
  *
  * Invariants:
  * - `put` only queues a write. Callers await `durable` before they start an effect.
@@ -17,9 +23,6 @@
  *   runner's periodic cleanup (see loader.ts) or another runner releases the row.
  * - Once the run has ended, its calls never settle, and the suspended code is garbage-collected. Throwing
  *   would be wrong: the saga's code could catch the error and take a path that no replay takes.
- *
- * The class is long because each transition must check and set the same private state. The other parts have their
- * own files: timeline.ts (the order of events), active-calls.ts (waits) and cancellation.ts (the pivot).
  */
 
 import { restoreContext } from '../../core/context/carrier.ts'
@@ -28,8 +31,7 @@ import type { LogFields } from '../../core/diagnostics/log.ts'
 import { parseError, recordError } from '../../core/error-record.ts'
 import { HoldfastError } from '../../core/errors/errors.ts'
 import { describePhase } from '../../participant/step.ts'
-import { type Attempt, OpenAttempts, rememberAttempt } from '../attempts/late-attempts.ts'
-import type { AttemptPhase, BegunAttempt } from '../attempts/single-attempt.ts'
+import type { AttemptPhase } from '../attempts/single-attempt.ts'
 import type { JournalWriter, PendingWrites } from '../journal/journal.ts'
 import { offerToOtherRunners, replayDelayMs } from '../rows/mismatches.ts'
 import {
@@ -42,11 +44,11 @@ import {
   type WorkEnd,
   type WorkRow,
 } from '../rows/rows.ts'
-import { ABANDON, CANCEL, readUnreadOf, type Signal } from '../rows/signals.ts'
+import { ABANDON, type Signal } from '../rows/signals.ts'
 import type { Wait } from '../rows/states.ts'
-import { ActiveCalls, never } from './active-calls.ts'
+import { never } from './active-calls.ts'
 import { Cancellation, type Subject } from './cancellation.ts'
-import { CodePromises } from './code-promises.ts'
+import { JobCall } from './job-call.ts'
 import {
   changeOf,
   drop,
@@ -57,13 +59,12 @@ import {
   logUnread,
   writeStuck,
 } from './leave-memory.ts'
-import type { LostReceives } from './lost-receives.ts'
-import { Mailbox } from './mailbox.ts'
 import { RecordedCalls } from './recorded-calls.ts'
-import { retryStatement } from './retry-statement.ts'
-import type { Reversal } from './reversal.ts'
+import { RunActivity } from './run-activity.ts'
+import { RunAttempts } from './run-attempts.ts'
 import type { RunEnvironment } from './run-environment.ts'
-import { CAUGHT_UP, REPLAYED, Timeline, type TimelineEvent } from './timeline.ts'
+import { RunReplay } from './run-replay.ts'
+import { SagaCalls } from './saga-calls.ts'
 
 /** The content of the `reason` column of a stuck item. Operator commands read it. */
 export interface StuckReason extends Reason {
@@ -73,63 +74,25 @@ export interface StuckReason extends Reason {
   readonly openCalls?: readonly string[]
 }
 
-/** How often an item that cannot be parked looks for a free slot. */
-const SLOT_POLL_MS = 50
-
 export class WorkRun {
   /** Replaced if the worker's schema adds fields to the input. */
   row: WorkRow
   readonly env: RunEnvironment
   /** Identifies the saga to participants. */
   readonly identity: string
-  /** Maps the position of each call to its compensation and confirmation. */
-  readonly reversals = new Map<string, Reversal>()
-  /** The compensations that this run has started, by position. */
-  readonly compensations = new Map<string, Promise<boolean>>()
   readonly calls: RecordedCalls
-  readonly cancellation: Cancellation
-  /** The work of the calls that have not ended, by position. */
-  readonly openCalls = new Map<string, Promise<unknown>>()
-  readonly attempts = new OpenAttempts()
-  /** Maps each error that a call has thrown to that call's position. */
-  readonly thrownBy = new Map<unknown, string>()
-  /** The errors of the calls that were invalid since the code last received the outcome of a valid one. */
-  readonly invalidCalls: unknown[] = []
-  /** Undefined until the first `s.receive`. */
-  receives: LostReceives | undefined
   readonly writer: JournalWriter
-  readonly #activity: ActiveCalls
+  readonly activity: RunActivity
+  readonly attempts: RunAttempts
+  readonly cancellation: Cancellation
+  readonly job: JobCall
+  #replay: RunReplay | undefined
+  #sagaCalls: SagaCalls | undefined
   readonly #loaded: readonly CallRow[]
-  /** These parts are created at their first use. A job that succeeds at once needs none. */
-  #mailbox: Mailbox | undefined
-  #timeline: Timeline | undefined
-  #promises: CodePromises | undefined
-  /** The late attempts of its calls that are still running. */
-  readonly #late = new Set<Attempt>()
-  readonly #dropped = new AbortController()
+  /** False until this run has reset the item's count of crashes, if the row has one. */
   #hasProgress: boolean
-  /** The mailbox has all signals that were committed before this time. */
-  #signalsReadAtMs = 0
   #over = false
-  #idle = false
-  #isBlocked = false
-  #lacksSlot = false
-  #yielding = false
-  #parkTimer: NodeJS.Timeout | undefined
-  /** Counts wake-ups, so that a call can detect an event that arrived while it was reading from the store. */
-  wakeCount = 0
-  /** The time at which the item is due after `park`. */
-  parkedUntilMs = Infinity
-  /** The attempts that still ran, within their time limits, when the item ended. It keeps its slots for them. */
-  outlasting: readonly Attempt[] = []
-  /** A job's attempt that has begun before its retry loop, until that loop takes it. */
-  firstAttempt: BegunAttempt | undefined
-  /** True while the store needs no row for the call of a job, because its first attempt runs or has succeeded. */
-  isCallImplied = false
-  /** True until an attempt has used the claim, which the rates of a job count as one attempt. */
-  hasUnusedClaim: boolean
-  /** The first mismatch between the code and the journal. `checkUpgrade` reports it. */
-  changed: HoldfastError<'SAGA_CHANGED'> | undefined
+  #parkedUntilMs = Infinity
 
   constructor(
     row: WorkRow,
@@ -152,53 +115,27 @@ export class WorkRun {
       name: row.name,
       incarnation: row.incarnation,
     })
-    this.writer.onBlocked = (isBlocked) => {
-      this.#isBlocked = isBlocked
-      this.#reportIdle()
-    }
+    this.writer.onBlocked = (isBlocked) => this.activity.setBlocked(isBlocked)
     this.calls = new RecordedCalls(found.calls)
-    this.cancellation = new Cancellation(this.subject, this.calls, (reason) =>
-      this.firstAttempt?.abort(reason),
-    )
-    this.#hasProgress = row.crashes + row.interruptions === 0 && row.mismatchedAtMs === null
     this.#loaded = found.calls
-    this.hasUnusedClaim = found.isUncounted !== true
-    if (found.signals.length > 0) this.mailbox.put(found.signals)
-    this.#activity = new ActiveCalls({
-      nowMs: () => env.nowMs(),
-      onQuiet: () => this.#onQuiet(),
-      onBusy: () => this.#onActivity(),
-    })
-    this.#noteCancellation(found.signals)
+    this.#hasProgress = row.crashes + row.interruptions === 0 && row.mismatchedAtMs === null
+    this.activity = new RunActivity(this)
+    this.attempts = new RunAttempts(this)
+    this.job = new JobCall(this, found.isUncounted !== true)
+    this.cancellation = new Cancellation(this.subject, this.calls, (reason) =>
+      this.job.firstAttempt?.abort(reason),
+    )
+    if (found.signals.length > 0) this.replay.accept(found.signals)
   }
 
-  get mailbox(): Mailbox {
-    this.#mailbox ??= new Mailbox(this.#loaded)
-    return this.#mailbox
+  get replay(): RunReplay {
+    this.#replay ??= new RunReplay(this, this.#loaded)
+    return this.#replay
   }
 
-  get promises(): CodePromises {
-    this.#promises ??= new CodePromises()
-    return this.#promises
-  }
-
-  get timeline(): Timeline {
-    if (this.#timeline !== undefined) return this.#timeline
-    this.#timeline = new Timeline(this.#loaded, {
-      enter: () => this.enter(),
-      leave: () => this.leave(),
-      readSignalsUntil: (atMs) =>
-        this.mailbox.waiters > 0 && atMs > this.#signalsReadAtMs ? this.#readSignals(atMs) : undefined,
-      onBlocked: (blocked) => this.replayBlocked(blocked),
-    })
-    if (this.env.dry) this.#timeline.freeze()
-    if (this.#over) this.#timeline.stop()
-    return this.#timeline
-  }
-
-  /** The signal of work that a cancellation must not abort. It aborts if the run is dropped, as after a lost lease. */
-  get dropSignal(): AbortSignal {
-    return this.#dropped.signal
+  get sagaCalls(): SagaCalls {
+    this.#sagaCalls ??= new SagaCalls()
+    return this.#sagaCalls
   }
 
   get id(): string {
@@ -209,18 +146,14 @@ export class WorkRun {
     return this.#over
   }
 
-  /** True if the run has no slot, because its calls wait or have ended, or its journal waits for a lock. */
-  get idle(): boolean {
-    return this.#idle
+  /** The time at which the item is due after `park`. */
+  get parkedUntilMs(): number {
+    return this.#parkedUntilMs
   }
 
   /** False for a saga whose definition has become a job in a deploy. Its journal is that of a saga. */
   get isJob(): boolean {
     return this.row.isJob && this.env.definition.kind === 'job'
-  }
-
-  get isYielding(): boolean {
-    return this.#yielding && !this.env.alwaysReplay
   }
 
   /** How long after its end an operator can still retry the item, at most. */
@@ -241,27 +174,10 @@ export class WorkRun {
   }
 
   get isCancelRequested(): boolean {
-    return this.#mailbox?.peek(CANCEL) !== undefined
+    return this.#replay?.isCancelRequested === true
   }
 
-  // --- journal writes and replay ---------------------------------------------------------------------------
-
-  /**
-   * Checks that a finished branch has replayed all its recorded calls. If the code skipped a call, reports the
-   * mismatch and returns false.
-   */
-  checkReplayed(path: string, options?: { isNested: boolean }): boolean {
-    const skipped = this.calls.firstUnreplayed(path, options)
-    if (skipped === undefined) return true
-    const place = path === '' ? 'the end of the code' : `the end of branch "${path.slice(0, -1)}"`
-    this.codeChanged(place, `${skipped.kind} "${skipped.step}"`, 'no such call')
-    return false
-  }
-
-  /** Reports that the replay cannot repeat the delivery of this call. */
-  replayBlocked({ kind, step }: CallRow): void {
-    this.codeChanged('the order of its calls', `${kind} "${step}" ends next`, 'waits for another call')
-  }
+  // --- journal writes --------------------------------------------------------------------------------------
 
   /** Writes the row with the next commit. */
   put(given: CallRow): CallRow {
@@ -270,32 +186,19 @@ export class WorkRun {
     if (before === undefined) writes.newCalls.add(given.position)
     const row = this.calls.set(given)
     writes.calls.set(row.position, row)
-    if (row.outcome !== 'done') this.isCallImplied = false
+    if (row.outcome !== 'done') this.job.isImplied = false
     // The runner has survived an attempt, so the next crash is the first in a row.
     if (row.attempts > (before?.attempts ?? 0)) this.#resetCrashes(writes)
     if (row.stage === STAGE.begun) return row
     this.#noteProgress(writes)
     // A compensation may have begun by the time of the commit. Its own failures settle nothing.
-    const attempt = this.attempts.get(row.position)
+    const attempt = this.attempts.open.get(row.position)
     if (attempt !== undefined && attempt.call.stage < row.stage)
       writes.durable.then(
-        () => this.attempts.get(row.position) === attempt && this.attempts.delete(row.position),
+        () => this.attempts.open.get(row.position) === attempt && this.attempts.open.delete(row.position),
         () => {},
       )
     return row
-  }
-
-  /** Begins the call of a job without a write. */
-  keepUnwritten(row: CallRow): void {
-    this.calls.set(row)
-    this.isCallImplied = true
-  }
-
-  takeFirstAttempt(): BegunAttempt | undefined {
-    const first = this.firstAttempt
-    this.firstAttempt = undefined
-    if (first !== undefined) this.leave()
-    return first
   }
 
   /** Makes the next attempt wait until the store has confirmed that this run holds the item. */
@@ -323,13 +226,13 @@ export class WorkRun {
   adopt(row: CallRow): CallRow {
     this.calls.set(row)
     this.writer.wrote(row, [])
-    this.attempts.delete(row.position)
+    this.attempts.open.delete(row.position)
     this.#noteProgress()
     return row
   }
 
   #noteProgress(writes?: PendingWrites): void {
-    if (this.env.alwaysReplay) this.#yielding = true
+    if (this.env.alwaysReplay) this.activity.yieldAfterCall()
     this.#resetCrashes(writes)
   }
 
@@ -369,169 +272,6 @@ export class WorkRun {
     return { phase, held: true, dueAtMs: null, endedAtMs: null, output: null, reason, ...change }
   }
 
-  // --- active and waiting calls ----------------------------------------------------------------------------
-
-  enter(): void {
-    this.#activity.enter()
-  }
-
-  leave(): void {
-    this.#activity.leave()
-  }
-
-  /**
-   * Waits until `untilMs` or until an event arrives. The item may be parked during the wait.
-   * @throws the signal's reason if the signal aborts
-   */
-  async wait(untilMs: number | undefined, what: Wait | undefined, signal: AbortSignal): Promise<void> {
-    if (this.#over) return never()
-    try {
-      await this.#activity.wait(untilMs, what, signal)
-    } catch (error) {
-      if (this.#over) return never()
-      throw error
-    }
-    if (this.#over) return never()
-  }
-
-  /** Awaits other calls of the item. The caller is not active during the wait, so the item may be parked. */
-  async pause<T>(others: Promise<T>): Promise<T> {
-    this.leave()
-    try {
-      return await others
-    } finally {
-      this.enter()
-    }
-  }
-
-  /** True if the item has an active or waiting call besides the current call. */
-  get hasOtherCalls(): boolean {
-    return this.#activity.hasOthers
-  }
-
-  /** Resolves when only the current call is active. */
-  quiet(): Promise<void> {
-    return this.#activity.quiet()
-  }
-
-  /** Stops waiting for an attempt that ignores its abort signal. See late-attempts.ts. */
-  abandon(attempt: Attempt): void {
-    this.env.log.warn('an attempt ignores its abort signal and is still running', {
-      ...this.logFields,
-      step: attempt.call.step,
-    })
-    this.attempts.delete(attempt.call.position)
-    rememberAttempt(attempt)
-    this.watch(attempt)
-  }
-
-  /** Keeps the item in memory while a late attempt runs, and wakes it afterwards. */
-  watch(attempt: Attempt): void {
-    this.#late.add(attempt)
-    const onEnded = (): void => {
-      this.#late.delete(attempt)
-      this.wake()
-    }
-    attempt.running.then(onEnded, onEnded)
-  }
-
-  #onQuiet(): void {
-    if (this.#yielding) {
-      void this.park(this.env.nowMs())
-      return
-    }
-    const activity = this.#activity
-    if (!activity.isWaiting) return // the code awaits a promise that is no call of the saga
-    activity.becomeIdle()
-    this.#onActivity()
-    if (this.#hasLateAttempt()) return
-    if (this.#lacksSlot) {
-      void this.park(this.env.nowMs())
-      return
-    }
-    const { parkDelayMs } = this.env
-    const { dueMs } = activity
-    if (dueMs !== undefined && dueMs - this.env.nowMs() <= parkDelayMs) return
-    // No event shortens the delay of a retry, and an operator can act on the call only while the item is parked.
-    const delayMs = activity.waits[0]?.for === 'retry' ? 0 : parkDelayMs
-    this.#parkTimer = setTimeout(() => {
-      if (activity.idle && !this.#over) void this.park(dueMs)
-    }, delayMs)
-  }
-
-  /** Only this process learns the outcome of a late attempt, so the item must not move while that matters. */
-  #hasLateAttempt(): boolean {
-    return [...this.#late].some(({ call: { position } }) => {
-      const { stage = STAGE.compensated } = this.calls.get(position) ?? {}
-      return stage === STAGE.begun || (stage === STAGE.settled && this.reversals.get(position)?.compensate)
-    })
-  }
-
-  #onActivity(): void {
-    clearTimeout(this.#parkTimer)
-    this.#reportIdle()
-  }
-
-  #reportIdle(): void {
-    if (this.#activity.idle || this.#isBlocked) this.#setIdle(true)
-    else if (this.#idle && !this.#over && this.env.hasFreeSlot()) this.#setIdle(false)
-  }
-
-  #setIdle(idle: boolean): void {
-    if (this.#idle === idle) return
-    this.#idle = idle
-    this.env.onIdle(idle)
-  }
-
-  /**
-   * Resolves when the run has a slot again after a wait, or when `signal` has aborted. If its runner has none, the
-   * item is parked, so that any runner can claim it.
-   */
-  async regainSlot(signal: AbortSignal): Promise<void> {
-    this.#reportIdle()
-    while (this.#idle && !signal.aborted) {
-      this.#lacksSlot = true
-      await this.wait(this.env.nowMs() + SLOT_POLL_MS, undefined, signal).catch(() => {})
-      this.#reportIdle()
-    }
-    this.#lacksSlot = false
-  }
-
-  /** Asks the item to stop. The item is parked before its next call begins. */
-  yield(): void {
-    this.#yielding = true
-    if (this.#activity.idle) void this.park(this.env.nowMs())
-    else this.#activity.check()
-  }
-
-  /** Resolves when it is the event's turn, or when its signal has aborted. */
-  turn(event: TimelineEvent): Promise<void> {
-    return this.pause(new Promise((resolve) => this.timeline.add(event, resolve)))
-  }
-
-  /**
-   * Resolves if a call is allowed to begin, or if `signal` has aborted. Never settles if the run has ended,
-   * if the item is about to be parked, or in a dry run.
-   */
-  async mayBegin(after: typeof REPLAYED | typeof CAUGHT_UP, signal: AbortSignal): Promise<void> {
-    if (after === CAUGHT_UP || this.timeline.awaited !== undefined) await this.turn({ atMs: after, signal })
-    if (this.#over) await never()
-    if (signal.aborted) return
-    if (this.env.dry) await never()
-    if (!this.#yielding) return
-    // Later events must not overtake the events that this call would have led to.
-    this.timeline.freeze()
-    this.leave()
-    await never()
-  }
-
-  /** If the item was asked to stop (see `yield`), parks it and returns true. Called between compensations. */
-  parkIfYielding(): boolean {
-    if (!this.isYielding) return false
-    void this.park(this.env.nowMs())
-    return true
-  }
-
   // --- how a run ends --------------------------------------------------------------------------------------
 
   #leaveWith(change: WorkChange, ended: WorkEnd | undefined): Promise<boolean> {
@@ -548,8 +288,8 @@ export class WorkRun {
     const { deadlineAtMs } = this.row
     const hasDeadline = deadlineAtMs !== null && this.cancellation.isPossible
     const earliest = Math.min(dueAtMs ?? Infinity, hasDeadline ? deadlineAtMs : Infinity)
-    this.parkedUntilMs = earliest
-    const parked = { atMs: this.env.nowMs(), waits: this.#activity.waits }
+    this.#parkedUntilMs = earliest
+    const parked = { atMs: this.env.nowMs(), waits: this.activity.waits }
     await this.#leaveWith(
       this.change({ held: false, dueAtMs: earliest === Infinity ? null : Math.floor(earliest), parked }),
       undefined,
@@ -558,21 +298,16 @@ export class WorkRun {
 
   async end(ended: WorkEnd): Promise<void> {
     if (this.#over) return
-    this.#noteOutlasting(this.#late)
-    const isOutlasted = this.outlasting.length > 0
+    this.attempts.noteEnd({ includesOpen: false })
+    const isOutlasted = this.attempts.outlasting.length > 0
     const held = isOutlasted && this.env.definition.isLimited
     const change = { ...changeOf(this.row, ended), held, endedAtMs: this.env.nowMs() }
     // The next claim can share a statement with this write. Until then, the store counts the item towards its limits.
-    if (!isOutlasted && this.env.mayEndWithoutSlot()) this.#setIdle(true)
+    if (!isOutlasted && this.env.mayEndWithoutSlot()) this.activity.giveUpSlot()
     if (!(await this.#leaveWith(change, ended))) return
     // Often nobody awaits the result, so a bug in the item's code would otherwise go unnoticed.
     if (ended.state === 'failed') logFailed(this, parseError(ended.reason ?? ''))
-    for (const signal of this.#mailbox?.unread() ?? []) logUnread(this.env.log, this.row.name, signal)
-  }
-
-  #noteOutlasting(attempts: Iterable<Attempt>): void {
-    const nowMs = this.env.store.clock.monotonic()
-    this.outlasting = [...attempts].filter(({ limitAtMs }) => limitAtMs > nowMs)
+    for (const signal of this.#replay?.unreadSignals ?? []) logUnread(this.env.log, this.row.name, signal)
   }
 
   /** Runs application code with the context that the item was started in, and with no other context. */
@@ -586,17 +321,9 @@ export class WorkRun {
     const step = at?.position && this.calls.get(at.position)?.step
     const call = at?.phase && this.describe(at.phase, String(step))
     const reason: StuckReason = { ...recordError(error, call), ...at }
-    this.#abandonCalls(at?.position)
+    this.attempts.markUnknown(at?.position)
     void this.#leaveStuck(reason)
-    this.#abortAttempts(error)
-  }
-
-  /** The results of calls in flight will not be recorded, so marks their outcome as unknown. */
-  #abandonCalls(except?: string): void {
-    for (const call of [...this.calls])
-      if (call.stage === STAGE.begun && this.attempts.has(call.position) && call.position !== except)
-        this.put({ ...call, attempts: call.attempts + 1, outcome: 'failed' })
-    this.attempts.handOver()
+    this.attempts.abortAll(error)
   }
 
   async #leaveStuck(reason: StuckReason): Promise<void> {
@@ -609,7 +336,7 @@ export class WorkRun {
     if (isLost(error)) this.lose(error)
     else {
       this.#stop()
-      this.#abortAttempts(error)
+      this.attempts.abortAll(error)
       void writeStuck(this, error)
     }
   }
@@ -618,22 +345,16 @@ export class WorkRun {
   lose(reason: unknown): void {
     if (this.#over) return
     this.#stop()
-    this.#abortAttempts(reason)
+    this.attempts.abortAll(reason)
     drop(this, reason)
-  }
-
-  /** Aborts every attempt in flight, because this run will not record its outcome. */
-  #abortAttempts(reason: unknown): void {
-    this.cancellation.abortCalls(reason)
-    this.#dropped.abort(reason)
   }
 
   #stop(): void {
     this.#over = true
     this.disarm()
-    this.#activity.stop()
-    this.#timeline?.stop()
-    this.#promises?.stop()
+    this.activity.stop()
+    this.#replay?.stop()
+    this.#sagaCalls?.promises.stop()
   }
 
   get subject(): Subject {
@@ -644,38 +365,13 @@ export class WorkRun {
 
   receive(signals: readonly Signal[]): void {
     if (signals.some(({ name }) => name === ABANDON)) {
-      this.#noteOutlasting([...this.attempts.values(), ...this.#late])
+      this.attempts.noteEnd({ includesOpen: true })
       const reason = 'an operator has abandoned it'
       this.lose(new HoldfastError('WORK_CANCELLED', { ...this.subject, reason }, { outcome: 'unknown' }))
       return
     }
-    this.mailbox.put(signals)
-    this.#noteCancellation(signals)
-    this.wake()
-  }
-
-  #noteCancellation(signals: readonly Signal[]): void {
-    for (const { name, sentAtMs } of signals) {
-      if (name !== CANCEL) continue
-      const atMs = this.timeline.isClosed ? REPLAYED : sentAtMs
-      this.timeline.add({ atMs }, () => this.cancellation.request('cancellation'))
-    }
-  }
-
-  async #readSignals(untilMs: number): Promise<void> {
-    const readAtMs = Math.max(untilMs, this.env.nowMs())
-    const signals = await retryStatement(this, 'read signals', async () => {
-      for (const collect of this.mailbox.replySources) await collect(untilMs)
-      return readUnreadOf(this.env.store, this.row.incarnation)
-    })
-    this.#signalsReadAtMs = readAtMs
-    if (signals.length > 0) this.receive(signals)
-  }
-
-  /** Wakes all waiting calls, so that they check their conditions again. */
-  wake(): void {
-    this.wakeCount += 1
-    this.#activity.wake()
+    this.replay.accept(signals)
+    this.activity.wake()
   }
 
   /**
@@ -684,24 +380,7 @@ export class WorkRun {
    */
   disarm(): void {
     this.cancellation.disable()
-    clearTimeout(this.#parkTimer)
-  }
-
-  /** Parks the item, because another process may have the code that matches its journal. */
-  codeChanged(place: string, recorded: string, called: string): void {
-    const error = new HoldfastError('SAGA_CHANGED', { ...this.subject, place, recorded, called })
-    this.changed ??= error
-    if (this.env.alwaysReplay) this.stuck(error, undefined) // a test must fail, and not replay until it passes
-    if (this.env.dry || this.#over) return
-    if (this.row.mismatchedAtMs === null)
-      this.env.log.warn(`${this.env.definition.kind} waits for a worker whose code matches its journal`, {
-        ...this.logFields,
-        error,
-      })
-    this.#abandonCalls()
-    // The deadline does not shorten the wait, because compensating needs the code too.
-    this.awaitOtherCode({ for: 'code', name: `at ${place}, journal: ${recorded}, code: ${called}` }, null)
-    this.#abortAttempts(error)
+    this.activity.cancelParking()
   }
 
   /** Parks the item, and offers it to the other runners. This runner tries again by `deadlineAtMs` at the latest. */

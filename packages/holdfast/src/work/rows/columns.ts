@@ -23,10 +23,9 @@ const TYPES: Readonly<Record<string, InsertColumn['type']>> = Object.fromEntries
     name,
     'bigint',
   ]),
-  ...['after_ms', 'not_before_ms', 'total_timeout_ms', 'started_at_ms', 'due_at_ms', 'ended_at_ms'].map((name) => [
-    name,
-    'bigint',
-  ]),
+  ...['after_ms', 'not_before_ms', 'total_timeout_ms', 'started_at_ms', 'due_at_ms', 'ended_at_ms'].map(
+    (name) => [name, 'bigint'],
+  ),
   ...[
     'parked_at_ms',
     'began_at_ms',

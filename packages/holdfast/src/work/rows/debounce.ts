@@ -41,7 +41,9 @@ function upsert(store: Store, items: readonly NewItem[]): Sql {
   const latest = maxDelayMs === undefined ? sql`excluded.due_at_ms` : sql`s.started_at_ms + ${maxDelayMs}`
   const due = sql`case when excluded.due_at_ms < ${latest} then excluded.due_at_ms else ${latest} end`
   const closes =
-    maxDelayMs === undefined ? sql`1 = 0` : sql`${latest} <= ${store.dialect.nowMs} and ${isFirstOfKey(store)}`
+    maxDelayMs === undefined
+      ? sql`1 = 0`
+      : sql`${latest} <= ${store.dialect.nowMs} and ${isFirstOfKey(store)}`
   return sql`insert into ${store.table('work')} as s (${START_NAMES}) ${selectStarts(store, startRows(store, items))}
     on conflict (name, dedup_key, ${sql.raw(TAKES_STARTS)}) where ${inIndex('dedup')}
     do update set input = excluded.input, input_hash = excluded.input_hash, input_check = excluded.input_check,

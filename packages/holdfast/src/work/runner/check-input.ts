@@ -37,7 +37,7 @@ export async function applySchema({
 
 /** Stores the fields that the input has gained, so that every attempt sees the same values. Parks the item if its input is refused. */
 export async function checkInput(run: WorkRun): Promise<void> {
-  run.enter()
+  run.activity.enter()
   const checked = await applySchema(run)
   if (run.over) return
   if ('refusal' in checked) {
@@ -53,7 +53,7 @@ export async function checkInput(run: WorkRun): Promise<void> {
     )
     await run.durable()
   }
-  run.leave()
+  run.activity.leave()
 }
 
 /** True if no attempt will follow. A refused input must not hold back a cancellation, a time-out or `onFailure`. */

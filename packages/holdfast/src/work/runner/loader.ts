@@ -214,7 +214,7 @@ export class WorkLoader {
       if (!found.paused.includes(name)) log.info('resumed by an operator', { scope: scopeOf(name) })
     for (const name of found.paused) {
       if (!before.includes(name)) log.info('paused by an operator', { scope: scopeOf(name) })
-      for (const run of runs.of(name)) run.yield()
+      for (const run of runs.of(name)) run.activity.yield()
     }
     return found
   }
@@ -292,7 +292,7 @@ export class WorkLoader {
       known,
       shares,
       maxCount,
-      suspects: this.#suspects.filter((run) => !run.idle).map(({ row }) => row.crashes),
+      suspects: this.#suspects.filter((run) => !run.activity.idle).map(({ row }) => row.crashes),
       reserve(count) {
         shares.claimed = count
       },

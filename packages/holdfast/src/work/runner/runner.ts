@@ -144,7 +144,7 @@ export class WorkRunner extends BackgroundPart implements LocalRunner {
   async #park(): Promise<void> {
     await this.#working?.loader.loaded
     const runs = this.#runs.all()
-    for (const run of runs) run.yield()
+    for (const run of runs) run.activity.yield()
     await this.#runs.left(runs)
   }
 
@@ -388,7 +388,7 @@ export class WorkRunner extends BackgroundPart implements LocalRunner {
       claimed,
     )
     this.#runs.add(run)
-    if (!this.#isOpen(row.name)) run.yield()
+    if (!this.#isOpen(row.name)) run.activity.yield()
     return run
   }
 
@@ -468,10 +468,10 @@ export class WorkRunner extends BackgroundPart implements LocalRunner {
     if (!this.#runs.remove(run, ended)) return
     const { id, name, crashes } = run.row
     const { isLimited, options } = run.env.definition
-    if (run.outlasting.length > 0) void this.#outlast(run)
+    if (run.attempts.outlasting.length > 0) void this.#outlast(run)
     if (ended !== undefined) announceResult(this.#store, id, ended)
     else if (run.parkedUntilMs <= this.#nowMs()) wakeRunner(this.#store, name)
-    if (!run.idle) this.#slotFreed(name)
+    if (!run.activity.idle) this.#slotFreed(name)
     else this.#working?.loader.claims.slotFreed(name) // its place under the limits is free only now
     // Poll now, because this item might be due again, or other items might be waiting for its place.
     if (ended === undefined) this.wake()
@@ -480,7 +480,7 @@ export class WorkRunner extends BackgroundPart implements LocalRunner {
 
   /** The sweep releases the item's row, which has counted towards the limits of all runners until then. */
   async #outlast(run: WorkRun): Promise<void> {
-    await this.#runs.keepSlot(run, untilEnded(run.outlasting, this.#store.clock))
+    await this.#runs.keepSlot(run, untilEnded(run.attempts.outlasting, this.#store.clock))
     this.#working?.loader.polls.sweepSoon()
     this.#slotFreed(run.row.name)
     this.wake()
@@ -504,7 +504,10 @@ export class WorkRunner extends BackgroundPart implements LocalRunner {
 
   #expectsWrites(): boolean {
     if (!this.#store.dialect.singleWriter) return false
-    return this.#transactions.hasWaiters || this.#runs.all().some((run) => !run.idle && run.writer.isDurable)
+    return (
+      this.#transactions.hasWaiters ||
+      this.#runs.all().some((run) => !run.activity.idle && run.writer.isDurable)
+    )
   }
 
   // --- shutdown --------------------------------------------------------------------------------------------
@@ -512,14 +515,14 @@ export class WorkRunner extends BackgroundPart implements LocalRunner {
   /** Parks each item before its next step. The lease is released once they have left memory. */
   #leave(removeRunner: () => void): void {
     removeRunner()
-    for (const run of this.#runs.all()) run.yield()
+    for (const run of this.#runs.all()) run.activity.yield()
     this.#wakeup.notify()
   }
 
   /** Aborts the steps that outlast a stop, and releases their items while the lease is still held. */
   async #interrupt({ aborting, log }: Life, { holder }: RunnerLease): Promise<void> {
     const steps = new Map(
-      this.#runs.all().map(({ id, attempts }) => [id, [...attempts.values()].at(-1)?.call.step ?? null]),
+      this.#runs.all().map(({ id, attempts }) => [id, [...attempts.open.values()].at(-1)?.call.step ?? null]),
     )
     this.#loseAll(aborting.reason)
     const signal = AbortSignal.timeout(HAND_BACK_MS)

@@ -102,7 +102,7 @@ export class WorkInMemory {
     this.#held.delete(run.id)
     this.#ending.delete(run.id)
     run.writer.onBlocked = undefined
-    if (!run.idle) this.setIdle(run.row.name, true)
+    if (!run.activity.idle) this.setIdle(run.row.name, true)
     if (ended !== undefined) this.counts[ended.state] += 1
     if (ended !== undefined && ended.state !== 'cancelled')
       this.count(run.row.name, ended.state === 'completed' ? 'handled' : 'failed')

@@ -105,7 +105,7 @@ async function runBranches(
     run.put({ ...settledAs(branch, row, 'done'), result, settledAtMs })
   }
   // The winner may be awaiting a promise that is not a saga call. The losers must not continue meanwhile.
-  if (decider !== undefined) run.timeline.add({ atMs: REPLAYED }, closeOthers)
+  if (decider !== undefined) run.replay.timeline.add({ atMs: REPLAYED }, closeOthers)
   const outcomes = new Map<string, BranchOutcome>()
   const decided = deferred<void>()
   const running = parts.map(async ({ key, code, nested }) => {
@@ -124,7 +124,7 @@ async function runBranches(
     closeOthers()
     decided.resolve()
   })
-  await run.pause(Promise.race([decided.promise, Promise.all(running)]))
+  await run.activity.pause(Promise.race([decided.promise, Promise.all(running)]))
   for (const [i, { nested }] of call.row === undefined ? [] : parts.entries())
     await checkReplayed(nested, running[i] as Promise<void>)
   if (decider === undefined) {
@@ -134,7 +134,7 @@ async function runBranches(
   const closed = parts.filter(({ key }) => key !== decider).map(({ path }) => path)
   await awaitCallsUnder(run, closed)
   const lost = callsUnder(run, closed)
-  if (kind === 'race' && run.mailbox.requeue(lost)) run.wake()
+  if (kind === 'race' && run.replay.mailbox.requeue(lost)) run.activity.wake()
   await compensateFirst(branch, call, lost, { includeSucceeded: kind === 'race' })
   return { outcomes, decider }
 }
@@ -143,14 +143,14 @@ async function runBranches(
 async function checkReplayed({ run, path, signal }: BranchPosition, running: Promise<void>): Promise<void> {
   // A branch can end without awaiting a nested `s.all`, whose branches then make their calls later.
   const depth = { isNested: signal.aborted }
-  if (run.calls.firstUnreplayed(path, depth) !== undefined) await run.pause(running)
-  if (!run.checkReplayed(path, depth)) await never()
+  if (run.calls.firstUnreplayed(path, depth) !== undefined) await run.activity.pause(running)
+  if (!run.replay.checkReplayed(path, depth)) await never()
 }
 
 /** Waits for the attempts of closed branches. Their code is not awaited, because it can no longer act. */
 async function awaitCallsUnder(run: WorkRun, paths: readonly string[]): Promise<void> {
-  for (const [position, ended] of run.openCalls)
-    if (paths.some((path) => position.startsWith(path))) await run.pause(ended)
+  for (const [position, ended] of run.sagaCalls.open)
+    if (paths.some((path) => position.startsWith(path))) await run.activity.pause(ended)
 }
 
 /** The abort reason for the remaining branches after one branch has won or failed. */

@@ -64,7 +64,7 @@ export function callChild(
     const text = encodeWorkValue(`input of saga "${child.id}"`, input)
     if (!branch.isSameInput(call, hashValue(text))) return never()
     const instead = typeof compensate === 'function' ? wrapCompensation(compensate, input) : undefined
-    run.reversals.set(call.position, {
+    run.replay.reversals.set(call.position, {
       policy: compensateRetry,
       timeoutMs: PLAIN_DEFAULTS.timeoutMs,
       compensateLater,

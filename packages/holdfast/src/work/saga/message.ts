@@ -92,7 +92,7 @@ async function publishAndWait(
     const signalName = replyName(run.row, caller, call.step)
     const collect = async (dueMs: number) =>
       reply?.on[INTERNALS].collect?.(caller, run.env.guard, run.env.nowMs() - dueMs)
-    run.mailbox.replySources.add(collect)
+    run.replay.mailbox.replySources.add(collect)
     try {
       const signal = await nextSignal(branch, call, signalName, untilMs, { for: 'reply', name: call.step })
       row = run.put(settledByReply(branch, row, signal, replyTimeoutError(row, message)))
@@ -100,7 +100,7 @@ async function publishAndWait(
       run.put(settledAs(branch, row, 'failed', error)) // the branch was closed after the message was sent
       throw error
     } finally {
-      run.mailbox.replySources.delete(collect)
+      run.replay.mailbox.replySources.delete(collect)
     }
   }
   if (row.outcome === 'done')
@@ -114,7 +114,7 @@ function registerCompensation(
   call: PositionedCall,
   { reversal, reply }: MessageCall,
 ): void {
-  run.reversals.set(call.position, {
+  run.replay.reversals.set(call.position, {
     policy: CALL_DEFAULTS.compensateRetry,
     timeoutMs: CALL_DEFAULTS.timeoutMs,
     compensateLater: false,

@@ -29,7 +29,7 @@ export function callPivot(
       compensate: undefined,
     })
     if (isDelivered(call)) return result
-    await run.turn({ atMs: REPLAYED, signal }) // all reservations have registered their confirmation
+    await run.replay.turn({ atMs: REPLAYED, signal }) // all reservations have registered their confirmation
     return (await confirmAll(run)) ? result : never()
   }
   return branch.begin('pivot', name, pass, (result) =>

@@ -39,7 +39,7 @@ export async function reverseChild(
     wakeRunners(store)
   }
   for (let isCancelled = false; ; ) {
-    const { wakeCount } = run
+    const { wakeCount } = run.activity
     const found = await retryStatement(run, 'read a child saga', () => readChild(store, child))
     if (found === undefined && row.outcome === 'done')
       throw new Error(
@@ -59,8 +59,8 @@ export async function reverseChild(
     } else if (isForward(found.state) && !isCancelled) {
       isCancelled = true
       await ask('cancel a child saga', (tx) => cancelChild(tx, child.id))
-    } else if (run.wakeCount === wakeCount)
-      await run.wait(undefined, { for: 'child', name: child.id }, neverAborted())
+    } else if (run.activity.wakeCount === wakeCount)
+      await run.activity.wait(undefined, { for: 'child', name: child.id }, neverAborted())
   }
 }
 

@@ -78,7 +78,7 @@ export function callTransaction(
         withRow(run, context, supervisor, work, (value) => ({
           ...settledAs(branch, run.calls.get(row.position) ?? row, 'done'),
           result: encodeWorkResult(`result of step "${row.step}"`, value),
-          deliveryOrder: isAlone(run) ? run.timeline.nextOrder() : 0,
+          deliveryOrder: isAlone(run) ? run.replay.timeline.nextOrder() : 0,
         })),
       close: (refused) => close(run, refused),
       compensate:
@@ -95,8 +95,9 @@ export function callTransaction(
 
 /** True if no other outcome can be delivered before this call's, so that its row can include its number. */
 function isAlone(run: WorkRun): boolean {
-  const { openCalls, timeline, writer } = run
-  return openCalls.size === 1 && timeline.isEmpty && !timeline.isClosed && writer.isDurable
+  const { sagaCalls, writer } = run
+  const { timeline } = run.replay
+  return sagaCalls.open.size === 1 && timeline.isEmpty && !timeline.isClosed && writer.isDurable
 }
 
 /**

@@ -35,7 +35,7 @@ export function callSleep(branch: BranchPosition, name: string, length: number |
     resolveOptions(`sleep "${name}"`, Sleep, { delay: length })
     const { run, signal } = branch
     if (isDelivered(call)) return
-    await (call.row === undefined ? mayBegin(branch, REPLAYED) : run.turn({ atMs: REPLAYED, signal }))
+    await (call.row === undefined ? mayBegin(branch, REPLAYED) : run.replay.turn({ atMs: REPLAYED, signal }))
     const row =
       call.row ??
       run.put(
@@ -46,8 +46,9 @@ export function callSleep(branch: BranchPosition, name: string, length: number |
         }),
       )
     const untilMs = row.dueAtMs as number
-    while (untilMs > run.env.nowMs()) await run.wait(untilMs, { for: 'timer', name: call.step }, signal)
-    await run.turn({ atMs: untilMs, rank: TIMER_RANK + row.beginOrder, isTimer: true, signal })
+    while (untilMs > run.env.nowMs())
+      await run.activity.wait(untilMs, { for: 'timer', name: call.step }, signal)
+    await run.replay.turn({ atMs: untilMs, rank: TIMER_RANK + row.beginOrder, isTimer: true, signal })
   })
 }
 
@@ -98,8 +99,8 @@ async function nextValidSignal(
       return signal
     } catch (error) {
       setAside.add(signal.key)
-      run.mailbox.putBack(signal.key, call.position)
-      run.wake()
+      run.replay.mailbox.putBack(signal.key, call.position)
+      run.activity.wake()
       // Any other error comes from the application's schema, and may quote the payload.
       const reason = isHoldfastError(error, 'PAYLOAD_INVALID')
         ? recordError(error).message
@@ -128,7 +129,7 @@ export async function nextSignal(
   wait: Wait = { for: 'signal', name },
   setAside?: ReadonlySet<string>,
 ): Promise<Signal | undefined> {
-  const { mailbox } = run
+  const { mailbox } = run.replay
   const isOver = (): boolean => untilMs !== null && untilMs <= run.env.nowMs()
   // The runner only estimates the store's clock, so a signal that is already here can seem to be late.
   const early = call.row === undefined || !isOver() ? mailbox.peek(name, setAside) : undefined
@@ -136,14 +137,14 @@ export async function nextSignal(
     const signal = mailbox.peek(name, setAside)
     return signal === early || !isOver() || Number(signal?.sentAtMs) <= Number(untilMs) ? signal : undefined
   }
-  await run.mayBegin(REPLAYED, closed)
+  await run.replay.mayBegin(REPLAYED, closed)
   mailbox.waiters += 1
   try {
     for (;;) {
       closed.throwIfAborted()
       const signal = inTime()
       if (signal === undefined && !isOver()) {
-        await run.wait(untilMs ?? undefined, wait, closed)
+        await run.activity.wait(untilMs ?? undefined, wait, closed)
         continue
       }
       const event =
@@ -154,7 +155,7 @@ export async function nextSignal(
               isTimer: true,
             }
           : { atMs: signal.sentAtMs, rank: signal.number }
-      await run.turn({ ...event, signal: closed })
+      await run.replay.turn({ ...event, signal: closed })
       // Another call may have taken the signal, or the timeline may have found an earlier one.
       const next = signal === undefined ? inTime() : mailbox.peek(name, setAside)
       if (closed.aborted || next !== signal) continue

@@ -37,7 +37,8 @@ interface StartRequest {
   readonly requestedAtMs: number
   readonly name: string
   readonly json: string | null
-  readonly options: RefusedStart['options'] & Partial<Record<'priority' | 'totalTimeoutMs', number | undefined>>
+  readonly options: RefusedStart['options'] &
+    Partial<Record<'priority' | 'totalTimeoutMs', number | undefined>>
 }
 
 interface PreparedStart {

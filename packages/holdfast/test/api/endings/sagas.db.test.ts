@@ -17,7 +17,10 @@ const WORLDS = inThisRun(storeKinds).flatMap((kind) =>
 
 describe.each(WORLDS)('on $kind, with alwaysReplay $alwaysReplay', ({ kind, alwaysReplay }) => {
   /** Starts the saga, and drains its worker. */
-  async function begin(code: (s: SagaContext) => Promise<unknown>, options: { totalTimeoutMs?: number } = {}) {
+  async function begin(
+    code: (s: SagaContext) => Promise<unknown>,
+    options: { totalTimeoutMs?: number } = {},
+  ) {
     const shop = await loggedShop(kind)
     const saga = shop.hf.saga('order', code, options)
     const worker = shop.hf.worker([saga], { alwaysReplay })

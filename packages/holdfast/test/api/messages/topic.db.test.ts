@@ -111,7 +111,10 @@ it('refuses bad definitions and lists', () => {
     ['has no event "plcaed"', () => orders.consumer('c', { plcaed() {} } as never)],
     ['at least one event', () => orders.consumer('c', {})],
     ['name must be', () => orders.consumer('', { placed() {} })],
-    ['concurrencyPerWorker must be', () => orders.consumer('c', { placed() {} }, { concurrencyPerWorker: 0 })],
+    [
+      'concurrencyPerWorker must be',
+      () => orders.consumer('c', { placed() {} }, { concurrencyPerWorker: 0 }),
+    ],
     ['prefetch must be', () => orders.consumer('c', { placed() {} }, { prefetch: 65_536 })],
     ['unknown option "topic"', () => orders.consumer('c', { placed() {} }, { topic: 'x' } as never)],
     ['listed twice', () => hf.worker([consumer, orders.consumer('c', { cancelled() {} })])],

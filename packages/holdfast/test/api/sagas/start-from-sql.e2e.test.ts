@@ -106,6 +106,8 @@ it('passes a request whose id an open transaction holds', async () => {
 it('refuses impossible options at once, and shows an unknown name in status', async () => {
   const { url, start } = await open()
   await expect(start(`'mail', priority => 1001`)).rejects.toThrow('priority_is_0_to_1000')
+  await expect(start(`'mail', timeout_ms => 5`)).rejects.toThrow('pass total_timeout_ms')
+  await expect(start(`'mail', total_timeout_ms => 0`)).rejects.toThrow('total_timeout_is_1_ms_to_10_years')
   await expect(start(`'mail', id => ''`)).rejects.toThrow('id_has_1_to_380_characters')
   await start(`'mial'`)
   expect((await cli(['status', '--store', url])).out).toContain('1 requested start of "mial"')

@@ -69,7 +69,7 @@ describe.each(variants)('$version $name on $driver with $options', (setup) => {
       topic: hf.topic('t', { events: { plain: z.string(), slow }, key: String, order: 'commit' }),
       trip: hf.saga('trip', async () => {}),
       index: hf.saga('index', async (_, _n: number) => {}, {
-        debounce: { periodMs: 1_000, timeoutMs: 9_000 },
+        debounce: { periodMs: 1_000, maxDelayMs: 9_000 },
       }),
     }
   }

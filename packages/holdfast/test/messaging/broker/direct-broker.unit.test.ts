@@ -17,8 +17,15 @@ const { signal } = new AbortController()
  * Publishes ids such as `'a1 b1 a2'`, whose first letter is the key. Returns one letter per result: s
  * (stored), r (refused) or u (unknown).
  */
-async function publish(text: string, handle: (id: string) => unknown, concurrencyPerBatch?: number): Promise<string> {
-  const broker = directBroker({ handle: ({ id }) => handle(id), ...(concurrencyPerBatch && { concurrencyPerBatch }) })
+async function publish(
+  text: string,
+  handle: (id: string) => unknown,
+  concurrencyPerBatch?: number,
+): Promise<string> {
+  const broker = directBroker({
+    handle: ({ id }) => handle(id),
+    ...(concurrencyPerBatch && { concurrencyPerBatch }),
+  })
   const results = await broker.publish(text.split(' ').map(message), { signal })
   return results.map((r) => r.kind[0]).join('')
 }

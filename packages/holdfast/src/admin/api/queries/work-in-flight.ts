@@ -1,6 +1,7 @@
 import { drainedScopes } from '../../../primitives/lease/drained.ts'
 import { sql } from '../../../store/sql/sql.ts'
 import type { Store } from '../../../store/store.ts'
+import { isLimited } from '../../../work/claim/slot-shares.ts'
 import { canRun, isKindPaused } from '../../../work/rows/can-run.ts'
 import { liveRunnersFrom } from '../../../work/rows/holders.ts'
 import { inIndex } from '../../../work/rows/tables.ts'
@@ -8,7 +9,7 @@ import type { WorkSummary } from '../model.ts'
 import { countGroups, type Group, keyRows, mergeGroups, totalOf } from '../paging/groups.ts'
 import { type BoundedReader, exactReader, withCappedCounts } from '../paging/reader.ts'
 import { UNFINISHED } from './work-counts.ts'
-import { hasSharedLimit, readSummaries } from './work-summaries.ts'
+import { readSummaries } from './work-summaries.ts'
 
 export interface WorkInFlight {
   /** The number of items that have not ended and are not stuck. */
@@ -90,7 +91,7 @@ async function countLate(reader: BoundedReader, kinds: readonly Group<'name'>[])
       name: key.name,
       unheld: isHeld || Number(is_excused) === 1 ? 0 : count.value,
       // Items with limits may wait for long.
-      overdue: isHeld && !hasSharedLimit(limits) ? Number(late) : 0,
+      overdue: isHeld && !isLimited(JSON.parse(limits ?? '{}')) ? Number(late) : 0,
     }
   })
   return {

@@ -5,7 +5,7 @@ import { isLeased } from '../../../primitives/lease/heartbeat.ts'
 import { type Sql, sql } from '../../../store/sql/sql.ts'
 import type { Store } from '../../../store/store.ts'
 import { SUSPECT_CRASHES } from '../../../work/claim/scheduler.ts'
-import type { Limits } from '../../../work/claim/slot-shares.ts'
+import { isLimited } from '../../../work/claim/slot-shares.ts'
 import { SKIPPED } from '../../../work/operator/operator-actions.ts'
 import { canRun, isKindPaused } from '../../../work/rows/can-run.ts'
 import { currentState, currentWait } from '../../../work/rows/current-state.ts'
@@ -129,12 +129,6 @@ export function describeWaits(stored: string | null): string {
     .join(', ')
 }
 
-/** True if the column `limits` has a limit that holds across workers. */
-export function hasSharedLimit(stored: string | null): boolean {
-  const { concurrency, concurrencyPerKey, rate, ratePerKey }: Partial<Limits> = JSON.parse(stored ?? '{}')
-  return (concurrency ?? concurrencyPerKey ?? rate ?? ratePerKey) !== undefined
-}
-
 function capitalized(text: string): string {
   return text.replace(/^./, (first) => first.toUpperCase())
 }
@@ -220,7 +214,7 @@ function explainWait(row: SummaryRow, noun: string, dueAtMs: number | null, nowM
     return `it waits until ${new Date(dueAtMs).toISOString()}${waits && `: ${waits}`}`
   if (Number(row.can_run) === 0) return `it waits for the end of an earlier ${noun} with its debounce key`
   if (crashes >= SUSPECT_CRASHES) return `${suspicion}, so it waits until a worker runs fewer suspects`
-  return hasSharedLimit(row.limits)
+  return isLimited(JSON.parse(row.limits ?? '{}'))
     ? 'it waits for a free slot under its concurrency or rate limit'
     : 'it is due, and waits for a worker with a free slot'
 }

@@ -233,6 +233,8 @@ create table "holdfast_inbox_parked" (
   headers text not null,
   payload text not null,
   error text,
+  is_delay_asked smallint not null default 0,
+  lacks_handler smallint not null default 0,
   request text,
   primary key (message_id, scope, topic)
 );
@@ -642,14 +644,14 @@ create table "holdfast_work" (
   deadline_at_ms bigint,
   parent_incarnation bigint,
   retry_id bigint,
-  retention_ms bigint not null default 2592000000,
+  retention_ms bigint,
   failure_retention_ms bigint,
   kept_ms bigint not null default 0,
   priority integer not null default 0,
   place integer not null default 0,
   id text primary key,
   name text not null,
-  kind text,
+  kind text not null default 'saga',
   parent_id text,
   work_key text,
   dedup_key text,
@@ -685,7 +687,10 @@ create table "holdfast_work" (
     when phase not in ('forward', 'compensating') or held_epoch is not null then null
     when events > 0 then 0
     else due_at_ms end) stored,
-  urgency integer generated always as (cancel * 10000 + priority * 2 + begun) stored,
+  urgency integer generated always as (priority * 2 + begun + case
+    when cancel = 1 then 10000
+    when kind = 'job' and phase = 'compensating' then 20000
+    else 0 end) stored,
   state text generated always as (case
     when phase <> 'forward' then phase
     when held_epoch is not null then 'running'
@@ -704,7 +709,7 @@ create index "holdfast_work_ready" on "holdfast_work" (name, urgency, work_key, 
 create index "holdfast_work_unready" on "holdfast_work" (name, poll_at_ms)
   where poll_at_ms is not null and work_key is not null and is_ready = 0;
 create index "holdfast_work_deadline" on "holdfast_work" (name, deadline_at_ms)
-  where deadline_at_ms is not null and poll_at_ms is not null and cancel = 0 and (begun = 1 or coalesce(dedup, 'unique') = 'unique');
+  where deadline_at_ms is not null and poll_at_ms is not null and urgency < 10000 and (begun = 1 or coalesce(dedup, 'unique') = 'unique');
 create index "holdfast_work_state" on "holdfast_work" (state, name, started_at_ms, id)
   where state is not null;
 create index "holdfast_work_timed" on "holdfast_work" (state, name, poll_at_ms)
@@ -725,14 +730,20 @@ create index "holdfast_work_cause" on "holdfast_work" (name, cause, started_at_m
   where cause is not null;
 create index "holdfast_work_ended" on "holdfast_work" (ended_at_ms)
   where ended_at_ms is not null;
-create index "holdfast_work_expiry" on "holdfast_work" ((ended_at_ms + (case when cause is null then
-    case when kind = 'job' and retention_ms = 86400000 and phase <> 'completed' then 2592000000 else retention_ms end
-  when failure_retention_ms is not null then failure_retention_ms
-  when retention_ms > 2592000000 then retention_ms else 2592000000 end) + kept_ms))
-  where ended_at_ms + (case when cause is null then
-    case when kind = 'job' and retention_ms = 86400000 and phase <> 'completed' then 2592000000 else retention_ms end
-  when failure_retention_ms is not null then failure_retention_ms
-  when retention_ms > 2592000000 then retention_ms else 2592000000 end) + kept_ms is not null;
+create index "holdfast_work_expiry" on "holdfast_work" ((ended_at_ms + (case
+  when cause is not null and failure_retention_ms is not null then failure_retention_ms
+  when cause is not null and retention_ms > 2592000000 then retention_ms
+  when cause is not null then 2592000000
+  when retention_ms is not null then retention_ms
+  when kind = 'job' and phase = 'completed' then 86400000
+  else 2592000000 end) + kept_ms))
+  where ended_at_ms + (case
+  when cause is not null and failure_retention_ms is not null then failure_retention_ms
+  when cause is not null and retention_ms > 2592000000 then retention_ms
+  when cause is not null then 2592000000
+  when retention_ms is not null then retention_ms
+  when kind = 'job' and phase = 'completed' then 86400000
+  else 2592000000 end) + kept_ms is not null;
 create unique index "holdfast_work_dedup" on "holdfast_work" (name, dedup_key, (case when dedup = 'unique' then 0 when dedup = 'debounce' and begun = 0 then 1 end))
   where dedup is not null and ended_at_ms is null;
 create table "holdfast_work_call" (
@@ -750,6 +761,7 @@ create table "holdfast_work_call" (
   failures integer not null,
   delivery_order integer not null default 0,
   stage smallint not null,
+  lacks_handler smallint not null default 0,
   outcome text,
   result text,
   error text,
@@ -798,7 +810,7 @@ create index "holdfast_work_schedule_tick" on "holdfast_work_schedule" (last_tic
 create table "holdfast_work_runner" (
   name text not null,
   owner text not null,
-  kind text,
+  kind text not null,
   limits text not null default '{}',
   primary key (name, owner)
 );
@@ -852,7 +864,7 @@ create table "holdfast_work_request" (
   input text constraint input_has_at_most_1_mib check (octet_length(input) <= 1048576),
   priority integer constraint priority_is_0_to_1000 check (priority between 0 and 1000),
   delay_ms bigint constraint delay_is_at_most_10_years check (delay_ms <= 315576000000),
-  timeout_ms bigint constraint timeout_is_1_ms_to_10_years check (timeout_ms between 1 and 315576000000)
+  total_timeout_ms bigint constraint total_timeout_is_1_ms_to_10_years check (total_timeout_ms between 1 and 315576000000)
 );
 create index "holdfast_work_request_order" on "holdfast_work_request" (name, number);
 create index "holdfast_work_request_id" on "holdfast_work_request" ((coalesce(id, request_id)));
@@ -862,19 +874,23 @@ create function "holdfast_start" (
   id text default null,
   delay_ms bigint default null,
   priority integer default null,
-  timeout_ms bigint default null,
-  due_at timestamptz default null
+  total_timeout_ms bigint default null,
+  due_at timestamptz default null,
+  timeout_ms bigint default null
 ) returns text language plpgsql as $holdfast$
 declare
   random_id text := gen_random_uuid();
   now_ms bigint := (date_part('epoch', clock_timestamp()) * 1000)::bigint;
 begin
+  if timeout_ms is not null then
+    raise 'a start has no timeout_ms; pass total_timeout_ms' using errcode = 'invalid_parameter_value';
+  end if;
   if due_at is not null and delay_ms is not null then
     raise 'pass either delay_ms or due_at' using errcode = 'invalid_parameter_value';
   end if;
   delay_ms := coalesce(delay_ms, ceil(date_part('epoch', due_at) * 1000)::bigint - now_ms);
-  insert into "holdfast_work_request" (request_id, requested_at_ms, name, id, input, priority, delay_ms, timeout_ms)
-    values (random_id, now_ms, name, id, input::text, priority, delay_ms, timeout_ms);
+  insert into "holdfast_work_request" (request_id, requested_at_ms, name, id, input, priority, delay_ms, total_timeout_ms)
+    values (random_id, now_ms, name, id, input::text, priority, delay_ms, total_timeout_ms);
   return coalesce(id, random_id);
 end $holdfast$;
 create function "holdfast_start" (
@@ -883,22 +899,24 @@ create function "holdfast_start" (
   id text default null,
   delay_ms bigint default null,
   priority integer default null,
-  timeout_ms bigint default null,
-  due_at timestamptz default null
+  total_timeout_ms bigint default null,
+  due_at timestamptz default null,
+  timeout_ms bigint default null
 ) returns text language sql
 as $holdfast$
-select "holdfast_start"(name, input::jsonb, id, delay_ms, priority, timeout_ms, due_at) $holdfast$;
+select "holdfast_start"(name, input::jsonb, id, delay_ms, priority, total_timeout_ms, due_at, timeout_ms) $holdfast$;
 create function "holdfast_start" (
   name text,
   input text default null,
   id text default null,
   delay_ms bigint default null,
   priority integer default null,
-  timeout_ms bigint default null,
-  due_at timestamptz default null
+  total_timeout_ms bigint default null,
+  due_at timestamptz default null,
+  timeout_ms bigint default null
 ) returns text language sql
 as $holdfast$
-select "holdfast_start"(name, input::jsonb, id, delay_ms, priority, timeout_ms, due_at) $holdfast$;
+select "holdfast_start"(name, input::jsonb, id, delay_ms, priority, total_timeout_ms, due_at, timeout_ms) $holdfast$;
 create table "holdfast_replica_record" (
   collection text not null,
   record_key text collate "C" not null,

@@ -174,6 +174,8 @@ create table if not exists "holdfast_inbox_parked" (
   headers text not null,
   payload text not null,
   error text,
+  is_delay_asked smallint not null default 0,
+  lacks_handler smallint not null default 0,
   request text,
   primary key (message_id, scope, topic)
 );
@@ -310,14 +312,14 @@ create table if not exists "holdfast_work" (
   deadline_at_ms integer,
   parent_incarnation integer,
   retry_id integer,
-  retention_ms integer not null default 2592000000,
+  retention_ms integer,
   failure_retention_ms integer,
   kept_ms integer not null default 0,
   priority integer not null default 0,
   place integer not null default 0,
   id text primary key,
   name text not null,
-  kind text,
+  kind text not null default 'saga',
   parent_id text,
   work_key text,
   dedup_key text,
@@ -353,7 +355,10 @@ create table if not exists "holdfast_work" (
     when phase not in ('forward', 'compensating') or held_epoch is not null then null
     when events > 0 then 0
     else due_at_ms end) virtual,
-  urgency integer generated always as (cancel * 10000 + priority * 2 + begun) stored,
+  urgency integer generated always as (priority * 2 + begun + case
+    when cancel = 1 then 10000
+    when kind = 'job' and phase = 'compensating' then 20000
+    else 0 end) stored,
   state text generated always as (case
     when phase <> 'forward' then phase
     when held_epoch is not null then 'running'
@@ -377,7 +382,7 @@ create index if not exists "holdfast_work_unready" on "holdfast_work" (name, pol
   where poll_at_ms is not null and work_key is not null and is_ready = 0;
 --> statement-breakpoint
 create index if not exists "holdfast_work_deadline" on "holdfast_work" (name, deadline_at_ms)
-  where deadline_at_ms is not null and poll_at_ms is not null and cancel = 0 and (begun = 1 or coalesce(dedup, 'unique') = 'unique');
+  where deadline_at_ms is not null and poll_at_ms is not null and urgency < 10000 and (begun = 1 or coalesce(dedup, 'unique') = 'unique');
 --> statement-breakpoint
 create index if not exists "holdfast_work_state" on "holdfast_work" (state, name, started_at_ms, id)
   where state is not null;
@@ -409,14 +414,20 @@ create index if not exists "holdfast_work_cause" on "holdfast_work" (name, cause
 create index if not exists "holdfast_work_ended" on "holdfast_work" (ended_at_ms)
   where ended_at_ms is not null;
 --> statement-breakpoint
-create index if not exists "holdfast_work_expiry" on "holdfast_work" ((ended_at_ms + (case when cause is null then
-    case when kind = 'job' and retention_ms = 86400000 and phase <> 'completed' then 2592000000 else retention_ms end
-  when failure_retention_ms is not null then failure_retention_ms
-  when retention_ms > 2592000000 then retention_ms else 2592000000 end) + kept_ms))
-  where ended_at_ms + (case when cause is null then
-    case when kind = 'job' and retention_ms = 86400000 and phase <> 'completed' then 2592000000 else retention_ms end
-  when failure_retention_ms is not null then failure_retention_ms
-  when retention_ms > 2592000000 then retention_ms else 2592000000 end) + kept_ms is not null;
+create index if not exists "holdfast_work_expiry" on "holdfast_work" ((ended_at_ms + (case
+  when cause is not null and failure_retention_ms is not null then failure_retention_ms
+  when cause is not null and retention_ms > 2592000000 then retention_ms
+  when cause is not null then 2592000000
+  when retention_ms is not null then retention_ms
+  when kind = 'job' and phase = 'completed' then 86400000
+  else 2592000000 end) + kept_ms))
+  where ended_at_ms + (case
+  when cause is not null and failure_retention_ms is not null then failure_retention_ms
+  when cause is not null and retention_ms > 2592000000 then retention_ms
+  when cause is not null then 2592000000
+  when retention_ms is not null then retention_ms
+  when kind = 'job' and phase = 'completed' then 86400000
+  else 2592000000 end) + kept_ms is not null;
 --> statement-breakpoint
 create unique index if not exists "holdfast_work_dedup" on "holdfast_work" (name, dedup_key, (case when dedup = 'unique' then 0 when dedup = 'debounce' and begun = 0 then 1 end))
   where dedup is not null and ended_at_ms is null;
@@ -436,6 +447,7 @@ create table if not exists "holdfast_work_call" (
   failures integer not null,
   delivery_order integer not null default 0,
   stage smallint not null,
+  lacks_handler smallint not null default 0,
   outcome text,
   result text,
   error text,
@@ -493,7 +505,7 @@ create index if not exists "holdfast_work_schedule_tick" on "holdfast_work_sched
 create table if not exists "holdfast_work_runner" (
   name text not null,
   owner text not null,
-  kind text,
+  kind text not null,
   limits text not null default '{}',
   primary key (name, owner)
 ) without rowid;
@@ -518,7 +530,7 @@ create table if not exists "holdfast_work_request" (
   input text constraint input_has_at_most_1_mib check (length(cast(input as blob)) <= 1048576),
   priority integer constraint priority_is_0_to_1000 check (priority between 0 and 1000),
   delay_ms integer constraint delay_is_at_most_10_years check (delay_ms <= 315576000000),
-  timeout_ms integer constraint timeout_is_1_ms_to_10_years check (timeout_ms between 1 and 315576000000)
+  total_timeout_ms integer constraint total_timeout_is_1_ms_to_10_years check (total_timeout_ms between 1 and 315576000000)
 );
 --> statement-breakpoint
 create index if not exists "holdfast_work_request_order" on "holdfast_work_request" (name, number);

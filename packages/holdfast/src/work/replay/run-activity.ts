@@ -1,0 +1,214 @@
+/**
+ * Decides whether a run keeps its *slot*, its place under the runner's `concurrency`, and when it is *parked*: written
+ * back to the store and dropped from memory, until it is due or an event arrives.
+ *
+ * States:
+ * - active: at least one call is working. The run has a slot.
+ * - idle: all calls are waiting. A timer or an event makes the run active again. If that does not happen
+ *   within `parkDelayMs`, the item is parked. It is also parked if its next attempt finds no free slot.
+ * - yielding: the runner is stopping, or the kind is paused. Active calls finish, no new call begins, and then the
+ *   item is parked.
+ */
+import type { Wait } from '../rows/states.ts'
+import { ActiveCalls, never } from './active-calls.ts'
+import type { WorkRun } from './work-run.ts'
+
+/** How often an item that cannot be parked looks for a free slot. */
+const SLOT_POLL_MS = 50
+
+export class RunActivity {
+  readonly #run: WorkRun
+  readonly #calls: ActiveCalls
+  #idle = false
+  /** True while the run's journal write waits for a row lock. */
+  #isBlocked = false
+  #lacksSlot = false
+  #yielding = false
+  #parkTimer: NodeJS.Timeout | undefined
+  #wakeCount = 0
+
+  constructor(run: WorkRun) {
+    this.#run = run
+    this.#calls = new ActiveCalls({
+      nowMs: () => run.env.nowMs(),
+      onQuiet: () => this.#onQuiet(),
+      onBusy: () => this.#onActivity(),
+    })
+  }
+
+  /** True if the run has no slot, because its calls wait or have ended, or its journal waits for a lock. */
+  get idle(): boolean {
+    return this.#idle
+  }
+
+  /** True if the runner has asked the run to stop. Under `alwaysReplay`, a run yields after each call, which does not count. */
+  get isYielding(): boolean {
+    return this.#yielding && !this.#run.env.alwaysReplay
+  }
+
+  /** False if the item is parked before its next call begins, for whatever reason. */
+  get mayBeginCall(): boolean {
+    return !this.#yielding
+  }
+
+  /** Counts wake-ups, so that a call can detect an event that arrived while it was reading from the store. */
+  get wakeCount(): number {
+    return this.#wakeCount
+  }
+
+  /** What the waiting calls wait for. */
+  get waits(): Wait[] {
+    return this.#calls.waits
+  }
+
+  /** True if the item has an active or waiting call besides the current call. */
+  get hasOtherCalls(): boolean {
+    return this.#calls.hasOthers
+  }
+
+  // --- active and waiting calls ----------------------------------------------------------------------------
+
+  enter(): void {
+    this.#calls.enter()
+  }
+
+  leave(): void {
+    this.#calls.leave()
+  }
+
+  /**
+   * Waits until `untilMs` or until an event arrives. The item may be parked during the wait.
+   * @throws the signal's reason if the signal aborts
+   */
+  async wait(untilMs: number | undefined, what: Wait | undefined, signal: AbortSignal): Promise<void> {
+    if (this.#run.over) return never()
+    try {
+      await this.#calls.wait(untilMs, what, signal)
+    } catch (error) {
+      if (this.#run.over) return never()
+      throw error
+    }
+    if (this.#run.over) return never()
+  }
+
+  /** Awaits other calls of the item. The caller is not active during the wait, so the item may be parked. */
+  async pause<T>(others: Promise<T>): Promise<T> {
+    this.leave()
+    try {
+      return await others
+    } finally {
+      this.enter()
+    }
+  }
+
+  /** Resolves when only the current call is active. */
+  quiet(): Promise<void> {
+    return this.#calls.quiet()
+  }
+
+  /** Wakes all waiting calls, so that they check their conditions again. */
+  wake(): void {
+    this.#wakeCount += 1
+    this.#calls.wake()
+  }
+
+  // --- the slot --------------------------------------------------------------------------------------------
+
+  setBlocked(isBlocked: boolean): void {
+    this.#isBlocked = isBlocked
+    this.#reportIdle()
+  }
+
+  giveUpSlot(): void {
+    this.#setIdle(true)
+  }
+
+  /**
+   * Resolves when the run has a slot again after a wait, or when `signal` has aborted. If its runner has none, the
+   * item is parked, so that any runner can claim it.
+   */
+  async regainSlot(signal: AbortSignal): Promise<void> {
+    this.#reportIdle()
+    while (this.#idle && !signal.aborted) {
+      this.#lacksSlot = true
+      await this.wait(this.#run.env.nowMs() + SLOT_POLL_MS, undefined, signal).catch(() => {})
+      this.#reportIdle()
+    }
+    this.#lacksSlot = false
+  }
+
+  #onActivity(): void {
+    this.cancelParking()
+    this.#reportIdle()
+  }
+
+  #reportIdle(): void {
+    if (this.#calls.idle || this.#isBlocked) this.#setIdle(true)
+    else if (this.#idle && !this.#run.over && this.#run.env.hasFreeSlot()) this.#setIdle(false)
+  }
+
+  #setIdle(idle: boolean): void {
+    if (this.#idle === idle) return
+    this.#idle = idle
+    this.#run.env.onIdle(idle)
+  }
+
+  // --- parking ---------------------------------------------------------------------------------------------
+
+  /** Asks the item to stop. The item is parked before its next call begins. */
+  yield(): void {
+    this.#yielding = true
+    if (this.#calls.idle) this.#parkNow()
+    else this.#calls.check()
+  }
+
+  /** Like `yield`, from within an active call, which notices the request by itself. */
+  yieldAfterCall(): void {
+    this.#yielding = true
+  }
+
+  /** If the item was asked to stop (see `yield`), parks it and returns true. Called between compensations. */
+  parkIfYielding(): boolean {
+    if (!this.isYielding) return false
+    this.#parkNow()
+    return true
+  }
+
+  /** Clears the timer that would park an idle item. */
+  cancelParking(): void {
+    clearTimeout(this.#parkTimer)
+  }
+
+  stop(): void {
+    this.#calls.stop()
+  }
+
+  /** Parks the item so that it is due at once. */
+  #parkNow(): void {
+    void this.#run.park(this.#run.env.nowMs())
+  }
+
+  #onQuiet(): void {
+    const [run, calls] = [this.#run, this.#calls]
+    if (this.#yielding) {
+      this.#parkNow()
+      return
+    }
+    if (!calls.isWaiting) return // the code awaits a promise that is no call of the saga
+    calls.becomeIdle()
+    this.#onActivity()
+    if (run.attempts.awaitsLateOutcome) return
+    if (this.#lacksSlot) {
+      this.#parkNow()
+      return
+    }
+    const { parkDelayMs } = run.env
+    const { dueMs } = calls
+    if (dueMs !== undefined && dueMs - run.env.nowMs() <= parkDelayMs) return
+    // No event shortens the delay of a retry, and an operator can act on the call only while the item is parked.
+    const delayMs = calls.waits[0]?.for === 'retry' ? 0 : parkDelayMs
+    this.#parkTimer = setTimeout(() => {
+      if (calls.idle && !run.over) void run.park(dueMs)
+    }, delayMs)
+  }
+}

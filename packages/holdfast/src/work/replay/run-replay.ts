@@ -1,0 +1,155 @@
+import { HoldfastError } from '../../core/errors/errors.ts'
+import type { CallRow } from '../rows/rows.ts'
+import { CANCEL, readUnreadOf, type Signal } from '../rows/signals.ts'
+import { never } from './active-calls.ts'
+import { Mailbox } from './mailbox.ts'
+import { retryStatement } from './retry-statement.ts'
+import type { Reversal } from './reversal.ts'
+import { CAUGHT_UP, REPLAYED, Timeline, type TimelineEvent } from './timeline.ts'
+import type { WorkRun } from './work-run.ts'
+
+/**
+ * The state that a run rebuilds by replaying its journal: the order of events, the signals, and the compensations.
+ * A job needs it too if it is retried or cancelled, or runs its `onFailure`.
+ */
+export class RunReplay {
+  /** Maps the position of each call to its compensation and confirmation. */
+  readonly reversals = new Map<string, Reversal>()
+  /** The compensations that this run has started, by position. */
+  readonly compensations = new Map<string, Promise<boolean>>()
+  readonly #run: WorkRun
+  /** The journal as the claim has loaded it. */
+  readonly #loaded: readonly CallRow[]
+  #mailbox: Mailbox | undefined
+  #timeline: Timeline | undefined
+  /** The mailbox has all signals that were committed before this time. */
+  #signalsReadAtMs = 0
+  #changed: HoldfastError<'SAGA_CHANGED'> | undefined
+
+  constructor(run: WorkRun, loaded: readonly CallRow[]) {
+    this.#run = run
+    this.#loaded = loaded
+  }
+
+  get mailbox(): Mailbox {
+    this.#mailbox ??= new Mailbox(this.#loaded)
+    return this.#mailbox
+  }
+
+  get timeline(): Timeline {
+    if (this.#timeline !== undefined) return this.#timeline
+    const run = this.#run
+    this.#timeline = new Timeline(this.#loaded, {
+      enter: () => run.activity.enter(),
+      leave: () => run.activity.leave(),
+      readSignalsUntil: (atMs) =>
+        this.mailbox.waiters > 0 && atMs > this.#signalsReadAtMs ? this.#readSignals(atMs) : undefined,
+      onBlocked: (blocked) => this.replayBlocked(blocked),
+    })
+    if (run.env.dry) this.#timeline.freeze()
+    if (run.over) this.#timeline.stop()
+    return this.#timeline
+  }
+
+  stop(): void {
+    this.#timeline?.stop()
+  }
+
+  // --- the order of events ---------------------------------------------------------------------------------
+
+  /** Resolves when it is the event's turn, or when its signal has aborted. */
+  turn(event: TimelineEvent): Promise<void> {
+    return this.#run.activity.pause(new Promise((resolve) => this.timeline.add(event, resolve)))
+  }
+
+  /**
+   * Resolves if a call is allowed to begin, or if `signal` has aborted. Never settles if the run has ended,
+   * if the item is about to be parked, or in a dry run.
+   */
+  async mayBegin(after: typeof REPLAYED | typeof CAUGHT_UP, signal: AbortSignal): Promise<void> {
+    const run = this.#run
+    if (after === CAUGHT_UP || this.timeline.awaited !== undefined) await this.turn({ atMs: after, signal })
+    if (run.over) await never()
+    if (signal.aborted) return
+    if (run.env.dry) await never()
+    if (run.activity.mayBeginCall) return
+    // Later events must not overtake the events that this call would have led to.
+    this.timeline.freeze()
+    run.activity.leave()
+    await never()
+  }
+
+  // --- signals ---------------------------------------------------------------------------------------------
+
+  get isCancelRequested(): boolean {
+    return this.#mailbox?.peek(CANCEL) !== undefined
+  }
+
+  get unreadSignals(): Iterable<Signal> {
+    return this.#mailbox?.unread() ?? []
+  }
+
+  /** Puts the signals into the mailbox. A cancellation also gets its place in the order of events. */
+  accept(signals: readonly Signal[]): void {
+    this.mailbox.put(signals)
+    for (const { name, sentAtMs } of signals) {
+      if (name !== CANCEL) continue
+      const atMs = this.timeline.isClosed ? REPLAYED : sentAtMs
+      this.timeline.add({ atMs }, () => this.#run.cancellation.request('cancellation'))
+    }
+  }
+
+  async #readSignals(untilMs: number): Promise<void> {
+    const run = this.#run
+    const readAtMs = Math.max(untilMs, run.env.nowMs())
+    const signals = await retryStatement(run, 'read signals', async () => {
+      for (const collect of this.mailbox.replySources) await collect(untilMs)
+      return readUnreadOf(run.env.store, run.row.incarnation)
+    })
+    this.#signalsReadAtMs = readAtMs
+    if (signals.length > 0) run.receive(signals)
+  }
+
+  // --- code that does not match the journal ----------------------------------------------------------------
+
+  /** The first mismatch between the code and the journal. `checkUpgrade` reports it. */
+  get changed(): HoldfastError<'SAGA_CHANGED'> | undefined {
+    return this.#changed
+  }
+
+  /**
+   * Checks that a finished branch has replayed all its recorded calls. If the code skipped a call, reports the
+   * mismatch and returns false.
+   */
+  checkReplayed(path: string, options?: { isNested: boolean }): boolean {
+    const skipped = this.#run.calls.firstUnreplayed(path, options)
+    if (skipped === undefined) return true
+    const place = path === '' ? 'the end of the code' : `the end of branch "${path.slice(0, -1)}"`
+    this.codeChanged(place, `${skipped.kind} "${skipped.step}"`, 'no such call')
+    return false
+  }
+
+  /** Reports that the replay cannot repeat the delivery of this call. */
+  replayBlocked({ kind, step }: CallRow): void {
+    this.codeChanged('the order of its calls', `${kind} "${step}" ends next`, 'waits for another call')
+  }
+
+  /** Parks the item, because another process may have the code that matches its journal. */
+  codeChanged(place: string, recorded: string, called: string): void {
+    const run = this.#run
+    const { env } = run
+    const error = new HoldfastError('SAGA_CHANGED', { ...run.subject, place, recorded, called })
+    this.#changed ??= error
+    if (env.alwaysReplay) run.stuck(error, undefined) // a test must fail, and not replay until it passes
+    if (env.dry || run.over) return
+    if (run.row.mismatchedAtMs === null)
+      env.log.warn(`${env.definition.kind} waits for a worker whose code matches its journal`, {
+        ...run.logFields,
+        error,
+      })
+    run.attempts.markUnknown()
+    // The deadline does not shorten the wait, because compensating needs the code too.
+    run.awaitOtherCode({ for: 'code', name: `at ${place}, journal: ${recorded}, code: ${called}` }, null)
+    run.attempts.abortAll(error)
+  }
+}
