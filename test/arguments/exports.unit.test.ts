@@ -230,7 +230,7 @@ const ROWS: Readonly<Record<string, Readonly<Record<string, Row>>>> = {
 const sources: Record<string, [string]> = JSON.parse(
   readFileSync(new URL('../../tsconfig.json', import.meta.url), 'utf8'),
 ).compilerOptions.paths
-const PRIVATE = /^holdfast\/internal|^holdfast-devtools\/cli$/
+const PRIVATE = /^holdfast\/internal|^holdfast-devtools\/(?:cli$|internal)/
 
 interface Exported {
   readonly name: string
