@@ -43,13 +43,25 @@ export function adjustRunner(argv: string[], onlyFile: string | undefined): void
   if (runner === 'mocha' || runner === '_mocha') append(...timeouts('timeout'))
   if (runner === 'jest') {
     append(...timeouts(...['testTimeout'].filter(isMissing)))
-    if (onlyFile && isMissing('runTestsByPath'))
-      argv.splice(2, 0, onlyFile.replace(/[^\w/-]/g, '\\$&'), ...passes)
+    // Jest runs each file that matches any pattern of the command, so the others must be ignored instead.
+    if (onlyFile) append(...passes, `--testPathIgnorePatterns=^(?!${onlyFile.replace(/[^\w/-]/g, '\\$&')}$)`)
   }
   if (runner === 'vitest' && majorVersionOf(main) >= 2) {
+    if (onlyFile) argv.splice(2, args.length, ...args.filter((_, at) => !isVitestFilter(args, at)))
     append(...timeouts(...['testTimeout', 'hookTimeout'].filter(isMissing)))
     if (onlyFile) append(...passes, onlyFile)
   }
+}
+
+/**
+ * True if this argument of Vitest selects test files. Vitest runs each file that matches any of them. An argument
+ * that follows an option may be its value, and so counts only if that option is known to take none.
+ */
+function isVitestFilter(args: readonly string[], at: number): boolean {
+  const [arg = '', before = ''] = [args[at], args[at - 1]]
+  const isCommand = /^(?:run|watch|dev|related)$/.test(arg)
+  const mayBeValue = /^-[^=]*$/.test(before) && !/^--(?:run$|coverage$|no-)/.test(before)
+  return !arg.startsWith('-') && !isCommand && !mayBeValue
 }
 
 /** Older versions of Vitest lack some options, and reject them. */
