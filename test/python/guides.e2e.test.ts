@@ -1,5 +1,5 @@
 /**
- * Follows the guides for Django and FastAPI in one shell: saves their files, runs their commands, and checks the output.
+ * Follows the package's README and the guides for Django and FastAPI in one shell: saves their files, runs their commands, and checks the output.
  * @module-tag slow
  */
 
@@ -17,13 +17,30 @@ import { python } from './python.ts'
 
 const BLOCK = /(?:(Save|Append) this \w+ `([^`]+)`:\n\n)?^```([^\n]+)\n(.*?)^```$/gms
 
+const PORT = /8000|909\d/g
+
 const GUIDES = ['django', 'fastapi']
 /** With steps of a second, 500 transactions take 17 minutes on SQLite. */
 const BACKLOG = Number(process.env.HOLDFAST_TEST_BACKLOG ?? 40)
 
+it('the README leads to a transfer that completes, and one that is compensated', async () => {
+  const { ports, blocks, run } = await openGuide('clients/python/README.md', '', (page) =>
+    page.slice(0, page.indexOf('The rest of this page')),
+  )
+  const printed = []
+  for (const { info, text } of blocks) {
+    if (info === 'text') expect([printed.at(-1), await run('python transfer.py\n')]).toEqual([text, text])
+    else printed.push(await run(text))
+    if (info === 'sh background') for (const port of ports) await until(() => isListening(port))
+  }
+  expect(printed.at(-1)).toContain("('ada', 70)")
+  await run('kill $(jobs -p)\n')
+  for (const port of ports) await until(async () => !(await isListening(port)))
+})
+
 it.each(GUIDES)('%s.md leads to a handled event and a compensated transaction', async (name) => {
   await using database = await freshPool()
-  const { page, ports, blocks, run } = await openGuide(name, database.url)
+  const { page, ports, blocks, run } = await openGuide(`docs/tutorial/${name}.md`, database.url)
   expect(page).toMatch(/"tickets": ?\["soup"\], ?"reservations": ?\["released"\]/)
 
   let output = async () => ''
@@ -45,7 +62,7 @@ it.each(GUIDES)(
   async (name) => {
     await using database = await freshPool()
     const pause = name === 'django' ? '__import__("time").sleep(1)' : 'await __import__("asyncio").sleep(1)'
-    const { ports, blocks, run } = await openGuide(name, database.url, (page) =>
+    const { ports, blocks, run } = await openGuide(`docs/tutorial/${name}.md`, database.url, (page) =>
       page.replaceAll(/def (reserve|charge)\(.*\n/g, `$&    ${pause}\n`),
     )
     let [startShop, startServer] = ['', '']
@@ -73,15 +90,17 @@ for id in map(str, range(${BACKLOG})): ${code}'\n`)
 )
 
 /** `blocks` saves the guide's files as it reaches them, and yields its commands and outputs. */
-async function openGuide(name: string, url: string, change = (page: string) => page) {
+async function openGuide(path: string, url: string, change = (page: string) => page) {
   const folder = tempFolder('guide')
   onTestFinished(folder.remove)
   mkdirSync(folder.file('node_modules/.bin'), { recursive: true })
-  linkPackages(folder.path)
+  linkPackages(folder.path, 'libsql')
   symlinkSync(join(root, 'packages/holdfast/dist/cli/main.js'), folder.file('node_modules/.bin/holdfast'))
-  const ports = await freePorts(2)
-  const page = change(readFileSync(join(root, `docs/tutorial/${name}.md`), 'utf8'))
-    .replaceAll(/8000|9090/g, (port) => `${ports[port === '8000' ? 0 : 1]}`)
+  const source = change(readFileSync(join(root, path), 'utf8'))
+  const named = [...new Set(source.match(PORT))].sort()
+  const ports = await freePorts(named.length)
+  const page = source
+    .replaceAll(PORT, (port) => `${ports[named.indexOf(port)]}`)
     .replace(/postgresql:\/\/\S+/, url)
   function* blocks() {
     for (const [, verb, file = '', info = '', text = ''] of page.matchAll(BLOCK)) {
