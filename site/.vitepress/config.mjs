@@ -18,7 +18,8 @@ function extend(md) {
 
 export default defineConfig({
   title: 'Holdfast',
-  description: 'Finds the races in your back end, and fixes them in the database that you already run.',
+  description:
+    'Keeps data consistent in distributed systems: transactions, an outbox, sagas and distributed locks.',
   base: process.env.SITE_BASE ?? '/',
   srcDir: '.cache/pages',
   outDir: 'dist',

@@ -1,6 +1,6 @@
 /**
  * Follows README.md from top to bottom in one empty folder, with its commands exactly as written. It skips only the
- * two commands for a checkout, which CI runs itself, and the first block, which needs PostgreSQL (first-screen.e2e.test.ts).
+ * two commands for a checkout, which CI runs itself, and the module for an ORM, which needs PostgreSQL (orm-module.e2e.test.ts).
  * The word after a block's language says how to treat the block.
  */
 import { spawn, spawnSync } from 'node:child_process'
@@ -40,13 +40,11 @@ it('follows the README from the installation to a start without development pack
       (env.HOLDFAST = run(`${text}\necho "$HOLDFAST"`, root).trim().split('\n').at(-1)),
     sh: ({ text }) => (printed = run(text, folder.path)),
     'sh finds': ({ text }) => (printed = run(text, folder.path, 1)),
-    text: ({ text }) => {
-      expect(printed).toContain(text)
-      // The race's regression test fails, until the next block has fixed the race.
-      const repeat = /repeat: (.*)/.exec(text)?.[1]
-      if (repeat !== undefined) run(repeat, folder.path, 1)
-    },
+    text: ({ text }) => expect(printed).toContain(text),
     diff: ({ text, file = '' }) => {
+      // The race's regression test fails, until this block has fixed the race.
+      const repeat = /repeat: (.*)/.exec(printed)?.[1] ?? 'echo no regression test; exit 2'
+      run(repeat, folder.path, 1)
       const side = (sign: string) => text.match(new RegExp(`(?<=^[${sign}]).*`, 'gm'))?.join('\n ') ?? ''
       const source = readFileSync(folder.file(file), 'utf8')
       expect(source).toContain(side('-'))
@@ -54,7 +52,7 @@ it('follows the README from the installation to a start without development pack
         folder.file(file),
         source.replace(side('-'), () => side('+')),
       )
-      run(/repeat: (.*)/.exec(printed)?.[1] ?? 'false', folder.path)
+      run(repeat, folder.path)
     },
     js: ({ text, file = '' }) => writeFileSync(folder.file(file), text),
     python: ({ text, file = '' }) => writeFileSync(folder.file(file), text),
