@@ -37,7 +37,7 @@ describe.each([
     const looked = "select sum(idx_tup_read) from pg_stat_user_indexes where relname like 'holdfast_work%'"
     expect.soft((await process.statistic(looked)) / JOBS).toBeLessThan(JOBS / 3)
     const claims = process.sent.filter((text) => text.includes('set begun = 1'))
-    const scheduled = claims.filter((text) => text.startsWith('update'))
+    const scheduled = claims.filter((text) => text.trimStart().startsWith('update'))
     expect(scheduled.length).toBeLessThan(claims.length / 2)
   })
 })

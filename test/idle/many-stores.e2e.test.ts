@@ -32,7 +32,7 @@ it('polls for idle stores together, and finds unannounced work while one is lock
   await until(async () => {
     process.sent.length = 0
     await sleep(2_000)
-    return count(/as flags/) > 1 && count(/queue_step|with seen|null as part/) === 0
+    return count(/as flags/) > 1 && count(/queue_step|with\s+seen|null as part/) === 0
   })
 
   const locker = await other.pool.connect()

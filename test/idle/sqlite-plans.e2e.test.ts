@@ -19,8 +19,8 @@ const SMALL = [...FIXED, 'queue_group', 'work_schedule']
  */
 const HARMLESS = [
   /^SCAN holdfast_outbox_key_queue .* as is_behind/s,
-  /: select distinct coalesce\(message_key/,
-  /^SCAN (holdfast_(?:inbox_parked|outbox|outbox_parked)): insert into "holdfast_history".*"\1" limit 1000\)/s,
+  /:\s+select distinct coalesce\(message_key/,
+  /^SCAN (holdfast_(?:inbox_parked|outbox|outbox_parked)):\s+insert into "holdfast_history".*"\1"\s+limit 1000\s*\)/s,
   /^SCAN holdfast_inbox_parked\b.*with backlogs as/s,
 ]
 
@@ -62,7 +62,9 @@ it.each(['queue', 'broker'])('no statement scans a table that can grow, with the
   await worker.start()
   await saga.run(undefined)
   await until(
-    () => isHandled && run.mock.calls.some(([{ text }]) => text.startsWith('delete from "holdfast_work"')),
+    () =>
+      isHandled &&
+      run.mock.calls.some(([{ text }]) => text.trimStart().startsWith('delete from "holdfast_work"')),
   )
   await worker.stop()
 

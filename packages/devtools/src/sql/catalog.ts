@@ -43,25 +43,59 @@ const list = (select: string): string => `(select coalesce(json_agg(x), '[]') fr
 
 /** Functions of extensions that are written in C, such as `uuid_generate_v4`, count as built in. */
 const CATALOG = `select json_build_object(
-  'views', ${list(`select relname as name, pg_catalog.pg_get_viewdef(oid) as query from pg_catalog.pg_class
-    where relkind = 'v' and oid >= ${FIRST_USER_OID}`)},
-  'functions', ${list(`select proname as name, pg_catalog.pg_get_functiondef(p.oid) as source, provolatile = 'v' as "isVolatile"
-    from pg_catalog.pg_proc p join pg_catalog.pg_language l on l.oid = prolang
-    where p.oid >= ${FIRST_USER_OID} and prokind in ('f', 'p') and provolatile <> 'i' and lanname not in ('c', 'internal')`)},
-  'triggers', ${list(`select relname as table, proname as calls, array_remove(array[
-      case when tgtype & 4 > 0 then 'insert' end, case when tgtype & 8 > 0 then 'delete' end,
-      case when tgtype & 16 > 0 then 'update' end], null) as events
-    from pg_catalog.pg_trigger t join pg_catalog.pg_class c on c.oid = tgrelid join pg_catalog.pg_proc p on p.oid = tgfoid
-    where not tgisinternal and tgenabled <> 'D'`)},
-  'ruled', (select coalesce(json_agg(relname), '[]') from pg_catalog.pg_rewrite r join pg_catalog.pg_class c on c.oid = ev_class
-    where c.oid >= ${FIRST_USER_OID} and rulename <> '_RETURN'),
-  'children', ${list(`select c.relname as name, p.relname as parent from pg_catalog.pg_inherits
-    join pg_catalog.pg_class c on c.oid = inhrelid join pg_catalog.pg_class p on p.oid = inhparent where c.relkind in ('r', 'p')`)},
-  'foreignKeys', ${list(`select distinct c.relname as table, p.relname as parent from pg_catalog.pg_constraint
-    join pg_catalog.pg_class c on c.oid = conrelid join pg_catalog.pg_class p on p.oid = confrelid where contype = 'f'`)},
-  'primaryKeys', ${list(`select relname as table, attname as column from pg_catalog.pg_constraint
-    join pg_catalog.pg_class c on c.oid = conrelid join pg_catalog.pg_attribute on attrelid = conrelid and array[attnum] = conkey
-    where contype = 'p' and conrelid >= ${FIRST_USER_OID}`)}
+  'views', ${list(`
+    select relname as name, pg_catalog.pg_get_viewdef(oid) as query
+    from pg_catalog.pg_class
+    where relkind = 'v'
+      and oid >= ${FIRST_USER_OID}`)},
+  'functions', ${list(`
+    select proname as name, pg_catalog.pg_get_functiondef(p.oid) as source, provolatile = 'v' as "isVolatile"
+    from pg_catalog.pg_proc p
+    join pg_catalog.pg_language l on l.oid = prolang
+    where p.oid >= ${FIRST_USER_OID}
+      and prokind in ('f', 'p')
+      and provolatile <> 'i'
+      and lanname not in ('c', 'internal')`)},
+  'triggers', ${list(`
+    select
+      relname as table,
+      proname as calls,
+      array_remove(array[
+        case when tgtype & 4 > 0 then 'insert' end,
+        case when tgtype & 8 > 0 then 'delete' end,
+        case when tgtype & 16 > 0 then 'update' end
+      ], null) as events
+    from pg_catalog.pg_trigger t
+    join pg_catalog.pg_class c on c.oid = tgrelid
+    join pg_catalog.pg_proc p on p.oid = tgfoid
+    where not tgisinternal
+      and tgenabled <> 'D'`)},
+  'ruled', (
+    select coalesce(json_agg(relname), '[]')
+    from pg_catalog.pg_rewrite r
+    join pg_catalog.pg_class c on c.oid = ev_class
+    where c.oid >= ${FIRST_USER_OID}
+      and rulename <> '_RETURN'
+  ),
+  'children', ${list(`
+    select c.relname as name, p.relname as parent
+    from pg_catalog.pg_inherits
+    join pg_catalog.pg_class c on c.oid = inhrelid
+    join pg_catalog.pg_class p on p.oid = inhparent
+    where c.relkind in ('r', 'p')`)},
+  'foreignKeys', ${list(`
+    select distinct c.relname as table, p.relname as parent
+    from pg_catalog.pg_constraint
+    join pg_catalog.pg_class c on c.oid = conrelid
+    join pg_catalog.pg_class p on p.oid = confrelid
+    where contype = 'f'`)},
+  'primaryKeys', ${list(`
+    select relname as table, attname as column
+    from pg_catalog.pg_constraint
+    join pg_catalog.pg_class c on c.oid = conrelid
+    join pg_catalog.pg_attribute on attrelid = conrelid and array[attnum] = conkey
+    where contype = 'p'
+      and conrelid >= ${FIRST_USER_OID}`)}
   )::text as value`
 
 export async function readSqlCatalog(client: {

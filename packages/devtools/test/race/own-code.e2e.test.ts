@@ -128,7 +128,7 @@ const guarantees: Record<string, Guarantee> = {
       return { alice: add(10), bob: add(20) }
     },
     // Keep the parameter in the statement. Otherwise PostgreSQL could not determine its type.
-    without: { find: /(update "account" .*) and "version" = (\$\d+::text::numeric)/, put: '$1 and $2 > 0' },
+    without: { find: /(update "account"\s.*) and "version" = (\$\d+::text::numeric)/s, put: '$1 and $2 > 0' },
     breaks: 'lost update',
   },
   'a message that is delivered twice is handled once': {
@@ -148,7 +148,7 @@ const guarantees: Record<string, Guarantee> = {
     },
     // Replaces the unique key with a check before the insert.
     without: {
-      find: /^insert into "holdfast_idempotency_record" (.*) on conflict \(.*\) do nothing$/,
+      find: /^insert into "holdfast_idempotency_record" (.*) on conflict \(.*\) do nothing$/s,
       put: 'insert into keyless $1 and not exists (select from keyless where id = $$2)',
     },
     breaks: 'check-then-insert',
@@ -236,7 +236,7 @@ const guarantees: Record<string, Guarantee> = {
     },
     invariant: hasOneRow(`select from holdfast_lock where name = 'job' and jsonb_array_length(entries) = 1
       and token - (entries -> 0 ->> 'behind')::bigint = ${AHEAD + 1n}`),
-    without: { find: /(update "holdfast_lock"[\s\S]*) and entries = '\[\]'( returning)/, put: '$1$2' },
+    without: { find: /(update "holdfast_lock"[\s\S]*) and entries = '\[\]'(\s+returning)/, put: '$1$2' },
     breaks: 'invariant violated',
   },
   'releasing a lock does not remove a waiter that joins concurrently': {
@@ -253,7 +253,7 @@ const guarantees: Record<string, Guarantee> = {
     invariant: hasOneRow(
       `select from holdfast_lock where name = 'held' and entries @> '[{"holder": "dan"}]'`,
     ),
-    without: { find: /(update "holdfast_lock" [\s\S]*) and entries -> 1 is null/, put: '$1' },
+    without: { find: /(update "holdfast_lock"\s[\s\S]*) and entries -> 1 is null/, put: '$1' },
     breaks: 'invariant violated',
   },
 }

@@ -52,7 +52,8 @@ export async function handleRecord(
       subject: 'consumer.handle',
       problems: [
         'holdfast-id' in headers
-          ? 'the key or the value differs from what Holdfast has sent, so the record needs an id other than its header holdfast-id'
+          ? 'the key or the value differs from what Holdfast has sent, ' +
+            'so the record needs an id other than its header holdfast-id'
           : 'a record without the header holdfast-id needs an id',
       ],
     })

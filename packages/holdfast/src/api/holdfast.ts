@@ -129,7 +129,8 @@ export interface Holdfast<Tx> extends AnyHoldfast {
    * `work` runs at least once: again after an error or a crash, always with the same `idempotencyKey`. Write to your database
    * with the `transaction` of its context, which commits once.
    *
-   * If an attempt times out but keeps running, its retry can overlap it. Pass the context's `signal` to your calls, so that they end.
+   * If an attempt times out but keeps running, its retry can overlap it. Pass the context's `signal` to your
+   * calls, so that they end.
    *
    * @throws CONFIG_INVALID if the name or an option is invalid
    * @see Leach, "Transactionally Staged Job Drains in Postgres" (2017)

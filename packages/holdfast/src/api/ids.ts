@@ -94,7 +94,9 @@ let warned = false
 
 function warnOfPublicKeys({ name, warnPublicKeys }: Permutation, log: Log | undefined): void {
   if (!warnPublicKeys) return
-  const text = `${name}() uses the public default keys, so anyone can decode your ids; pass your own keys, or use ${name}('public') to accept this`
+  const text =
+    `${name}() uses the public default keys, so anyone can decode your ids; ` +
+    `pass your own keys, or use ${name}('public') to accept this`
   if (log !== undefined) {
     log.warn(text)
   } else if (!warned) {

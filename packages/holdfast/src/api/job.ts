@@ -15,16 +15,24 @@ import { type Argument, createDefinition, type ScheduleOptions, WorkSchema } fro
 
 export interface JobOptions<Input, Tx = OwnTransaction, Given = Input> {
   /**
-   * Validates the input when the job is started. A start takes the schema's input, and the job gets its output. Default: no validation.
+   * Validates the input when the job is started. A start takes the schema's input, and the job gets its
+   * output. Default: no validation.
    *
-   * The worker applies its schema again before each attempt, so that a waiting job gets the defaults that a deploy has added. If that
-   * schema refuses the input, the job waits for other code. A schema must therefore not depend on the time or on stored data. An input
-   * is not checked again if the schema of its start would change or refuse its own output.
+   * The worker applies its schema again before each attempt, so that a waiting job gets the defaults that a
+   * deploy has added. If that schema refuses the input, the job waits for other code. A schema must therefore
+   * not depend on the time or on stored data. An input is not checked again if the schema of its start would
+   * change or refuse its own output.
    */
   readonly schema?: StandardSchemaV1<Given, Input>
-  /** How a failed attempt is retried. Default: 100 attempts, with delays from 100 ms to 5 minutes. That lasts about five hours. */
+  /**
+   * How a failed attempt is retried. Default: 100 attempts, with delays from 100 ms to 5 minutes. That lasts
+   * about five hours.
+   */
   readonly retry?: RetryPolicy
-  /** The time limit of each attempt. After it, the attempt's `signal` aborts and the job is retried. Default 14,400,000, which is four hours. */
+  /**
+   * The time limit of each attempt. After it, the attempt's `signal` aborts and the job is retried. Default
+   * 14,400,000, which is four hours.
+   */
   readonly timeoutMs?: number
   /**
    * The job fails with WORK_TIMEOUT if it has not ended this long after it was due. That includes all attempts, and
@@ -35,9 +43,9 @@ export interface JobOptions<Input, Tx = OwnTransaction, Given = Input> {
    * Runs after the last attempt has failed or `totalTimeoutMs` has passed, and before the job ends as `failed`. It does
    * not run after a cancellation.
    *
-   * It survives a crash and is retried if it throws, so it runs at least once. It always gets the same `idempotencyKey`, also if a
-   * retried job fails again. `error` has the name, message, code and causes of the thrown error, but not its class.
-   * `attempt` counts the attempts of `onFailure` itself. Default: none.
+   * It survives a crash and is retried if it throws, so it runs at least once. It always gets the same
+   * `idempotencyKey`, also if a retried job fails again. `error` has the name, message, code and causes of
+   * the thrown error, but not its class. `attempt` counts the attempts of `onFailure` itself. Default: none.
    */
   readonly onFailure?: (error: Error, context: JobContext<Tx> & { readonly input: Input }) => unknown
   /** How many jobs of this kind run at the same time, across all processes. Default: no limit. */
@@ -53,13 +61,15 @@ export interface JobOptions<Input, Tx = OwnTransaction, Given = Input> {
    */
   readonly key?: (input: Input) => string
   /**
-   * How many jobs with the same `key` run at the same time, across all processes. A job that waits for a retry for longer than the
-   * worker's `parkDelayMs` does not count, so the next job of its key can overtake it. Default: no limit.
+   * How many jobs with the same `key` run at the same time, across all processes. A job that waits for a
+   * retry for longer than the worker's `parkDelayMs` does not count, so the next job of its key can overtake
+   * it. Default: no limit.
    */
   readonly concurrencyPerKey?: number
   /**
-   * At most `limit` attempts of this kind of job begin in each window of `perMs`, across all processes and keys. Retries count too, and
-   * `onFailure` does not. The windows are fixed, so twice as many attempts can begin around the end of one. Default: no limit.
+   * At most `limit` attempts of this kind of job begin in each window of `perMs`, across all processes and
+   * keys. Retries count too, and `onFailure` does not. The windows are fixed, so twice as many attempts can
+   * begin around the end of one. Default: no limit.
    */
   readonly rate?: { readonly limit: number; readonly perMs: number }
   /** Like `rate`, for each `key` separately. Default: no limit. */
@@ -89,7 +99,10 @@ export interface JobOptions<Input, Tx = OwnTransaction, Given = Input> {
    * Default: one day for a completed job whose start has not named an `id`, and otherwise 30 days.
    */
   readonly retentionMs?: number | false
-  /** Replaces `retentionMs` for a job that gave up, so that an operator can still see and retry it. Default: `retentionMs`, and at least 30 days. */
+  /**
+   * Replaces `retentionMs` for a job that gave up, so that an operator can still see and retry it. Default:
+   * `retentionMs`, and at least 30 days.
+   */
   readonly failureRetentionMs?: number | false
 }
 
@@ -112,14 +125,15 @@ export interface JobDefinition<Tx, Input, Output> extends WorkDefinition {
   /** The name that was passed to `hf.job`. */
   readonly name: string
   /**
-   * Starts the job if and only if `tx` commits. If you have no other writes, pass `hf` instead of `tx`: the start has then committed
-   * when the promise resolves.
+   * Starts the job if and only if `tx` commits. If you have no other writes, pass `hf` instead of `tx`: the
+   * start has then committed when the promise resolves.
    *
    * Inside a callback that has a transaction, only `tx` is accepted. Inside another job, each attempt repeats a start with `hf`,
    * unless it has an `id`, a `uniqueKey` or a `debounce`. Such a start logs a warning, and throws under `alwaysReplay`.
    *
-   * A repeated start with the same `id` and input changes nothing, and its handle has `isNew: false`. The input can hold JSON values, dates,
-   * bigints, bytes, Map and Set, up to 1 MiB. With `debounce`, the start takes no `id` or `delayMs`, and locks its key until `tx` ends.
+   * A repeated start with the same `id` and input changes nothing, and its handle has `isNew: false`. The
+   * input can hold JSON values, dates, bigints, bytes, Map and Set, up to 1 MiB. With `debounce`, the start
+   * takes no `id` or `delayMs`, and locks its key until `tx` ends.
    *
    * @throws PAYLOAD_INVALID or CONFIG_INVALID before anything is written
    * @throws WORK_ID_TAKEN if this id is in use with another name or input

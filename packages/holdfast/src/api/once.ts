@@ -98,8 +98,9 @@ export async function once<Tx, T>(
 }
 
 /**
- * A second call with the same key in one attempt of a job or a step would get the first call's result, and silently skip its writes.
- * It is known to be a duplicate only if it has the same code, and an `input` to compare.
+ * A second call with the same key in one attempt of a job or a step would get the first call's result, and
+ * silently skip its writes. It is known to be a duplicate only if it has the same code, and an `input` to
+ * compare.
  * @throws CONFIG_INVALID for any other second call
  */
 function noteCall({ store }: Internals, request: OnceRequest, work: object): (() => void) | undefined {
@@ -125,7 +126,8 @@ function noteCall({ store }: Internals, request: OnceRequest, work: object): (()
     idempotencyKey === attempt.key
       ? `this attempt has already used its idempotencyKey; ${remedy}`
       : (input !== undefined && calls.get(name) === code) ||
-          `this attempt has already used this key, so this call would be skipped; ${remedy}. To skip the duplicates of a list, pass each item as input`,
+          `this attempt has already used this key, so this call would be skipped; ${remedy}. ` +
+            'To skip the duplicates of a list, pass each item as input',
   )
   return undefined
 }
@@ -186,9 +188,15 @@ function hashOf(input: unknown): string {
 async function isRunning(tx: BegunTransaction, key: string, scope: string): Promise<boolean> {
   if (tx.store.dialect.singleWriter) return false
   const name = JSON.stringify([tx.store.schema, ONCE_SCOPES.client, scope, key])
-  const rows = await tx.query(
-    sql`select 1 as running where not exists (select from ${tx.store.table('idempotency_record')}
-      where scope = ${ONCE_SCOPES.client} and id = ${key} and phase = ${scope}) and not pg_try_advisory_xact_lock(hashtextextended(${name}, 0))`,
-  )
+  const rows = await tx.query(sql`
+    select 1 as running
+    where not exists (
+        select
+        from ${tx.store.table('idempotency_record')}
+        where scope = ${ONCE_SCOPES.client}
+          and id = ${key}
+          and phase = ${scope}
+      )
+      and not pg_try_advisory_xact_lock(hashtextextended(${name}, 0))`)
   return rows.length > 0
 }

@@ -1,4 +1,7 @@
-/** Consumers take two events with one id for duplicates. If one piece of work publishes both with different data, that is a mistake. */
+/**
+ * Consumers take two events with one id for duplicates. If one piece of work publishes both with different
+ * data, that is a mistake.
+ */
 import { isDeepStrictEqual } from 'node:util'
 import { checkArguments } from '../core/validation/arguments.ts'
 import type { OutboundMessage } from '../messaging/outbox/message.ts'

@@ -101,7 +101,11 @@ export interface TopicDefinition<E extends Events> {
    *
    * @example
    * ```ts
-   * hf.topic('scans', { events: { scanned: Scan }, key: (scan) => scan.sku, decode: (record) => ({ type: 'scanned', data: record.json() }) })
+   * hf.topic('scans', {
+   *   events: { scanned: Scan },
+   *   key: (scan) => scan.sku,
+   *   decode: (record) => ({ type: 'scanned', data: record.json() }),
+   * })
    * ```
    */
   readonly decode?: Decode | undefined

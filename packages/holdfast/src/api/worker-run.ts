@@ -273,7 +273,10 @@ export class WorkerRun {
   }
 }
 
-/** The relays get the rest of a stop's time, but at least a second. Their messages are stored, so a long wait would gain nothing. */
+/**
+ * The relays get the rest of a stop's time, but at least a second. Their messages are stored, so a long wait
+ * would gain nothing.
+ */
 function timeForRelays({ drainTimeoutMs = DRAIN_TIMEOUT_MS }: StopLimits = {}, spentMs: number): number {
   return Math.min(RELAY_DRAIN_MS, drainTimeoutMs, Math.max(1_000, Math.ceil(drainTimeoutMs - spentMs)))
 }

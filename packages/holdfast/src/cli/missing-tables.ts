@@ -27,8 +27,9 @@ async function missingTables(store: Store, names: readonly string[]): Promise<st
     return names.map((name) => store.tableName(name)).filter((name) => !present.has(name))
   }
   const quoted = names.map((name) => compileSql(store.table(name), store.dialect).text)
-  const rows = await store.read<{ at: number }>(
-    sql`select at::integer as at from unnest(${quoted}::text[]) with ordinality as t (name, at) where to_regclass(name) is null`,
-  )
+  const rows = await store.read<{ at: number }>(sql`
+    select at::integer as at
+    from unnest(${quoted}::text[]) with ordinality as t (name, at)
+    where to_regclass(name) is null`)
   return rows.map(({ at }) => store.tableName(names[Number(at) - 1] as string))
 }

@@ -200,7 +200,8 @@ export function storeAddress(invocation: Invocation): StoreAddress {
   const text = option ?? invocation.io.env.HOLDFAST_STORE
   if (text === undefined || text === '') {
     throw usageError(
-      'no store is specified: pass --store sqlite:PATH or --store postgres://…, set HOLDFAST_STORE or DATABASE_URL, or create holdfast.config.ts',
+      'no store is specified: pass --store sqlite:PATH or --store postgres://…, ' +
+        'set HOLDFAST_STORE or DATABASE_URL, or create holdfast.config.ts',
     )
   }
   if (/^postgres(ql)?:\/\//i.test(text)) return { kind: 'postgres', url: text }
@@ -271,10 +272,13 @@ async function openPostgres(
  */
 async function findSchema(probe: Store): Promise<string> {
   await using store = probe
-  const rows = await store.read<{ name: string }>(
-    sql`select nspname::text as name from pg_class c join pg_namespace n on n.oid = relnamespace
-      where relname = ${store.tableName('schema')} and relkind = 'r' order by 1`,
-  )
+  const rows = await store.read<{ name: string }>(sql`
+    select nspname::text as name
+    from pg_class c
+    join pg_namespace n on n.oid = relnamespace
+    where relname = ${store.tableName('schema')}
+      and relkind = 'r'
+    order by 1`)
   const names = rows.map(({ name }) => name)
   if (names.length <= 1) return names[0] ?? DEFAULT_SCHEMA
   throw usageError(`Holdfast's tables are in several schemas (${names.join(', ')}): choose one with --schema`)

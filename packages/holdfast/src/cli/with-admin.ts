@@ -34,7 +34,10 @@ export function describeDetails({ warnings = [], skipped }: ActionReport): strin
   )
 }
 
-/** Runs an action and reports it. Exits with 1 if a selected item was skipped, or if ids have matched nothing. With `namesOf`, it names each changed item instead of counting them. */
+/**
+ * Runs an action and reports it. Exits with 1 if a selected item was skipped, or if ids have matched nothing.
+ * With `namesOf`, it names each changed item instead of counting them.
+ */
 export function changeCommand(
   invocation: Invocation,
   request: ActionRequest,

@@ -192,6 +192,8 @@ async function refuseNetworkFolder(folder: string): Promise<void> {
   const { type } = await statfs(folder)
   if (NETWORK.has(type >>> 0))
     throw new HoldfastError('UNSUPPORTED', {
-      reason: `${folder} is on a network file system, where machines cannot see each other's generators; pass hf to createIdGenerator instead`,
+      reason:
+        `${folder} is on a network file system, where machines cannot see each other's generators; ` +
+        'pass hf to createIdGenerator instead',
     })
 }

@@ -50,7 +50,8 @@ export function readCounterFile(path: string): bigint {
   if (next < known)
     throw invalidState(
       path,
-      `contains ${trimmed === '' ? 'nothing' : next}, but numbers up to ${known - 1n} were reserved: it was truncated, removed or ` +
+      `contains ${trimmed === '' ? 'nothing' : next}, but numbers up to ${known - 1n} were reserved: ` +
+        'it was truncated, removed or ' +
         `restored from a backup. Write ${known} (or more) into it to continue.`,
     )
   return next

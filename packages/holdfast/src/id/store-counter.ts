@@ -54,10 +54,14 @@ async function reserve(
   const table = tx.store.table('id_counter')
   const floor = notBelow + BigInt(count)
   const advance = (): Promise<number> =>
-    tx.execute(
-      sql`update ${table} set next_sequence = case when next_sequence + ${BigInt(count)} < ${floor} then ${floor} else next_sequence + ${BigInt(count)} end
-        where name = ${name} and instance = ${instance}`,
-    )
+    tx.execute(sql`
+      update ${table}
+      set next_sequence = case
+        when next_sequence + ${BigInt(count)} < ${floor} then ${floor}
+        else next_sequence + ${BigInt(count)}
+      end
+      where name = ${name}
+        and instance = ${instance}`)
   if ((await advance()) === 0) {
     // If two generators start concurrently, one inserts the row and both advance it.
     await tx.execute(

@@ -61,19 +61,28 @@ function gateStatement(
   const keyed = rows.map(({ phase, result }) => ({ key: stepRowKey(step, phase), result }))
   const [only] = keyed
   if (keyed.length === 1 && only !== undefined)
-    return sql`insert into ${records} ${COLUMNS} (${scope}, ${saga}, '', ${epoch}, null, ${nowMs}, ${retentionMs}),
-      (${scope}, ${saga}, ${only.key}, ${epoch}, ${only.result}, ${nowMs}, ${retentionMs}) ${ON_CONFLICT}`
+    return sql`
+      insert into ${records} ${COLUMNS}
+        (${scope}, ${saga}, '', ${epoch}, null, ${nowMs}, ${retentionMs}),
+        (${scope}, ${saga}, ${only.key}, ${epoch}, ${only.result}, ${nowMs}, ${retentionMs})
+      ${ON_CONFLICT}`
   const steps = keyed.map(
     ({ key, result }) => sql`, (${scope}, ${saga}, ${key}, ${epoch}, ${result}, ${nowMs}, ${retentionMs})`,
   )
-  return sql`insert into ${records} ${COLUMNS} (${scope}, ${saga}, '', ${epoch}, null, ${nowMs}, ${retentionMs})${sql.join(steps, '')} ${ON_CONFLICT}`
+  return sql`
+    insert into ${records} ${COLUMNS}
+      (${scope}, ${saga}, '', ${epoch}, null, ${nowMs}, ${retentionMs})${sql.join(steps, '')}
+    ${ON_CONFLICT}`
 }
 
 const COLUMNS = sql.raw('as present (scope, id, phase, epoch, result, recorded_at_ms, retention_ms) values')
 
 const ON_CONFLICT = sql.raw(
   `on conflict (scope, id, phase) do update set epoch = excluded.epoch,
-    retention_ms = case when present.retention_ms < excluded.retention_ms then excluded.retention_ms else present.retention_ms end,
+    retention_ms = case
+      when present.retention_ms < excluded.retention_ms then excluded.retention_ms
+      else present.retention_ms
+    end,
     recorded_at_ms = case when present.recorded_at_ms < excluded.recorded_at_ms - ${REFRESH_MS}
       then excluded.recorded_at_ms else present.recorded_at_ms end
     where present.phase = '' and present.epoch <= excluded.epoch
@@ -90,10 +99,11 @@ export async function deleteStepRows(
   if (phases.size === 0) return
   const { dialect } = tx.store
   const keys = [...phases].map((phase) => stepRowKey(step, phase))
-  await tx.execute(
-    sql`delete from ${tx.store.table('idempotency_record')} where scope = ${scope} and id = ${saga}
-      and ${dialect.isOneOf(sql.ident('phase'), 'text', keys)}`,
-  )
+  await tx.execute(sql`
+    delete from ${tx.store.table('idempotency_record')}
+    where scope = ${scope}
+      and id = ${saga}
+      and ${dialect.isOneOf(sql.ident('phase'), 'text', keys)}`)
 }
 
 /** Reads the stored results of the given phases. Call `passGate` first, to lock the saga. */
@@ -104,17 +114,22 @@ export async function findPhaseRows(
   phases: readonly StepPhase[],
 ): Promise<Map<StepPhase, string | null>> {
   const keys = phases.map((phase) => stepRowKey(step, phase))
-  const rows = await tx.query<{ phase: string; result: string | null }>(
-    sql`select phase, result from ${tx.store.table('idempotency_record')} where scope = ${scope} and id = ${saga}
-      and ${tx.store.dialect.isOneOf(sql.ident('phase'), 'text', keys)}`,
-  )
+  const rows = await tx.query<{ phase: string; result: string | null }>(sql`
+    select phase, result
+    from ${tx.store.table('idempotency_record')}
+    where scope = ${scope}
+      and id = ${saga}
+      and ${tx.store.dialect.isOneOf(sql.ident('phase'), 'text', keys)}`)
   return new Map(rows.map((row) => [phases[keys.indexOf(row.phase)] as StepPhase, row.result] as const))
 }
 
 async function throwStaleEpoch(tx: Transaction, scope: string, call: StepCall): Promise<never> {
-  const [gate] = await tx.query<{ epoch: string | number | bigint }>(
-    sql`select epoch from ${tx.store.table('idempotency_record')} where scope = ${scope} and id = ${call.saga} and phase = ''`,
-  )
+  const [gate] = await tx.query<{ epoch: string | number | bigint }>(sql`
+    select epoch
+    from ${tx.store.table('idempotency_record')}
+    where scope = ${scope}
+      and id = ${call.saga}
+      and phase = ''`)
   throw new HoldfastError('STALE_EPOCH', {
     subject: describeStepCall(call),
     presented: call.epoch,

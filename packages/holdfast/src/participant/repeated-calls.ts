@@ -10,7 +10,8 @@ export const runningAttempt = sharedByCopies('attempts', () => new AsyncVariable
 const sentBy = sharedByCopies('attempts.sent', () => new WeakMap<object, Map<string, string>>())
 
 /**
- * A barrier knows a call by its saga, step and phase. It would take a different call under the same names for a duplicate, and skip it.
+ * A barrier knows a call by its saga, step and phase. It would take a different call under the same names for
+ * a duplicate, and skip it.
  * @throws CONFIG_INVALID if this attempt has sent another path or input to the same host under these names
  */
 export async function sendDistinct<T>(
@@ -27,7 +28,8 @@ export async function sendDistinct<T>(
   checkArguments(
     subject,
     (sent.get(name) ?? content) === content ||
-      `this attempt has already sent another call as step "${call.step}", so the participant would skip this one; give each call its own step name`,
+      `this attempt has already sent another call as step "${call.step}", ` +
+        'so the participant would skip this one; give each call its own step name',
   )
   if (sent.has(name)) return send()
   sent.set(name, content)

@@ -16,6 +16,11 @@ interface StepResult {
 export async function storeResults(tx: Transaction, results: readonly StepResult[]): Promise<Sql[]> {
   return results.map(
     ({ scope, id, phase, text }) =>
-      sql`update ${tx.store.table('idempotency_record')} set result = ${text} where scope = ${scope} and id = ${id} and phase = ${phase}`,
+      sql`
+        update ${tx.store.table('idempotency_record')}
+        set result = ${text}
+        where scope = ${scope}
+          and id = ${id}
+          and phase = ${phase}`,
   )
 }

@@ -7,6 +7,11 @@ export function selectNames({ dialect, table }: Store): Sql {
   if (dialect.name === 'sqlite')
     return sql`select file as ${database}, name as ${schema} from pragma_database_list where name = 'main'`
   const [, given = null] = /^"(.*)"\."/.exec(compileSql(table('schema'), dialect).text) ?? []
-  return sql`select cast(current_database() as text) as ${database},
-    coalesce(cast(${given?.replaceAll('""', '"') ?? null} as text), cast(current_schema() as text)) as ${schema}`
+  return sql`
+    select
+      cast(current_database() as text) as ${database},
+      coalesce(
+        cast(${given?.replaceAll('""', '"') ?? null} as text),
+        cast(current_schema() as text)
+      ) as ${schema}`
 }

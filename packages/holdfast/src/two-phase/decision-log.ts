@@ -55,14 +55,16 @@ export async function ensureLogId(store: Store, name: string): Promise<{ id: str
   return store.transaction(
     async (tx) => {
       const find = () =>
-        tx.query<{ id: string; now_ms: string | number }>(
-          sql`select id, ${store.dialect.nowMs} as now_ms from ${store.table('two_phase_log')} where name = ${name}`,
-        )
+        tx.query<{ id: string; now_ms: string | number }>(sql`
+          select id, ${store.dialect.nowMs} as now_ms
+          from ${store.table('two_phase_log')}
+          where name = ${name}`)
       let [row] = await find()
       if (row === undefined) {
-        await tx.execute(
-          sql`insert into ${store.table('two_phase_log')} (name, id) values (${name}, ${newLogId()}) on conflict (name) do nothing`,
-        )
+        await tx.execute(sql`
+          insert into ${store.table('two_phase_log')} (name, id)
+          values (${name}, ${newLogId()})
+          on conflict (name) do nothing`)
         row = (await find())[0]
       }
       return { id: row?.id as string, nowMs: Number(row?.now_ms) }
@@ -89,9 +91,13 @@ const COLUMNS = [
  */
 function decisionRow(store: Store, decision: Decision, row: NewDecision, begunAtMs: Sql, atMs: Sql): Sql {
   const { id, log, databases, decidedBy } = row
-  return sql`select ${id}, ${log}, ${decision}, ${JSON.stringify(databases)}, ${decidedBy}, ${begunAtMs}, ${atMs},
-    ${store.dialect.xid}, ${BigInt(Math.ceil(Math.min(row.retentionMs, FOREVER_MS)))}
-    from (select ${store.dialect.forceDurableCommit} as durable) as setting where coalesce(setting.durable, 'on') <> ''`
+  return sql`
+    select
+      ${id}, ${log}, ${decision}, ${JSON.stringify(databases)}, ${decidedBy}, ${begunAtMs}, ${atMs},
+      ${store.dialect.xid},
+      ${BigInt(Math.ceil(Math.min(row.retentionMs, FOREVER_MS)))}
+    from (select ${store.dialect.forceDurableCommit} as durable) as setting
+    where coalesce(setting.durable, 'on') <> ''`
 }
 
 /** A commit decision. `notAfterMs` is its deadline, measured by the clock of the decision log's store. */
@@ -203,8 +209,10 @@ export function listFinishedCommits(
 ): Promise<DecisionRow[]> {
   return selectDecisions(
     store,
-    sql`${isFinishedCommit(log)} and (begun_at_ms, id) < (${before.begunAtMs}, ${before.id})
-      order by begun_at_ms desc, id desc limit ${limit}`,
+    sql`
+      ${isFinishedCommit(log)} and (begun_at_ms, id) < (${before.begunAtMs}, ${before.id})
+      order by begun_at_ms desc, id desc
+      limit ${limit}`,
     limits,
   )
 }
@@ -220,8 +228,12 @@ async function selectDecisions(store: Store, where: Sql, limits: LogRequestLimit
     }
   const rows = await readUrgently<Found>(
     store,
-    sql`select id, decision, participants, decided_by, begun_at_ms, decided_at_ms, finished_at_ms, lost_in,
-      ${store.dialect.nowMs} - decided_at_ms as age_ms from ${store.table('two_phase')} where ${where}`,
+    sql`
+      select
+        id, decision, participants, decided_by, begun_at_ms, decided_at_ms, finished_at_ms, lost_in,
+        ${store.dialect.nowMs} - decided_at_ms as age_ms
+      from ${store.table('two_phase')}
+      where ${where}`,
     limits,
   )
   return rows.map((row) => {
@@ -257,8 +269,13 @@ export async function markFinished(
 ): Promise<number> {
   if (ids.length === 0) return 0
   const lostIn = loss === 'forget' ? sql`coalesce(lost_in, '[]')` : sql`null`
-  const statement = sql`update ${store.table('two_phase')} set finished_at_ms = ${store.dialect.nowMs}, lost_in = ${lostIn}
-      where ${hasId(store, ids)} and log = ${log} and finished_at_ms is null${loss === 'keep' ? sql` and lost_in is null` : sql``}`
+  const statement = sql`
+    update ${store.table('two_phase')}
+    set finished_at_ms = ${store.dialect.nowMs}, lost_in = ${lostIn}
+    where ${hasId(store, ids)}
+      and log = ${log}
+      and finished_at_ms is null
+      ${loss === 'keep' ? sql` and lost_in is null` : sql``}`
   return store.transaction((tx) => tx.execute(statement), definedLimits(limits))
 }
 
@@ -278,17 +295,25 @@ export async function recordLoss(
   await store.transaction(
     async (tx) => {
       // The update only locks the row.
-      const [row] = await tx.query<{ decision: Decision; participants: string; lost_in: string | null }>(
-        sql`insert into ${table} as stored (id, log, decision, participants, decided_by, begun_at_ms, decided_at_ms)
-          values (${id}, ${log}, 'commit', '{}', 'recovery', ${begunAtMs}, ${begunAtMs})
-          on conflict (id) do update set log = stored.log returning decision, participants, lost_in`,
-      )
+      const [row] = await tx.query<{ decision: Decision; participants: string; lost_in: string | null }>(sql`
+        insert into ${table} as stored (
+          id, log, decision, participants, decided_by, begun_at_ms, decided_at_ms
+        )
+        values (${id}, ${log}, 'commit', '{}', 'recovery', ${begunAtMs}, ${begunAtMs})
+        on conflict (id) do update
+        set log = stored.log
+        returning decision, participants, lost_in`)
       const known = JSON.parse(row?.participants as string) as object
       const rolledBack =
         row?.decision === 'abort' ? Object.keys(known).filter((name) => !(name in databases)) : []
       const losses = new Set([...(JSON.parse(row?.lost_in ?? '[]') as string[]), lostIn, ...rolledBack])
-      await tx.execute(sql`update ${table} set decision = 'commit', finished_at_ms = null, begun_at_ms = ${begunAtMs},
-        participants = ${JSON.stringify({ ...databases, ...known })}, lost_in = ${JSON.stringify([...losses])}
+      await tx.execute(sql`
+        update ${table}
+        set decision = 'commit',
+          finished_at_ms = null,
+          begun_at_ms = ${begunAtMs},
+          participants = ${JSON.stringify({ ...databases, ...known })},
+          lost_in = ${JSON.stringify([...losses])}
         where id = ${id}`)
     },
     { isolation: 'read-committed', urgent: true, ...definedLimits(limits) },
@@ -308,8 +333,10 @@ export async function readLogState(store: Store, log: string, limits: LogRequest
   const { dialect, table } = store
   const [row] = await readUrgently<{ verified: string; pruned_before_ms: Time; place: string; run: Time }>(
     store,
-    sql`select verified, pruned_before_ms, ${dialect.databaseId} as place, ${dialect.serverRun} as run
-      from ${table('two_phase_log')} where id = ${log}`,
+    sql`
+      select verified, pruned_before_ms, ${dialect.databaseId} as place, ${dialect.serverRun} as run
+      from ${table('two_phase_log')}
+      where id = ${log}`,
     limits,
   )
   return {
@@ -325,7 +352,10 @@ export async function saveVerified(
   verified: LogState['verified'],
   limits: LogRequestLimits,
 ): Promise<void> {
-  const statement = sql`update ${store.table('two_phase_log')} set verified = ${JSON.stringify(verified)} where id = ${log}`
+  const statement = sql`
+    update ${store.table('two_phase_log')}
+    set verified = ${JSON.stringify(verified)}
+    where id = ${log}`
   await store.transaction((tx) => tx.execute(statement), definedLimits(limits))
 }
 
@@ -338,8 +368,11 @@ export async function readOldest(
   const oldest = sql`select min(begun_at_ms) from ${store.table('two_phase')}`
   const [row] = await readUrgently<{ now_ms: Time; finished_ms: Time | null; open_ms: Time | null }>(
     store,
-    sql`select ${store.dialect.nowMs} as now_ms, (${oldest} where ${isFinishedCommit(log)}) as finished_ms,
-      (${oldest} where log = ${log} and finished_at_ms is null and lost_in is null) as open_ms`,
+    sql`
+      select
+        ${store.dialect.nowMs} as now_ms,
+        (${oldest} where ${isFinishedCommit(log)}) as finished_ms,
+        (${oldest} where log = ${log} and finished_at_ms is null and lost_in is null) as open_ms`,
     limits,
   )
   return {
@@ -358,8 +391,14 @@ export async function readFirstKept(
 ): Promise<number> {
   const [row] = await readUrgently<{ begun_at_ms: Time }>(
     store,
-    sql`select begun_at_ms from ${store.table('two_phase')} where ${isFinishedCommit(log)} and begun_at_ms < ${untilMs}
-      and begun_at_ms + retention_ms > (select ${store.dialect.nowMs}) order by begun_at_ms limit 1`,
+    sql`
+      select begun_at_ms
+      from ${store.table('two_phase')}
+      where ${isFinishedCommit(log)}
+        and begun_at_ms < ${untilMs}
+        and begun_at_ms + retention_ms > (select ${store.dialect.nowMs})
+      order by begun_at_ms
+      limit 1`,
     limits,
   )
   return Number(row?.begun_at_ms ?? untilMs)
@@ -373,11 +412,15 @@ export async function deleteCommits(
   limits: LogRequestLimits,
 ): Promise<void> {
   await store.transaction(async (tx) => {
-    await tx.execute(sql`update ${store.table('two_phase_log')} set pruned_before_ms = ${beforeMs}
-      where id = ${log} and pruned_before_ms < ${beforeMs}`)
-    await tx.execute(
-      sql`delete from ${store.table('two_phase')} where ${isFinishedCommit(log)} and begun_at_ms < ${beforeMs}`,
-    )
+    await tx.execute(sql`
+      update ${store.table('two_phase_log')}
+      set pruned_before_ms = ${beforeMs}
+      where id = ${log}
+        and pruned_before_ms < ${beforeMs}`)
+    await tx.execute(sql`
+      delete from ${store.table('two_phase')}
+      where ${isFinishedCommit(log)}
+        and begun_at_ms < ${beforeMs}`)
   }, definedLimits(limits))
 }
 

@@ -144,6 +144,7 @@ export function checkParticipants(
     new Set(Object.values(participants)).size === names.length ||
       'participants lists the same store under two names',
     unable.length === 0 ||
-      `${unable.join(', ')} cannot prepare a transaction; such a store can take part only as the decision log (the first argument)`,
+      `${unable.join(', ')} cannot prepare a transaction; ` +
+        'such a store can take part only as the decision log (the first argument)',
   )
 }

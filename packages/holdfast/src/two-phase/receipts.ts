@@ -19,7 +19,8 @@ export interface Receipts {
  */
 export function insertReceipt({ store, log, participant }: Receipts, key: TransactionKey): Sql {
   const { dialect, table } = store
-  return sql`insert into ${table('two_phase_receipt')} (log, participant, begun_at_ms, id)
+  return sql`
+    insert into ${table('two_phase_receipt')} (log, participant, begun_at_ms, id)
     values (${log}, ${participant}, ${key.begunAtMs}, ${key.id})
     returning ${dialect.databaseId} as database, ${dialect.forceDurableCommit} as durable`
 }
@@ -41,6 +42,7 @@ export async function findReceipts(
 ): Promise<FoundReceipts> {
   const { dialect, table } = receipts.store
   const own = isOwn(receipts)
+  const begunAtTimes = [...new Set(keys.map((key) => key.begunAtMs))]
   const [row] = await readUrgently<{
     ids: string | null
     before_ms: string | null
@@ -48,12 +50,17 @@ export async function findReceipts(
     run: number
   }>(
     receipts.store,
-    sql`select
-      (select string_agg(id, ',') from ${table('two_phase_receipt')} where ${own}
-        and ${dialect.isOneOf(sql.ident('begun_at_ms'), 'bigint', [...new Set(keys.map((key) => key.begunAtMs))])}) as ids,
-      (select before_ms from ${table('two_phase_pruned')} where ${own}) as before_ms,
-      (select min(begun_at_ms) is not null from ${table('two_phase_receipt')} where ${own}) as has_any,
-      ${dialect.serverRun} as run`,
+    sql`
+      select
+        (
+          select string_agg(id, ',')
+          from ${table('two_phase_receipt')}
+          where ${own}
+            and ${dialect.isOneOf(sql.ident('begun_at_ms'), 'bigint', begunAtTimes)}
+        ) as ids,
+        (select before_ms from ${table('two_phase_pruned')} where ${own}) as before_ms,
+        (select min(begun_at_ms) is not null from ${table('two_phase_receipt')} where ${own}) as has_any,
+        ${dialect.serverRun} as run`,
     limits,
   )
   return {
@@ -73,9 +80,13 @@ export async function listReceipts(
 ): Promise<TransactionKey[]> {
   const rows = await readUrgently<{ id: string; begun_at_ms: string }>(
     receipts.store,
-    sql`select id, begun_at_ms from ${receipts.store.table('two_phase_receipt')}
-      where ${isOwn(receipts)} and (begun_at_ms, id) < (${before.begunAtMs}, ${before.id})
-      order by begun_at_ms desc, id desc limit ${limit}`,
+    sql`
+      select id, begun_at_ms
+      from ${receipts.store.table('two_phase_receipt')}
+      where ${isOwn(receipts)}
+        and (begun_at_ms, id) < (${before.begunAtMs}, ${before.id})
+      order by begun_at_ms desc, id desc
+      limit ${limit}`,
     limits,
   )
   return rows.map((row) => ({ id: row.id, begunAtMs: Number(row.begun_at_ms) }))
@@ -89,12 +100,15 @@ export async function pruneReceipts(
 ): Promise<void> {
   const { store, log, participant } = receipts
   await store.transaction(async (tx) => {
-    await tx.execute(sql`insert into ${store.table('two_phase_pruned')} as pruned (log, participant, before_ms)
+    await tx.execute(sql`
+      insert into ${store.table('two_phase_pruned')} as pruned (log, participant, before_ms)
       values (${log}, ${participant}, ${beforeMs})
-      on conflict (log, participant) do update set before_ms = greatest(pruned.before_ms, excluded.before_ms)`)
-    await tx.execute(
-      sql`delete from ${store.table('two_phase_receipt')} where ${isOwn(receipts)} and begun_at_ms < ${beforeMs}`,
-    )
+      on conflict (log, participant) do update
+      set before_ms = greatest(pruned.before_ms, excluded.before_ms)`)
+    await tx.execute(sql`
+      delete from ${store.table('two_phase_receipt')}
+      where ${isOwn(receipts)}
+        and begun_at_ms < ${beforeMs}`)
   }, definedLimits(limits))
 }
 

@@ -31,10 +31,12 @@ export const twoPhaseTables: Ddl = ({ table, index }, { bigint, clustered }) => 
   xid ${bigint},
   retention_ms ${bigint} not null default 3600000
 )${clustered}`,
-  `create index ${index('two_phase_open')} on ${table('two_phase')} (log, begun_at_ms, id) where finished_at_ms is null`,
+  `create index ${index('two_phase_open')} on ${table('two_phase')} (log, begun_at_ms, id)
+  where finished_at_ms is null`,
   `create index ${index('two_phase_finished')} on ${table('two_phase')} (log, decision, begun_at_ms, id)
   where finished_at_ms is not null`,
-  `create index ${index('two_phase_expiry')} on ${table('two_phase')} ((${abortExpiry.order})) where ${IS_FINISHED_ABORT}`,
+  `create index ${index('two_phase_expiry')} on ${table('two_phase')} ((${abortExpiry.order}))
+  where ${IS_FINISHED_ABORT}`,
   `create table ${table('two_phase_receipt')} (
   log text not null,
   participant text not null,

@@ -23,10 +23,16 @@ interface GuardedDatabase {
 /** Lists the application's tables. Excludes the tables of extensions, migration tools and Holdfast. */
 const TABLES = `
   select format('%I.%I', n.nspname, c.relname) as name
-  from pg_class c join pg_namespace n on n.oid = c.relnamespace
-  where c.relkind in ('r', 'p') and not c.relispartition and n.nspname !~ '^(pg_|information_schema)'
+  from pg_class c
+  join pg_namespace n on n.oid = c.relnamespace
+  where c.relkind in ('r', 'p')
+    and not c.relispartition
+    and n.nspname !~ '^(pg_|information_schema)'
     and c.relname !~* '((^|_)migration|^sequelizemeta$|^pgmigrations$|schema_history|^holdfast_|^typeorm_metadata|databasechangelog)'
-    and not exists (select from pg_depend d where d.classid = 'pg_class'::regclass and d.objid = c.oid and d.deptype = 'e')
+    and not exists (
+      select from pg_depend d
+      where d.classid = 'pg_class'::regclass and d.objid = c.oid and d.deptype = 'e'
+    )
   order by 1`
 
 /**

@@ -38,14 +38,18 @@ export const huntCommand: Command = {
   summary: 'record your tests, and find requests that race or that a crash leaves half done',
   description: [
     'Runs COMMAND and records its requests with their PostgreSQL statements. Stop a server with Ctrl-C.',
-    'With --serve, the server can be in any language. COMMAND then is its client, which calls $APP_URL (Thrift: $APP_PORT), or its tests.',
-    'It then starts two copies of the application, interleaves the requests whose statements conflict, and writes a race file for each confirmed race.',
-    'The report has one entry for each route and fix, the most harmful first. Harmless differences are notes. FOLDER/accepted.json accepts an entry.',
+    'With --serve, the server can be in any language. COMMAND then is its client, ' +
+      'which calls $APP_URL (Thrift: $APP_PORT), or its tests.',
+    'It then starts two copies of the application, interleaves the requests whose statements conflict, ' +
+      'and writes a race file for each confirmed race.',
+    'The report has one entry for each route and fix, the most harmful first. ' +
+      'Harmless differences are notes. FOLDER/accepted.json accepts an entry.',
     'It also retries each request from each of its commits, and reports those that a crash leaves half done.',
     'The search runs on a clone of the database. That needs the right CREATEDB, and no other session on the database.',
   ].join('\n'),
   exitCodes:
-    'Exit codes: 0 nothing found. 1 a race or a half-done request was confirmed. 2 nothing was confirmed, and the search is not complete. 64 usage.',
+    'Exit codes: 0 nothing found. 1 a race or a half-done request was confirmed. ' +
+    '2 nothing was confirmed, and the search is not complete. 64 usage.',
   positionals: ['COMMAND...?'],
   options: {
     serve: {
@@ -310,13 +314,15 @@ function problemsOf(
     )
   if (!hasConnected)
     problems.push(
-      'no connection to PostgreSQL reached the proxy: if the application has no database here, pass --store postgres://… or --store embedded-postgres',
+      'no connection to PostgreSQL reached the proxy: if the application has no database here, ' +
+        'pass --store postgres://… or --store embedded-postgres',
     )
   if (calls.length === 0)
     problems.push(
       hasServer
         ? 'no request was recorded: send requests to $APP_URL, or call a Django, Flask or FastAPI application in the tests'
-        : 'no request was recorded: call a Node, Django, Flask, FastAPI or Rails application in the command, use --serve, or wrap calls in hunt.operation',
+        : 'no request was recorded: call a Node, Django, Flask, ' +
+            'FastAPI or Rails application in the command, use --serve, or wrap calls in hunt.operation',
     )
   else if (!calls.some(({ statements, status }) => statements.length > 0 && status < 400))
     problems.push('no successful request sent a statement through the proxy')

@@ -89,7 +89,9 @@ export class SerialOracle {
     const failed = all.filter((index) => outcome.errors[index] !== undefined && !refused.includes(index))
     for (const index of failed) {
       if (await this.#failsSerially(index, outcome.errors[index] as string)) continue
-      const explanation = `task ${this.#parts.names[index]} failed with "${outcome.errors[index]}", which does not happen in any serial order`
+      const explanation =
+        `task ${this.#parts.names[index]} failed with "${outcome.errors[index]}", ` +
+        'which does not happen in any serial order'
       return { serial: false, explanation }
     }
     const done = all.filter((index) => !failed.includes(index) && !refused.includes(index))

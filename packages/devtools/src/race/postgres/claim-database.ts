@@ -16,7 +16,8 @@ const POLL_MS = 50
 export async function claimDatabase(race: string, control: RawClient, waitMs: number): Promise<void> {
   for (const began = realNow(); ; ) {
     const { rows } = await control.query(
-      `select pg_catalog.pg_try_advisory_lock(pg_catalog.hashtext('holdfast race')) as free, pg_catalog.current_database() as name`,
+      "select pg_catalog.pg_try_advisory_lock(pg_catalog.hashtext('holdfast race')) as free, " +
+        'pg_catalog.current_database() as name',
     )
     if (rows[0].free === true) return
     if (realNow() - began > waitMs)

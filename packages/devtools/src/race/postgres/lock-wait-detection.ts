@@ -200,9 +200,17 @@ const UNTIL_END = new Set(['transactionid', 'relation'])
 const BLOCKERS_QUERY = {
   name: 'holdfast_race_blocked',
   text: `
-    select b.pids, case when b.pids is not null then (select a.wait_event from pg_catalog.pg_stat_get_activity($1) a) end as event
-    from (select case when pg_catalog.pg_isolation_test_session_is_blocked($1, $2) then pg_catalog.pg_blocking_pids($1) end as pids
-          offset 0) b`,
+    select
+      b.pids,
+      case
+        when b.pids is not null then (select a.wait_event from pg_catalog.pg_stat_get_activity($1) a)
+      end as event
+    from (
+      select case
+        when pg_catalog.pg_isolation_test_session_is_blocked($1, $2) then pg_catalog.pg_blocking_pids($1)
+      end as pids
+      offset 0
+    ) b`,
 }
 
 /** Tracks which connections may hold locks, and asks the server which of them block a statement. */

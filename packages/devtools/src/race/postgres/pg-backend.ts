@@ -170,7 +170,9 @@ function checkDatabase({ name }: Race, compared: string, used: ReadonlySet<strin
   throw new HoldfastError('CONFIG_INVALID', {
     subject: `race "${name}"`,
     problems: [
-      `the store option points to the database ${compared}, but the tasks use ${[...used].join(' and ')}: connect the store and the tasks to the same database`,
+      `the store option points to the database ${compared}, ` +
+        `but the tasks use ${[...used].join(' and ')}: ` +
+        'connect the store and the tasks to the same database',
     ],
   })
 }

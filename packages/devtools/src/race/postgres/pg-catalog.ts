@@ -54,29 +54,68 @@ function reached(from: string, edges: ReadonlyMap<string, readonly string[]>): s
   return [...seen]
 }
 
-/** `pg_depend` has no rows for built-in functions, so every function found there is user-defined. */
+/**
+ * For each relation, selects whether statements on it behave in the usual way (`plain`), whether it can run
+ * code that a statement does not show (`opaque`), its column defaults, the tables that share a foreign key
+ * with it (`tied`), and those to which its changes cascade. `pg_depend` has no rows for built-in functions,
+ * so every function found there is user-defined.
+ */
 const RELATIONS = `
-  select c.relname as name,
+  select
+    c.relname as name,
     current_setting('default_transaction_isolation') in ('read committed', 'read uncommitted')
       and not exists (select from pg_catalog.pg_operator where oid >= 16384)
       and not exists (select from pg_catalog.pg_cast where oid >= 16384)
       and not exists (select from pg_catalog.pg_proc where oid >= 16384 and proname = any ($1)) as plain,
-    c.relkind <> 'r' or c.relhasrules or c.relrowsecurity or c.relispartition
+    c.relkind <> 'r'
+      or c.relhasrules
+      or c.relrowsecurity
+      or c.relispartition
       or exists (select from pg_catalog.pg_inherits i where c.oid in (i.inhrelid, i.inhparent))
       or exists (select from pg_catalog.pg_trigger t where t.tgrelid = c.oid and not t.tgisinternal)
-      or exists (select from pg_catalog.pg_depend d where d.refclassid = 'pg_proc'::regclass and (
-           d.classid = 'pg_attrdef'::regclass and d.objid in (select oid from pg_catalog.pg_attrdef where adrelid = c.oid)
-           or d.classid = 'pg_constraint'::regclass and d.objid in (
-                select oid from pg_catalog.pg_constraint where conrelid = c.oid or contypid <> 0)
-           or d.classid = 'pg_class'::regclass and d.objid in (
-                select indexrelid from pg_catalog.pg_index where indrelid = c.oid))) as opaque,
-    coalesce((select json_agg(pg_catalog.pg_get_expr(adbin, adrelid)) from pg_catalog.pg_attrdef where adrelid = c.oid), '[]')
-      as defaults,
-    coalesce((select json_agg(o.relname) from pg_catalog.pg_constraint k
+      or exists (
+        select
+        from pg_catalog.pg_depend d
+        where d.refclassid = 'pg_proc'::regclass
+          and (
+            d.classid = 'pg_attrdef'::regclass
+            and d.objid in (select oid from pg_catalog.pg_attrdef where adrelid = c.oid)
+            or d.classid = 'pg_constraint'::regclass
+            and d.objid in (select oid from pg_catalog.pg_constraint where conrelid = c.oid or contypid <> 0)
+            or d.classid = 'pg_class'::regclass
+            and d.objid in (select indexrelid from pg_catalog.pg_index where indrelid = c.oid)
+          )
+      ) as opaque,
+    coalesce(
+      (
+        select json_agg(pg_catalog.pg_get_expr(adbin, adrelid))
+        from pg_catalog.pg_attrdef
+        where adrelid = c.oid
+      ),
+      '[]'
+    ) as defaults,
+    coalesce(
+      (
+        select json_agg(o.relname)
+        from pg_catalog.pg_constraint k
         join pg_catalog.pg_class o on o.oid in (k.conrelid, k.confrelid) and o.oid <> c.oid
-        where k.contype = 'f' and c.oid in (k.conrelid, k.confrelid)), '[]') as tied,
-    coalesce((select json_agg(o.relname) from pg_catalog.pg_constraint k join pg_catalog.pg_class o on o.oid = k.conrelid
-        where k.contype = 'f' and k.confrelid = c.oid and (k.confdeltype in ('c', 'n', 'd') or k.confupdtype in ('c', 'n', 'd'))),
-      '[]') as cascades
-  from pg_catalog.pg_class c join pg_catalog.pg_namespace n on n.oid = c.relnamespace
-  where c.relkind in ('r', 'v', 'm', 'f', 'p', 'S') and n.nspname not in ('pg_catalog', 'information_schema', 'pg_toast')`
+        where k.contype = 'f'
+          and c.oid in (k.conrelid, k.confrelid)
+      ),
+      '[]'
+    ) as tied,
+    coalesce(
+      (
+        select json_agg(o.relname)
+        from pg_catalog.pg_constraint k
+        join pg_catalog.pg_class o on o.oid = k.conrelid
+        where k.contype = 'f'
+          and k.confrelid = c.oid
+          and (k.confdeltype in ('c', 'n', 'd') or k.confupdtype in ('c', 'n', 'd'))
+      ),
+      '[]'
+    ) as cascades
+  from pg_catalog.pg_class c
+  join pg_catalog.pg_namespace n on n.oid = c.relnamespace
+  where c.relkind in ('r', 'v', 'm', 'f', 'p', 'S')
+    and n.nspname not in ('pg_catalog', 'information_schema', 'pg_toast')`

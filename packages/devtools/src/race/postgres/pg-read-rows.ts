@@ -21,12 +21,22 @@ interface CatalogTable {
 /** Lists the tables and builds the query that reads them. A partitioned table is read through its parent. */
 export async function findTables(control: RawClient): Promise<Tables> {
   const list = prepared(`
-    select format('%I.%I', n.nspname, c.relname) as name, c.relkind = 'p' as partitioned,
-      (select array_agg('x.' || quote_ident(a.attname)) from pg_catalog.pg_index i
-         join pg_catalog.pg_attribute a on a.attrelid = c.oid and a.attnum = any (i.indkey)
-         where i.indrelid = c.oid and i.indisprimary) as key
-    from pg_catalog.pg_class c join pg_catalog.pg_namespace n on n.oid = c.relnamespace
-    where c.relkind in ('r', 'p') and not c.relispartition and n.nspname !~ '^(pg_|information_schema)' order by 1`)
+    select
+      format('%I.%I', n.nspname, c.relname) as name,
+      c.relkind = 'p' as partitioned,
+      (
+        select array_agg('x.' || quote_ident(a.attname))
+        from pg_catalog.pg_index i
+        join pg_catalog.pg_attribute a on a.attrelid = c.oid and a.attnum = any (i.indkey)
+        where i.indrelid = c.oid
+          and i.indisprimary
+      ) as key
+    from pg_catalog.pg_class c
+    join pg_catalog.pg_namespace n on n.oid = c.relnamespace
+    where c.relkind in ('r', 'p')
+      and not c.relispartition
+      and n.nspname !~ '^(pg_|information_schema)'
+    order by 1`)
   const tables = (await control.query(list)).rows as CatalogTable[]
   const sizes = await sizesOf(control, tables)
   for (const [at, table] of tables.entries())
@@ -44,8 +54,12 @@ const ROW_HASH = 'pg_catalog.hashtextextended(row(x.*)::text, 0)'
 async function rememberRows(control: RawClient, table: CatalogTable, at: number): Promise<void> {
   // Turn off JIT. The planner overestimates the cost of the reading query and would compile it in every run.
   await control.query(`set jit = off;
-    create temporary table holdfast_seen_${at} as select ${ROW_HASH} as hash, count(*) as copies from ${fromOf(table)} x group by 1;
-    create index on holdfast_seen_${at} (hash); analyze holdfast_seen_${at}`)
+    create temporary table holdfast_seen_${at} as
+      select ${ROW_HASH} as hash, count(*) as copies
+      from ${fromOf(table)} x
+      group by 1;
+    create index on holdfast_seen_${at} (hash);
+    analyze holdfast_seen_${at}`)
 }
 
 function readQueryOf(table: CatalogTable, at: number, size: string | undefined): string {

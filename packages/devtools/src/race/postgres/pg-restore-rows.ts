@@ -82,7 +82,9 @@ export class PgRowRestorer {
     if (tables.length === 0) return []
     const counts = tables.map(
       ({ name }, at) =>
-        `select ${at} as at, count(*) as rows, count(*) filter (where ${isNew('$1')}) as added from only ${name} x`,
+        `
+          select ${at} as at, count(*) as rows, count(*) filter (where ${isNew('$1')}) as added
+          from only ${name} x`,
     )
     const text = `${counts.join(' union all ')} order by at`
     const found = await this.#control.query(prepared(text, [this.#mark]))
@@ -93,7 +95,10 @@ export class PgRowRestorer {
   async #write(tables: readonly SavedTable[]): Promise<void> {
     const statements = tables.flatMap(({ name, copy, columns, key, rows }) => {
       if (rows === 0) return `delete from only ${name}`
-      const insert = `insert into ${name} (${columns}) overriding system value select ${columns} from ${copy} saved`
+      const insert = `
+        insert into ${name} (${columns}) overriding system value
+        select ${columns}
+        from ${copy} saved`
       if (key === undefined) return [`delete from only ${name}`, insert]
       const same = key.map((column) => `kept.${column} = saved.${column}`).join(' and ')
       return [
@@ -111,7 +116,8 @@ export class PgRowRestorer {
       throw new HoldfastError('CONFIG_INVALID', {
         subject: 'race',
         problems: [
-          `the race has no setup, and the database user is not allowed to restore the rows of ${tables.map(({ name }) => name).join(', ')}: ` +
+          'the race has no setup, ' +
+            `and the database user is not allowed to restore the rows of ${tables.map(({ name }) => name).join(', ')}: ` +
             'add a setup, connect as a superuser, or run "grant set on parameter session_replication_role"',
         ],
       })

@@ -131,9 +131,13 @@ export class PgSequences {
     const values = sequences.map(to)
     const { rows } = await this.#control.query({
       name: 'holdfast_race_sequences',
-      text: `select at, pg_catalog.pg_sequence_last_value(id)::text as last, pg_catalog.setval(id, value, called)
-        from (select at, pg_catalog.to_regclass(name) as id, value, called
-              from unnest($1::text[], $2::bigint[], $3::bool[]) with ordinality as given(name, value, called, at) offset 0) sequence
+      text: `
+        select at, pg_catalog.pg_sequence_last_value(id)::text as last, pg_catalog.setval(id, value, called)
+        from (
+          select at, pg_catalog.to_regclass(name) as id, value, called
+          from unnest($1::text[], $2::bigint[], $3::bool[]) with ordinality as given(name, value, called, at)
+          offset 0
+        ) sequence
         where id is not null`,
       values: [
         sequences.map(({ name }) => name),

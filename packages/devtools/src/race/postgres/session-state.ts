@@ -20,7 +20,11 @@ interface Session {
   readonly changes: Map<string, { readonly step: number; isUsed: boolean }>
 }
 
-const HELD_LOCKS = `select from pg_catalog.pg_locks where locktype = 'advisory' and pid = pg_catalog.pg_backend_pid()`
+const HELD_LOCKS = `
+  select
+  from pg_catalog.pg_locks
+  where locktype = 'advisory'
+    and pid = pg_catalog.pg_backend_pid()`
 
 export class SessionStates {
   readonly #sessions = new Map<DriverClient, Session>()

@@ -175,7 +175,8 @@ export function rowLockText(
   const ordered = tablesToOrder(all, found)
   return ordered.length === 0
     ? `a row lock ${places} (SELECT … ${lock}, ${extent})`
-    : `ordered row locks ${places} (first lock all the rows that it uses of ${ordered.join(' and of ')}, with one SELECT … ORDER BY the key ${lock}, ${extent})`
+    : `ordered row locks ${places} (first lock all the rows that it uses of ${ordered.join(' and of ')}, ` +
+        `with one SELECT … ORDER BY the key ${lock}, ${extent})`
 }
 
 function lockTrial(

@@ -28,7 +28,8 @@ export function headline(finding: RaceFinding, tasks: readonly string[]): string
   const refusal = missingSerialError(finding)
   if (refusal !== undefined)
     return oneLine(
-      `${joinTaskNames(tasks)} ${tasks.length === 2 ? 'both' : 'all'} succeed, but in any serial order one of them fails with "${refusal}"`,
+      `${joinTaskNames(tasks)} ${tasks.length === 2 ? 'both' : 'all'} succeed, ` +
+        `but in any serial order one of them fails with "${refusal}"`,
     )
   const [first, ...others] = sortedChanges(finding)
   if (first === undefined) return oneLine(explanation)
@@ -111,7 +112,10 @@ function resultText(change: Extract<OutcomeChange, { kind: 'result' }>): string 
   if (field !== undefined && field.path !== '') {
     const values = contrast(formatValue, field.is, field.instead)
     if (/^status(Code)?$/.test(field.path)) return `${task} returned status ${values}`
-    return `result of ${task}: ${field.path} is ${values}${fields.length > 1 ? `, and ${plural(fields.length - 1, 'more field')}` : ''}`
+    return (
+      `result of ${task}: ` +
+      `${field.path} is ${values}${fields.length > 1 ? `, and ${plural(fields.length - 1, 'more field')}` : ''}`
+    )
   }
   if (error === undefined && insteadError === undefined)
     return `${task} returned ${contrast(formatJson, value, insteadValue)}`

@@ -163,7 +163,8 @@ export class Explorer {
     for (const { task, outside } of activity) {
       for (const server of outside) {
         this.#untested.add(
-          `${task} exchanged data with ${server} over an already open connection that the search does not control, so races on that server were not tested`,
+          `${task} exchanged data with ${server} over an already open connection ` +
+            'that the search does not control, so races on that server were not tested',
         )
       }
     }

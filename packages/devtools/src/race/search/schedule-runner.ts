@@ -407,7 +407,8 @@ export class ScheduleRunner {
       this.#first,
       faultOf(
         'state outlives setup',
-        `the first run differs from later runs of the same order (${difference}), so some in-memory state outlives setup, such as a cache or a flag`,
+        `the first run differs from later runs of the same order (${difference}), ` +
+          'so some in-memory state outlives setup, such as a cache or a flag',
         'reset that state in setup, so that every run behaves like the first',
       ),
     )

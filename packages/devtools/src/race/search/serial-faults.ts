@@ -26,8 +26,10 @@ export function faultWithoutConcurrency(
     if (run.leftOpen[index] !== undefined)
       return faultOf(
         'transaction left open',
-        `${task} returned a connection to its pool inside a transaction, so the next user of the connection continues that transaction`,
-        'one connection for the whole transaction: pool.connect(), then BEGIN to COMMIT or ROLLBACK on that client, then release(); ' +
+        `${task} returned a connection to its pool inside a transaction, ` +
+          'so the next user of the connection continues that transaction',
+        'one connection for the whole transaction: ' +
+          'pool.connect(), then BEGIN to COMMIT or ROLLBACK on that client, then release(); ' +
           'pool.query() may send each statement over another connection',
         run.steps.flatMap((step) => (step.task === task && hasKind(step, 'begin') ? step.number : [])),
       )
@@ -36,7 +38,8 @@ export function faultWithoutConcurrency(
       return faultOf(
         'session state left',
         `${task} returned a connection to its pool with ${left.state}, so the next user of the connection inherits it`,
-        'pg_advisory_xact_lock or SET LOCAL inside one transaction on one client; pool.query() may send each statement over another connection',
+        'pg_advisory_xact_lock or SET LOCAL inside one transaction on one client; ' +
+          'pool.query() may send each statement over another connection',
         [left.step],
       )
   }

@@ -29,16 +29,27 @@ export function selectBacklogs({ table, dialect }: Store): Sql {
     )
   const all = sql`${inIndex('state')} order by s.started_at_ms`
   const due = sql`${IS_TIMED} and s.poll_at_ms <= (select ${dialect.nowMs}) order by s.poll_at_ms`
-  return sql`select scope, sum(n) as backlog from (
-      select 'work/' || r.name as scope,
-          ${ofKind('queued', all)} + ${ofKind('retrying', all)} + ${ofKind('scheduled', due)} + ${ofKind('waiting', due)} as n
-        from (select name from ${table('work_runner')} where owner = '' limit ${KINDS_MAX}) as r
-      union all select ${consumerIdSql.scope(sql`g.group_name`, sql`g.topic`)},
-          ${count(sql`${table('queue_pending')} where group_id = g.id order by partition_no, log_offset`)}
-        from (select * from ${table('queue_group')} limit ${KINDS_MAX}) as g
-      union all select ${consumerIdSql.scopeOfSource(sql`scope`, sql`topic`)}, count(*)
-        from (select scope, topic from ${table('inbox_parked')} limit ${limit}) as parked group by scope, topic
-    ) as counts group by scope having sum(n) > 0`
+  const ofWork = sql`
+    ${ofKind('queued', all)} + ${ofKind('retrying', all)} + ${ofKind('scheduled', due)} +
+      ${ofKind('waiting', due)}`
+  const pending = sql`${table('queue_pending')} where group_id = g.id order by partition_no, log_offset`
+  // The three parts count the items of each kind of work, the queued messages of each group, and the parked
+  // messages.
+  return sql`
+    select scope, sum(n) as backlog
+    from (
+      select 'work/' || r.name as scope, ${ofWork} as n
+      from (select name from ${table('work_runner')} where owner = '' limit ${KINDS_MAX}) as r
+      union all
+      select ${consumerIdSql.scope(sql`g.group_name`, sql`g.topic`)}, ${count(pending)}
+      from (select * from ${table('queue_group')} limit ${KINDS_MAX}) as g
+      union all
+      select ${consumerIdSql.scopeOfSource(sql`scope`, sql`topic`)}, count(*)
+      from (select scope, topic from ${table('inbox_parked')} limit ${limit}) as parked
+      group by scope, topic
+    ) as counts
+    group by scope
+    having sum(n) > 0`
 }
 
 /** The count of one kind at the end of the minute that began at `atMs`. */

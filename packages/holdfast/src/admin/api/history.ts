@@ -1,6 +1,7 @@
 /**
- * The throughput, the failures, the lag and the backlog of the last 24 hours. Workers count in memory, and add their counts to the
- * rows of a minute with one statement. A row belongs to one kind of work, whose `WorkerView.id` is its `scope`.
+ * The throughput, the failures, the lag and the backlog of the last 24 hours. Workers count in memory, and
+ * add their counts to the rows of a minute with one statement. A row belongs to one kind of work, whose
+ * `WorkerView.id` is its `scope`.
  *
  * A kind has a row only for the minutes in which it had work. The row of the scope `ALL` is written in any case, and so
  * tells an idle minute from one without a worker. The first process that closes a minute puts its token into that row, and then
@@ -145,42 +146,113 @@ function addToHistory(store: Store, added: readonly WorkTotals[], { agoMs, token
   const { table, dialect } = store
   const [minute, now] = [sql.raw(String(MINUTE_MS)), sql`(select now_ms from clock)`]
   const rows = [{ scope: ALL, ...NONE }, ...added].map((row) => COUNTS.map(({ name }) => row[name]))
-  return sql`insert into ${table('history')} as h (at_ms, scope, handled, retried, failed, longest_wait, counted_by)
-    with clock as materialized (select ${dialect.nowMs} as now_ms), samples as materialized (
-      select g.scope, g.handled, g.retried, g.failed, cast(null as bigint) as since_ms from ${dialect.rowsAs('g', COUNTS, rows)}
-      union all select scope, 0, 0, 0, since_ms from (${selectWaiting(store, now)}) as waiting where since_ms is not null)
-    select (${now} - ${sql.raw(String(agoMs))}) / ${minute} * ${minute}, scope, sum(handled), sum(retried), sum(failed),
-      ${dialect.greatest}(0, coalesce(${now} - min(since_ms), 0)), case when scope = '' then cast(${token} as text) end
-    from (select * from samples where scope <> '' union all select '', handled, retried, failed, since_ms from samples) as counted
-    where true group by scope order by scope
-    on conflict (scope, at_ms) do update set handled = h.handled + excluded.handled, retried = h.retried + excluded.retried,
-      failed = h.failed + excluded.failed, longest_wait = ${dialect.greatest}(h.longest_wait, excluded.longest_wait),
+  // `samples` has this process's counts, and the times since which work is waiting. `counted` repeats each
+  // sample under the empty scope, which has the totals.
+  return sql`
+    insert into ${table('history')} as h (at_ms, scope, handled, retried, failed, longest_wait, counted_by)
+    with clock as materialized (
+      select ${dialect.nowMs} as now_ms
+    ),
+    samples as materialized (
+      select g.scope, g.handled, g.retried, g.failed, cast(null as bigint) as since_ms
+      from ${dialect.rowsAs('g', COUNTS, rows)}
+      union all
+      select scope, 0, 0, 0, since_ms
+      from (${selectWaiting(store, now)}) as waiting
+      where since_ms is not null
+    )
+    select
+      (${now} - ${sql.raw(String(agoMs))}) / ${minute} * ${minute},
+      scope, sum(handled), sum(retried), sum(failed),
+      ${dialect.greatest}(0, coalesce(${now} - min(since_ms), 0)),
+      case when scope = '' then cast(${token} as text) end
+    from (
+      select *
+      from samples
+      where scope <> ''
+      union all
+      select '', handled, retried, failed, since_ms
+      from samples
+    ) as counted
+    where true
+    group by scope
+    order by scope
+    on conflict (scope, at_ms) do update
+    set handled = h.handled + excluded.handled,
+      retried = h.retried + excluded.retried,
+      failed = h.failed + excluded.failed,
+      longest_wait = ${dialect.greatest}(h.longest_wait, excluded.longest_wait),
       counted_by = coalesce(h.counted_by, excluded.counted_by)
     returning at_ms, counted_by`
 }
 
 /** Locks in the same order as `addToHistory`, and only after the count. The total in `ALL` marks the minute as counted. */
 function addBacklogs(store: Store, atMs: number): Sql {
-  return sql`insert into ${store.table('history')} as h (at_ms, scope, handled, retried, failed, longest_wait, backlog)
+  return sql`
+    insert into ${store.table('history')} as h (at_ms, scope, handled, retried, failed, longest_wait, backlog)
     with backlogs as materialized (${selectBacklogs(store)})
     select cast(${atMs} as bigint), scope, 0, 0, 0, 0, backlog
-    from (select scope, backlog from backlogs union all select '', coalesce(sum(backlog), 0) from backlogs) as counted
-    where true order by scope
-    on conflict (scope, at_ms) do update set backlog = excluded.backlog`
+    from (
+      select scope, backlog
+      from backlogs
+      union all
+      select '', coalesce(sum(backlog), 0)
+      from backlogs
+    ) as counted
+    where true
+    order by scope
+    on conflict (scope, at_ms) do update
+    set backlog = excluded.backlog`
 }
 
 /** Selects since when work is due, with its scope. Messages in an outbox belong to no kind. */
 function selectWaiting(store: Store, now: Sql): Sql {
   const { table } = store
-  return sql`select ${consumerIdSql.scope(sql`g.group_name`, sql`g.topic`)} as scope,
-      (select appended_at_ms from ${table('queue_pending')} where group_id = g.id and partition_no = p.number order by log_offset limit 1) as since_ms
-      from (select * from ${table('queue_group')} limit ${SAMPLE}) as g cross join ${partitionNumbers(store)}
-    union all select 'work/' || r.name, (select poll_at_ms from ${table('work')} as s
-        where s.name = r.name and ${inIndex('poll')} and poll_at_ms between 1 and ${now} order by poll_at_ms limit 1)
-      from (select name from ${table('work_runner')} where owner = '' limit ${SAMPLE}) as r
-    union all select * from (select ${consumerIdSql.scopeOfSource(sql`scope`, sql`topic`)}, parked_at_ms from ${table('inbox_parked')} limit ${SAMPLE}) as parked
-    union all select '', at_ms from (select coalesce(ready_at_ms, published_at_ms) as at_ms from ${table('outbox')} limit ${SAMPLE}) as ready
-    union all select '', published_at_ms from (select published_at_ms from ${table('outbox_parked')} limit ${SAMPLE}) as blocked`
+  // The parts sample the queue, the due work items, the consumers' parked messages, the outbox, and its
+  // blocked messages.
+  return sql`
+    select
+      ${consumerIdSql.scope(sql`g.group_name`, sql`g.topic`)} as scope,
+      (
+        select appended_at_ms
+        from ${table('queue_pending')}
+        where group_id = g.id
+          and partition_no = p.number
+        order by log_offset
+        limit 1
+      ) as since_ms
+    from (select * from ${table('queue_group')} limit ${SAMPLE}) as g
+    cross join ${partitionNumbers(store)}
+    union all
+    select
+      'work/' || r.name,
+      (
+        select poll_at_ms
+        from ${table('work')} as s
+        where s.name = r.name
+          and ${inIndex('poll')}
+          and poll_at_ms between 1 and ${now}
+        order by poll_at_ms
+        limit 1
+      )
+    from (select name from ${table('work_runner')} where owner = '' limit ${SAMPLE}) as r
+    union all
+    select *
+    from (
+      select ${consumerIdSql.scopeOfSource(sql`scope`, sql`topic`)}, parked_at_ms
+      from ${table('inbox_parked')}
+      limit ${SAMPLE}
+    ) as parked
+    union all
+    select '', at_ms
+    from (
+      select coalesce(ready_at_ms, published_at_ms) as at_ms
+      from ${table('outbox')}
+      limit ${SAMPLE}
+    ) as ready
+    union all
+    select '', published_at_ms
+    from (select published_at_ms from ${table('outbox_parked')} limit ${SAMPLE}) as blocked`
 }
 
 type HistoryRow = Record<'at_ms' | keyof WorkCounts | 'longest_wait' | 'backlog', unknown> & {
@@ -192,10 +264,11 @@ function readRows(
   scopes: readonly string[],
   fromMs: number,
 ): Promise<HistoryRow[]> {
-  return store.read(
-    sql`select scope, at_ms, handled, retried, failed, longest_wait, backlog from ${store.table('history')}
-      where ${store.dialect.isOneOf(sql`scope`, 'text', scopes)} and at_ms between ${fromMs} and ${nowMs}`,
-  )
+  return store.read(sql`
+    select scope, at_ms, handled, retried, failed, longest_wait, backlog
+    from ${store.table('history')}
+    where ${store.dialect.isOneOf(sql`scope`, 'text', scopes)}
+      and at_ms between ${fromMs} and ${nowMs}`)
 }
 
 export async function readHistory(reader: BoundedReader, { id = ALL }: HistoryQuery): Promise<History> {

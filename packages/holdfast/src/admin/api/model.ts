@@ -35,8 +35,9 @@ export type * from './model/work.ts'
 export type * from './model/work-items.ts'
 
 /**
- * The operators' reads and actions. The studio and the command line use them too. All values are JSON-serializable, and `model/` imports no
- * other code, so browser code can use its types. Times are measured on the store's clock.
+ * The operators' reads and actions. The studio and the command line use them too. All values are
+ * JSON-serializable, and `model/` imports no other code, so browser code can use its types. Times are
+ * measured on the store's clock.
  *
  * Every method validates its argument, so a server may pass untrusted JSON. Invalid input throws
  * CONFIG_INVALID. A null result means that the item does not exist, or that the database was never migrated.

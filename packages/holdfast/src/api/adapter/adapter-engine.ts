@@ -120,7 +120,8 @@ export class AdapterEngine<Tx> implements Engine {
       subject,
       database !== 'postgres' ||
         this.#poolOf !== undefined ||
-        `with ${name}, workers and locks need the option pool, because they must renew their leases even if all connections are busy:\n${poolExample}`,
+        `with ${name}, workers and locks need the option pool, ` +
+          `because they must renew their leases even if all connections are busy:\n${poolExample}`,
     )
     this.#findDirect()
   }

@@ -49,7 +49,12 @@ export class ServerLink {
   ): Promise<Identified> {
     const find = watchReplies(client)
     const { rows } = await transaction.run({
-      text: `select pg_backend_pid()::text as pid, extract(epoch from now())::text as began, ${DATABASE} as place, ${settings}`,
+      text: `
+        select
+          pg_backend_pid()::text as pid,
+          extract(epoch from now())::text as began,
+          ${DATABASE} as place,
+          ${settings}`,
       values: [],
       prepare: false,
     })
@@ -65,8 +70,11 @@ export class ServerLink {
     if (client && find) this.#clients.add(client)
     const cancel = () =>
       this.#store.autocommit(
-        sql`select pg_cancel_backend(pid) from pg_stat_activity
-          where pid = ${pid} and extract(epoch from xact_start)::text = ${began}`,
+        sql`
+          select pg_cancel_backend(pid)
+          from pg_stat_activity
+          where pid = ${pid}
+            and extract(epoch from xact_start)::text = ${began}`,
         URGENT,
       )
     return { cancel, watched: find?.() }

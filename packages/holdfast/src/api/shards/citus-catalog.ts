@@ -28,11 +28,13 @@ export function urlOf(coordinatorUrl: string, address: Address): string {
 
 const CREATE_TABLES = [
   `if to_regclass('holdfast_citus.ranges') is null then
-  create table holdfast_citus.ranges (prefix text, low integer, high integer not null, store text not null,
-    groupid integer not null, primary key (prefix, low))`,
-  `create table holdfast_citus.stores (name text primary key, distributed text not null, host text not null,
-    port integer not null)`,
-  `create table holdfast_citus.moves (store text primary key, from_host text not null, from_port integer not null,
+  create table holdfast_citus.ranges (
+    prefix text, low integer, high integer not null, store text not null, groupid integer not null,
+    primary key (prefix, low))`,
+  `create table holdfast_citus.stores (
+    name text primary key, distributed text not null, host text not null, port integer not null)`,
+  `create table holdfast_citus.moves (
+    store text primary key, from_host text not null, from_port integer not null,
     to_host text not null, to_port integer not null, is_switched boolean not null default false)`,
   'grant select on holdfast_citus.ranges, holdfast_citus.stores, holdfast_citus.moves to public',
   'end if',
@@ -84,20 +86,41 @@ export async function pinRanges(coordinator: Store, pinning: Pinning): Promise<v
 
 /** Deals each worker's shards to its stores in turn. */
 function dealRanges({ table, schema, storesPerWorker }: Pinning): Sql {
-  return sql`insert into holdfast_citus.ranges
-    select ${schema}::text, low, high, ${schema}::text || '_' || dense_rank() over (order by groupid, turn), groupid
-    from (select *, row_number() over (partition by groupid order by low) % ${storesPerWorker}::integer as turn
-      from (select shardminvalue::integer as low, shardmaxvalue::integer as high, min(groupid) as groupid
-        from pg_dist_shard join pg_dist_placement using (shardid) where logicalrelid = to_regclass(${table}) group by 1, 2) shard) dealt
+  // `shard` has the range of hashes and the worker of each shard. `turn` is the number of its store on that
+  // worker.
+  return sql`
+    insert into holdfast_citus.ranges
+    select
+      ${schema}::text, low, high,
+      ${schema}::text || '_' || dense_rank() over (order by groupid, turn),
+      groupid
+    from (
+      select *, row_number() over (partition by groupid order by low) % ${storesPerWorker}::integer as turn
+      from (
+        select shardminvalue::integer as low, shardmaxvalue::integer as high, min(groupid) as groupid
+        from pg_dist_shard
+        join pg_dist_placement using (shardid)
+        where logicalrelid = to_regclass(${table})
+        group by 1, 2
+      ) shard
+    ) dealt
     where not exists (select from holdfast_citus.ranges where prefix = ${schema})`
 }
 
 /** Each migration repeats this, because the table may be renamed, and a worker may get another address. */
 function noteStores({ table, schema }: Pinning): Sql {
-  return sql`insert into holdfast_citus.stores
-    select distinct store, (pg_identify_object('pg_class'::regclass, to_regclass(${table}), 0)).identity, nodename, nodeport
-    from holdfast_citus.ranges join pg_dist_node using (groupid) where prefix = ${schema} and noderole = 'primary'
-    on conflict (name) do update set distributed = excluded.distributed, host = excluded.host, port = excluded.port`
+  return sql`
+    insert into holdfast_citus.stores
+    select distinct
+      store,
+      (pg_identify_object('pg_class'::regclass, to_regclass(${table}), 0)).identity,
+      nodename, nodeport
+    from holdfast_citus.ranges
+    join pg_dist_node using (groupid)
+    where prefix = ${schema}
+      and noderole = 'primary'
+    on conflict (name) do update
+    set distributed = excluded.distributed, host = excluded.host, port = excluded.port`
 }
 
 export interface Range {
@@ -109,10 +132,12 @@ export interface Range {
 }
 
 export function readRanges(coordinator: Store, prefix: string): Promise<Range[]> {
-  return coordinator.read<Range>(
-    sql`select high, store, nodename as host, nodeport as port from holdfast_citus.ranges r
-      left join pg_dist_node n on n.groupid = r.groupid and noderole = 'primary' where prefix = ${prefix} order by low`,
-  )
+  return coordinator.read<Range>(sql`
+    select high, store, nodename as host, nodeport as port
+    from holdfast_citus.ranges r
+    left join pg_dist_node n on n.groupid = r.groupid and noderole = 'primary'
+    where prefix = ${prefix}
+    order by low`)
 }
 
 export interface CitusWorker extends Address {
@@ -153,14 +178,18 @@ export function clusterSql(name: string): string {
   const ofStore = `logicalrelid = to_regclass(s.distributed) and exists (select from holdfast_citus.ranges
     where store = s.name and shardminvalue::numeric between low and high)`
   return `select json_build_object(
-    'workers', array(select json_build_object('group', groupid, 'node', nodeid, 'host', nodename, 'port', nodeport,
+    'workers', array(
+      select json_build_object('group', groupid, 'node', nodeid, 'host', nodename, 'port', nodeport,
         'takesShards', shouldhaveshards and isactive)
       from pg_dist_node where noderole = 'primary' order by groupid),
     'anchors', ${shardsWhere("logicalrelid = 'holdfast_citus.anchor'::regclass")},
-    'stores', array(select json_build_object('name', s.name, 'isHome', s.name = r.prefix || '_1', 'group', r.groupid,
-        'address', json_build_object('host', coalesce(n.nodename, s.host), 'port', coalesce(n.nodeport, s.port)),
+    'stores', array(
+      select json_build_object('name', s.name, 'isHome', s.name = r.prefix || '_1', 'group', r.groupid,
+        'address', json_build_object(
+          'host', coalesce(n.nodename, s.host), 'port', coalesce(n.nodeport, s.port)),
         'shards', ${shardsWhere(ofStore)},
-        'move', (select json_build_object('from', json_build_object('host', from_host, 'port', from_port),
+        'move', (
+          select json_build_object('from', json_build_object('host', from_host, 'port', from_port),
             'to', json_build_object('host', to_host, 'port', to_port), 'isSwitched', is_switched)
           from holdfast_citus.moves where store = s.name))
       from holdfast_citus.stores s
@@ -178,7 +207,18 @@ export async function readCluster(coordinator: Store, name: string): Promise<Clu
 
 /** Returns the one statement with which a store changes its worker. */
 export function switchSql(name: string, { group, host, port }: CitusWorker): string {
-  return `with switched as (update holdfast_citus.moves set is_switched = true where store = ${literal(name)}),
-    noted as (update holdfast_citus.stores set host = ${literal(host)}, port = ${port} where name = ${literal(name)})
-    update holdfast_citus.ranges set groupid = ${group} where store = ${literal(name)}`
+  return `
+    with switched as (
+      update holdfast_citus.moves
+      set is_switched = true
+      where store = ${literal(name)}
+    ),
+    noted as (
+      update holdfast_citus.stores
+      set host = ${literal(host)}, port = ${port}
+      where name = ${literal(name)}
+    )
+    update holdfast_citus.ranges
+    set groupid = ${group}
+    where store = ${literal(name)}`
 }

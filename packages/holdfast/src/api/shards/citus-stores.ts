@@ -160,11 +160,12 @@ async function readKeyType(coordinator: Store, table: string): Promise<string> {
     'citusStores',
     (await coordinator.read(`select 1 where ${HAS_CITUS}`)).length > 0 || 'the database does not have Citus',
   )
-  const [row] = await coordinator.read<{ type: string; node: number }>(
-    sql`select format_type(atttypid, -1) as type, groupid as node from pg_dist_local_group, pg_dist_partition
-      join pg_attribute on attrelid = logicalrelid where logicalrelid = to_regclass(${table})
-      and attname = case partmethod when 'h' then column_to_column_name(logicalrelid, partkey) end`,
-  )
+  const [row] = await coordinator.read<{ type: string; node: number }>(sql`
+    select format_type(atttypid, -1) as type, groupid as node
+    from pg_dist_local_group, pg_dist_partition
+    join pg_attribute on attrelid = logicalrelid
+    where logicalrelid = to_regclass(${table})
+      and attname = case partmethod when 'h' then column_to_column_name(logicalrelid, partkey) end`)
   checkArguments(
     'citusStores',
     row !== undefined || `Citus does not distribute a table "${table}" by hash`,

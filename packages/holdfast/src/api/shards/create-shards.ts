@@ -131,8 +131,9 @@ const RemoveSchema = v.object({
  * Spreads an application over several stores. A request, its events, their handlers and its jobs and sagas all commit in the
  * store of their key. Does no I/O.
  *
- * `define` runs once for each store, and on Citus again after a move. It returns the topics, jobs and sagas that requests need, and the worker's list as
- * `work`. Schedules, leaders and locks use the home store, whichever store defines them.
+ * `define` runs once for each store, and on Citus again after a move. It returns the topics, jobs and sagas
+ * that requests need, and the worker's list as `work`. Schedules, leaders and locks use the home store,
+ * whichever store defines them.
  *
  * @throws CONFIG_INVALID
  * @example

@@ -80,10 +80,12 @@ export async function readFact(store: Store, subject: string): Promise<string | 
 
 /** Returns the first value that was recorded. The empty update makes a concurrent insert visible. */
 async function recordFact(store: Store, subject: string, value: string): Promise<string> {
-  const [row] = await store.autocommit<{ value: string }>(
-    sql`insert into ${store.table('placement')} as fact (subject, value) values (${subject}, ${value})
-      on conflict (subject) do update set value = fact.value returning value`,
-  )
+  const [row] = await store.autocommit<{ value: string }>(sql`
+    insert into ${store.table('placement')} as fact (subject, value)
+    values (${subject}, ${value})
+    on conflict (subject) do update
+    set value = fact.value
+    returning value`)
   return row?.value as string
 }
 

@@ -120,8 +120,10 @@ async function readRecords(
   name: string,
 ): Promise<{ id: string | undefined; keys: number } | undefined> {
   const facts = store.table('placement')
-  const read = sql`select (select value from ${facts} where subject = ${`store ${name}`}) as id,
-    (select count(*) from ${facts} where ${keysOf(name)}) as keys`
+  const read = sql`
+    select
+      (select value from ${facts} where subject = ${`store ${name}`}) as id,
+      (select count(*) from ${facts} where ${keysOf(name)}) as keys`
   return store
     .transaction((tx) => tx.query<{ id: string | null; keys: unknown }>(read), {
       readOnly: true,
@@ -136,7 +138,9 @@ async function readRecords(
 /** Deletes the id last, so that an interrupted removal of a replaced store is still recognized as one. */
 async function forget(store: Store, name: string, keptId = ''): Promise<void> {
   const facts = store.table('placement')
-  const batch = sql`delete from ${facts} where subject in (select subject from ${facts} where ${keysOf(name)} limit ${BATCH_ROWS})`
+  const batch = sql`
+    delete from ${facts}
+    where subject in (select subject from ${facts} where ${keysOf(name)} limit ${BATCH_ROWS})`
   while ((await store.execute(batch)) === BATCH_ROWS);
   await store.execute(sql`delete from ${facts} where subject = ${`store ${name}`} and value <> ${keptId}`)
 }

@@ -30,8 +30,8 @@ const Options = v.object({
  * Empties Holdfast's tables between two tests, in one transaction. Deletes all jobs, sagas, schedules, events, dead letters,
  * idempotency keys, locks, fences and replicated records, and undoes `advance`. `hf` and its definitions stay usable.
  *
- * Keeps the schema, the counters of ids, and the store's identity. Does not touch your own tables, or a broker outside the database.
- * Also repairs a store whose tables were all truncated.
+ * Keeps the schema, the counters of ids, and the store's identity. Does not touch your own tables, or a
+ * broker outside the database. Also repairs a store whose tables were all truncated.
  *
  * @throws CONFIG_INVALID if the database has another name, or if a worker runs in any process. Nothing is deleted then.
  * @throws SCHEMA_VERSION_MISMATCH if the database is not migrated

@@ -263,10 +263,13 @@ async function refuseObstacles(original: Store, target: Store, to: string): Prom
   if (await readSeal(original)) throw usageError(`the store "${name}" was sealed by hand: unseal it first`)
   if ((await stateOf(target)) !== 'missing')
     throw usageError(`${to} already has a schema "${name}": if it is left from an earlier move, drop it`)
-  const foreign = await original.read<{ name: string }>(
-    sql`select relname::text as name from pg_class join pg_namespace n on n.oid = relnamespace
-      where nspname = ${name ?? ''} and relkind in ('r', 'p') and not starts_with(relname, ${original.tableName('')})`,
-  )
+  const foreign = await original.read<{ name: string }>(sql`
+    select relname::text as name
+    from pg_class
+    join pg_namespace n on n.oid = relnamespace
+    where nspname = ${name ?? ''}
+      and relkind in ('r', 'p')
+      and not starts_with(relname, ${original.tableName('')})`)
   if (foreign.length > 0)
     throw usageError(
       `the seal cannot protect your table "${foreign[0]?.name}": move it out of the schema "${name}"`,
@@ -286,9 +289,11 @@ function unlessUnreachable(error: unknown): undefined {
 
 /** Returns undefined if the schema has no tables. */
 async function readSize(store: Store): Promise<string | undefined> {
-  const [row] = await store.read<{ size: string | null }>(
-    sql`select pg_size_pretty(sum(pg_total_relation_size(c.oid))) as size
-      from pg_class c join pg_namespace n on n.oid = relnamespace where nspname = ${store.schema ?? ''} and relkind = 'r'`,
-  )
+  const [row] = await store.read<{ size: string | null }>(sql`
+    select pg_size_pretty(sum(pg_total_relation_size(c.oid))) as size
+    from pg_class c
+    join pg_namespace n on n.oid = relnamespace
+    where nspname = ${store.schema ?? ''}
+      and relkind = 'r'`)
   return row?.size ?? undefined
 }

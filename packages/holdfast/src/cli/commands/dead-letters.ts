@@ -167,7 +167,9 @@ function bulkCommand({
         })
         const count = ids.length + unlisted
         const text = describeChange(invocation, done, count, 'dead letter')
-        const warning = `warning: newer messages of the same key were handled after ${overtaken} of them; a retry may overwrite their results`
+        const warning =
+          `warning: newer messages of the same key were handled after ${overtaken} of them; ` +
+          'a retry may overwrite their results'
         const lines = overtaken === 0 ? [text] : [text, warning]
         const data = { count, dryRun, ...(overtaken > 0 && { overtaken }) }
         if (missing.length === 0) return { exitCode: EXIT.ok, text: lines, data }
@@ -211,7 +213,8 @@ function printList(deadLetterList: readonly DeadLetterSummary[], total: number, 
   if (deadLetterList.length === 0) return ['no dead letters']
   const table = deadLetterList.flatMap((l) => [
     `${l.id}  ${l.topic}  ${l.key ?? '-'}`,
-    `  ${l.source}, ${plural(l.attempts, 'attempt')}, ${printAge(Math.max(0, nowMs - l.failedAtMs))} ago${l.retryRequested ? ' (to be retried)' : ''}`,
+    `  ${l.source}, ${plural(l.attempts, 'attempt')}, ` +
+      `${printAge(Math.max(0, nowMs - l.failedAtMs))} ago${l.retryRequested ? ' (to be retried)' : ''}`,
     `  ${truncateToLine(l.reason, REASON_MAX)}`,
   ])
   return total > deadLetterList.length

@@ -164,5 +164,8 @@ function summary(findings: readonly DoctorFinding[]): string {
     const n = findings.filter((f) => f.level === level).length
     return `${n} ${n === 1 ? one : many}`
   }
-  return `${count('problem', 'problem')}, ${count('warning', 'warning')}, ${count('note', 'note')}, ${count('ok', 'check passed', 'checks passed')}`
+  return (
+    `${count('problem', 'problem')}, ${count('warning', 'warning')}, ${count('note', 'note')}, ` +
+    `${count('ok', 'check passed', 'checks passed')}`
+  )
 }

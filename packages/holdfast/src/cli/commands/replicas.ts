@@ -111,7 +111,8 @@ function printReplicaStatus(status: ReplicaStatus): string[] {
     staleMs === null
       ? `${replica}: the age of reads is unknown until this replica has pulled from every peer`
       : `${replica}: reads are at most ${printAge(staleMs)} old`,
-    `${records} records, ${tombstones} tombstones, ${conflicts} conflicts, ${outbox.backlog} changes to send (oldest ${printAge(outbox.oldestAgeMs)})`,
+    `${records} records, ${tombstones} tombstones, ${conflicts} conflicts, ` +
+      `${outbox.backlog} changes to send (oldest ${printAge(outbox.oldestAgeMs)})`,
     ...alignColumns([['peer', 'last contact', 'caught up with peer', 'peer caught up'], ...rows]),
   ]
 }

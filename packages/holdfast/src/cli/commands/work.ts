@@ -130,7 +130,8 @@ const consumerCommands: readonly Command[] = [
     name: 'consumers rename',
     summary: 'give a consumer a new name, without losing or repeating an event',
     description:
-      'Run it before you deploy the new name. Both names are then one consumer. The former name is refused from seven days after the deploy.',
+      'Run it before you deploy the new name. Both names are then one consumer. ' +
+      'The former name is refused from seven days after the deploy.',
     positionals: ['NAME', 'NEW_NAME'],
     options: CONSUMER_OPTIONS,
     examples: [{ line: 'holdfast consumers rename points loyalty', does: 'prepare the deploy of "loyalty"' }],
@@ -165,7 +166,8 @@ const consumerCommands: readonly Command[] = [
     name: 'consumers take-over',
     summary: "continue at another store's position on the broker",
     description:
-      "Run it on a store that replaces another, after its consumer has reported GROUP_TAKEN. The other store's consumer then reads nothing.",
+      'Run it on a store that replaces another, after its consumer has reported GROUP_TAKEN. ' +
+      "The other store's consumer then reads nothing.",
     positionals: ['NAME'],
     options: CONSUMER_OPTIONS,
     examples: [{ line: 'holdfast consumers take-over notify', does: 'let a new database read as "notify"' }],

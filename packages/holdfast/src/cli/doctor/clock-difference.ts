@@ -37,7 +37,9 @@ export async function measureClock(store: Store): Promise<ClockDifference> {
 
 export function judgeClock({ differenceMs, errorMs }: ClockDifference): DoctorFinding {
   const size = Math.abs(differenceMs)
-  const found = `the store's clock is ${printAge(size)} ${differenceMs < 0 ? 'behind' : 'ahead of'} this machine's (±${printAge(errorMs)})`
+  const found =
+    `the store's clock is ${printAge(size)} ${differenceMs < 0 ? 'behind' : 'ahead of'} ` +
+    `this machine's (±${printAge(errorMs)})`
   if (size - errorMs <= TOLERATED_MS) return ok('clock', found)
   return warning(
     'clock',

@@ -98,8 +98,11 @@ function readFutureRows(
     ...past.map((column) => sql`${sql.ident(column)} > ${now} + ${CLOCK_TOLERANCE_MS}`),
     ...near.map((column) => sql`${sql.ident(column)} > ${now} + ${nearMs}`),
   ]
-  const select = sql`select ${sql.join(columns, ', ')}, ${now} as now_ms from ${store.table(table)}
-    where ${sql.join(conditions, ' or ')} limit ${COUNTED_MAX}`
+  const select = sql`
+    select ${sql.join(columns, ', ')}, ${now} as now_ms
+    from ${store.table(table)}
+    where ${sql.join(conditions, ' or ')}
+    limit ${COUNTED_MAX}`
   return store.transaction((tx) => tx.query<Row>(select), { readOnly: true, timeoutMs: TIMEOUT_MS })
 }
 
@@ -117,6 +120,7 @@ function describeRows(
   return warning(
     CHECK,
     `rows from the future in ${table}: ${count}, for example ${examples.join(', ')}`,
-    `${unless}a clock was ahead or the store's clock is behind; correct the wrong clock, then see docs/explanation/wrong-clocks.md`,
+    `${unless}a clock was ahead or the store's clock is behind; ` +
+      'correct the wrong clock, then see docs/explanation/wrong-clocks.md',
   )
 }

@@ -20,7 +20,8 @@ export async function judgeIdentity({ shard }: OpenedStore): Promise<DoctorFindi
         problem(
           'identity',
           errorText(error),
-          `check the address of each store, and the option home. If the former database is gone for good, run "holdfast store remove ${shard?.name}"`,
+          'check the address of each store, and the option home. ' +
+            `If the former database is gone for good, run "holdfast store remove ${shard?.name}"`,
         ),
       ]
     // judgeSchema reports missing tables.

@@ -116,7 +116,8 @@ function idleInTransaction({ settings }: PostgresFacts, { leaseMs }: PoolPlan): 
   return warning(
     'idle-in-transaction',
     found,
-    'Holdfast limits the transactions that it begins, but a process that freezes inside one that your library has begun keeps its row locks. ' +
+    'Holdfast limits the transactions that it begins, ' +
+      'but a process that freezes inside one that your library has begun keeps its row locks. ' +
       `Set the timeout to the lease duration: alter role … set idle_in_transaction_session_timeout = '${leaseMs}ms'`,
   )
 }
@@ -181,7 +182,8 @@ function oldTransactions(facts: PostgresFacts): DoctorFinding {
     return warning(
       'old-transactions',
       `a prepared transaction of a two-phase commit is ${printAge(facts.oldestOwnPreparedMs ?? 0)} old`,
-      'the coordinator has abandoned the transaction, which still holds its locks: add twoPhase.recovery to the list of a worker, ' +
+      'the coordinator has abandoned the transaction, which still holds its locks: ' +
+        'add twoPhase.recovery to the list of a worker, ' +
         'or "holdfast two-phase recover"',
     )
   }

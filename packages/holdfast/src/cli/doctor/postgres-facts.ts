@@ -55,37 +55,61 @@ export async function readPostgresFacts(store: Store): Promise<PostgresFacts> {
   )
   const state = await store.read<StateRow>(
     `
-      select current_setting('server_version_num')::integer as version_number,
-             pg_is_in_recovery() as in_recovery,
-             (select count(*)::integer from pg_stat_activity where backend_type = 'client backend') as connections,
-             (select max(extract(epoch from clock_timestamp() - xact_start) * 1000)::float8
-                from pg_stat_activity
-               where backend_type = 'client backend' and pid <> pg_backend_pid()) as oldest_transaction_ms,
-             (select max(extract(epoch from clock_timestamp() - prepared) * 1000)::float8
-                from pg_prepared_xacts where database = current_database()) as oldest_prepared_ms,
-             (select max(extract(epoch from clock_timestamp() - prepared) * 1000)::float8
-                from pg_prepared_xacts where database = current_database() and starts_with(gid, 'holdfast:')) as oldest_own_prepared_ms,
-             pg_has_role(current_user, 'pg_read_all_stats', 'member') as may_see_others,
-             (select rolsuper from pg_roles where rolname = current_user) as superuser,
-             has_schema_privilege(coalesce((select oid from pg_namespace where nspname = $1),
-                                           (select oid from pg_namespace where nspname = current_schema())), 'create') as may_create`,
+      select
+        current_setting('server_version_num')::integer as version_number,
+        pg_is_in_recovery() as in_recovery,
+        (select count(*)::integer from pg_stat_activity where backend_type = 'client backend') as connections,
+        (
+          select max(extract(epoch from clock_timestamp() - xact_start) * 1000)::float8
+          from pg_stat_activity
+          where backend_type = 'client backend'
+            and pid <> pg_backend_pid()
+        ) as oldest_transaction_ms,
+        (
+          select max(extract(epoch from clock_timestamp() - prepared) * 1000)::float8
+          from pg_prepared_xacts
+          where database = current_database()
+        ) as oldest_prepared_ms,
+        (
+          select max(extract(epoch from clock_timestamp() - prepared) * 1000)::float8
+          from pg_prepared_xacts
+          where database = current_database()
+            and starts_with(gid, 'holdfast:')
+        ) as oldest_own_prepared_ms,
+        pg_has_role(current_user, 'pg_read_all_stats', 'member') as may_see_others,
+        (select rolsuper from pg_roles where rolname = current_user) as superuser,
+        has_schema_privilege(
+          coalesce(
+            (select oid from pg_namespace where nspname = $1),
+            (select oid from pg_namespace where nspname = current_schema())
+          ),
+          'create'
+        ) as may_create`,
     [store.schema ?? null],
   )
   const tables = await store.read<TableRow>(
-    `select c.relname::text as name,
-              c.relpersistence = 'u' as unlogged,
-              coalesce('autovacuum_enabled=false' = any(c.reloptions), false) as autovacuum_off,
-              coalesce(s.n_live_tup, 0)::float8 as live_rows,
-              coalesce(s.n_dead_tup, 0)::float8 as dead_rows,
-              array(select r from unnest(array['select', 'insert', 'update', 'delete']) r
-                     where not has_table_privilege(c.oid, r)) as missing_rights
-         from pg_class c
-         join pg_namespace n on n.oid = c.relnamespace
-         left join pg_stat_all_tables s on s.relid = c.oid
-        where c.relkind in ('r', 'p')
-          and starts_with(c.relname, $1)
-          and case when $2::text is null then n.nspname = any(current_schemas(false)) else n.nspname = $2::text end
-        order by c.relname`,
+    `
+      select
+        c.relname::text as name,
+        c.relpersistence = 'u' as unlogged,
+        coalesce('autovacuum_enabled=false' = any(c.reloptions), false) as autovacuum_off,
+        coalesce(s.n_live_tup, 0)::float8 as live_rows,
+        coalesce(s.n_dead_tup, 0)::float8 as dead_rows,
+        array(
+          select r
+          from unnest(array['select', 'insert', 'update', 'delete']) r
+          where not has_table_privilege(c.oid, r)
+        ) as missing_rights
+      from pg_class c
+      join pg_namespace n on n.oid = c.relnamespace
+      left join pg_stat_all_tables s on s.relid = c.oid
+      where c.relkind in ('r', 'p')
+        and starts_with(c.relname, $1)
+        and case
+          when $2::text is null then n.nspname = any(current_schemas(false))
+          else n.nspname = $2::text
+        end
+      order by c.relname`,
     [store.tableName(''), store.schema ?? null],
   )
   return toFacts(settings, state[0] as StateRow, tables, await readForbiddenFunctions(store))
@@ -94,11 +118,17 @@ export async function readPostgresFacts(store: Store): Promise<PostgresFacts> {
 /** A trigger runs without the right to execute its function. */
 async function readForbiddenFunctions(store: Store): Promise<string[]> {
   const rows = await store.read<{ name: string }>(
-    `select distinct p.proname::text as name
-       from pg_proc p join pg_namespace n on n.oid = p.pronamespace
+    `
+      select distinct p.proname::text as name
+      from pg_proc p
+      join pg_namespace n on n.oid = p.pronamespace
       where starts_with(p.proname, $1)
-        and case when $2::text is null then n.nspname = any(current_schemas(false)) else n.nspname = $2::text end
-        and p.prorettype <> 'trigger'::regtype and not has_function_privilege(p.oid, 'execute')
+        and case
+          when $2::text is null then n.nspname = any(current_schemas(false))
+          else n.nspname = $2::text
+        end
+        and p.prorettype <> 'trigger'::regtype
+        and not has_function_privilege(p.oid, 'execute')
       order by name`,
     [store.tableName(''), store.schema ?? null],
   )

@@ -14,7 +14,9 @@ export async function judgeReplicaSums(store: Store): Promise<DoctorFinding[]> {
     if ((await readMembership(store)) === undefined) return []
     const wrong = await store.transaction(countWrongSums, { readOnly: true })
     if (wrong === 0) return [ok(CHECK, "the replica's checksums agree with its records")]
-    const remedy = `exchanges can miss records; to have the checksums computed again, run: delete from ${namesOf(store).table('replica_sum')};`
+    const remedy =
+      'exchanges can miss records; to have the checksums computed again, run: ' +
+      `delete from ${namesOf(store).table('replica_sum')};`
     return [problem(CHECK, `${wrong} of the replica's checksums disagree with its records`, remedy)]
   } catch (error) {
     if (!isHoldfastError(error)) throw error

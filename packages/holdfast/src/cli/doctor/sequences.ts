@@ -18,15 +18,18 @@ export async function judgeSequences(store: Store): Promise<DoctorFinding[]> {
     const highest = `greatest(${tables.map((table) => `(select max(${column}) from ${nameOf(table)})`).join(', ')})`
     try {
       const [row] = await store.read<{ highest: string }>(
-        `select highest::text from ${nameOf(name)}, (select ${highest} as highest offset 0) as stored where last_value + is_called::integer <= highest`,
+        `select highest::text from ${nameOf(name)}, ` +
+          `(select ${highest} as highest offset 0) as stored where last_value + is_called::integer <= highest`,
       )
       if (row === undefined) continue
       findings.push(
         problem(
           'sequences',
-          `${store.tableName(name)} is behind its table; Holdfast corrects that only at the first publish after the server has started`,
+          `${store.tableName(name)} is behind its table; ` +
+            'Holdfast corrects that only at the first publish after the server has started',
           // A publish may correct the sequence first. The remedy must not set it back.
-          `run as its owner: select setval(${literal(nameOf(name))}, ${row.highest}) from ${nameOf(name)} where last_value <= ${row.highest};`,
+          `run as its owner: select setval(${literal(nameOf(name))}, ` +
+            `${row.highest}) from ${nameOf(name)} where last_value <= ${row.highest};`,
         ),
       )
     } catch (error) {

@@ -23,7 +23,8 @@ export function judgeWork(facts: WorkFacts | undefined): DoctorFinding[] {
       warning(
         'work-stuck',
         `${stuck} ${stuck === 1 ? 'work item is' : 'work items are'} stuck, the oldest is "${first.id}": ${first.why}`,
-        `see "holdfast ${groupOf(first)} list --state stuck"; fix the cause, then use "holdfast ${groupOf(first)} retry" or "skip"`,
+        `see "holdfast ${groupOf(first)} list --state stuck"; ` +
+          `fix the cause, then use "holdfast ${groupOf(first)} retry" or "skip"`,
       ),
     )
   }
@@ -49,7 +50,8 @@ export function judgeWork(facts: WorkFacts | undefined): DoctorFinding[] {
     findings.push(
       warning(
         'work-unsettled',
-        `work items that have ended although the outcome of a step is unknown: ${unsettled.length}, for example "${unsettled[0]}"`,
+        'work items that have ended although the outcome of a step is unknown: ' +
+          `${unsettled.length}, for example "${unsettled[0]}"`,
         'find the step with "holdfast sagas show", and check in the called service whether the step took effect',
       ),
     )

@@ -45,7 +45,8 @@ async function importFile(path: string): Promise<Record<string, unknown>> {
     }
     if (/\.ts$/.test(path) && message === 'Cannot use import statement outside a module') {
       throw unsupported(
-        `the package of ${path} is "type": "commonjs", and the file uses import: run "npm install --save-dev tsx", or make it "type": "module"`,
+        `the package of ${path} is "type": "commonjs", and the file uses import: ` +
+          'run "npm install --save-dev tsx", or make it "type": "module"',
         cause,
       )
     }

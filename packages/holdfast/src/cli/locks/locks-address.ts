@@ -15,7 +15,8 @@ export const LOCKS_OPTIONS: Readonly<Record<string, OptionSpec>> = {
     type: 'string',
     value: 'TEXT',
     summary:
-      'with --locks, the prefix of keys or nodes; default holdfast: (Redis), holdfast/locks/ (etcd) or /holdfast/locks (ZooKeeper)',
+      'with --locks, the prefix of keys or nodes; default holdfast: ' +
+      '(Redis), holdfast/locks/ (etcd) or /holdfast/locks (ZooKeeper)',
   },
 }
 
@@ -72,7 +73,8 @@ export function parseLocksAddress(text: string, named: string): Exclude<LocksAdd
       throw usageError(`use --store instead of ${named} for locks in PostgreSQL`)
     default:
       throw usageError(
-        `${named} must begin with redis://, etcd:// or zookeeper://, got ${scheme === '' ? 'an address without a scheme' : `"${scheme}:"`}`,
+        `${named} must begin with redis://, etcd:// or zookeeper://, ` +
+          `got ${scheme === '' ? 'an address without a scheme' : `"${scheme}:"`}`,
       )
   }
 }
@@ -108,7 +110,8 @@ function loginOf(text: string, named: string, form: string): Ensemble['login'] {
     return { username: decodeURIComponent(username), password: decodeURIComponent(rest.join(':')) }
   } catch (cause) {
     throw usageError(
-      `the user or password in ${named} is malformed: write ${form.replace('//', '//USER:PASSWORD@')} and percent-encode special characters`,
+      `the user or password in ${named} is malformed: ` +
+        `write ${form.replace('//', '//USER:PASSWORD@')} and percent-encode special characters`,
       { cause },
     )
   }

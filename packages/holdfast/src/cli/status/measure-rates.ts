@@ -53,6 +53,7 @@ function lastNumber(store: Store): Sql {
     return sql`coalesce((select seq from sqlite_sequence where name = ${store.tableName('outbox')}), 0)`
   }
   const { text } = compileSql(store.table('outbox'), store.dialect)
-  return sql`select case when has_sequence_privilege(s, 'select') then coalesce(pg_sequence_last_value(s), 0) end
+  return sql`
+    select case when has_sequence_privilege(s, 'select') then coalesce(pg_sequence_last_value(s), 0) end
     from (select pg_get_serial_sequence(${text}, 'sequence')::regclass::oid as s) as of_outbox`
 }

@@ -78,7 +78,8 @@ function printGaveUp(groups: Status['gaveUp'], store: string): string[] {
     ...groups
       .slice(0, GROUPS_SHOWN)
       .flatMap(({ type, name, cause, reason, count, oldestAgeMs }) => [
-        `GAVE UP: ${plural(count.value, type === null ? 'dead letter' : NOUNS[type])} of "${name}", the oldest ${printAge(oldestAgeMs)} old`,
+        `GAVE UP: ${plural(count.value, type === null ? 'dead letter' : NOUNS[type])} of "${name}", ` +
+          `the oldest ${printAge(oldestAgeMs)} old`,
         `  ${truncateToLine(reason, 300)}`,
         `  after a fix: holdfast retry${store} --cause ${cause}`,
       ]),
@@ -104,7 +105,8 @@ function warningsOf(status: Status): string[] {
   return [
     ...blockers.map(
       ({ id, application, state, waiters }) =>
-        `session ${id} of ${application} (${state ?? 'state unknown'}) blocks ${plural(waiters, 'other session')}; see "holdfast sessions list"`,
+        `session ${id} of ${application} (${state ?? 'state unknown'}) ` +
+        `blocks ${plural(waiters, 'other session')}; see "holdfast sessions list"`,
     ),
     ...paused.map(
       ({ id, type, name, pausedBy }) =>

@@ -62,7 +62,8 @@ function printAttempt(
   nowMs: number,
 ): string[] {
   return [
-    `attempt ${number}: ${outcome}, ${new Date(beganAtMs).toISOString()}, ${printAge(Math.max(0, (endedAtMs ?? nowMs) - beganAtMs))}`,
+    `attempt ${number}: ${outcome}, ${new Date(beganAtMs).toISOString()}, ` +
+      `${printAge(Math.max(0, (endedAtMs ?? nowMs) - beganAtMs))}`,
     `  on ${worker}`,
     ...(error === null ? [] : [`  ${truncateToLine(error, 300)}`]),
   ]

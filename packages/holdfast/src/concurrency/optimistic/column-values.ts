@@ -69,10 +69,16 @@ interface StructuredColumn {
 function* structuredColumns(tx: Transaction, at: VersionColumn): Steps<Map<string, StructuredColumn>> {
   const rows = yield* query<StructuredColumn>(
     tx,
-    sql`select a.attname::text as name, case when t.typcategory = 'A' then 'array' else b.typname::text end as kind,
+    sql`
+      select
+        a.attname::text as name,
+        case when t.typcategory = 'A' then 'array' else b.typname::text end as kind,
         case when a.attnotnull then 'no' else 'yes' end as nulls
-      from pg_attribute a join pg_type t on t.oid = a.atttypid join pg_type b on b.oid = coalesce(nullif(t.typbasetype, 0), t.oid)
-      where a.attrelid = ${compileSql(tableOf(at), tx.store.dialect).text}::text::regclass and (t.typcategory = 'A' or b.typname in ('json', 'jsonb'))`,
+      from pg_attribute a
+      join pg_type t on t.oid = a.atttypid
+      join pg_type b on b.oid = coalesce(nullif(t.typbasetype, 0), t.oid)
+      where a.attrelid = ${compileSql(tableOf(at), tx.store.dialect).text}::text::regclass
+        and (t.typcategory = 'A' or b.typname in ('json', 'jsonb'))`,
   )
   return new Map(rows.map((row) => [row.name, row]))
 }

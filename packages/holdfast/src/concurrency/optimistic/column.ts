@@ -63,10 +63,18 @@ export function* versionSql(
     isOvertaken:
       digits === 0
         ? undefined
-        : sql`${name} = ${rounded(sql`now()`)} and ${value} <> now() and ${value} <= ${rounded(sql`clock_timestamp()`)}`,
+        : sql`
+            ${name} = ${rounded(sql`now()`)}
+            and ${value} <> now()
+            and ${value} <= ${rounded(sql`clock_timestamp()`)}`,
     // The bits of tgtype: 2 is BEFORE, 16 is UPDATE, 64 is INSTEAD OF.
-    trigger: sql`(select max(case when tgtype & 64 = 0 then 'after' else 'instead' end) from pg_trigger
-      where tgrelid = ${table} and tgtype & 18 = 16 and not tgisinternal)`,
+    trigger: sql`(
+      select max(case when tgtype & 64 = 0 then 'after' else 'instead' end)
+      from pg_trigger
+      where tgrelid = ${table}
+        and tgtype & 18 = 16
+        and not tgisinternal
+    )`,
   }
 }
 

@@ -112,7 +112,11 @@ export function* updateRow(
     ([name, value]) => sql`${sql.ident(name)} = ${value}`,
   )
   // A concurrent update waits for the row, and then no longer finds the expected version.
-  const statement = sql`update ${tableOf(at)} set ${sql.join(assignments)} where ${equalTo(key)} and ${isExpected}
+  const statement = sql`
+    update ${tableOf(at)}
+    set ${sql.join(assignments)}
+    where ${equalTo(key)}
+      and ${isExpected}
     returning ${versionAnd(isGreater)}, ${trigger} as trigger_kind`
   const version = yield* writeChecked(tx, queryColumn<Updated>(tx, at, statement), function* (rows) {
     const updated = onlyRow(at, rows)

@@ -53,7 +53,8 @@ const TAG = '$holdfast'
 /**
  * Encodes a value as JSON text, or as null if it is `undefined`. See `Stored` for what `decodeResult`
  * returns.
- * @throws PAYLOAD_INVALID if the text exceeds `maxBytes`, if the value contains an event emitter, or if a getter or `toJSON` of the value throws
+ * @throws PAYLOAD_INVALID if the text exceeds `maxBytes`, if the value contains an event emitter, or if a
+ * getter or `toJSON` of the value throws
  */
 export function encodeResult(subject: string, value: unknown, maxBytes: number): string | null {
   return encode(subject, value, maxBytes, 'result')

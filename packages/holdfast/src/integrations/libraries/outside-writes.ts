@@ -90,8 +90,8 @@ export function noteWrite(root: object, call = callInCallback(root)): OutsideWri
 }
 
 /**
- * Counts the write as waiting until `result` has settled. Drizzle and Kysely return a builder, which sends its statement only after
- * further calls, so the results of its methods are followed too.
+ * Counts the write as waiting until `result` has settled. Drizzle and Kysely return a builder, which sends
+ * its statement only after further calls, so the results of its methods are followed too.
  */
 export function follow<T>(write: OutsideWrite, result: T): T {
   if (types.isPromise(result)) {

@@ -123,7 +123,10 @@ function endScope(tx: Scope): void {
   guardQueries(Object.getPrototypeOf(example))
 }
 
-/** `sql.file` sets the text of its query and sends it at once. It cannot be stopped, so a late query stays empty. */
+/**
+ * `sql.file` reads its file, then sets the text of its query and sends it at once. That send cannot be
+ * prevented. So if the transaction has ended meanwhile, the query gets an empty text, and is rejected.
+ */
 function guardFiles(tx: Scope): void {
   const { file } = tx
   tx.file = (...given: unknown[]) => {

@@ -81,7 +81,7 @@ export async function queryPrisma(
   { text, values, returnsRows }: AdapterStatement,
 ): Promise<AdapterResult> {
   // Prisma cannot read the type `void`, which these functions return.
-  if (!returnsRows || /^select pg_(?:advisory_xact_lock|notify)\(/.test(text))
+  if (!returnsRows || /^\s*select pg_(?:advisory_xact_lock|notify)\(/.test(text))
     return { rows: [], rowCount: await tx.$executeRawUnsafe(text, ...values) }
   const rows = await tx.$queryRawUnsafe(text, ...values)
   return { rows, rowCount: rows.length }

@@ -113,7 +113,8 @@ function requireClientEngine({ _engine }: PrismaRoot): void {
 
 /**
  * Holdfast's time limit ends the transactions of callbacks. After a pause of the process, Prisma's timer would send ROLLBACK on a
- * connection that the server has closed, and Prisma 6 does not handle that rejection. The option `transaction` passes through here too.
+ * connection that the server has closed, and Prisma 6 does not handle that rejection. The option
+ * `transaction` passes through here too.
  */
 function disableTimer({ _engine: engine }: PrismaRoot): void {
   if (!isNew(engine)) return

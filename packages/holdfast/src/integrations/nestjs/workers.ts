@@ -41,7 +41,8 @@ export function combineWorkers(
       'HoldfastModule',
       ...shared.map(
         (work) =>
-          `the module runs ${nameOf(work)}, and so would another worker; create that worker in the constructor of a provider, and keep it in a field`,
+          `the module runs ${nameOf(work)}, and so would another worker; ` +
+          'create that worker in the constructor of a provider, and keep it in a field',
       ),
     )
   }

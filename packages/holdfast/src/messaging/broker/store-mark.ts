@@ -6,7 +6,8 @@
  *
  * A consumer therefore stores a *mark* with the position: `<store id>.<takeovers>`. The position belongs to the store whose mark
  * has the most takeovers. An operator passes it on by giving another store a higher number (inbox/takeover.ts), so two stores
- * cannot take it from each other in turn. A position without a mark is new, or another program has left it. Any store may adopt it.
+ * cannot take it from each other in turn. A position without a mark is new, or another program has left it.
+ * Any store may adopt it.
  */
 import { HoldfastError } from '../../core/errors/errors.ts'
 import type { SubscribeOptions } from './broker.ts'

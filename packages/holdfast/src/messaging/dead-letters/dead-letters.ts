@@ -45,9 +45,12 @@ export function matching(
 
 /** Counts those of the dead letters that newer messages of their keys have overtaken. */
 export async function countOvertaken(store: Store, filter: DeadLetterFilter): Promise<number> {
-  const [row] = await store.read<{ found: unknown }>(
-    sql`select count(*) as found from ${store.table('dead_letter')} where ${matching(store, filter)} and is_overtaken = 1 and retry_requested = 0`,
-  )
+  const [row] = await store.read<{ found: unknown }>(sql`
+    select count(*) as found
+    from ${store.table('dead_letter')}
+    where ${matching(store, filter)}
+      and is_overtaken = 1
+      and retry_requested = 0`)
   return Number(row?.found)
 }
 
@@ -81,10 +84,13 @@ export async function changeDeadLetters(
 /** Locks the oldest matching dead letters. Skips rows that a concurrent `retry` or `purge` has locked. */
 function lockDeadLetters(tx: Transaction, where: Sql, limit: number): Promise<Locked[]> {
   const { dialect } = tx.store
-  return tx.query<Locked>(
-    sql`select id, source from ${tx.store.table('dead_letter')} where ${where}
-      order by failed_at_ms, id limit ${limit}${dialect.forUpdate({ skipLocked: dialect.skipLocked })}`,
-  )
+  return tx.query<Locked>(sql`
+    select id, source
+    from ${tx.store.table('dead_letter')}
+    where ${where}
+    order by failed_at_ms, id
+    limit ${limit}
+    ${dialect.forUpdate({ skipLocked: dialect.skipLocked })}`)
 }
 
 async function retryLockedDeadLetters(tx: Transaction, deadLetterRows: readonly Locked[]): Promise<void> {
@@ -95,9 +101,10 @@ async function retryLockedDeadLetters(tx: Transaction, deadLetterRows: readonly 
     await remove(tx, ofOutboxes)
   }
   if (others.length > 0) {
-    await tx.execute(
-      sql`update ${tx.store.table('dead_letter')} set retry_requested = 1, requested_at_ms = ${tx.store.dialect.nowMs} where ${idIn(tx.store, others)}`,
-    )
+    await tx.execute(sql`
+      update ${tx.store.table('dead_letter')}
+      set retry_requested = 1, requested_at_ms = ${tx.store.dialect.nowMs}
+      where ${idIn(tx.store, others)}`)
   }
 }
 
@@ -118,11 +125,12 @@ async function copyToOutboxes(tx: Transaction, deadLetterRows: readonly Locked[]
     NAMED,
     deadLetterRows.map(({ id, source }) => [id, outboxOf(source) as string]),
   )
-  await tx.execute(
-    sql`insert into ${store.table('outbox')} (name, ready_at_ms, published_at_ms, ${columns})
-      select named.name, ${store.dialect.nowMs}, coalesce(published_at_ms, ${store.dialect.nowMs}), ${columns}
-        from ${store.table('dead_letter')} as deadLetter join ${named} on named.id = deadLetter.id order by failed_at_ms, deadLetter.id`,
-  )
+  await tx.execute(sql`
+    insert into ${store.table('outbox')} (name, ready_at_ms, published_at_ms, ${columns})
+    select named.name, ${store.dialect.nowMs}, coalesce(published_at_ms, ${store.dialect.nowMs}), ${columns}
+    from ${store.table('dead_letter')} as deadLetter
+    join ${named} on named.id = deadLetter.id
+    order by failed_at_ms, deadLetter.id`)
 }
 
 async function remove(tx: Transaction, deadLetterRows: readonly Locked[]): Promise<void> {

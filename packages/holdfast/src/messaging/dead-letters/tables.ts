@@ -27,7 +27,8 @@ ${MESSAGE},
   `create index ${index('dead_letter_source')} on ${table('dead_letter')} (source, failed_at_ms, id)`,
   `create index ${index('dead_letter_topic')} on ${table('dead_letter')} (topic, failed_at_ms, id)`,
   `create index ${index('dead_letter_cause')} on ${table('dead_letter')} (topic, cause, failed_at_ms, id)`,
-  `create index ${index('dead_letter_key')} on ${table('dead_letter')} (substr(message_key, 1, 200), failed_at_ms, id)`,
+  `create index ${index('dead_letter_key')}
+  on ${table('dead_letter')} (substr(message_key, 1, 200), failed_at_ms, id)`,
   `create index ${index('dead_letter_retry')} on ${table('dead_letter')} (source, topic, failed_at_ms)
   where retry_requested = 1`,
   `create index ${index('dead_letter_in_order')} on ${table('dead_letter')} (source, topic, partition_no)

@@ -44,10 +44,14 @@ const REMOVE_MS = 300_000
 /** Returns the names of the consumers of these topics, or of all. The current name of each comes last. */
 export function readConsumerNames(store: Store, topics?: readonly string[]): Promise<StoredName[]> {
   const where = topics ? sql`where ${store.dialect.isOneOf(sql`topic`, 'text', topics)}` : sql``
-  return store.read(
-    sql`select topic, name, group_name as "group", renames, ${store.dialect.nowMs} - deployed_at_ms as "deployedAgoMs"
-      from ${store.table('consumer')} ${where} order by renames`,
-  )
+  return store.read(sql`
+    select
+      topic, name,
+      group_name as "group",
+      renames,
+      ${store.dialect.nowMs} - deployed_at_ms as "deployedAgoMs"
+    from ${store.table('consumer')} ${where}
+    order by renames`)
 }
 
 /**
@@ -102,8 +106,12 @@ function checkFormerName(
 }
 
 async function markDeployed(store: Store, { topic, name }: ConsumerName): Promise<void> {
-  const update = sql`update ${store.table('consumer')} set deployed_at_ms = ${store.dialect.nowMs}
-    where topic = ${topic} and name = ${name} and deployed_at_ms is null`
+  const update = sql`
+    update ${store.table('consumer')}
+    set deployed_at_ms = ${store.dialect.nowMs}
+    where topic = ${topic}
+      and name = ${name}
+      and deployed_at_ms is null`
   await store.transaction((tx) => tx.execute(update), { isolation: 'read-committed' })
 }
 
@@ -115,8 +123,12 @@ function newGroup(name: string, ofTopic: readonly ConsumerName[]): string {
 }
 
 async function insertName(store: Store, { topic, name, group }: ConsumerName): Promise<string> {
-  const insert = sql`insert into ${store.table('consumer')} as c (topic, name, group_name) values (${topic}, ${name}, ${group})
-    on conflict (topic, name) do update set renames = c.renames returning group_name`
+  const insert = sql`
+    insert into ${store.table('consumer')} as c (topic, name, group_name)
+    values (${topic}, ${name}, ${group})
+    on conflict (topic, name) do update
+    set renames = c.renames
+    returning group_name`
   const [row] = await store.transaction((tx) => tx.query<{ group_name: string }>(insert), {
     isolation: 'read-committed',
   })
@@ -130,24 +142,38 @@ export async function renameConsumer(
   to: string,
 ): Promise<boolean> {
   const table = store.table('consumer')
-  const changed = await store.execute(
-    sql`insert into ${table} as c (topic, name, group_name, renames, removed_at_offset, takeovers, other_store_mark)
-      select ${topic}, ${to}, ${group}, max(renames) + 1, max(removed_at_offset), coalesce(max(takeovers), 0), max(other_store_mark)
-      from ${table}
-      where topic = ${topic} and group_name = ${group}
-      on conflict (topic, name) do update set renames = excluded.renames, deployed_at_ms = null where c.group_name = excluded.group_name`,
-  )
+  const changed = await store.execute(sql`
+    insert into ${table} as c (
+      topic, name, group_name, renames, removed_at_offset, takeovers, other_store_mark
+    )
+    select
+      ${topic}, ${to}, ${group}, max(renames) + 1, max(removed_at_offset), coalesce(max(takeovers), 0),
+      max(other_store_mark)
+    from ${table}
+    where topic = ${topic}
+      and group_name = ${group}
+    on conflict (topic, name) do update
+    set renames = excluded.renames, deployed_at_ms = null
+    where c.group_name = excluded.group_name`)
   return changed === 1
 }
 
 /** Deletes a former name. Returns false unless a later name of its consumer has been deployed. */
 export async function releaseName(store: Store, { topic, group }: GroupName, name: string): Promise<boolean> {
   const table = store.table('consumer')
-  const deleted = await store.execute(
-    sql`delete from ${table} as c where topic = ${topic} and name = ${name} and group_name = ${group}
-      and exists (select 1 from ${table} as later where later.topic = c.topic and later.group_name = c.group_name
-        and later.renames > c.renames and later.deployed_at_ms is not null)`,
-  )
+  const deleted = await store.execute(sql`
+    delete from ${table} as c
+    where topic = ${topic}
+      and name = ${name}
+      and group_name = ${group}
+      and exists (
+        select 1
+        from ${table} as later
+        where later.topic = c.topic
+          and later.group_name = c.group_name
+          and later.renames > c.renames
+          and later.deployed_at_ms is not null
+      )`)
   return deleted === 1
 }
 
@@ -157,7 +183,14 @@ export function rowsOfConsumer(store: Store, { topic, group }: GroupName) {
   const [source, scope] = [inboxSource(group), consumerScope({ group, topic })]
   return {
     held: sql`${table('lease')} where scope in (${scope}, ${`${scope}/members`}) and ${isLeased(store)}`,
-    queued: sql`${table('queue_pending')} where group_id = (select id from ${table('queue_group')} where topic = ${topic} and group_name = ${group})`,
+    queued: sql`
+      ${table('queue_pending')}
+      where group_id = (
+        select id
+        from ${table('queue_group')}
+        where topic = ${topic}
+          and group_name = ${group}
+      )`,
     parked: sql`${table('inbox_parked')} where scope = ${source} and topic = ${topic}`,
     dead: sql`${table('dead_letter')} where source = ${source} and topic = ${topic}`,
     attempts: sql`${table('inbox_attempt')} where scope = ${source} and phase = ${topic}`,
@@ -180,9 +213,11 @@ export function removeConsumer(store: Store, consumer: GroupName): Promise<boole
     if ((await tx.query(sql`select 1 from ${held}`)).length > 0) return false
     await tx.execute(sql`update ${lease} set owner = ${REMOVED}, until_ms = 0 where scope = ${scope}`)
     for (const rows of Object.values(others)) await tx.execute(sql`delete from ${rows}`)
-    await tx.execute(
-      sql`update ${store.table('consumer')} set other_store_mark = null where topic = ${consumer.topic} and group_name = ${consumer.group}`,
-    )
+    await tx.execute(sql`
+      update ${store.table('consumer')}
+      set other_store_mark = null
+      where topic = ${consumer.topic}
+        and group_name = ${consumer.group}`)
     await deleteGroup(tx, consumer)
     return true
   }

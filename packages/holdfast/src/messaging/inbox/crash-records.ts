@@ -45,17 +45,20 @@ export async function closeSession(
   tx: Transaction,
   { scope, partition, owner }: ConsumerSession,
 ): Promise<void> {
-  await tx.execute(
-    sql`delete from ${tx.store.table('inbox_session')}
-      where scope = ${scope} and partition_no = ${partition} and owner = ${owner}`,
-  )
+  await tx.execute(sql`
+    delete from ${tx.store.table('inbox_session')}
+    where scope = ${scope}
+      and partition_no = ${partition}
+      and owner = ${owner}`)
 }
 
 /** Writes the row of the lease's partition without changing it, to show that the store accepts writes. */
 export async function touchSession(tx: Transaction, { scope, name }: LeaseRef): Promise<void> {
-  await tx.execute(
-    sql`update ${tx.store.table('inbox_session')} set owner = owner where scope = ${scope} and partition_no = ${Number(name)}`,
-  )
+  await tx.execute(sql`
+    update ${tx.store.table('inbox_session')}
+    set owner = owner
+    where scope = ${scope}
+      and partition_no = ${Number(name)}`)
 }
 
 const COLUMNS = [
@@ -85,9 +88,11 @@ export async function countStart(
   )
     return 1
   if (!isAlone) return undefined
-  const [counted] = await tx.query<{ attempts: number }>(
-    sql`update ${table} set attempts = attempts + 1, started_at_ms = ${nowMs} where ${matchesIdempotencyRecord(record)} returning attempts`,
-  )
+  const [counted] = await tx.query<{ attempts: number }>(sql`
+    update ${table}
+    set attempts = attempts + 1, started_at_ms = ${nowMs}
+    where ${matchesIdempotencyRecord(record)}
+    returning attempts`)
   return Number(counted?.attempts ?? 1)
 }
 

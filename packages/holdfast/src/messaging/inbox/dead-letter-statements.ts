@@ -57,10 +57,15 @@ export async function readDeadKeys(
   tx: Transaction,
   { scope, topic, partition }: ParkingPlace,
 ): Promise<Set<string>> {
-  const rows = await tx.query<{ message_key: string }>(
-    sql`select message_key from ${tx.store.table('dead_letter')}
-      where source = ${scope} and topic = ${topic} and partition_no = ${partition} and is_overtaken = 0 and message_key is not null limit ${DEAD_KEYS_MAX}`,
-  )
+  const rows = await tx.query<{ message_key: string }>(sql`
+    select message_key
+    from ${tx.store.table('dead_letter')}
+    where source = ${scope}
+      and topic = ${topic}
+      and partition_no = ${partition}
+      and is_overtaken = 0
+      and message_key is not null
+    limit ${DEAD_KEYS_MAX}`)
   return new Set(rows.map((row) => row.message_key))
 }
 
@@ -75,10 +80,12 @@ export async function markOvertaken(
     const { key, topic, publishedAtMs } = message
     if (key === null || (retried === undefined && !deadKeys.has(key))) continue
     const isOlder = retried === undefined ? sql`` : sql` and published_at_ms < ${publishedAtMs}`
-    await tx.execute(
-      sql`update ${tx.store.table('dead_letter')} set is_overtaken = 1
-        where ${matching(tx.store, { source: inboxSource(group), topic, key })} and is_overtaken = 0${isOlder}`,
-    )
+    await tx.execute(sql`
+      update ${tx.store.table('dead_letter')}
+      set is_overtaken = 1
+      where ${matching(tx.store, { source: inboxSource(group), topic, key })}
+        and is_overtaken = 0
+        ${isOlder}`)
     if (retried === undefined) tx.afterCommit(() => void deadKeys.delete(key))
   }
 }
@@ -92,10 +99,14 @@ export async function hasRequests(store: Store, group: string, maxAgeMs: number)
   if (last === undefined || atMs - last.atMs > maxAgeMs) {
     last = {
       atMs,
-      rows: store.read(
-        sql`select source from ${store.table('dead_letter')} where retry_requested = 1
-          union select scope from ${store.table('inbox_parked')} where request is not null`,
-      ),
+      rows: store.read(sql`
+        select source
+        from ${store.table('dead_letter')}
+        where retry_requested = 1
+        union
+        select scope
+        from ${store.table('inbox_parked')}
+        where request is not null`),
     }
     requests.set(store, last)
   }
@@ -128,13 +139,18 @@ export async function findRequested(
   tx: Transaction,
   { group, partitions, held }: FindOptions,
 ): Promise<{ deadLetters: RequestedDeadLetter[]; isAll: boolean }> {
-  const place = sql`(cast(coalesce(partition_no, 0) % cast(${partitions} as integer) as text) || ' ' || topic)`
+  const place = sql`(
+    cast(coalesce(partition_no, 0) % cast(${partitions} as integer) as text) || ' ' || topic
+  )`
   const places = held.map(({ topic, partition }) => `${partition} ${topic}`)
-  const sizes = await tx.query<{ id: string; bytes: number }>(
-    sql`select id, ${MESSAGE_BYTES} as bytes from ${tx.store.table('dead_letter')}
-      where source = ${inboxSource(group)} and retry_requested = 1 and ${tx.store.dialect.isOneOf(place, 'text', places)}
-      order by failed_at_ms limit ${PAGE_MAX}`,
-  )
+  const sizes = await tx.query<{ id: string; bytes: number }>(sql`
+    select id, ${MESSAGE_BYTES} as bytes
+    from ${tx.store.table('dead_letter')}
+    where source = ${inboxSource(group)}
+      and retry_requested = 1
+      and ${tx.store.dialect.isOneOf(place, 'text', places)}
+    order by failed_at_ms
+    limit ${PAGE_MAX}`)
   const ids = fittingIds(sizes)
   const deadLetters = ids.length === 0 ? [] : await readDeadLetters(tx, ids, partitions)
   return { deadLetters, isAll: sizes.length < PAGE_MAX && ids.length === sizes.length }
@@ -145,10 +161,10 @@ async function readDeadLetters(
   ids: readonly string[],
   partitions: number,
 ): Promise<RequestedDeadLetter[]> {
-  const rows = await tx.query<MessageRow & { id: string; attempts: number; partition_no: number | null }>(
-    sql`select id, attempts, partition_no, message_id, topic, message_key, payload, headers, published_at_ms
-      from ${tx.store.table('dead_letter')} where ${tx.store.dialect.isOneOf(sql`id`, 'text', ids)}`,
-  )
+  const rows = await tx.query<MessageRow & { id: string; attempts: number; partition_no: number | null }>(sql`
+    select id, attempts, partition_no, message_id, topic, message_key, payload, headers, published_at_ms
+    from ${tx.store.table('dead_letter')}
+    where ${tx.store.dialect.isOneOf(sql`id`, 'text', ids)}`)
   return rows
     .sort((a, b) => ids.indexOf(a.id) - ids.indexOf(b.id))
     .map((row) => ({
@@ -170,10 +186,12 @@ export async function takeRequest(
 ): Promise<{ isOvertaken: boolean } | undefined> {
   const [row] = await store.transaction(
     (tx) =>
-      tx.query(
-        sql`update ${store.table('dead_letter')} set retry_requested = 0, attempts = attempts + 1
-          where id = ${id} and retry_requested = 1 returning is_overtaken`,
-      ),
+      tx.query(sql`
+        update ${store.table('dead_letter')}
+        set retry_requested = 0, attempts = attempts + 1
+        where id = ${id}
+          and retry_requested = 1
+        returning is_overtaken`),
     { signal },
   )
   return row && { isOvertaken: Number(row.is_overtaken) === 1 }
@@ -190,16 +208,20 @@ export async function removeDeadLetter(tx: Transaction, id: string): Promise<boo
 /** Records the error of a failed retry. The dead letter is not retried until an operator asks again. */
 export async function recordFailedRetry(tx: Transaction, id: string, error: unknown): Promise<void> {
   const [reason, cause, record] = errorColumns(error)
-  await tx.execute(
-    sql`update ${tx.store.table('dead_letter')} set reason = ${reason}, cause = ${cause}, error = ${record},
-      failed_at_ms = ${tx.store.dialect.nowMs} where id = ${id}`,
-  )
+  await tx.execute(sql`
+    update ${tx.store.table('dead_letter')}
+    set reason = ${reason},
+      cause = ${cause},
+      error = ${record},
+      failed_at_ms = ${tx.store.dialect.nowMs}
+    where id = ${id}`)
 }
 
 /** Marks the dead letter for a retry again. Call it if the attempt was interrupted. */
 export async function restoreRequest(tx: Transaction, id: string): Promise<void> {
-  await tx.execute(
-    sql`update ${tx.store.table('dead_letter')} set retry_requested = 1, attempts = attempts - 1
-      where id = ${id} and retry_requested = 0`,
-  )
+  await tx.execute(sql`
+    update ${tx.store.table('dead_letter')}
+    set retry_requested = 1, attempts = attempts - 1
+    where id = ${id}
+      and retry_requested = 0`)
 }

@@ -14,9 +14,12 @@ import type { Transaction } from '../../store/store.ts'
 export async function holdLease(tx: Transaction, lease: LeaseEpoch): Promise<LeaseEpoch> {
   const { scope, name, epoch } = lease
   const { dialect } = tx.store
-  const [row] = await tx.query<{ epoch: string; owner: string; run: number }>(
-    sql`select epoch, owner, ${dialect.serverRun} as run from ${tx.store.table('lease')} where scope = ${scope} and name = ${name}${dialect.forKeyShare}`,
-  )
+  const [row] = await tx.query<{ epoch: string; owner: string; run: number }>(sql`
+    select epoch, owner, ${dialect.serverRun} as run
+    from ${tx.store.table('lease')}
+    where scope = ${scope}
+      and name = ${name}
+    ${dialect.forKeyShare}`)
   const [current, serverRun] = [row && BigInt(row.epoch), Number(row?.run)]
   if (row && current === epoch && row.owner === lease.owner && serverRun === (lease.serverRun ?? serverRun))
     return { scope, name, epoch, owner: row.owner, serverRun }

@@ -148,9 +148,11 @@ export async function repartition(
       moves.get(to)?.push(row.name)
     }
     for (const [to, names] of moves)
-      await store.execute(
-        sql`update ${table} set partition_no = ${to} where ${ofGroup} and ${store.dialect.isOneOf(name, 'text', names)}`,
-      )
+      await store.execute(sql`
+        update ${table}
+        set partition_no = ${to}
+        where ${ofGroup}
+          and ${store.dialect.isOneOf(name, 'text', names)}`)
   }
 }
 
@@ -168,25 +170,32 @@ export interface StoredKeyQueue {
  * `KEY_QUEUES_MAX` in parking.ts limits the number of key queues.
  */
 export function readKeyQueues(tx: Transaction, place: ParkingPlace): Promise<StoredKeyQueue[]> {
-  return tx.query<StoredKeyQueue>(
-    sql`select key_queue, max(sequence) as last, max(due_at_ms) - ${tx.store.dialect.nowMs} as wait_ms,
-        max(is_delay_asked) as is_asked
-      from ${tx.store.table('inbox_parked')} where ${matchesPartition(place)} group by key_queue`,
-  )
+  return tx.query<StoredKeyQueue>(sql`
+    select
+      key_queue,
+      max(sequence) as last,
+      max(due_at_ms) - ${tx.store.dialect.nowMs} as wait_ms,
+      max(is_delay_asked) as is_asked
+    from ${tx.store.table('inbox_parked')}
+    where ${matchesPartition(place)}
+    group by key_queue`)
 }
 
 export async function countKeyQueues(tx: Transaction, place: ParkingPlace): Promise<number> {
-  const [row] = await tx.query<{ key_queues: string }>(
-    sql`select count(distinct key_queue) as key_queues from ${tx.store.table('inbox_parked')} where ${matchesPartition(place)}`,
-  )
+  const [row] = await tx.query<{ key_queues: string }>(sql`
+    select count(distinct key_queue) as key_queues
+    from ${tx.store.table('inbox_parked')}
+    where ${matchesPartition(place)}`)
   return Number(row?.key_queues)
 }
 
 /** Returns the key queues of a group in which an operator has a request. */
 export function readRequested(store: Store, scope: string) {
-  return store.read<{ topic: string; partition_no: unknown; key_queue: string }>(
-    sql`select distinct topic, partition_no, key_queue from ${store.table('inbox_parked')} where scope = ${scope} and request is not null`,
-  )
+  return store.read<{ topic: string; partition_no: unknown; key_queue: string }>(sql`
+    select distinct topic, partition_no, key_queue
+    from ${store.table('inbox_parked')}
+    where scope = ${scope}
+      and request is not null`)
 }
 
 export interface ParkedMessage {
@@ -208,10 +217,13 @@ export async function readParked(
   place: ParkingPlace,
   { keyQueue, limit }: { readonly keyQueue: string; readonly limit: number },
 ): Promise<{ messages: ParkedMessage[]; isAll: boolean }> {
-  const sizes = await tx.query<{ id: string; bytes: number }>(
-    sql`select message_id as id, ${MESSAGE_BYTES} as bytes from ${tx.store.table('inbox_parked')}
-      where ${matchesPartition(place)} and key_queue = ${keyQueue} order by sequence limit ${limit}`,
-  )
+  const sizes = await tx.query<{ id: string; bytes: number }>(sql`
+    select message_id as id, ${MESSAGE_BYTES} as bytes
+    from ${tx.store.table('inbox_parked')}
+    where ${matchesPartition(place)}
+      and key_queue = ${keyQueue}
+    order by sequence
+    limit ${limit}`)
   const ids = fittingIds(sizes)
   const messages = ids.length === 0 ? [] : await readMessages(tx, place, ids)
   return { messages, isAll: sizes.length < limit && ids.length === sizes.length }
@@ -224,12 +236,20 @@ async function readMessages(
 ): Promise<ParkedMessage[]> {
   const rows = await tx.query<
     MessageRow & { attempt: number; begun: number | null; abandoned: string | null }
-  >(
-    sql`select message_id, topic, message_key, payload, headers, published_at_ms, attempt,
-        case when request = 'give-up' then coalesce(error, 'an operator gave up') end as abandoned,
-        (select a.attempts from ${tx.store.table('inbox_attempt')} a where a.scope = p.scope and a.id = p.message_id and a.phase = p.topic) as begun
-      from ${tx.store.table('inbox_parked')} p where ${matchesIds(tx, place, ids)} order by sequence`,
-  )
+  >(sql`
+    select
+      message_id, topic, message_key, payload, headers, published_at_ms, attempt,
+      case when request = 'give-up' then coalesce(error, 'an operator gave up') end as abandoned,
+      (
+        select a.attempts
+        from ${tx.store.table('inbox_attempt')} a
+        where a.scope = p.scope
+          and a.id = p.message_id
+          and a.phase = p.topic
+      ) as begun
+    from ${tx.store.table('inbox_parked')} p
+    where ${matchesIds(tx, place, ids)}
+    order by sequence`)
   return rows.map((row) => ({
     message: messageOfInboxRow(row),
     attempt: Number(row.attempt),
@@ -247,5 +267,6 @@ function matchesPartition({ scope, topic, partition }: ParkingPlace): Sql {
  * outdated statistics.
  */
 function matchesIds(tx: Transaction, { scope, topic }: ParkingPlace, ids: readonly string[]): Sql {
-  return sql`${tx.store.dialect.isOneOf(sql`message_id`, 'text', ids)} and scope = ${scope} and topic = ${topic}`
+  return sql`
+    ${tx.store.dialect.isOneOf(sql`message_id`, 'text', ids)} and scope = ${scope} and topic = ${topic}`
 }

@@ -51,7 +51,10 @@ export class HandlerRunner {
   readonly #options: ResolvedConsumer
   readonly #totals: HandlerTotals
   readonly #attempts: Attempts
-  /** Fails with the first of a series of failed attempts, and recovers with the next success. */
+  /**
+   * The handler's entry in the worker's health. It is reported as failing from the first of a series of
+   * failed attempts until the next success.
+   */
   readonly #handling: Activity
   #failedLast: MessageSource | undefined
   #recoveries = 0
@@ -184,7 +187,11 @@ export class HandlerRunner {
     return { kind, waitMs, isShortOutage: false }
   }
 
-  /** Unlike in a job, no code of Holdfast is final by itself. A deploy may fix it, and a dead letter would lose its place in the order. */
+  /**
+   * Only the error itself or `retry.isFinal` can make a failure final. In a job, some of Holdfast's error
+   * codes, such as CONFIG_INVALID, are final too. Here they are retried, because a deploy may fix them, and a
+   * message that becomes a dead letter loses its place in its key's order.
+   */
   #isFinal(work: InFlightMessage, error: unknown): boolean {
     try {
       return retryHintOf(error) === 'final' || this.#options.retry.isFinal?.(error) === true

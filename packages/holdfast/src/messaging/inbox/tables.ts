@@ -44,6 +44,7 @@ export const inboxTables: Ddl = ({ table, index }, { bigint, clustered }) => [
   request text,
   primary key (message_id, scope, topic)
 )`,
-  `create index ${index('inbox_parked_key_queue')} on ${table('inbox_parked')} (partition_no, scope, topic, key_queue, sequence)`,
+  `create index ${index('inbox_parked_key_queue')}
+  on ${table('inbox_parked')} (partition_no, scope, topic, key_queue, sequence)`,
   `create index ${index('inbox_parked_request')} on ${table('inbox_parked')} (scope) where request is not null`,
 ]

@@ -22,14 +22,13 @@ export interface RejectedConsumer extends ConsumerId {
 
 export async function readOwnMark(tx: Transaction, consumer: ConsumerId): Promise<OwnMark> {
   const { table } = tx.store
-  const [row] = await tx.query<{ store_id: string; takeovers: unknown; other_store_mark: string | null }>(
-    sql`select
-        (select store_id from ${table('schema')}) as store_id,
-        max(takeovers) as takeovers,
-        max(other_store_mark) as other_store_mark
-      from ${table('consumer')}
-      where ${isOfGroup(consumer)}`,
-  )
+  const [row] = await tx.query<{ store_id: string; takeovers: unknown; other_store_mark: string | null }>(sql`
+    select
+      (select store_id from ${table('schema')}) as store_id,
+      max(takeovers) as takeovers,
+      max(other_store_mark) as other_store_mark
+    from ${table('consumer')}
+    where ${isOfGroup(consumer)}`)
   return {
     storeMark: printMark({ storeId: String(row?.store_id), takeovers: Number(row?.takeovers ?? 0) }),
     otherStoreMark: row?.other_store_mark ?? null,
@@ -54,12 +53,11 @@ export async function noteOtherStore(
 
 /** Returns a row for each name of each consumer that a broker rejects. The current name of each comes last. */
 export function readRejectedConsumers(store: Store): Promise<RejectedConsumer[]> {
-  return store.read(
-    sql`select topic, name, group_name as "group", other_store_mark as mark
-      from ${store.table('consumer')}
-      where other_store_mark is not null
-      order by topic, group_name, renames`,
-  )
+  return store.read(sql`
+    select topic, name, group_name as "group", other_store_mark as mark
+    from ${store.table('consumer')}
+    where other_store_mark is not null
+    order by topic, group_name, renames`)
 }
 
 /** Makes this store's mark outrank `mark`. Returns false if the broker has given another answer in the meantime. */
@@ -67,12 +65,11 @@ export async function takeOver(
   store: Store,
   { topic, group, mark }: Omit<RejectedConsumer, 'name'>,
 ): Promise<boolean> {
-  const changed = await store.execute(
-    sql`update ${store.table('consumer')}
-      set takeovers = ${parseMark(mark).takeovers + 1}, other_store_mark = null
-      where ${isOfGroup({ topic, group })}
-        and other_store_mark = ${mark}`,
-  )
+  const changed = await store.execute(sql`
+    update ${store.table('consumer')}
+    set takeovers = ${parseMark(mark).takeovers + 1}, other_store_mark = null
+    where ${isOfGroup({ topic, group })}
+      and other_store_mark = ${mark}`)
   return changed > 0
 }
 

@@ -102,7 +102,8 @@ begin
   );
   if new is distinct from old then
     update ${floor}
-    set version = version + 1, floors = new.floors, settled = new.settled, drawn = new.drawn, writers = new.writers
+    set version = version + 1, floors = new.floors, settled = new.settled, drawn = new.drawn,
+      writers = new.writers
     where name = outbox_name and version = old.version;
   end if;
   return last_drawn = all(new.floors);
@@ -140,7 +141,8 @@ export async function raiseFloors(
   signal: AbortSignal,
 ): Promise<boolean> {
   if (store.dialect.name !== 'postgres') return true
-  const raise = sql`select ${store.table('outbox_raise_floors')}(${outbox}::text, ${isFull}::boolean) as is_done`
+  const raise = sql`
+    select ${store.table('outbox_raise_floors')}(${outbox}::text, ${isFull}::boolean) as is_done`
   return (await store.autocommit(raise, { signal }))[0]?.is_done === true
 }
 

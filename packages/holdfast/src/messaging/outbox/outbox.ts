@@ -90,7 +90,11 @@ export class Outbox {
     for (const row of own) tx.beforeCommit(this.#flush, { cancels: row })
     const deleted = yield* query(
       tx,
-      sql`delete from ${this.store.table('outbox_later')} where message_id = ${id} and topic = ${topic} returning id`,
+      sql`
+        delete from ${this.store.table('outbox_later')}
+        where message_id = ${id}
+          and topic = ${topic}
+        returning id`,
     )
     return own.length + deleted.length > 0
   }

@@ -41,7 +41,9 @@ export function insertOne(store: Store, name: string, row: OutboxRow): Statement
   let text = insertOneTexts.get(store)
   if (text === undefined) {
     const parameters = sql.join(values.map((value) => sql`${value}`))
-    const insert = sql`insert into ${store.table('outbox')} (${sql.names(READY_COLUMNS)}) values (${parameters})`
+    const insert = sql`
+      insert into ${store.table('outbox')} (${sql.names(READY_COLUMNS)})
+      values (${parameters})`
     text = compileSql(insert, store.dialect).text
     insertOneTexts.set(store, text)
   }
@@ -57,8 +59,12 @@ export function insertLater(store: Store, name: string, rows: readonly OutboxRow
     [...MESSAGE_COLUMNS, { name: 'delay_ms', type: 'bigint' }, { name: 'instant_ms', type: 'bigint' }],
     rows.map((row) => [...toValues(name)(row), row.delayMs, row.dueAtMs]),
   )
-  return sql`insert into ${store.table('outbox_later')} (${columns}, due_at_ms) select ${columns},
-    ${dialect.greatest}(${dialect.nowMs}, coalesce(instant_ms, ${dialect.nowMs} + delay_ms)) from ${values}`
+  return sql`
+    insert into ${store.table('outbox_later')} (${columns}, due_at_ms)
+    select
+      ${columns},
+      ${dialect.greatest}(${dialect.nowMs}, coalesce(instant_ms, ${dialect.nowMs} + delay_ms))
+    from ${values}`
 }
 
 function readyValues(name: string, row: OutboxRow): (string | number | null)[] {
@@ -79,9 +85,8 @@ export async function readBacklog(
 ): Promise<{ backlog: number; oldestAgeMs: number }> {
   const rowsOf = (table: string) =>
     sql`select published_at_ms from ${store.table(table)} where name = ${name}`
-  const [row] = await store.read<{ backlog: unknown; oldest_age_ms: unknown }>(
-    sql`select count(*) as backlog, coalesce(${store.dialect.nowMs} - min(published_at_ms), 0) as oldest_age_ms
-      from (${rowsOf('outbox_parked')} union all ${rowsOf('outbox')}) as waiting`,
-  )
+  const [row] = await store.read<{ backlog: unknown; oldest_age_ms: unknown }>(sql`
+    select count(*) as backlog, coalesce(${store.dialect.nowMs} - min(published_at_ms), 0) as oldest_age_ms
+    from (${rowsOf('outbox_parked')} union all ${rowsOf('outbox')}) as waiting`)
   return { backlog: Number(row?.backlog), oldestAgeMs: Math.max(0, Number(row?.oldest_age_ms)) }
 }

@@ -51,7 +51,8 @@ ${MESSAGE},
   error text,
   primary key (partition_no, sequence)
 )${QUEUE_SETTINGS[dialect]}`,
-  `create index ${index('outbox_parked_key_queue')} on ${table('outbox_parked')} (key_queue, name, sequence)`,
+  `create index ${index('outbox_parked_key_queue')}
+  on ${table('outbox_parked')} (key_queue, name, sequence)`,
   `create table ${table('outbox_key_queue')} (
   key_queue text not null,
   name text not null,
@@ -59,7 +60,8 @@ ${MESSAGE},
   due_at_ms ${bigint} not null,
   primary key (key_queue, name)
 )${QUEUE_SETTINGS[dialect]}`,
-  `create index ${index('outbox_key_queue_due')} on ${table('outbox_key_queue')} (partition_no, name, due_at_ms)`,
+  `create index ${index('outbox_key_queue_due')}
+  on ${table('outbox_key_queue')} (partition_no, name, due_at_ms)`,
 ]
 
 const SERIAL_KEY = {

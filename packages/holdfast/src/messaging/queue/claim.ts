@@ -44,16 +44,31 @@ export async function claim(tx: Transaction, rows: readonly PendingRow[], lease:
     const list = (name: 'offset' | 'appendedAtMs') => `{${rows.map((row) => row[name])}}`
     const call =
       rows.length === 1
-        ? sql`select ${store.table('queue_claim')}(${groupId}::bigint, ${partition}::integer, ${BigInt(offset)}::bigint,
-          ${BigInt(appendedAtMs)}::bigint, ${scope}::text, ${epoch}::bigint, ${owner}::text, ${serverRun}::integer) as claimed`
-        : sql`select ${store.table('queue_claim_all')}(${groupId}::bigint, ${partition}::integer, ${list('offset')}::text::bigint[],
-          ${list('appendedAtMs')}::text::bigint[], ${scope}::text, ${epoch}::bigint, ${owner}::text, ${serverRun}::integer) as claimed`
+        ? sql`
+            select ${store.table('queue_claim')}(
+              ${groupId}::bigint, ${partition}::integer, ${BigInt(offset)}::bigint,
+              ${BigInt(appendedAtMs)}::bigint, ${scope}::text, ${epoch}::bigint, ${owner}::text,
+              ${serverRun}::integer
+            ) as claimed`
+        : sql`
+            select ${store.table('queue_claim_all')}(
+              ${groupId}::bigint, ${partition}::integer, ${list('offset')}::text::bigint[],
+              ${list('appendedAtMs')}::text::bigint[], ${scope}::text, ${epoch}::bigint, ${owner}::text,
+              ${serverRun}::integer
+            ) as claimed`
     return tx.beforeCommit(sendLast, call)
   }
-  const claimed = await tx.execute(
-    sql`delete from ${store.table('queue_pending')} where ${matches(tx, rows)} and exists (select 1 from ${store.table('lease')}
-      where scope = ${scope} and name = ${name} and epoch = ${epoch} and owner = ${owner})`,
-  )
+  const claimed = await tx.execute(sql`
+    delete from ${store.table('queue_pending')}
+    where ${matches(tx, rows)}
+      and exists (
+        select 1
+        from ${store.table('lease')}
+        where scope = ${scope}
+          and name = ${name}
+          and epoch = ${epoch}
+          and owner = ${owner}
+      )`)
   if (claimed < rows.length) throw finished(lease)
   await failpoint('queue.claim.deleted')
 }

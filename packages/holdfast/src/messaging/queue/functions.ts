@@ -106,7 +106,8 @@ function moveOutbox(names: MigrationNames): string {
       notice := concat_ws(' ', '', first_offset, first_offset + moved, head_at, array_to_string(touched, ','));
       -- The move is atomic, and the commit of any handler that depends on it also makes it durable.
       perform set_config('synchronous_commit', 'off', true),
-        pg_notify('${CHANNEL}', sender || case when length(notice) <= ${NOTICE_BYTES_MAX} then notice else '' end);
+        pg_notify('${CHANNEL}',
+          sender || case when length(notice) <= ${NOTICE_BYTES_MAX} then notice else '' end);
     end if;
   end if;`
 }
@@ -240,7 +241,8 @@ ${SETTINGS} as ${quoteBody(claim('log_offset = at_offset and appended_at_ms = at
   of_group bigint, part integer, offsets bigint[], times bigint[],
   ${lease}
 ) returns integer
-${SETTINGS} set plan_cache_mode = force_generic_plan as ${quoteBody(claim(isAnyRow, 'cardinality(offsets)'))}`,
+${SETTINGS} set plan_cache_mode = force_generic_plan
+as ${quoteBody(claim(isAnyRow, 'cardinality(offsets)'))}`,
   ]
 }
 

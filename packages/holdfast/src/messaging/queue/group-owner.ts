@@ -19,9 +19,11 @@ export async function markGroup(
 ): Promise<bigint> {
   const { table } = store
   async function find(tx: Transaction) {
-    const [row] = await tx.query<{ id: string | bigint; store_mark: string | null }>(
-      sql`select id, store_mark from ${table('queue_group')} where topic = ${options.topic} and group_name = ${options.group}`,
-    )
+    const [row] = await tx.query<{ id: string | bigint; store_mark: string | null }>(sql`
+      select id, store_mark
+      from ${table('queue_group')}
+      where topic = ${options.topic}
+        and group_name = ${options.group}`)
     if (row === undefined) throw new Error(`the group ${options.group} was removed`)
     const found = row.store_mark ?? undefined
     return { id: BigInt(row.id), found, mark: claimGroup(options, [found]) }

@@ -14,22 +14,28 @@ import { serverChanged } from './origin-verifier.ts'
 /** Locks the head until COMMIT, and reserves `count` offsets. Returns the first of them. */
 export async function reserveOffsets(tx: Transaction, count: number) {
   const { dialect, table } = tx.store
-  const [row] = await tx.query<{ next_offset: string; now_ms: string; server_run: number }>(
-    sql`insert into ${table('queue_head')} as head (id, next_offset) values (1, ${BigInt(count)})
-      on conflict (id) do update set next_offset = head.next_offset + ${BigInt(count)}
-      returning cast(next_offset as text) as next_offset, ${dialect.nowMs} as now_ms, ${dialect.serverRun} as server_run`,
-  )
+  const [row] = await tx.query<{ next_offset: string; now_ms: string; server_run: number }>(sql`
+    insert into ${table('queue_head')} as head (id, next_offset)
+    values (1, ${BigInt(count)})
+    on conflict (id) do update
+    set next_offset = head.next_offset + ${BigInt(count)}
+    returning
+      cast(next_offset as text) as next_offset,
+      ${dialect.nowMs} as now_ms,
+      ${dialect.serverRun} as server_run`)
   const first = BigInt(row?.next_offset ?? 0) - BigInt(count)
   return { first, nowMs: BigInt(row?.now_ms ?? 0), serverRun: Number(row?.server_run) }
 }
 
 /** Gives each matching group a pending row for each matching message. `where` can use `m` and `g`. */
 export function addPending({ table }: Store, where: Sql): Sql {
-  return replanned(
-    sql`insert into ${table('queue_pending')} (group_id, log_offset, appended_at_ms, partition_no)
-      select g.id, m.log_offset, m.appended_at_ms, m.partition_no % g.partitions
-      from ${table('queue_group')} as g cross join ${table('queue_message')} as m where m.topic = g.topic and ${where}`,
-  )
+  return replanned(sql`
+    insert into ${table('queue_pending')} (group_id, log_offset, appended_at_ms, partition_no)
+    select g.id, m.log_offset, m.appended_at_ms, m.partition_no % g.partitions
+    from ${table('queue_group')} as g
+    cross join ${table('queue_message')} as m
+    where m.topic = g.topic
+      and ${where}`)
 }
 
 const COLUMNS: readonly InsertColumn[] = [
@@ -79,10 +85,11 @@ export async function append(
 
 /** Locks the topic until COMMIT, and adds to its number of deleted messages. */
 export async function lockTopic(tx: Transaction, topic: string, removed = 0): Promise<void> {
-  await tx.execute(
-    sql`insert into ${tx.store.table('queue_topic')} as t (topic, removed) values (${topic}, ${removed})
-      on conflict (topic) do update set removed = t.removed + ${removed}`,
-  )
+  await tx.execute(sql`
+    insert into ${tx.store.table('queue_topic')} as t (topic, removed)
+    values (${topic}, ${removed})
+    on conflict (topic) do update
+    set removed = t.removed + ${removed}`)
 }
 
 export interface GroupName {
@@ -103,7 +110,11 @@ export const REGISTER_MS = 300_000
  * @throws CONFIG_INVALID if the group has a different number of partitions; SCHEMA_VERSION_MISMATCH
  */
 export async function registerGroup(store: Store, wanted: NewGroup, signal: AbortSignal): Promise<bigint> {
-  const find = sql`select id, partitions from ${store.table('queue_group')} where topic = ${wanted.topic} and group_name = ${wanted.group}`
+  const find = sql`
+    select id, partitions
+    from ${store.table('queue_group')}
+    where topic = ${wanted.topic}
+      and group_name = ${wanted.group}`
   type Found = { id: string | bigint; partitions: number }
   const create = async (tx: BegunTransaction): Promise<Found> => {
     await lockTopic(tx, wanted.topic)
@@ -128,17 +139,19 @@ export async function registerGroup(store: Store, wanted: NewGroup, signal: Abor
 async function insertGroup(tx: Transaction, { topic, group, from, partitions }: NewGroup): Promise<bigint> {
   const { store } = tx
   const id = BigInt(randomInt(2 ** 47))
-  await tx.execute(
-    sql`insert into ${store.table('queue_group')} (id, topic, group_name, partitions) values (${id}, ${topic}, ${group}, ${partitions})`,
-  )
+  await tx.execute(sql`
+    insert into ${store.table('queue_group')} (id, topic, group_name, partitions)
+    values (${id}, ${topic}, ${group}, ${partitions})`)
   const [head] = await tx.query<{ next_offset: string }>(
     sql`select cast(next_offset as text) as next_offset from ${store.table('queue_head')}`,
   )
   const end = BigInt(head?.next_offset ?? 0)
-  const [removed] = await tx.query<{ at: string }>(
-    sql`select cast(removed_at_offset as text) as at from ${store.table('consumer')}
-      where topic = ${topic} and group_name = ${group} and removed_at_offset is not null`,
-  )
+  const [removed] = await tx.query<{ at: string }>(sql`
+    select cast(removed_at_offset as text) as at
+    from ${store.table('consumer')}
+    where topic = ${topic}
+      and group_name = ${group}
+      and removed_at_offset is not null`)
   if (from === 'earliest' || removed !== undefined)
     await tx.execute(
       addPending(
@@ -166,13 +179,16 @@ export async function deleteGroup(tx: Transaction, { topic, group }: GroupName):
   const { first } = await reserveOffsets(tx, 0)
   await tx.execute(deletePending)
   await tx.execute(sql`delete from ${table('queue_group')} where id = ${found.id}`)
-  const names = await tx.execute(
-    sql`update ${table('consumer')} set removed_at_offset = ${first} where topic = ${topic} and group_name = ${group}`,
-  )
+  const names = await tx.execute(sql`
+    update ${table('consumer')}
+    set removed_at_offset = ${first}
+    where topic = ${topic}
+      and group_name = ${group}`)
   if (names > 0) return
   // The consumers of a shared queue have their names in other databases.
-  await tx.execute(
-    sql`insert into ${table('consumer')} (topic, name, group_name, removed_at_offset) values (${topic}, ${group}, ${group}, ${first})
-      on conflict (topic, name) do update set removed_at_offset = excluded.removed_at_offset`,
-  )
+  await tx.execute(sql`
+    insert into ${table('consumer')} (topic, name, group_name, removed_at_offset)
+    values (${topic}, ${group}, ${group}, ${first})
+    on conflict (topic, name) do update
+    set removed_at_offset = excluded.removed_at_offset`)
 }

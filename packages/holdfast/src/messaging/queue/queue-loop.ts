@@ -287,8 +287,10 @@ export class QueueLoop implements LocalRelay {
     const stored = this.#acknowledging.then(async () => {
       if (rows.length === 0) return
       const key = sql.names(PENDING_KEY)
-      const remove = sql`delete from ${store.table('queue_pending')}
-        where (${key}) in (select ${key} from ${store.dialect.rowsAs('given', PENDING_KEY, rows)})${onSameServer}`
+      const remove = sql`
+        delete from ${store.table('queue_pending')}
+        where (${key}) in (select ${key} from ${store.dialect.rowsAs('given', PENDING_KEY, rows)})
+          ${onSameServer}`
       await store.autocommit(replanned(remove), { timeoutMs: 10_000 })
       for (const [i, { length }] of taken.entries()) subscriptions[i]?.deleted(length)
     })

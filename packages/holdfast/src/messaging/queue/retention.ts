@@ -43,16 +43,32 @@ function hasExpired({ age_ms, headers }: AgedRow, isFinished: boolean): boolean 
  */
 export function topicsInLog({ table }: Store): Sql {
   const next = sql`select min(topic) from ${table('queue_message')} where topic > seen.topic`
-  return sql`(with recursive seen (topic) as (select cast('' as text) union all
-      select (select case when swept is null then (${next}) else coalesce((${next} and topic < swept), swept) end
-        from (select min(topic) as swept from ${table('queue_topic')} where first_offset > 0 and topic > seen.topic) as following)
-      from seen where topic is not null)
-    select topic from seen where topic > '') as t`
+  const nextTopic = sql`
+    select case when swept is null then (${next}) else coalesce((${next} and topic < swept), swept) end
+    from (
+      select min(topic) as swept
+      from ${table('queue_topic')}
+      where first_offset > 0
+        and topic > seen.topic
+    ) as following`
+  return sql`(
+    with recursive seen (topic) as (
+      select cast('' as text)
+      union all
+      select (${nextTopic})
+      from seen
+      where topic is not null
+    )
+    select topic
+    from seen
+    where topic > ''
+  ) as t`
 }
 
 /** A condition on `log_offset` that skips the dead rows of a topic. */
 function isNotSwept({ table }: Store, topic: Sql): Sql {
-  return sql`log_offset >= coalesce((select first_offset from ${table('queue_topic')} where topic = ${topic}), 0)`
+  return sql`
+    log_offset >= coalesce((select first_offset from ${table('queue_topic')} where topic = ${topic}), 0)`
 }
 
 /**
@@ -67,18 +83,32 @@ export async function sweep(
   signal: AbortSignal | undefined,
 ): Promise<{ removed: number; more: boolean }> {
   const { table, dialect } = store
-  const isRead = sql`(exists (select 1 from ${table('queue_group')} where topic = t.topic)
-    or m.log_offset < ${removedBefore(store, sql`t.topic`)})`
+  const isRead = sql`(
+    exists (select 1 from ${table('queue_group')} where topic = t.topic)
+    or m.log_offset < ${removedBefore(store, sql`t.topic`)}
+  )`
+  const pendingInAnyGroup = sql`
+    select max(
+      (
+        select 1
+        from ${table('queue_pending')}
+        where group_id = g.id
+          and partition_no = m.partition_no % g.partitions
+          and log_offset = m.log_offset
+      )
+    )
+    from ${table('queue_group')} as g
+    where g.topic = t.topic`
   // This read avoids a write transaction if there is nothing to delete.
   const oldest = await store.read<AgedRow & { topic: string; is_finished: unknown; has_ended: unknown }>(
-    replanned(
-      sql`select t.topic, ${dialect.nowMs} - appended_at_ms as age_ms, ${HEADERS},
-          case when ${isRead} and (select max((select 1 from ${table('queue_pending')}
-            where group_id = g.id and partition_no = m.partition_no % g.partitions and log_offset = m.log_offset))
-            from ${table('queue_group')} as g where g.topic = t.topic) is null then 1 else 0 end as is_finished,
-          (select 1 from ${endedMessages(store, sql`t.topic`, sql`m.appended_at_ms`)} limit 1) as has_ended
-        from ${firstMessages(store)}`,
-    ),
+    replanned(sql`
+      select
+        t.topic,
+        ${dialect.nowMs} - appended_at_ms as age_ms,
+        ${HEADERS},
+        case when ${isRead} and (${pendingInAnyGroup}) is null then 1 else 0 end as is_finished,
+        (select 1 from ${endedMessages(store, sql`t.topic`, sql`m.appended_at_ms`)} limit 1) as has_ended
+      from ${firstMessages(store)}`),
   )
   const candidates = oldest.filter(
     (row) => Number(row.age_ms) < 0 || hasExpired(row, Number(row.is_finished) === 1),
@@ -104,10 +134,19 @@ export const messageExpiry: Sweep = {
 /** The first message `m` of each topic `t`. */
 function firstMessages(store: Store): Sql {
   const { table, dialect } = store
-  const first = sql`from ${table('queue_message')} where topic = t.topic and ${isNotSwept(store, sql`t.topic`)} order by log_offset limit 1`
+  const first = sql`
+    from ${table('queue_message')}
+    where topic = t.topic
+      and ${isNotSwept(store, sql`t.topic`)}
+    order by log_offset
+    limit 1`
   return dialect.lateral
     ? sql`${topicsInLog(store)} cross join lateral (select * ${first}) as m`
-    : sql`${topicsInLog(store)} cross join ${table('queue_message')} as m where m.topic = t.topic and m.log_offset = (select log_offset ${first})`
+    : sql`
+        ${topicsInLog(store)}
+        cross join ${table('queue_message')} as m
+        where m.topic = t.topic
+          and m.log_offset = (select log_offset ${first})`
 }
 
 /**
@@ -118,10 +157,13 @@ async function removeOld(tx: Transaction, topic: string): Promise<number> {
   const { table, dialect } = tx.store
   await lockTopic(tx, topic)
   const rows = await tx.query<AgedRow & { log_offset: string }>(
-    replanned(
-      sql`select cast(log_offset as text) as log_offset, ${dialect.nowMs} - appended_at_ms as age_ms, ${HEADERS}
-        from ${table('queue_message')} as m where topic = ${topic} and ${isNotSwept(tx.store, sql`${topic}`)} order by m.log_offset limit ${EXPIRY_BATCH}`,
-    ),
+    replanned(sql`
+      select cast(log_offset as text) as log_offset, ${dialect.nowMs} - appended_at_ms as age_ms, ${HEADERS}
+      from ${table('queue_message')} as m
+      where topic = ${topic}
+        and ${isNotSwept(tx.store, sql`${topic}`)}
+      order by m.log_offset
+      limit ${EXPIRY_BATCH}`),
   )
   const [first, end] = [rows[0], rows.at(-1)].map((row) => BigInt(row?.log_offset ?? 0)) as [bigint, bigint]
   const needed = await firstNeeded(tx, topic, sql`log_offset between ${first} and ${end}`)
@@ -135,19 +177,21 @@ async function removeOld(tx: Transaction, topic: string): Promise<number> {
   }
   if (last === undefined) return 0
   const count = await tx.execute(
-    replanned(
-      sql`delete from ${table('queue_message')} where topic = ${topic} and log_offset between ${first} and ${last}`,
-    ),
+    replanned(sql`
+      delete from ${table('queue_message')}
+      where topic = ${topic}
+        and log_offset between ${first} and ${last}`),
   )
   if (needed !== undefined && last >= needed)
-    await tx.execute(
-      sql`delete from ${table('queue_pending')} where log_offset between ${first} and ${last}
-        and group_id in (select id from ${table('queue_group')} where topic = ${topic})`,
-    )
+    await tx.execute(sql`
+      delete from ${table('queue_pending')}
+      where log_offset between ${first} and ${last}
+        and group_id in (select id from ${table('queue_group')} where topic = ${topic})`)
   await failpoint('store-queue.sweep.deleted')
-  await tx.execute(
-    sql`update ${table('queue_topic')} set removed = removed + ${count}, first_offset = ${last + 1n} where topic = ${topic}`,
-  )
+  await tx.execute(sql`
+    update ${table('queue_topic')}
+    set removed = removed + ${count}, first_offset = ${last + 1n}
+    where topic = ${topic}`)
   return count
 }
 
@@ -157,8 +201,12 @@ async function removeOld(tx: Transaction, topic: string): Promise<number> {
  */
 function endedMessages({ table, dialect }: Store, topic: Sql, afterMs: Sql): Sql {
   const end = sql.raw(LATEST_END[dialect.name])
-  return sql`${table('queue_message')} where topic = ${topic} and ${end} is not null
-    and ${end} between ${afterMs} + 1 and (select ${dialect.nowMs} + 0) order by ${end}`
+  return sql`
+    ${table('queue_message')}
+    where topic = ${topic}
+      and ${end} is not null
+      and ${end} between ${afterMs} + 1 and (select ${dialect.nowMs} + 0)
+    order by ${end}`
 }
 
 /** Deletes the messages that have reached their `maxRetentionMs` behind a message that is kept longer. */
@@ -166,9 +214,10 @@ async function removeEnded(tx: Transaction, topic: string): Promise<number> {
   const { table, dialect } = tx.store
   await lockTopic(tx, topic)
   const rows = await tx.query<{ place: string }>(
-    replanned(
-      sql`select cast(log_offset as text) as place from ${endedMessages(tx.store, sql`${topic}`, sql`0`)} limit ${EXPIRY_BATCH}`,
-    ),
+    replanned(sql`
+      select cast(log_offset as text) as place
+      from ${endedMessages(tx.store, sql`${topic}`, sql`0`)}
+      limit ${EXPIRY_BATCH}`),
   )
   if (rows.length === 0) return 0
   const isEnded = dialect.isOneOf(
@@ -180,8 +229,13 @@ async function removeEnded(tx: Transaction, topic: string): Promise<number> {
     replanned(sql`delete from ${table('queue_message')} where topic = ${topic} and ${isEnded}`),
   )
   await tx.execute(
-    replanned(sql`delete from ${table('queue_pending')} where ${isEnded}
-      and (group_id, partition_no) in (select g.id, p.number from ${groupPartitions(tx.store)} and g.topic = ${topic})`),
+    replanned(sql`
+      delete from ${table('queue_pending')}
+      where ${isEnded}
+        and (group_id, partition_no) in (
+          select g.id, p.number
+          from ${groupPartitions(tx.store)} and g.topic = ${topic}
+        )`),
   )
   await lockTopic(tx, topic, rows.length)
   return rows.length
@@ -191,12 +245,22 @@ async function removeEnded(tx: Transaction, topic: string): Promise<number> {
 async function firstNeeded(tx: Transaction, topic: string, isInBatch: Sql): Promise<bigint | undefined> {
   const { store } = tx
   const [row] = await tx.query<{ partitions: unknown; unread: string; first: string | null }>(
-    replanned(
-      sql`select count(*) as partitions, cast(${removedBefore(store, sql`${topic}`)} as text) as unread,
-          cast(min((select min(log_offset) from ${store.table('queue_pending')}
-            where group_id = g.id and partition_no = p.number and ${isInBatch})) as text) as first
-        from ${groupPartitions(store)} and g.topic = ${topic}`,
-    ),
+    replanned(sql`
+      select
+        count(*) as partitions,
+        cast(${removedBefore(store, sql`${topic}`)} as text) as unread,
+        cast(
+          min(
+            (
+              select min(log_offset)
+              from ${store.table('queue_pending')}
+              where group_id = g.id
+                and partition_no = p.number
+                and ${isInBatch}
+            )
+          ) as text
+        ) as first
+      from ${groupPartitions(store)} and g.topic = ${topic}`),
   )
   if (Number(row?.partitions) === 0) return BigInt(row?.unread ?? 0)
   return row?.first == null ? undefined : BigInt(row.first)
@@ -204,12 +268,19 @@ async function firstNeeded(tx: Transaction, topic: string, isInBatch: Sql): Prom
 
 /** A topic without groups keeps its messages from this offset on. Earlier messages were for removed groups. */
 export function removedBefore({ table }: Store, topic: Sql): Sql {
-  return sql`(select coalesce(max(c.removed_at_offset), 0) from ${table('consumer')} as c where c.topic = ${topic})`
+  return sql`(
+    select coalesce(max(c.removed_at_offset), 0)
+    from ${table('consumer')} as c
+    where c.topic = ${topic}
+  )`
 }
 
 /** The FROM and WHERE clauses for each group `g` with each of its partitions `p.number`. */
 export function groupPartitions(store: Store): Sql {
-  return sql`${store.table('queue_group')} as g cross join ${partitionNumbers(store)} where p.number < g.partitions`
+  return sql`
+    ${store.table('queue_group')} as g
+    cross join ${partitionNumbers(store)}
+    where p.number < g.partitions`
 }
 
 /** The numbers of all partitions, as the column `p.number`. */

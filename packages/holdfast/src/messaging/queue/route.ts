@@ -37,10 +37,12 @@ export function otherRoute(broker: string): HoldfastError {
 
 /** Returns true if a relay of the outbox is running. */
 export async function hasRelay(store: Store, outbox: string): Promise<boolean> {
-  const rows = await store.read(
-    sql`select 1 as found from ${store.table('lease')}
-      where scope = ${`${outboxSource(outbox)}/members`} and ${isLeased(store)} limit 1`,
-  )
+  const rows = await store.read(sql`
+    select 1 as found
+    from ${store.table('lease')}
+    where scope = ${`${outboxSource(outbox)}/members`}
+      and ${isLeased(store)}
+    limit 1`)
   return rows.length > 0
 }
 
@@ -83,9 +85,10 @@ export async function resetRoute(store: Store): Promise<void> {
       // A message in the outbox may have reached the broker too, so consumers must check for its duplicate.
       await tx.execute(sql`update ${table('outbox')} set has_random_id = 0`)
       // The queue accepts what the broker has refused. The old sequence numbers keep the order.
-      await tx.execute(
-        sql`insert into ${table('outbox')} (sequence, ${MOVED_COLUMNS}) select sequence, ${MOVED_COLUMNS} from ${table('outbox_parked')}`,
-      )
+      await tx.execute(sql`
+        insert into ${table('outbox')} (sequence, ${MOVED_COLUMNS})
+        select sequence, ${MOVED_COLUMNS}
+        from ${table('outbox_parked')}`)
       await tx.execute(sql`delete from ${table('outbox_parked')}`)
       await tx.execute(sql`delete from ${table('outbox_key_queue')}`)
     },
@@ -95,16 +98,25 @@ export async function resetRoute(store: Store): Promise<void> {
 
 /** Returns true if the group has ever subscribed to the queue. */
 export async function hasUsedQueue(store: Store, { topic, group }: TopicGroup): Promise<boolean> {
-  const rows = await store.read(
-    sql`select 1 as found from ${store.table('queue_group')} where topic = ${topic} and group_name = ${group}`,
-  )
+  const rows = await store.read(sql`
+    select 1 as found
+    from ${store.table('queue_group')}
+    where topic = ${topic}
+      and group_name = ${group}`)
   return rows.length > 0
 }
 
 /** A query that returns a row if the queue has messages that the group has not acknowledged. */
 export function unreadInQueue(store: Store, { topic, group }: TopicGroup): Sql {
-  const own = sql`select id from ${store.table('queue_group')} where topic = ${topic} and group_name = ${group}`
+  const own = sql`
+    select id
+    from ${store.table('queue_group')}
+    where topic = ${topic}
+      and group_name = ${group}`
   // A group that does not exist yet will receive the retained messages.
-  return sql`select 1 as found where exists (select 1 from ${store.table('queue_pending')} where group_id = (${own}))
-    or not exists (${own}) and exists (select 1 from ${store.table('queue_message')} where topic = ${topic})`
+  return sql`
+    select 1 as found
+    where exists (select 1 from ${store.table('queue_pending')} where group_id = (${own}))
+      or not exists (${own})
+      and exists (select 1 from ${store.table('queue_message')} where topic = ${topic})`
 }

@@ -22,13 +22,18 @@ export async function readGroupStats(store: Store, maxRows?: number): Promise<Gr
     backlog: string
     oldest: string | null
     now_ms: string
-  }>(
-    sql`select topic, group_name, ${store.dialect.nowMs} as now_ms,
-        (select count(*) from (select 1 ${pending} ${limit}) as counted) as backlog,
-        (select min((select appended_at_ms ${pending} and partition_no = p.number order by log_offset limit 1))
-          from ${partitionNumbers(store)} where p.number < g.partitions) as oldest
-      from ${store.table('queue_group')} as g order by topic, group_name`,
-  )
+  }>(sql`
+    select
+      topic, group_name,
+      ${store.dialect.nowMs} as now_ms,
+      (select count(*) from (select 1 ${pending} ${limit}) as counted) as backlog,
+      (
+        select min((select appended_at_ms ${pending} and partition_no = p.number order by log_offset limit 1))
+        from ${partitionNumbers(store)}
+        where p.number < g.partitions
+      ) as oldest
+    from ${store.table('queue_group')} as g
+    order by topic, group_name`)
   return rows.map((row) => ({
     topic: row.topic,
     group: row.group_name,

@@ -95,14 +95,20 @@ async function callStep(store: Store, request: StepRequest, limits: Limits): Pro
   const { outbox, sender, isSearch, isCheck, isFull, head, tail, positions } = request
   const list = (name: Exclude<keyof ReadPosition, 'topic'>) => `{${positions.map((at) => at[name])}}`
   const rows = await store.autocommit(
-    sql`select subscription, moved, is_more, is_lost, due_ms, route, era, end_offset::text, head_place, log_offset, appended_at_ms,
-      published_at_ms, has_random_id, message_id, message_key, payload, headers, bytes
-      from ${store.table('queue_step')}(${outbox}::text, ${addressOf(store, 'messages') + sender}::text,
-        ${store.dialect.nowMs}, ${request.floorMs || null}::bigint,
-        ${isSearch}::boolean, ${isCheck}::boolean, ${isFull}::boolean, ${head.offset}::text::bigint, ${head.place}::text,
-        ${tail?.topic ?? null}::text, ${tail?.offset ?? null}::bigint, ${tail?.appendedAtMs ?? null}::bigint,
-        ${list('groupId')}::text::bigint[], ${list('partition')}::text::integer[], ${positions.map((at) => at.topic)}::text[],
-        ${list('after')}::text::bigint[], ${list('limit')}::text::integer[], ${list('held')}::text::integer[], ${list('isWanted')}::text::boolean[])
+    sql`
+      select
+        subscription, moved, is_more, is_lost, due_ms, route, era, end_offset::text, head_place, log_offset,
+        appended_at_ms, published_at_ms, has_random_id, message_id, message_key, payload, headers, bytes
+      from ${store.table('queue_step')}(
+        ${outbox}::text, ${addressOf(store, 'messages') + sender}::text, ${store.dialect.nowMs},
+        ${request.floorMs || null}::bigint, ${isSearch}::boolean, ${isCheck}::boolean, ${isFull}::boolean,
+        ${head.offset}::text::bigint, ${head.place}::text, ${tail?.topic ?? null}::text,
+        ${tail?.offset ?? null}::bigint, ${tail?.appendedAtMs ?? null}::bigint,
+        ${list('groupId')}::text::bigint[], ${list('partition')}::text::integer[],
+        ${positions.map((at) => at.topic)}::text[], ${list('after')}::text::bigint[],
+        ${list('limit')}::text::integer[], ${list('held')}::text::integer[],
+        ${list('isWanted')}::text::boolean[]
+      )
       where ${limitReply(store)}`,
     limits,
   )
@@ -117,14 +123,40 @@ export function needsStep(
   floor: DueFloor,
 ): Sql {
   const { table, dialect } = store
-  const hasGrown = sql`not exists (select from ${table('queue_head')} where ctid = ${head.place}::tid and next_offset = ${head.offset}::bigint)`
+  const hasGrown = sql`
+    not exists (
+      select
+      from ${table('queue_head')}
+      where ctid = ${head.place}::tid
+        and next_offset = ${head.offset}::bigint
+    )`
   if (outbox === undefined) return hasGrown
   if (floor.maySink) return sql`true`
   const own = sql`name = ${outbox} and partition_no = p`
-  return sql`${hasGrown} or exists (select from generate_series(0, 15) as p where
-    (select true from ${table('outbox')} where ${own} and ${isAboveFloor(store, outbox, sql`p`)} order by sequence limit 1)
-    or (select due_at_ms from ${table('outbox_later')} where ${own}${fromFloor(store, sql`due_at_ms`, floor.ms)}
-      order by due_at_ms limit 1) <= ${dialect.nowMs} + ${WATCH_MS})`
+  const hasReady = sql`(
+    select true
+    from ${table('outbox')}
+    where ${own}
+      and ${isAboveFloor(store, outbox, sql`p`)}
+    order by sequence
+    limit 1
+  )`
+  const nextDueMs = sql`(
+    select due_at_ms
+    from ${table('outbox_later')}
+    where ${own}
+      ${fromFloor(store, sql`due_at_ms`, floor.ms)}
+    order by due_at_ms
+    limit 1
+  )`
+  return sql`
+    ${hasGrown}
+    or exists (
+      select
+      from generate_series(0, 15) as p
+      where ${hasReady}
+        or ${nextDueMs} <= ${dialect.nowMs} + ${WATCH_MS}
+    )`
 }
 
 const POSITION = [
@@ -142,11 +174,20 @@ async function stepOnSqlite(
   limits: Limits,
 ): Promise<Step> {
   const { table, dialect } = store
-  const [waiting] = await store.read<{ is_ready: number; due_ms: SqlValue }>(
-    sql`select exists (select 1 from ${table('outbox')} where name = ${outbox}) as is_ready,
-      (select min((select min(due_at_ms) from ${table('outbox_later')} where partition_no = value and name = ${outbox}))
-        from json_each('[0,1,2,3,4,5,6,7,8,9,10,11,12,13,14,15]')) - ${dialect.nowMs} as due_ms`,
-  )
+  const [waiting] = await store.read<{ is_ready: number; due_ms: SqlValue }>(sql`
+    select
+      exists (select 1 from ${table('outbox')} where name = ${outbox}) as is_ready,
+      (
+        select min(
+          (
+            select min(due_at_ms)
+            from ${table('outbox_later')}
+            where partition_no = value
+              and name = ${outbox}
+          )
+        )
+        from json_each('[0,1,2,3,4,5,6,7,8,9,10,11,12,13,14,15]')
+      ) - ${dialect.nowMs} as due_ms`)
   const move = Number(waiting?.is_ready)
     ? await store.transaction((tx) => moveOnSqlite(tx, outbox), limits)
     : { moved: 0, is_more: false, route: null }
@@ -158,14 +199,26 @@ async function stepOnSqlite(
   const isTailLost =
     tail === undefined
       ? sql`0`
-      : sql`coalesce((select appended_at_ms <> ${tail.appendedAtMs} from ${table('queue_message')} where topic = ${tail.topic} and log_offset = ${tail.offset}),
-          (select next_offset <= ${tail.offset} from ${table('queue_head')}), 1)`
+      : sql`coalesce(
+          (
+            select appended_at_ms <> ${tail.appendedAtMs}
+            from ${table('queue_message')}
+            where topic = ${tail.topic}
+              and log_offset = ${tail.offset}
+          ),
+          (select next_offset <= ${tail.offset} from ${table('queue_head')}),
+          1
+        )`
   const read = async (tx: Transaction): Promise<Step> => {
-    const states = await tx.query<{ number: number; is_lost: number }>(
-      sql`select number, ${isTailLost} or not exists (select 1 from ${table('queue_group')} where id = s.id)
+    const states = await tx.query<{ number: number; is_lost: number }>(sql`
+      select
+        number,
+        ${isTailLost}
+          or not exists (select 1 from ${table('queue_group')} where id = s.id)
           or (select count(*) ${own} and log_offset <= s.last) > s.held as is_lost
-        from ${dialect.rowsAs('s', POSITION, given)} where is_lost or exists (select 1 ${own} and log_offset > s.last)`,
-    )
+      from ${dialect.rowsAs('s', POSITION, given)}
+      where is_lost
+        or exists (select 1 ${own} and log_offset > s.last)`)
     if (states.some((state) => Number(state.is_lost))) return [{ ...summary, is_lost: true }]
     const rows: LogRow[][] = []
     for (const { number } of states)
@@ -177,17 +230,35 @@ async function stepOnSqlite(
 
 function readOnSqlite(tx: Transaction, number: number, at: ReadPosition): Promise<LogRow[]> {
   const message = tx.store.table('queue_message')
+  const sizes = sql`
+    select
+      log_offset,
+      (
+        select octet_length(payload) + coalesce(octet_length(headers), 0)
+        from ${message}
+        where topic = ${at.topic}
+          and log_offset = p.log_offset
+      ) as bytes
+    from ${tx.store.table('queue_pending')} as p
+    where group_id = ${at.groupId}
+      and partition_no = ${at.partition}
+      and log_offset > ${at.after}
+    order by log_offset
+    limit ${at.limit}`
   // The window reads only the sizes, so that SQLite loads no payload beyond the limit.
-  return tx.query<LogRow>(
-    sql`select ${number} as subscription, cast(m.log_offset as text) as log_offset, appended_at_ms, published_at_ms,
-      has_random_id, message_id, message_key, payload, headers, bytes
-      from (select log_offset, bytes, sum(bytes) over (order by log_offset) - bytes as bytes_before from (
-        select log_offset, (select octet_length(payload) + coalesce(octet_length(headers), 0) from ${message}
-          where topic = ${at.topic} and log_offset = p.log_offset) as bytes
-        from ${tx.store.table('queue_pending')} as p where group_id = ${at.groupId} and partition_no = ${at.partition} and log_offset > ${at.after}
-          order by log_offset limit ${at.limit})) as found
-      cross join ${message} as m where m.topic = ${at.topic} and m.log_offset = found.log_offset and bytes_before < ${READ_BYTES_MAX}`,
-  )
+  return tx.query<LogRow>(sql`
+    select
+      ${number} as subscription,
+      cast(m.log_offset as text) as log_offset,
+      appended_at_ms, published_at_ms, has_random_id, message_id, message_key, payload, headers, bytes
+    from (
+      select log_offset, bytes, sum(bytes) over (order by log_offset) - bytes as bytes_before
+      from (${sizes})
+    ) as found
+    cross join ${message} as m
+    where m.topic = ${at.topic}
+      and m.log_offset = found.log_offset
+      and bytes_before < ${READ_BYTES_MAX}`)
 }
 
 /** SQLite's outbox is ordered by sequence alone, so one move takes the share of all partitions together. */
@@ -195,20 +266,29 @@ async function moveOnSqlite(tx: Transaction, outbox: string | null) {
   const { table } = tx.store
   const [head] = await tx.query<{ broker: string | null }>(sql`select broker from ${table('queue_head')}`)
   if (head?.broker != null) return { moved: 0, is_more: false, route: head.broker }
-  const [batch] = await tx.query<{ count: number; last: SqlValue; seen: number }>(
-    sql`select count(*) as count, max(sequence) as last, max(seen) as seen from (
-        select sequence, sum(bytes) over (order by sequence) - bytes as bytes_before, count(*) over () as seen from (
-          select sequence, octet_length(payload) as bytes from ${table('outbox')} where name = ${outbox} order by sequence limit ${16 * MOVE_MAX.messages}))
-      where bytes_before < ${16 * MOVE_MAX.bytes}`,
-  )
+  // The inner query reads the sizes of the first messages, and the next one adds them up. The batch ends at
+  // the limit of bytes.
+  const [batch] = await tx.query<{ count: number; last: SqlValue; seen: number }>(sql`
+    select count(*) as count, max(sequence) as last, max(seen) as seen
+    from (
+      select sequence, sum(bytes) over (order by sequence) - bytes as bytes_before, count(*) over () as seen
+      from (
+        select sequence, octet_length(payload) as bytes
+        from ${table('outbox')}
+        where name = ${outbox}
+        order by sequence
+        limit ${16 * MOVE_MAX.messages}
+      )
+    )
+    where bytes_before < ${16 * MOVE_MAX.bytes}`)
   const moved = Number(batch?.count)
   const { first, nowMs } = await reserveOffsets(tx, moved)
   const rows = sql`from ${table('outbox')} where name = ${outbox} and sequence <= ${batch?.last ?? null}`
-  const columns = sql`published_at_ms, partition_no, has_random_id, topic, message_id, message_key, payload, headers`
-  await tx.execute(
-    sql`insert into ${table('queue_message')} (log_offset, appended_at_ms, ${columns})
-      select ${first} + row_number() over (order by sequence) - 1, ${nowMs}, ${columns} ${rows}`,
-  )
+  const columns = sql`
+    published_at_ms, partition_no, has_random_id, topic, message_id, message_key, payload, headers`
+  await tx.execute(sql`
+    insert into ${table('queue_message')} (log_offset, appended_at_ms, ${columns})
+    select ${first} + row_number() over (order by sequence) - 1, ${nowMs}, ${columns} ${rows}`)
   await tx.execute(addPending(tx.store, sql`m.log_offset >= ${first}`))
   await failpoint('queue.move.copied')
   await tx.execute(sql`delete ${rows}`)

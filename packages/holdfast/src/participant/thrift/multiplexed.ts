@@ -23,7 +23,9 @@ export async function needsServiceName(target: ParsedThriftTarget, signal?: Abor
 
 /** The work waits for a corrected address. The probes came after the call, so they do not prove its outcome. */
 export function serviceNameMissing(subject: string, { label }: ParsedThriftTarget): Error {
-  const reason = `${label} is multiplexed; add service=NAME to the address, with the name of the processor that has Holdfast's methods`
+  const reason =
+    `${label} is multiplexed; add service=NAME to the address, ` +
+    "with the name of the processor that has Holdfast's methods"
   return new HoldfastError(
     'STEP_UNANSWERED',
     { subject, reason, isUnavailable: true },

@@ -22,7 +22,10 @@ import type { Evidence } from './blame.ts'
 import { PoolTurns, poolOf } from './pool-turns.ts'
 
 interface CallbackRules {
-  /** One holder for each pool. All callers must list the pools in the same order. */
+  /**
+   * The callback needs a *turn*, the right to one connection, in each pool that it uses. This has the caller's
+   * queue for each of these pools. All callers must list the pools in the same order, or they could deadlock.
+   */
   readonly turns: readonly PoolTurns[]
   /** Ends the wait for a turn. */
   readonly signal?: AbortSignal | undefined

@@ -122,9 +122,13 @@ function* present(tx: Transaction, { resource, token, holder }: FenceOptions): S
   const table = tx.store.table('fence')
   const changed = yield* execute(
     tx,
-    sql`insert into ${table} as present (resource, token, holder) values (${resource}, ${token}, ${holder})
-      on conflict (resource) do update set token = excluded.token, holder = excluded.holder
-      where present.token < excluded.token or (present.token = excluded.token and present.holder = excluded.holder)`,
+    sql`
+      insert into ${table} as present (resource, token, holder)
+      values (${resource}, ${token}, ${holder})
+      on conflict (resource) do update
+      set token = excluded.token, holder = excluded.holder
+      where present.token < excluded.token
+        or (present.token = excluded.token and present.holder = excluded.holder)`,
   )
   return changed === 1
 }

@@ -12,9 +12,11 @@ const COLUMNS = sql`resource, cast(token as text) as token, holder`
 
 /** Returns the fences with the highest tokens. */
 export function listFences(store: Store, limit: number): Promise<StoredFence[]> {
-  return store.read(
-    sql`select ${COLUMNS} from ${store.table('fence')} as fence order by fence.token desc, resource limit ${limit}`,
-  )
+  return store.read(sql`
+    select ${COLUMNS}
+    from ${store.table('fence')} as fence
+    order by fence.token desc, resource
+    limit ${limit}`)
 }
 
 export async function findFence(store: Store, resource: string): Promise<StoredFence | undefined> {

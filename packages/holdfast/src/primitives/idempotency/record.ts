@@ -106,8 +106,12 @@ export function storeRecordResult(
   { scope, id, phase = '' }: IdempotencyRecordKey,
   result: string,
 ): void {
-  const update = async () => sql`update ${tx.store.table('idempotency_record')} set result = ${result}
-      where scope = ${scope} and id = ${id} and phase = ${phase}`
+  const update = async () => sql`
+    update ${tx.store.table('idempotency_record')}
+    set result = ${result}
+    where scope = ${scope}
+      and id = ${id}
+      and phase = ${phase}`
   tx.beforeCommit(Object.assign(update, { queuedBy: 'once' }), undefined)
 }
 
@@ -148,7 +152,9 @@ async function insertIdempotencyRecords(
   ].filter((source) => source instanceof Sql)
   const from = sources.length > 0 ? sql` from ${sql.join(sources)}` : sql``
   const id = many ? sql`wanted.id` : sql`${only}`
-  const select = sql`select ${scope}, ${id}, ${phase}, ${lease?.epoch ?? 0n}, ${dialect.nowMs}, ${BigInt(retentionMs)}${from} where 1 = 1`
+  const select = sql`
+    select ${scope}, ${id}, ${phase}, ${lease?.epoch ?? 0n}, ${dialect.nowMs}, ${BigInt(retentionMs)}${from}
+    where 1 = 1`
   if (!many) {
     const changed = await tx.execute(
       dialect.insertSelect(table, COLUMNS, select, { skipExisting: '(scope, id, phase)' }),
@@ -163,8 +169,15 @@ async function insertIdempotencyRecords(
 
 /** Locks the lease in a subquery, so that the lock is acquired before any id is inserted. */
 function heldLease({ store }: Transaction, lease: LeaseEpoch): Sql {
-  return sql`(select epoch from ${store.table('lease')} where scope = ${lease.scope} and name = ${lease.name}
-    and epoch = ${lease.epoch} and ${isHolder(store, lease)}${store.dialect.forKeyShare}) as held`
+  return sql`(
+    select epoch
+    from ${store.table('lease')}
+    where scope = ${lease.scope}
+      and name = ${lease.name}
+      and epoch = ${lease.epoch}
+      and ${isHolder(store, lease)}
+    ${store.dialect.forKeyShare}
+  ) as held`
 }
 
 /** Returns the stored idempotency records of these ids. @throws STALE_EPOCH */
@@ -175,9 +188,12 @@ async function findIdempotencyRecords(
 ): Promise<{ id: string; stored: StoredIdempotencyRecord }[]> {
   const { store } = tx
   const leaseEpoch = lease ? currentEpoch(store, lease) : sql`null`
-  const rows =
-    await tx.query<IdempotencyRecordRow>(sql`select id, epoch, result, (${leaseEpoch}) as lease_epoch from ${store.table('idempotency_record')}
-      where scope = ${scope} and phase = ${phase} and ${store.dialect.isOneOf(sql.ident('id'), 'text', ids)}`)
+  const rows = await tx.query<IdempotencyRecordRow>(sql`
+    select id, epoch, result, (${leaseEpoch}) as lease_epoch
+    from ${store.table('idempotency_record')}
+    where scope = ${scope}
+      and phase = ${phase}
+      and ${store.dialect.isOneOf(sql.ident('id'), 'text', ids)}`)
   return rows.map((row) => {
     if (lease !== undefined) refuseStale(lease, row.lease_epoch)
     return { id: row.id, stored: { result: row.result, epoch: BigInt(row.epoch) } }
@@ -203,8 +219,12 @@ async function assertEpoch(tx: Transaction, lease: LeaseEpoch): Promise<void> {
  * same epoch as the caller. The query returns no row in that case.
  */
 function currentEpoch(store: Store, lease: LeaseEpoch): Sql {
-  return sql`select epoch from ${store.table('lease')}
-    where scope = ${lease.scope} and name = ${lease.name} and (epoch <> ${lease.epoch} or ${isHolder(store, lease)})`
+  return sql`
+    select epoch
+    from ${store.table('lease')}
+    where scope = ${lease.scope}
+      and name = ${lease.name}
+      and (epoch <> ${lease.epoch} or ${isHolder(store, lease)})`
 }
 
 function isHolder({ dialect }: Store, { owner, serverRun }: LeaseEpoch): Sql {

@@ -99,10 +99,13 @@ interface LeaseGrant extends Names {
  */
 function renewOwn(tx: Transaction, { scope, names, owner, ttlMs }: LeaseGrant): Promise<number> {
   const { store } = tx
-  return tx.execute(
-    sql`update ${store.table('lease')} set until_ms = ${store.dialect.nowMs} + ${ttlMs}, ttl_ms = ${ttlMs}
-      where scope = ${scope} and ${nameIn(store, names)} and owner = ${owner} and ${isLeased(store)}`,
-  )
+  return tx.execute(sql`
+    update ${store.table('lease')}
+    set until_ms = ${store.dialect.nowMs} + ${ttlMs}, ttl_ms = ${ttlMs}
+    where scope = ${scope}
+      and ${nameIn(store, names)}
+      and owner = ${owner}
+      and ${isLeased(store)}`)
 }
 
 /**
@@ -119,22 +122,29 @@ function renewOwn(tx: Transaction, { scope, names, owner, ttlMs }: LeaseGrant): 
  */
 async function lockExpired(tx: Transaction, { scope, names }: Names, skipLocked: boolean): Promise<string[]> {
   const { store } = tx
-  const rows = await tx.query<{ name: string }>(
-    sql`select name from ${store.table('lease')}
-      where scope = ${scope} and ${nameIn(store, names)} and until_ms <= ${store.dialect.nowMs}
-        and (until_ms <= 0 or (select 1 ${fromHeartbeat(store, sql`heartbeat`)}) is null)
-      order by name${store.dialect.forUpdate({ skipLocked: skipLocked && store.dialect.skipLocked })}`,
-  )
+  const rows = await tx.query<{ name: string }>(sql`
+    select name
+    from ${store.table('lease')}
+    where scope = ${scope}
+      and ${nameIn(store, names)}
+      and until_ms <= ${store.dialect.nowMs}
+      and (until_ms <= 0 or (select 1 ${fromHeartbeat(store, sql`heartbeat`)}) is null)
+    order by name
+    ${store.dialect.forUpdate({ skipLocked: skipLocked && store.dialect.skipLocked })}`)
   return rows.map((row) => row.name)
 }
 
 async function takeOver(tx: Transaction, { scope, names, owner, ttlMs }: LeaseGrant): Promise<void> {
   const { store } = tx
-  await tx.execute(
-    sql`update ${store.table('lease')} set epoch = epoch + 1, owner = ${owner}, heartbeat = null,
-      until_ms = ${store.dialect.nowMs} + ${ttlMs}, ttl_ms = ${ttlMs}
-      where scope = ${scope} and ${nameIn(store, names)}`,
-  )
+  await tx.execute(sql`
+    update ${store.table('lease')}
+    set epoch = epoch + 1,
+      owner = ${owner},
+      heartbeat = null,
+      until_ms = ${store.dialect.nowMs} + ${ttlMs},
+      ttl_ms = ${ttlMs}
+    where scope = ${scope}
+      and ${nameIn(store, names)}`)
 }
 
 /**
@@ -153,7 +163,10 @@ async function insertMissing(tx: Transaction, { scope, names, owner, ttlMs }: Le
     dialect.insertSelect(
       store.table('lease'),
       ['scope', 'name', 'owner', 'epoch', 'until_ms', 'ttl_ms'],
-      sql`select ${scope}, wanted.name, ${owner}, 1, ${dialect.nowMs} + ${ttlMs}, ${ttlMs} from ${wanted} where 1 = 1`,
+      sql`
+        select ${scope}, wanted.name, ${owner}, 1, ${dialect.nowMs} + ${ttlMs}, ${ttlMs}
+        from ${wanted}
+        where 1 = 1`,
       { skipExisting: '(scope, name)' },
     ),
   )
@@ -168,11 +181,14 @@ async function readOwn(
   const { store } = tx
   const { nowMs } = store.dialect
   const readAtMs = store.clock.monotonic()
-  const rows = await tx.query<GrantedRow>(
-    sql`select scope, name, owner, epoch, until_ms - ${nowMs} as left_ms from ${store.table('lease')}
-      where scope = ${scope} and ${nameIn(store, names)} and owner = ${owner} and until_ms > ${nowMs}
-      order by name`,
-  )
+  const rows = await tx.query<GrantedRow>(sql`
+    select scope, name, owner, epoch, until_ms - ${nowMs} as left_ms
+    from ${store.table('lease')}
+    where scope = ${scope}
+      and ${nameIn(store, names)}
+      and owner = ${owner}
+      and until_ms > ${nowMs}
+    order by name`)
   return rows.map((row) => toLease(row, { ttlMs, sentAtMs, readAtMs }))
 }
 

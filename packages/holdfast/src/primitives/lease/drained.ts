@@ -18,17 +18,22 @@ export async function recordDrain(store: Store, scopes: readonly string[]): Prom
     .sort()
     .map((scope) => sql`(${DRAINED}, ${scope}, 'drain', 1, ${store.dialect.nowMs}, ${min})`)
   const twice = sql`2 * (excluded.until_ms - l.until_ms)`
-  await store.execute(
-    sql`insert into ${store.table('lease')} as l (scope, name, owner, epoch, until_ms, ttl_ms) values ${sql.join(rows, ', ')}
-      on conflict (scope, name) do update set until_ms = excluded.until_ms,
-        ttl_ms = case when ${twice} < ${min} then ${min} when ${twice} > ${max} then ${max} else ${twice} end
-      where abs(excluded.until_ms - l.until_ms) > ${SAME_DRAIN_MS}`,
-  )
+  await store.execute(sql`
+    insert into ${store.table('lease')} as l (scope, name, owner, epoch, until_ms, ttl_ms)
+    values ${sql.join(rows, ', ')}
+    on conflict (scope, name) do update
+    set until_ms = excluded.until_ms,
+      ttl_ms = case when ${twice} < ${min} then ${min} when ${twice} > ${max} then ${max} else ${twice} end
+    where abs(excluded.until_ms - l.until_ms) > ${SAME_DRAIN_MS}`)
 }
 
 /** Selects the scopes whose next drain is not overdue. */
 export function drainedScopes({ table, dialect }: Store): Sql {
-  return sql`select d.name from ${table('lease')} as d where d.scope = ${DRAINED} and abs(${dialect.nowMs} - d.until_ms) < d.ttl_ms`
+  return sql`
+    select d.name
+    from ${table('lease')} as d
+    where d.scope = ${DRAINED}
+      and abs(${dialect.nowMs} - d.until_ms) < d.ttl_ms`
 }
 
 export async function readDrainedScopes(store: Store): Promise<string[]> {

@@ -21,7 +21,13 @@ export function leaseEnd(
   store: Store,
   ofHeartbeat = sql`(select h.until_ms ${fromHeartbeat(store, sql`heartbeat`)})`,
 ): Sql {
-  return sql`(case when until_ms > 0 and heartbeat is not null then ${store.dialect.greatest}(until_ms, coalesce(${ofHeartbeat}, 0)) else until_ms end)`
+  return sql`(
+    case
+      when until_ms > 0 and heartbeat is not null
+      then ${store.dialect.greatest}(until_ms, coalesce(${ofHeartbeat}, 0))
+      else until_ms
+    end
+  )`
 }
 
 /** An SQL condition that is true if the lease in the current row has not expired. */
@@ -31,5 +37,10 @@ export function isLeased(store: Store): Sql {
 
 /** Selects heartbeats for a change. Skips locked rows, so that a paused process cannot block the caller. */
 export function unlockedHeartbeats({ table, dialect }: Store, where: Sql): Sql {
-  return sql`(id, beat) in (select id, beat from ${table('heartbeat')} where ${where}${dialect.forUpdate({ skipLocked: dialect.skipLocked })})`
+  return sql`(id, beat) in (
+    select id, beat
+    from ${table('heartbeat')}
+    where ${where}
+    ${dialect.forUpdate({ skipLocked: dialect.skipLocked })}
+  )`
 }

@@ -20,9 +20,16 @@ export async function limitDeadlines(
   await tx.execute(
     sql`update ${tx.store.table('heartbeat')} set until_ms = ${dialect.nowMs} + ttl_ms where ${ahead}`,
   )
-  await tx.execute(
-    sql`update ${table} set until_ms = ${dialect.nowMs} + ttl_ms where scope = ${scope} and name in (
-      select name from ${table} where scope = ${scope} and ${dialect.isOneOf(sql.ident('name'), 'text', names)}
-        and until_ms > ${dialect.nowMs} + ttl_ms${dialect.forUpdate({ skipLocked: dialect.skipLocked })})`,
-  )
+  await tx.execute(sql`
+    update ${table}
+    set until_ms = ${dialect.nowMs} + ttl_ms
+    where scope = ${scope}
+      and name in (
+        select name
+        from ${table}
+        where scope = ${scope}
+          and ${dialect.isOneOf(sql.ident('name'), 'text', names)}
+          and until_ms > ${dialect.nowMs} + ttl_ms
+        ${dialect.forUpdate({ skipLocked: dialect.skipLocked })}
+      )`)
 }

@@ -12,10 +12,10 @@ const FOREVER_MS = 2 ** 52
 
 /** Returns false if the scope was already paused. */
 export async function pauseScope(store: Store, scope: string, actor: string): Promise<boolean> {
-  const inserted = await store.execute(
-    sql`insert into ${store.table('lease')} (scope, name, owner, epoch, until_ms, ttl_ms)
-      values (${PAUSED}, ${scope}, ${actor}, 1, ${FOREVER_MS}, ${FOREVER_MS}) on conflict (scope, name) do nothing`,
-  )
+  const inserted = await store.execute(sql`
+    insert into ${store.table('lease')} (scope, name, owner, epoch, until_ms, ttl_ms)
+    values (${PAUSED}, ${scope}, ${actor}, 1, ${FOREVER_MS}, ${FOREVER_MS})
+    on conflict (scope, name) do nothing`)
   return inserted === 1
 }
 
@@ -30,5 +30,10 @@ export async function resumeScope(store: Store, scope: string): Promise<boolean>
 
 /** An SQL condition that is true if the scope is paused. */
 export function isPaused(store: Store, scope: Sql | string): Sql {
-  return sql`exists (select 1 from ${store.table('lease')} as paused where paused.scope = ${PAUSED} and paused.name = ${scope})`
+  return sql`exists (
+    select 1
+    from ${store.table('lease')} as paused
+    where paused.scope = ${PAUSED}
+      and paused.name = ${scope}
+  )`
 }

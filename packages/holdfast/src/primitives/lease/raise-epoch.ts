@@ -19,11 +19,15 @@ export async function raiseEpoch(
   if (!isPlausibleEpoch(epoch, seen)) return false
   const changed = await store.transaction(
     (tx) =>
-      tx.execute(
-        sql`update ${store.table('lease')} set epoch = ${seen}, until_ms = 0
-          where scope = ${scope} and name = ${name} and owner = ${owner} and epoch = ${epoch} and epoch <= ${seen}
-            and ${isLeased(store)}`,
-      ),
+      tx.execute(sql`
+        update ${store.table('lease')}
+        set epoch = ${seen}, until_ms = 0
+        where scope = ${scope}
+          and name = ${name}
+          and owner = ${owner}
+          and epoch = ${epoch}
+          and epoch <= ${seen}
+          and ${isLeased(store)}`),
     { isolation: 'read-committed', urgent: true, ...bounds },
   )
   return changed === 1

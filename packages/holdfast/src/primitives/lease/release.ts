@@ -27,8 +27,13 @@ export async function releaseLeases(
     (tx) =>
       tx.execute(
         // Store 0 instead of the current time, so that setting the clock back cannot revive the lease.
-        replanned(sql`update ${store.table('lease')} set until_ms = 0
-          where (scope, name, owner, epoch) in (select * from ${store.dialect.rowsAs('given', LEASE, rows)})`),
+        replanned(sql`
+          update ${store.table('lease')}
+          set until_ms = 0
+          where (scope, name, owner, epoch) in (
+            select *
+            from ${store.dialect.rowsAs('given', LEASE, rows)}
+          )`),
       ),
     { isolation: 'read-committed', urgent: true, ...bounds },
   )
@@ -41,8 +46,10 @@ export function releaseOwned(
   { scopes, owner }: { scopes: readonly string[]; owner: string },
 ): Promise<number> {
   const { store } = tx
-  return tx.execute(
-    sql`update ${store.table('lease')} set until_ms = 0
-      where ${store.dialect.isOneOf(sql.ident('scope'), 'text', scopes)} and owner = ${owner} and until_ms > 0`,
-  )
+  return tx.execute(sql`
+    update ${store.table('lease')}
+    set until_ms = 0
+    where ${store.dialect.isOneOf(sql.ident('scope'), 'text', scopes)}
+      and owner = ${owner}
+      and until_ms > 0`)
 }

@@ -58,12 +58,26 @@ export function pollLeases(
   const { nowMs, isOneOf, rowsAs, writableCte } = store.dialect
   const [table, heartbeat] = [store.table('lease'), store.table('heartbeat')]
   const options = { ...limits, urgent: true }
-  // Each heartbeat is looked up once, however many leases it has.
-  const seen = sql`seen as materialized (select * from ${table} where ${isOneOf(sql`scope`, 'text', scopes)} and until_ms > 0),
-    ends as materialized (select heartbeat as id, (select h.until_ms ${fromHeartbeat(store, sql`heartbeat`)}) as end_ms from seen group by heartbeat)`
+  // `seen` has the leases of the scopes, and `ends` the expiry times of their heartbeats. Each heartbeat is
+  // looked up once, however many leases it has.
+  const seen = sql`
+    seen as materialized (
+      select *
+      from ${table}
+      where ${isOneOf(sql`scope`, 'text', scopes)}
+        and until_ms > 0
+    ),
+    ends as materialized (
+      select heartbeat as id, (select h.until_ms ${fromHeartbeat(store, sql`heartbeat`)}) as end_ms
+      from seen
+      group by heartbeat
+    )`
   const storedEnd = sql`(select end_ms from ends where id = heartbeat)`
   const read = (isRenewed: Sql, end = leaseEnd(store, storedEnd)) =>
-    sql`select scope, name, owner, epoch, ttl_ms, ${end} - ${nowMs} as left_ms, ${isRenewed} as is_renewed from seen where ${end} > ${nowMs}`
+    sql`
+      select scope, name, owner, epoch, ttl_ms, ${end} - ${nowMs} as left_ms, ${isRenewed} as is_renewed
+      from seen
+      where ${end} > ${nowMs}`
   if (renewals.length === 0) {
     const all = sql`with ${seen} ${read(sql`0`)}`
     return writableCte
@@ -82,31 +96,70 @@ export function pollLeases(
     HEARTBEAT,
     heartbeats.map(({ id, ttlMs, isNew }) => [id, ttlMs, Number(isNew)]),
   )
-  const insert = sql`insert into ${heartbeat} (id, beat, until_ms, ttl_ms) select given_id, 0, ${nowMs} + given_ttl_ms, given_ttl_ms
-    from ${given} where is_new = 1 returning id, until_ms`
+  const insert = sql`
+    insert into ${heartbeat} (id, beat, until_ms, ttl_ms)
+    select given_id, 0, ${nowMs} + given_ttl_ms, given_ttl_ms
+    from ${given}
+    where is_new = 1
+    returning id, until_ms`
   const beat = (which: Sql) =>
-    sql`update ${heartbeat} set beat = beat + 1, until_ms = ${nowMs} + ttl_ms where ${which} and until_ms > ${nowMs} returning id, until_ms`
+    sql`
+      update ${heartbeat}
+      set beat = beat + 1, until_ms = ${nowMs} + ttl_ms
+      where ${which}
+        and until_ms > ${nowMs}
+      returning id, until_ms`
   const isOwn = sql`scope = due_scope and owner = due_owner`
   const isDue = (isBeaten: Sql) =>
     sql`${isOwn} and case when ${isBeaten} then false else ${isLeased(store)} end`
-  const renew = sql`update ${table} set until_ms = ${nowMs} + due_ttl_ms, ttl_ms = due_ttl_ms, heartbeat = due_heartbeat`
+  const renew = sql`
+    update ${table}
+    set until_ms = ${nowMs} + due_ttl_ms, ttl_ms = due_ttl_ms, heartbeat = due_heartbeat`
   if (writableCte) {
     const isBeaten = sql`heartbeat in (select id from beaten)`
     const end = leaseEnd(
       store,
       sql`coalesce((select b.until_ms from beaten as b where id = heartbeat), ${storedEnd})`,
     )
-    const places = sql`select place from ${given}, lateral (select ctid as place ${fromHeartbeat(store, sql`given_id`)} for update skip locked) as found`
+    const places = sql`
+      select place
+      from ${given},
+        lateral (select ctid as place ${fromHeartbeat(store, sql`given_id`)} for update skip locked) as found`
+    const dueLeases = sql`
+      select scope as due_scope, name as due_name, due_ttl_ms, due_heartbeat
+      from ${table} as l, ${due}
+      where ${isDue(isBeaten)}
+      for no key update of l skip locked`
+    // `beaten` has the heartbeats that were inserted or extended, which renews all their leases. `renewed`
+    // updates the owners' other leases. The result lists the renewed leases, all other unexpired leases, and
+    // the heartbeats in `beaten`.
     return store.autocommit(
-      replanned(sql`with ${seen}, inserted as (${insert}), extended as (${beat(sql`ctid = any(array(${places}))`)}),
-        beaten as (select * from inserted union all select * from extended),
-        renewed as (${renew} from (
-          select scope as due_scope, name as due_name, due_ttl_ms, due_heartbeat from ${table} as l, ${due}
-            where ${isDue(isBeaten)} for no key update of l skip locked
-        ) as locked where scope = due_scope and name = due_name returning scope, name, owner, epoch, ttl_ms, until_ms - ${nowMs} as left_ms, 1 as is_renewed)
-        select scope, name, owner, epoch, ttl_ms, left_ms, is_renewed from renewed
-        union all ${read(sql`case when ${isBeaten} then 1 else 0 end`, end)} and (scope, name) not in (select scope, name from renewed)
-        union all select ${BEATEN}::text, id, '', 0, 0, 0, 0 from beaten`),
+      replanned(sql`
+        with ${seen},
+        inserted as (${insert}),
+        extended as (${beat(sql`ctid = any(array(${places}))`)}),
+        beaten as (
+          select *
+          from inserted
+          union all
+          select *
+          from extended
+        ),
+        renewed as (
+          ${renew}
+          from (${dueLeases}) as locked
+          where scope = due_scope
+            and name = due_name
+          returning scope, name, owner, epoch, ttl_ms, until_ms - ${nowMs} as left_ms, 1 as is_renewed
+        )
+        select scope, name, owner, epoch, ttl_ms, left_ms, is_renewed
+        from renewed
+        union all
+        ${read(sql`case when ${isBeaten} then 1 else 0 end`, end)}
+          and (scope, name) not in (select scope, name from renewed)
+        union all
+        select ${BEATEN}::text, id, '', 0, 0, 0, 0
+        from beaten`),
       options,
     )
   }
@@ -134,15 +187,22 @@ export function haveLeasesChanged(
   const { isOneOf } = store.dialect
   const epochs = new Map(known.map(({ scope, name, epoch }) => [`${scope}\n${name}`, BigInt(epoch)]))
   const sum = [...epochs.values()].reduce((a, b) => a + b, 0n)
-  return sql`(select count(*) <> ${epochs.size} or sum(epoch) <> ${sum} from ${store.table('lease')}
-    where ${isOneOf(sql`scope`, 'text', scopes)} and until_ms > 0 and (${isOneOf(sql`owner`, 'text', owners)} or ${isLeased(store)}))`
+  return sql`(
+    select count(*) <> ${epochs.size} or sum(epoch) <> ${sum}
+    from ${store.table('lease')}
+    where ${isOneOf(sql`scope`, 'text', scopes)}
+      and until_ms > 0
+      and (${isOneOf(sql`owner`, 'text', owners)} or ${isLeased(store)})
+  )`
 }
 
 /** Returns the matching leases, sorted by scope and name. `left_ms` of an expired lease is 0 or less. */
 export function readLeases(tx: Transaction, where: Sql, limit: number): Promise<LeaseRow[]> {
   const { store } = tx
-  return tx.query<LeaseRow>(
-    sql`select scope, name, owner, epoch, ttl_ms, ${leaseEnd(store)} - ${store.dialect.nowMs} as left_ms from ${store.table('lease')}
-      where ${where} order by scope, name limit ${limit}`,
-  )
+  return tx.query<LeaseRow>(sql`
+    select scope, name, owner, epoch, ttl_ms, ${leaseEnd(store)} - ${store.dialect.nowMs} as left_ms
+    from ${store.table('lease')}
+    where ${where}
+    order by scope, name
+    limit ${limit}`)
 }

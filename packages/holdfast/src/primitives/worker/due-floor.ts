@@ -20,8 +20,12 @@ const FULL_READ_MS = 5_000
 const FLOOR_MARGIN_MS = 1_000
 
 /** PostgreSQL: true if a session has kept its snapshot while many transactions have passed. */
-const IS_SNAPSHOT_OLD = sql`exists (select from pg_stat_activity where coalesce(datname = current_database(), true)
-    and greatest(age(backend_xmin), age(backend_xid)) >= 10000)`
+const IS_SNAPSHOT_OLD = sql`exists (
+  select
+  from pg_stat_activity
+  where coalesce(datname = current_database(), true)
+    and greatest(age(backend_xmin), age(backend_xid)) >= 10000
+)`
 
 const snapshots = new WeakMap<object, { isOld: boolean; atMs: number }>()
 
@@ -120,11 +124,18 @@ export class DueFloor {
     const askedAtMs = clock.monotonic()
     if (last !== undefined && askedAtMs - last.answeredAtMs < WRITERS_CHECK_MS) return last
     const [row] = await store
-      .read(
-        sql`select ${dialect.nowMs} as now_ms, ${dialect.serverRun} as run, (select string_agg(concat(pid, ':', virtualtransaction), ' ') from pg_locks
-          where relation = ${this.#table}::text::regclass and mode = 'RowExclusiveLock'
-            and database = (select oid from pg_database where datname = current_database())) as writers where ${IS_SNAPSHOT_OLD}`,
-      )
+      .read(sql`
+        select
+          ${dialect.nowMs} as now_ms,
+          ${dialect.serverRun} as run,
+          (
+            select string_agg(concat(pid, ':', virtualtransaction), ' ')
+            from pg_locks
+            where relation = ${this.#table}::text::regclass
+              and mode = 'RowExclusiveLock'
+              and database = (select oid from pg_database where datname = current_database())
+          ) as writers
+        where ${IS_SNAPSHOT_OLD}`)
       .catch(() => []) // without a floor, the poll is slower but correct
     if (row === undefined) return undefined
     const nowMs = Number(row.now_ms)

@@ -78,7 +78,10 @@ export class Cleanup {
     const store = this.#store
     if ('sweep' in kind) return kind.sweep(store, signal)
     // Processes that clean up concurrently skip each other's rows.
-    const rows = sql`${this.#expired(kind, heldMs)} limit ${EXPIRY_BATCH}${store.dialect.forUpdate({ skipLocked: true })}`
+    const rows = sql`
+      ${this.#expired(kind, heldMs)}
+      limit ${EXPIRY_BATCH}
+      ${store.dialect.forUpdate({ skipLocked: true })}`
     const remove = (tx: Transaction) => kind.remove?.(tx, rows) ?? deleteRows(tx, kind, rows)
     return (await store.transaction(remove, { isolation: 'read-committed', signal })) === EXPIRY_BATCH
   }
@@ -89,7 +92,9 @@ export class Cleanup {
     const probes = this.#kinds.map((kind, i) => {
       const [due, now] = [sql.ident(`due${i}`), sql.ident(`now${i}`)]
       if ('sweep' in kind) return sql`(select 1 from ${kind.candidates(store)} limit 1) as ${due}`
-      return sql`(select ${sql.raw(kind.order)} from ${this.#expired(kind, heldMs)} limit 1) as ${due}, ${kind.clock?.(store) ?? store.dialect.nowMs} as ${now}`
+      return sql`
+        (select ${sql.raw(kind.order)} from ${this.#expired(kind, heldMs)} limit 1) as ${due},
+        ${kind.clock?.(store) ?? store.dialect.nowMs} as ${now}`
     })
     const [row = {}] = await store.read(replanned(sql`select ${sql.join(probes)}`))
     for (const [i, kind] of this.#kinds.entries()) {

@@ -34,7 +34,9 @@ export function lend<S>(subject: string, kind: Mergeable<S>, state: S, writer: R
         subject,
         lending === undefined ||
           lending.loanOf(result) === loan ||
-          `the change function must return its argument, changed with the methods of ${kind.kind} other than merge; any other state could lose changes`,
+          'the change function must return its argument, ' +
+            `changed with the methods of ${kind.kind} other than merge; ` +
+            'any other state could lose changes',
       )
       return result
     },

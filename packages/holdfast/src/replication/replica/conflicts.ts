@@ -96,8 +96,11 @@ export async function logConflict(
     dialect.insertSelect(
       tx.store.table('replica_conflict'),
       ['id', 'collection', 'record_key', 'policy', 'sides', 'decision', 'at_ms', 'retention_ms'],
-      sql`select ${id}, ${collection}, ${key}, ${policy}, ${JSON.stringify(sides)}, ${JSON.stringify(decision)},
-        ${dialect.nowMs}, ${BigInt(retentionMs)} where 1 = 1`,
+      sql`
+        select
+          ${id}, ${collection}, ${key}, ${policy}, ${JSON.stringify(sides)}, ${JSON.stringify(decision)},
+          ${dialect.nowMs}, ${BigInt(retentionMs)}
+        where 1 = 1`,
       { skipExisting: '(id)' },
     ),
   )
@@ -116,10 +119,12 @@ export type ConflictFilter = v.InferInput<typeof ConflictFilter>
 /** Returns the logged conflicts, newest first. */
 export async function listConflicts(store: Store, filter: ConflictFilter = {}): Promise<Conflict[]> {
   const { limit, ...fields } = resolveOptions('replica.conflicts', ConflictFilter, filter)
-  const rows = await store.read<Record<string, unknown>>(
-    sql`select * from ${store.table('replica_conflict')} where ${matchingConflicts(fields)}
-      order by at_ms desc, id desc limit ${limit}`,
-  )
+  const rows = await store.read<Record<string, unknown>>(sql`
+    select *
+    from ${store.table('replica_conflict')}
+    where ${matchingConflicts(fields)}
+    order by at_ms desc, id desc
+    limit ${limit}`)
   return rows.map(fromRow)
 }
 

@@ -75,9 +75,15 @@ async function readKeys(
   const start = isPastPrefix ? sql`record_key > ${after}` : sql`record_key >= ${prefix}`
   const rows = await readRows<{ record_key: string; bytes: unknown }>(
     on,
-    replanned(sql`select record_key, ${rowBytes(store)} as bytes from ${store.table('replica_record')}
-      where collection = ${collection} and ${start} and record_key <= ${prefix + LAST_KEY} and dead = 0
-      order by record_key limit ${limit + 1}`),
+    replanned(sql`
+      select record_key, ${rowBytes(store)} as bytes
+      from ${store.table('replica_record')}
+      where collection = ${collection}
+        and ${start}
+        and record_key <= ${prefix + LAST_KEY}
+        and dead = 0
+      order by record_key
+      limit ${limit + 1}`),
   )
   const keys: string[] = []
   let bytes = 0

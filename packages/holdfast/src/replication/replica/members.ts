@@ -65,12 +65,13 @@ export async function storeSettings(
   { set, members }: Membership,
   { usesBroker, maxAgeMs, maxSilenceMs }: { usesBroker: boolean; maxAgeMs: number; maxSilenceMs: number },
 ): Promise<void> {
-  await tx.execute(
-    sql`update ${tx.store.table('replica_member')}
-      set settings = ${JSON.stringify({ set, members, maxSilenceMs })}, uses_broker = ${Number(usesBroker)},
-        heard_at_ms = coalesce(heard_at_ms, ${tx.store.dialect.nowMs}),
-        max_age_ms = ${Math.ceil(Math.min(maxAgeMs, FOREVER_MS))} where is_self = 1`,
-  )
+  await tx.execute(sql`
+    update ${tx.store.table('replica_member')}
+    set settings = ${JSON.stringify({ set, members, maxSilenceMs })},
+      uses_broker = ${Number(usesBroker)},
+      heard_at_ms = coalesce(heard_at_ms, ${tx.store.dialect.nowMs}),
+      max_age_ms = ${Math.ceil(Math.min(maxAgeMs, FOREVER_MS))}
+    where is_self = 1`)
 }
 
 /** The `maxMessageAgeMs` with which the replica was last started, or null. */
@@ -90,10 +91,11 @@ export async function readIsolatedMs(
   { members, maxSilenceMs }: StoredSettings,
 ): Promise<number | undefined> {
   if (maxSilenceMs === undefined || members.length === 1) return undefined
-  const [row] = await store.read<{ silent_ms: unknown }>(
-    sql`select ${store.dialect.nowMs} - max(case when is_self = 1 then heard_at_ms else pulled_at_ms end) as silent_ms
-      from ${store.table('replica_member')}`,
-  )
+  const [row] = await store.read<{ silent_ms: unknown }>(sql`
+    select ${store.dialect.nowMs} - max(
+      case when is_self = 1 then heard_at_ms else pulled_at_ms end
+    ) as silent_ms
+    from ${store.table('replica_member')}`)
   const silentMs = Number(row?.silent_ms)
   return silentMs >= maxSilenceMs ? silentMs : undefined
 }
@@ -124,7 +126,8 @@ export async function isIdentified(on: Store | Transaction, { id, set }: Members
   checkArguments(
     'createReplica',
     storedSet === set ||
-      `this store belongs to the set "${storedSet}", so it cannot hold the set "${set}"; give each set its own database or schema`,
+      `this store belongs to the set "${storedSet}", so it cannot hold the set "${set}"; ` +
+        'give each set its own database or schema',
     row.replica === id ||
       `this store is replica "${row.replica}", not "${id}"; the id of a store cannot change`,
   )
@@ -149,11 +152,12 @@ export async function raiseFloors(tx: Transaction, pruned: VersionVector): Promi
   const floors = new Map<ReplicaId, number>()
   for (const [writer, count] of pruned) floors.set(memberOf(writer), Math.max(count, floorOf(floors, writer)))
   for (const [replica, count] of [...floors].sort(([a], [b]) => (a < b ? -1 : 1))) {
-    await tx.execute(
-      sql`insert into ${table} as member (replica, count_floor) values (${replica}, ${count})
-        on conflict (replica) do update set count_floor = excluded.count_floor
-        where member.count_floor < excluded.count_floor`,
-    )
+    await tx.execute(sql`
+      insert into ${table} as member (replica, count_floor)
+      values (${replica}, ${count})
+      on conflict (replica) do update
+      set count_floor = excluded.count_floor
+      where member.count_floor < excluded.count_floor`)
   }
 }
 
@@ -187,20 +191,31 @@ export async function recordPeerTimes(on: Store | Transaction, peers: readonly P
       peer.hasAllAtMs ?? null,
     ])
   const assignments = INSTANTS.map((instant) => sql.ident(instant)).map(
-    (at) => sql`${at} = case when member.${at} between excluded.${at} and ${dialect.nowMs} then member.${at}
-      else coalesce(excluded.${at}, member.${at}) end`,
+    (at) => sql`
+      ${at} = case
+        when member.${at} between excluded.${at} and ${dialect.nowMs} then member.${at}
+        else coalesce(excluded.${at}, member.${at})
+      end`,
   )
   const isKnown = INSTANTS.map((instant) => sql.ident(instant)).map(
     (at) => sql`(given.${at} is null or stored.${at} between given.${at} and ${dialect.nowMs})`,
   )
-  await on.execute(
-    sql`insert into ${table('replica_member')} as member (${sql.names(columns)})
-      select replica, case when heard_at_ms = 1 then ${dialect.nowMs} end, pulled_at_ms, has_ours_at_ms, has_all_at_ms
-      from ${dialect.rowsAs('given', columns, rows)}
-      where heard_at_ms = 1
-        or not exists (select 1 from ${table('replica_member')} as stored where stored.replica = given.replica and ${sql.join(isKnown, ' and ')})
-      on conflict (replica) do update set ${sql.join(assignments)}`,
-  )
+  await on.execute(sql`
+    insert into ${table('replica_member')} as member (${sql.names(columns)})
+    select
+      replica,
+      case when heard_at_ms = 1 then ${dialect.nowMs} end,
+      pulled_at_ms, has_ours_at_ms, has_all_at_ms
+    from ${dialect.rowsAs('given', columns, rows)}
+    where heard_at_ms = 1
+      or not exists (
+        select 1
+        from ${table('replica_member')} as stored
+        where stored.replica = given.replica
+          and ${sql.join(isKnown, ' and ')}
+      )
+    on conflict (replica) do update
+    set ${sql.join(assignments)}`)
 }
 
 /** Forgets which members had everybody's writes. Call it at a start, because the list of members may have grown. */
@@ -216,9 +231,10 @@ export async function forgetCompleteMembers(tx: Transaction): Promise<void> {
  */
 export async function deleteFutureInstants(store: Store): Promise<void> {
   for (const column of INSTANTS.map((instant) => sql.ident(instant))) {
-    await store.execute(
-      sql`update ${store.table('replica_member')} set ${column} = null where ${column} > ${store.dialect.nowMs}`,
-    )
+    await store.execute(sql`
+      update ${store.table('replica_member')}
+      set ${column} = null
+      where ${column} > ${store.dialect.nowMs}`)
   }
 }
 
@@ -226,10 +242,11 @@ export async function deleteFutureInstants(store: Store): Promise<void> {
 export async function readPeers(
   store: Store,
 ): Promise<(PeerStatus & { readonly hasOursAtMs: number | null; readonly hasAllAgoMs: number | null })[]> {
-  const rows = await store.read<Record<string, unknown>>(
-    sql`select replica, heard_at_ms, pulled_at_ms, has_ours_at_ms, has_all_at_ms, ${store.dialect.nowMs} as now_ms
-      from ${store.table('replica_member')} where is_self = 0 order by replica`,
-  )
+  const rows = await store.read<Record<string, unknown>>(sql`
+    select replica, heard_at_ms, pulled_at_ms, has_ours_at_ms, has_all_at_ms, ${store.dialect.nowMs} as now_ms
+    from ${store.table('replica_member')}
+    where is_self = 0
+    order by replica`)
   return rows.map((row) => {
     // A time from the future does not show when the event happened, so it counts as unknown.
     const ago = (at: unknown): number | null =>
@@ -260,10 +277,13 @@ export async function readWriteState(
   replica: ReplicaId,
 ): Promise<{ countFloor: number; usesBroker: boolean }> {
   const { store } = tx
-  const [row] = await tx.query<{ now_ms: unknown; pruned: unknown; uses_broker: unknown }>(
-    sql`select ${store.dialect.nowMs} as now_ms, coalesce(max(count_floor), 0) as pruned, max(uses_broker) as uses_broker
-      from ${store.table('replica_member')} where replica = ${replica}`,
-  )
+  const [row] = await tx.query<{ now_ms: unknown; pruned: unknown; uses_broker: unknown }>(sql`
+    select
+      ${store.dialect.nowMs} as now_ms,
+      coalesce(max(count_floor), 0) as pruned,
+      max(uses_broker) as uses_broker
+    from ${store.table('replica_member')}
+    where replica = ${replica}`)
   return {
     countFloor: Math.max(Number(row?.now_ms) * 1_000, Number(row?.pruned)),
     usesBroker: usesBroker(row?.uses_broker),

@@ -174,7 +174,11 @@ export async function isTooOld(on: Store | Transaction, sent: IncomingState['sen
   if (ageMs <= PRUNE_MARGIN_MS / 2) return false
   const found = await readRows(
     on,
-    sql`select 1 as found from ${store.table('replica_member')} where has_ours_at_ms is not null and ${storedMaxAgeMs(store)} < ${Math.floor(ageMs)}`,
+    sql`
+      select 1 as found
+      from ${store.table('replica_member')}
+      where has_ours_at_ms is not null
+        and ${storedMaxAgeMs(store)} < ${Math.floor(ageMs)}`,
   )
   return found.length > 0
 }

@@ -34,9 +34,16 @@ export async function readPage(store: Store, peer: ReplicaId, request: PageReque
 /** Returns the records that have changed since `peer` last had all records, or none if they exceed a small page. */
 export async function readRecent(store: Store, peer: ReplicaId): Promise<SentState[]> {
   const rows = await store.read<{ key_hash: unknown; size: unknown }>(
-    replanned(sql`select key_hash, ${sentBytes(store)} as size from ${store.table('replica_record')}
-      where changed_at_ms >= (select has_ours_at_ms from ${store.table('replica_member')} where replica = ${peer})
-      order by changed_at_ms limit ${PAGE_RECORDS_MAX + 1}`),
+    replanned(sql`
+      select key_hash, ${sentBytes(store)} as size
+      from ${store.table('replica_record')}
+      where changed_at_ms >= (
+        select has_ours_at_ms
+        from ${store.table('replica_member')}
+        where replica = ${peer}
+      )
+      order by changed_at_ms
+      limit ${PAGE_RECORDS_MAX + 1}`),
   )
   const bytes = rows.reduce((sum, { size }) => sum + Number(size), 0)
   if (rows.length === 0 || rows.length > PAGE_RECORDS_MAX || bytes > PAGE_BYTES_MIN) return []
@@ -119,12 +126,19 @@ function sentBytes(store: Store): Sql {
 /** Selects by hash, so that a page cannot end between two records whose keys have the same hash. */
 async function readStates(store: Store, peer: ReplicaId, keyHashes: readonly number[]): Promise<SentState[]> {
   const { table, dialect } = store
-  const pulledAtMs = sql`(select has_ours_at_ms from ${table('replica_member')}
-    where replica = ${peer} and has_ours_at_ms <= ${dialect.nowMs})`
+  const pulledAtMs = sql`(
+    select has_ours_at_ms
+    from ${table('replica_member')}
+    where replica = ${peer}
+      and has_ours_at_ms <= ${dialect.nowMs}
+  )`
   const rows = await store.read<KeyedRow & { was_pulled: unknown }>(
-    replanned(sql`select collection, record_key, vector, siblings,
+    replanned(sql`
+      select
+        collection, record_key, vector, siblings,
         case when dead = 1 and changed_at_ms < ${pulledAtMs} then 1 else 0 end as was_pulled
-      from ${table('replica_record')} where ${dialect.isOneOf(sql`key_hash`, 'bigint', keyHashes)}`),
+      from ${table('replica_record')}
+      where ${dialect.isOneOf(sql`key_hash`, 'bigint', keyHashes)}`),
   )
   return rows.map((row) => [row.collection, row.record_key, parseRow(row), Number(row.was_pulled)])
 }

@@ -28,7 +28,10 @@ export type MergePolicy<T = any> = 'last-writer-wins' | 'multi-value' | Mergeabl
 /** The result of applying the merge policy to a record's versions. */
 export interface Reading<T = unknown> {
   readonly exists: boolean
-  /** The merged value, or undefined if the record does not exist. Reading it throws REPLICA_SIBLINGS if `values` has several entries. */
+  /**
+   * The merged value, or undefined if the record does not exist. Reading it throws REPLICA_SIBLINGS if
+   * `values` has several entries.
+   */
   readonly value: T | undefined
   /** The concurrent values. Only `multi-value` can have several. */
   readonly values: readonly T[]

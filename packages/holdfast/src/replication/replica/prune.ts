@@ -35,10 +35,19 @@ function pruneBefore(store: Store): Sql {
     dialect.name === 'postgres'
       ? sql`json_array_elements_text(own.settings::json -> 'members')`
       : sql`json_each(own.settings, '$.members')`
-  return sql`(select case when count(peer.has_ours_at_ms) = count(*) then min(peer.has_ours_at_ms) - ${PRUNE_MARGIN_MS} end
-    from ${table('replica_member')} as own cross join ${listed} as listed
-    left join ${table('replica_member')} as peer on peer.replica = listed.value and peer.has_ours_at_ms <= ${dialect.nowMs}
-    where own.is_self = 1 and own.max_age_ms is not null and listed.value <> own.replica)`
+  return sql`(
+    select case
+      when count(peer.has_ours_at_ms) = count(*) then min(peer.has_ours_at_ms) - ${PRUNE_MARGIN_MS}
+    end
+    from ${table('replica_member')} as own
+    cross join ${listed} as listed
+    left join ${table('replica_member')} as peer
+      on peer.replica = listed.value
+      and peer.has_ours_at_ms <= ${dialect.nowMs}
+    where own.is_self = 1
+      and own.max_age_ms is not null
+      and listed.value <> own.replica
+  )`
 }
 
 export const tombstoneExpiry: Expiry = {

@@ -55,7 +55,10 @@ export async function readLocalRecord(
   }
 }
 
-/** Makes `value` throw if there are several values. A caller would take undefined for a missing record, and overwrite them all. */
+/**
+ * Makes `value` throw if there are several values. A caller would take undefined for a missing record, and
+ * overwrite them all.
+ */
 export function guardValue<Found extends FoundRecord>({ name }: Collection, found: Found): Found {
   const siblings = found.values.length
   if (siblings <= 1) return found

@@ -68,10 +68,12 @@ export async function loadRecords(
   )
   const rows = await readRows<KeyedRow>(
     on,
-    replanned(sql`select r.collection, r.record_key, r.vector, r.siblings
-      from ${wanted} cross join ${table('replica_record')} as r
-      where r.collection = wanted.collection and r.record_key = wanted.record_key
-      ${tryLock ? dialect.forUpdate({ skipLocked: true }) : sql``}`),
+    replanned(sql`
+      select r.collection, r.record_key, r.vector, r.siblings
+      from ${wanted}
+      cross join ${table('replica_record')} as r
+      where r.collection = wanted.collection
+        and r.record_key = wanted.record_key ${tryLock ? dialect.forUpdate({ skipLocked: true }) : sql``}`),
   )
   const found = new Map(rows.map((row) => [nameOf(row.collection, row.record_key), decodeRow(row)]))
   return records.map(({ collection, key }) => found.get(nameOf(collection, key)))
@@ -87,8 +89,11 @@ export async function loadRecord(
   { collection, key }: RecordId,
 ): Promise<RecordState | undefined> {
   const store = 'store' in on ? on.store : on
-  const statement = sql`select vector, siblings from ${store.table('replica_record')}
-    where collection = ${collection} and record_key = ${key}`
+  const statement = sql`
+    select vector, siblings
+    from ${store.table('replica_record')}
+    where collection = ${collection}
+      and record_key = ${key}`
   const [row] = await readRows<RecordRow>(on, statement)
   return row && decodeRow(row)
 }
@@ -141,17 +146,20 @@ export async function changeRecordOnce(
 }
 
 async function deleteRow(tx: Transaction, { collection, key }: RecordId): Promise<void> {
-  await tx.execute(
-    sql`delete from ${tx.store.table('replica_record')} where collection = ${collection} and record_key = ${key}`,
-  )
+  await tx.execute(sql`
+    delete from ${tx.store.table('replica_record')}
+    where collection = ${collection}
+      and record_key = ${key}`)
 }
 
 async function lockRecord(tx: Transaction, { collection, key }: RecordId): Promise<RecordState | undefined> {
   const { dialect } = tx.store
-  const [row] = await tx.query<RecordRow>(
-    sql`select vector, siblings from ${tx.store.table('replica_record')}
-      where collection = ${collection} and record_key = ${key}${dialect.forUpdate()}`,
-  )
+  const [row] = await tx.query<RecordRow>(sql`
+    select vector, siblings
+    from ${tx.store.table('replica_record')}
+    where collection = ${collection}
+      and record_key = ${key}
+    ${dialect.forUpdate()}`)
   return row && decodeRow(row)
 }
 
@@ -165,8 +173,14 @@ export async function saveRecords<Change extends RecordChange>(
 ): Promise<Change[]> {
   const created = changes.filter(({ before }) => before === undefined)
   const updated = changes.filter(({ before }) => before !== undefined)
-  const replace = sql`update set vector = excluded.vector, siblings = excluded.siblings, dead = excluded.dead,
-    digest = excluded.digest, changed_at_ms = excluded.changed_at_ms, retention_ms = excluded.retention_ms`
+  const replace = sql`
+    update
+    set vector = excluded.vector,
+      siblings = excluded.siblings,
+      dead = excluded.dead,
+      digest = excluded.digest,
+      changed_at_ms = excluded.changed_at_ms,
+      retention_ms = excluded.retention_ms`
   return [...(await upsert(tx, created, sql`nothing`)), ...(await upsert(tx, updated, replace))]
 }
 
@@ -178,13 +192,15 @@ async function upsert<Change extends RecordChange>(
 ): Promise<readonly Change[]> {
   if (changes.length === 0) return []
   const { store } = tx
-  const rows = await tx.query<{ collection: string; record_key: string }>(
-    sql`insert into ${store.table('replica_record')} (${sql.names(COLUMNS)}, changed_at_ms, retention_ms)
-      select ${sql.names(COLUMNS)}, ${store.dialect.nowMs}, case when dead = 1 then coalesce(${storedMaxAgeMs(store)}, 0) else 0 end
-      from ${store.dialect.rowsAs('given', COLUMNS, changes.map(encodeRow))} order by collection, record_key
-      on conflict (collection, record_key) do ${onConflict}
-      returning collection, record_key`,
-  )
+  const rows = await tx.query<{ collection: string; record_key: string }>(sql`
+    insert into ${store.table('replica_record')} (${sql.names(COLUMNS)}, changed_at_ms, retention_ms)
+    select
+      ${sql.names(COLUMNS)}, ${store.dialect.nowMs},
+      case when dead = 1 then coalesce(${storedMaxAgeMs(store)}, 0) else 0 end
+    from ${store.dialect.rowsAs('given', COLUMNS, changes.map(encodeRow))}
+    order by collection, record_key
+    on conflict (collection, record_key) do ${onConflict}
+    returning collection, record_key`)
   if (rows.length === changes.length) return changes
   const stored = new Set(rows.map((row) => nameOf(row.collection, row.record_key)))
   return changes.filter(({ record }) => stored.has(nameOf(record.collection, record.key)))

@@ -220,7 +220,8 @@ export class RunningReplica implements Background {
         if (current !== delivered) [delivered, deliveredAtMs] = [current, life.clock.monotonic()]
         if (options.members.length === 1 || life.clock.monotonic() - deliveredAtMs < limitMs) return
         throw new Error(
-          `no member has received all writes of this replica in an exchange for ${limitMs} ms; check the option peers of all members, and their logs`,
+          `no member has received all writes of this replica in an exchange for ${limitMs} ms; ` +
+            'check the option peers of all members, and their logs',
         )
       },
     )

@@ -23,7 +23,8 @@ export async function servePeer(replica: LocalReplica, json: unknown): Promise<o
   checkArguments(
     'replica.answer',
     (question.set === set && from !== id) ||
-      `replica "${id}" of set "${set}" received a request from replica "${from}" of set "${question.set}"; peers must have the same set and different ids`,
+      `replica "${id}" of set "${set}" received a request from replica "${from}" ` +
+        `of set "${question.set}"; peers must have the same set and different ids`,
     members.includes(from) || `"${from}" is not a member; add it to the option members of replica "${id}"`,
   )
   await replica.claimStore()

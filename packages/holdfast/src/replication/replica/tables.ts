@@ -55,7 +55,8 @@ export const replicaTables: Ddl = ({ table, index }, { dialect, bigint, clustere
   has_ours_at_ms ${bigint},
   has_all_at_ms ${bigint}
 )${clustered}`,
-  `create unique index ${index('replica_member_self')} on ${table('replica_member')} (is_self) where is_self = 1`,
+  `create unique index ${index('replica_member_self')} on ${table('replica_member')} (is_self)
+  where is_self = 1`,
   `create table ${table('replica_conflict')} (
   id text primary key,
   collection text not null,

@@ -44,10 +44,13 @@ export function floorOf(floors: VersionVector, writer: ReplicaId): number {
  */
 async function readServerEpoch(tx: Transaction): Promise<string> {
   const { store } = tx
-  const [row] = await tx.query<{ epoch: string }>(
-    sql`select concat_ws('/', ${store.dialect.serverRun}, (select oid from pg_database where datname = current_database()),
-        pg_relation_filenode(to_regclass(${namesOf(store).table('replica_record')})), (select xmin from ${store.table('schema')})) as epoch`,
-  )
+  const [row] = await tx.query<{ epoch: string }>(sql`
+    select concat_ws(
+      '/', ${store.dialect.serverRun},
+      (select oid from pg_database where datname = current_database()),
+      pg_relation_filenode(to_regclass(${namesOf(store).table('replica_record')})),
+      (select xmin from ${store.table('schema')})
+    ) as epoch`)
   return row?.epoch as string
 }
 
@@ -59,9 +62,12 @@ async function countInProcessEpoch(tx: Transaction): Promise<string> {
   const table = tx.store.table('replica_epoch')
   const epoch = processEpochs.get(tx.store) ?? { id: randomUUID(), committed: 0 }
   processEpochs.set(tx.store, epoch)
-  const [row] = await tx.query<{ changes: unknown }>(
-    sql`insert into ${table} (id, changes) values (${epoch.id}, 1) on conflict (id) do update set changes = changes + 1 returning changes`,
-  )
+  const [row] = await tx.query<{ changes: unknown }>(sql`
+    insert into ${table} (id, changes)
+    values (${epoch.id}, 1)
+    on conflict (id) do update
+    set changes = changes + 1
+    returning changes`)
   const changes = Number(row?.changes)
   if (changes <= epoch.committed) {
     if (processEpochs.get(tx.store) === epoch) processEpochs.delete(tx.store)

@@ -74,7 +74,8 @@ export class BorrowedClient {
         reason:
           kind !== 'begin' && !this.hasBegun
             ? 'a statement cannot commit or roll back, because tx ends when its callback returns or throws'
-            : 'a transaction on tx is a savepoint, so it must start with BEGIN, cannot have options, and cannot overlap with another transaction on that tx',
+            : 'a transaction on tx is a savepoint, so it must start with BEGIN, cannot have options, ' +
+              'and cannot overlap with another transaction on that tx',
       })
       this.owner.doom(error)
       throw error

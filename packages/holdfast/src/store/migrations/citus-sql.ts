@@ -118,7 +118,9 @@ end loop`,
   create_anchors text := ${quoteBody(createAnchorsSql())};
 begin
 if not (${HAS_CITUS}) then return; end if;
-if exists (select from (${placementProblemSql(store)}) p where is_distributed or problem is null) then return; end if;
+if exists (select from (${placementProblemSql(store)}) p where is_distributed or problem is null) then
+  return;
+end if;
 if (select groupid from pg_dist_local_group) = 0 then execute create_anchors;
 elsif ${NO_ANCHORS} then
   select result into failure from run_command_on_coordinator(create_anchors) where not success;

@@ -130,8 +130,10 @@ export function versionSql(store: Store, migration: Migration): string[] {
 }
 
 export function recordVersionSql(store: Store, { version, readableFrom }: Migration): string {
-  return `insert into ${namesOf(store).table('schema')} as stored (id, version, readable_from) values (1, ${version}, ${readableFrom})
-  on conflict (id) do update set version = excluded.version, readable_from = excluded.readable_from where stored.version < excluded.version`
+  return `insert into ${namesOf(store).table('schema')} as stored (id, version, readable_from)
+  values (1, ${version}, ${readableFrom})
+  on conflict (id) do update set version = excluded.version, readable_from = excluded.readable_from
+  where stored.version < excluded.version`
 }
 
 /** Returns the names of the tables that the migrations use, without their prefix, in the order of their first use. */

@@ -40,7 +40,9 @@ declare relation text; other text;
 begin
   for relation, other in select distinct c.oid::regclass::text, ${GRANTEE}
     from pg_class c join pg_namespace n on n.oid = relnamespace, aclexplode(relacl)
-    where nspname = ${literal(schema)} and starts_with(relname, ${literal(tableName(''))}) and grantee <> relowner
+    where nspname = ${literal(schema)}
+      and starts_with(relname, ${literal(tableName(''))})
+      and grantee <> relowner
   loop
     execute format('revoke all on %s from %s', relation, other);
   end loop;

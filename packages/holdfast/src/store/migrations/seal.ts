@@ -25,10 +25,11 @@ export function sealRemoved(store: Store, check: (tx: Transaction) => Promise<vo
     const create = store.dialect.name === 'postgres' ? createTriggers : createSqliteTriggers
     await create(tx, REMOVED_MESSAGE, store.tableName('placement'))
     await check(tx)
-    await tx.execute(
-      sql`insert into ${store.table('placement')} (subject, value) values ('name', ${REMOVED})
-        on conflict (subject) do update set value = excluded.value`,
-    )
+    await tx.execute(sql`
+      insert into ${store.table('placement')} (subject, value)
+      values ('name', ${REMOVED})
+      on conflict (subject) do update
+      set value = excluded.value`)
   })
 }
 
@@ -77,9 +78,15 @@ async function createTriggers(tx: Transaction, message: string, exceptTable = ''
     localDdl(
       `create function ${name}() returns trigger language plpgsql as ${quoteBody(refuse)}`,
       `execute format('comment on function %s is %L', ${literal(name)}, ${PLACE})`,
-      `declare sealed regclass; begin for sealed in select c.oid from ${tablesOf(tx.store)} and c.relname <> ${literal(exceptTable)} loop
-        execute format('create trigger holdfast_sealed before insert or update or delete on %s execute function %s()', sealed, ${literal(name)});
-      end loop; end`,
+      `declare sealed regclass;
+      begin
+        for sealed in select c.oid from ${tablesOf(tx.store)} and c.relname <> ${literal(exceptTable)} loop
+          execute format(
+            'create trigger holdfast_sealed before insert or update or delete on %s execute function %s()',
+            sealed, ${literal(name)}
+          );
+        end loop;
+      end`,
     ),
   )
 }
@@ -87,12 +94,16 @@ async function createTriggers(tx: Transaction, message: string, exceptTable = ''
 /** All new work begins with an insert. */
 async function createSqliteTriggers(tx: Transaction, message: string, exceptTable: string): Promise<void> {
   const { quoteName } = tx.store.dialect
-  const tables = await tx.query<{ name: string }>(
-    sql`select name from sqlite_master where type = 'table' and name glob ${tx.store.tableName('*')} and name <> ${exceptTable}`,
-  )
+  const tables = await tx.query<{ name: string }>(sql`
+    select name
+    from sqlite_master
+    where type = 'table'
+      and name glob ${tx.store.tableName('*')}
+      and name <> ${exceptTable}`)
   for (const { name } of tables)
     await tx.execute(
-      `create trigger ${quoteName(`${name}_sealed`)} before insert on ${quoteName(name)} begin select raise(abort, ${literal(message)}); end`,
+      `create trigger ${quoteName(`${name}_sealed`)} before insert on ${quoteName(name)}
+      begin select raise(abort, ${literal(message)}); end`,
     )
 }
 

@@ -30,7 +30,8 @@ export function noTransaction(library: string): HoldfastError<'CONFIG_INVALID'> 
   return new HoldfastError('CONFIG_INVALID', {
     subject: 'transaction',
     problems: [
-      `no transaction is open on the ${library} handle; pass the object that belongs to the transaction, and await the call before the transaction ends`,
+      `no transaction is open on the ${library} handle; ` +
+        'pass the object that belongs to the transaction, and await the call before the transaction ends',
     ],
   })
 }

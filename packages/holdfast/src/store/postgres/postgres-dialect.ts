@@ -45,7 +45,11 @@ export const postgresDialect: Dialect = {
         ),
       ),
     )
-    return sql`insert into ${table} (${names}) select ${names} from unnest(${arrays}) as given (${names})${conflict}`
+    return sql`
+      insert into ${table} (${names})
+      select ${names}
+      from unnest(${arrays}) as given (${names})
+      ${conflict}`
   },
 
   rowsAs(alias, columns, rows) {
@@ -74,7 +78,10 @@ export const postgresDialect: Dialect = {
       key.map((c) => sql`${sql.ident(c.name)} = given.${sql.ident(c.name)}`),
       ' and ',
     )
-    const places = sql`select found.place from ${given} cross join lateral (select ctid as place from ${table} where ${where} and ${same} limit 1) as found`
+    const places = sql`
+      select found.place
+      from ${given}
+      cross join lateral (select ctid as place from ${table} where ${where} and ${same} limit 1) as found`
     return sql`delete from ${table} where ctid = any(array(${places}))`
   },
 
@@ -84,9 +91,13 @@ export const postgresDialect: Dialect = {
   forShare: new Sql([{ kind: 'text', text: ' for share' }]),
   // Sort in a subquery, because PostgreSQL may evaluate the select list before it sorts the rows.
   lockIds: (ids) =>
-    sql`select pg_advisory_xact_lock(id) from (select id from unnest(${ids}::bigint[]) as ids (id) order by id) as sorted`,
+    sql`select pg_advisory_xact_lock(id)
+      from (select id from unnest(${ids}::bigint[]) as ids (id) order by id) as sorted`,
   forceDurableCommit: sql.raw(
-    "(select case when current_setting('synchronous_commit') in ('off', 'local', 'remote_write') then set_config('synchronous_commit', 'on', true) end)",
+    `(select case
+      when current_setting('synchronous_commit') in ('off', 'local', 'remote_write')
+      then set_config('synchronous_commit', 'on', true)
+    end)`,
   ),
   serverRun: sql.raw(SERVER_RUN),
   xid: sql.raw('txid_current() % 4294967296'),

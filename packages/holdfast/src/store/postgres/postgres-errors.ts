@@ -110,7 +110,8 @@ const TABLE: Readonly<Record<string, ErrorFactory>> = {
           {
             sqlState: '0A000',
             hint: /\bPREPARE\b/.test(cause.message)
-              ? 'a branch of a two-phase commit cannot use NOTIFY, LISTEN, temporary tables or cursors WITH HOLD; check its triggers too'
+              ? 'a branch of a two-phase commit cannot use NOTIFY, LISTEN, ' +
+                'temporary tables or cursors WITH HOLD; check its triggers too'
               : 'PostgreSQL does not support it',
           },
           { cause },
@@ -126,7 +127,9 @@ const TABLE: Readonly<Record<string, ErrorFactory>> = {
       'STATEMENT_FAILED',
       {
         sqlState: '42501',
-        hint: `the role lacks a privilege (${textWithoutValues(cause) ?? 'permission denied'}); docs/reference/rights.md lists the required privileges`,
+        hint:
+          `the role lacks a privilege (${textWithoutValues(cause) ?? 'permission denied'}); ` +
+          'docs/reference/rights.md lists the required privileges',
       },
       { cause },
     ),

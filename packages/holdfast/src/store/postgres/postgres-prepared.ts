@@ -102,10 +102,15 @@ async function endWhenFree(
 /** Lists the prepared transactions of all roles in this database whose names start with `prefix`. */
 async function listPrepared(client: PgClientLike, prefix: string): Promise<PreparedListing> {
   const { rows } = (await client.query(
-    `select ${DATABASE_ID} as database, ${SERVER_RUN} as run, pg_is_in_recovery() as standby, gid, owner::text,
-            greatest(0, extract(epoch from clock_timestamp() - prepared) * 1000)::float8 as age_ms
-       from (select) as server
-       left join pg_prepared_xacts on database = current_database() and starts_with(gid, $1)
+    `
+      select
+        ${DATABASE_ID} as database,
+        ${SERVER_RUN} as run,
+        pg_is_in_recovery() as standby,
+        gid, owner::text,
+        greatest(0, extract(epoch from clock_timestamp() - prepared) * 1000)::float8 as age_ms
+      from (select) as server
+      left join pg_prepared_xacts on database = current_database() and starts_with(gid, $1)
       order by prepared`,
     [prefix],
   )) as PgResultLike
@@ -124,7 +129,8 @@ async function limitObstacles(client: PgClientLike): Promise<string[]> {
   return [
     ...(row?.max === 0
       ? [
-          'prepared transactions are disabled (max_prepared_transactions = 0): set it to at least max_connections in postgresql.conf, and restart the server',
+          'prepared transactions are disabled (max_prepared_transactions = 0): ' +
+            'set it to at least max_connections in postgresql.conf, and restart the server',
         ]
       : []),
     ...(row?.standby ? ['this server is a standby and does not accept writes: connect to the primary'] : []),

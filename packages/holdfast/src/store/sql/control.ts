@@ -56,7 +56,7 @@ export function endsTransaction(control: Control | undefined): boolean {
 
 /** Returns whether a statement produces rows. Some drivers have separate methods for rows and row counts. */
 export function returnsRows(text: string, dialect: DialectName): boolean {
-  if (/^insert\b/.test(text) && !/returning/i.test(text)) return false
+  if (/^\s*insert\b/.test(text) && !/returning/i.test(text)) return false
   const bare = stripQuoted(text, dialect).trimStart()
   if (/\breturning\b/i.test(bare)) return true
   if (/^with\b/i.test(bare))

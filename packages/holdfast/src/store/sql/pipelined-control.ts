@@ -1,4 +1,7 @@
-/** Statements that are sent in the same round trip as a query: BEGIN, settings and queued writes before the query, COMMIT after it. */
+/**
+ * Statements that are sent in the same round trip as a query: BEGIN, settings and queued writes before the
+ * query, COMMIT after it.
+ */
 export interface PipelinedControl {
   readonly before: string | undefined
   /** The SET LOCAL statements that follow `before`. */

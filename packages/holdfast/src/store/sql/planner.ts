@@ -27,7 +27,8 @@ export function constantLimit(count: number): Sql {
 /**
  * Keeps PostgreSQL from compiling statements until the transaction ends. Compiling can take a second at each run, and Holdfast's
  * statements read few rows whatever their estimates say. Each transaction that runs no callback of the application gets this
- * setting, and so does a single statement that is `replanned` or `byIndex`, if the driver can pipeline. Any other statement must keep a low estimate.
+ * setting, and so does a single statement that is `replanned` or `byIndex`, if the driver can pipeline. Any
+ * other statement must keep a low estimate.
  */
 export const NO_JIT = { jit: 'off' } as const
 

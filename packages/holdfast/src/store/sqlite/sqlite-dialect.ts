@@ -24,12 +24,19 @@ export const sqliteDialect: Dialect = {
     const conflict = sql.raw(options.skipExisting ? ` on conflict ${options.skipExisting} do nothing` : '')
     const [only] = rows
     if (rows.length === 1 && only !== undefined) {
-      return sql`insert into ${table} (${names}) values (${sql.join(columns.map((_, i) => sql`${only[i] ?? null}`))})${conflict}`
+      return sql`
+        insert into ${table} (${names})
+        values (${sql.join(columns.map((_, i) => sql`${only[i] ?? null}`))})
+        ${conflict}`
     }
     // One JSON parameter holds all rows. This keeps the text constant and avoids SQLite's parameter limit.
     const members = sql.join(columns.map((_, i) => sql.raw(`value ->> ${i}`)))
-    return sql`insert into ${table} (${names}) select ${members}
-      from json_each(${toJsonArray(rows.map((row) => toJsonArray(row.map(member))))}) where true${conflict}`
+    return sql`
+      insert into ${table} (${names})
+      select ${members}
+      from json_each(${toJsonArray(rows.map((row) => toJsonArray(row.map(member))))})
+      where true
+      ${conflict}`
   },
 
   rowsAs(alias, columns, rows) {
@@ -52,7 +59,9 @@ export const sqliteDialect: Dialect = {
       ' and ',
     )
     // The scalar subquery forces one index lookup per key instead of a table scan.
-    return sql`delete from ${table} where rowid in (select (select rowid from ${table} where ${where} and ${same}) from ${given})`
+    return sql`
+      delete from ${table}
+      where rowid in (select (select rowid from ${table} where ${where} and ${same}) from ${given})`
   },
 
   isOneOf: (column, _type, values) =>

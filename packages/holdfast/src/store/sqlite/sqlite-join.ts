@@ -60,7 +60,10 @@ export function adoptSqliteSync(db: SqliteDatabaseLike): SyncMembership {
 
   function insertMarker(): number {
     db.exec(
-      'create temp table if not exists holdfast_call (id integer primary key, unfinished integer references holdfast_call deferrable initially deferred)',
+      `create temp table if not exists holdfast_call (
+        id integer primary key,
+        unfinished integer references holdfast_call deferrable initially deferred
+      )`,
     )
     read('insert into temp.holdfast_call values (?, 0)', ++lastMarker)
     return lastMarker

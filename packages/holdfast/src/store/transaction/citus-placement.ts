@@ -6,8 +6,11 @@ export const HAS_CITUS = "to_regclass('pg_catalog.pg_dist_partition') is not nul
 
 /** Selects the store's tables as `c`. */
 export function tablesOf(store: Store): string {
-  return `pg_class c where c.relkind = 'r' and starts_with(c.relname, ${literal(store.tableName(''))})
-    and c.relnamespace = (select relnamespace from pg_class where oid = to_regclass(${literal(compileSql(store.table('schema'), store.dialect).text)}))`
+  const schemaTable = literal(compileSql(store.table('schema'), store.dialect).text)
+  return `pg_class c
+    where c.relkind = 'r'
+      and starts_with(c.relname, ${literal(store.tableName(''))})
+      and c.relnamespace = (select relnamespace from pg_class where oid = to_regclass(${schemaTable}))`
 }
 
 /** Citus refuses PREPARE TRANSACTION after an anchor, and after a distributed write too. So receipts need none. */
@@ -26,6 +29,13 @@ export function placementProblemSql(store: Store): string {
     when ${NO_ANCHORS} or exists (select from ${unanchored(store)})
       then 'Citus was installed after Holdfast''s tables, so they would not commit with distributed tables: run "holdfast migrate"'
     end as problem
-    from (select exists (select from ${tablesOf(store)} 
-      and (c.oid in (select logicalrelid from pg_dist_partition) or c.relnamespace in (select schemaid from pg_dist_schema))) as is_distributed) placement`
+    from (
+      select exists (
+        select from ${tablesOf(store)}
+          and (
+            c.oid in (select logicalrelid from pg_dist_partition)
+            or c.relnamespace in (select schemaid from pg_dist_schema)
+          )
+      ) as is_distributed
+    ) placement`
 }

@@ -126,48 +126,66 @@ class Checks {
 
 /** Returns the nodes on which this node has prepared transactions since Citus last cleaned up. */
 function readNodes(store: Store): Promise<Node[]> {
-  return store.read<Node>(
-    sql`select groupid, nodename as host, nodeport as port, digest from pg_dist_node n, lateral (
-        select count(*) as found,
-          case when count(*) < ${MAX_COMPARED_ROWS} then md5(string_agg(entry, ',' order by entry)) end as digest
-        from (select gid || ' ' || xmin::text as entry from pg_dist_transaction
-          where groupid = n.groupid limit ${MAX_COMPARED_ROWS}) as first_rows) as records
-      where noderole = 'primary' and isactive and found > 0`,
-  )
+  return store.read<Node>(sql`
+    select groupid, nodename as host, nodeport as port, digest
+    from pg_dist_node n,
+      lateral (
+        select
+          count(*) as found,
+          case
+            when count(*) < ${MAX_COMPARED_ROWS} then md5(string_agg(entry, ',' order by entry))
+          end as digest
+        from (
+          select gid || ' ' || xmin::text as entry
+          from pg_dist_transaction
+          where groupid = n.groupid
+          limit ${MAX_COMPARED_ROWS}
+        ) as first_rows
+      ) as records
+    where noderole = 'primary'
+      and isactive
+      and found > 0`)
 }
 
 async function readCommitted(store: Store, { groupid }: Node, gids: readonly string[]): Promise<string[]> {
-  const rows = await store.read<{ gid: string }>(
-    sql`select gid from pg_dist_transaction where groupid = ${groupid} and gid = any(string_to_array(${gids.join()}, ','))`,
-  )
+  const rows = await store.read<{ gid: string }>(sql`
+    select gid
+    from pg_dist_transaction
+    where groupid = ${groupid}
+      and gid = any(string_to_array(${gids.join()}, ','))`)
   return rows.map(({ gid }) => gid)
 }
 
 async function readAnchorKey(store: Store, { groupid }: Node): Promise<number | undefined> {
-  const [row] = await store.read<{ key: number }>(
-    sql`select key from generate_series(0, 255) as key
-      where get_shard_id_for_distribution_column('holdfast_citus.anchor', key)
-        = any(array(select shardid from pg_dist_placement where groupid = ${groupid})) limit 1`,
-  )
+  const [row] = await store.read<{ key: number }>(sql`
+    select key
+    from generate_series(0, 255) as key
+    where get_shard_id_for_distribution_column('holdfast_citus.anchor', key) = any(
+      array(select shardid from pg_dist_placement where groupid = ${groupid})
+    )
+    limit 1`)
   return row?.key
 }
 
-const LIST_PREPARED = `select concat('group ', groupid, ': ', (select string_agg(gid, ' ') from pg_prepared_xact())) from pg_dist_local_group`
+const LIST_PREPARED =
+  "select concat('group ', groupid, ': ', (select string_agg(gid, " +
+  "' ') from pg_prepared_xact())) from pg_dist_local_group"
 
 /** Citus sends the whole query to the shard's node, because it sees no catalog table inside a string. */
 async function askAnchor(store: Store, key: number): Promise<string> {
-  const [row] = await store.read<{ answer: string }>(
-    sql`select count(*), query_to_xml(${LIST_PREPARED}, false, true, '')::text as answer
-      from holdfast_citus.anchor where k = ${key}`,
-  )
+  const [row] = await store.read<{ answer: string }>(sql`
+    select count(*), query_to_xml(${LIST_PREPARED}, false, true, '')::text as answer
+    from holdfast_citus.anchor
+    where k = ${key}`)
   return row?.answer ?? ''
 }
 
 async function askAddress(store: Store, { host, port }: Node): Promise<string> {
-  const [row] = await store.read<{ success: boolean; result: string }>(
-    sql`select success, result
-      from master_run_on_worker(array[${host}::text], array[${port}::integer], array[${LIST_PREPARED}::text], false)`,
-  )
+  const [row] = await store.read<{ success: boolean; result: string }>(sql`
+    select success, result
+    from master_run_on_worker(
+      array[${host}::text], array[${port}::integer], array[${LIST_PREPARED}::text], false
+    )`)
   if (row?.success) return row.result
   throw new Error(`could not ask the node ${host}:${port} for its prepared transactions: ${row?.result}`)
 }

@@ -46,14 +46,18 @@ export function idleLimitColumn(limit: IdleLimit): string {
   return `${setLocally(limit)} as idle_limit`
 }
 
-/** Returns a column for a statement that takes a shared lock after the callback. It sets the limit of Holdfast's own transactions. */
+/**
+ * Returns a column for a statement that takes a shared lock after the callback. It sets the limit of
+ * Holdfast's own transactions.
+ */
 export function shortenIdleLimit(store: Store): Sql {
   return sql.raw(idleLimitColumn({ [SETTING]: limitMsOf(store) }))
 }
 
 /**
- * Returns a condition that is always true, for a statement of `store.autocommit` that takes locks and returns payloads. The server
- * commits only after it has sent all rows, so a reply that nobody reads would keep those locks.
+ * Returns a condition that is always true, for a statement of `store.autocommit` that takes locks and returns
+ * payloads. The server commits only after it has sent all rows, so a reply that nobody reads would keep those
+ * locks.
  */
 export function limitReply(store: Store): Sql {
   if (!store.schemaCheck.canLimitReplies) return sql`true`

@@ -1,6 +1,7 @@
 /**
- * A write through a library's root object inside a callback is a common cause of a time-out: it waits for a row or for the connection
- * of the callback's own transaction. It then commits after the rollback, so a retry would double it.
+ * A write through a library's root object inside a callback is a common cause of a time-out: it waits for a
+ * row or for the connection of the callback's own transaction. It then commits after the rollback, so a retry
+ * would double it.
  *
  * `integrations/libraries/outside-writes.ts` finds these writes.
  */

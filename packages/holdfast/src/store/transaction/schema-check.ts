@@ -58,8 +58,13 @@ export function* readSchemaVersion(tx: Transaction, needed = SCHEMA_VERSION): St
     sql.raw(tx.store.dialect.name === 'postgres' ? expression : 'null')
   const [row] = yield* query(
     tx,
-    sql`select version, readable_from, ${onPostgres(HAS_CITUS)} as has_citus, ${onPostgres(SESSION_IDLE_LIMIT)} as idle_limit_ms,
-      ${onPostgres(CAN_LIMIT_REPLIES)} as can_limit_replies from ${tx.store.table('schema')}`,
+    sql`
+      select
+        version, readable_from,
+        ${onPostgres(HAS_CITUS)} as has_citus,
+        ${onPostgres(SESSION_IDLE_LIMIT)} as idle_limit_ms,
+        ${onPostgres(CAN_LIMIT_REPLIES)} as can_limit_replies
+      from ${tx.store.table('schema')}`,
   )
   tx.store.schemaCheck.hasCitus = Boolean(row?.has_citus)
   tx.store.schemaCheck.sessionIdleLimitMs = Number(row?.idle_limit_ms ?? 0)

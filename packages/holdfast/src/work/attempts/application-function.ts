@@ -1,9 +1,10 @@
 /**
- * Decides whether the return of an application's function is a success. Every function of a job or a saga is called through this
- * file: jobs, `onFailure`, steps, pivots, reservations and compensations. See docs/design/endings.md.
+ * Decides whether the return of an application's function is a success. Every function of a job or a saga is
+ * called through this file: jobs, `onFailure`, steps, pivots, reservations and compensations. See
+ * docs/design/endings.md.
  *
- * The function of a transaction is judged before its commit, so a confirmed commit is always a success. The answer of a
- * participant involves no such function.
+ * The function of a transaction is judged before its commit, so a confirmed commit is always a success. The
+ * answer of a participant involves no such function.
  */
 import { types } from 'node:util'
 import { HoldfastError } from '../../core/errors/errors.ts'
@@ -12,7 +13,10 @@ import { isStoreFailure } from '../../primitives/callback/blame.ts'
 import type { Store } from '../../store/store.ts'
 import { type AttemptContext, runningStep } from './single-attempt.ts'
 
-/** Calls `work` with a copy of `context`. Throws like `judgeReturn`. */
+/**
+ * Calls `work` with a copy of `context` that notices whether `work` reads `signal`. Throws like
+ * `judgeReturn`.
+ */
 export function callFunction<Context extends AttemptContext, T>(
   context: Context,
   work: (context: Context) => T,
@@ -28,11 +32,13 @@ export function callFunction<Context extends AttemptContext, T>(
 }
 
 /**
- * Runs `work`, which must give the application its signal only through `readSignal`. Code that has seen neither its signal nor a
- * failed transaction cannot know of an abort, so its return proves that it has finished.
+ * Runs `work`, and decides whether its return is a success. `work` must give the application the abort signal
+ * only through `readSignal`. Code that has neither read its signal nor seen a transaction fail cannot know of
+ * an abort. If such code returns, it has really finished.
  *
  * @throws the reason of the abort, if the code may have returned because of it
- * @throws the error of a transaction that the code has given up because the store was away
+ * @throws the error of a transaction that failed in an outage of the store, if the code has not repeated it
+ * successfully
  * @throws the error of a call that Holdfast has refused, also if the code has caught it
  */
 export async function judgeReturn<T>(
@@ -60,14 +66,18 @@ export async function judgeReturn<T>(
 }
 
 /**
- * Identifies a write among all writes to a store, such as `['once', scope, key]`. Two calls with the same identity have the
- * same effect, so the second makes up for a failure of the first.
+ * Identifies a write among all writes to a store, such as `['once', scope, key]`. Two calls with the same
+ * identity have the same effect, so the second makes up for a failure of the first.
  */
 export type WriteIdentity = readonly unknown[]
 
 /**
- * Tells the running attempt, if there is one, how a call that commits by itself has ended. `identify` returns one entry for each write
- * of the call. An entry is undefined if the write has no key or id, so that no later call can repair it.
+ * Reports the outcome of `call` to the attempt in which it runs, if any. `call` commits by itself, as
+ * `hf.once` does. If it fails in an outage of the store, the attempt fails too, unless a later call makes the
+ * same write.
+ *
+ * `identify` returns one entry for each write of the call. An entry is undefined if the write has no key or
+ * id, so that no later call can count as its repeat.
  */
 export function reportToAttempt<T>(
   store: Store,
@@ -93,12 +103,13 @@ export function reportToAttempt<T>(
   )
 }
 
-/** The definitions that this process has warned about. */
+/** The definitions for which this process has logged the warning of `noteRepeatableCall`. */
 const warned = new WeakSet<object>()
 
 /**
- * Call this before a start or an event that has no id commits by itself. If the running attempt is repeated, the call is repeated too.
- * That can be what the code wants, as for an alert in a `catch`, so it is only logged.
+ * Warns that a start or an event without an id commits by itself inside an attempt. A retry of the attempt
+ * would repeat that start or event. The application may want this, as for an alert in a `catch`, so the call
+ * is not refused.
  * @throws CONFIG_INVALID under `alwaysReplay`, while the attempt is running. The attempt then fails.
  */
 export function noteRepeatableCall(subject: string, store: Store): void {

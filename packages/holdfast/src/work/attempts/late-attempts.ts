@@ -1,10 +1,12 @@
 /**
- * An attempt can outlive the wait for it: it ignores its abort signal after a time-out, a lost lease or a stop. This
- * file remembers such *late* attempts for the whole process, because a `WorkRun` is discarded when its item leaves memory.
+ * An attempt can outlive the wait for it: it ignores its abort signal after a time-out, a lost lease or a
+ * stop. This file remembers such *late* attempts for the whole process, because a `WorkRun` is discarded when
+ * its item leaves memory.
  *
  * The retry loop uses them for two rules:
  * - No attempt begins while an earlier one of the same call is running within its time limit.
- * - A late success counts (see `judgeReturn`). If the call's compensation has begun, it is compensated again instead.
+ * - A late success counts (see `judgeReturn`). If the call's compensation has begun, it is compensated again
+ *   instead.
  */
 
 import type { Clock } from '../../core/time/clock.ts'
@@ -19,7 +21,7 @@ export interface Attempt {
   readonly call: CallRow
   /** The epoch of the item when the attempt began. */
   readonly epoch: bigint
-  /** The end of its time limit, on the monotonic clock. */
+  /** The end of the attempt's time limit, on the monotonic clock. */
   readonly limitAtMs: number
   readonly running: Promise<unknown>
   /** Set when the attempt has succeeded. */
@@ -27,8 +29,8 @@ export interface Attempt {
 }
 
 /**
- * Identifies one phase of a call across runs. The position cannot be used: after the store has lost commits,
- * concurrent calls may be made in another order.
+ * Returns the key under which a later run of the item finds the attempts of one phase of a call. The call's
+ * position would not do: after the store has lost commits, concurrent calls may be made in another order.
  */
 export function attemptKey(idempotencyKey: string, { kind, inputHash }: CallRow): string {
   return `${idempotencyKey}/${kind}/${inputHash}`
@@ -68,7 +70,10 @@ export function lateAttempts(key: string): Attempt[] {
   return [...(late.get(key) ?? [])]
 }
 
-/** The latest attempt of each call of one run, by position, until its outcome is durable. */
+/**
+ * The latest attempt of each call of one run, by the call's position. An entry is removed when the attempt
+ * fails, or when its outcome has committed.
+ */
 export class OpenAttempts extends Map<string, Attempt> {
   track(attempt: Attempt): void {
     const { position } = attempt.call
@@ -78,7 +83,7 @@ export class OpenAttempts extends Map<string, Attempt> {
     })
   }
 
-  /** Leaves the attempts to the item's next run in this process. */
+  /** Turns the open attempts into late attempts, so that the item's next run in this process finds them. */
   handOver(): void {
     for (const attempt of this.values()) rememberAttempt(attempt)
   }

@@ -8,18 +8,21 @@ import { type RetryOptions, retryOption } from '../../core/validation/retry-opti
 import { isAnswer } from '../../participant/errors.ts'
 
 /**
- * Controls the retries of a job, a step or a compensation. Each of those documents its defaults. An attempt does not count towards
- * `maxAttempts` if your error has `isUnavailable: true`. For a step, it does not count either if a participant or the database is
- * unavailable. If an error has a `retryAfterMs` that is longer
- * than the delay, that wins, up to twelve hours.
+ * Controls the retries of a job, a step or a compensation. Each of those documents its defaults. An attempt
+ * does not count towards `maxAttempts` if your error has `isUnavailable: true`. For a step, it does not count
+ * either if a participant or the database is unavailable. If an error has a `retryAfterMs` that is longer
+ * than the delay, the retry waits for that time, up to twelve hours.
  */
 export interface RetryPolicy {
   /**
-   * The number of attempts, including the first. Default: 100 for a job, 12 for `s.step`, `s.pivot` and `s.tcc`, 5 for
-   * other calls, and 1,000 for a compensation.
+   * The number of attempts, including the first. Default: 100 for a job, 12 for `s.step`, `s.pivot` and
+   * `s.tcc`, 5 for other calls, and 1,000 for a compensation.
    */
   readonly maxAttempts?: number
-  /** The delay after the first failure, which doubles with each further one. Default: 100 for a job, otherwise 200. */
+  /**
+   * The delay after the first failure, which doubles with each further one. Default: 100 for a job, otherwise
+   * 200.
+   */
   readonly initialDelayMs?: number
   /** The longest delay. Default: 300,000 for a job, otherwise 30,000. */
   readonly maxDelayMs?: number
@@ -35,7 +38,7 @@ export interface ResolvedPolicy extends RetryOptions {
 }
 
 export const STEP_DELAYS = { initialDelayMs: 200, maxDelayMs: 30_000 }
-/** These retries last up to 8 hours. */
+/** The default retries of a compensation. Together they last up to 8 hours. */
 export const COMPENSATION_RETRY: RetryOptions = { maxAttempts: 1_000, ...STEP_DELAYS }
 
 /** Returns the schema of a `RetryPolicy`. */
@@ -83,8 +86,9 @@ export function isNotApplied(error: unknown): boolean {
 }
 
 /**
- * True if the application itself says that its function had no effect. An error of Holdfast, or the answer of a
- * participant, describes only one call inside that function, which may have charged a card before.
+ * True if the application itself says that its function had no effect. An error of Holdfast, or the answer of
+ * a participant, does not prove that. It describes only one call inside the function, and the function may
+ * have charged a card before that call.
  */
 export function isOwnRefusal(error: unknown): boolean {
   if (!isNotApplied(error)) return false

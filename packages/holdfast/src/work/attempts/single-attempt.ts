@@ -20,40 +20,58 @@ export interface AttemptContext {
    */
   readonly caller: string
   readonly step: string
-  /** A UUID for services that detect duplicates. All attempts of a call share it. Its compensation has a different one. */
+  /**
+   * A UUID for services that detect duplicates. All attempts of a call share it. Its compensation has a
+   * different one.
+   */
   readonly idempotencyKey: string
   /** The epoch of the saga. It rises each time that a worker claims the saga, also after a crash. */
   readonly epoch: bigint
   /** The number of this attempt, starting at 1. */
   readonly attempt: number
   /**
-   * Aborts when the attempt times out, its saga or branch is aborted, or the worker stops or loses its lease. If your function has
-   * read `signal` and returns after the abort, the attempt has failed with an unknown outcome.
+   * Aborts when the attempt times out, its saga or branch is aborted, or the worker stops or loses its lease.
+   * If your function has read `signal` and returns after the abort, the attempt has failed with an unknown
+   * outcome.
    */
   readonly signal: AbortSignal
 }
 
 export type AttemptPhase = 'do' | 'compensate' | 'try' | 'confirm' | 'cancel'
 
-/** Builds the context of a compensation, a confirmation or a cancellation. */
+/** Builds the context for a later phase of a step: its compensation, confirmation or cancellation. */
 export function laterContext<Input>(context: AttemptContext, input: Input, result: unknown) {
   return { ...context, stepIdempotencyKey: idempotencyKey(context.caller, context.step, 'do'), input, result }
 }
 
-/** The async context of an attempt. It lets Holdfast refuse calls inside the attempt, and keeps what `judgeReturn` needs. */
+/**
+ * The state of one attempt, which all code inside the attempt finds through the async context. It lets
+ * Holdfast refuse calls that are not allowed there, and records what `judgeReturn` needs.
+ */
 export class RunningStep {
-  /** The run of its item. */
+  /** The run of the job or saga to which the attempt belongs. */
   readonly run: AttemptLimits['run']
   /** The number of ids and random numbers that the step has generated. */
   drawn = 0
-  /** The code of this attempt's calls of `hf.once` that have not failed, by store, and by scope and key. */
+  /**
+   * Detects a key that one attempt uses for two different calls of `hf.once`. For each store, maps the scope
+   * and key of each call that has not failed to the source text of its callback.
+   */
   onceCalls: Map<object, Map<string, string>> | undefined
-  /** The error of a refused call. It fails the attempt even if the code has caught it, because work was skipped. */
+  /**
+   * The error of a call that Holdfast has refused inside this attempt. It fails the attempt even if the code
+   * has caught it, because the work of that call was skipped.
+   */
   misuse: Error | undefined
   hasFailedTransaction = false
-  /** The errors of the transactions that have failed because the store was away, unless they have committed since. */
+  /**
+   * The errors of the transactions that have failed in an outage of the store. An entry is removed if the
+   * attempt repeats its transaction and commits it.
+   */
   outages: Map<unknown, unknown> | undefined
-  /** Set if the application's function has returned, even if that is no success. */
+  /**
+   * Set if the application's function has returned, even if `judgeReturn` then counts the attempt as failed.
+   */
   returned: { readonly value: unknown } | undefined
   state: 'running' | 'succeeded' | 'failed' = 'running'
   readonly #subject: AttemptSubject
@@ -63,7 +81,7 @@ export class RunningStep {
     this.#subject = subject
   }
 
-  /** `transaction` identifies it among those of the attempt. */
+  /** Records that a transaction of this attempt has failed. `transaction` is its key in `outages`. */
   transactionFailed(
     transaction: unknown,
     error: unknown,
@@ -92,7 +110,7 @@ export class RunningStep {
     return forwardOf(phase) === phase ? undefined : idempotencyKey(caller, step, 'do')
   }
 
-  /** How long after its end an operator can still retry the item. */
+  /** How long after the item has ended an operator can still retry it. */
   get retryMs(): number {
     return this.run.retryMs
   }
@@ -102,7 +120,7 @@ export const runningStep = runningAttempt as AsyncVariable<RunningStep>
 
 interface AttemptLimits {
   readonly timeoutMs: number
-  /** How long to wait for the work after its signal has fired. */
+  /** How long to wait for the attempt to end after its signal has aborted. */
   readonly abandonTimeoutMs: number
   readonly run: {
     /** Provides the async context of the attempt. */
@@ -121,7 +139,10 @@ interface AttemptLimits {
   }
 }
 
-/** Describes an attempt. `idempotencyKey` is read only if it is needed, because it costs a hash. */
+/**
+ * Describes an attempt. Read `idempotencyKey` only if you need it, because it may be a getter that computes a
+ * hash.
+ */
 export type AttemptSubject = Omit<AttemptContext, 'signal'> & {
   readonly phase: AttemptPhase
   readonly workName: string
@@ -129,7 +150,8 @@ export type AttemptSubject = Omit<AttemptContext, 'signal'> & {
 
 /**
  * Runs one attempt. If it times out or `signal` aborts, the attempt is aborted and has another
- * `abandonTimeoutMs` to finish. A result that arrives within that time is still returned, unless `judgeReturn` rejects it.
+ * `abandonTimeoutMs` to finish. A result that arrives within that time is still returned, unless
+ * `judgeReturn` rejects it.
  * @throws the error of `work`, or AbortedError
  */
 export async function attemptOnce<T>(
@@ -152,7 +174,7 @@ export async function attemptOnce<T>(
   }
 }
 
-/** An attempt that has begun before its retry loop. See job/first-attempt.ts. */
+/** The first attempt of a job, which begins before the retry loop does. See job/first-attempt.ts. */
 export interface BegunAttempt extends Attempt, Pick<AttemptContext, 'step'> {
   /** Settles like `attemptOnce`. */
   readonly ended: Promise<unknown>
@@ -164,7 +186,10 @@ export class SingleAttempt<T> {
   readonly ended: Promise<T>
   readonly #subject: AttemptSubject
   readonly #limits: AttemptLimits
-  /** Node creates its signal at the first use, and that is slow. */
+  /**
+   * Node creates the controller's `signal` at its first use, which is slow. So read `signal` only if it is
+   * needed.
+   */
   readonly #controller = new AbortController()
   #state: 'running' | 'aborted' | 'abandoned' | 'ended' = 'running'
   #timer: NodeJS.Timeout

@@ -5,18 +5,30 @@ import type { Life } from '../../primitives/worker/background.ts'
 import type { Store } from '../../store/store.ts'
 import { isUnavailable } from './retry-policy.ts'
 
-/** Orders the pools, so that two steps never hold one turn each and wait for the other's. */
+/**
+ * A step needs a *turn*, the right to one connection, in each pool that it uses. This map numbers the pools.
+ * All steps take their turns in that order, so that they cannot deadlock.
+ */
 const ranks = new WeakMap<object, number>()
 let lastRank = 0
 
-/** The turns of one runner's kinds of work, and the connections that their steps have lost. */
+/**
+ * Shares the connection pools among the transaction steps of one runner. Each kind of work queues separately
+ * for its turns in each pool. Also decides whether a failed transaction counts as an attempt.
+ */
 export class StepTransactions {
   readonly #turns = new Map<object, Map<string, PoolTurns>>()
-  /** By idempotency key. A `WorkRun` cannot keep them, because the item may be parked between its attempts. */
+  /**
+   * Counts how often each step has lost its connection, by the step's idempotency key. A `WorkRun` cannot
+   * keep the counts, because the item may leave memory between its attempts.
+   */
   readonly #losses = new LostConnections()
   #life: Life | undefined
 
-  /** Keeps turns free for the first steps of these kinds. */
+  /**
+   * Registers these kinds of work with the store's pool in advance, so that the pool keeps turns free for
+   * their first steps.
+   */
   open(life: Life, store: Store, names: Iterable<string>): void {
     this.#life = life
     for (const name of names) this.#holder(name, store)

@@ -1,11 +1,14 @@
 /**
- * Reads the due items among which the scheduler chooses. A *lane* is an index range whose items are sorted by
- * due time: one urgency of one kind, or of one key. The statements find the lanes with one index lookup each,
- * and read only their heads. Their cost therefore does not grow with the number of waiting items.
+ * Reads the *candidates*: the due items among which the scheduler chooses. A *lane* is an index range whose
+ * items are sorted by due time. It has the items of one kind with the same value in the column `urgency`, or
+ * only those of one key. Its first items are its *heads*. The statements find the lanes with one index lookup
+ * each, and read only their heads. Their cost therefore does not grow with the number of waiting items.
  *
- * If the keys at a kind's head are at their limit, the claim walks the lanes of its keys. That walk must not visit a key whose
- * items are due next week, so it covers only *ready* items. An item is ready if it was due at its start. `markReady` adds the
- * others when they are due, and only if a walk is needed. They are in the lanes of their kind all along.
+ * If all heads of a kind belong to keys that are at their limit, the claim *walks* the keys: it reads the
+ * heads of one key after another. The walk must not visit a key whose items are due next week, so it covers
+ * only *ready* items (the column `is_ready`). An item is ready if it was due at its start. `markReady` adds
+ * the others when they are due, and only if a walk is needed. The lanes of a kind have its items whether or
+ * not they are ready.
  *
  * @see https://wiki.postgresql.org/wiki/Loose_indexscan
  */
@@ -32,7 +35,10 @@ import { type Candidate, freeSlots, type Usage } from './scheduler.ts'
 
 /** How many items of a kind are read in their exact order, before the claim walks the keys. */
 export const DEEP_HEAD = 200
-/** One walk stops after this many keys that are below their limits. The next one continues there. */
+/**
+ * One walk stops after this many keys that are below their limits. The next walk continues at the last of
+ * them.
+ */
 const KEYS_MAX = 200
 const KEY_HEADS_MAX = 2_000
 const MARKED_MAX = 5_000
@@ -47,7 +53,10 @@ export interface Search {
   readonly crashesRefused: number
   /** The ids of items to leave out. */
   readonly locked: readonly string[]
-  /** Locks the heads, so that competing runners read different ones. Each lock is a write. */
+  /**
+   * If true, the read locks the heads, so that competing runners read different items. That is not the
+   * default, because each row lock is a write.
+   */
   readonly locksHeads?: boolean
 }
 
@@ -55,7 +64,10 @@ type Wanted = Pick<Search, 'owner' | 'crashesRefused' | 'locked'>
 
 type Kind = Pick<DueKind, 'name' | 'sinceMs'>
 
-/** Reads the heads of all urgencies of these kinds. Pass `limited` if they belong to that definition. */
+/**
+ * Reads the heads of all lanes of these kinds. For a kind with limits, pass only that kind, and its
+ * definition as `limited`.
+ */
 export function readHeads(
   tx: Transaction,
   kinds: readonly Kind[],
@@ -64,12 +76,18 @@ export function readHeads(
 ): Promise<Candidate[]> {
   const { store } = tx
   const heads = headsOf(store, sql`lanes`, sql`${IN_LANE} and ${isWanted(store, search)}`, search)
-  return read(tx, sql`with recursive ${lanesOf(store, kinds)} ${select(store, heads, search.room, limited)}`)
+  return read(
+    tx,
+    sql`
+    with recursive ${lanesOf(store, kinds)}
+    ${select(store, heads, search.room, limited)}`,
+  )
 }
 
 /**
- * PostgreSQL: selects and locks the most urgent items of the kind `u.kind`, from `u.due_at_ms` on. The lanes come in descending
- * order, and the lateral join stops at the limit, so no other row is locked. The query `limit` runs first.
+ * PostgreSQL: a lateral subquery that selects and locks the most urgent items of the kind `u.kind` that are
+ * due at `u.due_at_ms` or later. `limit` is a query for their number, and runs before any item is locked. The
+ * lanes come in descending order of urgency, and the join stops at the limit, so no other row is locked.
  */
 export function lockMostUrgent(store: Store, search: Wanted, limit: Sql, minRank: Sql): Sql {
   const lanes = sql`(select kind, since_ms, urgency from lanes where urgency / 2 >= ${minRank})`
@@ -77,11 +95,18 @@ export function lockMostUrgent(store: Store, search: Wanted, limit: Sql, minRank
     room: sql`u.quota`,
     locksHeads: true,
   })
-  return sql`with recursive ${lanesFrom(store, sql`(select u.kind, u.due_at_ms) as g`)}
-    select s.id, s.begun, s.urgency, s.work_key from ${heads} limit (${limit})`
+  const kind = sql`(select u.kind, u.due_at_ms) as g`
+  return sql`
+    with recursive ${lanesFrom(store, kind)}
+    select s.id, s.begun, s.urgency, s.work_key
+    from ${heads}
+    limit (${limit})`
 }
 
-/** Selects the highest rank of a due item of these kinds. See `rankOf` in scheduler.ts. */
+/**
+ * Selects the highest rank among the due items of these kinds. The rank is an item's priority, or a higher
+ * number if the item only has to end. See `rankOf` in scheduler.ts.
+ */
 export function selectTopRank(store: Store, kinds: readonly Kind[], search: Wanted): Sql {
   const heads = headsOf(store, sql`lanes`, sql`${IN_LANE} and ${isWanted(store, search)}`, { room: 1 })
   return sql`with recursive ${lanesOf(store, kinds)} select max(s.urgency / 2) as rank from ${heads}`
@@ -94,36 +119,72 @@ function lanesOf(store: Store, kinds: readonly Kind[]): Sql {
   return lanesFrom(store, rowsOf(store.dialect, 'g', KIND, rows))
 }
 
-/** Defines `lanes`, with one row for each urgency of each kind. `given` has the alias `g` and the columns `KIND`. */
+/**
+ * Defines the recursive table `lanes`, with one row for each urgency of each kind, the highest first. `given`
+ * lists the kinds. It has the alias `g` and the columns `KIND`.
+ */
 function lanesFrom({ table }: Store, given: Sql): Sql {
   const below = (urgency: Sql) =>
-    sql`(select urgency from ${table('work')} where name = g.kind and urgency < ${urgency} and ${inIndex('urgency')}
-      order by urgency desc limit 1)`
-  return sql`lanes as (select g.kind, g.due_at_ms as since_ms, ${below(TOP)} as urgency from ${given}
-    union all select g.kind, g.since_ms, ${below(sql`g.urgency`)} from lanes as g where g.urgency is not null)`
+    sql`(
+      select urgency
+      from ${table('work')}
+      where name = g.kind
+        and urgency < ${urgency}
+        and ${inIndex('urgency')}
+      order by urgency desc
+      limit 1
+    )`
+  // The first part finds the highest urgency of each kind. The recursive part finds the next lower one.
+  return sql`
+    lanes as (
+      select g.kind, g.due_at_ms as since_ms, ${below(TOP)} as urgency
+      from ${given}
+      union all
+      select g.kind, g.since_ms, ${below(sql`g.urgency`)}
+      from lanes as g
+      where g.urgency is not null
+    )`
 }
 
-/** An item that has begun may have been released since the poll. It must not be hidden, or a later item of its key would overtake it. */
-const IN_LANE = sql`name = lane.kind and urgency = lane.urgency and ${inIndex('urgency')}
+/**
+ * Matches the items of the lane `lane`. Skips those that are due before `since_ms`, the earliest due time
+ * that the poll has seen. Items that have begun (an odd urgency) are never skipped: one may have been
+ * released since the poll, and a later item of its key would overtake it.
+ */
+const IN_LANE = sql`
+  name = lane.kind
+  and urgency = lane.urgency
+  and ${inIndex('urgency')}
   and poll_at_ms >= case when lane.urgency % 2 = 1 then 0 else lane.since_ms end`
 
-/** Makes the next due items of a kind ready. Skips locked rows. */
+/**
+ * Sets `is_ready` for a batch of the items of a kind that have become due, so that a walk finds them. Skips
+ * locked rows.
+ */
 export async function markReady(tx: Transaction, name: string): Promise<void> {
   const { table, dialect } = tx.store
-  const due = sql`select id from ${unreadyFrom(tx.store, name)}
-    order by poll_at_ms ${constantLimit(MARKED_MAX)}${dialect.forUpdate({ skipLocked: dialect.skipLocked })}`
+  const due = sql`
+    select id
+    from ${unreadyFrom(tx.store, name)}
+    order by poll_at_ms
+    ${constantLimit(MARKED_MAX)}
+    ${dialect.forUpdate({ skipLocked: dialect.skipLocked })}`
   // With a join on the id, PostgreSQL could read the whole table.
   const isDue = dialect.name === 'postgres' ? sql`id = any(array(${due}))` : sql`id in (${due})`
   await tx.execute(sql`update ${table('work')} set is_ready = 1 where ${isDue}`)
 }
 
 function unreadyFrom({ table, dialect }: Store, name: string): Sql {
-  return sql`${table('work')} where name = ${name} and ${inIndex('unready')} and poll_at_ms <= ${evaluatedOnce(dialect.nowMs)}`
+  return sql`
+    ${table('work')}
+    where name = ${name}
+      and ${inIndex('unready')}
+      and poll_at_ms <= ${evaluatedOnce(dialect.nowMs)}`
 }
 
 /**
- * Reads the heads of the keys from `firstKey` on that are not at their limit. `lastKey` is the last of these keys, if the walk
- * has stopped before the end.
+ * Walks the keys from `firstKey` on, and reads the heads of each key that is not at its limit. If the walk
+ * has stopped at `KEYS_MAX` keys, `lastKey` is the last of them.
  */
 export async function readHeadsOfKeys(
   tx: Transaction,
@@ -138,10 +199,14 @@ export async function readHeadsOfKeys(
   const room = Math.min(search.room, freeSlots(usage), concurrencyPerKey)
   const where = sql`${inLaneOfKey(definition.name)} and ${isWanted(store, search)}`
   const walk = sql`with recursive ${freeKeysOf(store, definition, full, firstKey)}`
+  const heads = headsOf(store, sql`free`, where, { ...search, room })
+  // `walked` always has one row, so `last_key` arrives even if the walk finds no item.
   const rows = await tx.query<StoredCandidate & { last_key: string | null }>(
-    sql`${walk} select ${COLUMNS}, s.is_rated, s.used, s.is_behind_retry, walked.last_key
+    sql`
+      ${walk}
+      select ${COLUMNS}, s.is_rated, s.used, s.is_behind_retry, walked.last_key
       from (select case when count(*) = ${KEYS_MAX} then max(work_key) end as last_key from free) as walked
-      left join (${select(store, headsOf(store, sql`free`, where, { ...search, room }), KEY_HEADS_MAX, definition)}) as s on true`,
+      left join (${select(store, heads, KEY_HEADS_MAX, definition)}) as s on true`,
   )
   return {
     heads: rows.filter(({ id }) => id !== null).map(toCandidate),
@@ -149,7 +214,11 @@ export async function readHeadsOfKeys(
   }
 }
 
-/** Defines `free`, with the first lanes of ready items whose key is neither `full` nor at its rate. */
+/**
+ * Defines the table `free`, with up to `KEYS_MAX` lanes of ready items, one for each urgency and key. It
+ * omits the keys in `full`, which are at their `concurrencyPerKey`, and the keys that have used up their
+ * rate.
+ */
 function freeKeysOf(
   store: Store,
   definition: ResolvedDefinition,
@@ -162,14 +231,37 @@ function freeKeysOf(
     sql`(select urgency from ${ready} and urgency < ${urgency} order by urgency desc limit 1)`
   const key = (range: Sql) =>
     sql`(select work_key from ${ready} and urgency = g.urgency and ${range} order by work_key limit 1)`
-  return sql`urgencies as (select ${below(TOP)} as urgency
-      union all select ${below(sql`g.urgency`)} from urgencies as g where g.urgency is not null),
-    keys as (select g.urgency, ${key(sql`work_key >= ${firstKey}`)} as work_key from urgencies as g where g.urgency is not null
-      union all select g.urgency, ${key(sql`work_key > g.work_key`)} from keys as g where g.work_key is not null),
-    free as (select urgency, work_key from keys as g
-      where g.work_key is not null and not (${store.dialect.isOneOf(sql`g.work_key`, 'text', full)})
-        and (not ${isRatedUrgency(definition, sql`g.urgency`)} or ${hasRoomInWindow(store, name, options.ratePerKey, sql`g.work_key`)})
-      ${constantLimit(KEYS_MAX)})`
+  const [firstOfKeys, nextKey] = [key(sql`work_key >= ${firstKey}`), key(sql`work_key > g.work_key`)]
+  const isFull = store.dialect.isOneOf(sql`g.work_key`, 'text', full)
+  const isRated = isRatedUrgency(definition, sql`g.urgency`)
+  const keyHasRoom = hasRoomInWindow(store, name, options.ratePerKey, sql`g.work_key`)
+  // `urgencies` lists the urgencies of the ready items, and `keys` the keys of each urgency. Each row costs
+  // one index lookup.
+  return sql`
+    urgencies as (
+      select ${below(TOP)} as urgency
+      union all
+      select ${below(sql`g.urgency`)}
+      from urgencies as g
+      where g.urgency is not null
+    ),
+    keys as (
+      select g.urgency, ${firstOfKeys} as work_key
+      from urgencies as g
+      where g.urgency is not null
+      union all
+      select g.urgency, ${nextKey}
+      from keys as g
+      where g.work_key is not null
+    ),
+    free as (
+      select urgency, work_key
+      from keys as g
+      where g.work_key is not null
+        and not (${isFull})
+        and (not ${isRated} or ${keyHasRoom})
+      ${constantLimit(KEYS_MAX)}
+    )`
 }
 
 function inLaneOfKey(name: string): Sql {
@@ -177,8 +269,9 @@ function inLaneOfKey(name: string): Sql {
 }
 
 /**
- * Returns queries of which one finds a row if a claim could take an item of this kind within `withinMs`, once it has a slot.
- * They read what a claim reads, so a drain does not pass the backlog behind a rate.
+ * Returns queries for `drain`. At least one of them finds a row if a claim with a free slot could take an
+ * item of this kind within `withinMs`. They read only the heads, as a claim does, so a drain does not scan a
+ * long backlog that waits for its rate.
  */
 export function selectClaimable(store: Store, given: ResolvedDefinition, withinMs: number): Sql[] {
   const { name } = given
@@ -187,25 +280,41 @@ export function selectClaimable(store: Store, given: ResolvedDefinition, withinM
     return [
       sql`select 1 from ${store.table('work')} as s where name = ${name} and ${inIndex('poll')} and ${isDue}`,
     ]
-  // A window that ends within that time counts as over.
+  // Shorten the rates' windows, so that a window that ends within `withinMs` counts as over.
   const [rate, ratePerKey] = [given.options.rate, given.options.ratePerKey].map(
     (one) => one && { ...one, perMs: one.perMs - withinMs },
   )
   const definition = { ...given, options: { ratePerKey } }
   const kindHasRoom = hasRoomInWindow(store, name, rate)
-  const heads = sql`with recursive ${lanesOf(store, [{ name, sinceMs: 0 }])}
-    select 1 from ${headsOf(store, sql`lanes`, sql`${IN_LANE} and ${isDue}`, { room: ratePerKey ? DEEP_HEAD : 1 })}
-    where not ${isRatedUrgency(definition, sql`s.urgency`)} or (${kindHasRoom} and ${hasRoomInWindow(store, name, ratePerKey, sql`s.work_key`)})`
+  const keyHasRoom = hasRoomInWindow(store, name, ratePerKey, sql`s.work_key`)
+  const dueHeads = headsOf(store, sql`lanes`, sql`${IN_LANE} and ${isDue}`, {
+    room: ratePerKey ? DEEP_HEAD : 1,
+  })
+  const heads = sql`
+    with recursive ${lanesOf(store, [{ name, sinceMs: 0 }])}
+    select 1
+    from ${dueHeads}
+    where not ${isRatedUrgency(definition, sql`s.urgency`)}
+      or (${kindHasRoom} and ${keyHasRoom})`
   if (ratePerKey === undefined) return [heads]
+  const dueHeadsOfKeys = headsOf(store, sql`free`, sql`${inLaneOfKey(name)} and ${isDue}`, { room: 1 })
+  // Keys at their rate may hide other items. So also look at the other keys, and at due items that are not
+  // yet ready.
   return [
     heads,
-    sql`with recursive ${freeKeysOf(store, definition, [], '')}
-      select 1 from ${headsOf(store, sql`free`, sql`${inLaneOfKey(name)} and ${isDue}`, { room: 1 })} where ${kindHasRoom}`,
+    sql`
+      with recursive ${freeKeysOf(store, definition, [], '')}
+      select 1
+      from ${dueHeadsOfKeys}
+      where ${kindHasRoom}`,
     sql`select 1 from ${unreadyFrom(store, name)} and ${kindHasRoom}`,
   ]
 }
 
-/** A statement with `select *` would not be prepared. */
+/**
+ * The columns of a candidate. They are listed, because the store does not prepare a statement with
+ * `select *`.
+ */
 const COLUMNS = sql.raw(
   's.id, s.name, s.work_key, s.urgency, s.poll_at_ms, s.place, s.begun, s.cancel, s.crashes',
 )
@@ -224,16 +333,21 @@ function headsOf(
   { room, locksHeads }: Pick<Search, 'locksHeads'> & { readonly room: number | Sql },
 ): Sql {
   const first = sql`from ${table('work')} as s where ${where} order by poll_at_ms, place ${hiddenLimit(room)}`
+  const locking = locksHeads ? dialect.forUpdate({ skipLocked: true }) : sql``
   return dialect.lateral
-    ? sql`${lanes} as lane cross join lateral (select ${COLUMNS} ${first}${locksHeads ? dialect.forUpdate({ skipLocked: true }) : sql``}) as s`
+    ? sql`${lanes} as lane cross join lateral (select ${COLUMNS} ${first}${locking}) as s`
     : sql`${lanes} as lane cross join ${table('work')} as s on s.rowid in (select rowid ${first})`
 }
 
-/** `limit` applies to each definition, so that one definition cannot hide the others. */
+/**
+ * Selects the most urgent of `heads`, with the facts that the scheduler needs. `limit` applies to each kind,
+ * so that one kind cannot hide the others.
+ */
 function select(store: Store, heads: Sql, limit: number, limited: ResolvedDefinition | undefined): Sql {
   const isRated = limited && hasRate(limited) ? isRatedUrgency(limited, sql`s.urgency`) : sql`false`
   const isBehind = limited && retriesHoldTheirKey(limited) ? isBehindRetry(store) : sql`false`
-  // If retries have no precedence, they must not hide the jobs that have not begun.
+  // A retry that counts towards a rate does not go before new jobs. So retries and new jobs each get `limit`
+  // rows, or many retries would hide the new jobs.
   const group = limited && hasRatedRetries(limited) ? sql`s.name, s.begun` : sql`s.name`
   return sql`
     select ${COLUMNS},
@@ -249,8 +363,11 @@ function select(store: Store, heads: Sql, limit: number, limited: ResolvedDefini
 }
 
 /**
- * Returns the condition that the job `s` has not begun, and that a retry with its key and its priority is due. Call `markReady` before.
- * The jobs without a key form one group, which the index of ready items omits.
+ * Returns the condition that the job `s` must wait for a retry: `s` has not begun, and a job with the same
+ * key and priority is due for its next attempt. Call `markReady` first.
+ *
+ * The jobs without a key count as one key. They need their own lookup, because the index of ready items omits
+ * them.
  */
 function isBehindRetry({ table, dialect }: Store): Sql {
   const retries = sql`
@@ -259,8 +376,13 @@ function isBehindRetry({ table, dialect }: Store): Sql {
     where name = s.name
       and urgency = s.urgency + 1`
   const ofKey = sql`${retries} and ${inIndex('ready')} and work_key = s.work_key`
-  const withoutKey = sql`${retries} and ${inIndex('urgency')} and poll_at_ms <= ${evaluatedOnce(dialect.nowMs)} and work_key is null`
-  return sql`s.begun = 0
+  const withoutKey = sql`
+    ${retries}
+    and ${inIndex('urgency')}
+    and poll_at_ms <= ${evaluatedOnce(dialect.nowMs)}
+    and work_key is null`
+  return sql`
+    s.begun = 0
     and case when s.work_key is null then (${withoutKey} limit 1) else (${ofKey} limit 1) end is not null`
 }
 

@@ -1,21 +1,27 @@
 /**
- * Decides whether a runner's next claim needs a poll, what it claims, and which of the two claims takes each kind. Uses no clock and no I/O: runner/loader.ts
+ * Plans a runner's claims: whether the next one needs a poll first, and how many items of each kind it takes.
+ * It also chooses between the two ways to claim: the *quota claim* (quota-claim.ts), which is one statement,
+ * and the *scheduler* (claim.ts), which needs a transaction. Uses no clock and no I/O: runner/loader.ts
  * passes the time, executes each plan, and reports what it has got.
  *
  * The runner is in one of two states:
  * - *polling*: each claim follows a poll, which has counted the due items of each kind.
- * - *backlog*: the latest poll has found more items than it counts. Claims then follow each other without a poll. The state ends when a
- *   claim gets less than it has asked for, a notice arrives, or `BACKLOG_POLL_MS` have passed.
+ * - *backlog*: the latest poll has stopped counting at its limit, so many items are due. Claims then follow
+ *   each other without a poll. The state ends when a claim gets less than it has asked for, a notification of
+ *   new work arrives, or `BACKLOG_POLL_MS` have passed.
  *
  * Each kind is in one of three states:
- * - *heads*: the quota claim takes its first items, in the statement that ends others.
- * - *scheduled*: the scheduler chooses its items, in a transaction. That is needed for rates and suspects, and after the limits of a
- *   kind have left slots free, because only the scheduler looks behind a blocked key.
- * - *resting*: the scheduler has found less than it had slots for. The kind is left out until one of its items leaves its slot, a
- *   notice names it, or `BACKLOG_POLL_MS` have passed. Otherwise one job that waits for its rate would add a transaction to each claim of
- *   the other kinds.
+ * - *heads*: the quota claim takes the kind's first due items, in the same statement that records the ends of
+ *   other items.
+ * - *scheduled*: the scheduler chooses the kind's items. That is needed for rates, and for items that are
+ *   suspected of crashing their runner. It is also needed if the quota claim has left slots free because of a
+ *   limit, since only the scheduler looks past the items of a key that is at its limit.
+ * - *resting*: the scheduler has found fewer items than it had slots for. The kind is left out until one of
+ *   its items leaves its slot, a notification names the kind, or `BACKLOG_POLL_MS` have passed. Otherwise one
+ *   job that waits for its rate would add a transaction to each claim of the other kinds.
  *
- * Invariant: nothing here hides work for longer than `BACKLOG_POLL_MS`, or the poll interval if that is shorter.
+ * Invariant: nothing here hides work for longer than `BACKLOG_POLL_MS`, or the poll interval if that is
+ * shorter.
  */
 import type { ResolvedDefinition } from '../definition/definition.ts'
 import { FairShare } from './fair-share.ts'
@@ -32,14 +38,14 @@ interface PlannerOptions {
   /** The kinds that declared schedules start. Their runs need no free slot. */
   readonly ticking: ReadonlySet<string>
   readonly shares: SlotShares
-  /** False on SQLite. */
+  /** False on SQLite, where the scheduler claims all items. */
   readonly hasQuotaClaim: boolean
   readonly pollIntervalMs: number
 }
 
 interface Situation {
   readonly nowMs: number
-  /** The number of other runners that have one of the kinds. */
+  /** The number of other runners that run at least one of this runner's kinds. */
   readonly peers: number
   /** How many items may begin now. See slow-start.ts. */
   readonly room: number
@@ -48,15 +54,17 @@ interface Situation {
 type PlannedKind = DueKind & Quota
 
 export interface ClaimPlan {
-  /** The kinds of the quota claim. */
+  /** The kinds that the quota claim takes, each with its number of items. */
   readonly heads: readonly PlannedKind[]
-  /** The kinds of the scheduler. */
+  /** The kinds that the scheduler claims. */
   readonly scheduled: readonly PlannedKind[]
   /** True if the kinds compete for the runner's slots, so that their priorities decide. */
   readonly isContested: boolean
-  /** The most items that both claims together may take. */
+  /** The most items that the quota claim and the scheduler may take together. */
   readonly maxCount: number
-  /** The runner's share of the due items. */
+  /**
+   * How many of the due items this runner may take, so that other runners get some too. See fair-share.ts.
+   */
   readonly share: number
 }
 
@@ -66,15 +74,21 @@ export type Claimed = ReadonlyMap<string, number>
 export class ClaimPlanner {
   readonly #options: PlannerOptions
   readonly #share = new FairShare()
-  /** The due items of the latest poll that no claim has taken yet. A count above `countLimit` is Infinity. */
+  /**
+   * The due items of the latest poll that no claim has taken yet, by kind. If the poll has stopped counting
+   * at its limit, the count is Infinity.
+   */
   #due: readonly DueKind[] = []
   /** True once a claim has used the latest poll. */
   #isRepeated = false
-  /** The end of the state *backlog*. */
+  /** The time until which claims need no poll: the end of the state *backlog*. */
   #backlogUntilMs = 0
-  /** True if a notice has arrived since the latest poll began. */
+  /** True if a notification of new work has arrived since the latest poll began. */
   #hasNotice = false
-  /** The kinds whose latest claim has got all that it asked for, although limits or priorities might have held items back. */
+  /**
+   * The kinds whose latest claim has got all the items that it asked for. The quota claim may take these
+   * kinds, even if they have limits or compete for slots.
+   */
   readonly #unhindered = new Set<string>()
   readonly #restsUntilMs = new Map<string, number>()
 
@@ -94,14 +108,20 @@ export class ClaimPlanner {
 
   // --- events ----------------------------------------------------------------------------------------------
 
-  /** The store has work that the latest poll may not have seen. Pass `concerns` if its kinds are known. */
+  /**
+   * Records that the store has work that the latest poll may not have seen. The kinds that match `concerns`
+   * stop resting.
+   */
   noticed(concerns: (name: string) => boolean = () => false): void {
     this.#backlogUntilMs = 0
     this.#hasNotice = true
     for (const name of this.#restsUntilMs.keys()) if (concerns(name)) this.#restsUntilMs.delete(name)
   }
 
-  /** The runner has room again. If an item has left its slot or has ended, pass its kind. Returns true if that has ended the kind's rest. */
+  /**
+   * Records that the runner has room again. If an item has left its slot or has ended, pass its kind as
+   * `name`. Returns true if that kind was resting until now.
+   */
   slotFreed(name: string | undefined): boolean {
     this.#share.slotFreed()
     return name !== undefined && this.#restsUntilMs.delete(name)
@@ -119,7 +139,9 @@ export class ClaimPlanner {
     this.#due = due.map((kind) => ({
       ...kind,
       count: kind.count < countLimit ? kind.count : Infinity,
-      // A start can commit after this poll with an earlier due time. A later start of its key must not overtake it.
+      // A claim skips the items that are due before `sinceMs`. But a start with an earlier due time can
+      // commit after this poll. With a limit per key, later items of its key must not overtake it, so nothing
+      // is skipped.
       sinceMs: this.#definitionOf(kind).options.concurrencyPerKey === undefined ? kind.sinceMs : 0,
     }))
     if (!this.#hasNotice && this.#due.some(({ count }) => count === Infinity))
@@ -128,7 +150,10 @@ export class ClaimPlanner {
 
   // --- decisions -------------------------------------------------------------------------------------------
 
-  /** Returns the next claim, or else the time after which one may be possible. That can be Infinity. */
+  /**
+   * Returns the plan for the next claim. If no claim is possible now, returns the time in milliseconds after
+   * which to ask again, or Infinity.
+   */
   next({ nowMs, peers, room }: Situation): ClaimPlan | number {
     const due = this.#claimable(nowMs)
     const wanted = due.filter((kind) => this.#isWanted(kind, nowMs))
@@ -141,14 +166,20 @@ export class ClaimPlanner {
     return { ...this.#divide(wanted, Math.min(share, room)), share }
   }
 
-  /** Returns the kinds for the scheduler, once the quota claim has run. Limits or priorities may have kept that one from taking any. */
+  /**
+   * Returns the kinds for the scheduler, after the quota claim has run. They include the kinds of which the
+   * quota claim got nothing, perhaps because of limits or priorities.
+   */
   forScheduler({ heads, scheduled, isContested }: ClaimPlan, claimed: Claimed): PlannedKind[] {
     const gotNone = ({ name, definition }: PlannedKind): boolean =>
       isContested ? claimed.size === 0 : definition.isLimited && !claimed.has(name)
     return [...scheduled, ...heads.filter(gotNone)]
   }
 
-  /** Takes the result of a plan. Returns the time after which the runner must look again. That can be Infinity. */
+  /**
+   * Records what the claims of a plan have got. Returns the time in milliseconds after which the runner must
+   * look for work again, or Infinity.
+   */
   claimed(plan: ClaimPlan, scheduled: readonly PlannedKind[], claimed: Claimed, nowMs: number): number {
     const planned = [...plan.heads, ...plan.scheduled]
     const count = [...claimed.values()].reduce((sum, one) => sum + one, 0)
@@ -173,7 +204,8 @@ export class ClaimPlanner {
       return this.#share.pauseMs(nowMs)
     }
     this.#share.leftNone()
-    // If the claim has got all that it asked for, the free slots are those of items that have ended meanwhile.
+    // The backlog ends only if a kind has given fewer items than were asked for. Free slots do not prove
+    // that, because items may have ended during the claim.
     const hasRunDry = planned.some(
       (kind) => !this.#isResting(kind, nowMs) && (claimed.get(kind.name) ?? 0) < kind.count,
     )
@@ -181,7 +213,7 @@ export class ClaimPlanner {
     return hasRoom && (count > 0 || wasRepeated) ? 0 : this.#restMs(nowMs)
   }
 
-  /** Divides the free slots among the kinds, and chooses the claim for each. */
+  /** Divides the free slots among the kinds, and assigns each kind to the quota claim or to the scheduler. */
   #divide(wanted: readonly DueKind[], maxCount: number): Omit<ClaimPlan, 'share'> {
     const { shares, hasQuotaClaim } = this.#options
     const asked = new Map(wanted.map((kind) => [kind.name, Math.min(kind.count, this.#roomFor(kind))]))
@@ -199,13 +231,17 @@ export class ClaimPlanner {
       hasRate(definition) ||
       crashes >= SUSPECT_CRASHES ||
       ((definition.isLimited || isContested) && !this.#unhindered.has(name))
-    // One claim must decide between the priorities of kinds that compete.
+    // If kinds compete for slots, a single claim must compare their priorities. So if one of them needs the
+    // scheduler, all go there.
     const heads =
       isContested && competing.some(needsScheduler) ? [] : competing.filter((kind) => !needsScheduler(kind))
     return { heads, scheduled: kinds.filter((kind) => !heads.includes(kind)), isContested, maxCount }
   }
 
-  /** A cancelled item bypasses the limits of its kind, and the run of a schedule needs no slot. The first claim after a poll looks for those. */
+  /**
+   * True if the next claim should include this kind. The first claim after a poll also includes a kind
+   * without room: a cancelled item bypasses the limits of its kind, and the run of a schedule needs no slot.
+   */
   #isWanted(kind: DueKind, nowMs: number): boolean {
     if (this.#roomFor(kind) > 0) return true
     const { shares, ticking } = this.#options
@@ -216,12 +252,18 @@ export class ClaimPlanner {
     )
   }
 
-  /** A kind without limits rests only from looking for the runs of its schedules. */
+  /**
+   * Returns the due kinds, except those that have limits and are resting. A resting kind without limits can
+   * still use free slots. Its rest only stops the search for scheduled runs, which need no slot.
+   */
   #claimable(nowMs: number): DueKind[] {
     return this.#due.filter((kind) => !(this.#definitionOf(kind).isLimited && this.#isResting(kind, nowMs)))
   }
 
-  /** Returns the runner's free slots for a kind, as far as its own items have not used up the kind's `concurrency`. */
+  /**
+   * Returns how many more items of a kind the runner may take: its free slots, but no more than the kind's
+   * `concurrency` less the items that this runner already runs.
+   */
   #roomFor(kind: DueKind): number {
     const { shares } = this.#options
     const { concurrency = Infinity } = this.#definitionOf(kind).options
@@ -232,7 +274,7 @@ export class ClaimPlanner {
     return nowMs < (this.#restsUntilMs.get(name) ?? 0)
   }
 
-  /** Returns the time until the rest of a due kind ends, or Infinity. */
+  /** Returns the time until the first resting kind with due items may be claimed again, or Infinity. */
   #restMs(nowMs: number): number {
     const resting = this.#due.filter((kind) => this.#isResting(kind, nowMs))
     return Math.min(...resting.map(({ name }) => Math.ceil((this.#restsUntilMs.get(name) as number) - nowMs)))

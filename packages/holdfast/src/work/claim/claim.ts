@@ -1,8 +1,10 @@
 /**
  * Claims due items: marks them as held by this runner, raises their epochs, and reads their journals.
  *
- * `claimScheduled` lets the scheduler choose among all candidates, in a transaction. It is the only claim on SQLite, and for
- * rates, suspects and the keys behind a blocked head. quota-claim.ts takes the heads of a backlog with one statement.
+ * There are two ways to claim. `claimScheduled` reads the candidates in a transaction, and lets the scheduler
+ * choose. It is the only way on SQLite. It is also needed for rates, for items that are suspected of crashing
+ * their runner, and if the first due items belong to keys that are at their limit. Otherwise quota-claim.ts
+ * takes the first due items with one statement.
  */
 import { createHash } from 'node:crypto'
 import { failpoint } from '../../core/diagnostics/failpoint.ts'
@@ -32,17 +34,25 @@ export interface ClaimedItem {
   readonly row: WorkRow
   readonly calls: readonly CallRow[]
   readonly signals: readonly Signal[]
-  /** True if the runner has taken the item back without asking its limits. */
+  /**
+   * True if the runner has taken the item back after an outage, with `claimOwn`. That claim has not counted
+   * towards the item's rate.
+   */
   readonly isUncounted?: boolean
 }
 
 interface ClaimOptions extends Capacity {
   readonly holder: Holder
   readonly due: readonly DueKind[]
-  /** For each kind, the key at which the next walk begins. Each claim moves it on, so that all keys get their turn. */
+  /**
+   * For each kind, the key at which the next walk over its keys begins (see candidates.ts). Each walk moves
+   * it on, so that all keys get their turn.
+   */
   readonly walks: Map<string, string>
   readonly known: ReadonlyMap<string, ResolvedDefinition>
-  /** Keeps this many of the runner's slots for the claim. */
+  /**
+   * Reserves this many of the runner's slots, so that nothing else fills them while the claim is in flight.
+   */
   reserve(count: number): void
 }
 
@@ -67,12 +77,20 @@ export function claimScheduled(store: Store, options: ClaimOptions): Promise<Cla
   )
 }
 
-/** Claims items that this runner held under a former lease, unless another runner has released them. Skips locked rows. */
+/**
+ * Claims items that this runner held under a former lease, unless another runner has released them. Skips
+ * locked rows.
+ */
 export function claimOwn(store: Store, holder: Holder, ids: readonly string[]): Promise<ClaimedItem[]> {
   const { dialect, table } = store
   const isFormer = sql`holder = ${holder.owner} and held_epoch < ${holder.leaseEpoch} and ended_at_ms is null`
-  const isOwn = sql`id in (select id from ${table('work')} where ${dialect.isOneOf(sql`id`, 'text', ids)} and ${unindexed(isFormer)}
-    ${dialect.forUpdate({ skipLocked: dialect.skipLocked })})`
+  const own = sql`
+    select id
+    from ${table('work')}
+    where ${dialect.isOneOf(sql`id`, 'text', ids)}
+      and ${unindexed(isFormer)}
+    ${dialect.forUpdate({ skipLocked: dialect.skipLocked })}`
+  const isOwn = sql`id in (${own})`
   return store.transaction(
     async (tx) => {
       const rows = await tx.query<HeldRow>(hold(store, holder, isOwn))
@@ -86,7 +104,10 @@ export function claimOwn(store: Store, holder: Holder, ids: readonly string[]): 
 
 const PICKS_MAX = 20
 
-/** Picks again if other runners or the application have locked all picked items, so that they do not hide those behind them. */
+/**
+ * Picks items, and marks them as held. If other runners or the application have locked all picked items,
+ * picks again without those. Otherwise locked items would hide the items behind them.
+ */
 async function pickUnlocked(tx: Transaction, options: ClaimOptions) {
   const locked: Candidate[] = []
   for (let picks = 1; ; picks++) {
@@ -101,7 +122,10 @@ async function pickUnlocked(tx: Transaction, options: ClaimOptions) {
   }
 }
 
-/** Reads as few candidates as possible. Only a kind whose head is blocked by a key needs more. */
+/**
+ * Reads candidates, and returns those that the scheduler picks. It reads only the first due items of each
+ * kind. It reads further only if those belong to keys that are at their limit.
+ */
 async function pick(
   tx: Transaction,
   options: ClaimOptions,
@@ -124,7 +148,10 @@ async function pick(
     return found.length
   }
   const choose = () => schedule([...candidates.values()], usages, options)
-  /** True if a key has kept the kind from filling its slots, or may hide a job that was due before a picked retry. */
+  /**
+   * True if more candidates of this kind must be read, because some belong to a key at its limit. Either
+   * slots are still free, or a retry was picked although an unread job may have been due before it.
+   */
   const isBlocked = ({ name }: DueKind): boolean => {
     const { picked, blockedByKey } = choose()
     const wanted = Math.min(room, shares.roomFor(name), freeSlots(usages.get(name) as Usage))
@@ -158,14 +185,21 @@ async function pick(
   return choose().picked
 }
 
-/** A locked item that has begun keeps its place in its key, but takes no slot of its kind. */
+/**
+ * Returns `usage` with the items `begun` added, which this claim had to skip because their rows are locked.
+ * Each counts towards the limit of its key, so that no later item of the key overtakes it. It does not count
+ * towards the kind's `concurrency`.
+ */
 function withPlacesOf(begun: readonly Candidate[], usage: Usage): Usage {
   const held = new Map(usage.held)
   for (const { key } of begun) held.set(key, (held.get(key) ?? 0) + 1)
   return { ...usage, held, concurrency: usage.concurrency && usage.concurrency + begun.length }
 }
 
-/** Continues the kind's walk. If it reaches the last key, it begins again at the first. */
+/**
+ * Reads the first items of the kind's keys, from the key at which the previous walk stopped. After the last
+ * key, it begins again at the first.
+ */
 async function walkKeys(
   tx: Transaction,
   definition: ResolvedDefinition,
@@ -188,15 +222,16 @@ function limitedOf({ due, known }: ClaimOptions): ResolvedDefinition[] {
 }
 
 /**
- * Locks the limits, so that two runners cannot take the last slot. An advisory lock costs no write if nothing is picked.
- * Also sets the planner, which would otherwise plan and compile the reads in candidates.ts each time.
+ * PostgreSQL: takes an advisory lock for each kind with limits, so that two runners cannot both take its last
+ * slot. Unlike a row lock, it costs no write if nothing is picked. Also changes the planner's settings,
+ * because PostgreSQL would otherwise plan and compile the reads in candidates.ts each time.
  */
 async function prepare(tx: Transaction, limited: readonly ResolvedDefinition[]): Promise<void> {
   const { dialect } = tx.store
   if (dialect.lockIds === undefined) return
-  await tx.query(
-    sql`select ${sql.raw(PLAN_BY_INDEX)} as settings, count(*) as locks from (${dialect.lockIds(limited.map(lockIdOf))}) as locked`,
-  )
+  await tx.query(sql`
+    select ${sql.raw(PLAN_BY_INDEX)} as settings, count(*) as locks
+    from (${dialect.lockIds(limited.map(lockIdOf))}) as locked`)
 }
 
 const lockIds = new WeakMap<ResolvedDefinition, bigint>()
@@ -222,9 +257,15 @@ async function markHeld(
   const { dialect, table } = tx.store
   const ids = picked.map(({ id }) => id)
   const begun = picked.filter(({ hasBegun }) => hasBegun).map(({ id }) => id)
-  const isUnchanged = sql`poll_at_ms <= ${dialect.nowMs} and (begun = 0 or ${dialect.isOneOf(sql`id`, 'text', begun)})`
-  const isPicked = sql`id in (select id from ${table('work')} where ${dialect.isOneOf(sql`id`, 'text', ids)} and ${unindexed(isUnchanged)}
-    ${dialect.forUpdate({ skipLocked: dialect.skipLocked })})`
+  const isUnchanged = sql`
+    poll_at_ms <= ${dialect.nowMs} and (begun = 0 or ${dialect.isOneOf(sql`id`, 'text', begun)})`
+  const unchanged = sql`
+    select id
+    from ${table('work')}
+    where ${dialect.isOneOf(sql`id`, 'text', ids)}
+      and ${unindexed(isUnchanged)}
+    ${dialect.forUpdate({ skipLocked: dialect.skipLocked })}`
+  const isPicked = sql`id in (${unchanged})`
   const rows = await tx.query<HeldRow>(hold(tx.store, holder, isPicked))
   const byId = new Map(rows.map((row) => [row.id, row]))
   return picked.flatMap(({ id }) => byId.get(id) ?? [])
@@ -232,20 +273,46 @@ async function markHeld(
 
 export interface HeldRow extends StoredItem, Record<'has_journal', unknown> {}
 
-/** `isPicked` must lock its rows FOR UPDATE, which conflicts with the writes of a former holder. */
+/**
+ * Returns the UPDATE that marks the items as held by this runner. It changes nothing if the runner's lease
+ * was revoked. `isPicked` must lock its rows FOR UPDATE, so that no write of a former holder overlaps the
+ * claim.
+ */
 export function hold(store: Store, holder: Holder, isPicked: Sql): Sql {
   const { table, dialect } = store
-  const hasJournal = dialect.singleWriter
-    ? sql`1`
-    : sql`(epoch > 1 or (select 1 from ${table('work_signal')} as e where e.incarnation = s.incarnation limit 1) is not null)::integer`
-  return sql`update ${table('work')} as s set begun = 1, events = 0, claimed_at_ms = ${dialect.nowMs},
-      parked_at_ms = null, waits_for = null, waits = null,
-      deadline_at_ms = deadline_at_ms + case when ${AWAITS_ITS_TURN} then ${dialect.nowMs} - due_at_ms else 0 end,
-      epoch = epoch + 1, holder = ${holder.owner}, held_epoch = ${holder.leaseEpoch}
-    where ${isPicked} and ${isCurrent(store, holder)} returning ${WORK_COLUMNS}, ${hasJournal} as has_journal`
+  // An item has nothing to load at its first claim, unless it has received a signal.
+  const anySignal = sql`
+    select 1
+    from ${table('work_signal')} as e
+    where e.incarnation = s.incarnation
+    limit 1`
+  const hasJournal = dialect.singleWriter ? sql`1` : sql`(epoch > 1 or (${anySignal}) is not null)::integer`
+  // The time limit of a debounced item begins with its first claim, so its deadline moves by the time that it
+  // has waited.
+  return sql`
+    update ${table('work')} as s
+    set begun = 1,
+      events = 0,
+      claimed_at_ms = ${dialect.nowMs},
+      parked_at_ms = null,
+      waits_for = null,
+      waits = null,
+      deadline_at_ms = deadline_at_ms + case
+        when ${AWAITS_ITS_TURN} then ${dialect.nowMs} - due_at_ms
+        else 0
+      end,
+      epoch = epoch + 1,
+      holder = ${holder.owner},
+      held_epoch = ${holder.leaseEpoch}
+    where ${isPicked}
+      and ${isCurrent(store, holder)}
+    returning ${WORK_COLUMNS}, ${hasJournal} as has_journal`
 }
 
-/** Needs a snapshot from after the claim, which has all writes of the former holder. New items cost no read. */
+/**
+ * Reads the calls and signals of the claimed items. Call it after the claim's statement, so that its snapshot
+ * has all writes of the former holder. Sends no statement if all items are new.
+ */
 export async function withJournals(
   tx: Pick<Transaction, 'store' | 'query'>,
   rows: readonly HeldRow[],

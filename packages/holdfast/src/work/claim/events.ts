@@ -1,4 +1,7 @@
-/** The statements with which a runner collects the events of its kinds. */
+/**
+ * The statements with which a runner collects the *events* of its items: signals, replies, cancellations and
+ * the ends of children. Each is a row of `work_signal`.
+ */
 
 import type { Log } from '../../core/diagnostics/log.ts'
 import { hiddenLimit, unindexed } from '../../store/sql/planner.ts'
@@ -18,13 +21,19 @@ import {
 } from '../rows/signals.ts'
 
 /**
- * Returns the SQL after WHERE for the unread events of the kind `g.kind`, oldest first. An event is for the holder of
- * its item, or for any runner if the item is parked. With `=` instead of BETWEEN, the planner could drop `unread_in` from the
- * order, and choose another index.
+ * Returns the SQL after WHERE for the unread events of the kind `g.kind`, oldest first. It omits the events
+ * of items that another runner holds. Any runner may read the events of a parked item.
+ *
+ * With `=` instead of BETWEEN, the planner could drop `unread_in` from the order, and choose another index.
  */
 export function unreadFor({ table }: Store, owner: string): Sql {
-  return sql`unread_in between g.kind and g.kind
-    and (select s.held_epoch is not null and s.holder <> ${owner} from ${table('work')} as s where s.id = work_id) is not true
+  const isHeldByOther = sql`(
+    select s.held_epoch is not null and s.holder <> ${owner}
+    from ${table('work')} as s
+    where s.id = work_id
+  )`
+  return sql`
+    unread_in between g.kind and g.kind and ${isHeldByOther} is not true
     order by unread_in, number`
 }
 
@@ -37,18 +46,25 @@ export async function readEvents(store: Store, kinds: readonly string[], owner: 
   const oldest = sql`${unreadFor(store, owner)} ${hiddenLimit(EVENTS_MAX)}`
   const heads = dialect.lateral
     ? sql`${given} cross join lateral (${selectSignals(store, oldest)}) as e`
-    : sql`${given} cross join ${table('work_signal')} as e on e.number in (select number from ${table('work_signal')} where ${oldest})`
+    : sql`
+        ${given}
+        cross join ${table('work_signal')} as e
+          on e.number in (select number from ${table('work_signal')} where ${oldest})`
   return (
-    await store.read<SignalRow>(
-      sql`select e.number, e.work_id, e.incarnation, e.name, e.id, e.payload, e.sent_at_ms from ${heads} order by e.number limit ${EVENTS_MAX}`,
-    )
+    await store.read<SignalRow>(sql`
+      select e.number, e.work_id, e.incarnation, e.name, e.id, e.payload, e.sent_at_ms
+      from ${heads}
+      order by e.number
+      limit ${EVENTS_MAX}`)
   ).map(toSignal)
 }
 
 /**
- * Marks events as read. Returns their number, and the `others` that have woken no item. `delivered` are those that items in memory have received.
- * The items of the `others` are woken. An event stays unread if its item is locked or is still marked as held,
- * for example while it is being parked.
+ * Marks events as read. `delivered` are the events that items in this runner's memory have received. The
+ * `others` belong to items outside its memory, which this call wakes. An event stays unread if its item is
+ * locked or is still marked as held, for example while it is being parked.
+ *
+ * Returns the number of marked events, and as `missed` the `others` that have woken no item.
  */
 export async function markRead(
   store: Store,
@@ -63,20 +79,36 @@ export async function markRead(
       field === 'workId' ? 'text' : 'bigint',
       signals.map((signal) => signal[field]),
     )
-  // Numbers can repeat, so the whole key must match.
+  // Two events can have the same number, so the other columns of the key must match too.
   const isRead = dialect.isOneOf(
     sql`(incarnation || '/' || number || '/' || name || '/' || id)`,
     'text',
     all.map(({ incarnation, number, name, id }) => `${incarnation}/${number}/${name}/${id}`),
   )
-  // A restored store may have lost that an item is held.
+  // An event stays unread while its item is unfinished and may not know of it. That includes a delivered
+  // event if the row does not name this runner as its holder, as after a restore of the store.
+  const mayMissIt = sql`(
+    select
+      s.incarnation = e.incarnation
+        and s.ended_at_ms is null
+        and (
+          s.held_epoch is null
+          or s.holder <> ${owner}
+          or s.held_epoch <> ${leaseEpoch}
+          or not (${among('incarnation', delivered, 'incarnation')})
+        )
+    from ${table('work')} as s
+    where s.id = e.work_id
+  )`
   const mark = (woken: readonly Signal[]) =>
-    sql`update ${table('work_signal')} as e set unread_in = null
-      where ${among('number', all, 'number')} and ${among('incarnation', all, 'incarnation')} and ${isRead} 
-      and ${unindexed(sql`unread_in is not null`)}
-      and (${among('incarnation', woken, 'incarnation')} or (select s.incarnation = e.incarnation and s.ended_at_ms is null
-        and (s.held_epoch is null or s.holder <> ${owner} or s.held_epoch <> ${leaseEpoch} or not (${among('incarnation', delivered, 'incarnation')}))
-        from ${table('work')} as s where s.id = e.work_id) is not true)`
+    sql`
+      update ${table('work_signal')} as e
+      set unread_in = null
+      where ${among('number', all, 'number')}
+        and ${among('incarnation', all, 'incarnation')}
+        and ${isRead}
+        and ${unindexed(sql`unread_in is not null`)}
+        and (${among('incarnation', woken, 'incarnation')} or ${mayMissIt} is not true)`
   if (others.length === 0)
     return { count: await store.autocommitExecute(mark([]), { urgent: true }), missed: [] }
   const isCancelled = among(
@@ -84,19 +116,29 @@ export async function markRead(
     others.filter(({ name }) => name === CANCEL),
     'incarnation',
   )
+  // An item that has not begun keeps its delay, unless it is cancelled.
   const isWoken = sql`begun = 1 or ${isCancelled}`
-  // An epoch above 0 makes the first claim read the events, although its snapshot may be too old to see them.
+  const parked = sql`
+    select id
+    from ${table('work')}
+    where ${among('id', others, 'workId')}
+      and ${unindexed(sql`held_epoch is null and ended_at_ms is null`)}
+    ${dialect.forUpdate({ skipLocked: dialect.skipLocked })}`
+  // The first claim of an item loads its events only if the claim's snapshot shows one, and that snapshot may
+  // be too old. An epoch above 0 makes the claim load them in any case.
   return store.transaction(
     async (tx) => {
-      const woken = await tx.query<{ incarnation: unknown }>(
-        sql`update ${table('work')} set events = case when ${isWoken} then 1 else events end,
-            due_at_ms = case when (${isWoken}) and coalesce(due_at_ms > ${dialect.nowMs}, true) then ${dialect.nowMs} else due_at_ms end,
-            epoch = ${dialect.greatest}(epoch, 1),
-            cancel = case when ${isCancelled} then 1 else cancel end
-          where id in (select id from ${table('work')} where ${among('id', others, 'workId')} and ${unindexed(sql`held_epoch is null and ended_at_ms is null`)}
-            ${dialect.forUpdate({ skipLocked: dialect.skipLocked })})
-          returning incarnation`,
-      )
+      const woken = await tx.query<{ incarnation: unknown }>(sql`
+        update ${table('work')}
+        set events = case when ${isWoken} then 1 else events end,
+          due_at_ms = case
+            when (${isWoken}) and coalesce(due_at_ms > ${dialect.nowMs}, true) then ${dialect.nowMs}
+            else due_at_ms
+          end,
+          epoch = ${dialect.greatest}(epoch, 1),
+          cancel = case when ${isCancelled} then 1 else cancel end
+        where id in (${parked})
+        returning incarnation`)
       const reached = new Set(woken.map((row) => Number(row.incarnation)))
       const count = await tx.execute(mark(others.filter(({ incarnation }) => reached.has(incarnation))))
       return { count, missed: others.filter(({ incarnation }) => !reached.has(incarnation)) }
@@ -110,10 +152,11 @@ export async function logTooLate(store: Store, log: Log, missed: readonly Signal
   const signals = missed.filter(isForReceive)
   if (signals.length === 0) return
   const ids = signals.map(({ workId }) => workId)
-  const ended = await store.read<{ name: string; incarnation: unknown }>(
-    sql`select name, incarnation from ${store.table('work')}
-      where ${store.dialect.isOneOf(sql`id`, 'text', ids)} and ${unindexed(sql`ended_at_ms is not null`)}`,
-  )
+  const ended = await store.read<{ name: string; incarnation: unknown }>(sql`
+    select name, incarnation
+    from ${store.table('work')}
+    where ${store.dialect.isOneOf(sql`id`, 'text', ids)}
+      and ${unindexed(sql`ended_at_ms is not null`)}`)
   for (const { name, incarnation } of ended) {
     const isReceived = await readReceived({ store, query: store.read }, Number(incarnation))
     for (const signal of signals)

@@ -1,13 +1,13 @@
-/** How long the other runners get to claim their shares. */
+/** How long a runner pauses after it has taken its share, so that the other runners can claim theirs. */
 const PAUSE_MS = 150
 
 /**
- * Spreads a burst over the runners. Otherwise the first one to wake would fill all its slots, and jobs that compute
- * would share one processor.
+ * Spreads a burst over the runners. Otherwise the first one to wake would fill all its slots, and jobs that
+ * compute would share one processor.
  *
- * A runner claims its share of the due items, and leaves the rest for a moment. The others may be busy, so its
- * share doubles each time that items remain. The pause ends when one of its items has left its slot, so that short
- * jobs lose no time.
+ * A runner claims its share of the due items, and then pauses, so that other runners can take the rest. Those
+ * may be busy, so the share doubles each time that items remain. The pause ends early when one of this
+ * runner's items leaves its slot, so that short jobs lose no time.
  */
 export class FairShare {
   #factor = 1
@@ -23,7 +23,10 @@ export class FairShare {
     return Math.max(0, this.#resumeAtMs - nowMs)
   }
 
-  /** Call it if the runner has left items for which it has slots. */
+  /**
+   * Starts the pause, and doubles the next share. Call it if the runner has left due items to others,
+   * although it has free slots.
+   */
   leftSome(nowMs: number): void {
     this.#factor *= 2
     this.#resumeAtMs = nowMs + PAUSE_MS

@@ -6,17 +6,32 @@ import { inIndex } from '../rows/tables.ts'
 
 const BATCH = 1_000
 
-/** Returns the SQL after FROM for the waiting items of one kind that have timed out before their pivot, as `s`. */
+/**
+ * Returns the SQL after FROM for the *overdue* items of one kind, as `s`. They wait for a claim, although
+ * their time limit has passed. A saga that has begun its pivot is left out, because it can no longer time
+ * out.
+ */
 export function overdueFrom(store: Store, name: string): Sql {
-  return sql`${store.table('work')} as s where name = ${name} and ${inIndex('deadline')}
-    and deadline_at_ms <= ${evaluatedOnce(store.dialect.nowMs)} and not ${isPastNoReturn(store, sql`s`)}`
+  return sql`
+    ${store.table('work')} as s
+    where name = ${name}
+      and ${inIndex('deadline')}
+      and deadline_at_ms <= ${evaluatedOnce(store.dialect.nowMs)}
+      and not ${isPastNoReturn(store, sql`s`)}`
 }
 
-/** Lets the overdue items bypass their limits, as cancelled ones do. Skips locked rows. */
+/**
+ * Sets `cancel` for a batch of overdue items. They then bypass their limits, as cancelled items do, so that a
+ * runner can claim and end them. Skips locked rows.
+ */
 export async function markOverdue(store: Store, name: string): Promise<void> {
   const { dialect, table } = store
-  const overdue = sql`select id from ${overdueFrom(store, name)}
-    order by deadline_at_ms ${constantLimit(BATCH)}${dialect.forUpdate({ skipLocked: dialect.skipLocked })}`
+  const overdue = sql`
+    select id
+    from ${overdueFrom(store, name)}
+    order by deadline_at_ms
+    ${constantLimit(BATCH)}
+    ${dialect.forUpdate({ skipLocked: dialect.skipLocked })}`
   await store.autocommitExecute(
     byIndex(sql`update ${table('work')} set cancel = 1 where id in (${overdue})`),
     { urgent: true },

@@ -10,11 +10,11 @@ import { RUNNERS } from '../rows/holders.ts'
 import { IS_ARMED, inIndex } from '../rows/tables.ts'
 import { unreadFor } from './events.ts'
 
-/** Selects the work of one runner. */
+/** Describes the work that one runner looks for. */
 export interface Wanted {
   readonly kinds: readonly string[]
   readonly owner: string
-  /** The names of the schedules that it declares. */
+  /** The names of the schedules that the runner's code declares. */
   readonly declared: readonly string[]
 }
 
@@ -25,11 +25,20 @@ interface Poll extends Wanted {
 
 export interface DueKind {
   readonly name: string
-  /** The loader replaces the highest count that a poll can return by Infinity. */
+  /**
+   * The number of due items, up to the poll's `maxCount`. `ClaimPlanner` replaces a count that has reached
+   * `maxCount` by Infinity.
+   */
   readonly count: number
-  /** The due time of the first item. A claim need not look before it; the next poll finds an item that arrives there. */
+  /**
+   * The due time of the kind's first item. A claim can skip the index before this time. If an item with an
+   * earlier due time commits later, the next poll finds it.
+   */
   readonly sinceMs: number
-  /** The most crashes of a counted item. Items that a crash has interrupted are counted first. */
+  /**
+   * The highest crash count among the counted items. Items that a crash has interrupted come first in the
+   * index, so the count reaches them.
+   */
   readonly crashes: number
 }
 
@@ -37,14 +46,17 @@ export interface PollResult {
   readonly due: readonly DueKind[]
   /** The kinds that have unread events for this runner. */
   readonly unread: readonly string[]
-  /** The kinds whose start SQL or Python has requested. */
+  /** The kinds that have a start request from SQL or Python. */
   readonly requested: readonly string[]
-  /** The kinds that have a schedule whose time has come. Its unfinished run may still hold it back. */
+  /**
+   * The kinds that have a schedule whose time has come. The schedule may still have to wait for its previous
+   * run to end.
+   */
   readonly ticking: readonly string[]
-  /** The time until the next tick of another kind, or Infinity. */
+  /** The time until the next scheduled run of a kind that is not in `ticking`, or Infinity. */
   readonly tickInMs: number
   readonly paused: readonly string[]
-  /** The number of other runners that have one of the kinds. */
+  /** The number of other runners that run at least one of this runner's kinds. */
   readonly peers: number
   readonly isRegistered: boolean
   readonly hasExpiredRunner: boolean
@@ -56,29 +68,62 @@ export interface PollResult {
 interface PollRow
   extends Record<'now_ms' | 'peers' | 'is_registered' | 'has_expired', unknown>,
     Record<'due_at_ms' | 'tick_at_ms' | 'unread' | 'requested' | 'is_paused' | 'due' | 'crashes', unknown> {
-  /** Null in the only row, if no kind has work. */
+  /** If no kind has work, the poll returns a single row, in which this is null. */
   readonly kind: string | null
 }
 
 export async function pollKinds(store: Store, poll: Poll): Promise<PollResult> {
   const { dialect, table } = store
-  // Starting at the first due item skips the dead rows that an open snapshot keeps before it.
-  const due = sql`select crashes from ${table('work')} where name = found.kind and ${inIndex('poll')}
-    and poll_at_ms between found.due_at_ms and now_ms order by poll_at_ms ${hiddenLimit(poll.maxCount)}`
-  // The second limit keeps the estimate low for drivers that cannot send the settings of `byIndex`.
+  // The scan starts at the first due item. While some session keeps an old snapshot, many dead index entries
+  // lie before that item.
+  const due = sql`
+    select crashes
+    from ${table('work')}
+    where name = found.kind
+      and ${inIndex('poll')}
+      and poll_at_ms between found.due_at_ms and now_ms
+    order by poll_at_ms
+    ${hiddenLimit(poll.maxCount)}`
+  // The planner cannot see the limit of `due`. The constant limit keeps its cost estimate low, so that
+  // PostgreSQL does not compile the statement if the driver cannot send the settings of `byIndex`.
+  const counted = sql`select crashes from (${due}) as heads ${constantLimit(COUNT_MAX)}`
   const ofDue = (aggregate: Sql) =>
-    sql`case when due_at_ms <= now_ms and is_paused = 0
-      then (select ${aggregate} from (select crashes from (${due}) as heads ${constantLimit(COUNT_MAX)}) as counted) end`
+    sql`case
+      when due_at_ms <= now_ms and is_paused = 0 then (select ${aggregate} from (${counted}) as counted)
+    end`
+  const sharesKind = sql`(
+    select 1
+    from ${table('work_runner')} as r
+    where r.owner = l.name
+      and ${dialect.isOneOf(sql`r.name`, 'text', poll.kinds)}
+    limit 1
+  ) = 1`
+  const peers = sql`
+    select count(*)
+    from ${table('lease')} as l
+    where scope = ${RUNNERS}
+      and until_ms > 0
+      and l.name <> ${poll.owner}
+      and ${sharesKind}`
+  // `fleet` is one row with the facts about all runners. The join adds a row for each kind that has work or
+  // is paused.
   const rows = await store.read<PollRow>(
-    byIndex(sql`with fleet as materialized (select ${dialect.nowMs} as now_ms,
-        (select count(*) from ${table('lease')} as l where scope = ${RUNNERS} and until_ms > 0 and l.name <> ${poll.owner}
-          and (select 1 from ${table('work_runner')} as r where r.owner = l.name and ${dialect.isOneOf(sql`r.name`, 'text', poll.kinds)} limit 1) = 1) as peers,
-        (select 1 from ${table('work_runner')} where owner = ${poll.owner} limit 1) as is_registered,
-        case when ${hasExpiredRunner(store)} then 1 else 0 end as has_expired)
-      select now_ms, peers, is_registered, has_expired, kind, due_at_ms, tick_at_ms, unread, requested, is_paused,
-        ${ofDue(sql`count(*)`)} as due, ${ofDue(sql`max(crashes)`)} as crashes
-      from fleet left join ${firstWork(store, poll)} 
-        on coalesce(due_at_ms, tick_at_ms, unread, requested) is not null or is_paused = 1`),
+    byIndex(sql`
+      with fleet as materialized (
+        select
+          ${dialect.nowMs} as now_ms,
+          (${peers}) as peers,
+          (select 1 from ${table('work_runner')} where owner = ${poll.owner} limit 1) as is_registered,
+          case when ${hasExpiredRunner(store)} then 1 else 0 end as has_expired
+      )
+      select
+        now_ms, peers, is_registered, has_expired, kind, due_at_ms, tick_at_ms, unread, requested, is_paused,
+        ${ofDue(sql`count(*)`)} as due,
+        ${ofDue(sql`max(crashes)`)} as crashes
+      from fleet
+      left join ${firstWork(store, poll)}
+        on coalesce(due_at_ms, tick_at_ms, unread, requested) is not null
+        or is_paused = 1`),
   )
   const fleet = rows[0] as PollRow
   const nowMs = Number(fleet.now_ms)
@@ -111,22 +156,55 @@ export async function pollKinds(store: Store, poll: Poll): Promise<PollResult> {
   }
 }
 
-/** Bounds `maxCount`. */
+/** The highest `maxCount` that a poll may have. */
 export const COUNT_MAX = 200
 
-/** A table expression with the first waiting item, tick, unread event and requested start of each kind. */
+/**
+ * Returns the table expression `found`, with one row for each kind. The row has the kind's earliest due time,
+ * its next scheduled run, its first unread event and its first start request.
+ */
 export function firstWork(store: Store, { kinds, owner, declared }: Wanted): Sql {
   const { dialect, table } = store
-  return sql`(select g.kind,
-      (select poll_at_ms from ${table('work')} where name = g.kind and ${inIndex('poll')} order by poll_at_ms limit 1) as due_at_ms,
-      (select next_at_ms from ${table('work_schedule')} where work_name = g.kind and ${IS_ARMED}
-        and (is_declared = 0 or ${dialect.isOneOf(sql`name`, 'text', declared)}) order by next_at_ms limit 1) as tick_at_ms,
+  const firstDue = sql`
+    select poll_at_ms
+    from ${table('work')}
+    where name = g.kind
+      and ${inIndex('poll')}
+    order by poll_at_ms
+    limit 1`
+  const nextTick = sql`
+    select next_at_ms
+    from ${table('work_schedule')}
+    where work_name = g.kind
+      and ${IS_ARMED}
+      and (is_declared = 0 or ${dialect.isOneOf(sql`name`, 'text', declared)})
+    order by next_at_ms
+    limit 1`
+  const firstRequest = sql`
+    select number
+    from ${table('work_request')}
+    where name = g.kind
+    order by number
+    limit 1`
+  return sql`(
+    select
+      g.kind,
+      (${firstDue}) as due_at_ms,
+      (${nextTick}) as tick_at_ms,
       (select number from ${table('work_signal')} where ${unreadFor(store, owner)} limit 1) as unread,
-      (select number from ${table('work_request')} where name = g.kind order by number limit 1) as requested,
+      (${firstRequest}) as requested,
       case when ${isKindPaused(store, sql`g.kind`)} then 1 else 0 end as is_paused
-    from ${kindsAs(dialect, kinds)} limit ${kinds.length}) as found`
+    from ${kindsAs(dialect, kinds)}
+    limit ${kinds.length}
+  ) as found`
 }
 
 export function hasExpiredRunner(store: Store): Sql {
-  return sql`exists (select 1 from ${store.table('lease')} where scope = ${RUNNERS} and until_ms > 0 and not ${isLeased(store)})`
+  return sql`exists (
+    select 1
+    from ${store.table('lease')}
+    where scope = ${RUNNERS}
+      and until_ms > 0
+      and not ${isLeased(store)}
+  )`
 }

@@ -1,9 +1,11 @@
 /**
- * PostgreSQL: claims a quota of each due kind with one statement. If the journal has writes waiting, that is their statement,
- * so a backlog costs one round trip for the ends of some jobs and the claim of the next.
+ * PostgreSQL: claims a *quota*, a given number of items, of each due kind with one statement. If the journal
+ * has writes waiting, the claim joins their statement. With a backlog, one round trip thus records the ends
+ * of some jobs and claims the next ones.
  *
- * It takes only items that the scheduler would pick too, but may take fewer. It knows no rates and no suspects, and does not
- * look behind the heads that a key blocks. The loader then calls `claimScheduled`.
+ * This claim takes only items that the scheduler would pick too, but may take fewer. It handles neither rates
+ * nor items that are suspected of crashing their runner. It does not look past the first due items if their
+ * keys are at their limit. In these cases, the loader calls `claimScheduled`.
  */
 
 import { failpoint } from '../../core/diagnostics/failpoint.ts'
@@ -31,11 +33,14 @@ export interface Quota extends Pick<DueKind, 'name' | 'sinceMs'> {
 interface QuotaClaim {
   readonly holder: Holder
   readonly quotas: readonly Quota[]
-  /** True if the kinds compete for slots. The claim then takes only the highest priority that is due in any of them. */
+  /**
+   * True if the kinds compete for slots. The claim then takes only the highest priority that is due in any of
+   * them.
+   */
   readonly isContested: boolean
 }
 
-/** Bounds the sum of the quotas. */
+/** The most items that one claim takes, of all kinds together. */
 export const CLAIMED_MAX = 200
 
 export async function claimQuotas(
@@ -49,7 +54,8 @@ export async function claimQuotas(
     expressions: (afterWrites) => expressionsOf(store, options, afterWrites),
     columns: CLAIMED,
   }
-  // The store counts an item towards its limits until its end has committed.
+  // The store counts an item towards its limits until its end has committed. So wait for the writes in
+  // flight, which may free slots.
   const isLimited = options.quotas.some(({ definition }) => definition.isLimited)
   if (isLimited) await journal.answered()
   await failpoint('work.picked')
@@ -73,7 +79,15 @@ const CLAIMED = sql`${WORK_COLUMNS}, has_journal, turn`
 const QUOTA = columns('kind due_at_ms quota lock_id concurrency concurrency_per_key')
 const NO_LIMIT = Number.MAX_SAFE_INTEGER
 
-/** `usage` has a row for each kind. Its `keys` are those of the held items, or null if the limits could not be locked. */
+/**
+ * Returns the claim as common table expressions:
+ * - `usage` locks the limits of each kind, and has one row for it. Its `keys` are the keys of the held items,
+ *   or null if the limits could not be locked.
+ * - `top`, if the kinds compete, is the highest priority that is due.
+ * - `picked` locks the most urgent items, as many as the quota and `concurrency` allow.
+ * - `taken` marks those as held that also fit `concurrencyPerKey`.
+ * - `claimed` is the result.
+ */
 function expressionsOf(store: Store, { holder, quotas, isContested }: QuotaClaim, afterWrites: Sql): Sql {
   const search = { owner: holder.owner, crashesRefused: SUSPECT_CRASHES, locked: [] }
   const given = inLockOrder(quotas).map(({ name, sinceMs, count, definition }) => {
@@ -87,39 +101,84 @@ function expressionsOf(store: Store, { holder, quotas, isContested }: QuotaClaim
       concurrencyPerKey,
     ]
   })
-  // The limit reads `keys`, so that a kind's limits are locked before any of its items is.
-  const limit = sql`select case when u.keys is null then 0 else greatest(0, least(u.quota, u.concurrency - cardinality(u.keys))) end`
+  // This query reads `keys`, which forces PostgreSQL to lock a kind's limits before it locks any of the
+  // kind's items.
+  const limit = sql`
+    select case
+      when u.keys is null then 0
+      else greatest(0, least(u.quota, u.concurrency - cardinality(u.keys)))
+    end`
   const top = isContested ? sql`top as materialized (${selectTopRank(store, quotas, search)}),` : sql``
   const heads = lockMostUrgent(store, search, limit, isContested ? sql`(select rank from top)` : sql`0`)
   const hasKeyLimit = quotas.some(({ definition }) => definition.options.concurrencyPerKey !== undefined)
   const fitting = hasKeyLimit ? withinKeyLimits(store) : ALL_PICKED
   const ofOthers = selectHeldWork(store, sql`id`, sql`name = g.kind and holder <> ${holder.owner}`)
   const seenHeld = hasKeyLimit ? sql`array(${ofOthers})` : sql`cast('{}' as text[])`
-  return sql`usage as materialized (select g.kind, g.due_at_ms, g.quota, g.concurrency, g.concurrency_per_key,
-      case when not (${afterWrites}) then null when g.lock_id is null then cast('{}' as text[])
-        else ${store.table('work_lock_limits')}(g.kind, g.lock_id, ${seenHeld}) end as keys
-      from ${rowsOf(store.dialect, 'g', QUOTA, given)} where ${limitReply(store)}),${top}
-    picked as materialized (select s.id, s.begun as had_begun, s.urgency, s.turn, u.kind as of_kind, s.key,
+  return sql`
+    usage as materialized (
+      select
+        g.kind, g.due_at_ms, g.quota, g.concurrency, g.concurrency_per_key,
+        case
+          when not (${afterWrites}) then null
+          when g.lock_id is null then cast('{}' as text[])
+          else ${store.table('work_lock_limits')}(g.kind, g.lock_id, ${seenHeld})
+        end as keys
+      from ${rowsOf(store.dialect, 'g', QUOTA, given)}
+      where ${limitReply(store)}
+    ),${top} picked as materialized (
+      select
+        s.id,
+        s.begun as had_begun,
+        s.urgency, s.turn,
+        u.kind as of_kind,
+        s.key,
         u.concurrency_per_key - cardinality(array_positions(u.keys, s.key)) as room_of_key
-      from usage as u cross join lateral (select id, begun, urgency, coalesce(work_key, '') as key, row_number() over () as turn from (${heads}) as heads) as s
-      ${constantLimit(CLAIMED_MAX)}),
+      from usage as u
+      cross join lateral (
+        select id, begun, urgency, coalesce(work_key, '') as key, row_number() over () as turn
+        from (${heads}) as heads
+      ) as s
+      ${constantLimit(CLAIMED_MAX)}
+    ),
     taken as (${hold(store, holder, sql`id = any(array(${fitting}))`)}),
-    claimed as (select ${CLAIMED} from taken join picked using (id))`
+    claimed as (
+      select ${CLAIMED}
+      from taken
+      join picked using (id)
+    )`
 }
 
 const ALL_PICKED = sql`select id from picked`
 
-/** A due item that has begun, and that the claim has skipped because its row is locked, keeps its place in its key. */
+/**
+ * Selects the ids of the picked items that fit `concurrencyPerKey`. The claim may have skipped a due item
+ * that has begun, because its row is locked. Such an item counts too, so that no new item of its key
+ * overtakes it.
+ */
 function withinKeyLimits({ table, dialect }: Store): Sql {
-  const skipped = sql`select count(*) from ${table('work')} as s
-    where name = p.of_kind and urgency = p.urgency + 1 and ${inIndex('urgency')} and poll_at_ms <= ${evaluatedOnce(dialect.nowMs)}
-      and coalesce(work_key, '') = p.key and ${unindexed(sql`not (id = any(array(${ALL_PICKED})))`)}`
-  return sql`select id from (select id, had_begun, urgency, of_kind, key, room_of_key,
-      row_number() over (partition by of_kind, key order by turn) as n from picked) as p
+  const skipped = sql`
+    select count(*)
+    from ${table('work')} as s
+    where name = p.of_kind
+      and urgency = p.urgency + 1
+      and ${inIndex('urgency')}
+      and poll_at_ms <= ${evaluatedOnce(dialect.nowMs)}
+      and coalesce(work_key, '') = p.key
+      and ${unindexed(sql`not (id = any(array(${ALL_PICKED})))`)}`
+  return sql`
+    select id
+    from (
+      select
+        id, had_begun, urgency, of_kind, key, room_of_key,
+        row_number() over (partition by of_kind, key order by turn) as n
+      from picked
+    ) as p
     where n <= room_of_key - case when had_begun = 1 then 0 else (${skipped}) end`
 }
 
-/** All claims lock the limits in one order, so they cannot deadlock. */
+/**
+ * Sorts the kinds by the ids of their advisory locks. All claims lock in this order, so they cannot deadlock.
+ */
 function inLockOrder(quotas: readonly Quota[]): Quota[] {
   return quotas.toSorted((a, b) => Number(lockIdOf(a.definition) - lockIdOf(b.definition)))
 }

@@ -1,7 +1,9 @@
 /**
- * The windows of rate limits. `work_rate_window` has one row for each kind with a `rate`, and one for each key with a `ratePerKey`.
+ * The windows of rate limits. `work_rate_window` has one row for each kind with a `rate`, and one for each
+ * key with a `ratePerKey`.
  *
- * Only a claim counts. So that every attempt of a job counts, such a job is parked before each retry, and claimed again.
+ * A rate counts claims, not attempts. So that every attempt of a job counts, a job with a rate leaves memory
+ * before each retry, and is claimed again.
  */
 import { CLOCK_TOLERANCE_MS } from '../../core/time/clock-tolerance.ts'
 import type { Expiry } from '../../primitives/worker/expiry.ts'
@@ -15,30 +17,47 @@ export function hasRate({ options }: ResolvedDefinition): boolean {
   return (options.rate ?? options.ratePerKey) !== undefined
 }
 
-/** True for a kind whose retries count towards a rate. They wait in line with the jobs that have not begun. */
+/**
+ * True for a kind whose retries count towards a rate. Such retries do not go first, but wait in line with the
+ * jobs that have not begun.
+ */
 export function hasRatedRetries(definition: ResolvedDefinition): boolean {
   return definition.kind === 'job' && hasRate(definition)
 }
 
-/** True if the jobs of a key must still wait for a retry of that key, although the retry has no precedence over other keys. */
+/**
+ * True for a job with both a rate and `concurrencyPerKey`. Its retries do not go before new jobs in general,
+ * but new jobs of the same key must wait for them.
+ */
 export function retriesHoldTheirKey(definition: ResolvedDefinition): boolean {
   return hasRatedRetries(definition) && definition.options.concurrencyPerKey !== undefined
 }
 
 /**
- * Returns the SQL condition that a claim counts towards the rates, for a value of the column `urgency`. From 10,000 on, the work only
- * has to end. An odd value means that it has begun, which frees a saga, but not a job.
+ * Returns the SQL condition that the claim of an item with this `urgency` counts towards the rates. From
+ * 10,000 on, the item only has to end, and does not count. An odd value means that the item has begun. A saga
+ * counts only when it begins, but a job counts with each attempt.
  */
 export function isRatedUrgency({ kind }: ResolvedDefinition, urgency: Sql): Sql {
   return kind === 'job' ? sql`${urgency} < 10000` : sql`(${urgency} < 10000 and ${urgency} % 2 = 0)`
 }
 
-/** Returns the SQL for what the current window has counted: that of a key, or without `key` that of the whole kind. */
+/**
+ * Returns the SQL for the number of claims in the current window: those of one key, or without `key` those of
+ * the whole kind.
+ */
 export function usedInWindow(store: Store, name: string, rate: Rate | undefined, key?: Sql): Sql {
   if (rate === undefined) return sql`0`
   const rateKey = key === undefined ? sql`${name}` : sql`${`${name}\n`} || coalesce(${key}, '')`
-  return sql`coalesce((select f.used from ${store.table('work_rate_window')} as f
-    where f.rate_key = ${rateKey} and ${isCurrent(store, rate)}), 0)`
+  return sql`coalesce(
+    (
+      select f.used
+      from ${store.table('work_rate_window')} as f
+      where f.rate_key = ${rateKey}
+        and ${isCurrent(store, rate)}
+    ),
+    0
+  )`
 }
 
 /** Returns the SQL condition that the current window has room. */
@@ -75,18 +94,29 @@ async function addToWindows(tx: Transaction, rate: Rate, rateKeys: readonly stri
     rateKeys.map((key) => [key]),
   )
   const current = isCurrent(tx.store, rate)
-  await tx.execute(
-    sql`insert into ${table('work_rate_window')} as f (rate_key, window_at_ms, window_ms, used)
-      select g.rate_key, ${dialect.nowMs}, cast(${Math.ceil(rate.perMs)} as bigint), count(*) from ${rows} where 1 = 1 group by g.rate_key
-      on conflict (rate_key) do update set window_ms = excluded.window_ms, (window_at_ms, used) = (select
-        case when is_current then f.window_at_ms else excluded.window_at_ms end,
-        case when is_current then f.used else 0 end + excluded.used from (select ${current} as is_current) as w)`,
-  )
+  // If the stored window is still current, the claims are added to it. Otherwise a new window begins now.
+  const nextWindow = sql`
+    select
+      case when is_current then f.window_at_ms else excluded.window_at_ms end,
+      case when is_current then f.used else 0 end + excluded.used
+    from (select ${current} as is_current) as w`
+  await tx.execute(sql`
+    insert into ${table('work_rate_window')} as f (rate_key, window_at_ms, window_ms, used)
+    select g.rate_key, ${dialect.nowMs}, cast(${Math.ceil(rate.perMs)} as bigint), count(*)
+    from ${rows}
+    where 1 = 1
+    group by g.rate_key
+    on conflict (rate_key) do update
+    set window_ms = excluded.window_ms, (window_at_ms, used) = (${nextWindow})`)
 }
 
-/** A window that begins far in the future was written with a wrong clock, and is ignored. */
+/**
+ * Returns the condition that the window `f` has not ended. A window that begins far in the future was written
+ * with a wrong clock, and counts as ended.
+ */
 function isCurrent({ dialect }: Store, { perMs }: Rate): Sql {
-  return sql`f.window_at_ms - (select ${dialect.nowMs}) between ${1 - Math.ceil(perMs)} and ${CLOCK_TOLERANCE_MS}`
+  return sql`
+    f.window_at_ms - (select ${dialect.nowMs}) between ${1 - Math.ceil(perMs)} and ${CLOCK_TOLERANCE_MS}`
 }
 
 export const windowExpiry: Expiry = {

@@ -11,18 +11,26 @@ import { setWoken, wakeRunner } from '../rows/wake-runners.ts'
 
 interface Sweep {
   readonly hasExpiredRunner: boolean
-  /** If true, the items of other runners stay held, because those may be alive. */
+  /**
+   * True shortly after an outage of the store. The items of other runners then stay held, because those
+   * runners may be alive and about to acquire their leases again.
+   */
   readonly isAfterOutage: boolean
-  /** If false, the runner itself is to blame for the loss of its former lease. */
+  /**
+   * True if this runner has lost its former lease in an outage of the store. False if the cause was in its
+   * own process, such as a blocked event loop.
+   */
   readonly wasLostInOutage: boolean
   isInMemory(id: string): boolean
 }
 
 /**
- * Releases the items of dead runners, and those that this runner has dropped from memory. Returns their number, and the items
- * that an outage has taken from this runner. It must claim those again, because their attempts may still run in its process.
+ * Releases the items of dead runners, and those that this runner has dropped from memory. Returns the number
+ * of released items. Also returns, as `own`, the items that this runner has dropped because of an outage. The
+ * caller must claim those again, because their attempts may still be running in this process.
  *
- * Reads the store before checking memory. In the opposite order, a newly started item could be released by mistake.
+ * Reads the store before it checks the memory. In the opposite order, a newly started item could be released
+ * by mistake.
  */
 export async function sweep(
   store: Store,
@@ -50,45 +58,71 @@ export async function sweep(
   return { released, own }
 }
 
-/** Returns the items that the store lists for this runner, or for a runner without a live lease. */
+/** Returns the items that are marked as held by this runner, or by a runner without a live lease. */
 function readHeld(store: Store, { owner, leaseEpoch }: Holder) {
   const live = sql`select name from ${store.table('lease')} where scope = ${RUNNERS} and ${isLeased(store)}`
   return store.read<{ id: string; holder: string; is_former: unknown }>(
     selectHeldWork(
       store,
-      sql`id, holder, case when held_epoch <> ${leaseEpoch} and ended_at_ms is null then 1 else 0 end as is_former`,
+      sql`
+        id, holder,
+        case when held_epoch <> ${leaseEpoch} and ended_at_ms is null then 1 else 0 end as is_former`,
       sql`(holder = ${owner} or holder not in (${live}))`,
     ),
   )
 }
 
 /**
- * Raises the epoch of expired leases, and of the released ones of `owners`, so that no write under them can commit.
- * As in a takeover (see `lockExpired`), the heartbeat is deleted first, and a lease with a write in flight is skipped.
+ * Raises the epochs of the runners' expired leases, so that no write under them can commit. Does the same for
+ * the leases that `owners` have released. As in a takeover (see `lockExpired`), the heartbeat is deleted
+ * first, and a lease with a write in flight is skipped.
  */
 async function revoke(store: Store, owners: readonly string[]): Promise<void> {
   const { dialect, table } = store
   const expired = unlockedHeartbeats(store, sql`until_ms <= ${dialect.nowMs}`)
-  for (const statement of [
-    sql`delete from ${table('heartbeat')} where ${expired}`,
-    sql`update ${table('lease')} set epoch = epoch + 1, until_ms = 0, heartbeat = null where scope = ${RUNNERS} and name in (select name from ${table('lease')}
-      where scope = ${RUNNERS} and until_ms <= ${dialect.nowMs} and case when until_ms = 0 then ${dialect.isOneOf(sql`name`, 'text', owners)}
-        else (select 1 ${fromHeartbeat(store, sql`heartbeat`)}) is null end${dialect.forUpdate({ skipLocked: dialect.skipLocked })})`,
-    sql`delete from ${table('work_runner')} as r where r.owner > '' and not exists (select 1 from ${leaseOf(store, sql`r.owner`)} and until_ms > 0)`,
-  ])
+  // A released lease has `until_ms = 0`. Any other lease has ended once its heartbeat is deleted.
+  const hasEnded = sql`case
+    when until_ms = 0 then ${dialect.isOneOf(sql`name`, 'text', owners)}
+    else (select 1 ${fromHeartbeat(store, sql`heartbeat`)}) is null
+  end`
+  const endedLeases = sql`
+    select name
+    from ${table('lease')}
+    where scope = ${RUNNERS}
+      and until_ms <= ${dialect.nowMs}
+      and ${hasEnded}
+    ${dialect.forUpdate({ skipLocked: dialect.skipLocked })}`
+  const hasLease = sql`exists (select 1 from ${leaseOf(store, sql`r.owner`)} and until_ms > 0)`
+  const deleteHeartbeats = sql`delete from ${table('heartbeat')} where ${expired}`
+  const raiseEpochs = sql`
+    update ${table('lease')}
+    set epoch = epoch + 1, until_ms = 0, heartbeat = null
+    where scope = ${RUNNERS}
+      and name in (${endedLeases})`
+  const forgetEndedRunners = sql`
+    delete from ${table('work_runner')} as r
+    where r.owner > ''
+      and not ${hasLease}`
+  for (const statement of [deleteHeartbeats, raiseEpochs, forgetEndedRunners])
     await store.autocommitExecute(statement, { urgent: true })
 }
 
-/** An orderly stop, with the step that it has aborted in each item. */
+/**
+ * An orderly stop of the runner. `steps` maps the id of each interrupted item to the step that the stop has
+ * aborted.
+ */
 interface Stop {
   readonly steps: ReadonlyMap<string, string | null>
   readonly signal: AbortSignal
 }
 
 /**
- * Makes items available for loading again after their runner has crashed or dropped them. Marks the outcome
- * of their unfinished calls as unknown. Without `own`, releases only items whose lease was revoked. An item that has
- * ended only stops counting towards its limits.
+ * Makes items available for a new claim after their runner has crashed or dropped them. Marks the outcome of
+ * their unfinished calls as unknown. With `own`, releases the items of that runner. Without it, releases only
+ * items whose holder's lease was revoked.
+ *
+ * An item can stay held after its end, while an attempt still runs. Its release only stops it from counting
+ * towards its limits.
  */
 export async function release(
   store: Store,
@@ -105,22 +139,37 @@ export async function release(
       'text',
       rows.map(({ id }) => id),
     )
-  // A holder that has a lease again takes its items back itself.
+  // After an outage, a runner acquires its lease again and recovers its own items. Other runners release an
+  // item only if its holder has no live lease.
   const isLost = own
     ? sql`holder = ${own.owner} and held_epoch <= ${own.leaseEpoch}`
-    : sql`(select l.epoch > s.held_epoch and not ${isLeased(store)} from ${leaseOf(store, sql`s.holder`)}) is not false`
+    : sql`(
+        select l.epoch > s.held_epoch and not ${isLeased(store)}
+        from ${leaseOf(store, sql`s.holder`)}
+      ) is not false`
   return store.transaction(
     async (tx) => {
-      // Lock first. In one statement, the lease of a newer holder could be missing from the snapshot.
-      const locked = await tx.query<{ id: string }>(
-        sql`select id from ${table('work')} where ${dialect.isOneOf(sql`id`, 'text', ids)}${dialect.forUpdate({ skipLocked: dialect.skipLocked })}`,
-      )
-      // An item that was started in this process can reach its runner after the sweep has read its row.
+      // Lock the rows first, and check their holders in a second statement. A single statement could wait for
+      // another runner's claim, and then miss that runner's lease in its old snapshot.
+      const locked = await tx.query<{ id: string }>(sql`
+        select id
+        from ${table('work')}
+        where ${dialect.isOneOf(sql`id`, 'text', ids)}
+        ${dialect.forUpdate({ skipLocked: dialect.skipLocked })}`)
+      // Check the memory again. An item that was started in this process can reach the runner after the sweep
+      // has read its row.
       const absent = locked.filter(({ id }) => !isInMemory(id))
-      const rows = await tx.query<{ id: string; name: string; incarnation: unknown; ended_at_ms: unknown }>(
-        sql`select id, name, incarnation, ended_at_ms from ${table('work')} as s
-          where ${among(absent)} and ${unindexed(sql`held_epoch is not null`)} and ${isLost}`,
-      )
+      const rows = await tx.query<{
+        id: string
+        name: string
+        incarnation: unknown
+        ended_at_ms: unknown
+      }>(sql`
+        select id, name, incarnation, ended_at_ms
+        from ${table('work')} as s
+        where ${among(absent)}
+          and ${unindexed(sql`held_epoch is not null`)}
+          and ${isLost}`)
       for (const name of new Set(rows.map((row) => row.name))) tx.afterCommit(() => wakeRunner(store, name))
       const [ended, open] = [
         rows.filter((row) => row.ended_at_ms !== null),
@@ -134,19 +183,28 @@ export async function release(
         tx,
         open.map(({ id }) => id),
       )
-      await tx.execute(
-        sql`update ${table('work')} as s set held_epoch = null, epoch = epoch + 1, ${setWoken(store)}, mismatched_at_ms = null${countOf(store, after)}
-          where ${among(open)}`,
-      )
+      // The new epoch refuses late writes of the former holder. The item becomes due at once.
+      await tx.execute(sql`
+        update ${table('work')} as s
+        set held_epoch = null,
+          epoch = epoch + 1,
+          ${setWoken(store)},
+          mismatched_at_ms = null${countOf(store, after)}
+        where ${among(open)}`)
       return rows.length
     },
     { isolation: 'read-committed', urgent: true, ...(typeof after === 'object' && { signal: after.signal }) },
   )
 }
 
-/** Returns the assignments that count the interruption. An outage of the store says nothing about the item. */
+/**
+ * Returns the assignments that count a crash, or an interruption by a stop. An outage of the store is not
+ * counted, because the item has not caused it.
+ */
 function countOf({ dialect }: Store, after: 'crash' | 'outage' | Stop): Sql {
   if (typeof after === 'string') return after === 'crash' ? sql`, crashes = crashes + 1` : sql``
-  return sql`, interruptions = interruptions + 1,
-    interrupted_step = (select g.step from ${dialect.rowsAs('g', columns('work_id step'), [...after.steps])} where g.work_id = s.id)`
+  const steps = dialect.rowsAs('g', columns('work_id step'), [...after.steps])
+  return sql`,
+    interruptions = interruptions + 1,
+    interrupted_step = (select g.step from ${steps} where g.work_id = s.id)`
 }

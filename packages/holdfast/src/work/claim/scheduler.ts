@@ -2,7 +2,8 @@
  * Decides which due items run next. Uses no clock and no I/O. See docs/design/work-scheduling.md.
  *
  * An item occupies a slot of its concurrency limits only while a runner has it in memory. It counts towards a
- * rate when it begins, and a job does so with each attempt. Cancelled items bypass all limits, so that they can end without delay.
+ * rate when it begins, and a job does so with each attempt. Cancelled items bypass all limits, so that they
+ * can end without delay.
  *
  * Within one priority, the kinds of work take turns (slot-shares.ts). The run of a schedule comes first, and
  * needs no free slot of the runner.
@@ -21,11 +22,14 @@ export interface Candidate {
   readonly hasBegun: boolean
   readonly isCancelled: boolean
   readonly crashes: number
-  /** True if its claim counts towards the rates of its kind. */
+  /** True if claiming this item counts towards the rates of its kind. */
   readonly isRated: boolean
-  /** What the current window of `ratePerKey` has counted for its key. */
+  /** The number of claims of the item's key in the current window of `ratePerKey`. */
   readonly usedByKey: number
-  /** True if it must not begin yet, because a retry of its key is due. See `isBehindRetry` in candidates.ts. */
+  /**
+   * True if the item must not begin yet, because a retry with the same key is due. See `isBehindRetry` in
+   * candidates.ts.
+   */
   readonly isBehindRetry: boolean
 }
 
@@ -50,12 +54,21 @@ export interface Schedule {
   readonly blockedByKey: ReadonlySet<string>
 }
 
-/** After this many runner crashes in a row, an item is suspected of causing them. */
+/**
+ * After its runner has crashed this many times in a row, an item is a *suspect*: it may be causing the
+ * crashes.
+ */
 export const SUSPECT_CRASHES = 2
-/** How many suspects may run together. The groups shrink with each crash, until the cause runs alone. */
+/**
+ * How many suspects may run together, by their number of crashes. The groups shrink with each crash. From
+ * four crashes on, a suspect runs without any other, so that only the real cause keeps crashing.
+ */
 const SUSPECTS_TOGETHER = [Infinity, Infinity, 50, 7]
 
-/** Returns the lowest crash count with which no item can join these suspects. */
+/**
+ * `suspects` has the crash counts of the suspects that are running. Returns the crash count from which an
+ * item must not be claimed now, because too many suspects would run together.
+ */
 export function crashesRefused(suspects: readonly number[]): number {
   if (suspects.length === 0) return 2 ** 31 - 1
   const fits = (crashes: number): boolean => suspects.length < (SUSPECTS_TOGETHER[crashes] ?? 1)
@@ -93,8 +106,8 @@ export function schedule(
 }
 
 /**
- * Divides the free slots among kinds, in the turns that `schedule` gives to items of one priority. `wanted` has the most items
- * that each kind can take.
+ * Divides the free slots among kinds. The kinds take turns, as they do in `schedule` for items of one
+ * priority. `wanted` has the most items that each kind can take.
  */
 export function divideSlots(
   wanted: ReadonlyMap<string, number>,
@@ -116,8 +129,9 @@ export function divideSlots(
 }
 
 /**
- * Within a priority, an item that has begun comes first. That does not hold for a retry that counts towards a rate, because a few
- * failing jobs would then take every window.
+ * Returns the sort key of an item, of which the highest goes first. Within a priority, an item that has begun
+ * goes before new items. That does not hold for a retry that counts towards a rate, because a few failing
+ * jobs would then use up the rate in every window.
  */
 function precedenceOf(item: Candidate): number {
   return item.isRated ? 2 * rankOf(item) : item.urgency
@@ -128,7 +142,10 @@ function rankOf({ urgency }: Candidate): number {
   return Math.floor(urgency / 2)
 }
 
-/** Interleaves the kinds, and keeps the order within each kind. The caller changes `shares` as it picks. */
+/**
+ * Yields the items by priority. Within a priority, the kinds take turns, and each kind keeps its order.
+ * `shares` decides whose turn it is, so the caller must update it with each pick.
+ */
 function* inTurns(sorted: readonly Candidate[], shares: SlotShares): Generator<Candidate> {
   const names = [...new Set(sorted.map(({ name }) => name))]
   const stacks = new Map(names.map((name) => [name, sorted.filter((item) => item.name === name).reverse()]))

@@ -3,12 +3,12 @@ import type { ResolvedDefinition, ResolvedWorkOptions } from '../definition/defi
 /**
  * Shares the slots of one runner among the kinds of work.
  *
- * The kind with the fewest active items is next, and among those the kind whose last turn is longest ago. Turns
- * do not help while long jobs fill every slot, so one slot stays free for each kind without an active item, up
- * to a tenth of all slots.
+ * A free slot goes to the kind with the fewest active items. Among equals, it goes to the kind that has
+ * waited longest since its last slot. That does not help while long jobs fill every slot. So one slot stays
+ * free for each kind without an active item, up to a tenth of all slots.
  */
 export class SlotShares {
-  /** The slots that a claim in flight may fill. */
+  /** The number of slots that are reserved for a claim in flight. */
   claimed = 0
   readonly #slots: number
   readonly #limits: ReadonlyMap<string, number>
@@ -45,12 +45,12 @@ export class SlotShares {
     const { active } = this.#of(name)
     const own = active === 0 ? 1 : 0
     const reserved = Math.min(this.#idleKinds - own, Math.floor(this.#slots / 10))
-    // A claim in flight may be for this kind.
+    // The slots of a claim in flight are subtracted too, because that claim may be for this kind.
     const belowLimit = Math.max(0, (this.#limits.get(name) ?? Infinity) - active - this.claimed)
     return Math.min(belowLimit, Math.max(this.free - reserved, Math.min(own, this.free)))
   }
 
-  /** Returns a negative number if the turn of `a` comes before that of `b`. */
+  /** Returns a negative number if the kind `a` gets a free slot before the kind `b`. */
   compare(a: string, b: string): number {
     const [first, second] = [this.#of(a), this.#of(b)]
     return first.active - second.active || first.turn - second.turn
@@ -78,7 +78,10 @@ export class SlotShares {
   }
 }
 
-/** A job often computes. A saga mostly waits for other services, and ten slow calls must not stop the rest of its kind. */
+/**
+ * The default of `concurrencyPerWorker`. A job gets few slots, because it often uses the processor. A saga
+ * mostly waits for other services, and ten slow calls must not hold back all other sagas of its kind.
+ */
 const SLOTS_PER_KIND = { job: 10, saga: 100, schedule: 100 }
 
 /** The limits of one kind in one worker. Operators read them from `work_runner`. */
@@ -87,12 +90,18 @@ export interface Limits
   readonly concurrencyPerWorker: number
 }
 
-/** True if one of the limits holds across workers. Only a claim in the store can then begin an item. */
+/**
+ * True if the kind has a limit that holds across workers. Its items must then be claimed in the store, and
+ * cannot begin directly in the process that starts them.
+ */
 export function isLimited(limits: Omit<Limits, 'concurrencyPerWorker'>): boolean {
   return (limits.concurrency ?? limits.concurrencyPerKey ?? limits.rate ?? limits.ratePerKey) !== undefined
 }
 
-/** A kind has the default number of slots, unless the application has set a larger limit for it or for the worker. */
+/**
+ * Returns the limits of a kind in this worker. Unless the kind sets `concurrencyPerWorker`, it gets
+ * `SLOTS_PER_KIND`, or the largest concurrency that the application has set for the kind or for the worker.
+ */
 export function limitsOf({ kind, options }: ResolvedDefinition, ofWorker: number | undefined): Limits {
   const { concurrency, concurrencyPerKey, rate, ratePerKey } = options
   const {

@@ -1,6 +1,8 @@
 /**
- * Wakes work before its time, but only on evidence. Each search reads an index range that is usually empty, so its cost
- * does not depend on the waiting work. If a due time was correct after all, the replay parks the item again.
+ * Makes waiting items and schedules due now if their stored time may be wrong: the clock was ahead when it
+ * was written, or the item waits for code that a new runner may have. Each search reads an index range that
+ * is usually empty, so its cost does not depend on the amount of waiting work. If a due time was correct
+ * after all, the replay parks the item again.
  */
 import { CLOCK_TOLERANCE_MS } from '../../core/time/clock-tolerance.ts'
 import { byIndex, constantLimit, evaluatedOnce, unindexed } from '../../store/sql/planner.ts'
@@ -10,7 +12,10 @@ import { inIndex } from '../rows/tables.ts'
 
 const BATCH = 1_000
 
-/** Call it when a runner starts, and when the store's clock has gone back. */
+/**
+ * Wakes such work of the kinds `names`. Call it when a runner starts, and when the store's clock has gone
+ * back.
+ */
 export async function wakeEarly(store: Store, ...names: string[]): Promise<void> {
   const { dialect, table } = store
   const { nowMs } = dialect
@@ -18,13 +23,21 @@ export async function wakeEarly(store: Store, ...names: string[]): Promise<void>
   const isOwn = dialect.isOneOf(sql`name`, 'text', names)
   const items = (range: Sql) =>
     sql`select id from ${table('work')} where ${range} and ${unindexed(sql`poll_at_ms > ${nowMs}`)}`
-  const wake = sql`update ${table('work')} set due_at_ms = ${nowMs}, parked_at_ms = null where id in`
+  const wake = (found: Sql) => sql`
+    update ${table('work')}
+    set due_at_ms = ${nowMs}, parked_at_ms = null
+    where id in (${found})`
   // The last tick is rewound to slightly before now, so that a tick that has just become due is not skipped.
-  const rewind = sql`update ${table('work_schedule')} set last_tick_ms = ${nowMs} - ${CLOCK_TOLERANCE_MS}, next_at_ms = ${nowMs} where name in`
-  const repairs: [select: Sql, update: Sql][] = [
-    // A new runner may have the matching code.
+  const rewind = (found: Sql) =>
+    sql`
+      update ${table('work_schedule')}
+      set last_tick_ms = ${nowMs} - ${CLOCK_TOLERANCE_MS}, next_at_ms = ${nowMs}
+      where name in (${found})`
+  const repairs: [select: Sql, update: (found: Sql) => Sql][] = [
+    // These items wait for code that matches their journal, and a new runner may have that code.
     [items(sql`${inIndex('mismatched')} and ${isOwn}`), wake],
-    // The others were started without a delay, were parked, or have ticked, while the clock was ahead.
+    // The other rows have a time in the future, so they were written while the clock was ahead: items that
+    // were started without a delay, parked items, and schedules that have run.
     [items(sql`state = 'queued' and ${isOwn} and started_at_ms > ${future}`), wake],
     [items(sql`parked_at_ms > ${future} and ${unindexed(isOwn)}`), wake],
     [sql`select name from ${table('work_schedule')} where last_tick_ms > ${future}`, rewind],
@@ -32,7 +45,9 @@ export async function wakeEarly(store: Store, ...names: string[]): Promise<void>
   const probes = repairs.map(([select], i) => sql`(${select} limit 1) as ${sql.ident(`found${i}`)}`)
   const [found] = await store.read(byIndex(sql`select ${sql.join(probes)}`))
   for (const [select, update] of repairs.filter((_, i) => found?.[`found${i}`] !== null)) {
-    const batch = sql`${update} (${select} ${constantLimit(BATCH)}${dialect.forUpdate({ skipLocked: dialect.skipLocked })})`
+    const batch = update(
+      sql`${select} ${constantLimit(BATCH)}${dialect.forUpdate({ skipLocked: dialect.skipLocked })}`,
+    )
     while ((await store.execute(batch)) === BATCH);
   }
 }

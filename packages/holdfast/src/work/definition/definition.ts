@@ -22,13 +22,16 @@ import type { JobWork } from './job-context.ts'
 /** A job, a saga or the function of `hf.cron`, as the engine needs it: named code and its checked options. */
 export interface ResolvedDefinition {
   readonly name: string
-  /** What users and operators call it. The function of `hf.cron` is a `schedule`, and runs as a saga with one transaction. */
+  /**
+   * What users and operators call it. The function of `hf.cron` is a `schedule`, and runs as a saga with one
+   * transaction.
+   */
   readonly kind: 'job' | 'saga' | 'schedule'
   readonly options: ResolvedWorkOptions
   /** True if the definition has a concurrency or rate limit. */
   readonly isLimited: boolean
   readonly hooks?: SagaHooks
-  /** A job has one function instead of code that makes calls. */
+  /** The code of a saga, which makes calls such as `s.step`, or the single function of a job. */
   readonly code: SagaCode | JobWork
 }
 
@@ -75,8 +78,8 @@ export interface StartOptions {
   /** Sagas with a higher priority begin first if several wait. From 0 (the default) to 1,000. */
   readonly priority?: number
   /**
-   * Delays the start by this time or until this instant, on the database's clock. The past means now. Signals do not
-   * shorten the delay. Default 0.
+   * Delays the start by this time or until this instant, on the database's clock. The past means now. Signals
+   * do not shorten the delay. Default 0.
    */
   readonly delayMs?: number | Date
   /** Overrides the `totalTimeoutMs` of the saga's definition. Default: that of the definition. */
@@ -84,7 +87,10 @@ export interface StartOptions {
 }
 
 export interface CompensationContext<Input, Result> extends AttemptContext {
-  /** The `idempotencyKey` that the step itself received. Use it to find the step's effect if `result` is undefined. */
+  /**
+   * The `idempotencyKey` that the step itself received. Use it to find the step's effect if `result` is
+   * undefined.
+   */
   readonly stepIdempotencyKey: string
   /** The step's declared input, or undefined if it has none. */
   readonly input: Input
@@ -109,8 +115,8 @@ export interface StepOptions<Input, Result> {
    */
   readonly compensateLater?: boolean
   /**
-   * How a failed attempt is retried. Default: delays from 200 ms to 30 s. A plain step or a pivot has 12 attempts, which
-   * outlast a minute. A transaction has 5.
+   * How a failed attempt is retried. Default: delays from 200 ms to 30 s. A plain step or a pivot has 12
+   * attempts, which outlast a minute. A transaction has 5.
    */
   readonly retry?: RetryPolicy
   /** How a failed compensation is retried. Default: 1,000 attempts, with delays from 200 ms to 30 s. */
@@ -129,7 +135,7 @@ export type ForwardOptions<Options = StepOptions<unknown, unknown>> = Omit<
   'compensate' | 'compensateLater' | 'compensateRetry'
 >
 
-/** A result of `holdfast(db)`, as far as a step needs it. */
+/** The part of a `holdfast(db)` object that a step needs. */
 export interface StepDatabase<Tx> {
   readonly [INTERNALS]: { readonly store: Store }
   transaction(work: (tx: Tx) => never): unknown
@@ -146,7 +152,7 @@ export interface TransactionStepOptions<Tx, Result>
   readonly compensate?: (tx: NoInfer<Tx>, context: CompensationContext<undefined, Result>) => unknown
 }
 
-/** A result of `createTwoPhase`, as far as a step needs it. */
+/** The part of a `createTwoPhase` object that a step needs. */
 export interface StepCoordinator<Txs> {
   readonly [INTERNALS]: {
     readonly engine: TwoPhase
@@ -170,7 +176,7 @@ export interface TwoPhaseStepOptions<Txs, Result, Name extends string = string>
   readonly compensate?: (transactions: Txs, context: CompensationContext<undefined, Result>) => unknown
 }
 
-/** A result of `hf.saga`, as far as its parent needs it. */
+/** The part of an `hf.saga` object that a parent saga needs to run it as a child. */
 export interface ChildSaga<Input, Output> {
   readonly [WORK]?: { readonly owner: { readonly store: Store }; readonly definition?: ResolvedDefinition }
   start(tx: never, input: Input): Promise<{ result(): Promise<Output> }>
@@ -245,7 +251,7 @@ export interface ThriftCall<Result> extends Omit<HttpCall<Result>, 'headers' | '
 
 export type Schemas = Readonly<Record<string, StandardSchemaV1>>
 
-/** A result of `hf.topic`, as far as a step needs it. */
+/** The part of an `hf.topic` object that a step needs. */
 export interface CommandTopic<Events extends Schemas> {
   readonly [INTERNALS]: {
     readonly outbox: Outbox
@@ -259,7 +265,10 @@ export interface CommandTopic<Events extends Schemas> {
 export interface ReplyTopic {
   readonly [INTERNALS]: {
     readonly replyTopic: string
-    /** See replies-in-transit.ts. */
+    /**
+     * Delivers the replies to the saga `caller` that are still in the outbox or the queue. See
+     * replies-in-transit.ts.
+     */
     collect?(caller: string, guard: Guard, lateMs: number): Promise<void>
   }
 }
@@ -281,9 +290,15 @@ export interface MessageOptions<Reply, Events extends Schemas> {
 }
 
 export interface ReceiveOptions<Payload> {
-  /** The wait fails with WAIT_TIMEOUT after this time, or at this instant. The past means now. Default: no limit. */
+  /**
+   * The wait fails with WAIT_TIMEOUT after this time, or at this instant. The past means now. Default: no
+   * limit.
+   */
   readonly timeoutMs?: number | Date
-  /** Validates the payload, and determines its type. Default: the schema in the saga's option `signals`, or none. */
+  /**
+   * Validates the payload, and determines its type. Default: the schema in the saga's option `signals`, or
+   * none.
+   */
   readonly schema?: StandardSchemaV1<unknown, Payload>
 }
 
@@ -301,8 +316,8 @@ interface Common<Self, Signals extends SignalSchemas> {
    */
   now(): number
   /**
-   * Returns a random number in [0, 1). Replays see the same number. After an operator's retry it is new, unless a later
-   * call was kept.
+   * Returns a random number in [0, 1). Replays see the same number. After an operator's retry, the number is
+   * new, unless the retry has kept the result of a later call.
    * @example
    * ```ts
    * const isSampled = s.random() < 0.01
@@ -310,8 +325,9 @@ interface Common<Self, Signals extends SignalSchemas> {
    */
   random(): number
   /**
-   * Returns a UUID. Replays see the same UUID. After an operator's retry it is new, unless a kept call may have used it.
-   * So draw an id directly before the call that needs it.
+   * Returns a UUID. Replays see the same UUID. After an operator's retry, the UUID is new, unless the retry
+   * has kept the result of a call that may have used it. So generate an id directly before the call that
+   * needs it.
    * @example
    * ```ts
    * const invoiceId = s.id()
@@ -319,8 +335,8 @@ interface Common<Self, Signals extends SignalSchemas> {
    */
   id(): string
   /**
-   * Sleeps for this many milliseconds or until this instant, up to 100 years. The past means now. A long sleep parks
-   * the saga.
+   * Sleeps for this many milliseconds or until this instant, up to 100 years. The past means now. A long
+   * sleep parks the saga.
    * @example
    * ```ts
    * await s.sleep('cool off', 15 * 60_000)
@@ -329,7 +345,8 @@ interface Common<Self, Signals extends SignalSchemas> {
   sleep(name: string, delay: number | Date): Promise<void>
   /**
    * Waits for `handle.signal(name, payload)`; each signal is received once, in order. A signal that does not
-   * fit its schema is set aside for an operator to see, and the wait continues. Without a schema, the payload is `unknown`.
+   * fit its schema is set aside for an operator to see, and the wait continues. Without a schema, the payload
+   * is `unknown`.
    * @throws WAIT_TIMEOUT after `timeoutMs`
    * @throws CONFIG_INVALID if the saga declares its `signals`, and `name` is not among them
    * @example
@@ -386,12 +403,15 @@ interface Common<Self, Signals extends SignalSchemas> {
 export interface SagaContext<Tx = OwnTransaction, Signals extends SignalSchemas = SignalSchemas>
   extends Common<SagaContext<Tx, Signals>, Signals> {
   /**
-   * Runs a function that has a side effect, at least once. Every attempt receives the same `idempotencyKey`, so that the
-   * called service can detect duplicates. Returns the stored result, on the first run as on a replay.
+   * Runs a function that has a side effect, at least once. Every attempt receives the same `idempotencyKey`,
+   * so that the called service can detect duplicates. Returns the stored result, on the first run as on a
+   * replay.
    * @throws SAGA_STEP_FAILED if the step fails permanently
    * @example
    * ```ts
-   * await s.step('charge', ({ idempotencyKey }) => charge(order, idempotencyKey), { compensate: () => refund(order) })
+   * await s.step('charge', ({ idempotencyKey }) => charge(order, idempotencyKey), {
+   *   compensate: () => refund(order),
+   * })
    * ```
    */
   step<Result>(
@@ -527,7 +547,8 @@ export interface SagaContext<Tx = OwnTransaction, Signals extends SignalSchemas 
 export interface ForwardContext<Tx = OwnTransaction, Signals extends SignalSchemas = SignalSchemas>
   extends Common<ForwardContext<Tx, Signals>, Signals> {
   /**
-   * Like `s.step`, without a compensation. Runs `work` at least once, always with the same `idempotencyKey`, and returns its stored result.
+   * Like `s.step`, without a compensation. Runs `work` at least once, always with the same `idempotencyKey`,
+   * and returns its stored result.
    * @see Garcia-Molina and Salem, "Sagas" (1987), on forward recovery
    * @example
    * ```ts
@@ -541,8 +562,8 @@ export interface ForwardContext<Tx = OwnTransaction, Signals extends SignalSchem
     options?: ForwardOptions,
   ): Promise<Stored<Result>>
   /**
-   * Like the other form, and passes `input` to `work`. The journal stores a hash of it, so that a replay detects a
-   * different input.
+   * Like the other form, and passes `input` to `work`. The journal stores a hash of it, so that a replay
+   * detects a different input.
    */
   step<const Input, Result>(
     name: string,
@@ -555,7 +576,9 @@ export interface ForwardContext<Tx = OwnTransaction, Signals extends SignalSchem
    * @example
    * ```ts
    * const after = await s.pivot('charge', ({ idempotencyKey }) => charge(order, idempotencyKey))
-   * await after.transaction('mark paid', (tx) => tx.execute(sql`update orders set paid = true where id = ${order.id}`))
+   * await after.transaction('mark paid', (tx) =>
+   *   tx.execute(sql`update orders set paid = true where id = ${order.id}`),
+   * )
    * ```
    */
   transaction<Result, On = Tx>(
@@ -574,18 +597,18 @@ export interface ForwardContext<Tx = OwnTransaction, Signals extends SignalSchem
     options?: ForwardOptions<TwoPhaseStepOptions<NoInfer<Pick<Txs, Name>>, Result, Name>>,
   ): Promise<Stored<Result>>
   /**
-   * Like `s.http`, without a compensation. Calls the service at least once, always with the same idempotency key, and
-   * returns its result.
+   * Like `s.http`, without a compensation. Calls the service at least once, always with the same idempotency
+   * key, and returns its result.
    */
   http<Result = unknown>(name: string, call: ForwardOptions<HttpCall<Result>>): Promise<Result>
   /**
-   * Like `s.thrift`, without a compensation. Calls the service at least once, always with the same idempotency key, and
-   * returns its result.
+   * Like `s.thrift`, without a compensation. Calls the service at least once, always with the same
+   * idempotency key, and returns its result.
    */
   thrift<Result = unknown>(name: string, call: ForwardOptions<ThriftCall<Result>>): Promise<Result>
   /**
-   * Like `s.message`, without a compensation. Publishes the command through the outbox. With the option `reply`, waits for
-   * the reply and returns it.
+   * Like `s.message`, without a compensation. Publishes the command through the outbox. With the option
+   * `reply`, waits for the reply and returns it.
    */
   message<
     Events extends Schemas,

@@ -14,7 +14,8 @@ export interface JobHandle<Output = unknown, Tx = AnyTransaction> {
    * @throws WORK_FAILED if the job has given up. `details.error` is the error of its last attempt.
    * @throws WORK_CANCELLED if the job was cancelled or abandoned
    * @throws WORK_STUCK if the job needs an operator
-   * @throws RESULT_DROPPED if the job has completed, but returned something other than data, such as an HTTP response
+   * @throws RESULT_DROPPED if the job has completed, but returned something other than data, such as an HTTP
+   * response
    * @throws WORK_NOT_FOUND if the job does not exist or its start has not committed yet
    * @throws STORE_UNAVAILABLE or TRANSACTION_TIMEOUT after 30 s without an answer from the database. The job
    * continues, and `result` can be called again.
@@ -37,14 +38,15 @@ export interface JobHandle<Output = unknown, Tx = AnyTransaction> {
    */
   state(): Promise<WorkState>
   /**
-   * Cancels the job. Returns false, and does nothing, if it has already ended. If its `onFailure` has begun, the call returns true,
-   * but the job still ends as `failed`.
+   * Cancels the job. Returns false, and does nothing, if it has already ended. If its `onFailure` has begun,
+   * the call returns true, but the job still ends as `failed`.
    *
-   * A job that has not begun ends at once, and its id is free again. So `cancel` and `start` in one transaction move a job to
-   * another time. If an attempt is running, its `signal` aborts, and no further attempt begins. The effects that the job
-   * has had stay, and `onFailure` does not run.
+   * A job that has not begun ends at once, and its id is free again. So `cancel` and `start` in one
+   * transaction move a job to another time. If an attempt is running, its `signal` aborts, and no further
+   * attempt begins. The effects that the job has had stay, and `onFailure` does not run.
    *
-   * Without `tx`, the request commits by itself. With `tx`, it counts from the commit, and a running job can still complete before that.
+   * Without `tx`, the request commits by itself. With `tx`, it counts from the commit, and a running job can
+   * still complete before that.
    * @throws WORK_NOT_FOUND if the job does not exist
    * @example
    * ```ts
@@ -63,7 +65,8 @@ export interface SagaHandle<
   readonly id: string
   /**
    * Waits for the saga to end, in whichever process it runs, and returns its output.
-   * @throws WORK_FAILED after an error or a time-out, and WORK_CANCELLED after a cancellation. The saga has compensated.
+   * @throws WORK_FAILED after an error or a time-out, and WORK_CANCELLED after a cancellation. The saga has
+   * compensated.
    * @throws WORK_STUCK if the saga needs an operator
    * @throws WORK_NOT_FOUND if the saga does not exist or its start has not committed yet
    * @throws STORE_UNAVAILABLE or TRANSACTION_TIMEOUT after 30 s without an answer from the database. The saga
@@ -87,12 +90,14 @@ export interface SagaHandle<
    */
   state(): Promise<WorkState>
   /**
-   * Makes the saga stop and compensate. Returns false, and does nothing, if the saga has ended or reached its point
-   * of no return: it has begun its pivot or a confirmation. After true, the saga neither begins its pivot nor completes.
-   * A saga that has not begun ends at once, and its id is free: `cancel` and `start` in one transaction move it.
+   * Makes the saga stop and compensate. Returns false, and does nothing, if the saga has ended or reached its
+   * point of no return: it has begun its pivot or a confirmation. After true, the saga neither begins its
+   * pivot nor completes. A saga that has not begun ends at once, and its id is free: `cancel` and `start` in
+   * one transaction move it.
    *
-   * Without `tx`, the request commits by itself. With `tx`, it counts from the commit. While `tx` is open, the saga can still pass that point, although
-   * the call has returned true. So write "cancelled" to your own tables in a compensation, and not in `tx`.
+   * Without `tx`, the request commits by itself. With `tx`, it counts from the commit. While `tx` is open,
+   * the saga can still pass that point, although the call has returned true. So write "cancelled" to your own
+   * tables in a compensation, and not in `tx`.
    * @throws WORK_NOT_FOUND if the saga does not exist
    * @example
    * ```ts
@@ -104,11 +109,12 @@ export interface SagaHandle<
    * Sends a signal, which is stored until the saga calls `s.receive(name)`. Signals with the same name and
    * `id` are delivered only once. To send it only if your transaction commits, pass `tx` first.
    *
-   * Returns false, and stores nothing, if the saga can no longer receive it: it has ended, compensates, was cancelled or has
-   * passed its time limit. After true, the saga's code can still end without receiving it, which logs a warning.
+   * Returns false, and stores nothing, if the saga can no longer receive it: it has ended, compensates, was
+   * cancelled or has passed its time limit. After true, the saga's code can still end without receiving it,
+   * which logs a warning.
    * @throws WORK_NOT_FOUND if the saga does not exist
-   * @throws PAYLOAD_INVALID or CONFIG_INVALID before anything is written, if the payload cannot be stored or the name is invalid,
-   * or if they do not fit the saga's option `signals`
+   * @throws PAYLOAD_INVALID or CONFIG_INVALID before anything is written, if the payload cannot be stored or
+   * the name is invalid, or if they do not fit the saga's option `signals`
    * @throws COMMIT_UNKNOWN if the reply to COMMIT is lost. Send the signal again with the same `id`.
    * @example
    * ```ts
@@ -139,6 +145,9 @@ interface SignalOptions {
 
 /** The result of a start: a handle that also tells whether the start has created anything. */
 export type StartedHandle<Handle> = Handle & {
-  /** False if the start has created nothing, because its `id`, its `uniqueKey` or its debounce key was already in use. */
+  /**
+   * False if the start has created nothing, because its `id`, its `uniqueKey` or its debounce key was already
+   * in use.
+   */
   readonly isNew: boolean
 }

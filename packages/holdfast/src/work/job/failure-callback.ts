@@ -1,7 +1,10 @@
 /**
- * A job's `onFailure` runs as the compensation of the decision to compensate. It therefore gets all that compensations
- * have: it begins only after the failure is durable, survives crashes, is retried, and can be skipped by an operator.
- * As a further step, it would not run after a time-out, and a retry would have to ask about its effect.
+ * Runs a job's `onFailure` as a compensation. When a job fails, the journal records that in the row
+ * `#compensate`, and `onFailure` is registered as the compensation of that row. Like any compensation, it
+ * begins only after the failure is durable, survives crashes, is retried, and can be skipped by an operator.
+ *
+ * If it were a further step, it would not run after a time-out. And an operator's retry of the job would have
+ * to ask whether that step may be repeated.
  */
 import { restoreError } from '../../core/error-record.ts'
 import { decodeResult } from '../../core/validation/codec.ts'
@@ -16,7 +19,7 @@ const TIMEOUT_MS = 900_000
 export function registerFailureCallback(run: WorkRun): void {
   const { code } = run.env.definition
   const onFailure = typeof code === 'function' ? undefined : code.onFailure
-  // The callback relies on its input's schema.
+  // A job whose requested start was refused has no valid input, so `onFailure` does not run for it.
   if (onFailure === undefined || readRefusedStart(run.row.input) !== undefined) return
   run.replay.reversals.set('#compensate', {
     policy: COMPENSATION_RETRY,

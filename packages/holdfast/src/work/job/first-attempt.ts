@@ -1,9 +1,11 @@
 /**
- * Runs the first attempt of a job without the machinery of a replay, which costs more than all else that a short job needs.
+ * Runs the first attempt of a job without the machinery of a replay, which costs more than everything else
+ * that a short job needs.
  *
- * It knows one outcome: a success that no cancellation has overtaken. After any other, the job's code is executed as usual, and
- * its retry loop takes the ended attempt as its first. Until then the run is active and tracks the attempt, so a stop, a
- * cancellation and a lost lease treat it like any other. The model first-attempt.ts in the tests shows why each rule is needed.
+ * This shortcut handles one outcome: the attempt succeeds, and no cancellation has arrived. After any other
+ * outcome, the job's code is executed as usual, and its retry loop takes over the ended attempt as its first.
+ * Until then, the run counts as active and tracks the attempt, so a stop, a cancellation and a lost lease
+ * treat it like any other attempt. The model first-attempt.ts in the tests shows why each rule is needed.
  */
 
 import { failpoint } from '../../core/diagnostics/failpoint.ts'
@@ -22,7 +24,11 @@ import { encodeJobResult } from '../rows/job-result.ts'
 import { begunJobRow, type CallRow, JOB_CALL, STAGE } from '../rows/rows.ts'
 import { runJobAttempt } from './job-attempt.ts'
 
-/** True if a job has nothing to replay, and no time limit besides that of its attempt. On Citus, an attempt may have to wait. */
+/**
+ * True if a job can take the shortcut: it has nothing to replay, and no time limit besides that of its
+ * attempt. On Citus it cannot, because an attempt may first have to wait until earlier commits are visible on
+ * all nodes.
+ */
 export function isFreshJob(run: WorkRun): boolean {
   const { row, env } = run
   return (
@@ -34,12 +40,16 @@ export function isFreshJob(run: WorkRun): boolean {
   )
 }
 
-/** Completes a fresh job, or else calls `execute`. Never rejects. */
+/**
+ * Runs the first attempt, and completes the job if it succeeds. Otherwise calls `execute`, which runs the job
+ * in the usual way. Never rejects.
+ */
 export async function runFirstAttempt(run: WorkRun, job: JobWork, execute: () => void): Promise<void> {
   run.activity.enter()
   if (!run.writer.isDurable) await run.durable()
   const first = new FirstAttempt(run)
-  // An attempt can be left from a claim that a failover has lost.
+  // If a failover has lost an earlier claim of this job, the attempt of that claim may still exist in this
+  // process. Only the retry loop handles that.
   const hasEarlier = hasLateAttempts() && lateAttempts(first.key).length > 0
   if (!run.activity.isYielding && !run.activity.idle && !run.isCancelRequested && !hasEarlier) {
     try {
@@ -47,16 +57,20 @@ export async function runFirstAttempt(run: WorkRun, job: JobWork, execute: () =>
       await failpoint('work.step.recorded')
       if (!run.over && !run.isCancelRequested) return void first.complete(result)
     } catch {
-      // The retry loop gets the error from `ended`.
+      // The retry loop reads the error from `first.ended`.
     }
   }
   if (run.over) return
-  // After an attempt, the run stays active until `takeFirstAttempt`. Otherwise a stop could park the job without that outcome.
+  // If an attempt was made, the run stays active until the retry loop calls `takeFirstAttempt`. Otherwise a
+  // stop could park the job before the attempt's outcome is recorded.
   if (run.job.firstAttempt === undefined) run.activity.leave()
   execute()
 }
 
-/** Computes its key and its signal only if the job, or the retry loop, asks for them. */
+/**
+ * The first attempt of a job. Its idempotency key and its abort signal are costly, so each is created only if
+ * the job or the retry loop reads it.
+ */
 class FirstAttempt implements AttemptSubject, AttemptContext, BegunAttempt {
   readonly step = JOB_CALL.step
   readonly phase = 'do'
@@ -67,7 +81,10 @@ class FirstAttempt implements AttemptSubject, AttemptContext, BegunAttempt {
   readonly epoch: bigint
   readonly call: CallRow
   limitAtMs = 0
-  /** The job's function and its encoded result. Unlike `ended`, it stays pending if the attempt is abandoned. */
+  /**
+   * Resolves with the encoded result of the job's function. Unlike `ended`, it stays pending if the runner
+   * stops waiting for the attempt.
+   */
   running!: Promise<string | null>
   readonly #run: WorkRun
   #single!: SingleAttempt<string | null>

@@ -1,14 +1,18 @@
 /**
  * The context of one attempt of a job or of its `onFailure`, with its named transactions.
  *
- * A job's code need not be deterministic, so a transaction is identified by its name, and never by its order. Its row is
- * below that of the attempt's call, as in `0/save invoice`. Replays do not load these rows, so a job can have any number.
+ * A job's code need not be deterministic, so a transaction is identified by its name, and never by its order.
+ * The position of its journal row is that of the attempt's call plus the name, as in `0/save invoice`.
+ * Replays do not load these rows, so a job can have any number of transactions.
  *
  * Invariants:
- * - An attempt uses a name for one transaction only. A second use would get the stored result, and silently skip its writes.
- * - An attempt ends after its transactions. Otherwise the job could complete, and its end would refuse their commits.
- * - If an attempt has failed, its other branches can still record what they have done. The store refuses their transactions once
- *   the job was claimed again, has begun its `onFailure`, or has ended. See journal/job-transactions.ts.
+ * - An attempt uses a name for one transaction only. A second use would get the stored result, and silently
+ *   skip its writes.
+ * - An attempt ends after its transactions. Otherwise the job could complete, and its end would refuse their
+ *   commits.
+ * - If an attempt has failed, its code may still be running, as in the other branches of a `Promise.all`.
+ *   That code can still commit transactions. The store refuses them once the job was claimed again, has begun
+ *   its `onFailure`, or has ended. See journal/job-transactions.ts.
  */
 
 import { setMaxListeners } from 'node:events'
@@ -38,10 +42,13 @@ const Options = v.object({
   timeoutMs: v.optional(durationMs(), 60_000),
 } satisfies EntriesOf<JobTransactionOptions>)
 
-/** The open transactions of attempts that have failed, by the identity of their job. */
+/** The open transactions that code has begun after its attempt had failed, by the identity of their job. */
 const leftOpen = new Map<string, Set<Promise<unknown>>>()
 
-/** Calls `work` with its context, and waits for the transactions that it has left open. `call` is the row of the attempt. */
+/**
+ * Calls `work` with its context, and waits for the transactions that it has left open. `call` is the row of
+ * the attempt.
+ */
 export function runJobAttempt(
   run: WorkRun,
   call: CallRow,
@@ -64,7 +71,8 @@ export function runJobAttempt(
         },
         transaction: transaction as JobContext<unknown>['transaction'],
       })
-    // This attempt may read which items those transactions have marked as done.
+    // Wait for the transactions that a failed attempt has left open. This attempt may read what they write,
+    // such as which rows are done.
     if (leftOpen.has(run.identity)) await Promise.allSettled(leftOpen.get(run.identity) ?? [])
     try {
       const result = await (run.env.alwaysReplay
@@ -108,7 +116,7 @@ class JobTransactions {
     return ended
   }
 
-  /** Ends the attempt once its open transactions have ended. Rejects if one of those has failed. */
+  /** Ends the attempt once its open transactions have ended. Rejects if one of these transactions fails. */
   end(how: 'returned' | 'threw'): Promise<void> | undefined {
     if (this.#open.size > 0) return this.#awaitOpen(how)
     this.#end = how
@@ -149,7 +157,8 @@ class JobTransactions {
     } catch (error) {
       this.#names.delete(name)
       this.#running.transactionFailed(identity, error, { isOutage: blame(error, evidence) !== 'callback' })
-      // Nobody awaits the other branches of a `Promise.all` that has failed.
+      // Log the error, because nobody else will see it. After one branch of a `Promise.all` has failed,
+      // nothing awaits the others.
       if (this.#end === 'threw')
         this.#run.env.log.warn(
           'a transaction that began after its attempt had failed did not commit; use Promise.allSettled',

@@ -15,8 +15,8 @@ import { WORK_WAITS } from '../rows/states.ts'
 import { REFUSED_CALL } from '../rows/tables.ts'
 
 /**
- * Identifies the claim under which a runner writes. Each write checks all three parts, and the model in the tests
- * shows why:
+ * Identifies the claim under which a runner writes. Each write checks all three parts, and the model in the
+ * tests shows why:
  * - the lease, so that nothing commits after the runner was declared dead;
  * - the item's epoch, so that a late copy of a write cannot change a later claim of the same runner;
  * - the holder, because a store that has lost a claim can give the same epoch to another runner.
@@ -40,7 +40,10 @@ export interface WorkWrites {
   readonly name: string
   readonly incarnation: number
   readonly premises: readonly Premise[]
-  /** If true, the writes are refused if the item was asked to cancel. See `cancelIfPossible`. */
+  /**
+   * True if the writes take the item to its point of no return, such as its pivot or its completion. They are
+   * then refused if the item was asked to cancel. See `cancelIfPossible`.
+   */
   readonly isDecisive?: boolean
   readonly start: NewItem | undefined
   readonly calls: readonly CallRow[]
@@ -54,7 +57,11 @@ export interface BatchResult {
   holds(guard: Guard): boolean
   /** The items that this batch has started, identified by their `incarnation` numbers. */
   readonly started: ReadonlySet<number>
-  /** The items (by `incarnation`) that were skipped, because they have another claim, have lost earlier writes, or were cancelled. */
+  /**
+   * The items (by `incarnation`) whose writes were skipped, because the runner's memory is *ahead* of the
+   * store or out of date: the item has another claim, the store has lost its earlier writes, or it was
+   * cancelled.
+   */
   readonly ahead: ReadonlySet<number>
   /** The rows that the batch's `claim` has returned. */
   readonly claimed: readonly object[]
@@ -62,7 +69,10 @@ export interface BatchResult {
 
 /** A claim that can run inside the statement of a batch. */
 export interface CarriedClaim {
-  /** Returns common table expressions, of which the last is `claimed`. They evaluate `afterWrites` before anything else. */
+  /**
+   * Returns the claim as common table expressions, of which the last is `claimed`. They must evaluate the
+   * condition `afterWrites` first, which makes PostgreSQL run the batch's writes before the claim.
+   */
   expressions(afterWrites: Sql): Sql
   /** The columns of `claimed`. They include `id`. */
   readonly columns: Sql
@@ -78,7 +88,8 @@ export const SHARED_BATCH: BatchMode = { urgent: true, lockTimeoutMs: 100 }
 
 const GUARD = columns('guard guard_epoch')
 const CHANGE = columns(
-  'id incarnation name epoch holder phase held_epoch due_at_ms ended_at_ms output reason cause parked_at_ms waits_for waits started_at_ms',
+  'id incarnation name epoch holder phase held_epoch due_at_ms ended_at_ms output reason cause ' +
+    'parked_at_ms waits_for waits started_at_ms',
 )
 const CHANGE_NAMES = columnsOf(CHANGE, '')
 const CHANGE_COLUMNS = columnsOf(CHANGE)
@@ -117,17 +128,26 @@ function changeValues({ id, incarnation, name, guard, change }: WorkWrites): Sql
 /**
  * Writes everything in one statement, which is also one commit and one round trip.
  *
- * The lease and the items are read FOR KEY SHARE, so no revocation, release or claim overlaps the batch. If one of
- * them came first, the batch finds a different epoch and writes nothing. The next holder of an item therefore
- * sees every write of the previous epoch.
+ * The lease and the items are read FOR KEY SHARE, so no revocation, release or claim overlaps the batch. If
+ * one of them came first, the batch finds a different epoch and writes nothing. The next holder of an item
+ * therefore sees every write of the previous epoch.
  *
  * The statement is idempotent, so a batch that got no reply can be resent: a call's row never returns to an
  * earlier stage, and an item's row changes only while it is marked as held by a runner. Except in `complete`,
- * updates use INSERT … ON CONFLICT, which always uses the primary key, even if the planner's statistics are out of date.
- * The rows of `newCalls` use a plain INSERT, which is cheaper but fails if they exist. A resent batch has none.
+ * updates use INSERT … ON CONFLICT, which always uses the primary key, even if the planner's statistics are
+ * out of date. The rows of `newCalls` use a plain INSERT, which is cheaper but fails if they exist. A resent
+ * batch has none.
  *
- * A claim runs after the writes, so it gets the places of the items that end. Both commit together. A place that was
- * freed earlier would let a crash run the jobs of one key in the order 1, 2, 1.
+ * A claim runs after the writes, so it can take the slots of the items that end in this batch. Both commit
+ * together. If the next job of a key could be claimed before the end of the first had committed, a crash
+ * would run them in the order 1, 2, 1.
+ *
+ * The statement has only those of these parts that the batch needs:
+ * - `held` locks the runner's lease, and reads its epoch.
+ * - `ahead` finds the items whose writes must be skipped.
+ * - `started` inserts new items.
+ * - `begun` inserts new calls, and `called` updates the others.
+ * - `changed` updates the rows of items, except for those in `completed`.
  */
 function batchStatement(
   store: Store,
@@ -156,8 +176,11 @@ function batchStatement(
   if (updated !== undefined) parts.push(sql`called as (${upsertCallsFrom(store, sql`${updated}${filter}`)})`)
   if (changes.length > 0) parts.push(sql`changed as (${upsertChanges(store, changes, isValid)} returning 1)`)
   if (completions.length > 0) parts.push(complete(store, completions))
-  const results = sql`(select epoch from held) as lease_epoch, ${listOf('started', starts.length > 0)},
-    ${listOf('ahead', ahead !== undefined)}, ${listOf('missed', completions.length > 0)}`
+  const results = sql`
+    (select epoch from held) as lease_epoch,
+    ${listOf('started', starts.length > 0)},
+    ${listOf('ahead', ahead !== undefined)},
+    ${listOf('missed', completions.length > 0)}`
   if (claim === undefined) return sql`with ${sql.join(parts)} select ${results}`
   const writes = [
     'held',
@@ -165,16 +188,25 @@ function batchStatement(
     ...(completions.length > 0 ? ['completed'] : []),
   ]
   const afterWrites = sql.raw(`${writes.map((name) => `(select count(*) from ${name})`).join(' + ')} >= 0`)
-  return sql`with ${sql.join(parts)}, ${claim.expressions(afterWrites)}
-    select ${results}, ${claim.columns} from (select 1) as batch left join claimed on true`
+  // The left join keeps the row with the batch's results, even if nothing is claimed.
+  return sql`
+    with ${sql.join(parts)},
+    ${claim.expressions(afterWrites)}
+    select ${results}, ${claim.columns}
+    from (select 1) as batch
+    left join claimed on true`
 }
 
 /** Returns a column with the `incarnation` numbers of a common table expression, separated by commas. */
 function listOf(name: 'started' | 'ahead' | 'missed', exists: boolean): Sql {
-  return sql.raw(`${exists ? `(select string_agg(incarnation::text, ',') from ${name})` : 'null'} as ${name}`)
+  const list = exists ? `(select string_agg(incarnation::text, ',') from ${name})` : 'null'
+  return sql.raw(`${list} as ${name}`)
 }
 
-/** True if the item only completes, and one lookup at most shows that its earlier writes are still there. That is how most jobs end. */
+/**
+ * True if the item's only write is its completion, and at most one lookup can show that the store still has
+ * its earlier writes. Most jobs end like this, and `complete` has a cheaper statement for them.
+ */
 function isOnlyCompletion({ start, calls, change, premises, isDecisive }: WorkWrites): boolean {
   const [premise] = premises
   const isPlain = premise === 'held' || (premise?.attempts === 0 && premise.deliveryOrder === 0)
@@ -183,8 +215,12 @@ function isOnlyCompletion({ start, calls, change, premises, isDecisive }: WorkWr
 }
 
 /**
- * Defines `completed` and `missed`. One UPDATE checks what `selectAhead` checks, and so saves a lookup and a row lock. It
- * finds its rows with `id = any(…)`, because a join on the id would let the planner scan the whole index.
+ * Returns the part of the batch for the items that only complete:
+ * - `completions` lists them, if the runner's lease is still valid.
+ * - `completed` updates their rows. It checks the same as `selectAhead`, and so saves a lookup and a row
+ *   lock. It finds its rows with `id = any(…)`, because a join on the id would let the planner scan the whole
+ *   index.
+ * - `missed` lists those that were not updated, unless an earlier copy of this batch has completed them.
  */
 function complete(store: Store, completions: readonly WorkWrites[]): Sql {
   const item = store.table('work')
@@ -197,22 +233,57 @@ function complete(store: Store, completions: readonly WorkWrites[]): Sql {
       return [[id, incarnation, guard.epoch, change?.endedAtMs ?? null, change?.output ?? null, ...written]]
     },
   )
-  return sql`completions as materialized (select ${COMPLETION_COLUMNS}, g.guard from ${rows}${HELD}),
-    completed as (update ${item} as s set phase = 'completed', held_epoch = null, ended_at_ms = g.ended_at_ms, output = g.output,
-        due_at_ms = null, is_ready = 0, crashes = 0, interruptions = 0, mismatched_at_ms = null, mismatched_by = null
-      from completions as g where s.id = any(array(select id from completions)) and ${IS_SAME_CLAIM}
-        and s.held_epoch is not null and ${isNotCancelled(store)}
-        and (g.position is null or (select c.stage >= g.stage from ${store.table('work_call')} as c
-          where c.incarnation = g.incarnation and c.position = g.position)) returning s.incarnation),
-    missed as (select incarnation from completions as g where incarnation <> all (array(select incarnation from completed))
-      and (select s.held_epoch is null from ${item} as s where s.id = g.id and ${IS_SAME_CLAIM}) is not true)`
+  const hasEarlierWrite = sql`(
+    select c.stage >= g.stage
+    from ${store.table('work_call')} as c
+    where c.incarnation = g.incarnation
+      and c.position = g.position
+  )`
+  const wasWrittenBefore = sql`(
+    select s.held_epoch is null
+    from ${item} as s
+    where s.id = g.id
+      and ${IS_SAME_CLAIM}
+  )`
+  return sql`
+    completions as materialized (
+      select ${COMPLETION_COLUMNS}, g.guard
+      from ${rows}${HELD}
+    ),
+    completed as (
+      update ${item} as s
+      set phase = 'completed',
+        held_epoch = null,
+        ended_at_ms = g.ended_at_ms,
+        output = g.output,
+        due_at_ms = null,
+        is_ready = 0,
+        crashes = 0,
+        interruptions = 0,
+        mismatched_at_ms = null,
+        mismatched_by = null
+      from completions as g
+      where s.id = any(array(select id from completions))
+        and ${IS_SAME_CLAIM}
+        and s.held_epoch is not null
+        and ${isNotCancelled(store)}
+        and (g.position is null or ${hasEarlierWrite})
+      returning s.incarnation
+    ),
+    missed as (
+      select incarnation
+      from completions as g
+      where incarnation <> all (array(select incarnation from completed))
+        and ${wasWrittenBefore} is not true
+    )`
 }
 
 const IS_SAME_CLAIM = sql.raw('s.incarnation = g.incarnation and s.epoch = g.epoch and s.holder = g.guard')
 
 /**
- * Builds a query that finds items with another claim, with lost writes, or with a cancellation that
- * forbids their writes. An item that is no longer held was ended by an earlier copy of the batch.
+ * Builds a query for the items whose writes must be skipped: they have another claim, the store has lost
+ * their earlier writes, or a cancellation forbids their writes. A cancellation is ignored if the item is no
+ * longer held, because an earlier copy of the batch has then ended it.
  *
  * Each entry of `premises` costs two primary key lookups. Returns undefined if there is nothing to check.
  */
@@ -240,17 +311,42 @@ function selectAhead(
     ),
   )
   if (rows.length === 0) return undefined
-  return sql`select p.incarnation from ${rowsOf(dialect, 'p', PREMISE, rows)} where (select
-      s.incarnation = p.incarnation and s.epoch = p.epoch and s.holder = p.holder${further}
-      and (p.position is null or (select (c.stage, c.attempts, c.delivery_order) >= (p.stage, p.attempts, p.delivery_order)
-        from ${table('work_call')} as c where c.incarnation = p.incarnation and c.position = p.position))
-      and (p.is_decisive = 0 or s.held_epoch is null or ${isNotCancelled(store)})
-    from ${table('work')} as s where s.id = p.id${dialect.forKeyShare}) is not true`
+  const hasEarlierWrite = sql`(
+    select (c.stage, c.attempts, c.delivery_order) >= (p.stage, p.attempts, p.delivery_order)
+    from ${table('work_call')} as c
+    where c.incarnation = p.incarnation
+      and c.position = p.position
+  )`
+  const mayWrite = sql`(
+    select
+      s.incarnation = p.incarnation
+        and s.epoch = p.epoch
+        and s.holder = p.holder
+        ${further}
+        and (p.position is null or ${hasEarlierWrite})
+        and (p.is_decisive = 0 or s.held_epoch is null or ${isNotCancelled(store)})
+    from ${table('work')} as s
+    where s.id = p.id
+    ${dialect.forKeyShare}
+  )`
+  return sql`
+    select p.incarnation
+    from ${rowsOf(dialect, 'p', PREMISE, rows)}
+    where ${mayWrite} is not true`
 }
 
-/** A condition on the held item `s`. See `cancelIfPossible`. */
+/**
+ * Returns the condition that nobody has asked the held item `s` to cancel. A cancellation inserts a signal,
+ * and may also set `events`. See `cancelIfPossible`.
+ */
 function isNotCancelled({ table }: Store): Sql {
-  return sql`(s.events = 0 and (select 1 from ${table('work_signal')} as e where e.incarnation = s.incarnation and e.name = ${CANCEL} limit 1) is null)`
+  const cancellation = sql`
+    select 1
+    from ${table('work_signal')} as e
+    where e.incarnation = s.incarnation
+      and e.name = ${CANCEL}
+    limit 1`
+  return sql`(s.events = 0 and (${cancellation}) is null)`
 }
 
 async function readIncarnations(tx: Transaction, statement: Sql | undefined): Promise<Set<number>> {
@@ -300,14 +396,34 @@ function callRows(
  */
 function upsertChanges(store: Store, changes: readonly WorkWrites[], join: Sql): Sql {
   const rows = guarded(store, CHANGE, changes, (written) => [changeValues(written)])
-  return sql`insert into ${store.table('work')} as current (${CHANGE_NAMES})
-    select ${CHANGE_COLUMNS} from ${rows}${join} where 1 = 1 on conflict (id) do update set phase = excluded.phase,
-    cause = excluded.cause, parked_at_ms = excluded.parked_at_ms, waits_for = excluded.waits_for, waits = excluded.waits, is_ready = 0,
-    held_epoch = excluded.held_epoch, ended_at_ms = excluded.ended_at_ms,
-    due_at_ms = excluded.due_at_ms, mismatched_by = case when ${IS_MISMATCH} then current.mismatched_by end,
-    output = excluded.output, reason = excluded.reason, crashes = 0, interruptions = 0,
-    mismatched_at_ms = case when ${IS_MISMATCH} then coalesce(current.mismatched_at_ms, ${store.dialect.nowMs}) end
-    where current.incarnation = excluded.incarnation and current.epoch = excluded.epoch and current.held_epoch is not null`
+  // The row exists, so only the update runs. Any change resets the counts of crashes and interruptions. The
+  // `mismatched_` columns stay only while the item waits for matching code.
+  return sql`
+    insert into ${store.table('work')} as current (${CHANGE_NAMES})
+    select ${CHANGE_COLUMNS}
+    from ${rows}${join}
+    where 1 = 1
+    on conflict (id) do update
+    set phase = excluded.phase,
+      cause = excluded.cause,
+      parked_at_ms = excluded.parked_at_ms,
+      waits_for = excluded.waits_for,
+      waits = excluded.waits,
+      is_ready = 0,
+      held_epoch = excluded.held_epoch,
+      ended_at_ms = excluded.ended_at_ms,
+      due_at_ms = excluded.due_at_ms,
+      mismatched_by = case when ${IS_MISMATCH} then current.mismatched_by end,
+      output = excluded.output,
+      reason = excluded.reason,
+      crashes = 0,
+      interruptions = 0,
+      mismatched_at_ms = case
+        when ${IS_MISMATCH} then coalesce(current.mismatched_at_ms, ${store.dialect.nowMs})
+      end
+    where current.incarnation = excluded.incarnation
+      and current.epoch = excluded.epoch
+      and current.held_epoch is not null`
 }
 
 function guarded(
@@ -341,7 +457,10 @@ function toResult(batch: readonly WorkWrites[], rows: readonly ResultRow[]): Bat
   }
 }
 
-/** `stored` is the result of `selectHeld`. */
+/**
+ * Returns the `holds` of a `BatchResult`. `stored` is the lease's epoch as `selectHeld` has read it, or null
+ * if the lease does not exist.
+ */
 function holdsUnder(batch: readonly WorkWrites[], stored: StoredEpoch | null): BatchResult['holds'] {
   const epoch = stored === null ? undefined : BigInt(stored)
   return ({ owner, leaseEpoch }) => leaseEpoch === epoch && owner === ownerOf(batch)
@@ -364,7 +483,8 @@ export async function writeBatch(
   mode = SHARED_BATCH,
 ): Promise<BatchResult> {
   const { store } = tx
-  // Without `byIndex`, the UPDATE of the completions could keep a plan that scans the table.
+  // Completions take the general path here. Their own UPDATE needs the planner settings of `byIndex`, which
+  // do not apply inside a transaction. Without them, it could keep a plan that scans the table.
   if (store.dialect.writableCte)
     return toResult(batch, await tx.query<ResultRow>(batchStatement(store, batch, [], mode)))
   const [lease] = await tx.query<{ epoch: StoredEpoch }>(selectHeld(store, batch))
@@ -389,8 +509,9 @@ export async function writeBatch(
 export class CallRefused extends Error {}
 
 /**
- * Returns `conflict` if another transaction has already advanced the row of `writeCall` to this stage. Returns
- * `stale` if the item has a different holder or epoch, or if the store has lost an earlier write of the item.
+ * Returns `conflict` if another transaction has already advanced the row of `writeCall` to this stage.
+ * Returns `stale` if the item has a different holder or epoch, or if the store has lost an earlier write of
+ * the item.
  * @throws any other error
  */
 export function refusalOf(error: unknown): 'conflict' | 'stale' {
@@ -403,7 +524,10 @@ export function refusalOf(error: unknown): 'conflict' | 'stale' {
   throw error
 }
 
-/** Writes the row of one call, on PostgreSQL together with COMMIT. Pass the transaction's error to `refusalOf`. */
+/**
+ * Writes the row of one call, on PostgreSQL together with COMMIT. Pass the transaction's error to
+ * `refusalOf`.
+ */
 export async function writeCall(
   tx: Transaction,
   author: Pick<WorkWrites, 'guard' | 'id' | 'incarnation' | 'premises'>,
@@ -413,9 +537,12 @@ export async function writeCall(
   const { dialect } = store
   const { guard, incarnation } = author
   const rows = rowsOf(dialect, 'g', CALL, [callValues(incarnation, row)])
-  // A duplicate attempt must conflict, although it may have a higher `deliveryOrder`.
+  // The stage must advance. Otherwise a duplicate attempt with a higher `deliveryOrder` would pass the
+  // upsert's own check, and commit a second time.
   const insert = (join: Sql): Sql =>
-    sql`${upsertCallsFrom(store, sql`${rows}${join} where 1 = 1`)} and current.stage < excluded.stage returning position`
+    sql`
+      ${upsertCallsFrom(store, sql`${rows}${join} where 1 = 1`)} and current.stage < excluded.stage
+      returning position`
   const ahead = selectAhead(store, [author], sql` and s.held_epoch is not null and s.ended_at_ms is null`)
   const isCurrent = ahead === undefined ? NOTHING : sql` and not exists (${ahead})`
   const held = sql`${selectHeld(store, [{ guard }])} and epoch = ${guard.leaseEpoch}${isCurrent}`
@@ -424,8 +551,17 @@ export async function writeCall(
     if ((await tx.query(insert(NOTHING))).length === 0) throw new CallRefused(REFUSED_CALL.conflict)
     return
   }
-  const write = sql`with held as (${held}${dialect.forKeyShare}), written as (${insert(sql.raw(' cross join held'))})
-    select ${store.table('work_assert')}((select count(*) from held), (select count(*) from written)) as is_written,
+  // `held` has a row if this runner may still write, and `written` has one unless another attempt was first.
+  // `work_assert` raises an error if either is empty, which stops the COMMIT.
+  const written = insert(sql.raw(' cross join held'))
+  const write = sql`
+    with held as (${held}${dialect.forKeyShare}),
+    written as (${written})
+    select
+      ${store.table('work_assert')}(
+        (select count(*) from held),
+        (select count(*) from written)
+      ) as is_written,
       ${shortenIdleLimit(store)}`
   tx.beforeCommit(async () => write, undefined)
 }

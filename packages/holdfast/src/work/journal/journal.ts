@@ -1,9 +1,9 @@
 /**
  * Group commit for the work journal: the writes of many items share one statement and one commit.
  *
- * Each run (an item in memory) has a `JournalWriter`. Its writes are first *pending*, then *in flight* as part
- * of a batch, and finally durable or rejected. While `maxInFlight` batches are in flight, writes collect for
- * the next batch.
+ * Each run (an item in memory) has a `JournalWriter`. Its writes are first *pending*, then *in flight* as
+ * part of a batch, and finally durable or rejected. While `maxInFlight` batches are in flight, writes collect
+ * for the next batch.
  *
  * Invariants:
  * - A run takes part in at most one batch at a time, so that its writes commit in order. A crash therefore
@@ -12,9 +12,10 @@
  * - A batch that got no reply is resent until the lease expires.
  * - If the database rejects a batch, or a row stays locked, each item is retried alone. These retries do not
  *   count towards `maxInFlight`, so that one item cannot block the others.
- * - After a lock, these retries share one connection and are not urgent, so that they cannot delay a lease's
- *   renewal. Their items give up their slots while they wait.
- * - A batch can carry the runner's next claim, but only in its first attempt. A repeated claim would take further items.
+ * - The retries that wait for a locked row share one connection and are not urgent, so that they cannot delay
+ *   a lease's renewal. Their items give up their slots while they wait.
+ * - The statement of a batch can include the runner's next claim, but only in its first attempt. A repeated
+ *   claim would take further items.
  */
 
 import { asBackgroundWork } from '../../core/diagnostics/channels.ts'
@@ -44,14 +45,15 @@ export class PendingWrites {
   start: NewItem | undefined
   /** The newest version of each call, by position. */
   readonly calls = new Map<string, CallRow>()
-  /** See `WorkWrites`. */
+  /** The positions of the calls that are not expected to have a row yet. */
   readonly newCalls = new Set<string>()
   change: WorkChange | undefined
   /** Additional statements that run in the same transaction. */
   readonly statements: ((tx: Transaction) => Promise<unknown>)[] = []
   /**
-   * Set if the writes take the item to its point of no return. If a cancellation has committed first, this function
-   * removes the decisive part, and the other writes are sent again.
+   * Set if the writes take the item to its point of no return, such as its pivot or its completion. If a
+   * cancellation has committed first, the store refuses them. This function then removes the write that would
+   * pass that point, and the other writes are sent again.
    */
   ifCancelled: (() => void) | undefined
   readonly durable: Promise<void>
@@ -170,21 +172,33 @@ interface JournalOptions {
   /** The maximum number of items in one batch. */
   readonly maxBatch: number
   readonly log: Log
-  /** True if the runner will claim in this turn of the event loop. The next batch then waits, so that it can carry the claim. */
+  /**
+   * True if the runner will claim in this turn of the event loop. The next batch then waits, so that it can
+   * share a statement with the claim.
+   */
   expectsClaim?(): boolean
-  /** True if further items may write as soon as SQLite has run their transactions. */
+  /**
+   * SQLite: True if other items are running, and may add their writes very soon. The next batch then waits
+   * for a moment, so that it includes them.
+   */
   expectsWrites?(): boolean
-  /** Returns the claim in flight, if another one will follow it. Completions then wait for that one. */
+  /**
+   * Returns the claim in flight, if the runner will claim again right after it. Writes that only complete
+   * items then wait, so that they can share a statement with that next claim.
+   */
   claimInFlight?(): Promise<unknown> | undefined
 }
 
 interface Carried {
   readonly claim: CarriedClaim
-  /** Undefined if the claim has not run. */
+  /** Resolves with the rows that the claim has returned, or with undefined if the claim has not run. */
   readonly rows: Deferred<readonly object[] | undefined>
 }
 
-/** A batch costs about as much as five jobs, so completions wait up to this long to share the statement of the next claim. */
+/**
+ * A batch costs about as much as five short jobs. So the writes that complete items wait up to this long, in
+ * order to share the statement of the next claim.
+ */
 const CLAIM_WAIT_MS = 50
 const RETRY = { initialDelayMs: 20, maxDelayMs: 1_000 }
 
@@ -197,7 +211,9 @@ interface Sent {
 /** The item was not started, because an item with the same id already exists. */
 export class AlreadyStarted extends Error {}
 
-/** The store has another claim of the item, or has lost an earlier write, so the item must be loaded again. */
+/**
+ * The store has another claim of the item, or has lost an earlier write, so the item must be loaded again.
+ */
 export class AheadOfStore extends Error {
   override readonly message = 'the store does not have the latest writes of this work'
 }
@@ -246,21 +262,25 @@ export class Journal {
   }
 
   /**
-   * Sends the waiting writes now, with the claim in the same statement. Returns the claim's rows, or undefined if it has
-   * not run.
+   * Sends the waiting writes now, with the claim in the same statement. Returns the claim's rows, or
+   * undefined if it has not run.
    * @throws if the store has not answered, so that the claim may have committed
    */
   carry(claim: CarriedClaim): Promise<readonly object[] | undefined> {
     const batch = this.#takeBatch()
     const rows = deferred<readonly object[] | undefined>()
-    // A transaction would hold the lock of the claim's limits across round trips.
+    // A batch with further statements needs a transaction. The claim stays out of it, because it would keep
+    // the lock on its kinds' limits across several round trips.
     const canCarry = batch.length > 0 && batch.every(({ writes }) => writes.statements.length === 0)
     this.#send(batch, canCarry ? { claim, rows } : undefined)
     if (!canCarry) rows.resolve(undefined)
     return rows.promise
   }
 
-  /** Sends the waiting writes now. Resolves like `answered`. */
+  /**
+   * Sends the waiting writes now. Resolves when the batches in flight have ended, or are retried item by
+   * item.
+   */
   flush(): Promise<void> {
     this.#send(this.#takeBatch(), undefined)
     return this.answered()
@@ -276,12 +296,16 @@ export class Journal {
     this.#afterTurn(() => {
       if (this.#waitForClaim()) return
       if (!this.#options.expectsClaim?.()) return this.#sendScheduled()
-      // SQLite's claim cannot carry the batch. Waiting for it lets the items that it loads join the batch instead.
+      // On SQLite, a claim cannot share a statement with the batch. The batch still waits for the claim, so
+      // that it can include the writes of the newly claimed items.
       setImmediate(() => (this.#store.dialect.singleWriter && this.#waitForClaim()) || this.#sendScheduled())
     })
   }
 
-  /** Returns true if only completions are waiting, and they now wait for a claim in flight. */
+  /**
+   * If all waiting writes only complete items, and a claim is in flight, delays them until that claim has
+   * ended. Returns whether it did.
+   */
   #waitForClaim(): boolean {
     const claim = this.#options.claimInFlight?.()
     if (claim === undefined || ![...this.#waiting].every((writer) => writer.isCompleting)) return false
@@ -298,7 +322,10 @@ export class Journal {
     this.#send(this.#takeBatch(), undefined)
   }
 
-  /** Holds back the completions while `claim` is in flight. Any other write schedules a batch, which takes them along. */
+  /**
+   * Holds back the waiting writes while `claim` is in flight, but for at most `CLAIM_WAIT_MS`. A write that
+   * is not a completion schedules a batch, which takes them along.
+   */
   #sendAfter(claim: Promise<unknown>): void {
     this.#scheduled = false
     if (this.#awaitedClaim === claim) return
@@ -338,7 +365,11 @@ export class Journal {
     if (this.#waiting.size > 0) this.#schedule()
   }
 
-  /** If the second write is refused too, the cause was not a cancellation. */
+  /**
+   * Ends an item's writes with the batch's answer. If a cancellation may have caused a refusal, sends them
+   * once more, without the part that a cancellation forbids (see `ifCancelled`). A second refusal has another
+   * cause, and is final.
+   */
   #settle(sent: Sent, refusal: Error | undefined, failures: number): void {
     const { writes } = sent
     if (refusal instanceof AheadOfStore && writes.ifCancelled !== undefined) {
@@ -363,7 +394,10 @@ export class Journal {
     })
   }
 
-  /** `failures` counts the attempts whose outcome is unknown. */
+  /**
+   * Commits a batch, and retries until each of its writes is durable or rejected. `alone` is set if one item
+   * is retried by itself. Its `failures` counts the earlier attempts whose outcome is unknown.
+   */
   async #write(
     given: readonly Sent[],
     { alone, carried }: { alone?: { failures: number; isLocked: boolean }; carried?: Carried | undefined },
@@ -413,7 +447,11 @@ export class Journal {
     return batch.filter(({ writer }) => this.#isHeld(writer.author.guard))
   }
 
-  /** First attempts go first, because most items of a batch are not the ones whose rows are locked. */
+  /**
+   * Retries an item whose batch has timed out on a row lock. Only one such retry runs at a time. First
+   * retries go before repeated ones, because most items of the batch were not the locked ones, and commit at
+   * once.
+   */
   async #commitAfterLock(batch: readonly Sent[], attempt: number): Promise<BatchResult> {
     const leave = await this.#afterLock.enter(undefined, { urgent: attempt === 1 })
     try {

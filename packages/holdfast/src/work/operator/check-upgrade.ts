@@ -18,7 +18,10 @@ import { executeCode } from '../runner/execute-code.ts'
 export interface UpgradeProblem {
   readonly id: string
   readonly name: string
-  /** `completed` for a child that its parent may compensate. `failed` matters only if you retry the saga. */
+  /**
+   * The saga's state. It is `completed` for a child that its parent may still compensate. A problem of a
+   * `failed` saga matters only if you retry that saga.
+   */
   readonly state: WorkState
   readonly problem: string
 }
@@ -31,10 +34,10 @@ export interface UpgradeReport {
 const BATCH = 200
 
 /**
- * Replays every saga that a runner may still replay, and reports calls that do not match the journal, including
- * calls in flight. Also reports inputs that a worker's schema would refuse. These are the unfinished sagas, those that an operator can retry, and their completed
- * descendants, which are replayed to compensate them. Runs no steps and writes nothing: each replay stops at the
- * first new call.
+ * Replays every saga that a runner may still replay: the unfinished sagas, those that an operator can retry,
+ * and their completed descendants, which are replayed to compensate them. Reports calls that do not match the
+ * journal, including calls in flight, and inputs that a worker's schema would refuse. Runs no steps and
+ * writes nothing: each replay stops at the first new call.
  */
 export async function checkUpgrade(
   store: Store,
@@ -45,10 +48,14 @@ export async function checkUpgrade(
   let checked = 0
   let after = ''
   for (;;) {
-    const rows = await store.read<StoredItem & { state: WorkState }>(
-      sql`select ${WORK_COLUMNS}, ${currentState(store)} as state from ${store.table('work')} as s
-        where ${isReplayable(store)} and is_erased = 0 and id > ${after} order by id limit ${BATCH}`,
-    )
+    const rows = await store.read<StoredItem & { state: WorkState }>(sql`
+      select ${WORK_COLUMNS}, ${currentState(store)} as state
+      from ${store.table('work')} as s
+      where ${isReplayable(store)}
+        and is_erased = 0
+        and id > ${after}
+      order by id
+      limit ${BATCH}`)
     if (rows.length === 0) return { checked, problems }
     after = (rows.at(-1) as StoredItem).id
     const items = rows.map((row) => ({ ...toWorkRow(row), state: row.state }))
@@ -68,10 +75,22 @@ export async function checkUpgrade(
 
 function isReplayable({ table }: Store): Sql {
   const isOpen = sql`(ended_at_ms is null or cause is not null)`
-  return sql`(${isOpen} or (state = 'completed' and parent_id is not null and exists (with recursive above as (
-      select parent_id, ended_at_ms, cause from ${table('work')} where id = s.parent_id
-      union select p.parent_id, p.ended_at_ms, p.cause from above join ${table('work')} as p on p.id = above.parent_id
-    ) select 1 from above where ${isOpen})))`
+  // `above` lists the ancestors of the item `s`.
+  const hasOpenAncestor = sql`exists (
+    with recursive above as (
+      select parent_id, ended_at_ms, cause
+      from ${table('work')}
+      where id = s.parent_id
+      union
+      select p.parent_id, p.ended_at_ms, p.cause
+      from above
+      join ${table('work')} as p on p.id = above.parent_id
+    )
+    select 1
+    from above
+    where ${isOpen}
+  )`
+  return sql`(${isOpen} or (state = 'completed' and parent_id is not null and ${hasOpenAncestor}))`
 }
 
 async function replay(
@@ -105,7 +124,7 @@ async function replay(
     },
     { calls, signals: [] },
   )
-  // A completed child is replayed only to compensate it.
+  // A completed child is replayed only to compensate it, so its input need not fit the current schema.
   if (needsInputCheck(run) && row.state !== 'completed') {
     const checked = await run.inContext(() => applySchema(run))
     if ('refusal' in checked) return checked.refusal

@@ -1,8 +1,8 @@
 /**
  * The actions with which an operator continues or ends an item.
  *
- * Each action first decides from the journal what it would do. A preview shows that decision. The action itself
- * locks the item's row, decides again, and applies the decision in the same transaction.
+ * Each action first decides from the journal what it would do. A preview shows that decision. The action
+ * itself locks the item's row, decides again, and applies the decision in the same transaction.
  */
 
 import { type ErrorRecord, parseError } from '../../core/error-record.ts'
@@ -33,12 +33,15 @@ export type Decision = Refusal | Approval
 
 interface Refusal {
   readonly refusal: string
-  /** Set if the action needs only the operator's consent to these repeats. */
+  /**
+   * The steps whose effect the action may repeat. Set if the action would be allowed once the operator
+   * accepts that, with `acceptRepeats`.
+   */
   readonly repeats?: readonly string[]
 }
 
 interface Approval {
-  /** One line for each effect that the action may repeat or leave. */
+  /** One line for each effect that the action may repeat, or may leave uncompensated. */
   readonly warnings: readonly string[]
   apply(tx: Transaction): Promise<void>
 }
@@ -110,7 +113,8 @@ function runAsStored(item: JournalTree): Approval {
 
 function decideResume(item: JournalTree, accepted: readonly string[] = []): Decision {
   const { name, code, during, position } = parseError(item.reason ?? '') as StuckReason
-  // No key protects the writes that a callback has committed by itself.
+  // The step's callback has ended its transaction itself, so its writes may have committed without the
+  // journal's row. Nothing would keep a retry from repeating them.
   if (code === 'TRANSACTION_ENDED')
     return {
       refusal: `cannot be retried: ${during} may have committed by itself, in which case you must skip it`,
@@ -125,7 +129,10 @@ function decideResume(item: JournalTree, accepted: readonly string[] = []): Deci
   }
 }
 
-/** The parent has received the child's outcome, so the two can only go back together. */
+/**
+ * Refuses to retry a child that has ended. Its parent has already received its outcome, so the operator must
+ * retry the parent.
+ */
 function refuseEndedChild({ id, parentId }: JournalTree, from: string | undefined): Refusal {
   const step = `${id.slice(String(parentId).length + 1)}/${from}`
   return {
@@ -164,7 +171,8 @@ function approveRestart(plan: RetryPlan, accepted: readonly string[] = []): Deci
     warnings.push(
       'keeps its idempotency key, and repeats none of its transactions; start a new job if you need that',
     )
-  // An unfinished item keeps its place before the newer items of its key.
+  // Only an item that has ended needs this warning. An unfinished item still runs before the newer items of
+  // its key.
   if (item.isDeduplicated && item.hasEnded)
     warnings.push(
       'is debounced or unique, but runs with its old input, and may overlap or overwrite the work of a newer start',
@@ -175,30 +183,46 @@ function approveRestart(plan: RetryPlan, accepted: readonly string[] = []): Deci
 /** Ends the delay before the next attempt. */
 async function tryNow(tx: Transaction, { id, incarnation, name }: JournalTree): Promise<void> {
   const { table } = tx.store
-  await tx.execute(
-    sql`update ${table('work_call')} set due_at_ms = null where incarnation = ${incarnation} and attempts > 0`,
-  )
+  await tx.execute(sql`
+    update ${table('work_call')}
+    set due_at_ms = null
+    where incarnation = ${incarnation}
+      and attempts > 0`)
   await tx.execute(sql`update ${table('work')} set ${setWoken(tx.store)} where id = ${id}`)
   wakeAfter(tx, () => wakeRunner(tx.store, name))
 }
 
-/** Gives the calls of a stuck item their attempts back. */
+/** Resumes a stuck item, and resets the attempt counts of its failing calls. */
 async function resume(tx: Transaction, item: JournalTree): Promise<void> {
   const { table } = tx.store
   const { id, incarnation } = item
   await tryNow(tx, item)
-  await tx.execute(
-    sql`update ${table('work_call')} set attempts = 0, failures = 0 where incarnation = ${incarnation} and attempts > 0`,
-  )
-  await tx.execute(
-    sql`update ${table('work')} set reason = null, cause = null, crashes = 0, phase = case when exists (select 1 from ${table('work_call')}
-      where incarnation = ${incarnation} and kind = 'compensate') then 'compensating' else 'forward' end where id = ${id}`,
-  )
+  await tx.execute(sql`
+    update ${table('work_call')}
+    set attempts = 0, failures = 0
+    where incarnation = ${incarnation}
+      and attempts > 0`)
+  const isCompensating = sql`exists (
+    select 1
+    from ${table('work_call')}
+    where incarnation = ${incarnation}
+      and kind = 'compensate'
+  )`
+  await tx.execute(sql`
+    update ${table('work')}
+    set reason = null,
+      cause = null,
+      crashes = 0,
+      phase = case when ${isCompensating} then 'compensating' else 'forward' end
+    where id = ${id}`)
 }
 
 // --- skip --------------------------------------------------------------------------------------------------
 
-/** The `error` of a call whose result an operator has given, and the `failure` of one whose compensation or confirmation was skipped. */
+/**
+ * Marks a call that an operator has skipped. It is stored in the column `error` if the step itself was
+ * skipped, and in `failure` if its compensation or confirmation was.
+ */
 export const SKIPPED = JSON.stringify({ name: 'Skipped', message: 'an operator has skipped this call' })
 
 interface FailingCall {
@@ -255,7 +279,10 @@ function decideSkip(
   }
 }
 
-/** Gives up one or all of the calls that were open when the saga returned. See replay/open-calls.ts. */
+/**
+ * Skips one or all of the calls that were still open when the saga's function returned. The saga can then
+ * complete without them. See replay/open-calls.ts.
+ */
 function decideGivingUp(
   item: JournalTree,
   openCalls: readonly string[],
@@ -289,7 +316,8 @@ function decideGivingUp(
         item.incarnation,
         steps.map((name) => ({ ...marker, position: givenUpPosition(name) })),
       )
-      // The parent has not seen these ends, so its replay would otherwise compensate the children.
+      // These children have completed, but the parent has not recorded that. Mark their calls as done, or the
+      // parent's replay would compensate the children.
       for (const row of steps.filter(hasCompletedChild).flatMap((name) => rowOf(name) ?? []))
         if (row.stage === STAGE.begun) await markSkipped(tx, item, { row, phase: 'do' }, null)
       await resume(tx, item)
@@ -301,15 +329,30 @@ function markSkipped(tx: Transaction, item: JournalTree, { row, phase }: Failing
   const { table, dialect } = tx.store
   const outcome =
     row.stage === STAGE.begun
-      ? sql`stage = ${STAGE.settled}, outcome = 'done', result = ${result}, error = ${SKIPPED}, settled_at_ms = ${dialect.nowMs}`
-      : sql`stage = ${phase === 'confirm' ? STAGE.confirmed : STAGE.compensated}, failure = ${SKIPPED}, lacks_handler = 0, finished_at_ms = ${dialect.nowMs}`
-  return tx.execute(
-    sql`update ${table('work_call')} set ${outcome}, attempts = 0, failures = 0, due_at_ms = null
-      where incarnation = ${item.incarnation} and position = ${row.position}`,
-  )
+      ? sql`
+        stage = ${STAGE.settled},
+        outcome = 'done',
+        result = ${result},
+        error = ${SKIPPED},
+        settled_at_ms = ${dialect.nowMs}`
+      : sql`
+        stage = ${phase === 'confirm' ? STAGE.confirmed : STAGE.compensated},
+        failure = ${SKIPPED},
+        lacks_handler = 0,
+        finished_at_ms = ${dialect.nowMs}`
+  return tx.execute(sql`
+    update ${table('work_call')}
+    set ${outcome},
+      attempts = 0,
+      failures = 0,
+      due_at_ms = null
+    where incarnation = ${item.incarnation}
+      and position = ${row.position}`)
 }
 
-/** Replaces the result of an earlier skip. The calls that the code has made with the wrong result are dropped. */
+/**
+ * Replaces the result of an earlier skip. The calls that the code has made with the wrong result are dropped.
+ */
 function decideCorrection(item: JournalTree, corrected: CallRow, accepted?: readonly string[]): Decision {
   if (item.hasEnded && item.parentId !== null) return refuseEndedChild(item, corrected.step)
   if (item.isHeld) return ATTEMPT_RUNS
@@ -350,7 +393,10 @@ function decideCompensation(item: JournalTree): Decision {
   }
 }
 
-/** Ends an item without its code. This is the exit from every state, also if the code no longer exists. */
+/**
+ * Ends an item without running its code or its compensations. This works in every unfinished state, also if
+ * the code no longer exists.
+ */
 function decideAbandonment(item: JournalTree): Decision {
   if (item.hasEnded) return { refusal: `is already ${item.state}` }
   const effects = item.calls.flatMap((row) => effectsOf(item, row))
@@ -364,16 +410,22 @@ function decideAbandonment(item: JournalTree): Decision {
 }
 
 /**
- * The new epoch rejects the writes of a runner that has the item in memory. The item stays held, and so counts towards
- * its limits, until that runner's attempts have ended.
+ * Ends the item and its unfinished children as `cancelled`. The new epoch rejects the writes of a runner that
+ * has the item in memory. The item stays held, and so counts towards its limits, until that runner's attempts
+ * have ended.
  */
 async function abandon(tx: Transaction, item: JournalTree): Promise<void> {
   const { table, dialect } = tx.store
   const reason = JSON.stringify(byOperator(ABANDONED, 'an operator abandoned it without compensating'))
-  await tx.execute(
-    sql`update ${table('work')} set phase = 'cancelled', reason = ${reason}, cause = null, ended_at_ms = ${dialect.nowMs}, epoch = epoch + 1,
-      ${NOT_PARKED} where id = ${item.id}`,
-  )
+  await tx.execute(sql`
+    update ${table('work')}
+    set phase = 'cancelled',
+      reason = ${reason},
+      cause = null,
+      ended_at_ms = ${dialect.nowMs},
+      epoch = epoch + 1,
+      ${NOT_PARKED}
+    where id = ${item.id}`)
   if (item.isHeld) await recordJobAttempts(tx, [item])
   await announceAbandonment(tx, item.id)
   await announceEnd(tx, item, { state: 'cancelled', output: null, reason })

@@ -5,7 +5,7 @@ export const never = <T>(): Promise<T> => new Promise<T>(() => {})
 
 interface WaitingCall {
   readonly untilMs: number | undefined
-  /** Undefined if the call waits only for a slot. */
+  /** What the call waits for. Undefined if it waits only for a free slot of the runner. */
   readonly what: Wait | undefined
   timer: NodeJS.Timeout | undefined
   resume(): void

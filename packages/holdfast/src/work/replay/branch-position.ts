@@ -33,14 +33,22 @@ const NAME_MAX = 100
 /** The maximum number of calls per saga. A replay loads all calls and blocks the event loop while it runs. */
 const CALLS_MAX = 10_000
 
-/** An invalid call fails without a turn of the event loop, so a loop that catches its error would freeze the process. */
+/**
+ * The most invalid calls in a row, after which the saga's code is stopped. An invalid call fails without a
+ * turn of the event loop, so a loop that catches its error would freeze the process.
+ */
 const INVALID_CALLS_MAX = 1_000
 
-/** How the code of a branch ends. The contexts before and after a pivot share it. */
+/**
+ * Tracks the end of a branch's code. A pivot creates a second `BranchPosition` for the same branch, and both
+ * share this object.
+ */
 interface Ending {
   hasThrownAbort: boolean
   hasEnded: boolean
-  /** Makes the code count as ended, although it still awaits a call. */
+  /**
+   * Makes `runCode` reject with this reason, although the code still awaits a call that will never settle.
+   */
   giveUp(reason: unknown): void
 }
 
@@ -48,8 +56,9 @@ interface BranchPositionOptions {
   /** The path of the branch, such as `book/flight/`. Empty for code outside any branch. */
   readonly path: string
   /**
-   * Aborts when the branch must stop. All open calls then throw the reason, unless the journal has recorded their
-   * delivery. If none is open, the next call throws it. No later call runs or settles.
+   * Aborts when the branch must stop. All open calls then throw the reason, unless the journal shows that an
+   * earlier run has returned their outcome to the code. If no call is open, the next call throws the reason.
+   * No later call runs or settles.
    */
   readonly signal: AbortSignal
   /** True if the saga has passed its pivot. */
@@ -73,7 +82,10 @@ export class BranchPosition {
   #isPastPivot = false
   #ending: Ending = { hasThrownAbort: false, hasEnded: false, giveUp() {} }
   readonly #names = new Map<string, number>()
-  /** Rejects the calls whose outcome the code has not received, by position. */
+  /**
+   * The calls whose outcome the code has not received yet. Maps each call's position to the function that
+   * rejects its promise.
+   */
   readonly #undelivered = new Map<string, (reason: unknown) => void>()
 
   constructor(run: WorkRun, { path, signal, forward, lastMs }: BranchPositionOptions) {
@@ -85,7 +97,9 @@ export class BranchPosition {
     signal.addEventListener('abort', () => this.#rejectUndelivered(), { once: true })
   }
 
-  /** Returns a copy of this position for the calls after the pivot, and rejects all later calls of this one. */
+  /**
+   * Returns a copy of this object for the calls after the pivot. This object then rejects all further calls.
+   */
   afterPivot(): BranchPosition {
     const { run, path, signal, lastMs } = this
     const next = new BranchPosition(run, { path, signal, forward: true, lastMs })
@@ -105,15 +119,16 @@ export class BranchPosition {
     })
   }
 
-  /** Rejects all later calls. */
+  /** Records that the branch's code has ended. All later calls are rejected. */
   close(): void {
     this.#ending.hasEnded = true
     this.run.sagaCalls.receives?.noteProgress(this.run.replay.timeline, this.path)
   }
 
   /**
-   * Assigns the call its position and name, then runs `work`. The code receives the result of `onDelivered`, if that is given.
-   * The returned promise never causes an unhandled rejection, even if the saga's code does not await it.
+   * Assigns the call its position and name, then runs `work`. The code receives the result of `onDelivered`,
+   * if that is given. The returned promise never causes an unhandled rejection, even if the saga's code does
+   * not await it.
    */
   begin<T>(
     kind: CallKind,
@@ -138,7 +153,7 @@ export class BranchPosition {
     if (call.row === undefined && this.#becomesStuck(kind, name)) return never()
     run.activity.enter()
     const delivered = this.#deliver(call, work)
-    // No code of the application holds the promise of a job's call.
+    // A job's call needs no tracking of its promise, because only Holdfast awaits it.
     if (run.env.definition.kind === 'job') return delivered
     const promise = run.sagaCalls.promises.handOut(
       kind,
@@ -153,11 +168,16 @@ export class BranchPosition {
     return promise
   }
 
-  /** Returns true if the call must never settle. If it threw, a loop that catches the error would never yield to the event loop. */
+  /**
+   * Returns true if this call must stop the code by never settling: the code has already received its abort,
+   * or has made too many invalid calls. If the call threw instead, a loop that catches the error would never
+   * yield to the event loop.
+   */
   #stopsCode(name: string): boolean {
     const { run, path } = this
     const ending = this.#ending
-    // A replay may still be on its way to recorded calls, if the code awaits a promise that is not a saga call.
+    // A call after the abort does not run, unless the journal has further calls of this branch. A replay can
+    // reach those late, if the code awaits a promise that is not a saga call.
     if (ending.hasThrownAbort && runningStep.get()?.run !== run && !this.#hasRowsAhead()) {
       noteNotRun(run, `${path}${name}`)
       ending.giveUp(this.signal.reason)
@@ -170,7 +190,10 @@ export class BranchPosition {
     return true
   }
 
-  /** Makes the saga stuck if a new call must not run. The code could catch an error, and go on as if the call had failed. */
+  /**
+   * Makes the saga stuck if a new call must not run, and returns whether the run has ended. Throwing would be
+   * unsafe: the code could catch the error, and go on as if the call had failed.
+   */
   #becomesStuck(kind: CallKind, name: string): boolean {
     const { run } = this
     if (this.#isEnding || run.env.dry) return false
@@ -178,7 +201,8 @@ export class BranchPosition {
       run.stuck(new HoldfastError('SAGA_TOO_LONG', { maxCalls: CALLS_MAX }), undefined)
     else if (kind === 'receive' && run.sagaCalls.receives?.has(name)) {
       const problem =
-        'the code has gone on without an earlier receive of this name, as after Promise.race, and that one would take the signal; ' +
+        'the code has gone on without an earlier receive of this name, as after Promise.race, ' +
+        'and that one would take the signal; ' +
         'use s.race, which aborts its losers, or s.all for concurrent branches'
       run.stuck(
         new HoldfastError('CONFIG_INVALID', { subject: `receive "${name}"`, problems: [problem] }),
@@ -188,7 +212,10 @@ export class BranchPosition {
     return run.over
   }
 
-  /** Runs the work, and hands its outcome to the code when the timeline allows it. */
+  /**
+   * Runs `work`, and *delivers* its outcome: settles the promise that the code awaits. The timeline decides
+   * when, so that each replay sees the outcomes in the same order.
+   */
   #deliver<T>(call: PositionedCall, work: (call: PositionedCall) => Promise<T>): Promise<T> {
     const { run, signal } = this
     const { position } = call
@@ -204,7 +231,8 @@ export class BranchPosition {
           if (row !== undefined) this.#noteDelivery(position, isRecorded)
           settle()
         }
-        // A call without a row was invalid, and fails at the same point in every run.
+        // A call without a row was invalid, and fails at the same point in every run. So it need not wait for
+        // its turn on the timeline.
         if (row === undefined || (signal.aborted && !isRecorded)) deliver()
         else if (isRecorded) run.replay.timeline.repeat(position, deliver)
         else {
@@ -216,7 +244,8 @@ export class BranchPosition {
       const ended = work(call).then(
         (value) => onEnded(() => resolve(value)),
         (error: unknown) => {
-          // A group passes on the error of its branch.
+          // Remember only the first call that throws this error. `s.all` and `s.race` throw the error of
+          // their branch again.
           if (!run.sagaCalls.thrownBy.has(error)) run.sagaCalls.thrownBy.set(error, position)
           if (run.calls.get(position) === undefined && !signal.aborted) run.sagaCalls.invalid.push(error)
           onEnded(() => reject(error))
@@ -230,7 +259,7 @@ export class BranchPosition {
     const { run } = this
     const row = run.calls.get(position) as CallRow
     run.sagaCalls.invalid.length = 0
-    // A transaction step may have written its number itself.
+    // A transaction step may already have stored its `deliveryOrder`, in its own commit.
     const isNumbered =
       isRecorded || (row.deliveryOrder > 0 && row.deliveryOrder === run.replay.timeline.lastOrder)
     if (!isNumbered) run.put({ ...row, deliveryOrder: run.replay.timeline.nextOrder() })
@@ -367,7 +396,8 @@ export class BranchPosition {
   /** Implements `s.patched`: returns true if the saga takes the new code path. */
   patched(id: string): boolean {
     const { run, path } = this
-    // An error would keep a loop that catches it from ever reaching a call that stops it.
+    // After the code has ended, return instead of throwing. A loop that catches the error would never reach a
+    // call that can stop it.
     if (this.#ending.hasEnded) return false
     this.assertUsable(id)
     const position = `${path}${this.#number}`
@@ -425,7 +455,10 @@ export function isDelivered({ row }: PositionedCall): boolean {
   return row !== undefined && row.deliveryOrder > 0
 }
 
-/** These calls end as a direct result of an event on the timeline, and are delivered at its time. */
+/**
+ * The calls that only wait, for a timer, a signal or their branches. Each ends as the direct result of an
+ * event on the timeline, so its outcome is delivered at the time of that event.
+ */
 const WAITS: ReadonlySet<CallKind> = new Set(['sleep', 'receive', 'message', 'child', 'all', 'race'])
 
 export function assertName(kind: string, name: unknown): void {

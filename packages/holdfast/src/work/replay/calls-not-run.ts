@@ -1,6 +1,7 @@
 /**
- * Names the calls that a saga's code has made too late, such as one in a `finally` after a cancellation. No rule can tell such a call
- * from one in a `catch` that has swallowed the abort, so it does not run. The log, the timeline and the saga's error show it.
+ * Reports the calls that a saga's code has made after its abort, such as a call in a `finally` after a
+ * cancellation. Such a call does not run, because it looks the same as a call in a `catch` that has swallowed
+ * the abort and carries on. The log, the operator's timeline and the saga's error name it.
  */
 import { markerRow, type Reason } from '../rows/rows.ts'
 import type { WorkRun } from './work-run.ts'
@@ -23,7 +24,7 @@ export function noteNotRun(run: WorkRun, step: string): void {
   run.put({ ...markerRow('not-run', null, run.calls.nextOrder(), run.env.nowMs()), position })
 }
 
-/** Returns the name of the call for which a row of the kind `not-run` stands. */
+/** Returns the name of the call that a row of the kind `not-run` records. */
 export function nameOfNotRun({ position }: { readonly position: string }): string {
   return position.slice(PATH.length)
 }

@@ -5,8 +5,8 @@
  *   be unsafe, because the pivot might still succeed and cannot be undone.
  * - `passed`: the pivot has succeeded, or the saga has begun to confirm. Requests are ignored.
  *
- * A request may be on its way while the run decides, so the store has the last word: see `WorkRun.decide`.
- * The compensation itself is in compensate.ts.
+ * A cancellation may have committed without this run knowing of it yet. So the write that begins the pivot
+ * checks for one in the store: see `WorkRun.decide`. The compensation itself is in compensate.ts.
  */
 
 import { setMaxListeners } from 'node:events'
@@ -22,7 +22,10 @@ export interface CompensationCause {
   readonly error: Reason
 }
 
-/** `cancelled` means that somebody asked for it. A time-out is a failure. */
+/**
+ * Why a run must stop. After a `cancellation`, which somebody has asked for, the item ends as `cancelled`.
+ * After a `time-out`, it ends as `failed`.
+ */
 type Request = 'cancellation' | 'time-out'
 
 /** Names the saga or job in an error. */
@@ -96,7 +99,9 @@ export class Cancellation {
     return new HoldfastError('WORK_CANCELLED', { ...this.#subject, reason })
   }
 
-  /** If a call was being retried, its last error is the cause. */
+  /**
+   * Builds the error of a time-out. If a call was being retried, that call's last error becomes the `cause`.
+   */
   #timeoutError(): Error {
     const failure = [...this.#calls].findLast(({ attempts, failure }) => attempts > 0 && failure)?.failure
     const last = failure === undefined ? undefined : parseError(failure)

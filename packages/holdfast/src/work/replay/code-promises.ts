@@ -1,17 +1,22 @@
 /**
- * The promises that a saga's code has received from its calls. They answer the two questions of a saga that has returned: which calls
- * are still open, and which failures have no handler. See docs/design/endings.md.
+ * Tracks the promises that a saga's code has received from its calls. When the saga's function returns, they
+ * show which calls are still open, and which failures the code has not handled. See docs/design/endings.md.
  */
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import type { CallKind } from '../rows/rows.ts'
 import { FloatingRejections } from './floating-rejections.ts'
 
-/** The promise of a call, or a promise that the code has derived from it with `then`, `catch` or `finally`. */
+/**
+ * The promise of a call, or a promise that the code has derived from it with `then`, `catch` or `finally`.
+ */
 export class CallPromise<T> extends Promise<T> {
-  /** The promises of one call share this object. */
+  /** The promise of a call and all promises derived from it share this object. */
   usage: Usage = { isUsed: false }
 
-  /** Wraps the outcome of a call. A failure is not an unhandled rejection, because the saga reports it. */
+  /**
+   * Wraps the outcome of a call. If it fails, Node reports no unhandled rejection, because the saga itself
+   * fails with errors that its code has not handled.
+   */
   static of<T>(outcome: Promise<T>): CallPromise<T> {
     const promise = new CallPromise<T>((resolve, reject) => outcome.then(resolve, reject))
     Promise.prototype.then.call(promise, undefined, () => {})
@@ -52,7 +57,10 @@ export class CodePromises {
   readonly #abortedWaits: Failure[] = []
   readonly #floating = new FloatingRejections()
 
-  /** Returns the promise for the code. It causes no unhandled rejection. `signal` is that of the call's branch. */
+  /**
+   * Returns the promise that the saga's code gets for a call, and tracks it. The promise causes no unhandled
+   * rejection. `signal` is the abort signal of the call's branch.
+   */
   handOut<T>(kind: CallKind, step: string, signal: AbortSignal, outcome: Promise<T>): CallPromise<T> {
     if (!WITHOUT_EFFECT.has(kind)) {
       const close = (): void => void this.open.delete(step)
@@ -62,7 +70,10 @@ export class CodePromises {
     return this.#watch(kind, step, signal, outcome)
   }
 
-  /** Like `handOut`, for a call that was refused before it got its number. Its name may be that of an open call. */
+  /**
+   * Like `handOut`, for an invalid call that fails at once. It leaves `open` alone, because a valid call with
+   * the same name may be open.
+   */
   handOutInvalid(kind: CallKind, step: string, signal: AbortSignal, error: unknown): CallPromise<never> {
     return this.#watch(kind, step, signal, Promise.reject(error))
   }
@@ -87,7 +98,11 @@ export class CodePromises {
     return this.#failures.find(({ usage, error }) => !usage.isUsed || floating.has(error))
   }
 
-  /** Returns the waits that `reason` has aborted, if code that nobody awaits would have continued after one of them. */
+  /**
+   * Returns the names of the sleeps and receives that `reason` has aborted, if that abort has caused an
+   * unhandled rejection. That shows that code was meant to continue after one of them, although the saga did
+   * not await that code.
+   */
   async droppedWaits(reason: unknown): Promise<string[]> {
     const waits = this.#abortedWaits.filter(({ error }) => error === reason)
     if (waits.length > 0) await nextTurn()

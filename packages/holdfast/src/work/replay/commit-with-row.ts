@@ -9,16 +9,22 @@ import type { CallRow } from '../rows/rows.ts'
 import type { WorkRun } from './work-run.ts'
 
 interface RecordedTransaction extends Pick<CallRow, 'position' | 'stage'> {
-  /** True if an earlier attempt may have committed. The row is then read first, so that the work does not run in vain. */
+  /**
+   * True if an earlier attempt may have committed. The row is then read first, so that the work does not run
+   * in vain.
+   */
   readonly mayExist: boolean
   readonly options: TransactionOptions
-  /** If this returns true, a refusal says nothing about the run, which may have moved on. */
+  /**
+   * True if the attempt that began this transaction has ended. The run may have moved on since, so a refused
+   * write then does not mean that the run has lost its item.
+   */
   readonly hasAttemptEnded?: () => boolean
 }
 
 /**
- * Runs `work`, and writes the row that it returns in the same transaction. Only one attempt can commit, because all
- * attempts write the same row. A duplicate attempt rolls back and returns the stored row.
+ * Runs `work`, and writes the row that it returns in the same transaction. Only one attempt can commit,
+ * because all attempts write the same row. A duplicate attempt rolls back and returns the stored row.
  */
 export async function commitWithRow(
   run: WorkRun,

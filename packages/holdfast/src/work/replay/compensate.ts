@@ -12,8 +12,9 @@
  * If the code throws after the pivot, the saga does not compensate. It becomes stuck and waits for an
  * operator, who can retry it or force its compensation.
  *
- * Compensations are not stored. Each call registers its compensation in `run.replay.reversals` when the code reaches
- * the call, so an item that resumes after a crash first replays its code and then continues to compensate.
+ * Compensations are not stored. Each call registers its compensation in `run.replay.reversals` when the code
+ * reaches the call, so an item that resumes after a crash first replays its code and then continues to
+ * compensate.
  *
  * Invariants:
  * - A call's row is durable in stage `settled` before its compensation starts. Otherwise a crash after the
@@ -38,7 +39,10 @@ import { attemptWithRetries } from './retry-loop.ts'
 import type { Reversal } from './reversal.ts'
 import type { WorkRun } from './work-run.ts'
 
-/** The signal for work that must not be cancelled. It is not shared, because workerd ties it to one request. */
+/**
+ * Returns a signal for work that must not be cancelled. Each call creates a new one, because the runtime of
+ * Cloudflare Workers (workerd) ties a signal to one request.
+ */
 export const neverAborted = (): AbortSignal => new AbortController().signal
 
 /** Records the decision to compensate, then compensates all calls. Returns false if it could not finish. */
@@ -242,7 +246,7 @@ export async function confirmAll(run: WorkRun): Promise<boolean> {
   if (tried.length === 0) return true
   if (!run.cancellation.pivotPassed) {
     if (!(await run.decide(run.calls.newDecision('confirm', null, run.env.nowMs())))) {
-      await run.park(run.env.nowMs()) // the replay finds the cancellation
+      await run.park(run.env.nowMs()) // a cancellation has committed first, and the next run will find it
       return false
     }
     run.cancellation.endPivot(true)

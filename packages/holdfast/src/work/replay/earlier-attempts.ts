@@ -1,4 +1,8 @@
-/** Applies the two rules of late-attempts.ts to one phase of a call. */
+/**
+ * Looks after the late attempts of one phase of a call: earlier attempts that have kept running after the
+ * wait for them ended. The next attempt waits for them, and is not needed if one of them succeeds. See
+ * late-attempts.ts.
+ */
 import { anySignal } from '../../core/time/abort.ts'
 import { type Attempt, forgetAttempt, lateAttempts } from '../attempts/late-attempts.ts'
 import { type CallRow, STAGE } from '../rows/rows.ts'
@@ -33,8 +37,9 @@ export class EarlierAttempts {
 
   #succeeded(): Attempt | undefined {
     const { position, stage, kind } = this.#call
-    // A compensation may have left writes to its own run, such as its message. If a transaction had another position,
-    // the store has lost its row together with its effect.
+    // Two late successes do not count. A compensation from an earlier run may have left writes for that run
+    // to commit, such as its message. And a transaction that had another position in the journal was lost by
+    // the store, together with its effect.
     return lateAttempts(this.#key).find(
       ({ success, epoch, call }) =>
         success !== undefined &&
@@ -43,7 +48,10 @@ export class EarlierAttempts {
     )
   }
 
-  /** Waits until no earlier attempt runs within its time limit. After `signal`, it waits as for any aborted attempt. */
+  /**
+   * Waits until each earlier attempt has ended, or until its time limit has passed or `signal` has aborted.
+   * In the last two cases, the attempt gets another `abandonTimeoutMs` to end.
+   */
   async ended(signal: AbortSignal): Promise<void> {
     const { store, abandonTimeoutMs } = this.#run.env
     for (const { running, limitAtMs, success } of lateAttempts(this.#key)) {

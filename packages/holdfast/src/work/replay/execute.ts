@@ -54,7 +54,7 @@ function prepare(run: WorkRun): boolean {
     if (leftMs <= 0) cancellation.request('time-out')
     const { cause } = cancellation
     if (cause !== undefined) {
-      // Only `onFailure` can be left to do.
+      // The item has made no call, so nothing needs compensating. Only a job's `onFailure` may have to run.
       void (run.replay.reversals.size === 0 ? endCompensated : compensateAndEnd)(run, cause)
       return false
     }
@@ -95,13 +95,17 @@ async function runCode(run: WorkRun, code: () => Promise<unknown>): Promise<Sett
   }
 }
 
-/** Makes the saga stuck if it has left a call open. Returns the first failure that has no handler, or else `returned`. */
+/**
+ * Runs after the saga's function has returned. Makes the saga stuck if the function has left a call open.
+ * Returns the first failure that the code has not handled, or else `returned`.
+ */
 async function afterReturn(run: WorkRun, returned: Settled): Promise<Settled> {
-  // A replay can reach the end of the code before the timeline has released a cancellation.
+  // Apply a requested cancellation now. A replay can reach the end of the code before the timeline has
+  // released that cancellation.
   if (run.isCancelRequested) run.cancellation.request('cancellation')
-  run.replay.timeline.close() // this also holds back the time limit
+  run.replay.timeline.close() // no further event is released, not even the time-out
   if (run.cancellation.cause === undefined) await refuseOpenCalls(run)
-  run.disarm() // the store decides about a later cancellation
+  run.disarm() // the write that completes the item checks for a later cancellation
   const unhandled = await run.sagaCalls.promises.unhandledFailure()
   return unhandled === undefined || run.replay.timeline.isFrozen
     ? returned
@@ -115,9 +119,11 @@ async function finish(
 ): Promise<void> {
   if (run.over) return
   run.disarm()
-  // Unless open calls must be aborted at once, let the timeline deliver the outcomes that it has.
+  // Wait until the timeline has delivered the outcomes that are already known. Do not wait if the code has
+  // thrown while calls are open, because those must be aborted at once.
   if (hasReturned || run.sagaCalls.open.size === 0) await run.activity.quiet()
-  // A call was held back for the next run, and must not be skipped.
+  // The item is about to be parked, and one of its calls was held back for the next run. Ending the item now
+  // would skip that call.
   if (run.replay.timeline.isFrozen && !run.env.dry) return run.activity.leave()
   const abortsCalls =
     (run.activity.hasOtherCalls || run.sagaCalls.open.size > 0) &&
@@ -157,9 +163,13 @@ async function finish(
 
 const CAUSES_MAX = 10
 
-/** Records the error, with the call that has thrown it or one of its causes. A retry continues at that call. */
+/**
+ * Returns the record of the error that has ended the code. It includes the position of the call that has
+ * thrown this error or one of its causes. An operator's retry continues at that call.
+ */
 function reasonOf({ sagaCalls, env }: WorkRun, thrown: unknown): Reason {
-  // The function of a schedule runs as a step, but its author knows of no step.
+  // The function of a schedule runs as a step, but its author knows of no step. So report the function's own
+  // error, without the step's wrapper.
   const isWrapped = env.definition.kind === 'schedule' && isHoldfastError(thrown, 'SAGA_STEP_FAILED')
   const record = recordError(isWrapped ? thrown.cause : thrown)
   for (let error = thrown, depth = 0; error instanceof Error && depth < CAUSES_MAX; depth++) {
@@ -187,7 +197,8 @@ async function compensateAndEnd(run: WorkRun, cause: CompensationCause): Promise
 
 function endCompensated(run: WorkRun, { kind, error: cause }: CompensationCause): Promise<void> {
   const error = withCallsNotRun(run, cause)
-  // Only an item whose error has a group counts as one that gave up. See the column `cause`.
+  // A refusal is an expected end. Store it without `group`, so that the column `cause` stays null and the
+  // item is not listed among the failures.
   const { group: _, ...quiet } = error
   return run.end({
     state: kind === 'cancelled' ? 'cancelled' : 'failed',

@@ -1,16 +1,21 @@
 /**
- * Finds the promises of a saga's own code that reject with the error of a saga call, and have no handler. An example is
- * `items.forEach(async (item) => await s.step(…))`. Node would end the process for them, and then that of the next worker.
+ * Finds the promises of a saga's own code that reject with the error of a saga call, and have no handler. An
+ * example is `items.forEach(async (item) => await s.step(…))`. Node would end the process for such a
+ * rejection. The next worker would replay the saga, and end too.
  *
- * Only Node knows these promises, so this file listens to the process, but only while a saga in memory has received an error. Every other
- * unhandled rejection is treated as if this listener did not exist.
+ * Only Node knows these promises, so this file listens to the process's `unhandledRejection` event. It does
+ * so only while a saga in memory has received an error. Every other unhandled rejection is treated as if this
+ * listener did not exist.
  */
 import { sharedByCopies } from '../../store/engine/shared-by-copies.ts'
 
 /** The errors that one run has thrown into its code. */
 export class FloatingRejections {
   readonly errors = new Set<unknown>()
-  /** The promises that have rejected with one of them, and still have no handler. Node reports them before the next turn of the event loop. */
+  /**
+   * The promises that have rejected with one of `errors`, and still have no handler. Node reports such a
+   * promise before the next turn of the event loop.
+   */
   readonly unhandled = new Map<Promise<unknown>, unknown>()
 
   #isStopped = false
@@ -22,7 +27,10 @@ export class FloatingRejections {
     if (this.#isStopped) this.stop()
   }
 
-  /** Node reports the last rejections of the run a moment later. */
+  /**
+   * Stops watching in the next turn of the event loop, because Node may not have reported the run's last
+   * rejections yet.
+   */
   stop(): void {
     this.#isStopped = true
     if (this.errors.size === 0) return
@@ -54,7 +62,10 @@ class ProcessListener {
     for (const { unhandled } of this.watched) unhandled.delete(promise)
   }
 
-  /** Rejects another promise without a listener, so that Node acts according to `--unhandled-rejections`. */
+  /**
+   * Hands back a rejection that does not belong to a saga. Removes this listener and rejects a new promise
+   * with the error, so that Node acts according to `--unhandled-rejections`.
+   */
   #passOn(error: unknown): void {
     this.stop()
     void Promise.reject(error)
@@ -62,5 +73,8 @@ class ProcessListener {
   }
 }
 
-/** Two listeners would each leave the other rejections to the other one. */
+/**
+ * All copies of this package in a process share one listener. With two, each would take the other for the
+ * application's handler, and unrelated rejections would go unreported.
+ */
 const listener = sharedByCopies('floatingRejections', () => new ProcessListener())

@@ -2,14 +2,22 @@ import type { BegunAttempt } from '../attempts/single-attempt.ts'
 import type { CallRow } from '../rows/rows.ts'
 import type { WorkRun } from './work-run.ts'
 
-/** A job runs as one call. This is the state of that call which the journal does not have. See job/first-attempt.ts. */
+/**
+ * The engine runs a job as a single call, like a saga with one step. This class holds the state of that call
+ * that is not in the journal. See job/first-attempt.ts.
+ */
 export class JobCall {
   readonly #run: WorkRun
-  /** An attempt that has begun before its retry loop, until that loop takes it. */
+  /** The job's first attempt, from its begin in first-attempt.ts until the retry loop takes it over. */
   firstAttempt: BegunAttempt | undefined
-  /** True while the store needs no row for the call, because its first attempt runs or has succeeded. */
+  /**
+   * True while the call needs no row in the store, because the job's own row implies it: a held job is
+   * running its first attempt, and a completed job has succeeded.
+   */
   isImplied = false
-  /** True until an attempt has used the claim, which the rates of a job count as one attempt. */
+  /**
+   * A job's rate counts claims, so each claim allows one attempt. True if the current claim still allows one.
+   */
   hasUnusedClaim: boolean
 
   constructor(run: WorkRun, hasUnusedClaim: boolean) {
@@ -17,7 +25,7 @@ export class JobCall {
     this.hasUnusedClaim = hasUnusedClaim
   }
 
-  /** Begins the call without a write. */
+  /** Records in memory that the call has begun, without writing its row to the store. */
   keepUnwritten(row: CallRow): void {
     this.#run.calls.set(row)
     this.isImplied = true

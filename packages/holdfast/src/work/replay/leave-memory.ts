@@ -34,8 +34,8 @@ interface LeavingRun {
 }
 
 /**
- * Writes `change` to the item's row. If `ifCancelled` is set and a cancellation has committed first, writes that
- * change instead, and the item has not ended. Returns whether the item has ended or become stuck.
+ * Writes `change` to the item's row. If `ifCancelled` is set and a cancellation has committed first, writes
+ * that change instead, and the item has not ended. Returns whether the item has ended or become stuck.
  */
 export async function leaveMemory(
   run: LeavingRun,
@@ -50,7 +50,8 @@ export async function leaveMemory(
     if (pending.start !== undefined) await pending.durable
     const writes = run.writer.pending()
     const earlier = writes.statements.length
-    // The call of a job that has completed at once would only repeat the job's own row.
+    // A job that completes in its first attempt needs no row for its call. That row would say nothing that
+    // the job's own row does not.
     const implied = run.job.isImplied && ended?.state === 'completed' && run.calls.get(JOB_CALL.position)
     if (implied) writes.calls.delete(implied.position)
     if (ifCancelled !== undefined)
@@ -87,7 +88,10 @@ export async function writeStuck(run: LeavingRun, error: unknown): Promise<void>
   )
 }
 
-/** Returns the change with which an item becomes stuck. An end also needs its time. */
+/**
+ * Returns the change of the item's row with which it ends or becomes stuck. For an end, the caller must also
+ * set `endedAtMs`.
+ */
 export function changeOf({ parentId }: WorkRow, { state, output, reason }: WorkEnd): WorkChange {
   const givesUp = state === 'stuck' || (state === 'failed' && parentId === null)
   const cause = givesUp ? parseError(reason ?? '').group : undefined
@@ -104,7 +108,8 @@ export function logFailed(
   record: ErrorRecord,
 ): void {
   const fields = { ...logFields, reason: record.headline }
-  // The parent receives the failure of a child, and may handle it.
+  // A refusal is an expected end, and the parent of a failed child may handle the failure. Neither is logged
+  // as an error.
   if (isRefusal(record) || row.parentId !== null)
     log.debug(definition.kind === 'saga' ? 'saga was compensated' : `${definition.kind} has failed`, fields)
   else
@@ -114,7 +119,10 @@ export function logFailed(
     })
 }
 
-/** The sender was told that the saga would get this signal. */
+/**
+ * Warns that a saga has ended without receiving this signal. The sender does not know that, because its call
+ * of `signal` has returned true.
+ */
 export function logUnread(log: Log, name: string, { workId, name: signal, id }: Signal): void {
   log.warn('a saga has ended without receiving a signal', { saga: workId, name, signal, signalId: id })
 }

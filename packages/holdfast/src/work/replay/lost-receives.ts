@@ -1,12 +1,14 @@
 /**
- * Recognizes an `s.receive` that has lost a `Promise.race`. Nothing aborts such a call, so it takes the next signal, and a later
- * receive of that name waits in vain.
+ * Recognizes an `s.receive` that has lost a `Promise.race`. Nothing aborts such a call, so it takes the next
+ * signal, and a later receive of that name waits in vain.
  *
- * A promise does not tell who still listens to it. A receive therefore counts as lost if
- * 1. the code has attached a handler to it, and has later gone on without its outcome, and
- * 2. it is still open, or its signal has led to no further call and the code has not used its promise since.
+ * A promise does not tell who still listens to it. A receive therefore counts as lost if both of these hold:
+ * 1. The code has attached a handler to its promise, and has later gone on without its outcome.
+ * 2. The receive is still open. Or it has got a signal, but the code has made no call in response and has not
+ *    used the promise since.
  *
- * Both depend only on the order of deliveries, so each replay decides alike. See timeline.ts.
+ * Both depend only on the order in which the code receives outcomes, so each replay decides alike. See
+ * timeline.ts.
  */
 import type { Usage } from './code-promises.ts'
 import type { Timeline } from './timeline.ts'
@@ -16,7 +18,10 @@ interface Receive {
   /** The path of its branch. */
   readonly path: string
   readonly usage: Usage
-  /** The numbers of deliveries: the last one before the call, and its own. */
+  /**
+   * Outcomes are numbered as the code receives them. This is the number of the last outcome before the call
+   * was made. `deliveredAs` is the number of the call's own outcome.
+   */
   readonly madeAfter: number
   deliveredAs?: number
   isOvertaken: boolean

@@ -5,7 +5,10 @@ import { isForReceive, type Signal } from '../rows/signals.ts'
 export class Mailbox {
   /** The number of calls that are waiting for a signal. */
   waiters = 0
-  /** For each awaited reply, a function that stores it as a signal if it was sent before a time. */
+  /**
+   * One function for each reply that the saga awaits. It looks for a reply that is still in the outbox or the
+   * queue, and stores it as a signal. A timer that is due at `untilMs` calls these functions before it fires.
+   */
   readonly replySources = new Set<(untilMs: number) => Promise<void>>()
   readonly #keys = new Set<string>()
   readonly #byName = new Map<string, Signal[]>()

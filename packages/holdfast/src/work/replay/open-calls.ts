@@ -1,27 +1,32 @@
 /**
- * A saga's function can return while a step, a message or a child is *open*: the code has not received its outcome. The code may have
- * forgotten to await the call, or it may have given up the call, as after `Promise.race`. Both look the same. If Holdfast finished the
- * call, it could charge a card after an invoice was sent. If it dropped the call, a mail could be lost. So the saga becomes stuck.
+ * A saga's function can return while a step, a message or a child is *open*: the code has not received its
+ * outcome. The code may have forgotten to await the call, or it may have given up the call, as after
+ * `Promise.race`. Both look the same. If Holdfast finished the call, it could charge a card after an invoice
+ * was sent. If it dropped the call, a mail could be lost. So the saga becomes stuck.
  *
- * An operator's `skip` then writes a row of the kind `given-up` for the call. The next replay aborts that call at the return, and
- * compensates it if its outcome is unknown.
+ * An operator's `skip` then writes a row of the kind `given-up` for the call. The next replay aborts that
+ * call at the return, and compensates it if its outcome is unknown.
  */
 import { HoldfastError } from '../../core/errors/errors.ts'
 import { sql } from '../../store/sql/sql.ts'
 import { givenUpPosition } from '../rows/rows.ts'
 import type { WorkRun } from './work-run.ts'
 
-/** The reason of a stuck saga lists at most this many calls. After their skip, the saga is stuck on the next ones. */
+/**
+ * The `reason` of a stuck saga lists at most this many open calls. Once an operator has skipped them, the
+ * saga becomes stuck on the next ones.
+ */
 const LISTED_MAX = 100
 
 /**
- * Call it when the saga's function has returned. Lets the attempts in flight end, and makes the saga stuck if a call is open.
- * No further attempt begins meanwhile, because the timeline is closed.
+ * Call it when the saga's function has returned. Lets the attempts in flight end, and makes the saga stuck if
+ * a call is open. No further attempt begins meanwhile, because the timeline is closed.
  */
 export async function refuseOpenCalls(run: WorkRun): Promise<void> {
   const openCalls = (): string[] => [...run.sagaCalls.promises.open].filter((step) => !isGivenUp(run, step))
   if (openCalls().length === 0 || run.env.dry) return
-  // The call may be invalid, or its delivery may be in the journal. It then ends in this wait.
+  // An open call may end without any attempt: it may be invalid, or the replay may be about to deliver its
+  // recorded outcome. Give it time for that.
   await run.activity.quiet()
   const open = openCalls()
   if (open.length === 0 || run.over || run.cancellation.cause !== undefined || !run.replay.checkReplayed(''))
@@ -40,7 +45,10 @@ export function isGivenUp(run: WorkRun, step: string): boolean {
   return run.calls.get(givenUpPosition(step)) !== undefined
 }
 
-/** The error of a call that an operator has given up, if new code awaits that call. */
+/**
+ * The error that a call throws if an operator has skipped it as an open call, and a later version of the code
+ * awaits it after all.
+ */
 export function givenUpError(): Error {
   return new Error('an operator has given up this call')
 }

@@ -75,9 +75,15 @@ function stepSchema(maxAttempts: number, timeoutMs: number) {
   })
 }
 
-/** For transactions and participants. They are short, and Holdfast recognizes their outages, which cost no attempt. */
+/**
+ * The options of transactions and of calls to participants. These calls are short, and their outages cost no
+ * attempt, so they need fewer attempts and less time than plain steps.
+ */
 export const CallSchema = stepSchema(5, 60_000)
-/** For the application's own functions. Their 11 delays last at least 70 s, whatever the jitter. */
+/**
+ * The options of steps that run the application's own function. The 11 delays between their 12 attempts last
+ * at least 70 s, whatever the jitter.
+ */
 export const PlainSchema = stepSchema(12, 900_000)
 
 export const CALL_DEFAULTS = defaultsOf(CallSchema)
@@ -151,8 +157,8 @@ export async function perform(
 }
 
 /**
- * Compensates calls before the code continues, because it might use the same resource again. If the branch
- * was aborted, all its calls are compensated together later.
+ * Compensates these calls before the code continues, because the code might use the same resource again. Does
+ * nothing if the branch was aborted, because all its calls are then compensated together later.
  */
 export async function compensateFirst(
   { run, signal }: BranchPosition,
@@ -160,7 +166,8 @@ export async function compensateFirst(
   rows: readonly CallRow[],
   options = { includeSucceeded: false },
 ): Promise<void> {
-  // After a reload, a cancellation may come first.
+  // In a replay, first let the timeline release its stored events. One of them may be a cancellation that
+  // aborts the branch.
   if (call.row !== undefined && !isDelivered(call) && owesCompensation(run, rows, options))
     await run.replay.turn({ atMs: CAUGHT_UP, signal })
   if (!signal.aborted && !(await compensateCalls(run, rows, options))) await never()
@@ -182,7 +189,8 @@ async function recordBegin(
     await run.durable()
   } else if (!(await run.decide(row))) {
     run.cancellation.request('cancellation')
-    // If the code has ended without awaiting the pivot, the run takes no more requests.
+    // `request` does nothing if the code has ended without awaiting the pivot. So abort the calls directly
+    // too.
     run.cancellation.abortCalls(
       new HoldfastError('WORK_CANCELLED', { ...run.subject, reason: 'it was cancelled' }),
     )
@@ -193,15 +201,19 @@ async function recordBegin(
 }
 
 /**
- * Resolves if a new call is allowed to begin. A call without an effect passes `REPLAYED`. Throws the abort
- * reason if the branch was aborted.
+ * Resolves when a new call is allowed to begin. By default, that is after the timeline has released all
+ * stored events. A call without an effect, such as a sleep, passes `REPLAYED`, and waits only for the end of
+ * the replay. Throws the abort reason if the branch was aborted.
  */
 export async function mayBegin({ run, signal }: BranchPosition, after = CAUGHT_UP): Promise<void> {
   await run.replay.mayBegin(after, signal)
   signal.throwIfAborted()
 }
 
-/** A stop must not park a job before the outcome of its first attempt is recorded. */
+/**
+ * Resolves when the call's attempts may begin. A job whose first attempt has already run does not wait here,
+ * because a stop could park it before that attempt's outcome is recorded.
+ */
 function mayAttempt({ run, signal }: BranchPosition, { row }: PositionedCall): Promise<void> | undefined {
   return run.job.firstAttempt
     ? undefined
@@ -282,7 +294,10 @@ async function attemptAndEncode(
   return run.isJob ? encodeJobResult(run.env, value) : encodeStepResult(context.step, value)
 }
 
-/** A plain step that returns after an abort may have booked a room. Its compensation needs the number of that booking. */
+/**
+ * Keeps the value that a plain step has returned after its abort, for its compensation. The step may have
+ * booked a room, for example, and the compensation needs the number of that booking.
+ */
 function keepLateResult(run: WorkRun, { position, step }: CallRow): void {
   const reversal = run.replay.reversals.get(position)
   const returned = runningStep.get()?.returned
@@ -290,7 +305,7 @@ function keepLateResult(run: WorkRun, { position, step }: CallRow): void {
   try {
     reversal.lateResult = encodeStepResult(step, returned.value)
   } catch {
-    // The compensation of an unknown outcome must also work without a result.
+    // The value cannot be stored. The compensation then gets no result, which it must handle anyway.
   }
 }
 

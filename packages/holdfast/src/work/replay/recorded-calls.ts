@@ -36,7 +36,8 @@ export class RecordedCalls {
 
   /** Changes only the in-memory copy. Use `WorkRun.put` to write a row to the journal. */
   set(given: CallRow): CallRow {
-    // A compensation in the background works on a copy from before the delivery.
+    // Never lower `deliveryOrder`. A compensation in the background may write a copy of the row that it took
+    // before the code received the outcome.
     const deliveryOrder = this.#rows.get(given.position)?.deliveryOrder ?? 0
     const row = deliveryOrder > given.deliveryOrder ? { ...given, deliveryOrder } : given
     this.#rows.set(row.position, row)

@@ -116,7 +116,9 @@ export async function attemptWithRetries<T>(
   }
 }
 
-/** Waits until an attempt may begin. Returns a result if a late success or an abort has made it unnecessary. */
+/**
+ * Waits until an attempt may begin. Returns a result if a late success or an abort has made it unnecessary.
+ */
 async function beforeAttempt<T>(
   run: WorkRun,
   row: CallRow,
@@ -143,13 +145,19 @@ function isLeftOpen({ replay }: WorkRun, { stage }: CallRow): boolean {
   return stage === STAGE.begun && replay.timeline.isClosed
 }
 
-/** True if the attempt counts towards a rate, which only a claim can grant. See claim/rates.ts. */
+/**
+ * True if the job must be claimed again before this attempt. Each attempt counts towards the job's rate, and
+ * only a claim checks and counts that rate. See claim/rates.ts.
+ */
 function needsClaim({ isJob, job, env }: WorkRun, { stage }: CallRow): boolean {
   const { rate, ratePerKey } = env.definition.options
   return isJob && stage === STAGE.begun && !job.hasUnusedClaim && (rate ?? ratePerKey) !== undefined
 }
 
-/** Waits for the delay before an attempt, unless an earlier one succeeds meanwhile, and then for a slot. */
+/**
+ * Waits until the retry delay has passed, or an earlier attempt has succeeded late. Then waits until the run
+ * has a slot.
+ */
 async function untilDue(
   run: WorkRun,
   row: CallRow,
@@ -162,7 +170,10 @@ async function untilDue(
   if (run.activity.idle) await run.activity.regainSlot(signal)
 }
 
-/** Returns an `ErrorRecord` with the phase, and with the time of the first of the failures in a row. */
+/**
+ * Returns the JSON for the column `failure`: an `ErrorRecord` with the phase, and with the time since which
+ * the call has been failing.
+ */
 function describeFailure(run: WorkRun, row: CallRow, phase: AttemptPhase, error: unknown): string {
   const sinceMs =
     row.attempts > 0 && row.failure ? JSON.parse(row.failure).sinceMs : Math.floor(run.env.nowMs())
@@ -180,7 +191,11 @@ function addAttempt(run: WorkRun, row: CallRow, times: AttemptTimes, error: unkn
   return withFailedAttempt(row.failedAttempts, attempt, recordError(error))
 }
 
-/** The caller writes the row of a step, with its outcome. The row of a compensation that gives up has no further write. */
+/**
+ * Adds the last attempt to the call's `failedAttempts`. For a step, this changes only the memory, because the
+ * caller then writes the row with its outcome. For a compensation or confirmation that gives up, no other
+ * write follows, so the row is written here.
+ */
 function noteLastAttempt(run: WorkRun, row: CallRow, times: AttemptTimes, error: unknown): void {
   const noted = {
     ...(run.calls.get(row.position) ?? row),
@@ -198,7 +213,10 @@ function noteLastAttempt(run: WorkRun, row: CallRow, times: AttemptTimes, error:
 
 type AttemptOutcome<T> = { value: T } | { error: unknown; unknown: boolean; counts: boolean }
 
-/** Returns undefined if the job has made no attempt before its retry loop. */
+/**
+ * Returns the outcome of a job's first attempt, which job/first-attempt.ts has made before this loop began.
+ * Returns undefined if there is no such attempt.
+ */
 function outcomeOfFirst<T>(
   run: WorkRun,
   first: BegunAttempt | undefined,
@@ -213,7 +231,10 @@ function outcomeOfFirst<T>(
   )
 }
 
-/** Makes one attempt. Returns undefined if the run or the call was stopped while it waited for a connection, and after a simulated crash. */
+/**
+ * Makes one attempt. Returns undefined if the run or the call was stopped while it waited for a connection,
+ * and after a simulated crash.
+ */
 async function attemptInTurn<T>(
   run: WorkRun,
   call: CallRow,
@@ -267,14 +288,20 @@ async function attemptInTurn<T>(
 }
 
 /**
- * A job may have had its effect before a connection broke, so only its own error can say that the attempt is free. Its next
- * attempt waits for the journal, so an outage of the store costs it at most one.
+ * Returns whether a failed attempt counts towards `maxAttempts`. For a step, an outage of a participant or of
+ * the store does not count. A job may have had its effect before a connection broke, so its attempt counts
+ * unless its error has `isUnavailable: true`. An outage of the store still costs a job at most one attempt,
+ * because the next one waits for the journal's commit.
  */
 function countsAsAttempt({ isJob }: WorkRun, error: unknown): boolean {
   return isJob ? retryHintOf(error) !== 'unavailable' : !isUnavailable(error)
 }
 
-/** A participant's epoch would become that of the saga, and could overflow. An implausible one fails the call. */
+/**
+ * Checks the epoch that a participant reports in STALE_EPOCH. `isSuperseded` would raise the saga's epoch to
+ * that value, and a huge value could overflow the column. So an implausible epoch becomes an error that fails
+ * the call.
+ */
 function checkEpoch(error: unknown, { step, epoch }: Pick<AttemptContext, 'step' | 'epoch'>): unknown {
   if (!isHoldfastError(error, 'STALE_EPOCH') || error.details.presented !== epoch) return error
   const { current } = error.details
@@ -304,7 +331,8 @@ function stepRules(run: WorkRun, row: CallRow): RetryRules {
     reportRetry(error, counts, attempt) {
       const { log, definition } = run.env
       if (definition.kind === 'job') {
-        // As for handlers, only the first failure is a warning.
+        // Only the first failure is a warning, so that a job's retries do not flood the log. Message handlers
+        // do the same.
         log[attempt === 1 ? 'warn' : 'debug']('job failed; retrying', { ...run.logFields, attempt, error })
       } else if (!counts)
         log.warn('could not run a step; retrying without counting the attempt', {
@@ -320,7 +348,7 @@ function stepRules(run: WorkRun, row: CallRow): RetryRules {
   }
 }
 
-/** These rules also apply to confirmations. */
+/** The rules for retrying a compensation or a confirmation. */
 function compensationRules(run: WorkRun, { step }: CallRow, phase: AttemptPhase): RetryRules {
   return {
     startsUnknown: false,
@@ -346,11 +374,12 @@ function failureOf(
   return { error: thrown, unknown: !provesNoEffect(run.env.definition, call, thrown) }
 }
 
-/** Decides whether an error speaks for the whole attempt. */
+/** True if the error proves that the whole attempt had no effect, and not only one call inside it. */
 function provesNoEffect({ kind, hooks }: ResolvedDefinition, call: CallRow, error: unknown): boolean {
-  // A job may have committed its transactions before it refuses.
+  // A job may have committed some of its transactions before it throws a refusal.
   if (kind === 'job') return false
-  // In a declared transaction, each plain step is one call that Holdfast makes.
+  // In the sagas of `holdfast serve`, which have `hooks`, a plain step is a single call that Holdfast makes.
+  // Its error therefore describes the whole attempt.
   const isApplicationCode = PLAIN_KINDS.has(call.kind) && hooks === undefined
   return isApplicationCode ? isOwnRefusal(error) : isNotApplied(error)
 }
@@ -371,7 +400,10 @@ async function isSuperseded(run: WorkRun, error: unknown): Promise<boolean> {
   return true
 }
 
-/** True if the retry must still wait. Ignores a delay far above the longest possible one, which indicates a clock jump. */
+/**
+ * True if the retry must still wait. Ignores a delay far above the longest possible one, which indicates a
+ * clock jump.
+ */
 function isPending({ dueAtMs, failure }: CallRow, nowMs: number, { maxDelayMs }: ResolvedPolicy): boolean {
   if (dueAtMs === null || dueAtMs <= nowMs) return false
   const { retryAfterMs = 0 } = parseError(failure ?? '')

@@ -14,10 +14,15 @@ export interface Reversal {
   readonly compensateLater: boolean
   /** True if no barrier protects the call. A late attempt can then take effect after the compensation. */
   readonly lacksBarrier: boolean
-  /** If true, a call for which `prepare` finds a result keeps its effect, and does not count as compensated. */
+  /**
+   * If true, a call that turns out to have succeeded keeps its effect, and is not marked as compensated.
+   * `prepare` finds that out. Used for a child that must not be reversed.
+   */
   readonly keepsResult?: boolean
   readonly phase: 'compensate' | 'cancel'
-  /** The encoded value that an attempt has returned too late to count as a success. The compensation gets it. */
+  /**
+   * The encoded value that an attempt has returned too late to count as a success. The compensation gets it.
+   */
   lateResult?: string | null
   /**
    * The call's compensation, if it has one. `result` is undefined if no attempt has returned. If the

@@ -1,13 +1,13 @@
 /**
- * Decides whether a run keeps its *slot*, its place under the runner's `concurrency`, and when it is *parked*: written
- * back to the store and dropped from memory, until it is due or an event arrives.
+ * Decides whether a run keeps its *slot*, its place under the runner's `concurrency`, and when it is
+ * *parked*: written back to the store and dropped from memory, until it is due or an event arrives.
  *
  * States:
  * - active: at least one call is working. The run has a slot.
  * - idle: all calls are waiting. A timer or an event makes the run active again. If that does not happen
  *   within `parkDelayMs`, the item is parked. It is also parked if its next attempt finds no free slot.
- * - yielding: the runner is stopping, or the kind is paused. Active calls finish, no new call begins, and then the
- *   item is parked.
+ * - yielding: the runner is stopping, or the kind is paused. Active calls finish, no new call begins, and
+ *   then the item is parked.
  */
 import type { Wait } from '../rows/states.ts'
 import { ActiveCalls, never } from './active-calls.ts'
@@ -41,12 +41,18 @@ export class RunActivity {
     return this.#idle
   }
 
-  /** True if the runner has asked the run to stop. Under `alwaysReplay`, a run yields after each call, which does not count. */
+  /**
+   * True if the runner has asked the run to stop. False under `alwaysReplay`, where a run yields after each
+   * call although nobody has asked it to stop.
+   */
   get isYielding(): boolean {
     return this.#yielding && !this.#run.env.alwaysReplay
   }
 
-  /** False if the item is parked before its next call begins, for whatever reason. */
+  /**
+   * False if the item must be parked before its next call begins. Unlike `isYielding`, this also covers
+   * `alwaysReplay`.
+   */
   get mayBeginCall(): boolean {
     return !this.#yielding
   }
@@ -124,8 +130,8 @@ export class RunActivity {
   }
 
   /**
-   * Resolves when the run has a slot again after a wait, or when `signal` has aborted. If its runner has none, the
-   * item is parked, so that any runner can claim it.
+   * Resolves when the run has a slot again after a wait, or when `signal` has aborted. If its runner has
+   * none, the item is parked, so that any runner can claim it.
    */
   async regainSlot(signal: AbortSignal): Promise<void> {
     this.#reportIdle()
@@ -162,7 +168,10 @@ export class RunActivity {
     else this.#calls.check()
   }
 
-  /** Like `yield`, from within an active call, which notices the request by itself. */
+  /**
+   * Like `yield`, for use inside an active call. It parks nothing now, because the run checks for the request
+   * when that call has ended.
+   */
   yieldAfterCall(): void {
     this.#yielding = true
   }
@@ -205,7 +214,8 @@ export class RunActivity {
     const { parkDelayMs } = run.env
     const { dueMs } = calls
     if (dueMs !== undefined && dueMs - run.env.nowMs() <= parkDelayMs) return
-    // No event shortens the delay of a retry, and an operator can act on the call only while the item is parked.
+    // An item that waits for a retry is parked at once. Keeping it in memory would gain nothing, because no
+    // event shortens the delay. And an operator can retry or skip the call only while the item is parked.
     const delayMs = calls.waits[0]?.for === 'retry' ? 0 : parkDelayMs
     this.#parkTimer = setTimeout(() => {
       if (calls.idle && !run.over) void run.park(dueMs)

@@ -3,8 +3,8 @@ import { STAGE } from '../rows/rows.ts'
 import type { WorkRun } from './work-run.ts'
 
 /**
- * The attempts of one run. `open` has those that the run still waits for. An attempt is *late* if it has ignored its abort
- * signal and keeps running, although nothing waits for it any more. See late-attempts.ts.
+ * The attempts of one run. `open` has those that the run still waits for. An attempt is *late* if it has
+ * ignored its abort signal and keeps running, although nothing waits for it any more. See late-attempts.ts.
  */
 export class RunAttempts {
   readonly open = new OpenAttempts()
@@ -17,19 +17,25 @@ export class RunAttempts {
     this.#run = run
   }
 
-  /** The signal of work that a cancellation must not abort. It aborts if the run is dropped, as after a lost lease. */
+  /**
+   * The signal of work that a cancellation must not abort. It aborts if the run is dropped, as after a lost
+   * lease.
+   */
   get dropSignal(): AbortSignal {
     return this.#dropped.signal
   }
 
-  /** The attempts that still ran, within their time limits, when the item ended. It keeps its slots for them. */
+  /**
+   * The attempts that were still running, within their time limits, when the item ended. The item keeps its
+   * slot until they end.
+   */
   get outlasting(): readonly Attempt[] {
     return this.#outlasting
   }
 
   /**
-   * True if a late attempt could still complete its call, or need a compensation. Only this process learns its outcome, so
-   * the item must not be parked.
+   * True if a late attempt could still complete its call, or need a compensation. Only this process learns
+   * its outcome, so the item must not be parked.
    */
   get awaitsLateOutcome(): boolean {
     const run = this.#run
@@ -62,7 +68,10 @@ export class RunAttempts {
     attempt.running.then(onEnded, onEnded)
   }
 
-  /** Sets `outlasting`, when the item ends. An operator can end it while attempts are still open. */
+  /**
+   * Sets `outlasting` when the item ends. Pass `includesOpen` if an operator has ended the item, because the
+   * run may then still be waiting for attempts.
+   */
   noteEnd({ includesOpen }: { readonly includesOpen: boolean }): void {
     const nowMs = this.#run.env.store.clock.monotonic()
     const running = includesOpen ? [...this.open.values(), ...this.#late] : [...this.#late]
@@ -75,7 +84,9 @@ export class RunAttempts {
     this.#dropped.abort(reason)
   }
 
-  /** Records that the calls in flight may have taken effect, and leaves their attempts to the item's next run. */
+  /**
+   * Records that the calls in flight may have taken effect, and leaves their attempts to the item's next run.
+   */
   markUnknown(exceptPosition?: string): void {
     const run = this.#run
     for (const call of [...run.calls])

@@ -36,7 +36,10 @@ export interface RunEnvironment {
   /** Called when an attempt has failed, and another will follow. */
   onRetry(): void
   hasFreeSlot(): boolean
-  /** Asks whether the run may give up its slot before its end has committed. */
+  /**
+   * Returns true if the run may give up its slot before its end has committed, so that the next item can be
+   * claimed sooner.
+   */
   mayEndWithoutSlot(): boolean
   /** Called when the run gives up its slot, and when it takes one again. */
   onIdle(idle: boolean): void

@@ -9,8 +9,8 @@ import { CAUGHT_UP, REPLAYED, Timeline, type TimelineEvent } from './timeline.ts
 import type { WorkRun } from './work-run.ts'
 
 /**
- * The state that a run rebuilds by replaying its journal: the order of events, the signals, and the compensations.
- * A job needs it too if it is retried or cancelled, or runs its `onFailure`.
+ * The state that a run rebuilds by replaying its journal: the order of events, the signals, and the
+ * compensations. A job needs it too if it is retried or cancelled, or runs its `onFailure`.
  */
 export class RunReplay {
   /** Maps the position of each call to its compensation and confirmation. */
@@ -73,7 +73,8 @@ export class RunReplay {
     if (signal.aborted) return
     if (run.env.dry) await never()
     if (run.activity.mayBeginCall) return
-    // Later events must not overtake the events that this call would have led to.
+    // The item is about to be parked, so this call waits for the next run. Release no further events, because
+    // they could overtake the outcome of this call.
     this.timeline.freeze()
     run.activity.leave()
     await never()
@@ -118,8 +119,8 @@ export class RunReplay {
   }
 
   /**
-   * Checks that a finished branch has replayed all its recorded calls. If the code skipped a call, reports the
-   * mismatch and returns false.
+   * Checks that a finished branch has replayed all its recorded calls. If the code skipped a call, reports
+   * the mismatch and returns false.
    */
   checkReplayed(path: string, options?: { isNested: boolean }): boolean {
     const skipped = this.#run.calls.firstUnreplayed(path, options)
@@ -129,12 +130,18 @@ export class RunReplay {
     return false
   }
 
-  /** Reports that the replay cannot repeat the delivery of this call. */
+  /**
+   * Reports a mismatch: the journal says that the code received this call's outcome next, but the code waits
+   * for something else.
+   */
   replayBlocked({ kind, step }: CallRow): void {
     this.codeChanged('the order of its calls', `${kind} "${step}" ends next`, 'waits for another call')
   }
 
-  /** Parks the item, because another process may have the code that matches its journal. */
+  /**
+   * Reports that the code does not match the journal, and parks the item. Another process may have the
+   * matching code.
+   */
   codeChanged(place: string, recorded: string, called: string): void {
     const run = this.#run
     const { env } = run
@@ -148,7 +155,8 @@ export class RunReplay {
         error,
       })
     run.attempts.markUnknown()
-    // The deadline does not shorten the wait, because compensating needs the code too.
+    // Pass no deadline. Waking the item at its time limit would not help, because compensating needs the
+    // matching code too.
     run.awaitOtherCode({ for: 'code', name: `at ${place}, journal: ${recorded}, code: ${called}` }, null)
     run.attempts.abortAll(error)
   }

@@ -1,9 +1,11 @@
 /**
- * The option `alwaysReplay`, for jobs. It interrupts a job's function where a crash would hurt: after each transaction that
- * commits, and once after its end. The retry loop then calls the function again at once, and counts no attempt.
+ * The option `alwaysReplay`, for jobs. It interrupts a job's function where a crash would hurt: after each
+ * transaction that commits, and once after its end. The retry loop then calls the function again at once, and
+ * counts no attempt.
  *
- * Holdfast cannot see that a job numbers its names over a shrinking list, passes a value through a variable, or writes outside
- * its transactions. With these interruptions, the application's own test finds too many or too few effects.
+ * Holdfast cannot see some mistakes in a job: naming transactions by their index in a list that shrinks,
+ * passing a value between transactions through a variable, or writing outside its transactions. With these
+ * interruptions, the application's own test finds too many or too few effects.
  */
 import { HoldfastError } from '../../core/errors/errors.ts'
 import type { CallRow } from '../rows/rows.ts'
@@ -17,9 +19,15 @@ export class SimulatedCrash extends Error {
   override readonly message = 'alwaysReplay has interrupted the attempt'
 }
 
-/** Later transactions cause no interruption. A job whose names keep changing would otherwise never reach its end. */
+/**
+ * Only this many commits of a job are followed by a simulated crash. Otherwise a job whose transaction names
+ * keep changing would never reach its end.
+ */
 const COMMITS_MAX = 100
-/** A job that has reached its end this often, and still commits under new names, does not repeat its names. */
+/**
+ * If a job's function has returned this often, and still commits transactions under new names, its names
+ * change in each attempt. The job then fails.
+ */
 const ENDS_MAX = 3
 
 interface Progress {
@@ -27,10 +35,16 @@ interface Progress {
   ends: number
 }
 
-/** By the position of the call, because `onFailure` is interrupted separately. */
+/**
+ * The progress of each run, by the position of the call. The job's function and its `onFailure` are counted
+ * separately.
+ */
 const progressOf = new WeakMap<WorkRun, Map<string, Progress>>()
 
-/** Calls `work` like a process that crashes. Its code gets no further outcome, and so runs no `catch` or `finally`. */
+/**
+ * Calls `work`, and rejects with `SimulatedCrash` at each point of interruption. As after a real crash, the
+ * interrupted code never continues, so it runs no `catch` or `finally`.
+ */
 export function withSimulatedCrashes(
   run: WorkRun,
   { position }: CallRow,

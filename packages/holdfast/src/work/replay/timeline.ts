@@ -2,8 +2,8 @@
  * The order of events of one saga. See docs/design/saga-order-of-events.md.
  *
  * Calls are numbered as the code makes them, and concurrent code makes them in the order in which earlier
- * calls return. A replay must therefore return outcomes in their original order. Otherwise a call could get
- * the journal row and the idempotency key of another call.
+ * calls return. A replay must therefore *deliver* outcomes, that is, hand them to the code, in their original
+ * order. Otherwise a call could get the journal row and the idempotency key of another call.
  *
  * The timeline takes one step at a time, and lets all promise callbacks run before the next step:
  * 1. It releases the callers whose branch was aborted. They only clean up.
@@ -12,8 +12,9 @@
  * 4. It releases the event with the earliest stored time.
  * 5. It releases the callers that are about to cause an effect (`CAUGHT_UP`).
  *
- * A *frozen* timeline skips step 4. The events stay in the store, and the next run continues with them.
- * A *closed* timeline belongs to code that has returned. It skips steps 4 and 5, so that no further attempt begins.
+ * The timeline is *frozen* when the saga is about to be parked, and in a dry run. It then skips step 4. The
+ * events stay in the store, and the next run continues with them. A *closed* timeline belongs to code that
+ * has returned. It skips steps 4 and 5, so that no further attempt begins.
  */
 import type { CallRow } from '../rows/rows.ts'
 
@@ -25,7 +26,10 @@ export interface TimelineEvent {
   readonly atMs: number
   /** Orders events with the same time. Default 0. */
   readonly rank?: number
-  /** True if the event is the passing of a time. The store may then have an earlier signal. */
+  /**
+   * True if the event is a timer, such as the end of a sleep. Before it fires, the timeline reads the store,
+   * which may have a signal that was sent earlier.
+   */
   readonly isTimer?: boolean
   readonly signal?: AbortSignal
 }
@@ -38,7 +42,10 @@ interface TimelineHost {
   /** The timeline counts as an active call while it has work, so that the saga is not parked. */
   enter(): void
   leave(): void
-  /** Reads the signals up to this time. Returns undefined if none of them could be missing. */
+  /**
+   * Reads from the store the signals that were sent up to this time. Returns undefined if no read is needed,
+   * because no call waits for a signal or they were already read.
+   */
   readSignalsUntil(atMs: number): Promise<void> | undefined
   /** Called if the replay cannot continue, because the code does not make or finish this call. */
   onBlocked(row: CallRow): void
@@ -122,7 +129,10 @@ export class Timeline {
     this.#isClosed = true
   }
 
-  /** Tells a blocked replay that waiting is useless, because the code has ended. */
+  /**
+   * Call it when the saga's code has ended. A replay that still waits for a recorded call then reports the
+   * mismatch at once, instead of after `BLOCKED_MS`.
+   */
   expectNoCalls(): void {
     this.#blockedMs = 0
     if (this.#recorded.length > 0) this.advance()
@@ -139,7 +149,8 @@ export class Timeline {
     this.#isScheduled = true
     if (!this.#isActive) this.#host.enter()
     this.#isActive = true
-    // A tick that is requested from a microtask runs after all microtasks, and before the journal's commit.
+    // `process.nextTick`, called from a microtask, runs after all other microtasks. So the code reacts fully
+    // to one step before the next, and the steps still run before the journal's next commit.
     void Promise.resolve().then(this.#requestStep)
   }
 

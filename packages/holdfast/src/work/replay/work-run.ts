@@ -1,19 +1,19 @@
 /**
- * A `WorkRun` represents an item from the moment a runner loads it until it leaves the runner's memory. An item
- * can last for months and outlive many processes, so it usually has several runs. Each run executes the code
- * from the start and replays the calls that the journal has recorded.
+ * A `WorkRun` represents an item from the moment a runner loads it until it leaves the runner's memory. An
+ * item can last for months and outlive many processes, so it usually has several runs. Each run executes the
+ * code from the start and replays the calls that the journal has recorded.
  *
- * This class has the item's identity and its journal, and decides how the run ends: with `end`, `park`, `stuck` or `lose`.
- * The run is then *over*. Each other piece of state lives with its owner:
+ * This class has the item's identity and its journal, and decides how the run ends: with `end`, `park`,
+ * `stuck` or `lose`. The run is then *over*. Each other piece of state lives with its owner:
  *
- * | part           | owns                                                  | needed by                            |
- * | -------------- | ----------------------------------------------------- | ------------------------------------ |
- * | `activity`     | the slot, the waits, and the moment to park           | every run                            |
- * | `attempts`     | the attempts in flight                                | every run                            |
- * | `cancellation` | the abort signal, the time limit and the pivot        | every run                            |
- * | `job`          | the shortcut of a job's first attempt                 | jobs                                 |
- * | `replay`       | the order of events, signals and compensations        | sagas, and jobs that fail or wait    |
- * | `sagaCalls`    | the promises and errors that the code has got from `s` | sagas, and jobs that fail or wait    |
+ * | part           | owns                                           | needed by                         |
+ * | -------------- | ---------------------------------------------- | --------------------------------- |
+ * | `activity`     | the slot, the waits, and the moment to park    | every run                         |
+ * | `attempts`     | the attempts in flight                         | every run                         |
+ * | `cancellation` | the abort signal, the time limit and the pivot | every run                         |
+ * | `job`          | the shortcut of a job's first attempt          | jobs                              |
+ * | `replay`       | the order of events, signals and compensations | sagas, and jobs that fail or wait |
+ * | `sagaCalls`    | the promises and errors of the code's calls    | sagas, and jobs that fail or wait |
  *
  * The last two are created at their first use, so a job that succeeds at once needs neither.
  *
@@ -75,7 +75,10 @@ export interface StuckReason extends Reason {
 }
 
 export class WorkRun {
-  /** Replaced if the worker's schema adds fields to the input. */
+  /**
+   * The item's row as it was loaded. `checkInput` replaces it if the worker's schema adds fields to the
+   * input.
+   */
   row: WorkRow
   readonly env: RunEnvironment
   /** Identifies the saga to participants. */
@@ -89,7 +92,10 @@ export class WorkRun {
   #replay: RunReplay | undefined
   #sagaCalls: SagaCalls | undefined
   readonly #loaded: readonly CallRow[]
-  /** False until this run has reset the item's count of crashes, if the row has one. */
+  /**
+   * False while the item's row still counts earlier crashes, interruptions or a mismatch with the code. The
+   * run resets those with its first progress.
+   */
   #hasProgress: boolean
   #over = false
   #parkedUntilMs = Infinity
@@ -105,7 +111,8 @@ export class WorkRun {
   ) {
     this.row = row
     this.env = env
-    // A job keeps its first identity, and with it its keys. See retry-plan.ts.
+    // After an operator's retry, a job keeps its first identity, and with it its idempotency keys. See
+    // retry-plan.ts.
     const first =
       env.definition.kind === 'job' ? found.calls.find(({ caller }) => caller !== null) : undefined
     this.identity = first?.caller ?? callerOf(row)
@@ -151,12 +158,17 @@ export class WorkRun {
     return this.#parkedUntilMs
   }
 
-  /** False for a saga whose definition has become a job in a deploy. Its journal is that of a saga. */
+  /**
+   * True if the item was started as a job, and is still defined as one. An item that was started as a saga
+   * has the journal of a saga, even if a deploy has turned its definition into a job.
+   */
   get isJob(): boolean {
     return this.row.isJob && this.env.definition.kind === 'job'
   }
 
-  /** How long after its end an operator can still retry the item, at most. */
+  /**
+   * The longest time after the item's end for which its row is kept, so that an operator can still retry it.
+   */
   get retryMs(): number {
     const { retentionMs = 0, failureRetentionMs = 0 } = this.env.definition.options
     return Math.max(retentionMs, failureRetentionMs, WORK_RETENTION_MS)
@@ -179,7 +191,7 @@ export class WorkRun {
 
   // --- journal writes --------------------------------------------------------------------------------------
 
-  /** Writes the row with the next commit. */
+  /** Updates the call's row in memory, and queues it for the journal's next commit. */
   put(given: CallRow): CallRow {
     const writes = this.writer.pending()
     const before = this.calls.get(given.position)
@@ -187,11 +199,13 @@ export class WorkRun {
     const row = this.calls.set(given)
     writes.calls.set(row.position, row)
     if (row.outcome !== 'done') this.job.isImplied = false
-    // The runner has survived an attempt, so the next crash is the first in a row.
+    // An attempt has ended without crashing the runner, so the item's count of crashes in a row starts again.
     if (row.attempts > (before?.attempts ?? 0)) this.#resetCrashes(writes)
     if (row.stage === STAGE.begun) return row
     this.#noteProgress(writes)
-    // A compensation may have begun by the time of the commit. Its own failures settle nothing.
+    // Forget the open attempt once this write has committed, but only if the write records its outcome, and
+    // so advances the stage. By the time of the commit, the entry may belong to a compensation, and must then
+    // stay.
     const attempt = this.attempts.open.get(row.position)
     if (attempt !== undefined && attempt.call.stage < row.stage)
       writes.durable.then(
@@ -201,14 +215,17 @@ export class WorkRun {
     return row
   }
 
-  /** Makes the next attempt wait until the store has confirmed that this run holds the item. */
+  /**
+   * Queues an empty write, which checks in the store that this run still holds the item. The next attempt
+   * waits for that write.
+   */
   verifyClaim(): void {
     this.writer.pending()
   }
 
   /**
-   * Writes a row that takes the item to its point of no return, unless a cancellation has committed first. Returns
-   * whether it did.
+   * Writes a row that takes the item to its point of no return, unless a cancellation has committed first.
+   * Returns whether it did.
    */
   async decide(row: CallRow): Promise<boolean> {
     let isWritten = true
@@ -264,7 +281,10 @@ export class WorkRun {
     if (this.#over) await never()
   }
 
-  /** Completes a change of the item's row. */
+  /**
+   * Returns a full change of the item's row. The fields that `change` omits describe an item that is held and
+   * unfinished.
+   */
   change(change: Partial<WorkChange>): WorkChange {
     const cause = this.calls.compensationDecision && this.cancellation.cause
     const phase = cause === undefined ? 'forward' : 'compensating'
@@ -276,7 +296,8 @@ export class WorkRun {
 
   #leaveWith(change: WorkChange, ended: WorkEnd | undefined): Promise<boolean> {
     this.#stop()
-    // Completing is a point of no return too. If a cancellation has committed first, the replay finds it.
+    // An item must not complete if a cancellation has committed first. In that case, it is parked and due at
+    // once, and its next run finds the cancellation.
     const isDecisive = ended?.state === 'completed' && !this.cancellation.pivotPassed
     const ifCancelled = isDecisive ? this.change({ held: false, dueAtMs: this.env.nowMs() }) : undefined
     return leaveMemory(this, change, ended, ifCancelled)
@@ -302,7 +323,8 @@ export class WorkRun {
     const isOutlasted = this.attempts.outlasting.length > 0
     const held = isOutlasted && this.env.definition.isLimited
     const change = { ...changeOf(this.row, ended), held, endedAtMs: this.env.nowMs() }
-    // The next claim can share a statement with this write. Until then, the store counts the item towards its limits.
+    // Give up the slot before the end has committed, so that the next claim can share a statement with this
+    // write. Limits across workers still hold, because the store counts the item until the commit.
     if (!isOutlasted && this.env.mayEndWithoutSlot()) this.activity.giveUpSlot()
     if (!(await this.#leaveWith(change, ended))) return
     // Often nobody awaits the result, so a bug in the item's code would otherwise go unnoticed.
@@ -315,7 +337,10 @@ export class WorkRun {
     return asApplicationWork(() => restoreContext(this.env.store.context, this.row.context, run))
   }
 
-  /** Marks the item as stuck until an operator acts. `at` identifies the calls that are the cause, if there are any. */
+  /**
+   * Marks the item as stuck until an operator acts. `at` identifies the calls that are the cause, if there
+   * are any.
+   */
   stuck(error: unknown, at: Pick<StuckReason, 'position' | 'phase' | 'openCalls'> | undefined): void {
     if (this.#over) return
     const step = at?.position && this.calls.get(at.position)?.step
@@ -383,7 +408,10 @@ export class WorkRun {
     this.activity.cancelParking()
   }
 
-  /** Parks the item, and offers it to the other runners. This runner tries again by `deadlineAtMs` at the latest. */
+  /**
+   * Parks the item because this runner's code or schema does not fit it, and offers it to the other runners.
+   * The item becomes due again after a back-off, and at `deadlineAtMs` at the latest.
+   */
   awaitOtherCode(wait: Wait, deadlineAtMs: number | null): void {
     const nowMs = this.env.nowMs()
     const dueAtMs = Math.min(nowMs + replayDelayMs(this.row, nowMs), deadlineAtMs ?? Infinity)

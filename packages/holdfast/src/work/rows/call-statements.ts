@@ -7,8 +7,9 @@ import { REFUSED_START_PREFIX } from './refused-start.ts'
 import { type CallRow, JOB_CALL, STAGE } from './rows.ts'
 
 export const CALL = columns(
-  'incarnation position begin_order delivery_order stage kind step input_hash ids_drawn outcome result error failure attempts failures ' +
-    'due_at_ms began_at_ms settled_at_ms finished_at_ms caller made_after failed_attempts lacks_handler',
+  'incarnation position begin_order delivery_order stage kind step input_hash ids_drawn outcome result ' +
+    'error failure attempts failures due_at_ms began_at_ms settled_at_ms finished_at_ms caller made_after ' +
+    'failed_attempts lacks_handler',
 )
 
 export function callValues(incarnation: number, row: CallRow): SqlValue[] {
@@ -40,24 +41,42 @@ export function callValues(incarnation: number, row: CallRow): SqlValue[] {
   ]
 }
 
-/** `from` has the alias `g` and the columns `CALL`, and ends with a WHERE clause. */
+/**
+ * Returns an INSERT of call rows. `from` is the SQL after FROM. It has the alias `g` and the columns `CALL`,
+ * and ends with a WHERE clause.
+ */
 export function insertCallsFrom({ table }: Store, from: Sql): Sql {
   return sql`insert into ${table('work_call')} as current (${CALL_NAMES}) select ${CALL_COLUMNS} from ${from}`
 }
 
 /**
- * Ignores late or repeated writes: an update must advance the call's stage, its attempt count or its
- * delivery.
+ * Like `insertCallsFrom`, but updates the rows that exist. It ignores late or repeated writes: an update must
+ * advance the call's stage, its attempt count or its `delivery_order`.
  */
 export function upsertCallsFrom(store: Store, from: Sql): Sql {
-  return sql`${insertCallsFrom(store, from)}
-    on conflict (incarnation, position) do update set stage = excluded.stage, outcome = excluded.outcome,
-    result = excluded.result, error = excluded.error, attempts = excluded.attempts, failures = excluded.failures, due_at_ms = excluded.due_at_ms,
-    failure = excluded.failure, input_hash = excluded.input_hash, settled_at_ms = excluded.settled_at_ms, finished_at_ms = excluded.finished_at_ms,
-    begin_order = excluded.begin_order, made_after = excluded.made_after, caller = excluded.caller, lacks_handler = excluded.lacks_handler,
-    failed_attempts = coalesce(excluded.failed_attempts, current.failed_attempts),
-    delivery_order = ${store.dialect.greatest}(current.delivery_order, excluded.delivery_order)
-    where (current.stage, current.attempts, current.delivery_order) < (excluded.stage, excluded.attempts, excluded.delivery_order)`
+  return sql`
+    ${insertCallsFrom(store, from)}
+    on conflict (incarnation, position) do update
+    set stage = excluded.stage,
+      outcome = excluded.outcome,
+      result = excluded.result,
+      error = excluded.error,
+      attempts = excluded.attempts,
+      failures = excluded.failures,
+      due_at_ms = excluded.due_at_ms,
+      failure = excluded.failure,
+      input_hash = excluded.input_hash,
+      settled_at_ms = excluded.settled_at_ms,
+      finished_at_ms = excluded.finished_at_ms,
+      begin_order = excluded.begin_order,
+      made_after = excluded.made_after,
+      caller = excluded.caller,
+      lacks_handler = excluded.lacks_handler,
+      failed_attempts = coalesce(excluded.failed_attempts, current.failed_attempts),
+      delivery_order = ${store.dialect.greatest}(current.delivery_order, excluded.delivery_order)
+    where (current.stage, current.attempts, current.delivery_order) < (
+      excluded.stage, excluded.attempts, excluded.delivery_order
+    )`
 }
 
 const CALL_NAMES = columnsOf(CALL, '')
@@ -69,43 +88,66 @@ type Identified = Readonly<{ id: string; incarnation: unknown }>
 export async function markUnknown(tx: Transaction, items: readonly Identified[]): Promise<void> {
   const { table, dialect } = tx.store
   const incarnations = items.map(({ incarnation }) => Number(incarnation))
-  await tx.execute(
-    sql`update ${table('work_call')} set outcome = 'failed' where stage = ${STAGE.begun}
-      and ${dialect.isOneOf(sql.ident('incarnation'), 'bigint', incarnations)}`,
-  )
+  await tx.execute(sql`
+    update ${table('work_call')}
+    set outcome = 'failed'
+    where stage = ${STAGE.begun}
+      and ${dialect.isOneOf(sql.ident('incarnation'), 'bigint', incarnations)}`)
   await recordJobAttempts(tx, items)
 }
 
 /**
- * The first attempt of a job has no call row, because a held job is known to be running it. A statement that takes a job from its
- * holder must therefore call this. It adds the row, with an unknown outcome.
+ * Adds a call row with an unknown outcome for each of these jobs that has none. A job's first attempt writes
+ * no such row, because a held job is known to be running it. So call this whenever you take a job away from
+ * its holder, or that attempt would be forgotten.
  */
 export async function recordJobAttempts(tx: Transaction, items: readonly Identified[]): Promise<void> {
   const { table, dialect } = tx.store
   const { position, kind, step } = JOB_CALL
   const ids = items.map(({ id }) => id)
-  // The code of a job whose start was refused does not run.
-  const isRefused = sql`substr(coalesce(input, ''), 1, ${sql.raw(String(REFUSED_START_PREFIX.length))}) = ${REFUSED_START_PREFIX}`
-  await tx.execute(
-    sql`insert into ${table('work_call')} (incarnation, position, begin_order, stage, kind, step, ids_drawn, outcome, attempts, failures, began_at_ms)
-      select incarnation, ${position}, 1, ${sql.raw(String(STAGE.begun))}, ${kind}, ${step}, 0, 'failed', 0, 0, coalesce(claimed_at_ms, started_at_ms)
-      from ${table('work')} as s where ${dialect.isOneOf(sql`id`, 'text', ids)} and kind = 'job' and not ${isRefused}
-        and (select 1 from ${table('work_call')} where incarnation = s.incarnation and ${IS_REPLAYED} limit 1) is null`,
-  )
+  // A job whose requested start was refused gets no row, because its code does not run.
+  const prefixLength = sql.raw(String(REFUSED_START_PREFIX.length))
+  const isRefused = sql`substr(coalesce(input, ''), 1, ${prefixLength}) = ${REFUSED_START_PREFIX}`
+  const anyCall = sql`
+    select 1
+    from ${table('work_call')}
+    where incarnation = s.incarnation
+      and ${IS_REPLAYED}
+    limit 1`
+  await tx.execute(sql`
+    insert into ${table('work_call')} (
+      incarnation, position, begin_order, stage, kind, step, ids_drawn, outcome, attempts, failures,
+      began_at_ms
+    )
+    select
+      incarnation, ${position}, 1, ${sql.raw(String(STAGE.begun))}, ${kind}, ${step}, 0, 'failed', 0, 0,
+      coalesce(claimed_at_ms, started_at_ms)
+    from ${table('work')} as s
+    where ${dialect.isOneOf(sql`id`, 'text', ids)}
+      and kind = 'job'
+      and not ${isRefused}
+      and (${anyCall}) is null`)
 }
 
 /** Records the decision to compensate an item that no runner has in memory. */
 export async function insertDecision(tx: Transaction, incarnation: number, cause: string): Promise<void> {
   const { table, dialect } = tx.store
-  await tx.execute(
-    sql`insert into ${table('work_call')} (incarnation, position, begin_order, stage, kind, step, ids_drawn, outcome, result,
-        attempts, failures, began_at_ms, settled_at_ms)
-      values (${incarnation}, '#compensate', (select coalesce(max(begin_order), 0) + 1 from ${table('work_call')} where incarnation = ${incarnation}),
-        ${STAGE.settled}, 'compensate', '', 0, 'done', ${cause}, 0, 0, ${dialect.nowMs}, ${dialect.nowMs})`,
-  )
+  const nextOrder = sql`
+    select coalesce(max(begin_order), 0) + 1
+    from ${table('work_call')}
+    where incarnation = ${incarnation}`
+  await tx.execute(sql`
+    insert into ${table('work_call')} (
+      incarnation, position, begin_order, stage, kind, step, ids_drawn, outcome, result, attempts, failures,
+      began_at_ms, settled_at_ms
+    )
+    values (
+      ${incarnation}, '#compensate', (${nextOrder}), ${STAGE.settled}, 'compensate', '', 0, 'done', ${cause},
+      0, 0, ${dialect.nowMs}, ${dialect.nowMs}
+    )`)
 }
 
-/** Copies calls to another item. */
+/** Inserts these rows into the journal of the item `incarnation`. */
 export async function insertCalls(
   tx: Transaction,
   incarnation: number,
@@ -143,7 +185,10 @@ interface StoredCall {
 
 const numberOrNull = (value: unknown): number | null => (value === null ? null : Number(value))
 
-/** Excludes the named transactions of jobs. Each is read when it is called, and no retry removes it. */
+/**
+ * Matches the rows that a replay loads. It excludes the named transactions of jobs: each of those is read
+ * only when the job calls it, and an operator's retry does not delete it.
+ */
 export const IS_REPLAYED = sql.raw("kind <> 'job-transaction'")
 
 /** Returns the calls of each item, oldest first. The map's key is the item's `incarnation`. */
@@ -155,11 +200,12 @@ export async function readCalls(
   const { store } = tx
   const found = new Map<number, CallRow[]>(incarnations.map((incarnation) => [incarnation, []]))
   if (incarnations.length === 0) return found
-  const rows = await tx.query<StoredCall>(
-    sql`select ${sql.names(CALL)} from ${store.table('work_call')}
-      where ${store.dialect.isOneOf(sql.ident('incarnation'), 'bigint', incarnations)}
-      and ${position === undefined ? IS_REPLAYED : sql`position = ${position}`} order by incarnation, begin_order`,
-  )
+  const rows = await tx.query<StoredCall>(sql`
+    select ${sql.names(CALL)}
+    from ${store.table('work_call')}
+    where ${store.dialect.isOneOf(sql.ident('incarnation'), 'bigint', incarnations)}
+      and ${position === undefined ? IS_REPLAYED : sql`position = ${position}`}
+    order by incarnation, begin_order`)
   for (const row of rows)
     found.get(Number(row.incarnation))?.push({
       position: row.position,

@@ -7,7 +7,8 @@
  * - no earlier item with its debounce key is unfinished, and
  * - no operator has paused its kind.
  *
- * It then waits only for a slot: of a runner, and of its own limits. claim/scheduler.ts hands those out.
+ * Such an item waits only for a free slot in a runner, and for room under the limits of its kind.
+ * claim/scheduler.ts decides about both.
  */
 
 import { isPaused } from '../../primitives/lease/pause.ts'
@@ -16,10 +17,14 @@ import { type Sql, sql } from '../../store/sql/sql.ts'
 import type { Store } from '../../store/store.ts'
 import { isFirstOfKey } from './debounce.ts'
 
-/** Returns the condition for the item with the alias `s`. With `withinMs`, the item may also become due that soon. */
+/**
+ * Returns the condition for the item with the alias `s`. With `withinMs`, the item may also become due that
+ * soon.
+ */
 export function canRun(store: Store, { withinMs = 0 } = {}): Sql {
   const untilMs = evaluatedOnce(sql`${store.dialect.nowMs} + ${sql.raw(String(withinMs))}`)
-  return sql`s.poll_at_ms <= ${untilMs} and ${isFirstOfKey(store)} and ${unindexed(sql`not ${isKindPaused(store, sql`s.name`)}`)}`
+  const isNotPaused = unindexed(sql`not ${isKindPaused(store, sql`s.name`)}`)
+  return sql`s.poll_at_ms <= ${untilMs} and ${isFirstOfKey(store)} and ${isNotPaused}`
 }
 
 export function isKindPaused(store: Store, name: Sql): Sql {

@@ -39,7 +39,10 @@ const TYPES: Readonly<Record<string, InsertColumn['type']>> = Object.fromEntries
 ])
 
 export interface Column extends InsertColumn {
-  /** The SQL after the column's parameter. It is built once, because each commit needs dozens. */
+  /**
+   * The SQL after the column's parameter, such as `::integer as "stage"`. It is built once, because each
+   * commit needs dozens of these.
+   */
   readonly cast: SqlPart
 }
 

@@ -1,17 +1,20 @@
 /**
  * Debounce: a burst of starts with one key runs one item, with the latest input.
  *
- * The unique index `work_dedup` allows one *open* item per key: it has not `begun`, and its burst is not closed. A
- * start inserts that item or updates it. The item's row lock orders a start and the runner that begins the item:
+ * The unique index `work_dedup` allows one *open* item per key: it has not `begun`, and its burst is not
+ * closed. A start inserts that item or updates it. The item's row lock orders a start and the runner that
+ * begins the item:
  * - If the start is first, the runner skips the locked row. After the commit, it checks the due time again.
  * - If the runner is first, the row no longer conflicts, so the start inserts a new item.
  *
- * On a busy key, some start always has the lock. So the start that finds the time limit passed *closes* the burst, and
- * later starts leave that row alone. It does that only if no earlier item is unfinished. Otherwise an outage would
- * leave one item for each `maxDelayMs`.
+ * On a busy key, some start always has the lock, so the runner would never get it. The start that finds
+ * `maxDelayMs` passed therefore *closes* the burst, and later starts leave that row alone. It does that only
+ * if no earlier item of the key is unfinished. Otherwise an outage of the workers would leave one item for
+ * each `maxDelayMs`.
  *
- * The new item begins only after the earlier item has ended. A limit per key would not be enough: it frees its
- * slot while an item waits for a retry, and that retry would then overwrite the effect of the newer input.
+ * The new item begins only after the earlier item has ended. A limit per key would not be enough: it frees
+ * its slot while an item waits for a retry, and that retry would then overwrite the effect of the newer
+ * input.
  */
 
 import { type Sql, sql } from '../../store/sql/sql.ts'
@@ -22,8 +25,8 @@ import { inChunks, START_NAMES, selectStarts, startRows } from './start-statemen
 import { inIndex, TAKES_STARTS } from './tables.ts'
 
 /**
- * Inserts items of one definition, or gives their inputs to the open items of their keys. Of several items with one
- * key, the last counts. Returns the id of the item that waits, by key.
+ * Inserts items of one definition. If a key already has an open item, that item gets the new input instead.
+ * If several of `items` have the same key, the last one counts. Returns the id of each key's waiting item.
  */
 export function* startDebounced(tx: Transaction, items: readonly NewItem[]): Steps<Map<string, string>> {
   const latest = new Map(items.map((item) => [item.debounce?.key as string, item]))
@@ -44,20 +47,40 @@ function upsert(store: Store, items: readonly NewItem[]): Sql {
     maxDelayMs === undefined
       ? sql`1 = 0`
       : sql`${latest} <= ${store.dialect.nowMs} and ${isFirstOfKey(store)}`
-  return sql`insert into ${store.table('work')} as s (${START_NAMES}) ${selectStarts(store, startRows(store, items))}
-    on conflict (name, dedup_key, ${sql.raw(TAKES_STARTS)}) where ${inIndex('dedup')}
-    do update set input = excluded.input, input_hash = excluded.input_hash, input_check = excluded.input_check,
-      context = excluded.context, priority = excluded.priority, work_key = excluded.work_key, due_at_ms = ${due}, is_ready = 0,
-      deadline_at_ms = ${due} + excluded.deadline_at_ms - excluded.due_at_ms, dedup = case when ${closes} then 'closed' else 'debounce' end
+  // If the key has an open item, the update gives it the new input, and moves its due time and its deadline.
+  return sql`
+    insert into ${store.table('work')} as s (${START_NAMES})
+    ${selectStarts(store, startRows(store, items))}
+    on conflict (name, dedup_key, ${sql.raw(TAKES_STARTS)})
+    where ${inIndex('dedup')} do update
+    set input = excluded.input,
+      input_hash = excluded.input_hash,
+      input_check = excluded.input_check,
+      context = excluded.context,
+      priority = excluded.priority,
+      work_key = excluded.work_key,
+      due_at_ms = ${due},
+      is_ready = 0,
+      deadline_at_ms = ${due} + excluded.deadline_at_ms - excluded.due_at_ms,
+      dedup = case when ${closes} then 'closed' else 'debounce' end
     returning id, dedup_key`
 }
 
 /** Returns an SQL condition that is false if the item with the alias `s` waits behind an item of its key. */
 export function isFirstOfKey({ table }: Pick<Store, 'table'>): Sql {
-  return sql`(coalesce(s.dedup, '') <> 'debounce' or s.begun + s.cancel > 0 or (select 1 from ${table('work')} as ahead
-    where ahead.name = s.name and ahead.dedup_key = s.dedup_key and ${inIndex('dedup')}
-      and (ahead.begun = 1 or ahead.dedup = 'closed') limit 1) is null)`
+  const earlier = sql`
+    select 1
+    from ${table('work')} as ahead
+    where ahead.name = s.name
+      and ahead.dedup_key = s.dedup_key
+      and ${inIndex('dedup')}
+      and (ahead.begun = 1 or ahead.dedup = 'closed')
+    limit 1`
+  return sql`(coalesce(s.dedup, '') <> 'debounce' or s.begun + s.cancel > 0 or (${earlier}) is null)`
 }
 
-/** True for a debounced item that has not begun. Its time limit begins with its claim, so that the last change is never dropped. */
+/**
+ * Matches a debounced item that has not begun. The time limit of such an item counts from its first claim.
+ * Otherwise it could time out behind an earlier item, and the latest input would never be handled.
+ */
 export const AWAITS_ITS_TURN = sql.raw("(dedup in ('debounce', 'closed') and begun = 0)")

@@ -1,30 +1,35 @@
 /**
- * Decides which values of `s.id()` and `s.random()` survive a retry. Uses no clock and no I/O.
+ * Decides which *drawn values*, the results of `s.id()` and `s.random()`, stay the same after an operator's
+ * retry. Uses no clock and no I/O.
  *
- * A value is a hash of a seed, the path of its branch and its number in that branch. The seed is the saga's identity,
- * which each retry replaces. If every value stayed, a payment that was refunded would be "paid" again under its old name.
- * If none stayed, a kept call would have stored an id that the code no longer knows.
+ * A value is a hash of a seed, the path of its branch and its number in that branch. The seed is the saga's
+ * identity, which each retry replaces. If every value stayed, a payment that was refunded would be "paid"
+ * again under its old name. If none stayed, a *kept* call, whose result survives the retry, would have stored
+ * an id that the code no longer knows.
  *
- * The rule: **a value stays only if a kept call may have used it.** A call can use the earlier values of its own branch
- * and of the branches around it, and those of a finished `s.all` or `s.race` in these branches. A wait cannot use an id,
- * but a random number may have decided that the code waits.
+ * The rule: **a value stays only if a kept call may have used it.** A call can use the earlier values of its
+ * own branch and of the branches around it, and those of a finished `s.all` or `s.race` in these branches. A
+ * wait cannot use an id, but a random number may have decided that the code waits.
  *
- * Each retry appends what it keeps to the row `#seeds`. A value has the seed of the oldest identity since which every
- * retry has kept it.
+ * Each retry appends an entry to the journal row `#seeds`: the identity that it replaces, and the values that
+ * stay. A value's seed is the oldest identity since which every retry has kept that value.
  */
 import { type CallKind, type CallRow, markerRow } from './rows.ts'
 
 export type Drawn = 'id' | 'random'
 
-/** What one retry has kept of the values that were current under `identity`. */
+/**
+ * One entry of the row `#seeds`. `identity` is the saga's identity before a retry. `id` and `random` say
+ * which results of `s.id()` and `s.random()` that retry has kept.
+ */
 export interface KeptDraws extends Readonly<Record<Drawn, Prefix>> {
   readonly identity: string
 }
 
 interface Prefix {
-  /** How many values stay, by the path of their branch. */
+  /** For the path of each branch, how many of its first values stay. */
   readonly counts: Readonly<Record<string, number>>
-  /** The groups in whose branches all values stay. */
+  /** The names of the calls of `s.all` and `s.race` in whose branches all values stay. */
   readonly groups: readonly string[]
 }
 
@@ -32,7 +37,9 @@ export function readKeptDraws(calls: readonly CallRow[]): KeptDraws[] {
   return JSON.parse(calls.find(({ kind }) => kind === 'seeds')?.result ?? '[]')
 }
 
-/** Returns the former identity that seeds this value, or undefined if the value is new since the latest retry. */
+/**
+ * Returns the former identity that seeds this value, or undefined if the value is new since the latest retry.
+ */
 export function seedOf(
   retries: readonly KeptDraws[],
   what: Drawn,
@@ -44,7 +51,10 @@ export function seedOf(
   return retries[retries.findLastIndex((retry) => !stays(retry[what])) + 1]?.identity
 }
 
-/** Returns the row `#seeds` for the journal that keeps `kept` of `calls`, or undefined if no value stays. */
+/**
+ * Returns the row `#seeds` for a retry that keeps the rows `kept` out of `calls`. Returns undefined if no
+ * value stays.
+ */
 export function keepDraws(
   identity: string,
   calls: readonly CallRow[],
@@ -69,7 +79,10 @@ export function mayUseIds({ kind }: CallRow): boolean {
   return !CANNOT_USE_IDS.has(kind)
 }
 
-/** True if a kept call fixes an id of this call's branch, or of a branch around it. */
+/**
+ * True if the latest retry keeps a result of `s.id()` that this call can see: one from the call's own branch,
+ * or from a branch around it.
+ */
 export function seesKeptIds(seeds: CallRow | undefined, { position }: CallRow): boolean {
   const { counts = {} } = readKeptDraws(seeds ? [seeds] : []).at(-1)?.id ?? {}
   return Object.keys(counts).some((path) => position.startsWith(path))
@@ -80,7 +93,10 @@ function prefixOf(calls: readonly CallRow[], users: readonly CallRow[]): Prefix 
     calls.flatMap((row) => (row.kind === 'all' || row.kind === 'race' ? [[row.step, row]] : [])),
   )
   const counts: Record<string, number> = {}
-  /** The last delivery before a user of the branch was made. */
+  /**
+   * `users` are the kept calls that may have used a value. For each branch, this has the number of the last
+   * outcome that the code had received when it made such a call there, or in a nested branch.
+   */
   const received = new Map<string, number>()
   for (const user of users)
     for (let row: CallRow | undefined = user; row !== undefined; row = groups.get(groupOf(pathOf(row)))) {

@@ -1,6 +1,7 @@
 /**
- * The latest failed attempts of a call, for operators. They are written with the failure, in the call's own row, so a
- * call that succeeds at once pays nothing. The engine decides nothing by them.
+ * The latest failed attempts of a call, for operators. They are stored in the call's own row, by the write
+ * that records the failure. So a call that succeeds at once causes no extra write. No decision of the engine
+ * depends on them.
  */
 import { chainOf, type ErrorRecord } from '../../core/error-record.ts'
 import { sql } from '../../store/sql/sql.ts'
@@ -8,7 +9,7 @@ import type { Transaction } from '../../store/store.ts'
 import { columns } from './columns.ts'
 import { STAGE } from './rows.ts'
 
-/** How many attempts a call keeps of each phase. */
+/** How many failed attempts a call keeps for each phase, such as `do` and `compensate`. */
 const KEPT = 10
 
 export interface FailedAttempt {
@@ -54,16 +55,25 @@ interface OpenCall extends Record<'position' | 'kind' | 'holder', string> {
   readonly now_ms: unknown
 }
 
-/** Records the attempts that the holders of these items have left unfinished. The caller has locked the items. */
+/**
+ * Adds an entry without an error for each attempt that was running when its runner stopped or died. The
+ * caller has locked the items.
+ */
 export async function recordInterruptions(tx: Transaction, ids: readonly string[]): Promise<void> {
   const { table, dialect } = tx.store
-  const calls = await tx.query<OpenCall>(
-    sql`select c.incarnation, c.position, c.kind, c.failed_attempts, s.holder, ${dialect.nowMs} as now_ms,
-        ${dialect.greatest}(c.began_at_ms, coalesce(c.due_at_ms, 0), coalesce(s.claimed_at_ms, 0)) as since_ms
-      from ${table('work')} as s join ${table('work_call')} as c on c.incarnation = s.incarnation
-      where ${dialect.isOneOf(sql`s.id`, 'text', ids)} and c.stage = ${STAGE.begun} and coalesce(c.due_at_ms, 0) <= ${dialect.nowMs}
-        and c.kind in ('step', 'transaction', 'two-phase', 'http', 'thrift', 'tcc', 'pivot')`,
-  )
+  // The attempt began at the latest of three times: the begin of its call, the end of its retry delay, and
+  // the claim.
+  const calls = await tx.query<OpenCall>(sql`
+    select
+      c.incarnation, c.position, c.kind, c.failed_attempts, s.holder,
+      ${dialect.nowMs} as now_ms,
+      ${dialect.greatest}(c.began_at_ms, coalesce(c.due_at_ms, 0), coalesce(s.claimed_at_ms, 0)) as since_ms
+    from ${table('work')} as s
+    join ${table('work_call')} as c on c.incarnation = s.incarnation
+    where ${dialect.isOneOf(sql`s.id`, 'text', ids)}
+      and c.stage = ${STAGE.begun}
+      and coalesce(c.due_at_ms, 0) <= ${dialect.nowMs}
+      and c.kind in ('step', 'transaction', 'two-phase', 'http', 'thrift', 'tcc', 'pivot')`)
   if (calls.length === 0) return
   const rows = calls.map((call) => [
     Number(call.incarnation),
@@ -75,9 +85,10 @@ export async function recordInterruptions(tx: Transaction, ids: readonly string[
       worker: call.holder,
     }),
   ])
-  await tx.execute(
-    sql`update ${table('work_call')} as c set failed_attempts = g.failed_attempts
-      from ${dialect.rowsAs('g', columns('incarnation position failed_attempts'), rows)}
-      where c.incarnation = g.incarnation and c.position = g.position`,
-  )
+  await tx.execute(sql`
+    update ${table('work_call')} as c
+    set failed_attempts = g.failed_attempts
+    from ${dialect.rowsAs('g', columns('incarnation position failed_attempts'), rows)}
+    where c.incarnation = g.incarnation
+      and c.position = g.position`)
 }

@@ -1,6 +1,7 @@
 /**
- * A job is often an arrow function that returns the response of a client. Its work is done, and usually nobody reads the
- * result. So a job completes even if its result is not data, and only a reader of the result gets an error.
+ * A job is often an arrow function that returns the response of a client. Its work is done, and usually
+ * nobody reads the result. So a job completes even if its result is not data, and only a reader of the result
+ * gets an error.
  */
 import type { Log } from '../../core/diagnostics/log.ts'
 import { HoldfastError } from '../../core/errors/errors.ts'
@@ -8,7 +9,7 @@ import { DroppedResult, decodeResult, isNotData } from '../../core/validation/co
 import { JOB_CALL } from './rows.ts'
 import { encodeStepResult } from './value.ts'
 
-/** The kinds that this process has warned about. */
+/** The definitions for which this process has logged a dropped result. */
 const warned = new WeakSet<object>()
 
 /** Like `encodeStepResult`, but stores a note in place of a result that is not data. */
@@ -40,7 +41,10 @@ export function decodeOutput(id: string, text: string | null): unknown {
   return output
 }
 
-/** Decodes the output of a child for its compensation, which must run even without it. */
+/**
+ * Decodes the output of a child for the child's compensation. A dropped result becomes undefined, because the
+ * compensation must run even without it.
+ */
 export function decodeOutputIfKept(text: string | null): unknown {
   const output = decodeResult(text)
   return output instanceof DroppedResult ? undefined : output

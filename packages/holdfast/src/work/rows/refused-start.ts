@@ -1,15 +1,24 @@
-/** The column `input` of an item whose requested start was refused. See start-requests.ts. */
+/**
+ * SQL and Python can request a start that the definition later refuses. An item is still created, so that it
+ * can fail visibly. This is the content of its column `input`. See start-requests.ts.
+ */
 
 export interface RefusedStart {
   /** The input as the caller wrote it. No schema has accepted it. */
   readonly json: string | null
   /** The requested id, if it belongs to another item. */
   readonly takenId?: string
-  /** The caller's options that a definition can refuse. */
+  /**
+   * The options of the request that a definition can refuse. They are checked again if an operator retries
+   * the item.
+   */
   readonly options: { readonly id?: string | undefined; readonly delayMs?: number | undefined }
 }
 
-/** The codec escapes this key in the application's objects, so no real input begins like this. */
+/**
+ * Marks the input of a refused start. The codec escapes the key `$holdfast` in the application's objects, so
+ * no real input begins like this.
+ */
 export const REFUSED_START_PREFIX = '{"$holdfast":"refused start","value":'
 
 export function encodeRefusedStart(refused: RefusedStart): string {

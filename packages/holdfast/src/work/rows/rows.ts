@@ -3,7 +3,10 @@ import { createHash, randomInt } from 'node:crypto'
 import type { ErrorRecord } from '../../core/error-record.ts'
 import type { FORWARD_STATES, Wait, WorkState } from './states.ts'
 
-/** Participants accept 400 characters. This limit leaves room for the suffix that `workIdentity` adds. */
+/**
+ * The longest id of an item. Participants accept ids of 400 characters, and this leaves room for the suffix
+ * that `workIdentity` adds.
+ */
 export const WORK_ID_LENGTH_MAX = 380
 
 /** Replaces the `reason` of an erased item, whatever its state. */
@@ -19,7 +22,7 @@ export const NEVER_BEGUN = 'Cancelled'
 export const WAIT_MAX_MS = 3_155_760_000_000
 
 export const WORK_RETENTION_MS = 30 * 86_400_000
-/** The default for a completed job whose start has not named an id. See `RETENTION`. */
+/** How long a completed job is kept by default, unless the caller has chosen its id. See `RETENTION`. */
 export const JOB_RETENTION_MS = 86_400_000
 
 /** The name under which a kind of work is paused or drained. */
@@ -30,7 +33,10 @@ export function scopeOf(name: string): string {
 /** The priority of a schedule's run. It is above all priorities that applications can set. */
 export const TICK_PRIORITY = 1_001
 
-/** What the engine has decided about an item. Only `forward` is no `WorkState`: it covers all states before the next decision. */
+/**
+ * The column `phase`. `forward` means that the item is still on its way to its result, whether it is queued,
+ * running or waiting. Each other phase is also a `WorkState`.
+ */
 export type WorkPhase = 'forward' | Exclude<WorkState, (typeof FORWARD_STATES)[number]>
 
 /** The content of the column `reason`. */
@@ -58,7 +64,9 @@ export type CallKind =
   | 'compensate'
   /** The decision of the saga to confirm its try-confirm-cancel calls. */
   | 'confirm'
-  /** What the retries of the item have kept of its drawn values. See drawn-values.ts. */
+  /**
+   * Which results of `s.id()` and `s.random()` stay the same after an operator's retry. See drawn-values.ts.
+   */
   | 'seeds'
   /** A call that the code has made after an abort. See replay/calls-not-run.ts. */
   | 'not-run'
@@ -73,10 +81,10 @@ export const PLAIN_KINDS: ReadonlySet<CallKind> = new Set(['step', 'pivot', 'tcc
 /** The only call of a job. */
 export const JOB_CALL = { position: '0', kind: 'step', step: 'run' } as const
 
-/** Begins the position of each transaction of a job's `onFailure`. */
+/** The prefix of the position of each transaction that a job's `onFailure` commits. */
 export const ON_FAILURE_PATH = '#compensate/'
 
-/** Begins the position of each row of the kind `given-up`. The name of its call follows. */
+/** The prefix of the position of each row of the kind `given-up`. The name of the skipped call follows. */
 export const GIVEN_UP_PATH = '#given-up/'
 
 export function givenUpPosition(step: string): string {
@@ -85,7 +93,10 @@ export function givenUpPosition(step: string): string {
 
 /** Whether a worker applies its schema to the stored input. See start/input-schema.ts. */
 export const INPUT_CHECK = {
-  /** The schema of the start would have changed or refused its own output. */
+  /**
+   * The worker must not apply its schema, because the schema at the start would have changed or refused its
+   * own output.
+   */
   impossible: 0,
   applies: 1,
   /** A worker's schema has refused the input, and an operator has let the item run anyway. */
@@ -115,7 +126,10 @@ export interface CallRow {
   readonly beginOrder: number
   /** Outcomes are numbered in the order in which the code receives them. 0 until then. See timeline.ts. */
   readonly deliveryOrder: number
-  /** The last delivery before the code made this call. See retry-plan.ts. */
+  /**
+   * The `deliveryOrder` of the last outcome that the code had received when it made this call. See
+   * retry-plan.ts.
+   */
   readonly madeAfter: number
   readonly stage: Stage
   readonly kind: CallKind
@@ -138,7 +152,10 @@ export interface CallRow {
   readonly result: string | null
   /** The error of the latest failed attempt. A failed call keeps its original error during compensation. */
   readonly error: string | null
-  /** For operators: the latest failure of any phase, as JSON (see retry-loop.ts). Valid while `attempts` is above 0. */
+  /**
+   * For operators: the latest failure of any phase, as JSON (see retry-loop.ts). Valid while `attempts` is
+   * above 0.
+   */
   readonly failure?: string
   /** For operators: the latest failed attempts, as JSON. See failed-attempts.ts. */
   readonly failedAttempts?: string | undefined
@@ -152,7 +169,10 @@ export interface CallRow {
   readonly settledAtMs: number | null
   /** When the call was compensated or confirmed. */
   readonly finishedAtMs: number | null
-  /** Set if a retry has kept this row: the identity under which the call was made. See `callerOf`. */
+  /**
+   * Set if an operator's retry has kept this row. It is the item's identity before that retry, from which the
+   * call's idempotency keys are made. See `callerOf`.
+   */
   readonly caller: string | null
 }
 
@@ -164,13 +184,13 @@ export interface WorkRow {
   readonly name: string
   /** Rises with each claim and each release. Participants see it. While it is 0, the item has no journal. */
   readonly epoch: bigint
-  /** True if it was started as a job. A deploy may have changed the definition since. */
+  /** True if the item was started as a job. A deploy may have changed the definition since. */
   readonly isJob: boolean
   /** How many times in a row the item was interrupted by a runner crash or a lost lease. */
   readonly crashes: number
   /** How many times in a row an orderly stop has aborted the item's step. */
   readonly interruptions: number
-  /** Since when the journal does not match the code, or null. */
+  /** The time since which the item's journal has not matched the code of the runners, or null. */
   readonly mismatchedAtMs: number | null
   readonly priority: number
   readonly startedAtMs: number
@@ -178,7 +198,9 @@ export interface WorkRow {
   readonly parentId: string | null
   readonly input: string | null
   readonly inputCheck: InputCheck
-  /** A random number that each retry replaces. Null until the first retry. See `callerOf`. */
+  /**
+   * A random number that each retry by an operator replaces. Null until the first such retry. See `callerOf`.
+   */
   readonly retryId: number | null
   readonly context: string | null
 }
@@ -211,7 +233,11 @@ export interface NewItem {
   readonly inputHash: string | null
   readonly input: string | null
   readonly inputCheck: InputCheck
-  /** The input before the schema. It is only compared with that of an earlier start, and never stored, because it may have secrets. */
+  /**
+   * The input as the caller gave it, before the schema was applied. If the id already exists, it is compared
+   * with the earlier start's input. It is never stored, because it may contain secrets that the schema
+   * removes.
+   */
   readonly given?: {
     readonly input: unknown
     /** Returns the stored input of an earlier start with the fields that this start's schema adds. */
@@ -223,11 +249,17 @@ export interface NewItem {
   readonly retentionMs: number | null
   /** Null for the default: `retentionMs`, and at least 30 days. */
   readonly failureRetentionMs: number | null
-  /** The index of the item in a `startMany` whose rows are inserted in another order. Otherwise 0. */
+  /**
+   * Keeps the order of a `startMany` whose rows are sorted before their insert: the item's index in the
+   * caller's list. Otherwise 0.
+   */
   readonly place: number
   /** True if the application has chosen the id. */
   readonly isNamed: boolean
-  /** See the column `kind`. */
+  /**
+   * What the item was started as. `schedule` is the function of `hf.cron`, and `declared` is a transaction of
+   * `holdfast serve`.
+   */
   readonly kind: 'job' | 'saga' | 'schedule' | 'declared'
   readonly key: string | null
   readonly uniqueKey: string | null
@@ -244,7 +276,10 @@ export interface WorkChange {
   readonly endedAtMs: number | null
   readonly output: string | null
   readonly reason: string | null
-  /** Set if the item gives up. See the column `cause`. */
+  /**
+   * Set if the item gives up: the group of its error, by which operators see similar failures together. See
+   * the column `cause`.
+   */
   readonly cause?: string | undefined
   /** Set if the item is parked. */
   readonly parked?: { readonly atMs: number; readonly waits: readonly Wait[] }
@@ -271,12 +306,18 @@ export function childOf(
   return { id, incarnation: incarnationOfChild(parent.incarnation, id) }
 }
 
-/** Returns the string that identifies an item in its idempotency keys, and to participants. It is unique even if the id is reused. */
+/**
+ * Returns the string that identifies an item in its idempotency keys, and to participants. It is unique even
+ * if the id is reused.
+ */
 export function workIdentity(id: string, incarnation: number): string {
   return `${id}~${incarnation.toString(36)}`
 }
 
-/** Returns the identity under which an item makes new calls. A retry changes it, and with it their idempotency keys. */
+/**
+ * Returns the identity under which an item makes new calls. A retry changes it, and with it their idempotency
+ * keys.
+ */
 export function callerOf({
   id,
   incarnation,
@@ -300,7 +341,9 @@ export function isReady({ isLimited, delayMs, notBeforeMs }: NewItem): boolean {
   return !isLimited && delayMs === 0 && notBeforeMs === null
 }
 
-/** Builds a row that belongs to no call of the code. */
+/**
+ * Builds a journal row that records a fact other than a call of the code, such as the decision to compensate.
+ */
 export function markerRow(kind: CallKind, result: string | null, beginOrder: number, nowMs: number): CallRow {
   return {
     position: `#${kind}`,
@@ -325,7 +368,10 @@ export function markerRow(kind: CallKind, result: string | null, beginOrder: num
   }
 }
 
-/** Builds the row of a job's call whose attempt has begun. By default, an earlier attempt may have had an effect. */
+/**
+ * Builds the row of a job's call in the stage `begun`. The default outcome, `failed`, says that an earlier
+ * attempt may have had an effect.
+ */
 export function begunJobRow(nowMs: number, outcome: 'failed' | null = 'failed'): CallRow {
   const { kind, position, step } = JOB_CALL
   return {

@@ -38,14 +38,22 @@ export const endOfChild = (incarnation: number): string => `/child/${incarnation
 /** An SQL condition that excludes Holdfast's own events. */
 export const IS_APPLICATION_SIGNAL = sql.raw("name not like '/%'")
 
-/** True if only `s.receive` can take the signal. */
+/**
+ * True for a signal that the application has sent for `s.receive`. False for replies and for Holdfast's own
+ * events.
+ */
 export function isForReceive({ name }: Pick<Signal, 'name'>): boolean {
   return !name.startsWith('/') && !name.startsWith('reply:')
 }
 
 /** Returns an SQL condition that is true if the item with the alias `s` was asked to cancel. */
 export function isCancelRequested({ table }: Pick<Store, 'table'>): Sql {
-  return sql`exists (select 1 from ${table('work_signal')} as e where e.incarnation = s.incarnation and e.name = ${CANCEL})`
+  return sql`exists (
+    select 1
+    from ${table('work_signal')} as e
+    where e.incarnation = s.incarnation
+      and e.name = ${CANCEL}
+  )`
 }
 
 export function isItem(id: string, name: string | undefined): Sql {
@@ -53,7 +61,10 @@ export function isItem(id: string, name: string | undefined): Sql {
 }
 
 interface NewSignal {
-  /** The time that the sender claims. It is used only if it is in the past. Default: now. */
+  /**
+   * The time at which the sender says that it has sent the signal. It is used only if it is in the past.
+   * Default: now.
+   */
   readonly sentAtMs?: number | undefined
   readonly name: string | Sql
   readonly id?: string
@@ -69,8 +80,9 @@ export function insertSignal(
 }
 
 /**
- * Stores a signal of the application. Returns false if the item does not exist, or if its code can no longer receive the signal: it has
- * ended or compensates, or an earlier cancellation or deadline will abort it first.
+ * Stores a signal of the application. Returns false if the item does not exist, or if its code can no longer
+ * receive the signal: it has ended or compensates, or an earlier cancellation or deadline will abort it
+ * first.
  */
 export function insertIfReceivable(
   tx: Transaction,
@@ -78,12 +90,25 @@ export function insertIfReceivable(
 ): Promise<boolean> {
   const { table, dialect } = tx.store
   const item = table('work')
-  const compensates = sql`exists (select 1 from ${table('work_call')} as c where c.incarnation = ${item}.incarnation and c.position = '#compensate')`
-  const isCancelled = sql`exists (select 1 from ${table('work_signal')} as e where e.incarnation = ${item}.incarnation and e.name = ${CANCEL})`
+  const compensates = sql`exists (
+    select 1
+    from ${table('work_call')} as c
+    where c.incarnation = ${item}.incarnation
+      and c.position = '#compensate'
+  )`
+  const isCancelled = sql`exists (
+    select 1
+    from ${table('work_signal')} as e
+    where e.incarnation = ${item}.incarnation
+      and e.name = ${CANCEL}
+  )`
   const isOverdue = sql`coalesce(deadline_at_ms < ${dialect.nowMs} and ${AWAITS_ITS_TURN} is not true, false)`
   return insertOrFind(
     tx,
-    sql`${isItem(signal.workId, signal.workName)} and ended_at_ms is null and not ${compensates}
+    sql`
+      ${isItem(signal.workId, signal.workName)}
+      and ended_at_ms is null
+      and not ${compensates}
       and (not (${isCancelled} or ${isOverdue}) or ${isPastNoReturn(tx.store, item)})`,
     signal,
   )
@@ -94,15 +119,19 @@ async function insertOrFind(tx: Transaction, receiver: Sql, signal: NewSignal): 
   return (await tx.query(sql`select 1 from ${tx.store.table('work')} where ${receiver}`)).length > 0
 }
 
-/** Returns the name of the reply to a call. After a retry, it names the caller, so that no stale reply matches. */
+/**
+ * Returns the name of the signal that carries the reply to a message. After an operator's retry, the name
+ * includes the saga's new identity, so that a reply to the message from before the retry does not match.
+ */
 export function replyName(item: Pick<WorkRow, 'incarnation'>, caller: string, step: string): string {
   const number = parseIdentity(caller)?.incarnation ?? item.incarnation
   return number === item.incarnation ? `reply:${step}` : workIdentity(`reply:${step}`, number)
 }
 
 /**
- * Stores the reply to a command of `caller`. It reaches no later item with the same id. A failed saga stores it
- * too, because it may be retried and the participant will not reply again.
+ * Stores a reply as a signal for the saga whose identity is `caller`. A later saga with the same id does not
+ * get it. A failed saga does get it, because an operator may retry that saga, and the participant will not
+ * reply again.
  */
 export async function insertReply(
   tx: Transaction,
@@ -114,38 +143,59 @@ export async function insertReply(
   const { id = caller, incarnation: number } = parseIdentity(caller) ?? {}
   const isCaller =
     number === undefined ? sql`retry_id is null` : sql`coalesce(retry_id, incarnation) = ${number}`
-  const isAwaited = sql`exists (select 1 from ${table('work_call')} as c where c.incarnation = ${table('work')}.incarnation
-    and c.step = ${step} and c.stage < ${STAGE.compensated} and (c.caller = ${caller} or (c.caller is null and ${isCaller})))`
+  const isAwaited = sql`exists (
+    select 1
+    from ${table('work_call')} as c
+    where c.incarnation = ${table('work')}.incarnation
+      and c.step = ${step}
+      and c.stage < ${STAGE.compensated}
+      and (c.caller = ${caller} or (c.caller is null and ${isCaller}))
+  )`
   const name = `reply:${step}`
   return insertOrFind(
     tx,
-    sql`id = ${id} and phase <> 'completed' and is_erased = 0 and ((ended_at_ms is null and ${isCaller}) or ${isAwaited})`,
+    sql`
+      id = ${id}
+      and phase <> 'completed'
+      and is_erased = 0
+      and ((ended_at_ms is null and ${isCaller}) or ${isAwaited})`,
     {
       ...reply,
-      // As in `replyName`.
+      // The same name as `replyName` returns, but computed from the saga's row.
       name:
         number === undefined
           ? name
-          : sql`case when incarnation = ${number} then cast(${name} as text) else ${workIdentity(name, number)} end`,
+          : sql`case
+              when incarnation = ${number} then cast(${name} as text)
+              else ${workIdentity(name, number)}
+            end`,
     },
   )
 }
 
 /** Returns an SQL condition that is true if this saga has begun its pivot, or has decided to confirm. */
 export function isPastNoReturn({ table }: Pick<Store, 'table'>, item: Sql): Sql {
-  return sql`exists (select 1 from ${table('work_call')} as c where c.incarnation = ${item}.incarnation
-    and c.kind in ('pivot', 'confirm') and coalesce(c.outcome, '') <> 'refused')`
+  return sql`exists (
+    select 1
+    from ${table('work_call')} as c
+    where c.incarnation = ${item}.incarnation
+      and c.kind in ('pivot', 'confirm')
+      and coalesce(c.outcome, '') <> 'refused'
+  )`
 }
 
 /**
  * Cancels an item, unless it has ended or reached its point of no return. Returns whether it did.
  *
- * An item that has not begun ends at once, which frees its id (see insert-starts.ts). Any other gets a signal.
+ * An item that has not begun ends at once, which frees its id (see insert-starts.ts). Any other gets a
+ * signal.
  *
- * The write that takes an item to that point checks for cancellations (see `WorkWrites.isDecisive`). If the two
- * overlap, each could miss the other. `isExact` prevents that with the item's row: the lock waits for a write in
- * flight, and a later write reads the changed row, whatever its snapshot. The application's transactions do
- * without it, because they would delay the runner for as long as they stay open.
+ * The write that takes an item to its point of no return checks for cancellations (see
+ * `WorkWrites.isDecisive`). If that write and a cancellation overlap, each could miss the other. With
+ * `isExact`, the cancellation prevents that by locking and changing the item's row. The lock waits for a
+ * write in flight, and a later write sees the changed row, whatever its snapshot. A cancellation in the
+ * application's transaction does not use `isExact`, because its lock would delay the runner for as long as
+ * that transaction stays open.
  */
 export async function cancelIfPossible(
   tx: Transaction,
@@ -156,39 +206,55 @@ export async function cancelIfPossible(
   }: { readonly id: string; readonly name?: string | undefined; readonly isExact: boolean },
 ): Promise<boolean> {
   const { table, dialect } = tx.store
-  const isPossible = sql`${isItem(id, name)} and ended_at_ms is null and not ${isPastNoReturn(tx.store, table('work'))}`
-  // Between two statements, another transaction may replace the item by one that has not begun. A signal would leave
-  // that one's id taken, so that a start after this cancellation did nothing.
+  const isPossible = sql`
+    ${isItem(id, name)} and ended_at_ms is null and not ${isPastNoReturn(tx.store, table('work'))}`
+  // Between two of these statements, another transaction may replace the item by a new one with the same id.
+  // The loop then tries again, and ends the new item at once. A signal would leave its id taken, so that a
+  // start after this cancellation would do nothing.
   for (;;) {
     if (await endBeforeBegin(tx, isItem(id, name))) return true
     if (isExact) await tx.query(sql`select 1 from ${table('work')} where id = ${id}${dialect.forUpdate()}`)
     if ((await insertFor(tx, sql`${isPossible} and not (${CAN_END_AT_ONCE})`, CANCELLATION)) > 0) break
     if ((await tx.query(sql`select 1 from ${table('work')} where ${isPossible}`)).length === 0) return false
   }
-  // Otherwise a start with this key would be skipped in favor of an item that will not complete.
+  // Free the item's unique key. Otherwise a new start with this key would be skipped in favor of an item that
+  // will not complete.
   await tx.execute(sql`update ${table('work')} set dedup = null where id = ${id} and dedup = 'unique'`)
   if (isExact)
     await tx.execute(sql`update ${table('work')} set events = 1 where id = ${id} and held_epoch is not null`)
   return true
 }
 
-/** A child or a declared transaction needs a runner, to announce its end. */
+/**
+ * Matches the items that a cancellation can end without a runner, because they have never begun. A child, or
+ * a transaction of `holdfast serve`, always needs a runner, which announces its end.
+ */
 const CAN_END_AT_ONCE = sql.raw(
   "begun = 0 and phase = 'forward' and retry_id is null and parent_id is null and kind <> 'declared'",
 )
 
-/** The row lock orders this and a claim. */
+/**
+ * Ends an item that has not begun, and returns whether it did. The update locks the row, so a concurrent
+ * claim either comes first or finds the item cancelled.
+ */
 async function endBeforeBegin(tx: Transaction, isChosen: Sql): Promise<boolean> {
   const { table, dialect } = tx.store
   const reason = JSON.stringify({ name: NEVER_BEGUN, message: 'it was cancelled before it began' })
-  const ended = await tx.execute(
-    sql`update ${table('work')} set phase = 'cancelled', reason = ${reason}, ended_at_ms = ${dialect.nowMs}, ${NOT_PARKED}
-      where ${isChosen} and ${CAN_END_AT_ONCE}`,
-  )
+  const ended = await tx.execute(sql`
+    update ${table('work')}
+    set phase = 'cancelled',
+      reason = ${reason},
+      ended_at_ms = ${dialect.nowMs},
+      ${NOT_PARKED}
+    where ${isChosen}
+      and ${CAN_END_AT_ONCE}`)
   return ended > 0
 }
 
-/** Stores a parent's cancellation. It also takes effect if the child's pivot is running, and then fails. */
+/**
+ * Sends a parent's cancellation to its child. Unlike `cancelIfPossible`, it also does so while the child's
+ * pivot is running. The cancellation then takes effect if the pivot fails.
+ */
 export function cancelChild(tx: Transaction, workId: string): Promise<boolean> {
   return insertSignal(tx, { workId, ...CANCELLATION })
 }
@@ -197,7 +263,10 @@ export async function announceAbandonment(tx: Transaction, workId: string): Prom
   await insertFor(tx, sql`id = ${workId} and held_epoch is not null`, { name: ABANDON, payload: null })
 }
 
-/** Each request gets a random id. With a fixed id, it would wait for an open transaction with another one. */
+/**
+ * Has no `id`, so each cancellation gets a random signal id. With a fixed id, its insert would wait for any
+ * open transaction that has cancelled the same item.
+ */
 const CANCELLATION = { name: CANCEL, payload: null }
 
 /** Tells the parent, if there is one, that its child has ended or is stuck. */
@@ -223,16 +292,29 @@ async function insertFor(
   const sentAt = sentAtMs
     ? sql`case when ${claimed} between 1 and ${dialect.nowMs} then ${claimed} else ${dialect.nowMs} end`
     : dialect.nowMs
-  // A signal follows the earlier ones even if the clock went back. SQLite's row id does that by itself.
+  // The number orders an item's signals. It is the time in microseconds, but above all earlier numbers, in
+  // case the clock went back. On SQLite, null makes it the next row id.
   const number = dialect.singleWriter
     ? sql`null`
-    : sql`greatest(${sql.raw(NOW_US)}, (select e.number + 1 from ${table('work_signal')} as e
-        where e.incarnation = ${table('work')}.incarnation order by e.number desc limit 1))`
+    : sql`
+        greatest(
+          ${sql.raw(NOW_US)},
+          (
+            select e.number + 1
+            from ${table('work_signal')} as e
+            where e.incarnation = ${table('work')}.incarnation
+            order by e.number desc
+            limit 1
+          )
+        )`
   const rows = await tx.query<{ unread_in: string }>(
     dialect.insertSelect(
       table('work_signal'),
       ['number', 'work_id', 'incarnation', 'unread_in', 'name', 'id', 'payload', 'sent_at_ms'],
-      sql`select ${number}, id, incarnation, name, ${name}, ${id}, ${payload}, ${sentAt} from ${table('work')} where ${receiver}`,
+      sql`
+        select ${number}, id, incarnation, name, ${name}, ${id}, ${payload}, ${sentAt}
+        from ${table('work')}
+        where ${receiver}`,
       { skipExisting: '(incarnation, name, id)', returning: ['unread_in'] },
     ),
   )
@@ -240,14 +322,21 @@ async function insertFor(
   return rows.length
 }
 
-/** Records for operators why a signal was set aside. Returns 0 if that is already known. */
+/**
+ * Records for operators why `s.receive` has set a signal aside. Returns 0 if a reason was already recorded.
+ */
 export function noteRefusal(
   tx: Transaction,
   { incarnation, name, id }: Signal,
   refusal: string,
 ): Promise<number> {
-  return tx.execute(sql`update ${tx.store.table('work_signal')} set refusal = ${refusal}
-      where incarnation = ${incarnation} and name = ${name} and id = ${id} and refusal is null`)
+  return tx.execute(sql`
+    update ${tx.store.table('work_signal')}
+    set refusal = ${refusal}
+    where incarnation = ${incarnation}
+      and name = ${name}
+      and id = ${id}
+      and refusal is null`)
 }
 
 export interface SignalRow extends Record<'number' | 'incarnation' | 'sent_at_ms', unknown> {
@@ -258,7 +347,10 @@ export interface SignalRow extends Record<'number' | 'incarnation' | 'sent_at_ms
 }
 
 export function selectSignals({ table }: Store, where: Sql): Sql {
-  return sql`select number, work_id, incarnation, name, id, payload, sent_at_ms from ${table('work_signal')} where ${where}`
+  return sql`
+    select number, work_id, incarnation, name, id, payload, sent_at_ms
+    from ${table('work_signal')}
+    where ${where}`
 }
 
 export function toSignal({ number, work_id, incarnation, name, id, payload, sent_at_ms }: SignalRow): Signal {
@@ -287,7 +379,7 @@ export async function readSignals(
   return found
 }
 
-/** Returns the signals of one item that no poll has handed over yet. */
+/** Returns the signals of one item that no runner has marked as read yet. */
 export async function readUnreadOf(store: Store, incarnation: number): Promise<Signal[]> {
   const where = sql`incarnation = ${incarnation} and ${unindexed(sql`unread_in is not null`)}`
   return (await store.read<SignalRow>(selectSignals(store, where))).map(toSignal)
@@ -301,10 +393,12 @@ export async function readReceived(
   tx: Pick<Transaction, 'store' | 'query'>,
   incarnation: number,
 ): Promise<(signal: { readonly name: string; readonly id: string }) => boolean> {
-  const rows = await tx.query<{ receipt: string }>(
-    sql`select case when kind = 'message' then 'reply:' || step else input_hash end as receipt from ${tx.store.table('work_call')}
-      where incarnation = ${incarnation} and kind in ('receive', 'message') and outcome = 'done'`,
-  )
+  const rows = await tx.query<{ receipt: string }>(sql`
+    select case when kind = 'message' then 'reply:' || step else input_hash end as receipt
+    from ${tx.store.table('work_call')}
+    where incarnation = ${incarnation}
+      and kind in ('receive', 'message')
+      and outcome = 'done'`)
   const receipts = new Set(rows.map(({ receipt }) => receipt))
   return ({ name, id }) =>
     receipts.has(name) || receipts.has(parseIdentity(name)?.id ?? name) || receipts.has(signalKey(name, id))

@@ -46,20 +46,33 @@ export function startValues(item: NewItem): SqlValue[] {
   ]
 }
 
-export const START_NAMES = sql`${columnsOf(columns(GIVEN), '')}, phase, begun, claimed_at_ms, started_at_ms, due_at_ms, deadline_at_ms, is_ready`
+export const START_NAMES = sql`
+  ${columnsOf(columns(GIVEN), '')}, phase, begun, claimed_at_ms, started_at_ms, due_at_ms, deadline_at_ms,
+  is_ready`
 const GIVEN_COLUMNS = columnsOf(columns(GIVEN))
 
 /**
- * Selects the rows of new items. The start time defaults to the current time on the store's clock. The clock is
- * read once for the statement: an item that is due after its start counts as delayed, and `place` orders only equal times.
+ * Selects the rows of new items, with the columns `START_NAMES`. The start time defaults to the current time
+ * on the store's clock.
+ *
+ * The clock is read only once for the statement. With a second reading, an item could be due slightly after
+ * its start, and would count as delayed. And the items would get different times, so that `place` could not
+ * order them.
  */
 export function selectStarts({ dialect: { nowMs, greatest } }: Store, from: Sql): Sql {
   const startedAtMs = sql`coalesce(g.started_at_ms, clock.now_ms)`
   const dueAtMs = sql`${greatest}(${startedAtMs} + g.after_ms, coalesce(g.not_before_ms, 0))`
-  return sql`select ${GIVEN_COLUMNS}, 'forward', case when g.held_epoch is null then 0 else 1 end,
-    case when g.held_epoch is not null then ${startedAtMs} end, ${startedAtMs}, ${dueAtMs}, ${dueAtMs} + g.total_timeout_ms,
-    case when ${dueAtMs} <= clock.now_ms then 1 else 0 end
-    from ${from} cross join (select (select ${nowMs}) as now_ms) as clock where 1 = 1`
+  const begun = sql`case when g.held_epoch is null then 0 else 1 end`
+  const claimedAtMs = sql`case when g.held_epoch is not null then ${startedAtMs} end`
+  const deadlineAtMs = sql`${dueAtMs} + g.total_timeout_ms`
+  const isReady = sql`case when ${dueAtMs} <= clock.now_ms then 1 else 0 end`
+  return sql`
+    select
+      ${GIVEN_COLUMNS}, 'forward', ${begun}, ${claimedAtMs}, ${startedAtMs}, ${dueAtMs}, ${deadlineAtMs},
+      ${isReady}
+    from ${from}
+    cross join (select (select ${nowMs}) as now_ms) as clock
+    where 1 = 1`
 }
 
 /**
@@ -67,11 +80,15 @@ export function selectStarts({ dialect: { nowMs, greatest } }: Store, from: Sql)
  * include that row. No row is returned if the id belongs to another item.
  */
 const UNLESS_TAKEN = sql.raw(`on conflict (id) do update set incarnation = current.incarnation
-  where current.incarnation = excluded.incarnation returning id, incarnation, started_at_ms`)
+  where current.incarnation = excluded.incarnation
+  returning id, incarnation, started_at_ms`)
 
 /** `rows` has the alias `g` and the columns `START`. */
 export function insertStartsFrom(store: Store, rows: Sql): Sql {
-  return sql`insert into ${store.table('work')} as current (${START_NAMES}) ${selectStarts(store, rows)} ${UNLESS_TAKEN}`
+  return sql`
+    insert into ${store.table('work')} as current (${START_NAMES})
+    ${selectStarts(store, rows)}
+    ${UNLESS_TAKEN}`
 }
 
 /** Inserts items and returns their start times by id. Omits ids that belong to other items. */
@@ -87,8 +104,9 @@ export async function insertWork(
 }
 
 /**
- * Inserts the items whose id and unique key are free, and returns their start times. Of several with one id or key,
- * the first is inserted. Unlike `UNLESS_TAKEN`, this locks no existing item until the application's transaction ends.
+ * Inserts the items whose id and unique key are free, and returns their start times. If several items have
+ * the same id or key, the first is inserted. Unlike `UNLESS_TAKEN`, this does not lock an existing item,
+ * which would stay locked until the application's transaction ends.
  */
 export function* insertUnlessTaken(tx: Transaction, items: readonly NewItem[]): Steps<Map<NewItem, number>> {
   const { store } = tx
@@ -97,7 +115,8 @@ export function* insertUnlessTaken(tx: Transaction, items: readonly NewItem[]): 
   const places = new Map(items.map((item, place) => [item, isSorted ? place : 0]))
   let nowMs: number | null = null
   for (const chunk of inChunks(isSorted ? inLockOrder(items) : items)) {
-    // With one time for all chunks, `place` keeps the order of the items.
+    // All chunks get the start time of the first. Items with equal times run in the order of `place`, which
+    // is the caller's order.
     const given = chunk.map((item) => ({
       ...item,
       place: places.get(item) ?? 0,
@@ -105,8 +124,11 @@ export function* insertUnlessTaken(tx: Transaction, items: readonly NewItem[]): 
     }))
     const rows = yield* query<{ incarnation: unknown; started_at_ms: unknown }>(
       tx,
-      sql`insert into ${store.table('work')} (${START_NAMES}) ${selectStarts(store, startRows(store, given))}
-        on conflict do nothing returning incarnation, started_at_ms`,
+      sql`
+        insert into ${store.table('work')} (${START_NAMES})
+        ${selectStarts(store, startRows(store, given))}
+        on conflict do nothing
+        returning incarnation, started_at_ms`,
     )
     const times = new Map(rows.map((row) => [Number(row.incarnation), Number(row.started_at_ms)]))
     for (const item of chunk)
@@ -116,7 +138,10 @@ export function* insertUnlessTaken(tx: Transaction, items: readonly NewItem[]): 
   return inserted
 }
 
-/** An insert waits for an open transaction with the same id or key. Transactions that insert in one order cannot deadlock. */
+/**
+ * Sorts items by their unique key or id. An insert waits for any open transaction that has inserted the same
+ * id or key. If all transactions insert in this order, they cannot deadlock.
+ */
 function inLockOrder(items: readonly NewItem[]): NewItem[] {
   const keyOf = ({ id, uniqueKey }: NewItem): string => uniqueKey ?? id
   return items.toSorted((a, b) => Number(keyOf(a) > keyOf(b)) - Number(keyOf(a) < keyOf(b)))
@@ -128,7 +153,7 @@ export function startRows({ dialect }: Store, items: readonly NewItem[]): Sql {
 
 const CHUNK_MAX = { rows: 2_000, characters: 16_000_000 }
 
-/** Divides items into the rows of single statements. */
+/** Divides items into chunks that are small enough for one statement each. */
 export function* inChunks(items: readonly NewItem[]): Generator<NewItem[]> {
   let [chunk, characters]: [NewItem[], number] = [[], 0]
   for (const item of items) {

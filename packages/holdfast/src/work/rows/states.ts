@@ -1,4 +1,7 @@
-/** The one vocabulary of states. It imports nothing, because the studio's browser app uses it too. */
+/**
+ * The names of the states of work, for the engine and for all tools. This file imports nothing, because the
+ * studio's browser app uses it too.
+ */
 
 export const WORK_STATES = [
   'scheduled',
@@ -57,7 +60,8 @@ export const WORK_WAITS = ['code', 'retry', 'reply', 'signal', 'child', 'timer']
 
 /**
  * What an item waits for. The less obvious values are:
- * - `code`: the journal does not match the code, or the schema refuses the input. The item waits for a worker with another version.
+ * - `code`: the journal does not match the code, or the schema refuses the input. The item waits for a worker
+ *   with another version.
  * - `retry`: a call or a compensation has failed, and will be retried.
  * - `reply`: the saga has sent a message.
  */

@@ -3,21 +3,29 @@ import { type Sql, sql } from '../../store/sql/sql.ts'
 import { NOW_US } from '../../store/sql/store-time.ts'
 import { JOB_RETENTION_MS, WORK_RETENTION_MS } from './rows.ts'
 
-/** A sequence would begin again after a move by logical replication. */
+/**
+ * The type of a column that numbers rows in the order of their inserts. PostgreSQL uses the time in
+ * microseconds, because a sequence would begin again after a move by logical replication.
+ */
 export const SIGNAL_NUMBER = {
   postgres: `bigint not null default ${NOW_US}`,
   sqlite: 'integer primary key',
 }
 
-/** Null unless the item still takes the starts of its `dedup_key`. A unique index lets nulls repeat. */
+/**
+ * An expression in the unique index `work_dedup`. It has a value while new starts with the same `dedup_key`
+ * must conflict with this item: always for a unique key, and for a debounce key until the item begins.
+ * Otherwise it is null, which never conflicts.
+ */
 export const TAKES_STARTS =
   "(case when dedup = 'unique' then 0 when dedup = 'debounce' and begun = 0 then 1 end)"
 
 /**
  * The conditions of the partial indexes of `work`. A statement repeats one to use its index.
  *
- * Some have a part that is always true. It keeps the planner from using the index for any other statement. The statistics of a
- * queue are usually wrong, and with the wrong index a statement would pass a whole backlog.
+ * Some conditions have a part that is always true, such as `urgency >= 0`. Only the statements that repeat
+ * this part can use the index. The statistics of a queue are usually wrong, so the planner could otherwise
+ * choose an index with which a statement scans a whole backlog.
  */
 const INDEXED = {
   poll: 'poll_at_ms is not null and urgency >= 0',
@@ -25,7 +33,8 @@ const INDEXED = {
   ready: 'poll_at_ms is not null and work_key is not null and is_ready = 1',
   unready: 'poll_at_ms is not null and work_key is not null and is_ready = 0',
   deadline:
-    "deadline_at_ms is not null and poll_at_ms is not null and urgency < 10000 and (begun = 1 or coalesce(dedup, 'unique') = 'unique')",
+    'deadline_at_ms is not null and poll_at_ms is not null and urgency < 10000 ' +
+    "and (begun = 1 or coalesce(dedup, 'unique') = 'unique')",
   state: 'state is not null',
   timed: "state in ('scheduled', 'waiting')",
   held: "held_epoch is not null and phase <> 'forward'",
@@ -43,44 +52,50 @@ export function inIndex(name: keyof typeof INDEXED): Sql {
 
 /**
  * `work`: one row per item. docs/design/work-row.md has the reason for each column and index.
- * - `phase`: see `WorkPhase`. `state` is generated from it; current-state.ts adds what time changes.
+ * - `phase`: see `WorkPhase`. `state` is generated from it. current-state.ts adds the changes of state that
+ *   only the passing of time causes.
  * - `due_at_ms`: the time at which the item resumes. Null if it waits for an event.
  * - `waits`: the `Wait`s of a parked item, as JSON. `waits_for` is the first of them.
- * - `parked_at_ms`, `claimed_at_ms`: when a runner parked it, while it is parked, and when one last loaded it.
+ * - `parked_at_ms`: when a runner parked the item, or null if it is not parked. `claimed_at_ms`: when a
+ *   runner last loaded it.
  * - `events`: 1 if an event has woken the parked item. A signal does not wake an item that has not `begun`.
  *   In a held item, it is 1 after a cancellation. See `cancelIfPossible`.
  * - `cancel`: 1 if the item must end, because it was cancelled or has timed out. It then bypasses its limits.
  * - `epoch` and `retry_id`: see `WorkRow`. `holder` is the runner that loaded the item last.
- * - `held_epoch`: the lease epoch of the runner that has the item in memory, or still runs an attempt after its end. Otherwise null.
+ * - `held_epoch`: the lease epoch of the runner that has the item in memory, or still runs an attempt after
+ *   its end. Otherwise null.
  * - `context`: the value that the application's `context.capture` returned at the start, as JSON.
- * - `input_check`: see `INPUT_CHECK`. `input_hash` stays that of the start, even if a worker adds fields to `input`.
+ * - `input_check`: see `INPUT_CHECK`. `input_hash` stays that of the start, even if a worker adds fields to
+ *   `input`.
  * - `is_erased`: 1 if the data of the item or of a descendant was erased, so that it cannot be replayed.
  * - `retention_ms`, `failure_retention_ms`: null for the default. See `RETENTION`.
  * - `kept_ms`: how long the cleanup has extended the retention, because an ancestor was still kept.
- * - `kind`: `job`, `saga`, `schedule` for the function of `hf.cron`, or `declared` for a transaction of `holdfast serve`.
+ * - `kind`: `job`, `saga`, `schedule` for the function of `hf.cron`, or `declared` for a transaction of
+ *   `holdfast serve`.
  * - `work_key`: the result of the option `key` at the start.
- * - `dedup_key`: the unique key or the debounce key of the start. `dedup` is `unique` (insert-starts.ts), `debounce` or `closed`
- *   (debounce.ts), or null if the key no longer acts.
+ * - `dedup_key`: the unique key or the debounce key of the start. `dedup` is `unique` (insert-starts.ts),
+ *   `debounce` or `closed` (debounce.ts), or null if the key no longer acts.
  * - `is_ready`: 1 if the item is known to be due. See claim/candidates.ts.
  * - `place`: orders the items of one `startMany`.
  * - `mismatched_at_ms`: since when the journal does not match the code of the runners that have replayed it.
  * - `mismatched_by`: the runners that leave the item to others for that reason. See mismatches.ts.
  * - `interruptions`: how many orderly stops in a row have aborted `interrupted_step`. Only operators read it.
- * - `urgency`: among due items, the highest value is loaded first. Items that only have to end come before all others: from
- *   10,000 those with `cancel`, and from 20,000 the jobs that run their `onFailure`. The latter bypass only rates.
+ * - `urgency`: among due items, the highest value is loaded first. Items that only have to end come before
+ *   all others: from 10,000 those with `cancel`, and from 20,000 the jobs that run their `onFailure`. The
+ *   latter bypass only rates.
  * - `poll_at_ms`: the time at which a runner must load the item.
  * - `reason`: the error with which the item compensates, is stuck or has ended. See `Reason`.
- * - `cause`: the group of that error if the item gave up: it is stuck, or has failed without a business refusal.
- *   The failure of a child belongs to its parent.
+ * - `cause`: the group of that error if the item gave up: it is stuck, or has failed without a business
+ *   refusal. The failure of a child belongs to its parent.
  *
- * `work_call`: one row per call of a saga's code, and per transaction or retried attempt of a job (see `CallRow`).
- * `lacks_handler` is 1 if its `failure` says that the called service has no code for it yet.
+ * `work_call`: one row per call of a saga's code, and per transaction or retried attempt of a job (see
+ * `CallRow`). `lacks_handler` is 1 if its `failure` says that the called service has no code for it yet.
  * `work_signal`: the events sent to items. `unread_in` is the item's name until a runner has seen it.
- * `refusal` tells operators why a call has set the signal aside.
- * `work_runner`: the kinds of work that each runner has, with their `kind` as in `work`, and their `limits` as JSON.
- * A row without an owner records that a kind has ever run.
- * `work_rate_window`: the current window of each kind with a `rate`, and of each key with a `ratePerKey`.
- * `work_schedule`: the current expression of each schedule, and its latest run. See schedule-rows.ts.
+ * `refusal` tells operators why a call has set the signal aside. `work_runner`: the kinds of work that each
+ * runner has, with their `kind` as in `work`, and their `limits` as JSON. A row without an owner records that
+ * a kind has ever run. `work_rate_window`: the current window of each kind with a `rate`, and of each key
+ * with a `ratePerKey`. `work_schedule`: the current expression of each schedule, and its latest run. See
+ * schedule-rows.ts.
  *
  * Columns that never change come first. If an update stays on its page, PostgreSQL does not log that prefix.
  */
@@ -209,7 +224,8 @@ export const workTables: Ddl = ({ table, index, nameOf }, { dialect, bigint, clu
   ${dialect === 'postgres' ? 'primary key' : 'unique'} (incarnation, name, id)
 )`,
   `create index ${index('work_signal_order')} on ${table('work_signal')} (incarnation, number)`,
-  `create index ${index('work_signal_unread')} on ${table('work_signal')} (unread_in, number) where unread_in is not null`,
+  `create index ${index('work_signal_unread')} on ${table('work_signal')} (unread_in, number)
+  where unread_in is not null`,
   `create table ${table('work_schedule')} (
   name text primary key,
   last_tick_ms ${bigint} not null,
@@ -227,7 +243,8 @@ export const workTables: Ddl = ({ table, index, nameOf }, { dialect, bigint, clu
   input text,
   context text
 )`,
-  `create index ${index('work_schedule_next')} on ${table('work_schedule')} (work_name, next_at_ms) where ${ARMED}`,
+  `create index ${index('work_schedule_next')} on ${table('work_schedule')} (work_name, next_at_ms)
+  where ${ARMED}`,
   `create index ${index('work_schedule_kind')} on ${table('work_schedule')} (work_name, name)`,
   `create index ${index('work_schedule_declared')} on ${table('work_schedule')} (name) where is_declared = 1`,
   `create index ${index('work_schedule_tick')} on ${table('work_schedule')} (last_tick_ms)`,
@@ -245,20 +262,23 @@ export const workTables: Ddl = ({ table, index, nameOf }, { dialect, bigint, clu
   window_ms ${bigint} not null,
   used integer not null
 )${clustered}`,
-  `create index ${index('work_rate_window_expiry')} on ${table('work_rate_window')} ((window_at_ms + window_ms))`,
+  `create index ${index('work_rate_window_expiry')}
+  on ${table('work_rate_window')} ((window_at_ms + window_ms))`,
   ...(dialect === 'postgres'
     ? [
         `create function ${nameOf('work_assert')} (held bigint, written bigint) returns integer
 language plpgsql as ${quoteBody(ASSERT)}`,
-        `create function ${nameOf('work_lock_limits')} (work_name text, lock_id bigint, seen_held text[]) returns text[]
-language plpgsql as ${quoteBody(lockLimits(table('work')))}`,
+        `create function ${nameOf('work_lock_limits')} (work_name text, lock_id bigint, seen_held text[])
+returns text[] language plpgsql as ${quoteBody(lockLimits(table('work')))}`,
       ]
     : []),
 ]
 
 /**
- * A claim leaves a dead entry where each poll starts, and only a vacuum of the indexes removes it. Most rows are ended jobs,
- * so the default of 20% dead rows would come too late. A lower share than this would read the large indexes too often.
+ * Makes autovacuum clean `work` early. Each claim leaves a dead index entry exactly where the next poll
+ * starts to read, and only a vacuum of the indexes removes it. Most rows are ended jobs, so the default
+ * threshold of 20% dead rows would come too late. With less than 5%, the vacuum would read the large indexes
+ * too often.
  */
 const VACUUM_EARLY = ' with (autovacuum_vacuum_scale_factor = 0.05, vacuum_index_cleanup = on)'
 
@@ -276,11 +296,16 @@ const ASSERT = `begin
 end`
 
 /**
- * Locks the limits of a definition, and returns the key of each item that a runner holds. Unlike the calling statement,
- * a function gets a new snapshot after its wait for the lock. Returns null, and so leaves the claim to the scheduler,
- * - if the isolation level prevents that snapshot,
- * - after the `lock_timeout` of a batch, whose writes must commit even if a frozen runner has the lock, and
- * - if one of the items `seen_held` has been released or parked. The calling statement would miss it, and take a later item of its key.
+ * The body of `work_lock_limits`, which the quota claim calls. It takes the advisory lock of a kind's limits,
+ * and returns the key of each held item of that kind. It is a function because, unlike the calling statement,
+ * a function gets a new snapshot after its wait for the lock.
+ *
+ * In these cases it returns null, and the kind is left to the claim in claim/claim.ts:
+ * - The isolation level prevents a new snapshot.
+ * - The `lock_timeout` has passed. The journal's writes in the same statement must commit even if a frozen
+ *   runner has the lock.
+ * - An item of `seen_held`, which the calling statement sees as held, has been released or parked since. That
+ *   statement would miss the item, and take a later one of its key.
  */
 const lockLimits = (table: string): string => `declare
   keys text[];
@@ -304,9 +329,9 @@ begin
 end`
 
 /**
- * How long an ended item is kept. An item that gave up (it has a `cause`) is kept for its `failure_retention_ms`, or by default
- * for at least 30 days. Any other item is kept for its `retention_ms`. That defaults to one day for a completed job, and
- * otherwise to 30 days.
+ * How long an ended item is kept. An item that gave up (it has a `cause`) is kept for its
+ * `failure_retention_ms`, or by default for at least 30 days. Any other item is kept for its `retention_ms`.
+ * That defaults to one day for a completed job, and otherwise to 30 days.
  */
 export const RETENTION = `(case
   when cause is not null and failure_retention_ms is not null then failure_retention_ms
@@ -329,7 +354,11 @@ export const IS_TIMED = inIndex('timed')
 /** Matches the items that a runner executes or must load, now or later. */
 export const IS_IN_FLIGHT = sql.raw("phase in ('forward', 'compensating')")
 
-/** The assignments for an item that ends outside a runner. */
+/**
+ * The assignments that clear an item's waiting state. Use them if a cancellation or an operator ends the item
+ * without a runner.
+ */
 export const NOT_PARKED = sql.raw(
-  'due_at_ms = null, parked_at_ms = null, waits_for = null, waits = null, mismatched_at_ms = null, interruptions = 0',
+  'due_at_ms = null, parked_at_ms = null, waits_for = null, waits = null, ' +
+    'mismatched_at_ms = null, interruptions = 0',
 )

@@ -1,4 +1,7 @@
-/** Tells runners that items have work. A notice about items lists their names. */
+/**
+ * Tells runners that a kind has new work, directly in this process and by a notification in others. A
+ * notification lists the names of the kinds.
+ */
 
 import { Announcer, type Listening, listen } from '../../store/notifications.ts'
 import { type Sql, sql } from '../../store/sql/sql.ts'
@@ -15,19 +18,28 @@ function stateOf(store: Store) {
   return state
 }
 
-/** The assignments that make a parked item due, whatever the clock does afterwards. */
+/**
+ * The assignments that make a parked item due now. With `events = 1`, it stays due even if the clock is set
+ * back.
+ */
 export function setWoken({ dialect }: Store): Sql {
   return sql`events = 1, due_at_ms = ${dialect.nowMs}`
 }
 
-/** Call it after the commit. Sends a notification unless the only runner is in this process. */
+/**
+ * Wakes the runners of the kind `name`. Call it after the commit. Sends a notification unless the kind's only
+ * runner is in this process.
+ */
 export function wakeRunner(store: Store, name: string): void {
   const { wakers, announcer } = stateOf(store)
   for (const wake of wakers) if (wake((kind) => kind === name)) return
   announcer.announce(name)
 }
 
-/** Passes on the wake-ups of this process and, with `isListening`, those of other processes. */
+/**
+ * Calls `wake` for each wake-up from this process. With `isListening`, also calls it for the notifications of
+ * other processes.
+ */
 export function receiveWakeUps(store: Store, wake: Waker, isListening: boolean): Listening {
   const { wakers } = stateOf(store)
   const onNotice = (notice: string | undefined) =>

@@ -22,8 +22,8 @@ export interface StoredItem {
 }
 
 export const WORK_COLUMNS = sql.raw(
-  'id, incarnation, name, kind, epoch, crashes, interruptions, mismatched_at_ms, priority, started_at_ms, deadline_at_ms, ' +
-    'parent_id, input, input_check, retry_id, context',
+  'id, incarnation, name, kind, epoch, crashes, interruptions, mismatched_at_ms, priority, started_at_ms, ' +
+    'deadline_at_ms, parent_id, input, input_check, retry_id, context',
 )
 
 export function toWorkRow(row: StoredItem): WorkRow {

@@ -2,7 +2,11 @@ import { orAbort } from '../../core/time/abort.ts'
 import type { Life } from '../../primitives/worker/background.ts'
 import type { ResolvedDefinition } from '../definition/definition.ts'
 
-/** Starts items that a poll has found to be wanted. Works beside the poll, so that a backlog delays no claim and no other kind. */
+/**
+ * Runs a task that a poll has found for a kind, such as starting its requested items or its scheduled runs.
+ * The task runs in the background, so that a long one delays neither claims nor other kinds. It runs at most
+ * once at a time for each kind, and is retried until it succeeds.
+ */
 export class BesidePoll {
   readonly #life: Life
   readonly #description: string

@@ -7,16 +7,22 @@ import type { WorkRun } from '../replay/work-run.ts'
 import { INPUT_CHECK, JOB_CALL, STAGE } from '../rows/rows.ts'
 import { completeInput } from '../start/input-schema.ts'
 
-/** An async schema that takes longer counts as one that has refused the input. */
+/** If an async schema takes longer than this, the input counts as refused. */
 const TIMEOUT_MS = 60_000
 
-/** A saga that has made a call keeps its input, because its replay must take the same path. */
+/**
+ * True if the worker must apply its schema to the input before the item runs. A saga that has made a call is
+ * not checked again, because its replay needs the same input to take the same path.
+ */
 export function needsInputCheck({ row, env, calls, isJob }: WorkRun): boolean {
   if (env.definition.options.schema === undefined || row.inputCheck !== INPUT_CHECK.applies) return false
   return isJob || ![...calls].some(({ step }) => step !== '')
 }
 
-/** Returns the input with the fields that the schema adds, or else says why the schema refuses it. Never rejects. */
+/**
+ * Returns the input with the fields that the schema adds, or else says why the schema refuses it. Never
+ * rejects.
+ */
 export async function applySchema({
   row,
   env: { definition },
@@ -27,7 +33,8 @@ export async function applySchema({
     const input = schema === undefined ? row.input : completeInput(subject, schema, row.input)
     return { input: input instanceof Promise ? await orAbort(input, AbortSignal.timeout(TIMEOUT_MS)) : input }
   } catch (error) {
-    // Any other error comes from the application's schema, and may quote the input.
+    // Only the text of PAYLOAD_INVALID is safe to store. Any other error comes from the application's schema,
+    // and may quote the input.
     const problem = isHoldfastError(error, 'PAYLOAD_INVALID')
       ? errorText(error)
       : 'the schema has thrown an error'
@@ -35,7 +42,10 @@ export async function applySchema({
   }
 }
 
-/** Stores the fields that the input has gained, so that every attempt sees the same values. Parks the item if its input is refused. */
+/**
+ * Applies the schema, and stores the fields that it adds, so that every attempt sees the same values. Parks
+ * the item if the schema refuses its input.
+ */
 export async function checkInput(run: WorkRun): Promise<void> {
   run.activity.enter()
   const checked = await applySchema(run)
@@ -56,7 +66,10 @@ export async function checkInput(run: WorkRun): Promise<void> {
   run.activity.leave()
 }
 
-/** True if no attempt will follow. A refused input must not hold back a cancellation, a time-out or `onFailure`. */
+/**
+ * True if no attempt will follow. A refused input must not hold back a cancellation, a time-out or
+ * `onFailure`.
+ */
 function onlyHasToEnd({ row, env, calls, cancellation, isCancelRequested, isJob }: WorkRun): boolean {
   const hasSettled = isJob && (calls.get(JOB_CALL.position)?.stage ?? STAGE.begun) !== STAGE.begun
   const isOverdue = (row.deadlineAtMs ?? Infinity) <= env.nowMs()
@@ -64,8 +77,10 @@ function onlyHasToEnd({ row, env, calls, cancellation, isCancelRequested, isJob 
 }
 
 function awaitOtherSchema(run: WorkRun, refusal: string): void {
-  // The claim has marked the item as begun. Without that mark, a cancellation needs no worker, and a saga still counts towards its
-  // rate when it really begins. A debounced item keeps the mark, because a newer item may be taking the starts of its key.
+  // The claim has marked the item as begun, although it has done nothing. Remove that mark, so that a
+  // cancellation can end the item without a worker, and a saga counts towards its rate when it really begins.
+  // A debounced item keeps the mark, because its key may already have a newer item that has not begun, and
+  // only one is allowed.
   if (run.calls.size === 0)
     run.addStatement((tx) =>
       tx.execute(sql`

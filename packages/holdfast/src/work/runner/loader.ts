@@ -51,8 +51,8 @@ interface LoaderOptions {
 }
 
 /**
- * The I/O of a runner's loop: polls, repairs, delivers events to the items in memory, and claims. `PollPlanner` decides on the
- * repairs, and `ClaimPlanner` on the claims.
+ * The I/O of a runner's loop: polls, repairs, delivers events to the items in memory, and claims.
+ * `PollPlanner` decides on the repairs, and `ClaimPlanner` on the claims.
  */
 export class WorkLoader {
   /** The result of the latest poll. */
@@ -92,29 +92,45 @@ export class WorkLoader {
     return !this.polls.isNew
   }
 
-  /** True while the runner holds the lease under which it has listed its kinds. */
+  /** True while the runner holds the lease under which it has registered its kinds in `work_runner`. */
   get isLive(): boolean {
     return this.polls.isLive(this.#parts.lease.holder?.leaseEpoch)
   }
 
-  /** The claim in flight, if another one will follow it at once. */
+  /**
+   * The claim in flight, if the runner has a backlog and will claim again right after it. The journal then
+   * delays completions, so that they share a commit.
+   */
   get claimOfBacklog(): Promise<unknown> | undefined {
     const { store, runs } = this.#parts
-    // On PostgreSQL, only a claim by quota is worth the wait, because the next one can carry the journal's writes.
+    // On PostgreSQL, the journal should wait only for a claim that has reserved slots, as the quota claim
+    // does. The next such claim can share a statement with the journal's writes.
     const isInFlight = store.dialect.singleWriter ? this.#isLoading : runs.shares.claimed > 0
     return isInFlight && this.claims.hasBacklog(store.clock.monotonic()) ? this.loaded : undefined
   }
 
-  /** A condition that is true if a poll would soon find work, or that the store's clock has jumped. */
+  /**
+   * Returns an SQL condition with which an idle runner is watched. It is true if a poll would soon find
+   * something to do, or if the store's clock has jumped.
+   */
   needsPoll(): Sql {
     const { store } = this.#parts
     const { nowMs, isOneOf } = store.dialect
     if (this.polls.isSweepRequested) return sql`true`
     const soon = sql`${nowMs} + ${WATCH_MS}`
-    return sql`abs(${nowMs} - ${this.time.nowMs()}) > ${CLOCK_TOLERANCE_MS} or ${hasExpiredRunner(store)}
-      or exists (select 1 from ${firstWork(store, this.#wanted)}
-        where (is_paused = 1) <> (${isOneOf(sql`kind`, 'text', this.seen?.paused ?? [])})
-          or requested is not null or (is_paused = 0 and (due_at_ms <= ${soon} or tick_at_ms <= ${soon} or unread is not null)))`
+    const hasClockJumped = sql`abs(${nowMs} - ${this.time.nowMs()}) > ${CLOCK_TOLERANCE_MS}`
+    const hasPauseChanged = sql`(is_paused = 1) <> (${isOneOf(sql`kind`, 'text', this.seen?.paused ?? [])})`
+    const hasWorkSoon = sql`(due_at_ms <= ${soon} or tick_at_ms <= ${soon} or unread is not null)`
+    return sql`
+      ${hasClockJumped}
+      or ${hasExpiredRunner(store)}
+      or exists (
+        select 1
+        from ${firstWork(store, this.#wanted)}
+        where ${hasPauseChanged}
+          or requested is not null
+          or (is_paused = 0 and ${hasWorkSoon})
+      )`
   }
 
   /** Looks for work once. Returns the time after which more is expected, or Infinity. */
@@ -141,7 +157,10 @@ export class WorkLoader {
     return 0
   }
 
-  /** Executes the planner's next claim, if it has one. Returns the same as `poll`. */
+  /**
+   * Executes the planner's next claim, if it has one. Returns the time after which more work is expected, or
+   * Infinity.
+   */
   async #fillSlots(): Promise<number> {
     const { store, lease, runs, stopping } = this.#parts
     const { claims } = this
@@ -158,7 +177,7 @@ export class WorkLoader {
     return waitMs
   }
 
-  /** Claims due items and runs them. Returns the same as `poll`. */
+  /** Claims due items and runs them. Returns the time after which more work is expected, or Infinity. */
   async #load(holder: Holder, plan: ClaimPlan): Promise<number> {
     const { store, runs, journal } = this.#parts
     const claimed = new Map<string, number>()
@@ -181,7 +200,8 @@ export class WorkLoader {
       }
       const scheduled = left > 0 ? this.claims.forScheduler(plan, claimed) : []
       if (scheduled.length > 0) {
-        // The store counts an item towards its limits until its end has committed.
+        // The store counts an item towards its limits until its end has committed. So commit the waiting ends
+        // first, which frees their slots for this claim.
         if (scheduled.some(({ definition }) => definition.isLimited)) await journal.flush()
         await startAll(await this.#claimScheduled(holder, scheduled, left))
       }
@@ -219,7 +239,10 @@ export class WorkLoader {
     return found
   }
 
-  /** Repairs what a crash, a lost lease, a failover or a jump of the clock has left. Returns true if items may now be due. */
+  /**
+   * Repairs what a crash, a lost lease, a failover or a jump of the clock has left. Returns true if items may
+   * now be due.
+   */
   async #repair(holder: Holder, seen: PollResult): Promise<boolean> {
     const { store, known, lease, stopping } = this.#parts
     if (stopping.aborted) return false

@@ -1,20 +1,22 @@
 /**
- * Decides when a runner polls next, and which repairs follow a poll. Uses no clock and no I/O: runner.ts and loader.ts pass the
- * time, do what it has decided, and report back. claim/claim-planner.ts decides what the runner then claims.
+ * Decides when a runner polls next, and which repairs follow a poll. Uses no clock and no I/O: runner.ts and
+ * loader.ts pass the time, do what it has decided, and report back. claim/claim-planner.ts decides what the
+ * runner then claims.
  *
  * The runner is in one of three states:
- * - *new*: it has not listed its kinds in the store yet.
- * - *live*: it has listed them under the lease that it holds.
- * - *lapsed*: it has listed them under a lease that it has lost. With its next lease, it does the same as a new runner.
+ * - *new*: it has not yet *registered*, that is, listed its kinds of work in the table `work_runner`.
+ * - *live*: it has registered under the lease that it holds.
+ * - *lapsed*: it has registered under a lease that it has lost. With its next lease, it does the same as a
+ *   new runner.
  *
  * A poll can be followed by these repairs:
- *
- * | repair | is due |
- * | --- | --- |
- * | *sweep*: release the items that are marked as held, but that no runner has | unless it is live; if another runner's lease has expired; after `sweepSoon`; every `SWEEP_MS` |
- * | *register*: list the runner's kinds | unless it is live |
- * | *wake*: make the items due that wait for new code, or for a time of a wrong clock | unless it is live; after the store's clock was set back |
- * | *overdue*: let the items that have timed out behind a limit bypass it | every `OVERDUE_MS`, while items are due |
+ * - *sweep*: releases the items that are marked as held, but that no runner has in memory. It is due if the
+ *   runner is not live, if another runner's lease has expired, after `sweepSoon`, and every `SWEEP_MS`.
+ * - *register*: lists the runner's kinds. It is due if the runner is not live.
+ * - *wake*: makes the items due that wait for new code, or whose due time came from a wrong clock. It is due
+ *   if the runner is not live, and after the store's clock was set back.
+ * - *overdue*: finds items that have timed out while they waited for a limit, and lets them bypass that
+ *   limit. It is due every `OVERDUE_MS`, while items are due.
  */
 import { WATCH_MS, WATCHED_POLL_MS } from '../../primitives/worker/idle-watch.ts'
 import type { PollResult } from '../claim/poll.ts'
@@ -31,7 +33,10 @@ export interface Repairs {
   readonly wakes: boolean
 }
 
-/** What tells an idle runner of new work, apart from its own poll. */
+/**
+ * How an idle runner learns of new work between its polls: from a shared statement that *watches* the store
+ * for all idle loops of the process, from notifications, or not at all.
+ */
 type Alerts = 'watch' | 'notifications' | 'none'
 
 export class PollPlanner {
@@ -55,7 +60,7 @@ export class PollPlanner {
     return !this.isNew && this.#registeredEpoch === leaseEpoch
   }
 
-  /** True if the next poll must not wait for the store to have work. */
+  /** True if a sweep was requested, so that the runner must poll even if the store has no new work. */
   get isSweepRequested(): boolean {
     return this.#sweepAtMs === 0
   }
@@ -76,7 +81,7 @@ export class PollPlanner {
     this.#wasClockSetBack = true
   }
 
-  /** The runner has registered, if that was due, and has woken its items. */
+  /** Records that the repairs *register* and *wake* are done under this lease. The runner is then live. */
   woke(leaseEpoch: bigint): void {
     this.#registeredEpoch = leaseEpoch
     this.#wasClockSetBack = false
@@ -93,7 +98,10 @@ export class PollPlanner {
     }
   }
 
-  /** Returns true if the runner must look for overdue items now. The next such search is then due after `OVERDUE_MS`. */
+  /**
+   * Returns true if the runner must look for overdue items now. The next such search is then due after
+   * `OVERDUE_MS`.
+   */
   takeOverdueTurn({ due }: PollResult, nowMs: number): boolean {
     if (due.length === 0 || nowMs < this.#overdueAtMs) return false
     this.#overdueAtMs = nowMs + OVERDUE_MS
@@ -106,7 +114,10 @@ export class PollPlanner {
     return Math.max(intervalMs, Math.min(IDLE_POLLS * intervalMs, WATCH_MS, seen?.idleMs ?? 0))
   }
 
-  /** Returns the pause before the next poll. `moreInMs` is the time after which the claim planner wants to look again. */
+  /**
+   * Returns the pause before the next poll. `moreInMs` is the time after which the claim planner wants to
+   * look again.
+   */
   pauseMs(
     seen: PollResult | undefined,
     {

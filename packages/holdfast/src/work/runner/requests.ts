@@ -8,8 +8,9 @@ import type { RefusedStart } from '../rows/refused-start.ts'
 import { checkRequest } from '../start/start-requests.ts'
 
 /**
- * Runs in place of the code of an item whose start was refused, and throws the reason. If the definition accepts
- * the input by now, as in a retry after a deploy, the item gets that input and begins again under its limits.
+ * Runs in place of the code of an item whose requested start was refused, and throws the reason for that
+ * refusal. The definition may accept the request by now, as when an operator retries the item after a deploy.
+ * The item then gets the checked input, and is parked so that it begins like a new item, under its limits.
  */
 export async function runRefusedStart(
   run: WorkRun,
@@ -24,8 +25,13 @@ export async function runRefusedStart(
   const { input, inputHash, inputCheck, key } = await checkRequest(store, definition, refused)
   if (run.over) return never()
   run.addStatement((tx) =>
-    tx.execute(sql`update ${store.table('work')}
-      set input = ${input}, input_hash = ${inputHash}, input_check = ${inputCheck}, work_key = ${key}, begun = 0
+    tx.execute(sql`
+      update ${store.table('work')}
+      set input = ${input},
+        input_hash = ${inputHash},
+        input_check = ${inputCheck},
+        work_key = ${key},
+        begun = 0
       where id = ${run.id}`),
   )
   await run.park(Math.max(run.env.nowMs(), run.row.startedAtMs + (refused.options.delayMs ?? 0)))

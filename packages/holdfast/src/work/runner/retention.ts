@@ -16,9 +16,10 @@ export const workExpiry: Expiry = {
   order: WORK_EXPIRES,
   afterMs: 0,
   async remove(tx, from) {
+    const isNeeded = hasAncestor(tx.store, sql`expired`, isKept(tx.store))
     const rows = await tx.query<EndedItem & { is_needed: unknown }>(
       replanned(
-        sql`select id, incarnation, case when ${hasAncestor(tx.store, sql`expired`, isKept(tx.store))} then 1 else 0 end as is_needed from ${from}`,
+        sql`select id, incarnation, case when ${isNeeded} then 1 else 0 end as is_needed from ${from}`,
       ),
     )
     await removeWork(
@@ -33,20 +34,24 @@ export const workExpiry: Expiry = {
   },
 }
 
-/** Keeps items for a minute and a tenth of their age. Otherwise each cleanup would read them again. */
+/**
+ * These items have expired, but an ancestor still needs them. Postpones their expiry by 10% of the time since
+ * their end, plus one minute, so that the next cleanup skips them.
+ */
 async function postpone(tx: Transaction, ids: readonly string[]): Promise<void> {
   if (ids.length === 0) return
   const { table, dialect } = tx.store
-  await tx.execute(
-    sql`update ${table('work')} set kept_ms = (${dialect.nowMs} - ended_at_ms) * 11 / 10 + 60000 - ${sql.raw(RETENTION)}
-      where ${dialect.isOneOf(sql`id`, 'text', ids)}`,
-  )
+  await tx.execute(sql`
+    update ${table('work')}
+    set kept_ms = (${dialect.nowMs} - ended_at_ms) * 11 / 10 + 60000 - ${sql.raw(RETENTION)}
+    where ${dialect.isOneOf(sql`id`, 'text', ids)}`)
 }
 
 /**
- * Returns the cleanup of the barriers of `definitions`, which may be in other databases. To each lifetime, it adds the
- * age of the oldest unfinished item, because unfinished items still need their rows. Without its row, a step
- * would not be compensated. The workers of the barrier's own database cannot know that age.
+ * Returns the cleanup for the barrier rows that the steps of `definitions` have written, possibly in other
+ * databases. An unfinished saga still needs its rows, because a step without its row would not be
+ * compensated. So the cleanup extends each row's retention by the age of the oldest unfinished item. It runs
+ * here, because the workers of the barrier's own database cannot know that age.
  */
 export function createBarrierCleanup(
   store: Store,
@@ -66,30 +71,62 @@ export function createBarrierCleanup(
 }
 
 async function readOldestAgeMs(store: Store): Promise<number> {
-  // Walks the index `work_state`, with one lookup per state and name.
+  // Skips through the index `work_state` with one lookup for each state and name, instead of reading all
+  // unfinished items.
   const first = (column: string, where: Sql) =>
-    sql`(select ${sql.ident(column)} from ${store.table('work')} where state = g.state and ${where} order by ${sql.ident(column)} limit 1)`
+    sql`(
+      select ${sql.ident(column)}
+      from ${store.table('work')}
+      where state = g.state
+        and ${where}
+      order by ${sql.ident(column)}
+      limit 1
+    )`
   const unfinished = WORK_STATES.filter((state) => !hasEnded(state)).map((state) => [state])
-  const [oldest] = await store.read<{ age_ms: unknown }>(
-    sql`with recursive names as (select g.state, ${first('name', inIndex('state'))} as name from ${store.dialect.rowsAs('g', columns('state'), unfinished)}
-        union all select g.state, ${first('name', sql`name > g.name`)} from names as g where g.name is not null)
-      select ${store.dialect.nowMs} - min(${first('started_at_ms', sql`name = g.name`)}) as age_ms from names as g`,
-  )
+  const states = store.dialect.rowsAs('g', columns('state'), unfinished)
+  // `names` lists each pair of an unfinished state and a name. The outer query reads the earliest start of
+  // each pair.
+  const [oldest] = await store.read<{ age_ms: unknown }>(sql`
+    with recursive names as (
+      select g.state, ${first('name', inIndex('state'))} as name
+      from ${states}
+      union all
+      select g.state, ${first('name', sql`name > g.name`)}
+      from names as g
+      where g.name is not null
+    )
+    select ${store.dialect.nowMs} - min(${first('started_at_ms', sql`name = g.name`)}) as age_ms
+    from names as g`)
   return Math.max(0, Number(oldest?.age_ms ?? 0))
 }
 
-/** A child is kept as long as its parent, which may still compensate it or be retried. */
+/**
+ * Returns the condition that an item is unfinished or within its retention. Its descendants are then kept
+ * too, because the item may still compensate them, or be retried.
+ */
 function isKept({ dialect }: Store): Sql {
   return sql`ended_at_ms is null or ended_at_ms + ${sql.raw(RETENTION)} > ${dialect.nowMs}`
 }
 
-/** Returns an SQL condition that is true if the item with this alias has an ancestor that meets `condition`. */
+/**
+ * Returns an SQL condition that is true if the item with this alias has an ancestor that meets `condition`.
+ */
 export function hasAncestor({ table }: Store, item: Sql, condition: Sql): Sql {
-  return sql`(${item}.parent_id is not null and exists (with recursive above as (
-      select parent_id, ended_at_ms, retention_ms, failure_retention_ms, cause, kind, phase from ${table('work')} where id = ${item}.parent_id
-      union select p.parent_id, p.ended_at_ms, p.retention_ms, p.failure_retention_ms, p.cause, p.kind, p.phase
-      from above join ${table('work')} as p on p.id = above.parent_id
-    ) select 1 from above where ${condition}))`
+  // `above` lists the item's ancestors, with the columns that `condition` can use.
+  const matchingAncestors = sql`
+    with recursive above as (
+      select parent_id, ended_at_ms, retention_ms, failure_retention_ms, cause, kind, phase
+      from ${table('work')}
+      where id = ${item}.parent_id
+      union
+      select p.parent_id, p.ended_at_ms, p.retention_ms, p.failure_retention_ms, p.cause, p.kind, p.phase
+      from above
+      join ${table('work')} as p on p.id = above.parent_id
+    )
+    select 1
+    from above
+    where ${condition}`
+  return sql`(${item}.parent_id is not null and exists (${matchingAncestors}))`
 }
 
 /** Deletes ended items together with their descendants. */
@@ -97,12 +134,15 @@ export async function removeWithChildren(tx: Transaction, items: readonly EndedI
   if (items.length === 0) return
   const { table, dialect } = tx.store
   const ids = items.map(({ id }) => id)
-  const children = await tx.query<EndedItem>(
-    sql`select child.id, child.incarnation from ${table('work')} as s
-      join ${table('work_call')} as c on c.incarnation = s.incarnation and c.kind = 'child'
-      join ${table('work')} as child on child.id = s.id || '/' || c.step and child.parent_incarnation = s.incarnation
-      where ${dialect.isOneOf(sql`s.id`, 'text', ids)} and child.ended_at_ms is not null`,
-  )
+  const children = await tx.query<EndedItem>(sql`
+    select child.id, child.incarnation
+    from ${table('work')} as s
+    join ${table('work_call')} as c on c.incarnation = s.incarnation and c.kind = 'child'
+    join ${table('work')} as child
+      on child.id = s.id || '/' || c.step
+      and child.parent_incarnation = s.incarnation
+    where ${dialect.isOneOf(sql`s.id`, 'text', ids)}
+      and child.ended_at_ms is not null`)
   await removeWithChildren(tx, children)
   await removeWork(tx, items)
 }
@@ -121,8 +161,8 @@ export async function removeWork(tx: Transaction, items: readonly EndedItem[]): 
   await tx.execute(
     sql`delete from ${table('work_call')} where ${isOneOf(sql.ident('incarnation'), 'bigint', incarnations)}`,
   )
-  await tx.execute(
-    sql`delete from ${table('work_signal')} where ${isOneOf(sql.ident('incarnation'), 'bigint', incarnations)}`,
-  )
+  await tx.execute(sql`
+    delete from ${table('work_signal')}
+    where ${isOneOf(sql.ident('incarnation'), 'bigint', incarnations)}`)
   await tx.execute(sql`delete from ${table('work')} where ${isOneOf(sql.ident('id'), 'text', ids)}`)
 }

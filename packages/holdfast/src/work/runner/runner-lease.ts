@@ -30,7 +30,10 @@ export class RunnerLease {
   #lease: HeldLease | undefined
   #answeredAtMs: number
   #sparesUntilMs = 0
-  /** False if the last lease was lost although the store answered, as after a blocked event loop. */
+  /**
+   * True if the last lease was lost because the store did not answer. False if the cause was in this process,
+   * such as a blocked event loop.
+   */
   wasLostInOutage = false
 
   /** `sinceMs` is the time since which the worker has tried to reach the store. */
@@ -42,7 +45,7 @@ export class RunnerLease {
     this.owner = uniqueOwner(options.owner)
   }
 
-  /** It may have ended. */
+  /** The lease that the runner has acquired last. It may have been lost or released since. */
   get latest(): HeldLease | undefined {
     return this.#lease
   }
@@ -52,8 +55,9 @@ export class RunnerLease {
   }
 
   /**
-   * True while and shortly after the store was silent for so long that leases of live runners may have expired. This runner
-   * then takes nobody for dead, so that the others have time to acquire their leases again.
+   * True if the store has been silent for so long that the leases of live runners may have expired, and for a
+   * short time afterwards. This runner then releases no items of other runners, so that those have time to
+   * acquire their leases again.
    */
   get isAfterOutage(): boolean {
     const nowMs = this.#store.clock.monotonic()
@@ -78,7 +82,8 @@ export class RunnerLease {
         this.#lease = lease
         onGained()
       },
-      // If the rows cannot be deleted, they still stop counting when the lease ends.
+      // A failure to delete the runner's rows in `work_runner` is ignored. They stop counting anyway when the
+      // lease ends.
       onDrain: async () => {
         await Promise.all([
           onDrain(),
@@ -98,7 +103,10 @@ export class RunnerLease {
     }).run()
   }
 
-  /** Lists the runner's kinds. The rows without an owner record that a kind has ever run. */
+  /**
+   * Lists the runner's kinds in `work_runner`. Each kind also gets a row with an empty owner, which outlives
+   * the runner and records that the kind has ever run.
+   */
   async register(): Promise<void> {
     const { dialect, table } = this.#store
     const { definitions, concurrency } = this.#options
@@ -113,13 +121,18 @@ export class RunnerLease {
       names.map((name) => [name, owner, ...(facts.get(name) ?? [])]),
     )
     await this.#store.autocommitExecute(
-      sql`insert into ${table('work_runner')} as r (name, owner, kind, limits)
-        select g.name, g.owner, g.kind, g.limits from ${dialect.rowsAs('g', columns('name owner kind limits'), rows)} where 1 = 1
-        on conflict (name, owner) do update set kind = excluded.kind, limits = excluded.limits
-        where r.limits <> excluded.limits or r.kind <> excluded.kind`,
+      sql`
+        insert into ${table('work_runner')} as r (name, owner, kind, limits)
+        select g.name, g.owner, g.kind, g.limits
+        from ${dialect.rowsAs('g', columns('name owner kind limits'), rows)}
+        where 1 = 1
+        on conflict (name, owner) do update
+        set kind = excluded.kind, limits = excluded.limits
+        where r.limits <> excluded.limits
+          or r.kind <> excluded.kind`,
       { urgent: true },
     )
-    // The other runners poll, and so learn that they must share.
+    // Make the other runners poll, so that they learn of this runner and leave it a share of the work.
     for (const name of names) wakeRunner(this.#store, name)
   }
 }

@@ -7,17 +7,21 @@ import type { DeclaredSchedule } from '../schedules/declared-schedules.ts'
 /** The options of `hf.worker` that concern its work items. They do not affect its consumers. */
 export interface WorkRunnerOptions {
   /**
-   * How many jobs and other work items this worker runs at the same time, of all kinds together. Items that wait for a retry or a timer
-   * do not count, consumers have limits of their own, and the run of `hf.cron` may exceed it. One slot stays free for each idle kind, up to a
-   * tenth of the slots. Default: no common limit, so that only the `concurrencyPerWorker` of each kind applies.
+   * How many jobs and other work items this worker runs at the same time, of all kinds together. Items that
+   * wait for a retry or a timer do not count, consumers have limits of their own, and the run of `hf.cron`
+   * may exceed it. One slot stays free for each idle kind, up to a tenth of the slots. Default: no common
+   * limit, so that only the `concurrencyPerWorker` of each kind applies.
    */
   readonly concurrency?: number | undefined
   /**
-   * How often the worker looks for jobs and other work items that another process has started. Default 200. While
-   * notifications arrive, an idle worker stretches it fivefold, up to 900.
+   * How often the worker looks for jobs and other work items that another process has started. Default 200.
+   * While notifications arrive, an idle worker stretches it fivefold, up to 900.
    */
   readonly pollIntervalMs?: number | undefined
-  /** Work that waits for longer than this, for example for a retry, leaves the worker's memory. Any worker can resume it. Default 500. */
+  /**
+   * Work that waits for longer than this, for example for a retry, leaves the worker's memory. Any worker can
+   * resume it. Default 500.
+   */
   readonly parkDelayMs?: number | undefined
   /**
    * After a time-out or a cancellation has aborted an attempt's `signal`, the worker waits this long for the
@@ -26,9 +30,10 @@ export interface WorkRunnerOptions {
    */
   readonly abandonTimeoutMs?: number | undefined
   /**
-   * Interrupts work as a crash would, so that your tests show what it would repeat or skip. A job runs again after each of its first 100
-   * transactions, and once after its end. That costs no attempt. Code that is made of steps is replayed after each of them, and becomes
-   * stuck if it is not deterministic. Default false.
+   * Interrupts work as a crash would, so that your tests show what it would repeat or skip. A job runs again
+   * after each of its first 100 transactions, and once after its end. That costs no attempt. Code that is
+   * made of steps is replayed after each of them, and becomes stuck if it is not deterministic. Default
+   * false.
    */
   readonly alwaysReplay?: boolean | undefined
 }
@@ -48,9 +53,12 @@ export interface ResolvedRunner extends v.InferOutput<typeof WorkRunnerSchema> {
   readonly schedules: readonly DeclaredSchedule[]
   /** The runner's label in `holdfast status`. Default: the host name and the process id. */
   readonly owner?: string | undefined
-  /** The duration of the runner's lease. If it crashes, others resume its items within `ttlMs` + 1 s + `pollIntervalMs`. Default 10,000. */
+  /**
+   * The duration of the runner's lease. If it crashes, others resume its items within `ttlMs` + 1 s +
+   * `pollIntervalMs`. Default 10,000.
+   */
   readonly ttlMs?: number | undefined
-  /** A drain listens for no notifications. */
+  /** True if the runner belongs to a call of `drain`. It then does not listen for notifications. */
   readonly isDrain?: boolean
   readonly log: Log
 }

@@ -52,16 +52,24 @@ export interface WorkRunnerStats extends JournalStats {
   readonly stuck: number
 }
 
-/** A runner answers a notice later for each active item, so that the least busy runner claims first. */
+/**
+ * A runner delays its poll after a notification by `each` for each of its active items, up to `max`. The
+ * least busy runner therefore claims first.
+ */
 const BUSY_DELAY_MS = { each: 10, max: 50 }
-/** A poll or a claim that takes this long is reported. */
+/**
+ * A poll or a claim that takes this long is reported as a failure, so that the worker does not look healthy.
+ */
 const SLOW_POLL_MS = 3_000
-/** How long a stop tries to release the items that it has interrupted. Otherwise the next holder counts a crash. */
+/**
+ * How long a stop tries to release the items that it has interrupted. If it fails, the next runner counts the
+ * interruption as a crash.
+ */
 const HAND_BACK_MS = 2_000
 
 /**
- * Runs work items from `start` until `stop`. Any number of processes can run items; each claims any due item for
- * which it has a free slot.
+ * Runs work items from `start` until `stop`. Any number of processes can run items; each claims any due item
+ * for which it has a free slot.
  *
  * Guarantee: only one runner at a time runs an item. If a paused runner loses its lease, its later writes are
  * rejected. After a crash, other runners resume its items within `ttlMs` + 1 s + `pollIntervalMs`.
@@ -82,7 +90,10 @@ export class WorkRunner extends BackgroundPart implements LocalRunner {
   #working:
     | { readonly lease: RunnerLease; readonly stopping: AbortSignal; readonly loader: WorkLoader }
     | undefined
-  /** A stop keeps its lease until it has released the interrupted items. */
+  /**
+   * Set if a stop has interrupted items. Resolves when they are released. The runner keeps its lease until
+   * then.
+   */
   #handedBack: Promise<void> | undefined
 
   constructor(store: Store, options: ResolvedRunner) {
@@ -140,7 +151,10 @@ export class WorkRunner extends BackgroundPart implements LocalRunner {
     await this.#handedBack
   }
 
-  /** Includes the items of a claim in flight. If they stayed held, the next holder would count a crash. */
+  /**
+   * Parks all items, and resolves when they have left memory. First waits for a claim in flight. If its items
+   * stayed marked as held, the next runner would count a crash for them.
+   */
   async #park(): Promise<void> {
     await this.#working?.loader.loaded
     const runs = this.#runs.all()
@@ -153,7 +167,9 @@ export class WorkRunner extends BackgroundPart implements LocalRunner {
   room(name: string): Guard | undefined {
     const { loader } = this.#working ?? {}
     const runs = this.#runs
-    // A local start skips the claim, so it must not overtake due items, or keep a burst from the other runners.
+    // An item that is started in this process can run at once, without a claim. That is not allowed if it
+    // would overtake due items. And if there are other runners, it is allowed only while this one is idle, so
+    // that a burst of starts is shared.
     const overtakes =
       runs.isBehind && loader?.seen?.due.some((kind) => !this.#known.get(kind.name)?.isLimited)
     const isNext = !overtakes && (this.#isAlone || runs.shares.active === 0)
@@ -211,7 +227,7 @@ export class WorkRunner extends BackgroundPart implements LocalRunner {
     }
   }
 
-  /** Inserts an item that begins later. */
+  /** Inserts an item with the journal's next commit, and leaves it to be claimed. */
   async #insert(item: NewItem, guard: Guard): Promise<void> {
     const { id, name, incarnation } = item
     const writes = this.#journal.writer({ guard, id, name, incarnation }).pending()
@@ -230,7 +246,8 @@ export class WorkRunner extends BackgroundPart implements LocalRunner {
     // Another item has taken the slot while the transaction was open.
     else if (isFull) void run.park(this.#nowMs())
     else {
-      // A sweep may have released the row since its commit.
+      // A sweep may have released the row since its commit. A job's first attempt writes nothing that would
+      // reveal this, so check the claim first.
       if (run.isJob) run.verifyClaim()
       this.#execute(run)
     }
@@ -337,7 +354,8 @@ export class WorkRunner extends BackgroundPart implements LocalRunner {
         const moreInMs = await this.#pollOnce(loader, polling)
         if (hasStarted()) life.started()
         if (moreInMs === 0) {
-          // On SQLite, items end one by one. A claim for every few of them would cost more than their transactions.
+          // On SQLite, items end one by one. Wait a moment for more of them, because a claim for every few
+          // items would cost more than their own transactions.
           if (this.#expectsWrites())
             await new Promise<void>((resolve) => afterTurn(resolve, () => this.#expectsWrites()))
           continue
@@ -356,7 +374,10 @@ export class WorkRunner extends BackgroundPart implements LocalRunner {
     }
   }
 
-  /** A runner that cannot claim must not look healthy, even if nothing has failed yet. */
+  /**
+   * Polls once. Reports a slow poll and a lost lease as failures, because a runner that cannot claim must not
+   * look healthy.
+   */
   async #pollOnce(loader: WorkLoader, polling: Activity): Promise<number> {
     const report = (problem: string) => void polling.failed(new Error(problem))
     const slow = after(this.#store.clock, SLOW_POLL_MS, () =>
@@ -377,7 +398,8 @@ export class WorkRunner extends BackgroundPart implements LocalRunner {
 
   #open(claimed: ClaimedItem, guard: Guard): WorkRun | undefined {
     const { row } = claimed
-    // A claim can overtake the reply to the write that has parked the item.
+    // This runner may have parked the item and claimed it again, before the reply to the parking write has
+    // arrived. The former run is then still in memory.
     const former = this.#runs.get(row.id)
     if (former?.over) this.#runs.remove(former, undefined)
     if (this.#working?.lease.holds(guard) !== true || !this.#known.has(row.name) || this.#runs.has(row.id))
@@ -447,10 +469,13 @@ export class WorkRunner extends BackgroundPart implements LocalRunner {
       dry: false,
       nowMs: () => this.#nowMs(),
       raiseEpoch: async (above) => {
-        await this.#store.execute(
-          sql`update ${this.#store.table('work')} set epoch = ${above}
-            where id = ${id} and holder = ${guard.owner} and epoch = ${guard.epoch} and epoch < ${above}`,
-        )
+        await this.#store.execute(sql`
+          update ${this.#store.table('work')}
+          set epoch = ${above}
+          where id = ${id}
+            and holder = ${guard.owner}
+            and epoch = ${guard.epoch}
+            and epoch < ${above}`)
       },
       onOver,
       onRetry: () => this.#runs.count(name, 'retried'),
@@ -472,13 +497,17 @@ export class WorkRunner extends BackgroundPart implements LocalRunner {
     if (ended !== undefined) announceResult(this.#store, id, ended)
     else if (run.parkedUntilMs <= this.#nowMs()) wakeRunner(this.#store, name)
     if (!run.activity.idle) this.#slotFreed(name)
-    else this.#working?.loader.claims.slotFreed(name) // its place under the limits is free only now
+    // The run gave up its slot earlier, but the store has counted it towards its limits until now.
+    else this.#working?.loader.claims.slotFreed(name)
     // Poll now, because this item might be due again, or other items might be waiting for its place.
     if (ended === undefined) this.wake()
     else if (isLimited || crashes > 0 || options.debounce) this.#claimSoon()
   }
 
-  /** The sweep releases the item's row, which has counted towards the limits of all runners until then. */
+  /**
+   * Keeps the slot of an item that has ended while one of its attempts is still running. Afterwards, requests
+   * a sweep, which releases the item's row. Until then, that row counts towards the limits of all runners.
+   */
   async #outlast(run: WorkRun): Promise<void> {
     await this.#runs.keepSlot(run, untilEnded(run.attempts.outlasting, this.#store.clock))
     this.#working?.loader.polls.sweepSoon()
@@ -491,7 +520,10 @@ export class WorkRunner extends BackgroundPart implements LocalRunner {
     if (hasRested || this.#runs.isBehind) this.#claimSoon()
   }
 
-  /** The items of one commit end in the same turn of the event loop, and one claim replaces them all. */
+  /**
+   * Claims after this turn of the event loop. All items of one commit end in the same turn, so a single claim
+   * can refill all their slots.
+   */
   #claimSoon(): void {
     if (this.#willClaim) return
     this.#willClaim = true
@@ -512,7 +544,10 @@ export class WorkRunner extends BackgroundPart implements LocalRunner {
 
   // --- shutdown --------------------------------------------------------------------------------------------
 
-  /** Parks each item before its next step. The lease is released once they have left memory. */
+  /**
+   * Begins a stop: accepts no more starts from this process, and parks each item before its next step. The
+   * lease is released once all items have left memory.
+   */
   #leave(removeRunner: () => void): void {
     removeRunner()
     for (const run of this.#runs.all()) run.activity.yield()

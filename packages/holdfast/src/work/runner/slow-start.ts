@@ -1,14 +1,17 @@
 /**
  * Limits how many items a runner begins at once, so that a backlog cannot block its event loop for long.
  *
- * Work that has begun together also computes together. A hundred jobs that each compute for 150 ms fill one turn of the
- * event loop for 15 s. No lease is renewed in that time, so other workers run the jobs again. Limits per kind do not
- * prevent that, because a worker can have many kinds, and the application can raise each limit.
+ * Work that has begun together also computes together. A hundred jobs that each compute for 150 ms fill one
+ * turn of the event loop for 15 s. No lease is renewed in that time, so other workers run the jobs again.
+ * Limits per kind do not prevent that, because a worker can have many kinds, and the application can raise
+ * each limit.
  *
- * So only a *window* of items may begin in each period, and one more for each that has finished. The window grows while it
- * is used up and the period's timer is on time. It falls back if the timer is late, or if the runner has begun nothing.
- * Work that waits, and work that is cheap, therefore reaches any limit within a second or two. An item that waits for the
- * journal has its work still ahead, so it counts in the next period too.
+ * So only a limited number of items, the *window*, may begin in each period of `PERIOD_MS`, and one more for
+ * each item that has finished. The window grows while it is used up and the period's timer is on time. It
+ * returns to `FIRST_WINDOW` if the timer is late, which shows a blocked event loop, or if the runner has
+ * begun nothing. Work that waits, and work that is cheap, therefore reaches any limit within a second or two.
+ * An item that still waits for a commit of the journal has not computed yet, so it counts in the next period
+ * too.
  *
  * @see Jacobson, "Congestion avoidance and control" (1988)
  */
@@ -34,7 +37,7 @@ export class SlowStart {
   #recent = 0
   #wasFull = false
   #wasUsed = false
-  /** Undefined while the runner begins nothing. */
+  /** The end of the current period. Undefined while no period runs, because the runner begins no items. */
   #endsAtMs: number | undefined
 
   constructor(clock: Clock, runner: Runner) {
@@ -74,7 +77,8 @@ export class SlowStart {
     const writing = Math.min(this.#recent, this.#runner.countWriting())
     if (isLate || !this.#wasUsed) this.#window = FIRST_WINDOW
     else if (this.#recent >= this.#window && writing < this.#window / 2) this.#window *= 2
-    // After a late period, the items that have not finished may still have their computation ahead.
+    // Carry over the items that may not have computed yet: those that wait for a commit, and after a late
+    // period at least half of the unfinished ones.
     this.#recent = Math.max(writing, isLate ? Math.floor(this.#recent / 2) : 0)
     this.#endsAtMs = undefined
     if (this.#wasUsed || this.#recent > 0) this.#beginPeriod()

@@ -16,10 +16,14 @@ export class StoreTime {
     return Math.floor(this.#offsetMs === undefined ? clock.now() : clock.monotonic() + this.#offsetMs)
   }
 
-  /** Takes the time in an answer that has just arrived. `askedAtMs` is on the monotonic clock. */
+  /**
+   * Updates the estimate with `storeMs`, the store's time in an answer that has just arrived. `askedAtMs` is
+   * the time of the request, on the monotonic clock.
+   */
   observe(storeMs: number, askedAtMs: number): { readonly wasSetBack: boolean } {
-    // The store has read its clock at some time during the poll. An estimate within these bounds stays, because a
-    // slow reply would otherwise shift it, and end a delay early.
+    // The store has read its clock between the request and the answer, which gives a range for the offset.
+    // The former offset stays if it is within that range. Otherwise each slow answer would shift the
+    // estimate, and could end a delay early.
     const [minMs, maxMs] = [storeMs - this.#clock.monotonic(), storeMs - askedAtMs]
     const formerMs = this.#offsetMs
     this.#offsetMs = Math.round(Math.min(maxMs, Math.max(minMs, formerMs ?? (minMs + maxMs) / 2)))

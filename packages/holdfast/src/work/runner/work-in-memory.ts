@@ -16,7 +16,10 @@ export class WorkInMemory {
   /** True if the store may contain due items that the runner has not claimed. */
   isBehind = false
   readonly counts = { completed: 0, failed: 0, cancelled: 0, stuck: 0 }
-  /** For the history: the completed items, the retries and the items that gave up, by name. */
+  /**
+   * For the operators' throughput history: the numbers of completed items, of retries and of items that gave
+   * up, by kind.
+   */
   readonly countsByKind = new Map<string, { handled: number; retried: number; failed: number }>()
 
   constructor(shares: SlotShares, slowStart: SlowStart) {
@@ -46,7 +49,10 @@ export class WorkInMemory {
     return this.#held.has(id)
   }
 
-  /** True if the item's row must stay marked as held. */
+  /**
+   * True if the item's row must stay marked as held: the item is in memory, or one of its attempts is still
+   * running after its end.
+   */
   keeps(id: string): boolean {
     return this.has(id) || [...this.#outlasted].some((run) => run.id === id)
   }
@@ -79,8 +85,9 @@ export class WorkInMemory {
   }
 
   /**
-   * Returns true if an item may end without its slot. A crash repeats such jobs, so their number is limited. Otherwise a runner
-   * that can claim, but cannot record ends, would run a whole backlog.
+   * Returns true if an item may give up its slot before its end has committed. A crash would repeat such
+   * items, so their number is limited. Otherwise a runner that can claim, but cannot record ends, would run a
+   * whole backlog that must then run again.
    */
   admitEnd(id: string): boolean {
     if (this.#ending.size >= this.shares.slots) return false
@@ -94,8 +101,8 @@ export class WorkInMemory {
   }
 
   /**
-   * Removes an item from memory. Returns false if it was already removed. `ended` is undefined if the item was
-   * parked or dropped, for example because the runner lost its lease.
+   * Removes an item from memory. Returns false if it was already removed. `ended` is undefined if the item
+   * was parked or dropped, for example because the runner lost its lease.
    */
   remove(run: WorkRun, ended: WorkEnd | undefined): boolean {
     if (this.#held.get(run.id) !== run) return false

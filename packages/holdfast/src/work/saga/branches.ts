@@ -104,7 +104,9 @@ async function runBranches(
     const settledAtMs = parts.reduce((ms, { nested }) => Math.max(ms, nested.lastMs), run.env.nowMs())
     run.put({ ...settledAs(branch, row, 'done'), result, settledAtMs })
   }
-  // The winner may be awaiting a promise that is not a saga call. The losers must not continue meanwhile.
+  // In a replay, the journal already names the deciding branch. Abort the others when the replay ends,
+  // without waiting for that branch: it may be awaiting a promise that is not a saga call, and the others
+  // must not continue meanwhile.
   if (decider !== undefined) run.replay.timeline.add({ atMs: REPLAYED }, closeOthers)
   const outcomes = new Map<string, BranchOutcome>()
   const decided = deferred<void>()
@@ -139,15 +141,23 @@ async function runBranches(
   return { outcomes, decider }
 }
 
-/** Resolves if the branch has made all its recorded calls. A closed branch may still be on its way to them. */
+/**
+ * Resolves if the branch has made all the calls that the journal has for it. Otherwise reports a mismatch,
+ * and never settles. First lets the branch's code finish, because an aborted branch may not have reached
+ * those calls yet.
+ */
 async function checkReplayed({ run, path, signal }: BranchPosition, running: Promise<void>): Promise<void> {
-  // A branch can end without awaiting a nested `s.all`, whose branches then make their calls later.
+  // Check nested branches only if this branch was aborted. A branch can also end without awaiting a nested
+  // `s.all`, whose branches then make their calls later.
   const depth = { isNested: signal.aborted }
   if (run.calls.firstUnreplayed(path, depth) !== undefined) await run.activity.pause(running)
   if (!run.replay.checkReplayed(path, depth)) await never()
 }
 
-/** Waits for the attempts of closed branches. Their code is not awaited, because it can no longer act. */
+/**
+ * Waits until the open calls of these aborted branches have ended. The branches' code is not awaited, because
+ * it can make no further call.
+ */
 async function awaitCallsUnder(run: WorkRun, paths: readonly string[]): Promise<void> {
   for (const [position, ended] of run.sagaCalls.open)
     if (paths.some((path) => position.startsWith(path))) await run.activity.pause(ended)

@@ -87,7 +87,10 @@ export function callChild(
   })
 }
 
-/** Records a refusal if the input is invalid, so that a replay does not depend on the schema. */
+/**
+ * Starts the child, and returns the call's row. If the child's schema refuses the input, the row records that
+ * refusal, so that a replay has the same outcome even if the schema has changed.
+ */
 async function beginChild(
   branch: BranchPosition,
   call: PositionedCall,
@@ -121,7 +124,10 @@ async function beginChild(
   return never()
 }
 
-/** If the id is taken, the parent receives that as the failure of its child. */
+/**
+ * Inserts the child. If another item has its id, sends the parent a signal that says that the child has
+ * failed.
+ */
 async function startChild(tx: Transaction, { row }: WorkRun, child: NewItem): Promise<void> {
   const epoch = child.retryId === null ? 0n : await removeFormerChild(tx, child)
   if ((await insertWork(tx, [{ ...child, epoch }])).size > 0) return
@@ -152,7 +158,7 @@ async function awaitEnd(
   })
   const end = JSON.parse(signal?.payload as string) as WorkEnd
   if (end.state === 'completed') return run.put({ ...settledAs(branch, row, 'done'), result: end.output })
-  // A saga has compensated its own effects, but a job keeps them.
+  // A saga that has failed has compensated its own effects. A job that has failed may have left some.
   const mayHaveEffect = child.isJob && end.output !== NEVER_STARTED
   const { error, ...settled } = settledAs(branch, row, mayHaveEffect ? 'failed' : 'refused', undefined)
   return run.put({ ...settled, result: end.output, error: end.reason ?? error })

@@ -27,7 +27,7 @@ export const MESSAGE_HEADERS = {
 
 export interface MessageExtras {
   readonly replyTopic?: string | undefined
-  /** See `StepCall`. */
+  /** In a compensation, true if the saga knows that the step has taken effect. See `StepCall`. */
   readonly applied?: boolean
 }
 

@@ -156,7 +156,10 @@ interface Prepared {
   publish(this: void, tx: Transaction): Promise<unknown>
 }
 
-/** Also validates the compensation, so that a command is never sent if it cannot be reversed. */
+/**
+ * Validates the step's message and the message of its compensation, so that a command is never sent if it
+ * cannot be reversed.
+ */
 async function checkBoth(
   run: WorkRun,
   call: PositionedCall,

@@ -29,7 +29,8 @@ export function callPivot(
       compensate: undefined,
     })
     if (isDelivered(call)) return result
-    await run.replay.turn({ atMs: REPLAYED, signal }) // all reservations have registered their confirmation
+    // Wait for the end of the replay, so that every `s.tcc` has registered its confirmation.
+    await run.replay.turn({ atMs: REPLAYED, signal })
     return (await confirmAll(run)) ? result : never()
   }
   return branch.begin('pivot', name, pass, (result) =>

@@ -64,30 +64,50 @@ export async function reverseChild(
   }
 }
 
-/** A saga that has failed has compensated itself. A job keeps whatever its attempts have done. */
+/**
+ * Returns what the parent must still compensate after its child has failed or was cancelled. A saga has
+ * compensated itself, so nothing remains. A job keeps whatever its attempts have done.
+ */
 function remainsOf({ isJob }: Child, found?: { readonly effects: unknown }): false | { result: undefined } {
   return isJob && Number(found?.effects) > 0 && { result: undefined }
 }
 
 async function readChild(store: Store, { id, incarnation }: Child) {
+  const pivots = sql`
+    select count(*)
+    from ${store.table('work_call')} as c
+    where c.incarnation = s.incarnation
+      and kind in ('pivot', 'confirm')
+      and outcome = 'done'`
+  const effectsOfJob = sql`
+    select count(*)
+    from ${store.table('work_call')} as c
+    where c.incarnation = s.incarnation
+      and position = ${JOB_CALL.position}
+      and outcome <> 'refused'`
   const [found] = await store.read<
     { state: WorkState; output: string | null } & Record<'pivots' | 'effects', unknown>
-  >(
-    sql`select state, output, (select count(*) from ${store.table('work_call')} as c where c.incarnation = s.incarnation
-        and kind in ('pivot', 'confirm') and outcome = 'done') as pivots,
-        (select count(*) from ${store.table('work_call')} as c where c.incarnation = s.incarnation
-          and position = ${JOB_CALL.position} and outcome <> 'refused') as effects
-      from ${store.table('work')} as s where id = ${id} and incarnation = ${incarnation}`,
-  )
+  >(sql`
+    select state, output, (${pivots}) as pivots, (${effectsOfJob}) as effects
+    from ${store.table('work')} as s
+    where id = ${id}
+      and incarnation = ${incarnation}`)
   return found
 }
 
 async function reopen(tx: Transaction, { id, incarnation }: Child): Promise<void> {
   const error = { name: 'Parent', message: 'its parent has compensated it' }
-  const changed = await tx.execute(
-    sql`update ${tx.store.table('work')} set phase = 'compensating', ended_at_ms = null, output = null, ${setWoken(tx.store)}, cancel = 1,
-      reason = ${JSON.stringify(error)} where id = ${id} and incarnation = ${incarnation} and phase = 'completed'`,
-  )
+  const changed = await tx.execute(sql`
+    update ${tx.store.table('work')}
+    set phase = 'compensating',
+      ended_at_ms = null,
+      output = null,
+      ${setWoken(tx.store)},
+      cancel = 1,
+      reason = ${JSON.stringify(error)}
+    where id = ${id}
+      and incarnation = ${incarnation}
+      and phase = 'completed'`)
   const cause: CompensationCause = { kind: 'cancelled', error: { ...error, headline: error.message } }
   if (changed > 0) await insertDecision(tx, incarnation, JSON.stringify(cause))
 }

@@ -93,7 +93,10 @@ export function callTransaction(
   })
 }
 
-/** True if no other outcome can be delivered before this call's, so that its row can include its number. */
+/**
+ * True if the code will receive this call's outcome next, because nothing else is open or queued. The step's
+ * own transaction can then store `deliveryOrder`, which saves a later write.
+ */
 function isAlone(run: WorkRun): boolean {
   const { sagaCalls, writer } = run
   const { timeline } = run.replay

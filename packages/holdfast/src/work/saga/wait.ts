@@ -18,7 +18,10 @@ const Sleep = v.object({ delay: delay(WAIT_MAX_MS) })
 export const ReplyWait = v.object({ timeoutMs: v.optional(delay(WAIT_MAX_MS)) })
 const Receive = v.object({ ...ReplyWait.entries, schema: v.optional(standardSchema) })
 
-/** Returns the time at which a wait ends. A time in the past would let its timer overtake earlier events. */
+/**
+ * Returns the time at which a wait ends, but never a time before `startMs`. Events are ordered by their
+ * times, so an instant in the past would let the timer overtake events that came before the wait.
+ */
 export function endOfWait(startMs: number, length: number | Date): number {
   return Math.ceil(Math.max(startMs, typeof length === 'number' ? startMs + length : length.getTime()))
 }
@@ -65,7 +68,8 @@ export function callReceive(
     if (row?.stage !== STAGE.settled) {
       await mayBegin(branch, REPLAYED)
       const dueAtMs = timeoutMs === undefined ? null : endOfWait(run.env.nowMs(), timeoutMs)
-      // Also without a time limit: the row shows `s.patched` and `checkUpgrade` that the code has come this far.
+      // Write a row even if the receive has no time limit. It shows `s.patched` and `checkUpgrade` that the
+      // code has come this far.
       row ??= run.put(branch.newRow(call, { dueAtMs }))
       const signal = await nextValidSignal(branch, call, name, row.dueAtMs, schema)
       row =
@@ -81,7 +85,10 @@ export function callReceive(
   })
 }
 
-/** A malformed signal is set aside only for this call, because the code of a newer worker may accept it. */
+/**
+ * Like `nextSignal`, but skips the signals that do not fit the schema. Only this call skips them. They stay
+ * in the mailbox, because the code of a newer worker may accept them.
+ */
 async function nextValidSignal(
   branch: BranchPosition,
   call: PositionedCall,
@@ -101,7 +108,8 @@ async function nextValidSignal(
       setAside.add(signal.key)
       run.replay.mailbox.putBack(signal.key, call.position)
       run.activity.wake()
-      // Any other error comes from the application's schema, and may quote the payload.
+      // Only the text of PAYLOAD_INVALID is safe to store. Any other error comes from the application's
+      // schema, and may quote the payload.
       const reason = isHoldfastError(error, 'PAYLOAD_INVALID')
         ? recordError(error).message
         : 'the schema has thrown an error'
@@ -131,7 +139,8 @@ export async function nextSignal(
 ): Promise<Signal | undefined> {
   const { mailbox } = run.replay
   const isOver = (): boolean => untilMs !== null && untilMs <= run.env.nowMs()
-  // The runner only estimates the store's clock, so a signal that is already here can seem to be late.
+  // A signal that is in the mailbox before the wait has ended counts as in time, whatever its `sentAtMs`. The
+  // runner only estimates the store's clock, so that time can seem to be after `untilMs`.
   const early = call.row === undefined || !isOver() ? mailbox.peek(name, setAside) : undefined
   const inTime = (): Signal | undefined => {
     const signal = mailbox.peek(name, setAside)

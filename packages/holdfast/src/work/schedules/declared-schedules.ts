@@ -1,12 +1,14 @@
 /**
  * Keeps the rows of the schedules that the code declares up to date. due-schedules.ts starts their runs.
  *
- * - During a deploy, processes disagree about the expression. Each adds itself to the row's `runners`, and the
- *   newest version with a live runner applies. If the last writer won, an old process that restarts would undo
- *   the deploy. If both applied, a mailing that was moved would be sent twice.
- * - A runner touches its schedules only while it is live. Otherwise an older version would take them back
- *   each time, and both would apply.
- * - A version begins when it takes over. Its earlier ticks were not missed, so they do not run.
+ * - During a deploy, processes can have different *versions* of a schedule, such as different cron
+ *   expressions. Each process adds itself to the row's `runners`, and the newest version with a live runner
+ *   applies. If the last writer won, an old process that restarts would undo the deploy. If both applied, a
+ *   mailing that was moved to another time would be sent twice.
+ * - A runner writes its schedules only while the others count it as live. Otherwise its version and an older
+ *   one would take the row from each other in turn, and both would apply.
+ * - A version has ticks only from the moment at which it takes over. Its earlier ticks do not count as
+ *   missed, so they do not run.
  */
 import { isPermanent } from '../../core/errors/errors.ts'
 import { Wakeup } from '../../core/time/wakeup.ts'
@@ -34,7 +36,10 @@ export interface DeclaredSchedule {
   readonly timezone?: string | undefined
   /** Each run receives the tick as its input. */
   readonly definition: ResolvedDefinition
-  /** True if the definition only runs the schedule's function, as the transaction `run`. */
+  /**
+   * True if the schedule was given a plain function, which its definition runs as one transaction named
+   * `run`.
+   */
   readonly isFunction?: boolean
 }
 
@@ -48,7 +53,7 @@ interface OwnRunner {
 /** The rows are read once for this many polls of the runner: each second by default. */
 const POLLS_PER_READ = 5
 
-/** The schedules of one runner. They share one read. */
+/** The schedules that one runner declares. One statement reads the rows of all of them. */
 export class DeclaredSchedules {
   /** True once the store knows all schedules of this runner. */
   isReady: boolean
@@ -116,7 +121,10 @@ class OwnSchedule {
   readonly #store: Store
   readonly #version: ScheduleVersion
   readonly #me: ScheduleRunner
-  /** The time of the last visit. If this version takes over again, it runs a tick that has passed since then. */
+  /**
+   * The store's time at the last call of `visit`. If this version takes over the schedule later, a tick that
+   * has passed since then still runs.
+   */
   #visitedAtMs: number | undefined
 
   constructor(store: Store, schedule: DeclaredSchedule, owner: string) {
@@ -126,7 +134,10 @@ class OwnSchedule {
     this.#me = { ...this.#version, owner, isFunction: schedule.isFunction }
   }
 
-  /** Declares the schedule if `seen` calls for that. Returns whether it did. */
+  /**
+   * Writes the schedule's row if `seen`, the row as it was just read, is missing, does not list this runner,
+   * or must change to this version. Returns whether it wrote.
+   */
   async visit(seen: ScheduleRow | undefined, signal: AbortSignal): Promise<boolean> {
     const isCurrent = seen !== undefined && !(await this.#needsWrite(seen))
     const options = { isolation: 'read-committed', urgent: true, signal } as const
@@ -169,7 +180,7 @@ class OwnSchedule {
   }
 }
 
-/** Returns the versions of those of `schedules` that start this kind of work. */
+/** Returns the name and version of each of `schedules` that starts this kind of work. */
 export function versionsFor(definition: ResolvedDefinition, schedules: readonly DeclaredSchedule[]) {
   return schedules.flatMap((one) =>
     one.definition.name === definition.name ? { name: one.name, ...versionOf(one) } : [],

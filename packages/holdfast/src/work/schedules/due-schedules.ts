@@ -1,10 +1,10 @@
 /**
- * Starts the runs of schedules, by the store's clock. A run starts in the transaction that locks and advances the
- * schedule's row, so any number of processes can run a schedule. The runner's poll reads the earliest `next_at_ms` of
- * each kind, so a schedule costs nothing until it is due.
+ * Starts the runs of schedules, by the store's clock. A run starts in the transaction that locks and advances
+ * the schedule's row, so any number of processes can run a schedule. The runner's poll reads the earliest
+ * `next_at_ms` of each kind, so a schedule costs nothing until it is due.
  *
- * No run starts while the latest run is unfinished, or while the schedule or its kind is paused. Afterwards, as after
- * an outage, only the latest missed tick runs.
+ * No run starts while the latest run is unfinished, or while the schedule or its kind is paused. Afterwards,
+ * as after an outage, only the latest missed tick runs.
  */
 import type { Log } from '../../core/diagnostics/log.ts'
 import { decodeResult } from '../../core/validation/codec.ts'
@@ -30,9 +30,16 @@ import {
 import { latestTick } from './ticks.ts'
 
 const BATCH_MAX = 100
-/** A schedule whose run cannot be started is tried again after this time, so that it holds back no other. */
+/**
+ * If a schedule's run cannot be started, it is tried again after this time, so that it does not hold back
+ * other schedules.
+ */
 const REFUSED_MS = 10_000
-/** A search passes the schedules whose runs are unfinished. Such searches take at most this share of the time. */
+/**
+ * A schedule stays due while its previous run is unfinished, so each search for due schedules reads it again.
+ * After a search that finds nothing to start, the runner pauses, so that searching takes at most this share
+ * of its time.
+ */
 const SEARCH_SHARE = 0.05
 
 interface Pass {
@@ -65,9 +72,14 @@ export async function startDueRuns(store: Store, definition: ResolvedDefinition,
       Math.max(pass.pollIntervalMs, (clock.monotonic() - searchedAtMs) / SEARCH_SHARE),
       signal,
     )
-  // Skips the rows that another runner is advancing, or that an open transaction of the application has changed.
-  const lock = sql`select name, input, input_check, context, work_key from ${due}
-    order by next_at_ms limit ${sql.raw(String(BATCH_MAX))}${dialect.forUpdate({ skipLocked: dialect.skipLocked })}`
+  // Skips the rows that another runner is advancing, or that an open transaction of the application has
+  // changed.
+  const lock = sql`
+    select name, input, input_check, context, work_key
+    from ${due}
+    order by next_at_ms
+    limit ${sql.raw(String(BATCH_MAX))}
+    ${dialect.forUpdate({ skipLocked: dialect.skipLocked })}`
   for (let count = BATCH_MAX; count === BATCH_MAX; )
     count = await store.transaction(
       async (tx) => advanceAll(tx, definition, await tx.query<StoredStart>(lock), pass),
@@ -89,7 +101,8 @@ async function advanceAll(
   if (locked.length === 0) return 0
   const { store } = tx
   const starts = new Map(locked.map((start) => [start.name, start]))
-  // The snapshot of the locking statement can lack a run that another runner has just started.
+  // Read the rows again. The snapshot of the locking statement can lack a run that another runner has just
+  // started.
   const rows = await readScheduleRows(store, [...starts.keys()], tx)
   const advances: Advance[] = []
   for (const row of rows.filter((one) => !one.isPaused && !hasOpenRun(one))) {
@@ -100,7 +113,8 @@ async function advanceAll(
       advances.push({ row, nextAtMs: row.nowMs + REFUSED_MS })
     }
   }
-  // An id is taken if the tick has already run, before the clock was set back.
+  // A run's id contains its tick. If the id is taken, that tick has already run before the clock was set
+  // back, so the insert skips it.
   await runSteps(
     insertUnlessTaken(
       tx,
@@ -130,7 +144,11 @@ async function advance(
   return { row, nextAtMs: nextAtMsOf(row), start }
 }
 
-/** The worker that runs the item applies its schema, as for any start. The key is computed again, because a deploy may have changed it. */
+/**
+ * Builds the run of a schedule that was set at run time, from its stored input. The schema is not applied
+ * here, because the worker that runs the item does that. The `key` is computed again, because a deploy may
+ * have changed that function.
+ */
 async function startOf(
   store: Store,
   definition: ResolvedDefinition,
@@ -149,7 +167,8 @@ async function startOf(
       inputCheck,
     }
   } catch {
-    // The run then fails where operators see it, if its code cannot use the old input either.
+    // A function of the definition, such as `key`, has thrown for the stored input. Start the run with the
+    // stored key. If its code cannot use that input either, the run fails where operators see it.
     return { ...newItem(definition, id, input, { key: work_key ?? undefined, context }), inputCheck }
   }
 }
@@ -167,9 +186,13 @@ async function writeAdvances(tx: Transaction, advances: readonly Advance[]): Pro
     nextAtMs,
   ])
   const names = advances.map(({ row }) => row.name)
-  await tx.execute(
-    sql`update ${table('work_schedule')} as c
-      set run_id = g.run_id, last_tick_ms = g.last_tick_ms, requested_at_ms = g.requested_at_ms, next_at_ms = g.next_at_ms
-      from ${dialect.rowsAs('g', ADVANCE, rows)} where c.name = g.name and ${dialect.isOneOf(sql`c.name`, 'text', names)}`,
-  )
+  await tx.execute(sql`
+    update ${table('work_schedule')} as c
+    set run_id = g.run_id,
+      last_tick_ms = g.last_tick_ms,
+      requested_at_ms = g.requested_at_ms,
+      next_at_ms = g.next_at_ms
+    from ${dialect.rowsAs('g', ADVANCE, rows)}
+    where c.name = g.name
+      and ${dialect.isOneOf(sql`c.name`, 'text', names)}`)
 }

@@ -1,7 +1,7 @@
 /**
- * The statements on `work_schedule`, which has one row per schedule. The code declares a schedule with `hf.cron`
- * (schedules/declared-schedules.ts), or the application sets it at run time (set-schedule.ts). schedules/due-schedules.ts
- * starts the runs of both.
+ * The statements on `work_schedule`, which has one row per schedule. The code declares a schedule with
+ * `hf.cron` (schedules/declared-schedules.ts), or the application sets it at run time (set-schedule.ts).
+ * schedules/due-schedules.ts starts the runs of both.
  */
 
 import { HoldfastError } from '../../core/errors/errors.ts'
@@ -25,13 +25,16 @@ export interface ScheduleVersion {
 export interface ScheduleRunner extends ScheduleVersion {
   /** The name of the runner's lease. */
   readonly owner: string
-  /** As in `DeclaredSchedule`. It lets an operator end a run without the code. */
+  /**
+   * True if the schedule runs a plain function, as in `DeclaredSchedule`. An operator can then end an
+   * unfinished run without having its code.
+   */
   readonly isFunction?: boolean | undefined
 }
 
 export interface ScheduleRow extends ScheduleVersion {
   readonly name: string
-  /** Only later ticks can run. */
+  /** The time of the last tick that has run, or at which the schedule began. Only later ticks can run. */
   readonly lastTickMs: number
   /** The runners that have declared the schedule, with the newest version last. Some may have stopped. */
   readonly runners: readonly ScheduleRunner[]
@@ -62,19 +65,31 @@ export function parseRunId(id: string): { readonly name: string; readonly atMs: 
   return name === undefined ? undefined : { name, atMs: Date.parse(tick) }
 }
 
-/** How many of the latest runs `selectOpenRun` examines. Only an operator's retry makes any but the last one unfinished. */
+/**
+ * How many of the latest runs `selectOpenRun` examines. Normally only the last run can be unfinished, but an
+ * operator's retry can reopen an earlier one.
+ */
 const RUNS_SEARCHED = 100
 
 /**
- * Selects the id of an unfinished run, for a schedule that is created. It may have existed before, and its last run may go on.
- * In every collation, the range of the primary key includes the ids of these runs, but it can include other ids too.
+ * Selects the id of an unfinished run of a schedule that is being created. A schedule with this name may have
+ * existed before, and its last run may still be going on.
+ *
+ * The ids of the runs are `NAME@TICK`. In every collation, the BETWEEN range includes them all. It can
+ * include other ids too, so the prefix and the length are checked as well.
  */
 export function selectOpenRun({ table }: Store, name: string): Sql {
   const prefix = sql`cast(${`${name}@`} as text)`
   const tickLength = sql.raw(String(new Date(0).toISOString().length))
-  return sql`(select id from (select id, phase from ${table('work')} where id between ${`${name}@0`} and ${`${name}@9999`}
-      and substr(id, 1, length(${prefix})) = ${prefix} and length(id) = length(${prefix}) + ${tickLength}
-      order by id desc ${constantLimit(RUNS_SEARCHED)}) as runs where ${IS_IN_FLIGHT} limit 1)`
+  const latestRuns = sql`
+    select id, phase
+    from ${table('work')}
+    where id between ${`${name}@0`} and ${`${name}@9999`}
+      and substr(id, 1, length(${prefix})) = ${prefix}
+      and length(id) = length(${prefix}) + ${tickLength}
+    order by id desc
+    ${constantLimit(RUNS_SEARCHED)}`
+  return sql`(select id from (${latestRuns}) as runs where ${IS_IN_FLIGHT} limit 1)`
 }
 
 /** True if the latest run has neither ended nor given up. */
@@ -98,10 +113,17 @@ export async function selectSchedules(
   tx?: Transaction,
 ): Promise<ScheduleRow[]> {
   const { dialect, table } = store
-  const select = sql`select name, cron, timezone, work_name, runners, run_id, last_tick_ms, requested_at_ms, is_declared,
-      ${dialect.nowMs} as now_ms, (select ${currentState(store)} from ${table('work')} as s where id = c.run_id) as state,
-      case when paused_by is not null or ${isKindPaused(store, sql`c.work_name`)} then 1 else 0 end as is_paused
-    from ${table('work_schedule')} as c where ${selection}`
+  const select = sql`
+    select
+      name, cron, timezone, work_name, runners, run_id, last_tick_ms, requested_at_ms, is_declared,
+      ${dialect.nowMs} as now_ms,
+      (select ${currentState(store)} from ${table('work')} as s where id = c.run_id) as state,
+      case
+        when paused_by is not null or ${isKindPaused(store, sql`c.work_name`)} then 1
+        else 0
+      end as is_paused
+    from ${table('work_schedule')} as c
+    where ${selection}`
   const rows = await (tx ? tx.query<StoredSchedule>(select) : store.read<StoredSchedule>(select))
   return rows.map((row) => ({
     name: row.name,
@@ -118,28 +140,39 @@ export async function selectSchedules(
   }))
 }
 
-/** Locks the row until COMMIT. Creates it if necessary: a new schedule begins now. */
+/**
+ * Locks the schedule's row until COMMIT, and returns it. Creates the row if necessary. A new schedule has no
+ * ticks before now.
+ */
 export async function lockSchedule(
   tx: Transaction,
   name: string,
   { cron, timezone, workName }: ScheduleVersion,
 ): Promise<ScheduleRow> {
   const { dialect, table } = tx.store
-  await tx.query(
-    sql`insert into ${table('work_schedule')} as c (name, last_tick_ms, cron, timezone, work_name, run_id)
-      values (${name}, ${dialect.nowMs}, ${cron}, ${timezone}, ${workName}, ${selectOpenRun(tx.store, name)}) on conflict (name) do update set cron = c.cron returning name`,
-  )
+  // The update changes nothing. It only locks a row that already exists.
+  await tx.query(sql`
+    insert into ${table('work_schedule')} as c (name, last_tick_ms, cron, timezone, work_name, run_id)
+    values (${name}, ${dialect.nowMs}, ${cron}, ${timezone}, ${workName}, ${selectOpenRun(tx.store, name)})
+    on conflict (name) do update
+    set cron = c.cron
+    returning name`)
   return (await readScheduleRows(tx.store, [name], tx))[0] as ScheduleRow
 }
 
-/** Needs the lock of `lockSchedule`. */
+/** Updates the schedule's row. The transaction must have locked it with `lockSchedule`. */
 export async function writeSchedule(tx: Transaction, row: ScheduleRow): Promise<void> {
-  await tx.execute(
-    sql`update ${tx.store.table('work_schedule')} set cron = ${row.cron}, timezone = ${row.timezone}, work_name = ${row.workName},
-        last_tick_ms = ${row.lastTickMs}, runners = ${JSON.stringify(row.runners)}, run_id = ${row.run?.id ?? null},
-        requested_at_ms = ${row.requestedAtMs}, next_at_ms = ${nextAtMsOf(row)}
-      where name = ${row.name}`,
-  )
+  await tx.execute(sql`
+    update ${tx.store.table('work_schedule')}
+    set cron = ${row.cron},
+      timezone = ${row.timezone},
+      work_name = ${row.workName},
+      last_tick_ms = ${row.lastTickMs},
+      runners = ${JSON.stringify(row.runners)},
+      run_id = ${row.run?.id ?? null},
+      requested_at_ms = ${row.requestedAtMs},
+      next_at_ms = ${nextAtMsOf(row)}
+    where name = ${row.name}`)
 }
 
 /** Returns the time at which the next run is due, or null if the expression has no further tick. */
@@ -150,8 +183,8 @@ export function nextAtMsOf(
 }
 
 /**
- * Returns the SQL after FROM for the schedules of one kind whose next run can start, as `c`. A declared schedule runs only
- * in the processes that declare its current version.
+ * Returns the SQL after FROM for the schedules of one kind whose next run can start, as `c`. A declared
+ * schedule runs only in the processes that declare its current version.
  */
 export function dueSchedulesFrom(
   store: Store,
@@ -161,9 +194,13 @@ export function dueSchedulesFrom(
   const { table, dialect } = store
   const versions = declared.map(({ name, cron, timezone }) => `${name}\n${cron}\n${timezone}`)
   const version = sql`(name || ${'\n'} || cron || ${'\n'} || timezone)`
-  return sql`${table('work_schedule')} as c where work_name = ${workName} and ${IS_ARMED} and next_at_ms <= (select ${dialect.nowMs})
-    and (is_declared = 0 or ${dialect.isOneOf(version, 'text', versions)})
-    and (select ${IS_IN_FLIGHT} from ${table('work')} where id = c.run_id) is not true`
+  return sql`
+    ${table('work_schedule')} as c
+    where work_name = ${workName}
+      and ${IS_ARMED}
+      and next_at_ms <= (select ${dialect.nowMs})
+      and (is_declared = 0 or ${dialect.isOneOf(version, 'text', versions)})
+      and (select ${IS_IN_FLIGHT} from ${table('work')} where id = c.run_id) is not true`
 }
 
 /** Returns the runners that have neither stopped nor lost their leases. */
@@ -174,13 +211,16 @@ export async function liveRunners(
 ): Promise<ScheduleRunner[]> {
   if (runners.length === 0) return []
   const names = runners.map(({ workName }) => workName)
-  const select = sql`select r.owner as name from ${liveRunnersFrom(store)} and ${store.dialect.isOneOf(sql`r.name`, 'text', names)}`
+  const select = sql`
+    select r.owner as name
+    from ${liveRunnersFrom(store)} and ${store.dialect.isOneOf(sql`r.name`, 'text', names)}`
   const members = await (tx ? tx.query<{ name: string }>(select) : store.read<{ name: string }>(select))
   return runners.filter(({ owner }) => members.some(({ name }) => name === owner))
 }
 
 /**
- * Call it before an operator continues an item that gave up. The run of a schedule becomes its open run again.
+ * Call it before an operator continues an item that gave up. If the item is the run of a schedule, it becomes
+ * that schedule's current run again, so that no other run starts until it ends.
  * @throws WORK_STATE if the schedule has another unfinished run
  */
 export async function reopenRun(tx: Transaction, id: string): Promise<void> {

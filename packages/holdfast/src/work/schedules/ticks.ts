@@ -5,7 +5,7 @@ import { type Check, show } from '../../core/validation/arguments.ts'
 /** Checks that the expression and the time zone can be read, and have a tick in the future. */
 export function isCron(cron: string, timezone: string | undefined): Check {
   try {
-    // The library would take an instant for a schedule with one tick.
+    // The cron library reads a text with a colon as a date, and would accept it as a schedule with one tick.
     if (!cron.includes(':') && nextTick(cron, timezone, new Date()) !== null) return true
   } catch {
     // The problem is reported below.
@@ -15,7 +15,8 @@ export function isCron(cron: string, timezone: string | undefined): Check {
 
 /** Returns the first scheduled time after `after`, or null if none exists. */
 export function nextTick(cron: string, timezone: string | undefined, after: Date): Date | null {
-  // Ticks are whole seconds. Many schedules share an expression, and evaluating it in a time zone costs more than a statement.
+  // Cache the result, because many schedules share an expression, and evaluating it in a time zone costs more
+  // than a statement. Ticks are whole seconds, so the key needs only the second of `after`.
   const key = `${cron}\n${timezone}\n${Math.floor(after.getTime() / 1_000)}`
   if (!computed.has(key)) {
     if (computed.size >= COMPUTED_MAX) computed.clear()

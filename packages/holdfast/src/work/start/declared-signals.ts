@@ -1,11 +1,14 @@
-/** A saga can declare its signals. A misspelled name would otherwise be stored, and never received. */
+/**
+ * Checks signals against the saga's option `signals`. Without that check, a signal with a misspelled name
+ * would be stored, and never received.
+ */
 import { checkArguments, show } from '../../core/validation/arguments.ts'
 import { checkSchema, type StandardSchemaV1 } from '../../core/validation/standard-schema.ts'
 import type { SignalSchemas } from '../definition/definition.ts'
 
 /**
- * Returns undefined if the saga declares no signals.
- * @throws CONFIG_INVALID if it declares only others
+ * Returns the schema of the signal `name`, or undefined if the saga declares no signals.
+ * @throws CONFIG_INVALID if the saga declares signals, and `name` is not among them
  */
 export function schemaOfSignal(
   call: string,
@@ -22,7 +25,8 @@ export function schemaOfSignal(
 }
 
 /**
- * Checks a signal before it is sent. The payload is stored as it was given, so that only `receive` applies the schema's transformations.
+ * Checks a signal before it is sent. The payload is stored as it was given, so that only `receive` applies
+ * the schema's transformations.
  * @throws CONFIG_INVALID or PAYLOAD_INVALID
  */
 export async function checkSignal(

@@ -22,7 +22,10 @@ import { awaitResult } from './results.ts'
 const ResultOptions = v.object({ signal: v.optional(abortSignal) })
 const SignalOptions = v.object({ id: v.optional(storedName(400)) })
 
-/** With `of`, the handle reaches only an item of that definition. `isStarted` means that a start has checked the name. */
+/**
+ * Returns the handle of the item `id`. With `of`, the handle reaches the item only if it belongs to that
+ * definition. `of.isStarted` means that the handle comes from a start, which has already checked that.
+ */
 export function workHandle<Output>(
   store: Store,
   id: string,
@@ -36,7 +39,10 @@ export function workHandle<Output>(
   const kind = of?.type ?? 'saga'
   const missing = { id, type: of?.type }
 
-  /** Runs a change in the `given` transaction, or in a new one if that is `hf`. Wakes local runners after the commit. */
+  /**
+   * Runs a change in the `given` transaction, or in a new one if that is `hf`. Wakes local runners after the
+   * commit.
+   */
   function change(
     subject: string,
     given: AnyTransaction,
@@ -80,9 +86,10 @@ export function workHandle<Output>(
       )
     },
     async state() {
-      const [row] = await store.read<{ state: WorkState }>(
-        sql`select ${currentState(store)} as state from ${store.table('work')} as s where ${isItem(id, of?.name)}`,
-      )
+      const [row] = await store.read<{ state: WorkState }>(sql`
+        select ${currentState(store)} as state
+        from ${store.table('work')} as s
+        where ${isItem(id, of?.name)}`)
       if (row === undefined) throw new HoldfastError('WORK_NOT_FOUND', missing)
       return row.state
     },
@@ -131,7 +138,8 @@ function outputOrThrow<Output>(
   if (state === 'completed') return decodeOutput(id, output) as Output
   const error = parseError(reason ?? '')
   if (state === 'cancelled') {
-    // Nothing compensates a job that has begun.
+    // The outcome is unknown if nothing has compensated the item's effects: it was abandoned, or it is a job
+    // that had begun.
     const outcome =
       error.name === ABANDONED || (isJob && error.name !== NEVER_BEGUN) ? 'unknown' : 'not-applied'
     throw new HoldfastError('WORK_CANCELLED', { ...subject, reason: error.message }, { outcome })

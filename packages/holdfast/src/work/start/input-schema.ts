@@ -1,9 +1,11 @@
 /**
- * Work can wait for weeks, and a deploy can change its schema meanwhile. The store has only the *output* of the schema at the start,
- * because a schema may have masked a secret. A worker applies its own schema to that output, and adds the fields that are missing.
+ * Work can wait for weeks, and a deploy can change its schema meanwhile. The store has only the *output* of
+ * the schema at the start, because a schema may have masked a secret. A worker applies its own schema to that
+ * output, and adds the fields that are missing.
  *
- * That is sound only if the output is also a valid input with the same meaning. A schema that turns euros into cents would multiply
- * twice. So the start checks that its schema accepts its own output unchanged. See `INPUT_CHECK`.
+ * That is sound only if the output is also a valid input with the same meaning. A schema that turns euros
+ * into cents would multiply twice. So the start checks that its schema accepts its own output unchanged. See
+ * `INPUT_CHECK`.
  */
 import { types } from 'node:util'
 import { decodeResult } from '../../core/validation/codec.ts'
@@ -12,7 +14,10 @@ import { encodeWorkValue, hashValue } from '../rows/value.ts'
 
 type Schema = StandardSchemaV1<unknown, unknown>
 
-/** True if the schema returns the stored input unchanged. Returns a promise only if `mayBeAsync` is set. Never throws. */
+/**
+ * True if the schema returns the stored input unchanged. Returns a promise only if `mayBeAsync` is set. Never
+ * throws.
+ */
 export function acceptsUnchanged(
   schema: Schema,
   stored: string | null,
@@ -26,7 +31,8 @@ export function acceptsUnchanged(
     const output = checkSchema('input', schema, decodeResult(stored))
     if (!(output instanceof Promise)) return isUnchanged(output)
     const answer = output.then(isUnchanged).catch(() => false)
-    // If a synchronous schema of zod throws, it returns a rejected promise.
+    // A start with a synchronous schema must stay synchronous. Such a schema can still return a promise here,
+    // as zod does if a check throws. That counts as false.
     return mayBeAsync && answer
   } catch {
     return false
@@ -34,8 +40,9 @@ export function acceptsUnchanged(
 }
 
 /**
- * Returns the stored input with the fields that the schema adds. It never drops or changes a stored field: during a deploy, the
- * schema of an old worker would strip what the new code has stored. Returns a promise only if the schema is async.
+ * Returns the stored input with the fields that the schema adds. It never drops or changes a stored field:
+ * during a deploy, the schema of an old worker would strip what the new code has stored. Returns a promise
+ * only if the schema is async.
  * @throws PAYLOAD_INVALID, or the schema's own error
  */
 export function completeInput(
@@ -52,7 +59,10 @@ export function completeInput(
   return output instanceof Promise ? output.then(complete) : complete(output)
 }
 
-/** Changes `stored`, and returns it. Both values are decoded, so their objects are plain. They can have cycles. */
+/**
+ * Adds to `stored` the fields that only `output` has, at any depth, and returns `stored`. Both values were
+ * decoded from the store's format, so their objects are plain. They can have cycles.
+ */
 function addMissing(stored: unknown, output: unknown, seen: Set<unknown>): unknown {
   if (stored === undefined) return output
   if (seen.has(stored)) return stored
@@ -70,7 +80,10 @@ function addMissing(stored: unknown, output: unknown, seen: Set<unknown>): unkno
   return stored
 }
 
-/** Finds the output for one item of a list. The schema may have sorted or filtered the list, or changed fields of its items. */
+/**
+ * Finds the output for one item of a list. The schema may have sorted or filtered the list, or changed fields
+ * of its items.
+ */
 function counterpartOf(stored: readonly unknown[], index: number, output: readonly unknown[]): unknown {
   const item = stored[index]
   if (!isPlainObject(item)) return output[index]

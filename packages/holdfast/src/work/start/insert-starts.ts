@@ -1,6 +1,6 @@
 /**
- * The rules for a start whose id or key may be in use. Every start in a transaction passes through here, whether it
- * is one of thousands, a schedule's tick, or a request from SQL.
+ * The rules for a start whose id or key may be in use. Every start in a transaction passes through here,
+ * whether it is one of thousands, a schedule's tick, or a request from SQL.
  *
  * | the store has | the start |
  * | --- | --- |
@@ -8,7 +8,7 @@
  * | the id, with another name or input | is refused, and so are the starts that came with it |
  * | the id of an item that was cancelled before it began | replaces that item |
  * | an unfinished item with the `uniqueKey` | does nothing, and returns that item |
- * | the `uniqueKey` in the item that makes the start | is refused, because a chain of successors would silently end |
+ * | the `uniqueKey`, in the calling item itself | is refused, or a chain of successors would end silently |
  * | an open item with the debounce key | replaces its input. See debounce.ts |
  */
 
@@ -31,20 +31,23 @@ export interface Started {
   readonly startedAtMs?: number
 }
 
-/** An existing item, or an earlier start of the same call. */
+/**
+ * An item that already has the id or the unique key of a start. An earlier start of the same `startMany` may
+ * have inserted it.
+ */
 interface Existing extends Record<'input_hash' | 'unique_key', string | null> {
   readonly id: string
   readonly name: string
   readonly incarnation: unknown
   readonly input_check: unknown
   readonly is_free: unknown
-  /** Only read if the hash of a start's input differs. */
+  /** The stored input. It is read only if its hash differs from that of the new start. */
   input?: string | null
 }
 
 /**
- * Starts items of one definition, all or none. Returns the outcomes in the same order. The number of statements
- * depends only on the size of the inputs.
+ * Starts items of one definition, all or none. Returns the outcomes in the same order. The number of
+ * statements depends only on the size of the inputs.
  * @throws WORK_ID_TAKEN or CONFIG_INVALID. If there are several starts, it names the index.
  */
 export function* insertStarts(tx: Transaction, items: readonly NewItem[]): Steps<Started[]> {
@@ -82,19 +85,33 @@ function* insertDebounced(tx: Transaction, items: readonly NewItem[]): Steps<Sta
   })
 }
 
-/** Such an item has done nothing, and no parent waits for it. */
+/**
+ * Matches an item whose id a new start may take: it was cancelled before it began, so it has done nothing,
+ * and no parent waits for it.
+ */
 const IS_FREE = sql.raw("phase = 'cancelled' and begun = 0 and retry_id is null and parent_id is null")
 
-/** Takes no lock, so a repeated start in an open transaction delays no runner. */
+/**
+ * Reads the items that have the ids or the unique keys of these starts. Takes no lock, so a repeated start in
+ * an open transaction delays no runner.
+ */
 function* readExisting(tx: Transaction, items: readonly NewItem[]): Steps<Existing[]> {
   const { table, dialect } = tx.store
-  const select = sql`select id, name, incarnation, input_hash, input_check,
-    case when ended_at_ms is null and dedup = 'unique' then dedup_key end as unique_key,
-    case when ${IS_FREE} then 1 else 0 end as is_free from ${table('work')}`
+  const select = sql`
+    select
+      id, name, incarnation, input_hash, input_check,
+      case when ended_at_ms is null and dedup = 'unique' then dedup_key end as unique_key,
+      case when ${IS_FREE} then 1 else 0 end as is_free
+    from ${table('work')}`
   const ids = items.map(({ id }) => id)
   const keys = items.flatMap(({ uniqueKey }) => uniqueKey ?? [])
-  const withKey = sql` union all ${select} where name = ${items[0]?.name ?? ''} and ${dialect.isOneOf(sql`dedup_key`, 'text', keys)}
-    and ${inIndex('dedup')} and dedup = 'unique'`
+  const withKey = sql`
+    union all
+    ${select}
+    where name = ${items[0]?.name ?? ''}
+      and ${dialect.isOneOf(sql`dedup_key`, 'text', keys)}
+      and ${inIndex('dedup')}
+      and dedup = 'unique'`
   const rows = yield* query<Existing>(
     tx,
     sql`${select} where ${dialect.isOneOf(sql`id`, 'text', ids)}${keys.length > 0 ? withKey : sql``}`,
@@ -102,7 +119,10 @@ function* readExisting(tx: Transaction, items: readonly NewItem[]): Steps<Existi
   return rows.map((row) => (row.name === items[0]?.name ? row : { ...row, unique_key: null }))
 }
 
-/** Sets `input` of the items whose ids are started with another output of the schema, which a deploy may have changed. */
+/**
+ * Reads `input` into the entries of `byId` whose hash differs from that of the new start. The difference may
+ * only come from a schema that a deploy has changed, and `hasSameInput` needs the stored input to tell.
+ */
 function* readDifferingInputs(
   tx: Transaction,
   items: readonly NewItem[],
@@ -124,7 +144,8 @@ function* readDifferingInputs(
 }
 
 const OWN_KEY =
-  'the caller holds this uniqueKey itself until it ends, so the start would be skipped; give the successor another key, such as one with its page'
+  'the caller holds this uniqueKey itself until it ends, so the start would be skipped; ' +
+  'give the successor another key, such as one with its page'
 
 function differenceOf(item: NewItem, found: Existing): string | undefined {
   if (found.id !== item.id) return found.id === runningStep.get()?.workId ? OWN_KEY : undefined
@@ -133,9 +154,12 @@ function differenceOf(item: NewItem, found: Existing): string | undefined {
 }
 
 /**
- * If the schema has gained a default since the first start, the outputs differ. The start is still a repeat if its input before the
- * schema equals the stored one, or if its output equals what a worker would make of the stored one. Neither proves anything if the
- * first schema has transformed its input: 500 euros are not the stored 500 cents.
+ * True if a start repeats the input of the existing item. The hashes can differ although it does, if the
+ * schema has gained a default since the first start. So the start also counts as a repeat if its input before
+ * the schema equals the stored input, or if its output equals the stored input with the new defaults added.
+ *
+ * Neither proves anything if the first schema has transformed its input: 500 euros are not the stored 500
+ * cents.
  */
 function hasSameInput({ inputHash, given }: NewItem, found: Existing): boolean {
   if (found.input_hash === inputHash) return true
@@ -147,7 +171,10 @@ function hasSameInput({ inputHash, given }: NewItem, found: Existing): boolean {
   )
 }
 
-/** False if the text cannot be made. A start may run in a synchronous transaction, so it cannot wait for an async schema. */
+/**
+ * True if `makeText` returns a text with this hash. False if it throws or returns a promise: a start may run
+ * in a synchronous transaction, so it cannot wait for an async schema.
+ */
 function hasHash(makeText: () => string | null | Promise<unknown>, hash: string | null): boolean {
   try {
     const text = makeText()
@@ -159,7 +186,10 @@ function hasHash(makeText: () => string | null | Promise<unknown>, hash: string 
   }
 }
 
-/** Deletes the items that this call has inserted, because the application may catch the error and commit. */
+/**
+ * Throws the error for a refused start. First deletes the items that the same call has inserted, because the
+ * application may catch the error and commit.
+ */
 function* refuse(
   tx: Transaction,
   items: readonly NewItem[],
@@ -195,8 +225,12 @@ function* remove(
   const incarnations = items.map(({ incarnation }) => Number(incarnation))
   const rows = yield* query<{ incarnation: unknown }>(
     tx,
-    sql`delete from ${table('work')} where ${dialect.isOneOf(sql`id`, 'text', ids)}
-      and ${dialect.isOneOf(sql`incarnation`, 'bigint', incarnations)} and ${condition} returning incarnation`,
+    sql`
+      delete from ${table('work')}
+      where ${dialect.isOneOf(sql`id`, 'text', ids)}
+        and ${dialect.isOneOf(sql`incarnation`, 'bigint', incarnations)}
+        and ${condition}
+      returning incarnation`,
   )
   const deleted = rows.map(({ incarnation }) => Number(incarnation))
   yield* execute(

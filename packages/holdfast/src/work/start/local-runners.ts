@@ -4,9 +4,15 @@ import type { NewItem } from '../rows/rows.ts'
 
 /** Direct access to a runner in this process, so that items started here do not wait for a poll. */
 export interface LocalRunner {
-  /** Returns the guard for a new item of this kind, or undefined if the runner cannot start one now. */
+  /**
+   * Returns the guard under which the runner can write a new item of this kind. Returns undefined if it has
+   * no lease, is stopping, does not run the kind, or the kind is paused.
+   */
   holds(name: string): Guard | undefined
-  /** Like `holds`, but returns undefined if the item must wait for a claim. */
+  /**
+   * Like `holds`, but also returns undefined if the runner cannot run the item at once, so that the item must
+   * wait for a claim.
+   */
   room(name: string): Guard | undefined
   /**
    * Starts the item with the journal's next commit, and runs it if the runner has capacity. Other results:

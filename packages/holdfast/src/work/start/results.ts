@@ -9,15 +9,21 @@ import { isInFlight } from '../rows/states.ts'
 import { IS_IN_FLIGHT } from '../rows/tables.ts'
 import { runnersOf } from './local-runners.ts'
 
-/** The interval grows while no new caller arrives. */
+/** The interval between polls. It grows from `first` to `longest` while no new caller arrives. */
 const POLL_MS = { first: 10, longest: 250 }
 const IDS_MAX = 10_000
-/** An item outlasts a restart or a failover of its database, so its callers wait through one. */
+/**
+ * How long callers keep waiting while the store does not answer. An item survives a restart or a failover of
+ * its database, so its callers should not fail because of one.
+ */
 const OUTAGE_MAX_MS = 30_000
 const OUTAGE_CODES: ReadonlySet<string> = new Set(['STORE_UNAVAILABLE', 'STORE_BUSY', 'TRANSACTION_TIMEOUT'])
 
 interface Caller {
-  /** The name that the item must have, until a poll has checked it. */
+  /**
+   * The name of the definition to which the item must belong. Undefined once a poll has checked it, or if no
+   * check is needed.
+   */
   expectedName: string | undefined
   resolve(end: WorkEnd): void
   reject(error: unknown): void
@@ -102,15 +108,18 @@ class ResultPoll {
     this.#isRunning = false
   }
 
-  /** Answers only the callers from before the read. A later caller may know of a newer state. */
+  /**
+   * Reads the states of these items, and answers the callers that were waiting before the read. A caller that
+   * arrives during the read waits for the next one, because it may already know of a newer state.
+   */
   async #poll(ids: readonly string[]): Promise<void> {
     const store = this.#store
     const asked = ids.flatMap((id) => [...(this.callers.get(id) ?? [])].map((caller) => ({ id, caller })))
     try {
-      const rows = await store.read<WorkEnd & { id: string; name: string }>(
-        sql`select id, name, state, output, case when not ${IS_IN_FLIGHT} then reason end as reason
-          from ${store.table('work')} where ${store.dialect.isOneOf(sql`id`, 'text', ids)}`,
-      )
+      const rows = await store.read<WorkEnd & { id: string; name: string }>(sql`
+        select id, name, state, output, case when not ${IS_IN_FLIGHT} then reason end as reason
+        from ${store.table('work')}
+        where ${store.dialect.isOneOf(sql`id`, 'text', ids)}`)
       this.#outageStartMs = undefined
       const found = new Map(rows.map((row) => [row.id, row]))
       for (const { id, caller } of asked) {

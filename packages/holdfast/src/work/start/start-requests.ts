@@ -1,14 +1,14 @@
 /**
- * Turns requested starts into items. SQL and Python do not have an item's definition, so they only insert a row
- * into `work_request`. A process that has the definition then starts the item through start.ts, under the same
- * rules as any other start. Delay and time limit count from the request.
+ * Turns requested starts into items. SQL and Python do not have an item's definition, so they only insert a
+ * row into `work_request`. A process that has the definition then starts the item through start.ts, under the
+ * same rules as any other start. Delay and time limit count from the request.
  *
  * Invariants:
  * - A request is deleted in the transaction that starts its item. If it is in another database, it is deleted
  *   after that commit, and the item's id makes a repeat harmless.
  * - Requests with the same id or debounce key take effect in their order. Every process reads from the oldest
- *   request, and waits for rows that another process is deleting. With SKIP LOCKED, an older input could replace
- *   a newer input.
+ *   request, and waits for rows that another process is deleting. With SKIP LOCKED, an older input could
+ *   replace a newer input.
  * - A request that cannot be written now, for example behind an open transaction with the same id, holds back
  *   only the requests with its id or key.
  * - The caller has committed, so a refusal cannot be thrown. It becomes an item that fails with that cause,
@@ -26,9 +26,9 @@ import type { NewItem } from '../rows/rows.ts'
 import { newItem, prepareStart, startManySteps, startSteps } from './start.ts'
 
 interface Route {
-  /** Has the requests. */
+  /** The store that has the requests. */
   readonly source: Store
-  /** Gets the items. */
+  /** The store in which the items are started. */
   readonly target: Store
 }
 
@@ -46,9 +46,12 @@ interface PreparedStart {
   readonly row: NewItem
 }
 
-/** Starts that share one INSERT. */
+/** The most requests that are read at once, and started with one INSERT. */
 const BATCH_MAX = 100
-/** Starts with a statement each. Many of them could exceed the transaction's time limit, again and again. */
+/**
+ * The most starts in one transaction, if each needs its own statement. A larger batch could time out on every
+ * retry.
+ */
 const SINGLES_MAX = 10
 const HELD_BACK_MAX = 10_000
 
@@ -77,7 +80,10 @@ export async function startRequested(
   for (const error of failures.values()) if (!isHoldfastError(error, 'LOCK_TIMEOUT')) throw error
 }
 
-/** Starts the item with this id ahead of any backlog, if it was requested with the name of one of `definitions`. */
+/**
+ * Starts the item with this id ahead of any backlog, if it was requested with the name of one of
+ * `definitions`.
+ */
 export async function startRequestedId(
   route: Route,
   definitions: ReadonlyMap<string, ResolvedDefinition>,
@@ -99,7 +105,8 @@ export async function checkRequest(
   { json, options }: Pick<StartRequest, 'json' | 'options'>,
 ): Promise<NewItem> {
   const input = parseOptionalJson(`input of ${definition.kind} "${definition.name}"`, json ?? undefined)
-  // The async context of this worker says nothing about the caller.
+  // Capture no context. The async context here belongs to this worker, and not to the program that requested
+  // the start.
   return prepareStart(store, definition, input, { ...options, hasContext: false })
 }
 
@@ -126,7 +133,8 @@ function refusedRow(
   const { priority, totalTimeoutMs, ...checked } = options
   const input = encodeRefusedStart({ json, options: checked, ...(takenId !== undefined && { takenId }) })
   const row = newItem(definition, id, input, { priority, totalTimeoutMs, context: null })
-  // It fails at once, and does not wait for its delay or for a limit.
+  // The item only has to fail, so it gets no delay and waits for no limit. Its deadline stays where the delay
+  // would have put it, in case an operator retries it.
   const limitMs = row.totalTimeoutMs === null ? null : row.totalTimeoutMs + (options.delayMs ?? 0)
   return { ...row, isLimited: false, startedAtMs: requestedAtMs, totalTimeoutMs: limitMs }
 }
@@ -136,7 +144,10 @@ function subjectOf({ id, debounce, uniqueKey }: NewItem): string {
   return key === null ? `id ${id}` : `key ${key}`
 }
 
-/** Starts all items or none. Returns false if one of them may have caused a failure. */
+/**
+ * Starts all items with one statement, or none. Returns false after an error that a single start may have
+ * caused. The caller then starts them one by one.
+ */
 async function startTogether(
   route: Route,
   starts: readonly PreparedStart[],
@@ -158,7 +169,10 @@ async function startTogether(
   }
 }
 
-/** Starts the items in their order, until a statement fails. Returns the row of that statement. */
+/**
+ * Starts the items one by one, in their order, until a start fails. Returns that item with its error, or
+ * undefined if all were started.
+ */
 async function startSingly(
   route: Route,
   definition: ResolvedDefinition,
@@ -186,7 +200,10 @@ function isOutage(error: unknown): boolean {
   return isHoldfastError(error) && STORE_FAILURES.has(error.code)
 }
 
-/** Deletes the requests that still exist, if `start` commits their items in the target. */
+/**
+ * Deletes those of the requests that still exist, and calls `start` with them in a transaction of the target.
+ * The deletion commits only if that transaction does.
+ */
 async function takeRequests(
   { source, target }: Route,
   starts: readonly PreparedStart[],
@@ -219,7 +236,10 @@ async function startOne(
   }
 }
 
-/** Returns the ids of the requests that no other process has deleted. Waits for such a process. */
+/**
+ * Deletes the requests, and returns the ids of those that this transaction has deleted. If another process is
+ * deleting one of them, waits for that process to commit or roll back.
+ */
 async function deleteRequests(tx: Transaction, starts: readonly PreparedStart[]): Promise<Set<string>> {
   const { table, dialect } = tx.store
   const isGiven = dialect.isOneOf(
@@ -239,10 +259,12 @@ interface RequestRow
     Record<'requested_at_ms' | 'priority' | 'delay_ms' | 'total_timeout_ms', unknown> {}
 
 async function readRequests(store: Store, condition: Sql): Promise<StartRequest[]> {
-  const rows = await store.read<RequestRow>(
-    sql`select request_id, requested_at_ms, name, id, input, priority, delay_ms, total_timeout_ms
-      from ${store.table('work_request')} where ${condition} order by number limit ${sql.raw(String(BATCH_MAX))}`,
-  )
+  const rows = await store.read<RequestRow>(sql`
+    select request_id, requested_at_ms, name, id, input, priority, delay_ms, total_timeout_ms
+    from ${store.table('work_request')}
+    where ${condition}
+    order by number
+    limit ${sql.raw(String(BATCH_MAX))}`)
   // A negative delay means now.
   const amount = (value: unknown) => (value === null ? undefined : Math.max(0, Number(value)))
   return rows.map((row) => ({

@@ -83,8 +83,8 @@ export function newItem(
 }
 
 /**
- * If the caller chose a job's id, a repeated start is recognized only while the row exists. Such a job is therefore kept for
- * 30 days instead of one.
+ * If the caller chose a job's id, a repeated start is recognized only while the row exists. Such a job is
+ * therefore kept for 30 days instead of one.
  */
 function retentionOf({ options }: ResolvedDefinition, isNamed: boolean): number | null {
   return options.retentionMs ?? (isNamed ? WORK_RETENTION_MS : null)
@@ -215,7 +215,10 @@ export function startTogether(
   )
 }
 
-/** Applies the rules of a running attempt to starts that commit by themselves. */
+/**
+ * Runs `commit` for starts that commit by themselves. Inside an attempt of a job or a step, it also warns of
+ * starts that a retry would repeat, and tells the attempt whether the commit has succeeded.
+ */
 function commitAlone<T>(
   store: Store,
   { kind, name }: ResolvedDefinition,
@@ -227,7 +230,10 @@ function commitAlone<T>(
   return reportToAttempt(store, commit(), () => rows.map(identityOf))
 }
 
-/** Many rows of a loop can share one key, so a start with a key repairs only a start with the same input. */
+/**
+ * Returns the identity by which an attempt recognizes that a later start makes up for a failed one. A key
+ * alone is not enough, because the starts of a loop can share one key. So their inputs must be equal too.
+ */
 function identityOf({
   name,
   id,
@@ -245,10 +251,16 @@ function hasKey({ debounce, uniqueKey }: NewItem): boolean {
   return debounce !== undefined || uniqueKey !== null
 }
 
-/** At a higher isolation level, concurrent starts of one id or key would fail each other. */
+/**
+ * The options of a transaction that only starts items. At a higher isolation level, concurrent starts of one
+ * id or key would fail with serialization errors.
+ */
 const OWN_TRANSACTION = { isolation: 'read-committed' } as const
 
-/** A start reserves no slot, so only the first one of a transaction stays in its process. */
+/**
+ * The transactions that have assigned an item to a runner in this process. Only the first start of a
+ * transaction may do that. It reserves no slot, so further starts would all count on the same free slot.
+ */
 const hasLocalStart = new WeakSet<Transaction>()
 
 /**
@@ -337,8 +349,10 @@ async function readStart(
   { owner }: Guard,
 ): Promise<{ readonly incarnation: number | undefined; readonly epoch: bigint }> {
   const [row] = await store.read<{ incarnation: unknown; epoch: string | number | bigint | null }>(
-    sql`select (select incarnation from ${store.table('work')} where id = ${id}) as incarnation, (select epoch from
-      ${leaseOf(store, owner)}) as epoch`,
+    sql`
+      select
+        (select incarnation from ${store.table('work')} where id = ${id}) as incarnation,
+        (select epoch from ${leaseOf(store, owner)}) as epoch`,
   )
   const incarnation = row?.incarnation ?? undefined
   return {

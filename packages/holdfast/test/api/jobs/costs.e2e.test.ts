@@ -168,5 +168,5 @@ it('sends the claim that the design note prints', async () => {
       .replace(/--.*/g, '')
       .match(/\w+|\S/g)
       ?.join(' ')
-  expect(wordsOf(sent.find(({ text }) => text.startsWith('with usage'))?.text)).toBe(wordsOf(printed))
+  expect(wordsOf(sent.find(({ text }) => /^\s*with\s+usage/.test(text))?.text)).toBe(wordsOf(printed))
 })

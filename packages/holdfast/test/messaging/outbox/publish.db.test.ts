@@ -178,7 +178,7 @@ it('inserts all messages of a transaction with one statement before COMMIT', asy
     'select pg_backend_pid() as pid',
     expect.stringContaining('holdfast_schema'),
     'select 1',
-    expect.stringMatching(/^insert /),
+    expect.stringMatching(/^\s*insert /),
   ])
   expect(await countRows(opened.store, 'outbox')).toBe(100)
 })

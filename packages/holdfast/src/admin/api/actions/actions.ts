@@ -121,7 +121,8 @@ export async function runAction(
   checkArguments(
     request.action,
     !isCut ||
-      `more than ${maxItems.toLocaleString('en')} items match, so nothing was changed; select fewer, for example with --older-than`,
+      `more than ${maxItems.toLocaleString('en')} items match, so nothing was changed; ` +
+        'select fewer, for example with --older-than',
   )
   const id = dryRun ? undefined : await openEntry(store, entryOf(request, actor, workNames))
   const [ids, skipped]: [string[], ItemResult[]] = [[], refused.slice(0, SKIPPED_MAX)]
@@ -229,10 +230,13 @@ async function change(
 }
 
 async function readPlan(store: Store, { id, action }: Pick<ActionPlan, 'id' | 'action'>, actor: string) {
-  const [row] = await store.read<{ selection: string | null; progress: string | null; totals: string }>(
-    sql`select selection, progress, totals from ${store.table('audit')}
-      where id = ${id} and action_name = ${action} and actor = ${actor} and at_ms > ${store.dialect.nowMs} - ${PLAN_MS}`,
-  )
+  const [row] = await store.read<{ selection: string | null; progress: string | null; totals: string }>(sql`
+    select selection, progress, totals
+    from ${store.table('audit')}
+    where id = ${id}
+      and action_name = ${action}
+      and actor = ${actor}
+      and at_ms > ${store.dialect.nowMs} - ${PLAN_MS}`)
   if (row !== undefined) return row
   throw new HoldfastError('CONFIG_INVALID', {
     subject: action,
@@ -249,10 +253,12 @@ function claimBatch(
 ): Promise<boolean> {
   return store.transaction(
     async (tx) => {
-      const changed = await tx.execute(
-        sql`update ${store.table('audit')} set progress = ${JSON.stringify(progress)}
-        where id = ${id} and state <> 'done' and coalesce(progress, '') = ${before ?? ''}`,
-      )
+      const changed = await tx.execute(sql`
+        update ${store.table('audit')}
+        set progress = ${JSON.stringify(progress)}
+        where id = ${id}
+          and state <> 'done'
+          and coalesce(progress, '') = ${before ?? ''}`)
       if (changed === 1) await recordStart(storeIn(tx), id, idsOf(items))
       return changed === 1
     },

@@ -41,11 +41,15 @@ export async function openEntry(
   selection: string | null = null,
 ): Promise<string> {
   const id = randomUUID()
-  await store.execute(
-    sql`insert into ${store.table('audit')} (id, at_ms, actor, action_name, target, state, totals, results, selection, sent)
-      values (${id}, ${store.dialect.nowMs}, ${actor}, ${action}, ${JSON.stringify(filter)}, 'planned', ${JSON.stringify(NONE)}, '[]',
-        ${selection}, ${value === undefined ? null : encodeWorkValue('the value', value)})`,
-  )
+  await store.execute(sql`
+    insert into ${store.table('audit')} (
+      id, at_ms, actor, action_name, target, state, totals, results, selection, sent
+    )
+    values (
+      ${id}, ${store.dialect.nowMs}, ${actor}, ${action}, ${JSON.stringify(filter)}, 'planned',
+      ${JSON.stringify(NONE)}, '[]', ${selection},
+      ${value === undefined ? null : encodeWorkValue('the value', value)}
+    )`)
   return id
 }
 
@@ -108,10 +112,13 @@ function writeResults(
         isDone || row?.state === 'done'
           ? sql`state = 'done', selection = null, progress = null`
           : sql`state = 'running'`
-      await tx.execute(
-        sql`update ${table('audit')} set ${state}, at_ms = ${dialect.nowMs}, totals = ${JSON.stringify(totals)}, results = ${JSON.stringify(kept)}
-          where id = ${id}`,
-      )
+      await tx.execute(sql`
+        update ${table('audit')}
+        set ${state},
+          at_ms = ${dialect.nowMs},
+          totals = ${JSON.stringify(totals)},
+          results = ${JSON.stringify(kept)}
+        where id = ${id}`)
       return totals
     },
     { isolation: 'read-committed' },
@@ -151,8 +158,12 @@ export async function listAudit(reader: BoundedReader, request: PageRequest): Pr
     time: 'at_ms',
     ranges: [sql`state = 'running'`, sql`state = 'done'`],
   }
-  const columns = sql`actor, action_name, state, totals, results, ${limited('sent', FILTER_SHOWN_MAX)},
-    case when octet_length(target) > ${FILTER_SHOWN_MAX} then '{"note":"too long to show"}' else target end as target`
+  const columns = sql`
+    actor, action_name, state, totals, results, ${limited('sent', FILTER_SHOWN_MAX)},
+    case
+      when octet_length(target) > ${FILTER_SHOWN_MAX} then '{"note":"too long to show"}'
+      else target
+    end as target`
   const page = await readPage<
     PositionedRow &
       Record<'actor' | 'action_name' | 'target' | 'state' | 'totals' | 'results', string> & {

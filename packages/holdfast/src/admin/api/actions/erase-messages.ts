@@ -30,8 +30,13 @@ const WAITING = {
 export async function findMessages(tx: Transaction, where: Sql): Promise<StoredMessage[]> {
   const { table } = tx.store
   const from = (name: string, place: string, obstacle: Sql): Sql =>
-    sql`select cast(${sql.raw(place)} as text) as place, topic, message_id, headers,
-      cast(${obstacle} as text) as obstacle from ${table(name)} as m where ${where}`
+    sql`
+      select
+        cast(${sql.raw(place)} as text) as place,
+        topic, message_id, headers,
+        cast(${obstacle} as text) as obstacle
+      from ${table(name)} as m
+      where ${where}`
   const selects = [
     ...Object.entries(WAITING).map(([name, obstacle]) => from(name, "''", sql`${obstacle}`)),
     from(
@@ -66,10 +71,11 @@ export async function eraseMessages(tx: Transaction, messages: readonly StoredMe
   for (const topic of new Set(finished.map((one) => one.topic).sort())) {
     const offsets = finished.flatMap((one) => (one.topic === topic ? BigInt(one.place) : []))
     await lockTopic(tx, topic) // no new group copies the messages now
-    const count = await tx.execute(
-      sql`delete from ${table('queue_message')} as m
-        where topic = ${topic} and ${dialect.isOneOf(sql`log_offset`, 'bigint', offsets)} and not ${isUnfinished(tx.store)}`,
-    )
+    const count = await tx.execute(sql`
+      delete from ${table('queue_message')} as m
+      where topic = ${topic}
+        and ${dialect.isOneOf(sql`log_offset`, 'bigint', offsets)}
+        and not ${isUnfinished(tx.store)}`)
     await lockTopic(tx, topic, count)
     deleted += count
   }
@@ -77,6 +83,13 @@ export async function eraseMessages(tx: Transaction, messages: readonly StoredMe
 }
 
 function isUnfinished({ table }: Store): Sql {
-  return sql`exists (select 1 from ${table('queue_group')} as g cross join ${table('queue_pending')} as p
-    where g.topic = m.topic and p.group_id = g.id and p.partition_no = m.partition_no % g.partitions and p.log_offset = m.log_offset)`
+  return sql`exists (
+    select 1
+    from ${table('queue_group')} as g
+    cross join ${table('queue_pending')} as p
+    where g.topic = m.topic
+      and p.group_id = g.id
+      and p.partition_no = m.partition_no % g.partitions
+      and p.log_offset = m.log_offset
+  )`
 }

@@ -73,9 +73,11 @@ async function describeKeyless(tx: Transaction): Promise<string[]> {
   const requested = await tx.query<{ name: string }>(
     sql`select distinct name from ${table('work_request')} order by name`,
   )
-  const refused = await tx.query<{ name: string }>(
-    sql`select distinct name from ${table('work')} where input like ${`${REFUSED_START_PREFIX}%`} order by name`,
-  )
+  const refused = await tx.query<{ name: string }>(sql`
+    select distinct name
+    from ${table('work')}
+    where input like ${`${REFUSED_START_PREFIX}%`}
+    order by name`)
   return [
     ...requested.map(
       ({ name }) => `${name}: requested starts have no key yet; erase again after a worker has run them`,
@@ -102,16 +104,25 @@ async function describeUnreached(
   // The journal does not record on which database a transaction step has run, nor what a plain step has called.
   // `callStep` and the transactions of `holdfast serve` reach participants from plain steps.
   // A job whose first attempt has succeeded has no call in the journal.
-  const callers = await tx.query<{ id: string }>(
-    sql`select id from ${table('work')} as s where ${dialect.isOneOf(
-      sql`id`,
-      'text',
-      work.map(({ id }) => id),
-    )}
-      and ((s.kind = 'job' and s.phase = 'completed')
-        or exists (select 1 from ${table('work_call')} as c where c.incarnation = s.incarnation
-          and c.kind in ('step', 'http', 'thrift', 'tcc', 'message', 'transaction', 'two-phase'))) order by id`,
+  const isFound = dialect.isOneOf(
+    sql`id`,
+    'text',
+    work.map(({ id }) => id),
   )
+  const callers = await tx.query<{ id: string }>(sql`
+    select id
+    from ${table('work')} as s
+    where ${isFound}
+      and (
+        (s.kind = 'job' and s.phase = 'completed')
+        or exists (
+          select 1
+          from ${table('work_call')} as c
+          where c.incarnation = s.incarnation
+            and c.kind in ('step', 'http', 'thrift', 'tcc', 'message', 'transaction', 'two-phase')
+        )
+      )
+    order by id`)
   const lines = callers.map(
     ({ id }) => `${id}: if its steps ran in other databases, run "holdfast erase --work-id ${id}" in each`,
   )
@@ -150,13 +161,26 @@ export async function eraseWork(tx: Transaction, items: readonly Item[]): Promis
   if (items.length === 0) return []
   const { table, dialect } = tx.store
   const seen = new Map(items.map(([id, incarnation]) => [id.slice(ITEM_PREFIX.length), incarnation]))
-  const withAncestors = (ids: readonly string[]): Sql => sql`id in (with recursive above as (
-    select id, parent_id from ${table('work')} where ${among(tx, 'id', ids)}
-    union select p.id, p.parent_id from above join ${table('work')} as p on p.id = above.parent_id) select id from above)`
+  const withAncestors = (ids: readonly string[]): Sql => sql`id in (
+    with recursive above as (
+      select id, parent_id
+      from ${table('work')}
+      where ${among(tx, 'id', ids)}
+      union
+      select p.id, p.parent_id
+      from above
+      join ${table('work')} as p on p.id = above.parent_id
+    )
+    select id
+    from above
+  )`
   // A retry of an ancestor would need the data. It locks the ancestor's row too.
-  await tx.query(
-    sql`select 1 from ${table('work')} where ${withAncestors([...seen.keys()])} order by id${dialect.forUpdate()}`,
-  )
+  await tx.query(sql`
+    select 1
+    from ${table('work')}
+    where ${withAncestors([...seen.keys()])}
+    order by id
+    ${dialect.forUpdate()}`)
   const present = await readWork(tx, among(tx, 'id', [...seen.keys()]))
   const messages = await messagesOf(tx, [...seen.keys()])
   for (const id of withUnfinished(messages)) seen.delete(id ?? '')
@@ -173,22 +197,48 @@ export async function eraseWork(tx: Transaction, items: readonly Item[]): Promis
     work.map((item) => Number(item.incarnation)),
   )
   const audits = among(tx, 'id', await auditsOf(tx, ids))
+  const barriers = among(tx, 'id', await barriersOf(tx, ids))
   const statements = [
     sql`update ${table('work')} set is_erased = 1 where ${withAncestors(ids)} and ended_at_ms is not null`,
-    sql`update ${table('work')} set input = null, output = null, context = null, reason = ${ERASED_REASON}, cause = null
-      where ${among(tx, 'id', ids)} and ${isOwn}`,
-    sql`update ${table('work_call')} set result = null, error = null, failure = null, failed_attempts = null where ${isOwn}`,
+    sql`
+      update ${table('work')}
+      set input = null,
+        output = null,
+        context = null,
+        reason = ${ERASED_REASON},
+        cause = null
+      where ${among(tx, 'id', ids)}
+        and ${isOwn}`,
+    sql`
+      update ${table('work_call')}
+      set result = null,
+        error = null,
+        failure = null,
+        failed_attempts = null
+      where ${isOwn}`,
     sql`update ${table('work_signal')} set payload = null, refusal = null where ${isOwn}`,
     ...work.flatMap(({ id, incarnation, parent_incarnation: parent }) =>
       parent === null
         ? []
         : [
-            sql`update ${table('work_signal')} set payload = null where incarnation = ${Number(parent)} and name = ${endOfChild(Number(incarnation))}`,
-            sql`update ${table('work_call')} set result = null, error = null, failure = null
-              where incarnation = ${Number(parent)} and kind = 'child' and substr(${id}, length(${id}) - length(step)) = '/' || step`,
+            sql`
+              update ${table('work_signal')}
+              set payload = null
+              where incarnation = ${Number(parent)}
+                and name = ${endOfChild(Number(incarnation))}`,
+            sql`
+              update ${table('work_call')}
+              set result = null, error = null, failure = null
+              where incarnation = ${Number(parent)}
+                and kind = 'child'
+                and substr(${id}, length(${id}) - length(step)) = '/' || step`,
           ],
     ),
-    sql`update ${table('idempotency_record')} set result = ${ERASED_RESULT} where ${HAS_STEP_RESULT} and ${among(tx, 'id', await barriersOf(tx, ids))}`,
+    sql`
+      update ${table('idempotency_record')}
+      set result = ${ERASED_RESULT}
+      where ${HAS_STEP_RESULT}
+        and ${barriers}`,
     sql`update ${table('audit')} set sent = null, selection = null where ${audits}`,
   ]
   for (const statement of statements) await tx.execute(statement)
@@ -200,11 +250,15 @@ export async function eraseWork(tx: Transaction, items: readonly Item[]): Promis
 }
 
 function readWork(tx: Transaction, where: Sql): Promise<Found[]> {
-  return tx.query<Found>(
-    sql`select id, incarnation, parent_id, parent_incarnation, case when ended_at_ms is null then 'is ' || ${currentState(tx.store)}
-        when ${hasAncestor(tx.store, sql`s`, sql`ended_at_ms is null`)} then 'belongs to an unfinished saga' end as obstacle
-      from ${tx.store.table('work')} as s where ${where}`,
-  )
+  return tx.query<Found>(sql`
+    select
+      id, incarnation, parent_id, parent_incarnation,
+      case
+        when ended_at_ms is null then 'is ' || ${currentState(tx.store)}
+        when ${hasAncestor(tx.store, sql`s`, sql`ended_at_ms is null`)} then 'belongs to an unfinished saga'
+      end as obstacle
+    from ${tx.store.table('work')} as s
+    where ${where}`)
 }
 
 /** Finds the commands and replies of all incarnations of these items. */
@@ -222,12 +276,15 @@ async function messagesOf(tx: Transaction, ids: readonly string[]): Promise<Stor
   return found
 }
 
-const HAS_STEP_RESULT = sql`scope like 'participant/%' and result not in (${COMPENSATED_MARK}, ${ERASED_RESULT})`
+const HAS_STEP_RESULT = sql`
+  scope like 'participant/%' and result not in (${COMPENSATED_MARK}, ${ERASED_RESULT})`
 
 async function barriersOf(tx: Transaction, ids: readonly string[]): Promise<string[]> {
-  const rows = await tx.query<{ id: string }>(
-    sql`select distinct id from ${tx.store.table('idempotency_record')} where ${HAS_STEP_RESULT} and ${contains('id', ids)}`,
-  )
+  const rows = await tx.query<{ id: string }>(sql`
+    select distinct id
+    from ${tx.store.table('idempotency_record')}
+    where ${HAS_STEP_RESULT}
+      and ${contains('id', ids)}`)
   return rows.map(({ id }) => id).filter((caller) => ids.includes(parseIdentity(caller)?.id ?? caller))
 }
 

@@ -57,9 +57,10 @@ async function change(tx: Transaction, filter: EraseFilter, items: readonly Item
         done.push(id)
     }
     if (seen !== 'once') continue
-    await tx.execute(
-      sql`update ${tx.store.table('idempotency_record')} set result = ${ERASED_RESULT} where ${hasScope(filter.onceScope as string)}`,
-    )
+    await tx.execute(sql`
+      update ${tx.store.table('idempotency_record')}
+      set result = ${ERASED_RESULT}
+      where ${hasScope(filter.onceScope as string)}`)
     done.push(id)
   }
   return resultsOf(items, done)
@@ -70,10 +71,12 @@ const SCHEDULE_PREFIX = 'schedule '
 /** A schedule would copy its input into new jobs, so it is deleted. Its id counts as a key too. */
 async function selectSchedules(tx: Transaction, { workKey }: EraseFilter): Promise<Item[]> {
   if (workKey === undefined) return []
-  const rows = await tx.query<{ name: string }>(
-    sql`select name from ${tx.store.table('work_schedule')}
-      where is_declared = 0 and (work_key = ${workKey} or name = work_name || '/' || ${workKey}) order by name`,
-  )
+  const rows = await tx.query<{ name: string }>(sql`
+    select name
+    from ${tx.store.table('work_schedule')}
+    where is_declared = 0
+      and (work_key = ${workKey} or name = work_name || '/' || ${workKey})
+    order by name`)
   return rows.map(({ name }) => [SCHEDULE_PREFIX + name, 'schedule'])
 }
 
@@ -82,5 +85,8 @@ function hasKey({ messageKey = '', topic }: EraseFilter): Sql {
 }
 
 function hasScope(scope: string): Sql {
-  return sql`scope in (${ONCE_SCOPES.server}, ${ONCE_SCOPES.client}) and phase = ${scope} and result <> ${ERASED_RESULT}`
+  return sql`
+    scope in (${ONCE_SCOPES.server}, ${ONCE_SCOPES.client})
+    and phase = ${scope}
+    and result <> ${ERASED_RESULT}`
 }

@@ -165,13 +165,21 @@ function work(context: Context, request: WorkRequest): Targets {
   // An item might resume after the action is planned, and fail on another call. The action must skip such an item.
   // The end of a stuck item's `reason` identifies its call.
   const failingOn = decided
-    ? sql`case when phase = 'stuck' then substr(reason, ${store.dialect.greatest}(1, length(reason) - 300))
-        when ended_at_ms is null then (select min(c.position || '/' || c.stage) from ${store.table('work_call')} as c
-          where c.incarnation = s.incarnation and c.attempts > 0) end`
+    ? sql`case
+        when phase = 'stuck' then substr(reason, ${store.dialect.greatest}(1, length(reason) - 300))
+        when ended_at_ms is null
+        then (
+          select min(c.position || '/' || c.stage)
+          from ${store.table('work_call')} as c
+          where c.incarnation = s.incarnation
+            and c.attempts > 0
+        )
+      end`
     : sql`null`
   const columns = sql`name, incarnation, retry_id, ${failingOn} as failing_on`
   const seenOf = ({ at_ms, incarnation, retry_id, failing_on }: SeenItem) =>
-    `${isPurge ? `${at_ms} ` : ''}${retry_id ?? incarnation}${failing_on === null ? '' : createHash('sha1').update(failing_on).digest('base64url')}`
+    `${isPurge ? `${at_ms} ` : ''}${retry_id ?? incarnation}` +
+    `${failing_on === null ? '' : createHash('sha1').update(failing_on).digest('base64url')}`
   const applies = allOf(condition, isPurge && sql`not ${hasAncestor(store, sql`s`, sql`1 = 1`)}`)
   async function scan(reader: BoundedReader, asOfMs: number): Promise<Scan> {
     const all = await scanWork(isPurge ? { ...reader, nowMs: asOfMs } : reader, filter, states)
@@ -203,9 +211,12 @@ function work(context: Context, request: WorkRequest): Targets {
       try {
         return await store.transaction(
           async (tx) => {
-            const rows = await tx.query<SeenItem>(
-              sql`select id, started_at_ms as at_ms, ${columns} from ${store.table('work')} as s where ${where} order by id${store.dialect.forUpdate()}`,
-            )
+            const rows = await tx.query<SeenItem>(sql`
+              select id, started_at_ms as at_ms, ${columns}
+              from ${store.table('work')} as s
+              where ${where}
+              order by id
+              ${store.dialect.forUpdate()}`)
             const unchanged = rows.filter((row) => seen.get(row.id) === seenOf(row))
             if (isPurge) await removeWithChildren(tx, unchanged)
             else for (const { id } of unchanged) await applyToItem(tx, request, id)
@@ -268,9 +279,11 @@ async function applyToItem(tx: BegunTransaction, request: WorkRequest, id: strin
 async function endDelay(tx: BegunTransaction, id: string): Promise<void> {
   const { store } = tx
   const { nowMs } = store.dialect
-  const changed = await tx.query<{ name: string }>(
-    sql`update ${store.table('work')} set due_at_ms = ${nowMs}, deadline_at_ms = deadline_at_ms - due_at_ms + ${nowMs} where id = ${id} returning name`,
-  )
+  const changed = await tx.query<{ name: string }>(sql`
+    update ${store.table('work')}
+    set due_at_ms = ${nowMs}, deadline_at_ms = deadline_at_ms - due_at_ms + ${nowMs}
+    where id = ${id}
+    returning name`)
   for (const { name } of changed) wakeAfter(tx, () => wakeRunner(store, name))
 }
 

@@ -77,10 +77,13 @@ async function askConsumer(
   [, scope, topic, , , id]: MessageAddress,
   request: string,
 ): Promise<boolean> {
-  const changed = await store.execute(
-    sql`update ${store.table('inbox_parked')} set request = ${request}
-      where message_id = ${id} and scope = ${scope} and topic = ${topic} and coalesce(request, '') <> 'give-up'`,
-  )
+  const changed = await store.execute(sql`
+    update ${store.table('inbox_parked')}
+    set request = ${request}
+    where message_id = ${id}
+      and scope = ${scope}
+      and topic = ${topic}
+      and coalesce(request, '') <> 'give-up'`)
   return changed === 1
 }
 
@@ -91,23 +94,29 @@ async function changeBlocked(
   request: string,
 ): Promise<boolean> {
   const name = outboxOf(source) ?? ''
-  const row = sql`from ${store.table('outbox_parked')} where name = ${name} and sequence = ${BigInt(place)} and message_id = ${id}`
+  const row = sql`
+    from ${store.table('outbox_parked')}
+    where name = ${name}
+      and sequence = ${BigInt(place)}
+      and message_id = ${id}`
   const isChanged = await store.transaction(
     async (tx) => {
-      const isDue = await tx.execute(
-        sql`update ${store.table('outbox_key_queue')} set due_at_ms = 1 where name = ${name} and key_queue = (select key_queue ${row})`,
-      )
+      const isDue = await tx.execute(sql`
+        update ${store.table('outbox_key_queue')}
+        set due_at_ms = 1
+        where name = ${name}
+          and key_queue = (select key_queue ${row})`)
       if (isDue === 0 || request === 'retry') return isDue === 1
       const [found] = await tx.query<{ error: string | null }>(
         sql`select error ${row}${store.dialect.forUpdate()}`,
       )
       if (found === undefined) return false
       const { headline, group = '' } = parseError(found.error ?? '')
-      const copied = sql`partition_no, attempts, published_at_ms, message_id, topic, message_key, payload, headers, error`
-      await tx.execute(
-        sql`insert into ${store.table('dead_letter')} (id, source, reason, cause, ${copied})
-          select ${randomUUID()}, ${source}, ${headline}, ${group}, ${copied} ${row}`,
-      )
+      const copied = sql`
+        partition_no, attempts, published_at_ms, message_id, topic, message_key, payload, headers, error`
+      await tx.execute(sql`
+        insert into ${store.table('dead_letter')} (id, source, reason, cause, ${copied})
+        select ${randomUUID()}, ${source}, ${headline}, ${group}, ${copied} ${row}`)
       await tx.execute(sql`delete ${row}`)
       return true
     },
@@ -153,10 +162,11 @@ export function sessions({ store, read }: Context, ids: readonly string[]): Targ
         .filter(({ id }) => id !== '0' && ids.includes(id))
         .map(({ id, seen }) => [id, seen]),
     async (id, seen) => {
-      const [row] = await store.query<{ ended: unknown }>(
-        sql`select pg_terminate_backend(pid) as ended from pg_stat_activity as b
-          where pid = cast(${id} as integer) and ${TRANSACTION_OF_SESSION} = ${seen}`,
-      )
+      const [row] = await store.query<{ ended: unknown }>(sql`
+        select pg_terminate_backend(pid) as ended
+        from pg_stat_activity as b
+        where pid = cast(${id} as integer)
+          and ${TRANSACTION_OF_SESSION} = ${seen}`)
       return row?.ended === true
     },
   )

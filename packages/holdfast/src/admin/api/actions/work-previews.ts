@@ -38,9 +38,11 @@ export async function previewSignal(
   items: Item[],
 ): Promise<Omit<Selected, 'note'>> {
   const ids = items.map(([id]) => id)
-  const rows = await store.read<{ id: string; waits: string | null }>(
-    sql`select id, waits from ${store.table('work')} where ${store.dialect.isOneOf(sql`id`, 'text', ids)} order by id`,
-  )
+  const rows = await store.read<{ id: string; waits: string | null }>(sql`
+    select id, waits
+    from ${store.table('work')}
+    where ${store.dialect.isOneOf(sql`id`, 'text', ids)}
+    order by id`)
   const warnings = rows.flatMap(({ id, waits }) => {
     const awaited = waitsOf(waits).flatMap((wait) => (wait.for === 'signal' ? wait.name : []))
     if (awaited.length === 0 || awaited.includes(name)) return []

@@ -77,7 +77,8 @@ export type ActionRequest =
   | { readonly action: 'sessions.end' | 'fences.reset' | 'two-phase.forget'; readonly filter: Ids }
   /**
    * Resumes a stuck item, runs a failed one again, or ends the delay of a call that is being retried. The item keeps
-   * its id and its signals. Without `ids`, `from`, `state: 'retrying'` or `waitsFor: 'retry'`, the filter selects only items that gave up.
+   * its id and its signals. Without `ids`, `from`, `state: 'retrying'` or `waitsFor: 'retry'`, the filter
+   * selects only items that gave up.
    */
   | ({
       readonly action: 'work.retry'
@@ -104,7 +105,10 @@ export type ActionRequest =
   | ({
       readonly action: 'work.skip'
       readonly filter: ActionTarget<WorkSelection>
-      /** The name of the call. Default: the only failing call, or all calls that the saga has left open, or else the last skipped one. */
+      /**
+       * The name of the call. Default: the only failing call, or all calls that the saga has left open, or
+       * else the last skipped one.
+       */
       readonly step?: string | undefined
       /** The result that the saga's code receives for the call. Default: none. */
       readonly result?: unknown

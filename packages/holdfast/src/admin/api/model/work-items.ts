@@ -32,9 +32,10 @@ export interface WorkSelection {
   /** The minimum time since the start of the item. Default: any age. */
   readonly olderThanMs?: number
   /**
-   * Text to find in the id, key, reason or input. The other filters apply first. A list has exact ids and keys first, then failed,
-   * stuck and retrying work, and then the rest. One page searches at most 10,000 rows of each, or 2,500 with `redact`, and its
-   * `next` continues the search. An action searches only the oldest rows. Default: none.
+   * Text to find in the id, key, reason or input. The other filters apply first. A list has exact ids and
+   * keys first, then failed, stuck and retrying work, and then the rest. One page searches at most 10,000
+   * rows of each, or 2,500 with `redact`, and its `next` continues the search. An action searches only the
+   * oldest rows. Default: none.
    */
   readonly search?: string
 }
@@ -94,7 +95,10 @@ export interface AttemptView {
 }
 
 export interface WorkDetailsView extends WorkSummary {
-  /** The last 10 failed attempts of a job or a schedule's run, and the one that runs or has succeeded. Oldest first. Empty for a saga. */
+  /**
+   * The last 10 failed attempts of a job or a schedule's run, and the one that runs or has succeeded. Oldest
+   * first. Empty for a saga.
+   */
   readonly latestAttempts: readonly AttemptView[]
   /** The actions that an operator can take in the item's current state, most useful first. */
   readonly actions: readonly WorkAction[]
@@ -141,9 +145,9 @@ export interface TimelineEntry {
    * `failing`: the call is being retried, or is stuck.
    * `refused`: the call failed without an effect.
    * `failed`: the call failed, but may have taken effect.
-   * `skipped`: an operator has let the item continue without it. If the saga had returned with the call open, the `kind` is `given-up`.
-   * `not-run`: the code has made the call after an abort, as in a `finally` after a cancellation. Its `kind` is `not-run` too.
-   * `decided`: the entry is a decision. `error` is its reason.
+   * `skipped`: an operator has let the item continue without it. If the saga had returned with the call open,
+   * the `kind` is `given-up`. `not-run`: the code has made the call after an abort, as in a `finally` after a
+   * cancellation. Its `kind` is `not-run` too. `decided`: the entry is a decision. `error` is its reason.
    */
   readonly status: 'begun' | 'failing' | 'done' | 'refused' | 'failed' | 'skipped' | 'not-run' | 'decided'
   /** The number of failed attempts. */

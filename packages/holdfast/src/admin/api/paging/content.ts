@@ -77,7 +77,10 @@ export function toErrorView(reader: BoundedReader, stored: string, name: string)
 /** Returns SQL that selects the headline of a stored error. Other text is selected unchanged. */
 export function headlineSql({ store }: BoundedReader, stored: Sql): Sql {
   const json = store.dialect.name === 'postgres' ? sql`cast(${stored} as json)` : stored
-  return sql`case when ${stored} like '{"%' then coalesce(${json} ->> 'headline', ${json} ->> 'message') else ${stored} end`
+  return sql`case
+    when ${stored} like '{"%' then coalesce(${json} ->> 'headline', ${json} ->> 'message')
+    else ${stored}
+  end`
 }
 
 export interface MessageContent {

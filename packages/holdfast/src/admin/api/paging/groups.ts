@@ -26,7 +26,10 @@ export interface Grouping<Column extends string> {
   readonly partial?: Sql
   /** The timestamp column from which `oldestAgeMs` is computed. */
   readonly time: string
-  /** True if the first rows in `order` are the oldest, although `time` is not in the index. The others are then counted in the index alone. */
+  /**
+   * True if the first rows in `order` are the oldest, although `time` is not in the index. The others are
+   * then counted in the index alone.
+   */
   readonly isOldestFirst?: boolean
   /** An SQL condition. `Group.marked` reports how many rows of each group satisfy it. */
   readonly isMarked?: (reader: BoundedReader) => Sql
@@ -121,14 +124,28 @@ export async function findKeys<Column extends string>(
     const name = sql.raw(`t.${column}`)
     const kept = sql.raw(['place', ...parents].map((parent) => `g.${parent}`).join(', '))
     const next = (after?: Sql) =>
-      sql`(select ${name} from ${store.table(table)} as t where ${allOf(partial, ...parents.map(isSame), after)} order by ${name} limit 1)`
-    const rows = await store.read<{ place: number; n: number; found: unknown }>(
-      sql`with recursive walk as (
-          select ${kept}, 1 as n, ${next()} as found from ${keyRows(reader, parents, keys)}
-          union all
-          select ${kept}, g.n + 1, ${next(sql`${name} > g.found`)} from walk as g where g.found is not null and g.n <= ${max}
-        ) select place, n, found from walk where found is not null`,
-    )
+      sql`(
+        select ${name}
+        from ${store.table(table)} as t
+        where ${allOf(partial, ...parents.map(isSame), after)}
+        order by ${name}
+        limit 1
+      )`
+    // For each key so far, `walk` finds the distinct values of the next column, with one index lookup for
+    // each value.
+    const rows = await store.read<{ place: number; n: number; found: unknown }>(sql`
+      with recursive walk as (
+        select ${kept}, 1 as n, ${next()} as found
+        from ${keyRows(reader, parents, keys)}
+        union all
+        select ${kept}, g.n + 1, ${next(sql`${name} > g.found`)}
+        from walk as g
+        where g.found is not null
+          and g.n <= ${max}
+      )
+      select place, n, found
+      from walk
+      where found is not null`)
     hasMore ||= rows.some(({ n }) => n > max)
     keys = rows
       .filter(({ n, found }) => n <= max && (i > 0 || (includes?.(String(found)) ?? true)))
@@ -184,10 +201,16 @@ async function countFirst<Column extends string>(
 ): Promise<Counted<Column>> {
   const { table, columns, partial, includes } = grouping
   const names = sql.names(columns)
-  const rows = await reader.store.read<Record<string, unknown> & { stats: string }>(
-    sql`select ${names}, ${FIGURES} as stats from (select ${names}, ${measured(reader, grouping)}
-      from ${reader.store.table(table)} where ${allOf(partial)} limit ${max + 1}) as counted group by ${names} order by ${names}`,
-  )
+  const rows = await reader.store.read<Record<string, unknown> & { stats: string }>(sql`
+    select ${names}, ${FIGURES} as stats
+    from (
+      select ${names}, ${measured(reader, grouping)}
+      from ${reader.store.table(table)}
+      where ${allOf(partial)}
+      limit ${max + 1}
+    ) as counted
+    group by ${names}
+    order by ${names}`)
   const hasMore = rows.reduce((sum, row) => sum + Number.parseInt(row.stats, 10), 0) > max
   const groups = rows.map((row) => {
     const key = Object.fromEntries(columns.map((column) => [column, String(row[column])])) as GroupKey<Column>
@@ -214,18 +237,28 @@ async function countEach<Column extends string>(
     ...columns.slice(0, -1).map(isSame),
     sql.raw(`t.${last} between g.${last} and g.${last}`),
   )
-  const rows = await reader.store.read<{ place: number; stats: string | null }>(
-    sql`select place, (select ${FIGURES} from (select ${measured(reader, grouping)} from ${reader.store.table(table)} as t
-        where ${where} order by ${sql.raw(`t.${last}, t.${order}`)} limit ${max + 1}) as counted) as stats
-      from ${keyRows(reader, columns, keys)}`,
-  )
+  const rows = await reader.store.read<{ place: number; stats: string | null }>(sql`
+    select
+      place,
+      (
+        select ${FIGURES}
+        from (
+          select ${measured(reader, grouping)}
+          from ${reader.store.table(table)} as t
+          where ${where}
+          order by ${sql.raw(`t.${last}, t.${order}`)}
+          limit ${max + 1}
+        ) as counted
+      ) as stats
+    from ${keyRows(reader, columns, keys)}`)
   return rows.flatMap(({ place, stats }) =>
     stats === null ? [] : [toGroup(reader, keys[Number(place)] as GroupKey<Column>, stats, max)],
   )
 }
 
 function measured(reader: BoundedReader, { time, isMarked }: Grouping<string>): Sql {
-  return sql`${sql.raw(time)} as at_ms, case when ${isMarked?.(reader) ?? sql`1 = 0`} then 1 else 0 end as marked`
+  return sql`
+    ${sql.raw(time)} as at_ms, case when ${isMarked?.(reader) ?? sql`1 = 0`} then 1 else 0 end as marked`
 }
 
 function toGroup<Column extends string>(

@@ -94,9 +94,13 @@ export async function readerIn(tx: BegunTransaction, timeoutMs: number): Promise
  */
 function settings({ dialect }: Store, timeoutMs: number): Sql {
   if (dialect.name !== 'postgres') return sql``
-  return sql`, set_config('statement_timeout', ${String(Math.ceil(timeoutMs))}, true), set_config('enable_seqscan', 'off', true),
-    set_config('enable_bitmapscan', 'off', true), set_config('enable_sort', 'off', true),
-    set_config('max_parallel_workers_per_gather', '0', true), set_config('work_mem', '16MB', true)`
+  return sql`,
+    set_config('statement_timeout', ${String(Math.ceil(timeoutMs))}, true),
+    set_config('enable_seqscan', 'off', true),
+    set_config('enable_bitmapscan', 'off', true),
+    set_config('enable_sort', 'off', true),
+    set_config('max_parallel_workers_per_gather', '0', true),
+    set_config('work_mem', '16MB', true)`
 }
 
 /**

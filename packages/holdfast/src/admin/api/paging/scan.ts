@@ -104,7 +104,12 @@ async function countScan(reader: BoundedReader, scan: Scan) {
 export function merged(scan: Scan, columns: Sql, page: PageRequest): Sql {
   const parts = selects(scan, columns, page)
   if (parts.length === 1) return parts[0] as Sql
-  return sql`select * from (${unionOf(parts)}) as merged order by ${orderByColumns(scan, ['at_ms', 'id'])} limit ${page.limit}`
+  return sql`
+    select *
+    from (${unionOf(parts)}) as merged
+    order by
+    ${orderByColumns(scan, ['at_ms', 'id'])}
+    limit ${page.limit}`
 }
 
 function selects(scan: Scan, columns: Sql, { after, limit }: PageRequest, isOrdered = true): Sql[] {
@@ -113,7 +118,8 @@ function selects(scan: Scan, columns: Sql, { after, limit }: PageRequest, isOrde
   const bound = (sign: '<' | '>', position: ScanPosition | undefined) =>
     position === undefined
       ? lead && sql`${sql.raw(`${lead.column} ${sign}=`)} ${lead.value}`
-      : sql`${sql.raw(`(${order.join(', ')}) ${sign}`)} (${lead ? sql`${lead.value}, ` : sql``}${position[0]}, ${position[1]})`
+      : sql`${sql.raw(`(${order.join(', ')}) ${sign}`)}
+          (${lead ? sql`${lead.value}, ` : sql``}${position[0]}, ${position[1]})`
   const end: ScanPosition | undefined = untilMs === undefined ? undefined : [Math.floor(untilMs) + 1, '']
   const bounds = isOldestFirst
     ? [bound('>', after), bound('<', end)]
@@ -121,7 +127,12 @@ function selects(scan: Scan, columns: Sql, { after, limit }: PageRequest, isOrde
   const orderBy = isOrdered ? sql` order by ${orderByColumns(scan, order)}` : sql``
   return ranges.map(
     (range) =>
-      sql`select id, ${sql.raw(time)} as at_ms, ${columns} from ${from} as s where ${allOf(range, ...bounds)}${orderBy} limit ${limit}`,
+      sql`
+        select id, ${sql.raw(time)} as at_ms, ${columns}
+        from ${from} as s
+        where ${allOf(range, ...bounds)}
+        ${orderBy}
+        limit ${limit}`,
   )
 }
 

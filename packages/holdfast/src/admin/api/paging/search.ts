@@ -101,7 +101,9 @@ export async function applySearch(
   const { matches, end, skipped } = await searchWindow(reader, scan, search, undefined)
   const exact = end === undefined ? [] : (await searchPart(reader, scan, search, { part: 0 })).matches
   const others = search.exact === undefined ? '' : ' Of the others, only exact ids and keys were found.'
-  const partial = `Searched only the ${scan.isOldestFirst ? 'oldest' : 'newest'} rows, at most ${rowsMax(reader).toLocaleString('en')}.${others}`
+  const partial =
+    `Searched only the ${scan.isOldestFirst ? 'oldest' : 'newest'} rows, ` +
+    `at most ${rowsMax(reader).toLocaleString('en')}.${others}`
   return {
     scan: scanOf(reader, scan, [...matches, ...exact]),
     note: noteOf(search, skipped, end !== undefined && partial),
@@ -206,24 +208,39 @@ function selectWindow(
   const columns = sql.names(
     [...new Set([...plain, ...errorColumns, name, kind])].filter((one) => one !== 'id'),
   )
-  const rows = sql`select id, at_ms, ${words} as words, coalesce(${error}, '') as headline, case when ${isExact} then 1 else 0 end as is_exact,
+  const rows = sql`
+    select
+      id, at_ms,
+      ${words} as words,
+      coalesce(${error}, '') as headline,
+      case when ${isExact} then 1 else 0 end as is_exact,
       ${sql.raw(`${name} as origin, ${kind} as body, coalesce(octet_length(${kind}), 0) as size`)}
     from (${merged(scan, columns, { after, limit: maxRows + 1 })}) as s`
   const isTooLarge = sql`size > ${CONTENT_BYTES_MAX}`
   const searchedSize = sql`case when ${isTooLarge} then 0 else size end`
   const find = sql.raw(store.dialect.name === 'postgres' ? 'strpos' : 'instr')
   const lower = (value: Sql) => sql`lower(${/^\p{ASCII}*$/u.test(text) ? bytewise(store, value) : value})`
-  const content = sql`words || ' ' || headline || ' ' || case when ${isTooLarge} then '' else coalesce(body, '') end`
+  const content = sql`
+    words || ' ' || headline || ' ' || case when ${isTooLarge} then '' else coalesce(body, '') end`
   const isMatch = redact
     ? sql`1 = 0`
     : sql`${find}(${lower(content)}, ${lower(sql`cast(${text} as text)`)}) > 0`
   const isEnd = sql`next_id is not null and (n = ${maxRows} or bytes > ${WINDOW_BYTES_MAX})`
-  return sql`select id, at_ms, words, headline, origin, is_exact, case when ${isEnd} then 1 else 0 end as is_end,
+  // `sized` numbers the rows and adds up their sizes, so that the WHERE clause can end the window.
+  return sql`
+    select
+      id, at_ms, words, headline, origin, is_exact,
+      case when ${isEnd} then 1 else 0 end as is_end,
       case when ${isMatch} then 1 else 0 end as is_match,
       case when ${isTooLarge} then ${TOO_LARGE} else ${sql.raw(redact ? 'body' : 'null')} end as body
-    from (select *, row_number() over w as n, sum(${searchedSize}) over w as bytes, lead(id) over w as next_id
-      from (${rows}) as searched window w as (rows unbounded preceding)) as sized
-    where case when n > ${maxRows} or bytes - ${searchedSize} > ${WINDOW_BYTES_MAX} then false
-      else ${allOf(redact === undefined && sql`(${isTooLarge} or ${isEnd} or ${isMatch})`)} end
+    from (
+      select *, row_number() over w as n, sum(${searchedSize}) over w as bytes, lead(id) over w as next_id
+      from (${rows}) as searched
+      window w as (rows unbounded preceding)
+    ) as sized
+    where case
+      when n > ${maxRows} or bytes - ${searchedSize} > ${WINDOW_BYTES_MAX} then false
+      else ${allOf(redact === undefined && sql`(${isTooLarge} or ${isEnd} or ${isMatch})`)}
+    end
     order by n`
 }

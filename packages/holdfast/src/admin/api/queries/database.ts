@@ -39,20 +39,47 @@ export async function readBlockers(reader: BoundedReader): Promise<(BlockingSess
   type Row = Record<'id' | 'seen', string> &
     Record<'application' | 'role' | 'state' | 'statement', string | null> &
     Record<'age_ms' | 'waiters', unknown>
-  const rows = await reader.store.read<Row>(
-    sql`with recursive waits as materialized (
-        select pid, unnest(pg_blocking_pids(pid)) as blocker from (
-          select distinct pid from pg_locks join pg_stat_activity using (pid)
-          where not granted and datname = current_database() and coalesce(query_start < clock_timestamp() - interval '1 s', true)
-          limit 200) as waiting),
-      chains as (select pid, blocker from waits union select c.pid, w.blocker from chains as c join waits as w on w.pid = c.blocker)
-      select cast(blocker as text) as id, waiters, application_name as application, cast(usename as text) as role, state,
-        cast(extract(epoch from clock_timestamp() - xact_start) * 1000 as float8) as age_ms,
-        case when state is not null then query end as statement, ${TRANSACTION_OF_SESSION} as seen
-      from (select blocker, cast(count(distinct pid) as integer) as waiters from chains where blocker not in (select pid from waits) group by blocker) as heads
-        left join pg_stat_activity as b on b.pid = blocker
-      order by xact_start limit 20`,
-  )
+  // `waits` pairs each waiting session with the sessions that block it, and `chains` follows these pairs.
+  // `heads` are the blockers that wait for nobody, with the number of sessions behind each.
+  const rows = await reader.store.read<Row>(sql`
+    with recursive waits as materialized (
+      select pid, unnest(pg_blocking_pids(pid)) as blocker
+      from (
+        select distinct pid
+        from pg_locks
+        join pg_stat_activity using (pid)
+        where not granted
+          and datname = current_database()
+          and coalesce(query_start < clock_timestamp() - interval '1 s', true)
+        limit 200
+      ) as waiting
+    ),
+    chains as (
+      select pid, blocker
+      from waits
+      union
+      select c.pid, w.blocker
+      from chains as c
+      join waits as w on w.pid = c.blocker
+    )
+    select
+      cast(blocker as text) as id,
+      waiters,
+      application_name as application,
+      cast(usename as text) as role,
+      state,
+      cast(extract(epoch from clock_timestamp() - xact_start) * 1000 as float8) as age_ms,
+      case when state is not null then query end as statement,
+      ${TRANSACTION_OF_SESSION} as seen
+    from (
+      select blocker, cast(count(distinct pid) as integer) as waiters
+      from chains
+      where blocker not in (select pid from waits)
+      group by blocker
+    ) as heads
+    left join pg_stat_activity as b on b.pid = blocker
+    order by xact_start
+    limit 20`)
   return rows.map(({ id, seen, role, state, statement, age_ms, waiters, ...row }) => {
     const application = id === '0' ? 'a prepared transaction' : row.application || 'an unnamed application'
     const shown =
@@ -80,19 +107,33 @@ const HARMFUL = { deadRows: 50_000, transactions: 10_000 }
 /** Names the session whose snapshot keeps PostgreSQL from removing the dead rows of Holdfast's tables. */
 export async function findOldSnapshot({ store }: BoundedReader) {
   if (store.dialect.name !== 'postgres') return []
-  const rows = await store.read<{ pid: number; name: string; age_ms: number | null; dead: string }>(
-    sql`select pid, application_name as name, cast(extract(epoch from clock_timestamp() - xact_start) * 1000 as float8) as age_ms, cast(dead as text) as dead
-      from pg_stat_activity, greatest(age(backend_xmin), age(backend_xid)) as passed, (select max(n_dead_tup) as dead from pg_stat_user_tables
-        where schemaname = coalesce(${store.schema ?? null}::text, current_schema()) and starts_with(relname, ${store.tableName('')})) as tables
-      where coalesce(datname = current_database(), true) and pid not in (select pid from pg_stat_progress_vacuum)
-        and passed >= ${HARMFUL.transactions} and dead >= ${HARMFUL.deadRows} order by passed desc limit 1`,
-  )
+  const rows = await store.read<{ pid: number; name: string; age_ms: number | null; dead: string }>(sql`
+    select
+      pid,
+      application_name as name,
+      cast(extract(epoch from clock_timestamp() - xact_start) * 1000 as float8) as age_ms,
+      cast(dead as text) as dead
+    from pg_stat_activity,
+      greatest(age(backend_xmin), age(backend_xid)) as passed,
+      (
+        select max(n_dead_tup) as dead
+        from pg_stat_user_tables
+        where schemaname = coalesce(${store.schema ?? null}::text, current_schema())
+          and starts_with(relname, ${store.tableName('')})
+      ) as tables
+    where coalesce(datname = current_database(), true)
+      and pid not in (select pid from pg_stat_progress_vacuum)
+      and passed >= ${HARMFUL.transactions}
+      and dead >= ${HARMFUL.deadRows}
+    order by passed desc
+    limit 1`)
   return rows.map(({ pid, name, age_ms, dead }) => ({
     kind: 'snapshot' as const,
     level: 'warning' as const,
     subject: `session ${pid}`,
     found:
-      `session ${pid} (${name || 'an unnamed application'}) has kept a snapshot open${age_ms === null ? '' : ` for ${printAge(age_ms)}`}, ` +
+      `session ${pid} (${name || 'an unnamed application'}) ` +
+      `has kept a snapshot open${age_ms === null ? '' : ` for ${printAge(age_ms)}`}, ` +
       `and one of Holdfast's tables has ${dead} dead rows`,
     advice: `let a backup finish; end a forgotten session with "select pg_terminate_backend(${pid})"`,
   }))

@@ -8,7 +8,9 @@ import type { PageRequest, PositionedRow, Scan } from '../paging/scan.ts'
 import { readPage } from '../paging/search.ts'
 
 /** The columns of a `SummaryRow`, without `id`. */
-export const SUMMARY = sql`source, topic, message_key, message_id, cause, coalesce(error, reason) as error,
+export const SUMMARY = sql`
+  source, topic, message_key, message_id, cause,
+  coalesce(error, reason) as error,
   attempts, failed_at_ms, retry_requested, is_overtaken`
 
 export interface SummaryRow
@@ -33,10 +35,13 @@ export async function listDeadLetters(
 }
 
 export async function showDeadLetter(reader: BoundedReader, id: string): Promise<DeadLetterDetails | null> {
-  const [row] = await reader.store.read<SummaryRow & MessageContent & { published_at_ms: unknown }>(
-    sql`select id, ${SUMMARY}, published_at_ms, ${limited('payload', reader.isExact ? reader.maxCount : undefined)}, ${limited('headers')}
-      from ${reader.store.table('dead_letter')} where id = ${id}`,
-  )
+  const [row] = await reader.store.read<SummaryRow & MessageContent & { published_at_ms: unknown }>(sql`
+    select
+      id, ${SUMMARY}, published_at_ms,
+      ${limited('payload', reader.isExact ? reader.maxCount : undefined)},
+      ${limited('headers')}
+    from ${reader.store.table('dead_letter')}
+    where id = ${id}`)
   if (row === undefined) return null
   const error = toErrorView(reader, row.error, row.topic)
   const invalid = error.causes.find(({ code }) => code === 'MESSAGE_INVALID' || code === 'PAYLOAD_INVALID')
@@ -54,10 +59,10 @@ export async function labelDeadLetters(
   { store }: BoundedReader,
   ids: readonly string[],
 ): Promise<Map<string, string>> {
-  const rows = await store.read<{ id: string; topic: string; name: string }>(
-    sql`select id, topic, substr(coalesce(nullif(message_key, ''), message_id), 1, 200) as name
-      from ${store.table('dead_letter')} where ${matching(store, { ids })}`,
-  )
+  const rows = await store.read<{ id: string; topic: string; name: string }>(sql`
+    select id, topic, substr(coalesce(nullif(message_key, ''), message_id), 1, 200) as name
+    from ${store.table('dead_letter')}
+    where ${matching(store, { ids })}`)
   return new Map(rows.map(({ id, topic, name }) => [id, `${topic}: ${name}`]))
 }
 

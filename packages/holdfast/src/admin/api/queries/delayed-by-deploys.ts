@@ -31,11 +31,17 @@ export async function findDelayedByDeploys(reader: BoundedReader): Promise<Delay
 
 async function findMismatched(reader: BoundedReader): Promise<Delay[]> {
   const { store, nowMs } = reader
-  const rows = await store.read<Record<'name' | 'waits' | 'n' | 'since_ms', string>>(
-    sql`select name, min(waits) as waits, count(*) as n, min(mismatched_at_ms) as since_ms
-      from (select name, waits, mismatched_at_ms from ${store.table('work')} where ${inIndex('mismatched')} and waits_for = 'code' limit ${COUNT_MAX}) as s
-      group by name order by name`,
-  )
+  const rows = await store.read<Record<'name' | 'waits' | 'n' | 'since_ms', string>>(sql`
+    select name, min(waits) as waits, count(*) as n, min(mismatched_at_ms) as since_ms
+    from (
+      select name, waits, mismatched_at_ms
+      from ${store.table('work')}
+      where ${inIndex('mismatched')}
+        and waits_for = 'code'
+      limit ${COUNT_MAX}
+    ) as s
+    group by name
+    order by name`)
   const typeOf = await readTypes(
     reader,
     rows.map(({ name }) => name),
@@ -44,7 +50,9 @@ async function findMismatched(reader: BoundedReader): Promise<Delay[]> {
     kind: 'mismatch',
     level: 'warning',
     subject: `${typeOf(name)} "${name}"`,
-    found: `${plural(Number(n), typeOf(name) === 'saga' ? 'saga' : 'job')} of "${name}" ${Number(n) === 1 ? 'waits' : 'wait'} for ${describeWaits(waits)}`,
+    found:
+      `${plural(Number(n), typeOf(name) === 'saga' ? 'saga' : 'job')} of "${name}" ` +
+      `${Number(n) === 1 ? 'waits' : 'wait'} for ${describeWaits(waits)}`,
     advice: `finish the deploy or roll it back, and the work continues by itself${
       waitsOf(waits)[0]?.isInputRefused ? '; or retry the work, which runs it with its stored input' : ''
     }`,
@@ -54,12 +62,17 @@ async function findMismatched(reader: BoundedReader): Promise<Delay[]> {
 
 async function findInterrupted(reader: BoundedReader): Promise<Delay[]> {
   const { store } = reader
-  const rows = await store.read<Record<'name' | 'id' | 'times', string> & { step: string | null }>(
-    sql`select name, step, min(id) as id, max(interruptions) as times
-      from (select id, name, interrupted_step as step, interruptions from ${store.table('work')}
-        where ${inIndex('interrupted')} limit ${COUNT_MAX}) as s
-      group by name, step order by times desc, name limit 10`,
-  )
+  const rows = await store.read<Record<'name' | 'id' | 'times', string> & { step: string | null }>(sql`
+    select name, step, min(id) as id, max(interruptions) as times
+    from (
+      select id, name, interrupted_step as step, interruptions
+      from ${store.table('work')}
+      where ${inIndex('interrupted')}
+      limit ${COUNT_MAX}
+    ) as s
+    group by name, step
+    order by times desc, name
+    limit 10`)
   const typeOf = await readTypes(
     reader,
     rows.map(({ name }) => name),

@@ -64,15 +64,20 @@ export async function groupFailures(
   const { groups, hasMore } = await countGroups(reader, grouping)
   const keys = groups.map(({ key }) => key)
   // BETWEEN keeps `cause` in ORDER BY, so that the planner uses the index of the groups.
-  const ofNewest = (column: Sql) => sql`(select ${column} from ${store.table(table)} as t
-    where ${allOf(partial, isSame(lead))} and t.cause between g.cause and g.cause
-    order by t.cause desc, ${sql.raw(`t.${order}`)} desc limit 1)`
+  const ofNewest = (column: Sql) => sql`(
+    select ${column}
+    from ${store.table(table)} as t
+    where ${allOf(partial, isSame(lead))}
+      and t.cause between g.cause and g.cause
+    order by t.cause desc, ${sql.raw(`t.${order}`)} desc
+    limit 1
+  )`
   const rows =
     keys.length === 0
       ? []
-      : await store.read<{ place: number; error: string | null; definition: string | null }>(
-          sql`select place, ${ofNewest(error)} as error, ${ofNewest(definition)} as definition from ${keyRows(reader, columns, keys)}`,
-        )
+      : await store.read<{ place: number; error: string | null; definition: string | null }>(sql`
+          select place, ${ofNewest(error)} as error, ${ofNewest(definition)} as definition
+          from ${keyRows(reader, columns, keys)}`)
   const newest = new Map(rows.map((row) => [Number(row.place), row]))
   return {
     groups: groups.map(({ key, count, oldestAgeMs }, place) => {

@@ -70,10 +70,16 @@ async function countDeadLetters(reader: BoundedReader): Promise<{ id: string; co
   const max = isExact ? maxCount : Math.ceil(maxCount / sources.length)
   const counted: { id: string; count: Count }[] = []
   for (const source of sources) {
-    const rows = await store.read<{ topic: string; n: unknown }>(
-      sql`select topic, count(*) as n from (select topic from ${store.table('dead_letter')} where source = ${source}
-        order by failed_at_ms desc limit ${max + 1}) as newest group by topic`,
-    )
+    const rows = await store.read<{ topic: string; n: unknown }>(sql`
+      select topic, count(*) as n
+      from (
+        select topic
+        from ${store.table('dead_letter')}
+        where source = ${source}
+        order by failed_at_ms desc
+        limit ${max + 1}
+      ) as newest
+      group by topic`)
     const isCapped = rows.reduce((sum, { n }) => sum + Number(n), 0) > max
     for (const { topic, n } of rows)
       counted.push({ id: scopeOfSource(source, topic), count: { value: Math.min(Number(n), max), isCapped } })

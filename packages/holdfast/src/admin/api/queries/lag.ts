@@ -115,8 +115,14 @@ async function readFirstBlocked(
   const { store } = reader
   // A scalar subquery can return only one column.
   const columns = ['published_at_ms', 'topic', 'error'].map(
-    (column) => sql`(select ${sql.raw(column)} from ${store.table('outbox_parked')} as p
-      where p.partition_no = g.partition_no and p.name = g.name order by p.sequence limit 1) as ${sql.raw(column)}`,
+    (column) => sql`(
+      select ${sql.raw(column)}
+      from ${store.table('outbox_parked')} as p
+      where p.partition_no = g.partition_no
+        and p.name = g.name
+      order by p.sequence
+      limit 1
+    ) as ${sql.raw(column)}`,
   )
   return store.read<{ name: string; published_at_ms: unknown; topic: string | null; error: string | null }>(
     sql`select g.name, ${sql.join(columns)} from ${keyRows(reader, ['name', 'partition_no'], keys)}`,
@@ -147,11 +153,18 @@ async function ofParked(reader: BoundedReader): Promise<Lag[]> {
   const partitions = groups.map(({ key }) => key)
   const consumers = mergeGroups(reader, groups, ['scope', 'topic'])
   const partitionsPerConsumer = groups.length / consumers.length
-  const errors = await store.read<{ scope: string; topic: string; error: string | null }>(
-    sql`select g.scope, g.topic, (select error from (select error from ${store.table('inbox_parked')} as p
-        where p.partition_no = g.partition_no and p.scope = g.scope and p.topic = g.topic limit ${Math.ceil(maxCount / partitionsPerConsumer)}
-      ) as parked where error is not null limit 1) as error from ${keyRows(reader, PARKED.columns, partitions)}`,
-  )
+  const sample = sql`
+    select error
+    from ${store.table('inbox_parked')} as p
+    where p.partition_no = g.partition_no
+      and p.scope = g.scope
+      and p.topic = g.topic
+    limit ${Math.ceil(maxCount / partitionsPerConsumer)}`
+  const errors = await store.read<{ scope: string; topic: string; error: string | null }>(sql`
+    select
+      g.scope, g.topic,
+      (select error from (${sample}) as parked where error is not null limit 1) as error
+    from ${keyRows(reader, PARKED.columns, partitions)}`)
   return consumers.map(({ key: { scope, topic }, oldestAgeMs }) => {
     const error = errors.find(
       (row) => row.scope === scope && row.topic === topic && row.error !== null,
@@ -212,16 +225,32 @@ async function ofWork(reader: BoundedReader): Promise<Lag[]> {
       reader,
       kinds,
       sql`s.due_at_ms`,
-      sql`s.name = g.name and ${inIndex('poll')} and s.poll_at_ms between 1 and ${nowMs} order by s.poll_at_ms limit 1`,
+      sql`
+        s.name = g.name and ${inIndex('poll')} and s.poll_at_ms between 1 and ${nowMs}
+        order by s.poll_at_ms
+        limit 1`,
       sql`s.name = g.name and ${inIndex('poll')} and s.poll_at_ms = 0 limit ${limit}`,
     ),
     // A signal wakes its item only when a runner reads it.
     ...selectEarliest(
       reader,
       kinds,
-      sql`(select min(e.sent_at_ms) from ${table('work_signal')} as e where e.incarnation = s.incarnation and ${unindexed(sql`e.unread_in = s.name`)})`,
-      sql`s.id in (select work_id from ${table('work_signal')} where unread_in = g.name order by number limit ${limit})
-        and s.begun = 1 and ${IS_IN_FLIGHT}`,
+      sql`(
+        select min(e.sent_at_ms)
+        from ${table('work_signal')} as e
+        where e.incarnation = s.incarnation
+          and ${unindexed(sql`e.unread_in = s.name`)}
+      )`,
+      sql`
+        s.id in (
+          select work_id
+          from ${table('work_signal')}
+          where unread_in = g.name
+          order by number
+          limit ${limit}
+        )
+        and s.begun = 1
+        and ${IS_IN_FLIGHT}`,
     ),
     ...selectEarliest(
       reader,
@@ -233,15 +262,30 @@ async function ofWork(reader: BoundedReader): Promise<Lag[]> {
     ...selectEarliest(
       reader,
       kinds,
-      sql`coalesce((select nullif(${leaseEnd(store)}, 0) from ${leaseOf(store, sql`s.holder`)} and l.epoch = s.held_epoch),
-        ${dialect.greatest}(coalesce(s.claimed_at_ms, s.started_at_ms), coalesce((select max(c.began_at_ms) from ${calls}), 0)))`,
+      sql`coalesce(
+        (
+          select nullif(${leaseEnd(store)}, 0)
+          from ${leaseOf(store, sql`s.holder`)} and l.epoch = s.held_epoch
+        ),
+        ${dialect.greatest}(
+          coalesce(s.claimed_at_ms, s.started_at_ms),
+          coalesce((select max(c.began_at_ms) from ${calls}), 0)
+        )
+      )`,
       sql`s.state = 'running' and s.name = g.name order by s.started_at_ms limit ${limit}`,
       sql`s.name = g.name and ${inIndex('held')} and ended_at_ms is null limit ${limit}`,
     ),
   ])
-  const failingSince = sql`(select min(case when c.attempts > 0 and c.failure is not null then cast(${failure} ->> 'sinceMs' as bigint)
-      when c.stage = ${STAGE.begun} and c.step = s.interrupted_step and ${inIndex('interrupted')} then c.began_at_ms end)
-    from ${calls})`
+  const failingSince = sql`(
+    select min(
+      case
+        when c.attempts > 0 and c.failure is not null then cast(${failure} ->> 'sinceMs' as bigint)
+        when c.stage = ${STAGE.begun} and c.step = s.interrupted_step and ${inIndex('interrupted')}
+        then c.began_at_ms
+      end
+    )
+    from ${calls}
+  )`
   const failing = await readEarliest(reader, [
     ...selectEarliest(reader, inState('retrying', 'running', 'compensating'), failingSince, oldest),
     // Among queued items, only a woken one can have failed. The others may be a large backlog.
@@ -286,10 +330,17 @@ function selectEarliest(
   const { store, nowMs } = reader
   // A scalar subquery can return only one column.
   return ranges.map(
-    (range) => sql`select g.name, (
-        select since_ms || ' ' || id from (select s.id, ${since} as since_ms from ${store.table('work')} as s where ${range}) as checked
-        where since_ms < ${nowMs} order by since_ms limit 1
-      ) as found from ${keyRows(reader, ['state', 'name'], keys)}`,
+    (range) => sql`
+      select
+        g.name,
+        (
+          select since_ms || ' ' || id
+          from (select s.id, ${since} as since_ms from ${store.table('work')} as s where ${range}) as checked
+          where since_ms < ${nowMs}
+          order by since_ms
+          limit 1
+        ) as found
+      from ${keyRows(reader, ['state', 'name'], keys)}`,
   )
 }
 

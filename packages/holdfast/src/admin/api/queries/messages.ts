@@ -48,7 +48,8 @@ interface MessageViewRow extends PositionedRow {
   readonly error: string | null
 }
 
-const COLUMNS = sql`source, topic, partition_no, place, message_id, message_key, since_ms, due_ms, failures, error`
+const COLUMNS = sql`
+  source, topic, partition_no, place, message_id, message_key, since_ms, due_ms, failures, error`
 
 export async function listMessages(
   reader: BoundedReader,
@@ -70,12 +71,18 @@ export async function listMessages(
     topic !== undefined && sql`topic = ${topic}`,
     key !== undefined && sql`message_key = ${key}`,
   )
+  // Adding 10^15 pads the position to a fixed width, so that the ids sort in numeric order.
+  const id = bytewise(
+    store,
+    sql`(1000000000000000 + place) || ' ' || source || ' ' || topic || ' ' || message_id`,
+  )
   const page = await readPage<MessageViewRow>(
     reader,
     {
-      // Adding 10^15 pads the position to a fixed width, so that the ids sort in numeric order.
-      from: sql`(select *, ${bytewise(store, sql`(1000000000000000 + place) || ' ' || source || ' ' || topic || ' ' || message_id`)} as id
-      from (${first(isCut ? Math.floor(maxCount / heads.length) : maxCount)}) as heads)`,
+      from: sql`(
+        select *, ${id} as id
+        from (${first(isCut ? Math.floor(maxCount / heads.length) : maxCount)}) as heads
+      )`,
       time: 'since_ms',
       ranges: heads.length === 0 ? [] : [where],
       isOldestFirst: true,
@@ -116,10 +123,14 @@ export async function showMessage(
   [state, source, topic, partition, place, messageId]: MessageAddress,
 ): Promise<MessageDetails | null> {
   const isOwn = allOf(IN_OUTBOX.includes(state) && sql`name = ${outboxOf(source) ?? ''}`)
-  const [row] = await reader.store.read<MessageViewRow & MessageContent>(
-    sql`select ${COLUMNS}, ${limited('payload')}, ${limited('headers')} from (${selectOf(reader.store, state)} where ${isOwn}) as s
-      where source = ${source} and topic = ${topic} and partition_no = ${partition} and place = ${BigInt(place)} and message_id = ${messageId}`,
-  )
+  const [row] = await reader.store.read<MessageViewRow & MessageContent>(sql`
+    select ${COLUMNS}, ${limited('payload')}, ${limited('headers')}
+    from (${selectOf(reader.store, state)} where ${isOwn}) as s
+    where source = ${source}
+      and topic = ${topic}
+      and partition_no = ${partition}
+      and place = ${BigInt(place)}
+      and message_id = ${messageId}`)
   if (row === undefined) return null
   const [message] = await describe(reader, state, [row])
   const error = row.error === null ? null : toErrorView(reader, row.error, topic)
@@ -132,20 +143,49 @@ function selectOf({ table }: Store, state: MessageState): Sql {
   const unfailed = sql`0 as failures, cast(null as text) as error`
   switch (state) {
     case 'ready':
-      return sql`${outbox}, sequence as place, cast(null as bigint) as due_ms, ${unfailed} from ${table('outbox')}`
+      return sql`
+        ${outbox}, sequence as place, cast(null as bigint) as due_ms, ${unfailed}
+        from ${table('outbox')}`
     case 'delayed':
       return sql`${outbox}, id as place, due_at_ms as due_ms, ${unfailed} from ${table('outbox_later')}`
     case 'blocked':
-      return sql`${outbox}, sequence as place, attempts as failures, error, case when attempts > 0 then
-        (select due_at_ms from ${table('outbox_key_queue')} as l where l.key_queue = m.key_queue and l.name = m.name and due_at_ms > 1) end as due_ms
+      return sql`
+        ${outbox},
+        sequence as place,
+        attempts as failures,
+        error,
+        case
+          when attempts > 0
+          then (
+            select due_at_ms
+            from ${table('outbox_key_queue')} as l
+            where l.key_queue = m.key_queue
+              and l.name = m.name
+              and due_at_ms > 1
+          )
+        end as due_ms
         from ${table('outbox_parked')} as m`
     case 'parked':
-      return sql`${common}, scope as source, parked_at_ms as since_ms, sequence as place, attempt - 1 as failures, error,
-        case when attempt > 1 or error is not null then due_at_ms end as due_ms from ${table('inbox_parked')}`
+      return sql`
+        ${common},
+        scope as source,
+        parked_at_ms as since_ms,
+        sequence as place,
+        attempt - 1 as failures,
+        error,
+        case when attempt > 1 or error is not null then due_at_ms end as due_ms
+        from ${table('inbox_parked')}`
     case 'queued':
-      return sql`select g.topic, p.partition_no, message_id, message_key, payload, headers, ${consumerIdSql.source(sql`group_name`)} as source,
-        p.appended_at_ms as since_ms, p.log_offset as place, cast(null as bigint) as due_ms, ${unfailed}
-        from ${table('queue_group')} as g join ${table('queue_pending')} as p on p.group_id = g.id
+      return sql`
+        select
+          g.topic, p.partition_no, message_id, message_key, payload, headers,
+          ${consumerIdSql.source(sql`group_name`)} as source,
+          p.appended_at_ms as since_ms,
+          p.log_offset as place,
+          cast(null as bigint) as due_ms,
+          ${unfailed}
+        from ${table('queue_group')} as g
+        join ${table('queue_pending')} as p on p.group_id = g.id
         join ${table('queue_message')} as m on m.topic = g.topic and m.log_offset = p.log_offset`
   }
 }
@@ -159,7 +199,9 @@ async function findHeads(reader: BoundedReader, filter: Filter): Promise<Sql[]> 
       .filter((at) => at.scope === (source ?? at.scope) && at.topic === (topic ?? at.topic))
       .map(
         (at) =>
-          sql`partition_no = ${Number(at.partition_no)} and scope = ${at.scope} and topic = ${at.topic} order by key_queue, sequence`,
+          sql`
+            partition_no = ${Number(at.partition_no)} and scope = ${at.scope} and topic = ${at.topic}
+            order by key_queue, sequence`,
       )
   const home = key === undefined ? undefined : partitionOf(key, OUTBOX_PARTITIONS)
   if (state === 'blocked') {
@@ -188,11 +230,18 @@ async function findPending({ store }: BoundedReader, { source, topic }: Filter):
     source !== undefined && sql`${consumerIdSql.source(sql`group_name`)} = ${source}`,
     topic !== undefined && sql`topic = ${topic}`,
   )
-  const partitions = await store.read<Record<'id' | 'number', string>>(
-    sql`select g.id, p.number from ${groupPartitions(store)} and ${where}
-      and (select min(log_offset) from ${store.table('queue_pending')} where group_id = g.id and partition_no = p.number) is not null
-      order by g.id, p.number limit ${RANGES_MAX + 1}`,
-  )
+  const partitions = await store.read<Record<'id' | 'number', string>>(sql`
+    select g.id, p.number
+    from ${groupPartitions(store)}
+      and ${where}
+      and (
+        select min(log_offset)
+        from ${store.table('queue_pending')}
+        where group_id = g.id
+          and partition_no = p.number
+      ) is not null
+    order by g.id, p.number
+    limit ${RANGES_MAX + 1}`)
   return partitions.map(
     (at) => sql`g.id = ${at.id} and p.partition_no = ${Number(at.number)} order by p.log_offset`,
   )
@@ -255,7 +304,10 @@ function explainMessageState(
     return 'The message was published with a delay that has not passed.'
   if (!isHeld) return `No ${worker} of "${source}" runs now. The message waits for a worker or a drain.`
   if (error !== null || failures > 0)
-    return `${state === 'blocked' ? 'The broker refused the message' : 'The handler failed'}, and the ${worker} will retry: ${error ?? 'no reason is recorded'}`
+    return (
+      `${state === 'blocked' ? 'The broker refused the message' : 'The handler failed'}, ` +
+      `and the ${worker} will retry: ${error ?? 'no reason is recorded'}`
+    )
   if (state === 'blocked' || state === 'parked')
     return 'The message waits behind a failed message with the same key.'
   return `The ${worker} of "${source}" has not finished this message yet.`

@@ -14,11 +14,16 @@ type Wait = Warning & { readonly oldestAgeMs: number }
 type WaitingRow = Record<'name' | 'error' | 'n' | 'since_ms', string>
 
 export async function findEventsWithoutHandler({ store, nowMs }: BoundedReader): Promise<Wait[]> {
-  const rows = await store.read<WaitingRow>(
-    sql`select scope as name, min(error) as error, count(*) as n, min(parked_at_ms) as since_ms
-      from (select scope, error, lacks_handler, parked_at_ms from ${store.table('inbox_parked')} limit ${COUNT_MAX}) as p
-      where lacks_handler = 1 group by scope order by scope`,
-  )
+  const rows = await store.read<WaitingRow>(sql`
+    select scope as name, min(error) as error, count(*) as n, min(parked_at_ms) as since_ms
+    from (
+      select scope, error, lacks_handler, parked_at_ms
+      from ${store.table('inbox_parked')}
+      limit ${COUNT_MAX}
+    ) as p
+    where lacks_handler = 1
+    group by scope
+    order by scope`)
   return rows.map((row) => toWait(row, 'event', `"${row.name}"`, nowMs))
 }
 
@@ -31,14 +36,28 @@ export async function findStepsWithoutHandler(reader: BoundedReader): Promise<Wa
   const keys = (await findKeys(reader, UNFINISHED)).keys.filter(({ state }) => MAY_RETRY.includes(state))
   if (keys.length === 0) return []
   const limit = itemsChecked(reader)
+  const failureOfItem = sql`
+    select began_at_ms || ' ' || failure
+    from ${store.table('work_call')}
+    where incarnation = s.incarnation
+      and attempts > 0
+      and lacks_handler = 1
+    order by position
+    limit 1`
+  const oldestItems = sql`
+    select (${failureOfItem}) as found
+    from ${store.table('work')} as s
+    where s.state = g.state
+      and s.name = g.name
+    order by s.started_at_ms
+    limit ${limit}`
   // A scalar subquery can return only one column.
-  const rows = await store.read<{ name: string; found: string | null }>(
-    sql`select g.name, (select count(*) || ' ' || count(found) || ' ' || min(found) from (
-        select (select began_at_ms || ' ' || failure from ${store.table('work_call')}
-          where incarnation = s.incarnation and attempts > 0 and lacks_handler = 1 order by position limit 1) as found
-        from ${store.table('work')} as s where s.state = g.state and s.name = g.name order by s.started_at_ms limit ${limit}
-      ) as checked) as found from ${keyRows(reader, ['state', 'name'], keys)} order by g.name`,
-  )
+  const rows = await store.read<{ name: string; found: string | null }>(sql`
+    select
+      g.name,
+      (select count(*) || ' ' || count(found) || ' ' || min(found) from (${oldestItems}) as checked) as found
+    from ${keyRows(reader, ['state', 'name'], keys)}
+    order by g.name`)
   const groups = rows.flatMap(({ name, found }) => {
     if (found === null) return []
     const [checked, n, sinceMs, ...words] = found.split(' ')

@@ -30,8 +30,17 @@ export async function readWatchedSchedules(reader: BoundedReader): Promise<Sched
     sql`is_declared = 1 and paused_by is null order by name limit ${DECLARED_MAX}`,
   )
   const { keys } = await findKeys(reader, { table: 'work_schedule', columns: ['work_name'] })
-  const earliest = sql`select (select name from ${store.table('work_schedule')} where work_name = g.work_name
-    and ${IS_ARMED} and is_declared = 0 order by next_at_ms limit 1) from ${keyRows(reader, ['work_name'], keys)}`
+  const earliest = sql`
+    select (
+      select name
+      from ${store.table('work_schedule')}
+      where work_name = g.work_name
+        and ${IS_ARMED}
+        and is_declared = 0
+      order by next_at_ms
+      limit 1
+    )
+    from ${keyRows(reader, ['work_name'], keys)}`
   const others =
     keys.length === 0 ? [] : await selectSchedules(store, sql`name in (${earliest}) order by work_name`)
   return [...declared, ...others].map(toView)

@@ -81,10 +81,12 @@ export async function readStatus(store: Store): Promise<Status> {
 }
 
 async function readRetried(store: Store): Promise<RetriedGroup[]> {
-  const rows = await store.read<{ scope: string; messages: unknown; max_attempts: unknown }>(
-    sql`select scope, count(*) as messages, max(attempts) as max_attempts from ${store.table('inbox_attempt')}
-      where attempts > 1 group by scope order by scope`,
-  )
+  const rows = await store.read<{ scope: string; messages: unknown; max_attempts: unknown }>(sql`
+    select scope, count(*) as messages, max(attempts) as max_attempts
+    from ${store.table('inbox_attempt')}
+    where attempts > 1
+    group by scope
+    order by scope`)
   return rows.map((row) => ({
     scope: row.scope,
     messages: Number(row.messages),

@@ -25,11 +25,16 @@ export interface PreparedStatus {
 }
 
 export async function readTwoPhase(store: Store): Promise<TwoPhaseStatus[]> {
-  const rows = await store.read<{ log: string; open: unknown; lost: unknown; oldest: unknown }>(
-    sql`select l.name as log, count(d.id) as open, count(d.lost_in) as lost, max(${store.dialect.nowMs} - d.decided_at_ms) as oldest
-      from ${store.table('two_phase_log')} as l left join ${store.table('two_phase')} as d on d.log = l.id and d.finished_at_ms is null
-      group by l.name order by l.name`,
-  )
+  const rows = await store.read<{ log: string; open: unknown; lost: unknown; oldest: unknown }>(sql`
+    select
+      l.name as log,
+      count(d.id) as open,
+      count(d.lost_in) as lost,
+      max(${store.dialect.nowMs} - d.decided_at_ms) as oldest
+    from ${store.table('two_phase_log')} as l
+    left join ${store.table('two_phase')} as d on d.log = l.id and d.finished_at_ms is null
+    group by l.name
+    order by l.name`)
   return rows.map((row) => ({
     log: row.log,
     open: Number(row.open),
@@ -41,10 +46,11 @@ export async function readTwoPhase(store: Store): Promise<TwoPhaseStatus[]> {
 /** Does not call `store.prepared`, which would need a second connection. */
 export async function readPrepared(store: Store): Promise<PreparedStatus> {
   if (store.dialect.name !== 'postgres') return { count: 0, oldestAgeMs: 0 }
-  const [row] = await store.read<{ n: unknown; ms: unknown }>(
-    sql`select count(*) as n, date_part('epoch', clock_timestamp() - min(prepared)) * 1000 as ms from pg_prepared_xacts
-      where database = current_database() and gid like 'holdfast:%'`,
-  )
+  const [row] = await store.read<{ n: unknown; ms: unknown }>(sql`
+    select count(*) as n, date_part('epoch', clock_timestamp() - min(prepared)) * 1000 as ms
+    from pg_prepared_xacts
+    where database = current_database()
+      and gid like 'holdfast:%'`)
   return { count: Number(row?.n), oldestAgeMs: Math.max(0, Math.round(Number(row?.ms))) }
 }
 
@@ -168,7 +174,8 @@ function explain(decision: Decision | null, lostIn: readonly string[] | undefine
   if (decision === null)
     return `The coordinator has not decided. Recovery rolls the transaction back once it is ${IN_DOUBT_MS / 1_000} seconds old.`
   return lostIn?.length
-    ? `The transaction has committed, but was lost in ${lostIn.join(' and ')}. Repair the data, then run "holdfast two-phase forget".`
+    ? `The transaction has committed, but was lost in ${lostIn.join(' and ')}. ` +
+        'Repair the data, then run "holdfast two-phase forget".'
     : `The decision is to ${decision}, but some participants might not have applied it yet.`
 }
 

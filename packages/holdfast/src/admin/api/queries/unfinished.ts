@@ -21,14 +21,17 @@ const UNFINISHED: readonly (readonly [noun: string, table: string, where?: strin
 /** Describes the work that would be lost with the store, such as `['3 events', '1000+ work items']`. */
 export async function describeUnfinished(tx: Transaction): Promise<string[]> {
   const counts = UNFINISHED.map(
-    ([noun, table, where = '1 = 1']) => sql`select cast(${noun} as text) as noun, count(*) as found
+    ([noun, table, where = '1 = 1']) => sql`
+      select cast(${noun} as text) as noun, count(*) as found
       from (select 1 from ${tx.store.table(table)} where ${sql.raw(where)} limit ${MAX_COUNT}) as counted`,
   )
   // One statement has one snapshot, so it sees work that moves from one table to another.
-  const rows = await tx.query<{ noun: string; found: unknown }>(
-    sql`select noun, sum(found) as found from (${sql.join(counts, ' union all ')}) as counts
-      where found > 0 group by noun order by noun`,
-  )
+  const rows = await tx.query<{ noun: string; found: unknown }>(sql`
+    select noun, sum(found) as found
+    from (${sql.join(counts, ' union all ')}) as counts
+    where found > 0
+    group by noun
+    order by noun`)
   return rows.map(({ noun, found }) =>
     plural(Number(found) < MAX_COUNT ? Number(found) : `${MAX_COUNT}+`, noun),
   )

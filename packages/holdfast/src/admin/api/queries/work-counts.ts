@@ -81,13 +81,21 @@ async function countDerived(
     const own = groups.filter(({ key }) => storedStates.includes(key.state as WorkState))
     if (own.length === 0) continue
     const keys = own.map(({ key }) => key)
+    const concatenate = sql.raw(store.dialect.name === 'postgres' ? 'string_agg' : 'group_concat')
+    const items = sql`
+      select ${state} as state, started_at_ms
+      from ${store.table('work')} as s
+      where s.state = g.state
+        and s.name = g.name ${range}
+      limit ${max + 1}`
+    const statsByState = sql`
+      select state || ' ' || count(*) || ' ' || min(started_at_ms) as stats
+      from (${items}) as counted
+      group by state`
     // A scalar subquery can return only one value.
-    const rows = await store.read<{ place: number; stats: string | null }>(
-      sql`select place, (select ${sql.raw(store.dialect.name === 'postgres' ? 'string_agg' : 'group_concat')}(stats, ',') from (
-          select state || ' ' || count(*) || ' ' || min(started_at_ms) as stats from (select ${state} as state, started_at_ms
-            from ${store.table('work')} as s where s.state = g.state and s.name = g.name ${range} limit ${max + 1}) as counted group by state
-        ) as states) as stats from ${keyRows(reader, ['state', 'name'], keys)}`,
-    )
+    const rows = await store.read<{ place: number; stats: string | null }>(sql`
+      select place, (select ${concatenate}(stats, ',') from (${statsByState}) as states) as stats
+      from ${keyRows(reader, ['state', 'name'], keys)}`)
     for (const { place, stats } of rows) {
       const { key, count: stored } = own[Number(place)] as Group<GroupColumn>
       for (const [state = '', n, atMs] of stats?.split(',').map((one) => one.split(' ')) ?? []) {

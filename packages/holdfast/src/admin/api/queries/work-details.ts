@@ -163,20 +163,29 @@ function limitOf({ isExact, maxCount }: BoundedReader, limit: number): number {
 function readDetailsRows(reader: BoundedReader, id: string): Promise<DetailsRow[]> {
   const { store } = reader
   const maxBytes = limitOf(reader, CONTENT_BYTES_MAX)
-  return store.read(
-    sql`select incarnation, retry_id, is_erased, reason, waits, holder, claimed_at_ms, ${limited('input', maxBytes)}, ${limited('output', maxBytes)},
-      case when ${isPastNoReturn(store, sql`s`)} then 1 else 0 end as is_past_no_return from ${store.table('work')} as s where id = ${id}`,
-  )
+  return store.read(sql`
+    select
+      incarnation, retry_id, is_erased, reason, waits, holder, claimed_at_ms, ${limited('input', maxBytes)},
+      ${limited('output', maxBytes)},
+      case when ${isPastNoReturn(store, sql`s`)} then 1 else 0 end as is_past_no_return
+    from ${store.table('work')} as s
+    where id = ${id}`)
 }
 
 function readLastCalls(reader: BoundedReader, { incarnation }: DetailsRow): Promise<Call[]> {
   const { store } = reader
-  return store.read(
-    sql`select position, stage, kind, step, outcome, ${limited('result', limitOf(reader, RESULT_BYTES_MAX))}, error, attempts, caller,
-        case when attempts > 0 or failure = ${SKIPPED} then failure end as failure, failed_attempts, due_at_ms, began_at_ms, settled_at_ms, finished_at_ms
-      from ${store.table('work_call')} where incarnation = ${incarnation} and kind <> 'seeds'
-      order by begin_order desc, kind = 'job-transaction' desc, began_at_ms desc limit ${limitOf(reader, CALLS_MAX) + 1}`,
-  )
+  return store.read(sql`
+    select
+      position, stage, kind, step, outcome,
+      ${limited('result', limitOf(reader, RESULT_BYTES_MAX))},
+      error, attempts, caller,
+      case when attempts > 0 or failure = ${SKIPPED} then failure end as failure,
+      failed_attempts, due_at_ms, began_at_ms, settled_at_ms, finished_at_ms
+    from ${store.table('work_call')}
+    where incarnation = ${incarnation}
+      and kind <> 'seeds'
+    order by begin_order desc, kind = 'job-transaction' desc, began_at_ms desc
+    limit ${limitOf(reader, CALLS_MAX) + 1}`)
 }
 
 /** Reads an item's newest signals. `+ 0` keeps the planner from scanning all signals in primary key order. */
@@ -188,9 +197,11 @@ function readLastSignals(reader: BoundedReader, id: string) {
     sent_at_ms: unknown
     refusal: string | null
     payload: string | null
-  }>(
-    sql`select id, name, sent_at_ms, refusal, ${limited('payload', limitOf(reader, RESULT_BYTES_MAX))} from ${store.table('work_signal')}
-      where incarnation = (select incarnation from ${store.table('work')} where id = ${id}) and ${IS_APPLICATION_SIGNAL}
-      order by number + 0 desc limit ${limitOf(reader, SIGNALS_MAX)}`,
-  )
+  }>(sql`
+    select id, name, sent_at_ms, refusal, ${limited('payload', limitOf(reader, RESULT_BYTES_MAX))}
+    from ${store.table('work_signal')}
+    where incarnation = (select incarnation from ${store.table('work')} where id = ${id})
+      and ${IS_APPLICATION_SIGNAL}
+    order by number + 0 desc
+    limit ${limitOf(reader, SIGNALS_MAX)}`)
 }

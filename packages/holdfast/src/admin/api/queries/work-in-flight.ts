@@ -55,35 +55,60 @@ const ENDED_CHECKED = 10_000
 
 /** Finds items that recently ended with an unfinished call. Such a call might have taken effect. */
 export async function readUnsettled(store: Store): Promise<string[]> {
-  const rows = await store.read<{ id: string }>(
-    sql`select s.id from (select id, incarnation from ${store.table('work')} where ended_at_ms is not null
-        order by ended_at_ms desc limit ${ENDED_CHECKED}) as s
-      where exists (select 1 from ${store.table('work_call')} as c where c.incarnation = s.incarnation and c.stage = 0
-        and c.kind in ('step', 'transaction', 'two-phase', 'http', 'thrift', 'tcc', 'pivot', 'message', 'child'))`,
-  )
+  const rows = await store.read<{ id: string }>(sql`
+    select s.id
+    from (
+      select id, incarnation
+      from ${store.table('work')}
+      where ended_at_ms is not null
+      order by ended_at_ms desc
+      limit ${ENDED_CHECKED}
+    ) as s
+    where exists (
+      select 1
+      from ${store.table('work_call')} as c
+      where c.incarnation = s.incarnation
+        and c.stage = 0
+        and c.kind in (
+          'step', 'transaction', 'two-phase', 'http', 'thrift', 'tcc', 'pivot', 'message', 'child'
+        )
+    )`)
   return rows.map(({ id }) => id)
 }
 
 async function countLate(reader: BoundedReader, kinds: readonly Group<'name'>[]) {
   const { store, nowMs, maxCount } = reader
-  const late = sql`select due_at_ms from ${store.table('work')} as s where name = g.name and ${inIndex('poll')} and ${canRun(store)}
-    and poll_at_ms < ${nowMs - OVERDUE_MS} order by poll_at_ms limit ${maxCount}`
+  const late = sql`
+    select due_at_ms
+    from ${store.table('work')} as s
+    where name = g.name
+      and ${inIndex('poll')}
+      and ${canRun(store)}
+      and poll_at_ms < ${nowMs - OVERDUE_MS}
+    order by poll_at_ms
+    limit ${maxCount}`
+  const keys = kinds.map(({ key }) => key)
   const rows =
     kinds.length === 0
       ? []
       : await store.read<
           { limits: string | null } & Record<'place' | 'is_held' | 'is_excused' | 'late', unknown>
-        >(
-          sql`select place, (select limits from ${store.table('work_runner')} where name = g.name and owner = '') as limits,
-              case when exists (select 1 from ${liveRunnersFrom(store)} and r.name = g.name) then 1 else 0 end as is_held,
-              case when ${isKindPaused(store, sql`g.name`)} or 'work/' || g.name in (${drainedScopes(store)}) then 1 else 0 end as is_excused,
-              (select count(*) from (${late}) as due where due_at_ms < ${nowMs - OVERDUE_MS}) as late
-            from ${keyRows(
-              reader,
-              ['name'],
-              kinds.map(({ key }) => key),
-            )} order by place`,
-        )
+        >(sql`
+          select
+            place,
+            (select limits from ${store.table('work_runner')} where name = g.name and owner = '') as limits,
+            case
+              when exists (select 1 from ${liveRunnersFrom(store)} and r.name = g.name) then 1
+              else 0
+            end as is_held,
+            case
+              when ${isKindPaused(store, sql`g.name`)} or 'work/' || g.name in (${drainedScopes(store)})
+              then 1
+              else 0
+            end as is_excused,
+            (select count(*) from (${late}) as due where due_at_ms < ${nowMs - OVERDUE_MS}) as late
+          from ${keyRows(reader, ['name'], keys)}
+          order by place`)
   const found = rows.map(({ place, limits, is_held, is_excused, late }) => {
     const { key, count } = kinds[Number(place)] as Group<'name'>
     const isHeld = Number(is_held) === 1
@@ -104,12 +129,20 @@ async function countLate(reader: BoundedReader, kinds: readonly Group<'name'>[])
 /** Measures step durations, including retries. Samples up to 1,000 steps of the last 300 ended items. */
 async function readStepMs({ store }: BoundedReader): Promise<WorkInFlight['stepMs']> {
   const { table } = store
-  const rows = await store.read<{ ms: unknown }>(
-    sql`select c.settled_at_ms - c.began_at_ms as ms
-      from (select incarnation from ${table('work')} where ended_at_ms is not null order by ended_at_ms desc limit 300) as s
-      join ${table('work_call')} as c on c.incarnation = s.incarnation and c.outcome = 'done'
-        and c.kind in ('step', 'transaction', 'two-phase', 'http', 'thrift', 'tcc', 'pivot') limit 1000`,
-  )
+  const rows = await store.read<{ ms: unknown }>(sql`
+    select c.settled_at_ms - c.began_at_ms as ms
+    from (
+      select incarnation
+      from ${table('work')}
+      where ended_at_ms is not null
+      order by ended_at_ms desc
+      limit 300
+    ) as s
+    join ${table('work_call')} as c
+      on c.incarnation = s.incarnation
+      and c.outcome = 'done'
+      and c.kind in ('step', 'transaction', 'two-phase', 'http', 'thrift', 'tcc', 'pivot')
+    limit 1000`)
   // Runners estimate the store's clock, so a short step can seem to end before it began.
   const ms = rows.map((row) => Math.max(0, Number(row.ms))).sort((a, b) => a - b)
   if (ms.length === 0) return undefined

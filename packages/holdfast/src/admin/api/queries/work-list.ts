@@ -126,8 +126,10 @@ export async function listWork(
 ): Promise<ListedWork[]> {
   const work = await readSummaries(
     reader,
-    sql`${isListed(reader, filter)}
-      order by case when phase = 'stuck' then 0 when ended_at_ms is null then 1 else 2 end, started_at_ms, id limit ${limit}`,
+    sql`
+      ${isListed(reader, filter)}
+      order by case when phase = 'stuck' then 0 when ended_at_ms is null then 1 else 2 end, started_at_ms, id
+      limit ${limit}`,
   )
   return withInputStarts(reader, work)
 }
@@ -135,11 +137,15 @@ export async function listWork(
 /** Counts all matches of `listWork`, by name and state. */
 export async function countWork(reader: BoundedReader, filter: WorkSelection): Promise<WorkGroup[]> {
   const { store, nowMs } = reader
-  const rows = await store.read<{ name: string; state: WorkState; n: unknown; since_ms: unknown }>(
-    sql`select name, state, count(*) as n, min(started_at_ms) as since_ms from (
-        select name, ${currentState(store)} as state, started_at_ms from ${store.table('work')} as s where ${isListed(reader, filter)}
-      ) as listed group by name, state order by name, state`,
-  )
+  const rows = await store.read<{ name: string; state: WorkState; n: unknown; since_ms: unknown }>(sql`
+    select name, state, count(*) as n, min(started_at_ms) as since_ms
+    from (
+      select name, ${currentState(store)} as state, started_at_ms
+      from ${store.table('work')} as s
+      where ${isListed(reader, filter)}
+    ) as listed
+    group by name, state
+    order by name, state`)
   return rows.map(({ name, state, n, since_ms }) => ({
     name,
     state,
@@ -287,6 +293,13 @@ function rangeOf(
   if (stored === 'running' || wanted.includes(stored))
     return sql`${range} and ${store.dialect.isOneOf(currentState(store), 'text', wanted)}`
   // The few delayed items that are due must not be searched among a million that are not.
-  return sql`id in (select id from ${store.table('work')} where ${range} and ${IS_TIMED} and poll_at_ms <= ${nowMs}
-    order by poll_at_ms limit ${maxCount + 1})`
+  return sql`id in (
+    select id
+    from ${store.table('work')}
+    where ${range}
+      and ${IS_TIMED}
+      and poll_at_ms <= ${nowMs}
+    order by poll_at_ms
+    limit ${maxCount + 1}
+  )`
 }

@@ -55,23 +55,57 @@ export async function summarizeWork(reader: BoundedReader, ids: readonly string[
 /** `selection` is a condition on the work table, whose alias is `s`. It can end with ORDER BY and LIMIT. */
 export async function readSummaries(reader: BoundedReader, selection: Sql): Promise<WorkSummary[]> {
   const { store, nowMs } = reader
-  const rows = await store.read<SummaryRow>(
-    sql`select id, name, kind, coalesce(work_key, dedup_key) as work_key, parent_id, reason, cause, waits, crashes,
-        ${currentState(store)} as state, ${currentWait(store)} as waits_for, due_at_ms, held_epoch, started_at_ms, claimed_at_ms, ended_at_ms,
-        (select c.failed_attempts from ${store.table('work_call')} as c where c.incarnation = s.incarnation and c.failed_attempts is not null
-          and c.kind <> 'compensate' order by c.begin_order desc limit 1) as failed_attempts,
-        (select r.limits from ${store.table('work_runner')} as r where r.name = s.name and r.owner = '') as limits,
-        case when ${canRun(store)} then 1 else 0 end as can_run,
-        case when ${isCancelRequested(store)} then 1 else 0 end as is_cancelled,
-        case when ${isKindPaused(store, sql`s.name`)} then 1 else 0 end as is_paused,
-        coalesce((select l.name from ${leaseOf(store, sql`s.holder`)} and l.epoch = s.held_epoch and ${isLeased(store)}),
-          (select r.owner from ${liveRunnersFrom(store)} and r.name = s.name limit 1)) as runner, holder,
-        (select count(*) from ${store.table('work_call')} as c where c.incarnation = s.incarnation and c.stage = ${STAGE.compensated}) as compensated,
-        case when kind in ('job', 'schedule') and phase = 'completed' and exists (select 1 from ${store.table('work_call')} as c
-          where c.incarnation = s.incarnation and c.error = ${SKIPPED}) then 1 else 0 end as is_skipped,
-        ${failureOf(store)} as failure
-      from ${store.table('work')} as s where ${selection}`,
-  )
+  const failedAttempts = sql`
+    select c.failed_attempts
+    from ${store.table('work_call')} as c
+    where c.incarnation = s.incarnation
+      and c.failed_attempts is not null
+      and c.kind <> 'compensate'
+    order by c.begin_order desc
+    limit 1`
+  const limitsOfKind = sql`
+    select r.limits
+    from ${store.table('work_runner')} as r
+    where r.name = s.name
+      and r.owner = ''`
+  const liveHolder = sql`
+    select l.name
+    from ${leaseOf(store, sql`s.holder`)} and l.epoch = s.held_epoch and ${isLeased(store)}`
+  const anyRunner = sql`select r.owner from ${liveRunnersFrom(store)} and r.name = s.name limit 1`
+  const compensatedCalls = sql`
+    select count(*)
+    from ${store.table('work_call')} as c
+    where c.incarnation = s.incarnation
+      and c.stage = ${STAGE.compensated}`
+  const wasSkipped = sql`
+    kind in ('job', 'schedule')
+    and phase = 'completed'
+    and exists (
+      select 1
+      from ${store.table('work_call')} as c
+      where c.incarnation = s.incarnation
+        and c.error = ${SKIPPED}
+    )`
+  const rows = await store.read<SummaryRow>(sql`
+    select
+      id, name, kind,
+      coalesce(work_key, dedup_key) as work_key,
+      parent_id, reason, cause, waits, crashes,
+      ${currentState(store)} as state,
+      ${currentWait(store)} as waits_for,
+      due_at_ms, held_epoch, started_at_ms, claimed_at_ms, ended_at_ms,
+      (${failedAttempts}) as failed_attempts,
+      (${limitsOfKind}) as limits,
+      case when ${canRun(store)} then 1 else 0 end as can_run,
+      case when ${isCancelRequested(store)} then 1 else 0 end as is_cancelled,
+      case when ${isKindPaused(store, sql`s.name`)} then 1 else 0 end as is_paused,
+      coalesce((${liveHolder}), (${anyRunner})) as runner,
+      holder,
+      (${compensatedCalls}) as compensated,
+      case when ${wasSkipped} then 1 else 0 end as is_skipped,
+      ${failureOf(store)} as failure
+    from ${store.table('work')} as s
+    where ${selection}`)
   return rows.map((row) => {
     const shown = (error: string | null) => error && toReason(reader, error, row.name)
     const dueAtMs = row.held_epoch === null && row.ended_at_ms === null ? numberOrNull(row.due_at_ms) : null
@@ -104,8 +138,15 @@ export async function readSummaries(reader: BoundedReader, selection: Sql): Prom
  * being retried. The outer query must give the work table the alias `s`.
  */
 export function failureOf(store: Store): Sql {
-  return sql`(select c.failure from ${store.table('work_call')} as c where c.incarnation = s.incarnation and c.attempts > 0
-    and c.stage < ${STAGE.compensated} and c.failure is not null limit 1)`
+  return sql`(
+    select c.failure
+    from ${store.table('work_call')} as c
+    where c.incarnation = s.incarnation
+      and c.attempts > 0
+      and c.stage < ${STAGE.compensated}
+      and c.failure is not null
+    limit 1
+  )`
 }
 
 /** Parses the column `waits`. */

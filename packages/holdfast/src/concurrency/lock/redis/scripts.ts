@@ -121,7 +121,8 @@ local key, ttl, now, waits = KEYS[1], tonumber(ARGV[2]), clock(), ARGV[3] == nil
 local mode, limit_text, channel, holder = string.match(ARGV[1], '^ (%a+) (%d+) %d+ %- (%S+) (.*)$')
 local limit = tonumber(limit_text)
 local function join()
-  redis.call('RPUSH', key, string.format('%.0f %s %s %d %s %.0f %s ', now + ttl, token, mode, limit, ARGV[2], now, channel) .. holder)
+  redis.call('RPUSH', key,
+    string.format('%.0f %s %s %d %s %.0f %s ', now + ttl, token, mode, limit, ARGV[2], now, channel) .. holder)
 end
 local text = alone_of(key)
 if text then

@@ -98,7 +98,10 @@ const Options = v.object({
 export interface KafkaBroker extends Broker {
   /** Creates the topic if it does not exist. */
   declare(options: { topic: string }): Promise<void>
-  /** Returns the group's lag in offsets, summed over all partitions for which it has committed an offset. Parked messages do not count. */
+  /**
+   * Returns the group's lag in offsets, summed over all partitions for which it has committed an offset.
+   * Parked messages do not count.
+   */
   backlog(options: { topic: string; group: string }): Promise<number>
 }
 

@@ -7,9 +7,9 @@
  * not enough, because they are reused after a restore. If the driver cannot decompress the preceding batch,
  * or compaction has removed it, the topic's id alone serves as the anchor.
  *
- * A reader's fetcher is connected before a position is verified, and never reconnects. Each fetch includes the topic's id and the leader's epoch. The fetch
- * fails after a restart, a change of leader or the re-creation of the topic. A verified position therefore
- * stays valid until a fetch fails.
+ * A reader's fetcher is connected before a position is verified, and never reconnects. Each fetch includes
+ * the topic's id and the leader's epoch. The fetch fails after a restart, a change of leader or the
+ * re-creation of the topic. A verified position therefore stays valid until a fetch fails.
  */
 import { hasKafkaCode, isUnreadable } from './errors.ts'
 import { type Fetcher, fetchAlone, PARTITION_BYTES_MAX } from './fetcher.ts'

@@ -52,7 +52,10 @@ export function beginAfter(start: GroupStart | undefined): NatsStart {
   return { deliver_policy: 'by_start_sequence', opt_start_seq: start.sequence + 1 }
 }
 
-/** Returns the start after the stream has lost its end. It reuses sequence numbers, so only the time tells old messages from new. */
+/**
+ * Returns the start after the stream has lost its end. It reuses sequence numbers, so only the time tells old
+ * messages from new.
+ */
 export function rewindTo(start: GroupStart | undefined): NatsStart {
   if (start === undefined) return { deliver_policy: 'all' }
   const [, seconds, fraction = ''] = /^(.*?)(?:\.(\d+))?Z$/.exec(start.time) ?? []

@@ -47,7 +47,8 @@ const DEFAULT_PREFETCH = 32
 const DECLARE = { maxAttempts: 6, pauseMaxMs: 1_000 }
 
 const NEEDS_CONNECT =
-  'the first argument must be a function that returns a new Connection of rabbitmq-client each time, such as () => new Connection(url)'
+  'the first argument must be a function that returns a new Connection of rabbitmq-client each time, ' +
+  'such as () => new Connection(url)'
 
 export interface RabbitMqOptions {
   /**
@@ -106,9 +107,9 @@ export interface RabbitMqBroker extends Broker {
 /**
  * Creates a broker for RabbitMQ. A topic is an exchange, and a group reads a queue.
  *
- * `connect` returns a new `Connection` of `rabbitmq-client`. The broker calls it twice, and closes both connections in `close`. One
- * publishes and the other consumes: during a memory alarm, RabbitMQ stops reading a connection that publishes, and only
- * acknowledgments can end the alarm.
+ * `connect` returns a new `Connection` of `rabbitmq-client`. The broker calls it twice, and closes both
+ * connections in `close`. One publishes and the other consumes: during a memory alarm, RabbitMQ stops reading
+ * a connection that publishes, and only acknowledgments can end the alarm.
  *
  * A message leaves the outbox only after a majority of each queue's replicas has confirmed it. RabbitMQ cannot reject a
  * relay that has lost its lease, so a message may arrive twice, and consumers drop the duplicate. Even with

@@ -191,17 +191,26 @@ export function moveDue(store: Store, at: PartitionName, floorMs = 0): Promise<s
   const { name, partition } = at
   const { dialect } = store
   const later = store.table('outbox_later')
-  const lock = sql`select id, message_id from ${later} where partition_no = ${partition} and name = ${name}${fromFloor(store, sql`due_at_ms`, floorMs)}
-    and due_at_ms <= (select ${dialect.nowMs}) order by due_at_ms, id limit ${MOVE_MAX}${dialect.forUpdate({ skipLocked: dialect.skipLocked })}`
+  const lock = sql`
+    select id, message_id
+    from ${later}
+    where partition_no = ${partition}
+      and name = ${name}
+      ${fromFloor(store, sql`due_at_ms`, floorMs)}
+      and due_at_ms <= (select ${dialect.nowMs})
+    order by due_at_ms, id
+    limit ${MOVE_MAX}
+    ${dialect.forUpdate({ skipLocked: dialect.skipLocked })}`
   return moveInTransaction(store, at, async (tx) => {
     const due = await tx.query<{ id: SqlValue; message_id: string }>(replanned(lock))
     if (due.length === 0) return []
     const ids = due.map(({ id }) => id)
     const rows = sql`from ${later} where ${dialect.isOneOf(sql`id`, 'bigint', ids)}`
     await tx.execute(
-      replanned(
-        sql`insert into ${store.table('outbox')} (${MOVED_COLUMNS}, ready_at_ms) select ${MOVED_COLUMNS}, due_at_ms ${rows} order by due_at_ms, id`,
-      ),
+      replanned(sql`
+        insert into ${store.table('outbox')} (${MOVED_COLUMNS}, ready_at_ms)
+        select ${MOVED_COLUMNS}, due_at_ms ${rows}
+        order by due_at_ms, id`),
     )
     await failpoint('outbox.relay.moving')
     await tx.execute(replanned(sql`delete ${rows}`))

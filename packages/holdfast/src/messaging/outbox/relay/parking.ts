@@ -151,9 +151,19 @@ export async function advanceKeyQueues(store: Store, at: PartitionName, maxWaitM
   const { dialect } = store
   const keyQueues = store.table('outbox_key_queue')
   // Use 1 as a due time in the past. The value 0 is reserved for keys whose last retry made progress.
-  const update = sql`update ${keyQueues} set due_at_ms = 1 where name = ${at.name} and key_queue in (
-    select key_queue from ${keyQueues} where partition_no = ${at.partition} and name = ${at.name} and due_at_ms > (select ${dialect.nowMs} + ${maxWaitMs})
-    limit ${ADVANCED_KEY_QUEUES_MAX}${dialect.forUpdate({ skipLocked: dialect.skipLocked })})`
+  const update = sql`
+    update ${keyQueues}
+    set due_at_ms = 1
+    where name = ${at.name}
+      and key_queue in (
+        select key_queue
+        from ${keyQueues}
+        where partition_no = ${at.partition}
+          and name = ${at.name}
+          and due_at_ms > (select ${dialect.nowMs} + ${maxWaitMs})
+        limit ${ADVANCED_KEY_QUEUES_MAX}
+        ${dialect.forUpdate({ skipLocked: dialect.skipLocked })}
+      )`
   await moveInTransaction(store, at, (tx) => tx.execute(replanned(update)))
 }
 
@@ -227,11 +237,12 @@ async function lockRows(
   const { store } = tx
   const isParked = rows[0]?.key_queue !== undefined
   const found = await tx.query<OutboxRowIdentity & Pick<ReadyRow, 'attempts'>>(
-    replanned(
-      sql`select ${identityColumns(store)}${sql.raw(isParked ? ', attempts' : '')}
-        from ${store.table(isParked ? 'outbox_parked' : 'outbox')}
-        where ${matchesSequences(store, name, rows)} order by sequence${store.dialect.forUpdate()}`,
-    ),
+    replanned(sql`
+      select ${identityColumns(store)}${sql.raw(isParked ? ', attempts' : '')}
+      from ${store.table(isParked ? 'outbox_parked' : 'outbox')}
+      where ${matchesSequences(store, name, rows)}
+      order by sequence
+      ${store.dialect.forUpdate()}`),
   )
   const attempts = new Map(found.map((row) => [identityOfRow(row), row.attempts ?? 0]))
   return (row) => attempts.get(identityOfRow(row)) === (row.attempts ?? 0)
@@ -252,29 +263,38 @@ async function openKeyQueues(tx: Transaction, at: PartitionName, delays: Delays)
 }
 
 function lockKeyQueues(store: Store, at: PartitionName, keyQueues: readonly string[]): Sql {
-  return replanned(
-    sql`select key_queue from ${store.table('outbox_key_queue')} where ${isKeyQueue(store, at, keyQueues)} order by key_queue${store.dialect.forUpdate()}`,
-  )
+  return replanned(sql`
+    select key_queue
+    from ${store.table('outbox_key_queue')}
+    where ${isKeyQueue(store, at, keyQueues)}
+    order by key_queue
+    ${store.dialect.forUpdate()}`)
 }
 
 function insertKeyQueues(store: Store, { name, partition }: PartitionName, delays: Delays): Sql {
-  return sql`insert into ${store.table('outbox_key_queue')} (key_queue, name, partition_no, due_at_ms)
-    select given.id, ${name}, ${partition}, ${dueAtMs(store)} from ${delayRows(store, delays)}`
+  return sql`
+    insert into ${store.table('outbox_key_queue')} (key_queue, name, partition_no, due_at_ms)
+    select given.id, ${name}, ${partition}, ${dueAtMs(store)}
+    from ${delayRows(store, delays)}`
 }
 
 function postponeKeyQueues(store: Store, at: PartitionName, delays: Delays): Sql {
-  return replanned(
-    sql`update ${store.table('outbox_key_queue')}
-      set due_at_ms = (select ${dueAtMs(store)} from ${delayRows(store, delays)} where given.id = key_queue)
-      where ${isKeyQueue(store, at, [...delays.keys()])}`,
-  )
+  return replanned(sql`
+    update ${store.table('outbox_key_queue')}
+    set due_at_ms = (select ${dueAtMs(store)} from ${delayRows(store, delays)} where given.id = key_queue)
+    where ${isKeyQueue(store, at, [...delays.keys()])}`)
 }
 
 function deleteEmptyKeyQueues(store: Store, at: PartitionName, keyQueues: readonly string[]): Sql {
-  return replanned(
-    sql`delete from ${store.table('outbox_key_queue')} as l where ${isKeyQueue(store, at, keyQueues)}
-      and (select min(sequence) from ${store.table('outbox_parked')} as m where m.key_queue = l.key_queue and m.name = l.name) is null`,
-  )
+  return replanned(sql`
+    delete from ${store.table('outbox_key_queue')} as l
+    where ${isKeyQueue(store, at, keyQueues)}
+      and (
+        select min(sequence)
+        from ${store.table('outbox_parked')} as m
+        where m.key_queue = l.key_queue
+          and m.name = l.name
+      ) is null`)
 }
 
 function isKeyQueue(store: Store, { name }: PartitionName, keyQueues: readonly string[]): Sql {
@@ -307,20 +327,23 @@ function copyToKeyQueues(
   const source = store.dialect.lateral
     ? sql`lateral (select sequence, ${MOVED_COLUMNS} from ${outbox} where ${isRow} limit 1) as m`
     : sql`${outbox} where ${isRow}`
-  return replanned(
-    sql`insert into ${store.table('outbox_parked')} (key_queue, attempts, error, sequence, ${MOVED_COLUMNS})
-      select given.key_queue, given.attempts, given.error, sequence, ${MOVED_COLUMNS} from ${placementRows(store, placements)} cross join ${source}`,
-  )
+  return replanned(sql`
+    insert into ${store.table('outbox_parked')} (key_queue, attempts, error, sequence, ${MOVED_COLUMNS})
+    select given.key_queue, given.attempts, given.error, sequence, ${MOVED_COLUMNS}
+    from ${placementRows(store, placements)}
+    cross join ${source}`)
 }
 
 function updateParkedSql(store: Store, { name }: PartitionName, placements: readonly Placement[]): Sql {
   const rows = placements.map(({ row }) => row)
-  return replanned(
-    sql`update ${store.table('outbox_parked')}
-      set (key_queue, attempts, error) = (select given.key_queue, given.attempts, given.error
-        from ${placementRows(store, placements)} where given.id = sequence)
-      where ${matchesSequences(store, name, rows)}`,
-  )
+  return replanned(sql`
+    update ${store.table('outbox_parked')}
+    set (key_queue, attempts, error) = (
+      select given.key_queue, given.attempts, given.error
+      from ${placementRows(store, placements)}
+      where given.id = sequence
+    )
+    where ${matchesSequences(store, name, rows)}`)
 }
 
 function deleteParkedSql(store: Store, { name }: PartitionName, rows: readonly ReadyRow[]): Sql {

@@ -108,21 +108,40 @@ export function readReady(store: Store, request: ReadRequest): Sql {
   const { name, partitions, limit } = request
   const from = sql`from ${store.table('outbox')}`
   const except = exclusions(store, request.except)
-  const keyQueue = sql`select 1 from ${store.table('outbox_key_queue')} as l where l.key_queue = ${KEY_QUEUE_PREFIX} || message_key and l.name = ${name}`
+  const keyQueue = sql`
+    select 1
+    from ${store.table('outbox_key_queue')} as l
+    where l.key_queue = ${KEY_QUEUE_PREFIX} || message_key
+      and l.name = ${name}`
   // The EXISTS check runs only once. It saves one lookup per row if no messages are parked.
-  const columns = sql`${identityColumns(store)}, ${READ_COLUMNS},
+  const columns = sql`
+    ${identityColumns(store)}, ${READ_COLUMNS},
     case when exists (select 1 from ${store.table('outbox_key_queue')}) then (${keyQueue}) end as is_behind`
   if (!dialect.lateral) {
     const among = dialect.isOneOf(sql.ident('partition_no'), 'integer', partitions)
-    return sql`select ${columns} ${from} where name = ${name} and ${among}${except} order by sequence limit ${limit}`
+    return sql`
+      select ${columns} ${from}
+      where name = ${name}
+        and ${among}
+        ${except}
+      order by sequence
+      limit ${limit}`
   }
   // LATERAL makes one index lookup per partition and stops at the limit. The outer query has no ORDER BY, so
   // the rows are returned partition by partition.
-  return replanned(
-    sql`select ready.* from ${served(store, partitions)} cross join lateral (select ${columns} ${from}
-      where name = ${name} and partition_no = served.id and ${isAboveFloor(store, name, sql`served.id`)}${except}
-        order by name, partition_no, sequence limit ${limit}) as ready limit ${limit}`,
-  )
+  return replanned(sql`
+    select ready.*
+    from ${served(store, partitions)}
+    cross join lateral (
+      select ${columns} ${from}
+      where name = ${name}
+        and partition_no = served.id
+        and ${isAboveFloor(store, name, sql`served.id`)}
+        ${except}
+      order by name, partition_no, sequence
+      limit ${limit}
+    ) as ready
+    limit ${limit}`)
 }
 
 /** Returns a condition that excludes the rows, or empty SQL if there are none. */
@@ -141,10 +160,14 @@ function served(store: Store, partitions: readonly number[]): Sql {
 
 /** Reads the key queues (queues of parked messages) that are due for a retry, the most overdue first. */
 export function readDueKeyQueues(store: Store, { name, partition }: PartitionName, limit: number): Sql {
-  return replanned(
-    sql`select key_queue, due_at_ms from ${store.table('outbox_key_queue')} where partition_no = ${partition} and name = ${name}
-      and due_at_ms <= (select ${store.dialect.nowMs}) order by due_at_ms limit ${limit}`,
-  )
+  return replanned(sql`
+    select key_queue, due_at_ms
+    from ${store.table('outbox_key_queue')}
+    where partition_no = ${partition}
+      and name = ${name}
+      and due_at_ms <= (select ${store.dialect.nowMs})
+    order by due_at_ms
+    limit ${limit}`)
 }
 
 /** Reads the first `limit` parked messages of each key queue (usually one key), in order. */
@@ -158,12 +181,26 @@ export function readKeyQueueMessages(
     [{ name: 'id', type: 'text' }],
     keyQueues.map((keyQueue) => [keyQueue]),
   )
-  const first = sql`from ${parked} where key_queue = due.id and name = ${name} order by sequence limit ${limit}`
+  const first = sql`
+    from ${parked}
+    where key_queue = due.id
+      and name = ${name}
+    order by sequence
+    limit ${limit}`
   const columns = sql`${identityColumns(store)}, ${READ_COLUMNS}, attempts, key_queue`
   return replanned(
     store.dialect.lateral
-      ? sql`select found.* from ${due} cross join lateral (select ${columns} ${first}) as found order by sequence`
-      : sql`select ${columns} from ${due} cross join ${parked} as m where m.rowid in (select rowid ${first}) order by sequence`,
+      ? sql`
+          select found.*
+          from ${due}
+          cross join lateral (select ${columns} ${first}) as found
+          order by sequence`
+      : sql`
+          select ${columns}
+          from ${due}
+          cross join ${parked} as m
+          where m.rowid in (select rowid ${first})
+          order by sequence`,
   )
 }
 
@@ -184,12 +221,22 @@ export function readDueTimes(
   floorMs: number,
 ): Sql {
   const first = (table: string, order = sql`asc`, fromMs = 0): Sql =>
-    sql`(select due_at_ms from ${store.table(table)} where partition_no = served.id and name = ${name}${fromFloor(store, sql`due_at_ms`, fromMs)}
-      order by due_at_ms ${order} limit 1) - ${store.dialect.nowMs}`
-  return replanned(
-    sql`select served.id as partition_no, ${first('outbox_later', sql`asc`, floorMs)} as delayed_ms, ${first('outbox_key_queue')} as parked_ms,
-      ${first('outbox_key_queue', sql`desc`)} as parked_max_ms from ${served(store, partitions)}`,
-  )
+    sql`(
+      select due_at_ms
+      from ${store.table(table)}
+      where partition_no = served.id
+        and name = ${name}
+        ${fromFloor(store, sql`due_at_ms`, fromMs)}
+      order by due_at_ms ${order}
+      limit 1
+    ) - ${store.dialect.nowMs}`
+  return replanned(sql`
+    select
+      served.id as partition_no,
+      ${first('outbox_later', sql`asc`, floorMs)} as delayed_ms,
+      ${first('outbox_key_queue')} as parked_ms,
+      ${first('outbox_key_queue', sql`desc`)} as parked_max_ms
+    from ${served(store, partitions)}`)
 }
 
 /** The result of `probeOutbox`, aggregated over all partitions of the relay. */
@@ -201,10 +248,13 @@ export interface OutboxProbe extends Omit<DueTimes, 'partition_no'> {
 /** Checks for ready, delayed and parked messages in one statement. An idle relay polls with it. */
 export function probeOutbox(store: Store, name: string, partitions: readonly number[], floorMs: number): Sql {
   const any = readReady(store, { name, partitions, limit: 1, except: [] })
-  return replanned(
-    sql`select case when exists (${any}) then 1 else 0 end as ready, min(delayed_ms) as delayed_ms, min(parked_ms) as parked_ms,
-      max(parked_max_ms) as parked_max_ms from (${readDueTimes(store, name, partitions, floorMs)}) as due`,
-  )
+  return replanned(sql`
+    select
+      case when exists (${any}) then 1 else 0 end as ready,
+      min(delayed_ms) as delayed_ms,
+      min(parked_ms) as parked_ms,
+      max(parked_max_ms) as parked_max_ms
+    from (${readDueTimes(store, name, partitions, floorMs)}) as due`)
 }
 
 /** Reads the payloads that were omitted because they are large. All rows are from one table. */
@@ -242,7 +292,10 @@ const IDENTITY_COLUMNS = [
 export function matchesSequences({ dialect }: Store, name: string, rows: readonly OutboxRowIdentity[]): Sql {
   const partitions = [...new Set(rows.map((row) => row.partition_no))]
   const sequences = rows.map((row) => row.sequence)
-  return sql`name = ${name} and ${dialect.isOneOf(sql`partition_no`, 'integer', partitions)} and ${dialect.isOneOf(sql`sequence`, 'bigint', sequences)}`
+  return sql`
+    name = ${name}
+    and ${dialect.isOneOf(sql`partition_no`, 'integer', partitions)}
+    and ${dialect.isOneOf(sql`sequence`, 'bigint', sequences)}`
 }
 
 function isSameRun(dialect: Dialect, rows: readonly OutboxRowIdentity[]): Sql {
@@ -277,7 +330,9 @@ export function findOutboxRows(
 ): Sql {
   const { dialect } = store
   const locking = lock ? dialect.forUpdate({ skipLocked: dialect.skipLocked }) : sql``
-  return replanned(
-    sql`select ${identityColumns(store)} from ${store.table('outbox')} where ${matchesSequences(store, name, rows)}${locking}`,
-  )
+  return replanned(sql`
+    select ${identityColumns(store)}
+    from ${store.table('outbox')}
+    where ${matchesSequences(store, name, rows)}
+    ${locking}`)
 }

@@ -79,8 +79,10 @@ export async function listByBucket(
   const bounds = buckets.map(boundsOf).map(([low, high], place) => [place, Math.max(low, after + 1), high])
   const records = sql`${store.table('replica_record')} where key_hash between bucket.low and bucket.high`
   const rows = await store.read<{ list: string | null }>(
-    replanned(sql`select (${select(records)}) as list
-      from ${store.dialect.rowsAs('bucket', columns, bounds)} order by bucket.place`),
+    replanned(sql`
+      select (${select(records)}) as list
+      from ${store.dialect.rowsAs('bucket', columns, bounds)}
+      order by bucket.place`),
   )
   return rows.map((row) => row.list?.split(',') ?? [])
 }

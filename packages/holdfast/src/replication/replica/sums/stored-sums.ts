@@ -30,7 +30,8 @@ export async function readStoredSums(
 ): Promise<{ records: number; sum: number }[]> {
   const numbers = buckets.map((bucket) => Number.parseInt(`1${bucket}`, 16))
   // A driver takes much longer to convert thousands of rows than one text.
-  const select = sql`select ${commaList(store, sql`bucket || ',' || records || ',' || digests`)} as list
+  const select = sql`
+    select ${commaList(store, sql`bucket || ',' || records || ',' || digests`)} as list
     from ${store.table('replica_sum')}
     where ${store.dialect.isOneOf(sql`bucket`, 'bigint', [TOTAL, ...numbers])}`
   let mustFold = (await store.read(sql`select 1 from ${store.table('replica_change')} limit 1`)).length > 0
@@ -81,18 +82,24 @@ function fold(store: Store, signal?: AbortSignal): Promise<boolean> {
 async function moveChanges(tx: Transaction, where: Sql, source: (deleted: Sql) => Sql): Promise<number> {
   const { table, dialect } = tx.store
   const selected = sql`from ${table('replica_change')} where ${where}`
-  const add = (
-    deleted: Sql,
-  ) => sql`insert into ${table('replica_sum')} as stored (bucket, records, digests) ${sumsOf(source(deleted))}
-    on conflict (bucket) do update set records = stored.records + excluded.records, digests = (stored.digests + excluded.digests) & ${MASK}`
+  const add = (deleted: Sql) => sql`
+    insert into ${table('replica_sum')} as stored (bucket, records, digests) ${sumsOf(source(deleted))}
+    on conflict (bucket) do update
+    set records = stored.records + excluded.records, digests = (stored.digests + excluded.digests) & ${MASK}`
   if (dialect.name === 'sqlite') {
     await tx.execute(add(sql`(select * ${selected})`))
     return tx.execute(sql`delete ${selected}`)
   }
+  // PostgreSQL deletes and adds in one statement, so that both see the same changes.
   const [row] = await tx.query<{ count: unknown }>(
-    replanned(
-      sql`with deleted as (delete ${selected} returning *), added as (${add(sql`deleted`)}) select count(*) from deleted`,
-    ),
+    replanned(sql`
+      with deleted as (
+        delete ${selected}
+        returning *
+      ),
+      added as (${add(sql`deleted`)})
+      select count(*)
+      from deleted`),
   )
   return Number(row?.count)
 }
@@ -100,26 +107,48 @@ async function moveChanges(tx: Transaction, where: Sql, source: (deleted: Sql) =
 /** Returns the number of stored sums that disagree with the records. It reads the whole index of hashes. */
 export async function countWrongSums(tx: Transaction): Promise<number> {
   const { store } = tx
-  const folded = sql`(${recordsAsChanges(store)} union all select leaf, -records, -digest from ${store.table('replica_change')}) as changes`
-  const [row] = await tx.query<{ count: unknown }>(
-    sql`select count(*) as count from (
-        select 1 from (${sumsOf(folded)} union all select bucket, -records, -digests from ${store.table('replica_sum')}) as sides
-        group by bucket having sum(records) <> 0 or sum(digests) <> 0
-      ) as wrong where ${hasTotal(store)} is not null`,
-  )
+  const folded = sql`(
+    ${recordsAsChanges(store)}
+    union all
+    select leaf, -records, -digest
+    from ${store.table('replica_change')}
+  ) as changes`
+  const [row] = await tx.query<{ count: unknown }>(sql`
+    select count(*) as count
+    from (
+      select 1
+      from (
+        ${sumsOf(folded)}
+        union all
+        select bucket, -records, -digests
+        from ${store.table('replica_sum')}
+      ) as sides
+      group by bucket
+      having sum(records) <> 0
+        or sum(digests) <> 0
+    ) as wrong
+    where ${hasTotal(store)} is not null`)
   return Number(row?.count)
 }
 
 /** Adds up rows of the shape of `replica_change`, for the buckets with three digits, two digits and none. */
 function sumsOf(changes: Sql): Sql {
   const sum = (column: Sql) => sql`cast(sum(${column}) % (${MASK} + 1) as bigint) & ${MASK}`
-  return sql`select (leaf + 4096) >> shift as bucket, sum(records) as records, ${sum(sql`digests`)} as digests
-    from (select leaf, sum(records) as records, ${sum(sql`digest`)} as digests from ${changes} group by leaf) as leaves
-    cross join (select 0 as shift union all select 4 union all select 12) as levels group by 1`
+  return sql`
+    select (leaf + 4096) >> shift as bucket, sum(records) as records, ${sum(sql`digests`)} as digests
+    from (
+      select leaf, sum(records) as records, ${sum(sql`digest`)} as digests
+      from ${changes}
+      group by leaf
+    ) as leaves
+    cross join (select 0 as shift union all select 4 union all select 12) as levels
+    group by 1`
 }
 
 function recordsAsChanges({ table }: Store): Sql {
-  return sql`select key_hash >> ${sql.raw(String(LEAF_SHIFT))} as leaf, 1 as records, digest & ${MASK} as digest from ${table('replica_record')}`
+  return sql`
+    select key_hash >> ${sql.raw(String(LEAF_SHIFT))} as leaf, 1 as records, digest & ${MASK} as digest
+    from ${table('replica_record')}`
 }
 
 function hasTotal({ table }: Store): Sql {

@@ -11,15 +11,25 @@ export const LEAF_SHIFT = 36
  */
 export const replicaSumTables: Ddl = ({ table, index, nameOf }, { dialect, bigint, updated }) => {
   const tables = [
-    `create table ${table('replica_sum')} (bucket integer primary key, records ${bigint} not null, digests ${bigint} not null)${updated}`,
-    `create table ${table('replica_change')} (leaf integer not null, records integer not null, digest ${bigint} not null)`,
+    `create table ${table('replica_sum')} (
+  bucket integer primary key,
+  records ${bigint} not null,
+  digests ${bigint} not null
+)${updated}`,
+    `create table ${table('replica_change')} (
+  leaf integer not null,
+  records integer not null,
+  digest ${bigint} not null
+)`,
   ]
   const count = (row: string, sign = row === 'old' ? '-' : '') =>
-    `insert into ${table('replica_change')} values (${row}.key_hash >> ${LEAF_SHIFT}, ${sign}1, ${sign}(${row}.digest & ${SUM_MASK}));`
+    `insert into ${table('replica_change')}
+    values (${row}.key_hash >> ${LEAF_SHIFT}, ${sign}1, ${sign}(${row}.digest & ${SUM_MASK}));`
   if (dialect === 'sqlite') {
     const bodies = { insert: count('new'), update: `${count('old')} ${count('new')}`, delete: count('old') }
     const trigger = ([event, body]: [string, string]) =>
-      `create trigger ${index(`replica_count_${event}`)} after ${event} on ${table('replica_record')}\n  begin ${body} end`
+      `create trigger ${index(`replica_count_${event}`)} after ${event} on ${table('replica_record')}
+  begin ${body} end`
     return [...tables, ...Object.entries(bodies).map(trigger)]
   }
   const body = `begin
@@ -34,7 +44,8 @@ end`
     // A publication of all tables refuses a DELETE on a table that has no identity.
     `alter table ${table('replica_change')} replica identity full`,
     `create function ${nameOf('replica_count')} () returns trigger language plpgsql as ${quoteBody(body)}`,
-    `create trigger holdfast_count after insert or update or delete on ${table('replica_record')} for each row ${execute}`,
+    `create trigger holdfast_count after insert or update or delete on ${table('replica_record')}
+  for each row ${execute}`,
     `create trigger holdfast_count_all after truncate on ${table('replica_record')} ${execute}`,
   ]
 }

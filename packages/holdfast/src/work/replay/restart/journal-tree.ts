@@ -11,20 +11,24 @@ export interface JournalTree extends Pick<WorkRow, 'id' | 'incarnation' | 'name'
   readonly reason: string | null
   readonly isJob: boolean
   readonly hasEnded: boolean
-  /** See the column `cause`. */
+  /**
+   * True if the item gave up: it is stuck, or has failed without a business refusal. See the column `cause`.
+   */
   readonly hasGivenUp: boolean
   /** True if a runner has the item in memory, so that an attempt may be running. */
   readonly isHeld: boolean
   readonly isErased: boolean
-  /** True if it has or had a debounce key or a unique key. */
+  /** True if the item has or had a debounce key or a unique key. */
   readonly isDeduplicated: boolean
   readonly waitsForCode: boolean
-  /** True if it waits for code because the schema of a worker has refused its input. */
+  /** True if the item waits for other code because the schema of a worker has refused its input. */
   readonly isInputRefused: boolean
   readonly calls: readonly CallRow[]
   /** The names of the transactions that a job's `onFailure` has committed. */
   readonly ofOnFailure: readonly string[]
-  /** By the name of their call. Omits a child that was never started. */
+  /**
+   * The item's children, by the name of the call that has started each. Omits a child that was never started.
+   */
   readonly children: ReadonlyMap<string, JournalTree>
 }
 
@@ -43,10 +47,14 @@ interface TreeRow
 /** Reads the journals of these items and of their descendants. Omits items that do not exist. */
 export async function readTrees(tx: Reader, ids: readonly string[]): Promise<JournalTree[]> {
   if (ids.length === 0) return []
-  const rows = await tx.query<TreeRow>(
-    sql`select id, incarnation, name, kind, retry_id, ${currentState(tx.store)} as state, waits_for, waits, parent_id, reason, cause, ended_at_ms, held_epoch,
-        claimed_at_ms, is_erased, dedup_key from ${tx.store.table('work')} as s where ${tx.store.dialect.isOneOf(sql`id`, 'text', ids)} order by id`,
-  )
+  const rows = await tx.query<TreeRow>(sql`
+    select
+      id, incarnation, name, kind, retry_id,
+      ${currentState(tx.store)} as state,
+      waits_for, waits, parent_id, reason, cause, ended_at_ms, held_epoch, claimed_at_ms, is_erased, dedup_key
+    from ${tx.store.table('work')} as s
+    where ${tx.store.dialect.isOneOf(sql`id`, 'text', ids)}
+    order by id`)
   const journals = await readCalls(
     tx,
     rows.map((row) => Number(row.incarnation)),
@@ -87,13 +95,18 @@ export async function readTrees(tx: Reader, ids: readonly string[]): Promise<Jou
 
 async function readOfOnFailure(tx: Reader, incarnations: readonly number[]) {
   if (incarnations.length === 0) return []
-  return tx.query<{ incarnation: unknown; step: string }>(
-    sql`select incarnation, step from ${tx.store.table('work_call')} where ${tx.store.dialect.isOneOf(sql`incarnation`, 'bigint', incarnations)}
-      and position like ${`${ON_FAILURE_PATH}%`} order by began_at_ms, step`,
-  )
+  return tx.query<{ incarnation: unknown; step: string }>(sql`
+    select incarnation, step
+    from ${tx.store.table('work_call')}
+    where ${tx.store.dialect.isOneOf(sql`incarnation`, 'bigint', incarnations)}
+      and position like ${`${ON_FAILURE_PATH}%`}
+    order by began_at_ms, step`)
 }
 
-/** Returns the call of a job whose first attempt runs or has succeeded. Only the job's own row tells of it. */
+/**
+ * Returns the call of a job that has no call row. The first attempt writes none while it runs or if it
+ * succeeds, so the call is derived from the job's own row.
+ */
 function impliedCalls({ state, held_epoch, claimed_at_ms, ended_at_ms }: TreeRow): CallRow[] {
   const begun = begunJobRow(Number(claimed_at_ms))
   if (state !== 'completed') return held_epoch === null ? [] : [begun]
@@ -102,13 +115,14 @@ function impliedCalls({ state, held_epoch, claimed_at_ms, ended_at_ms }: TreeRow
   ]
 }
 
-/** Sends no statement unless the item has children. */
+/** Reads the journals of an item's children. Sends no statement if it has none. */
 async function readChildren(
   tx: Reader,
   parent: Pick<WorkRow, 'id' | 'incarnation'>,
   calls: readonly CallRow[],
 ): Promise<Map<string, JournalTree>> {
-  // A refused call may have left the child of an earlier run untouched.
+  // Skip the calls that have not started their child. A child with that id may still exist from before an
+  // operator's retry, but it does not belong to this call.
   const started = calls.filter(({ kind, result }) => kind === 'child' && result !== NEVER_STARTED)
   const trees = await readTrees(
     tx,

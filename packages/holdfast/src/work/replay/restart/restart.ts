@@ -1,6 +1,7 @@
 /**
- * The writes of a retry. The item keeps its row, and with it its id, its parent and its signals. It gets a new
- * `retry_id`, so that new calls get new idempotency keys. Kept calls remember the identity that made them.
+ * The writes of an operator's retry. The item keeps its row, and with it its id, its parent and its signals.
+ * It gets a new `retry_id`, so that new calls get new idempotency keys. Each call that is kept stores the
+ * former identity in `caller`, so that its key stays the same.
  */
 import { wakeAfter } from '../../../store/orm/call-in.ts'
 import { type Sql, sql } from '../../../store/sql/sql.ts'
@@ -11,7 +12,10 @@ import { CANCEL, endOfChild, IS_APPLICATION_SIGNAL } from '../../rows/signals.ts
 import { setWoken, wakeRunner } from '../../rows/wake-runners.ts'
 import type { RetryPlan } from './retry-plan.ts'
 
-/** Replaces the journals of an item and of its continued children. The caller has locked the item's row. */
+/**
+ * Replaces the journal of an item with the rows that the plan keeps. Does the same for the children that
+ * continue with it. The caller has locked the item's row.
+ */
 export async function restart(tx: Transaction, plan: RetryPlan, { isChild = false } = {}): Promise<void> {
   const { table, dialect } = tx.store
   const { item, kept, children } = plan
@@ -22,29 +26,48 @@ export async function restart(tx: Transaction, plan: RetryPlan, { isChild = fals
     item.incarnation,
     kept.map((row) => ({ ...row, caller: row.caller ?? callerOf(item) })),
   )
-  // The wait for a reply begins again.
-  await tx.execute(
-    sql`update ${table('work_call')} set began_at_ms = ${dialect.nowMs} where ${isOwn} and stage = ${STAGE.begun}`,
-  )
-  // A cancellation that has not had its effect stays, unless the parent has sent it.
+  // Unfinished calls begin anew, so that a message that waits for its reply gets its full time limit again.
+  await tx.execute(sql`
+    update ${table('work_call')}
+    set began_at_ms = ${dialect.nowMs}
+    where ${isOwn}
+      and stage = ${STAGE.begun}`)
+  // Delete the cancellation if it has already ended the item, or if the parent has sent it. Any other
+  // cancellation must still take effect after the retry.
   const obsolete = [
     ...endsOfRepeatedChildren(plan),
     ...(isChild || item.state === 'cancelled' ? [CANCEL] : []),
   ]
-  await tx.execute(
-    sql`delete from ${table('work_signal')} where ${isOwn} and ${dialect.isOneOf(sql`name`, 'text', obsolete)}`,
-  )
-  await tx.execute(
-    sql`update ${table('work')} set retry_id = ${newIncarnation()}, epoch = epoch + 1, phase = 'forward', ${setWoken(tx.store)},
-        output = null, reason = null, cause = null, waits_for = null, waits = null, deadline_at_ms = null, cancel = 0, crashes = 0, interruptions = 0,
-        mismatched_at_ms = null, mismatched_by = null${item.hasEnded ? BEGIN_AGAIN : sql``}
-      where id = ${item.id}`,
-  )
+  await tx.execute(sql`
+    delete from ${table('work_signal')}
+    where ${isOwn}
+      and ${dialect.isOneOf(sql`name`, 'text', obsolete)}`)
+  await tx.execute(sql`
+    update ${table('work')}
+    set retry_id = ${newIncarnation()},
+      epoch = epoch + 1,
+      phase = 'forward',
+      ${setWoken(tx.store)},
+      output = null,
+      reason = null,
+      cause = null,
+      waits_for = null,
+      waits = null,
+      deadline_at_ms = null,
+      cancel = 0,
+      crashes = 0,
+      interruptions = 0,
+      mismatched_at_ms = null,
+      mismatched_by = null${item.hasEnded ? BEGIN_AGAIN : sql``}
+    where id = ${item.id}`)
   wakeAfter(tx, () => wakeRunner(tx.store, item.name))
   for (const child of children) await restart(tx, child, { isChild: true })
 }
 
-/** An ended item counts towards its rate again. A newer item may have its debounce key or its unique key. */
+/**
+ * The further assignments for an item that had ended. With `begun = 0`, its next claim counts towards its
+ * rate again. It gives up its debounce key or unique key, because a newer item may have that key by now.
+ */
 const BEGIN_AGAIN: Sql = sql.raw(', ended_at_ms = null, kept_ms = 0, begun = 0, dedup = null')
 
 /** Returns the names of the events that have announced the ends of the children that will run again. */
@@ -57,22 +80,28 @@ function endsOfRepeatedChildren({ item, kept, children }: RetryPlan): string[] {
 }
 
 /**
- * Makes room for a child whose call a retry has dropped, and whose parent now makes that call again. The signals
- * that the child has got stay. Returns its last epoch, or 0 if there is no such child.
+ * Deletes the former child of a call that an operator's retry has dropped, because the parent now starts a
+ * child with the same id again. The application's signals to the child stay. Returns the former child's last
+ * epoch, or 0 if there is no such child.
  */
 export async function removeFormerChild(
   tx: Transaction,
   { id, incarnation, retryId }: NewItem,
 ): Promise<bigint> {
   const { table } = tx.store
-  // If the batch was resent, the row is already that of the new child.
-  const [former] = await tx.query<{ epoch: string | number | bigint }>(
-    sql`delete from ${table('work')} where id = ${id} and incarnation = ${incarnation} and coalesce(retry_id, 0) <> ${retryId} returning epoch`,
-  )
+  // After a lost reply, this write can run twice. The row then has this `retryId` and belongs to the new
+  // child, so it must stay.
+  const [former] = await tx.query<{ epoch: string | number | bigint }>(sql`
+    delete from ${table('work')}
+    where id = ${id}
+      and incarnation = ${incarnation}
+      and coalesce(retry_id, 0) <> ${retryId}
+    returning epoch`)
   if (former === undefined) return 0n
   await tx.execute(sql`delete from ${table('work_call')} where incarnation = ${incarnation}`)
-  await tx.execute(
-    sql`delete from ${table('work_signal')} where incarnation = ${incarnation} and not (${IS_APPLICATION_SIGNAL})`,
-  )
+  await tx.execute(sql`
+    delete from ${table('work_signal')}
+    where incarnation = ${incarnation}
+      and not (${IS_APPLICATION_SIGNAL})`)
   return BigInt(former.epoch)
 }

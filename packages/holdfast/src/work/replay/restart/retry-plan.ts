@@ -1,16 +1,18 @@
 /**
  * Decides what a retry does with each row of a saga's journal. Uses no clock and no I/O.
  *
- * The rule: **a call is kept only if every outcome that the code had received before it is kept.** A step is a
- * closure, so its meaning can depend on any earlier outcome. If "reserve" runs again and returns other sellers,
- * the row of "pay" belongs to no call of the new run, although its name and position still match.
+ * The rule: **a call is kept only if every outcome that the code had received before it is kept.** A step is
+ * a closure, so its meaning can depend on any earlier outcome. If "reserve" runs again and returns other
+ * sellers, the row of "pay" belongs to no call of the new run, although its name and position still match.
  *
- * The *cut* is the first delivery that must happen again. It divides the calls into three groups:
+ * A *delivery* is the moment at which the code receives the outcome of a call. Deliveries are numbered. The
+ * *cut* is the first delivery that must happen again. It divides the calls into three groups:
  * - Delivered before the cut: the row stays as it is.
- * - Made before the cut, but not delivered before it: the code arrives at the same call, with the same meaning. A
- *   result stays. An unknown outcome is resolved under the same key. A child continues by this same rule.
- * - Made after the cut: the row is dropped. If the call has or may have an effect, it is a *repeat*, which only
- *   an operator can accept.
+ * - Made before the cut, but not delivered before it: the code arrives at the same call, with the same
+ *   meaning. A result stays. An unknown outcome is resolved under the same key. A child continues by this
+ *   same rule.
+ * - Made after the cut: the row is dropped. If the call has or may have an effect, it is a *repeat*, which
+ *   only an operator can accept.
  *
  * @see docs/design/saga-retries-and-callbacks.md
  */
@@ -34,23 +36,35 @@ export interface RetryPlan {
   readonly kept: readonly CallRow[]
   /** The plans of the children that continue with their parent. */
   readonly children: readonly RetryPlan[]
-  /** The names of the dropped calls that have or may have an effect. `ship/label` is a call of the child `ship`. */
+  /**
+   * The names of the dropped calls that have or may have an effect. `ship/label` is a call of the child
+   * `ship`.
+   */
   readonly repeats: readonly string[]
-  /** The names of the compensated calls that run again, although they may have used an id that stays. */
+  /**
+   * The names of the compensated calls that run again, and may get the same result of `s.id()` as before.
+   * That happens if a call that is kept may have used that id too.
+   */
   readonly reusers: readonly string[]
-  /** The names of the transactions with which `onFailure` may have reversed the work of a job. The job does not do that work again. */
+  /**
+   * The names of the transactions that a job's `onFailure` has committed. They may have reversed the job's
+   * own transactions, which a retry does not run again.
+   */
   readonly reversals: readonly string[]
   /** Why the saga cannot continue, even if the operator accepts the repeats. */
   readonly refusal: string | undefined
 }
 
-/** Where a saga continues. By default, that is the failure with which it has ended. */
+/** Where a saga continues. By default, it continues at the call whose failure has ended it. */
 export interface RetryStart {
-  /** This call runs again, and so do the later calls of its branch. */
+  /** The name of a call that must run again. So do the later calls of its branch. */
   readonly from?: string | undefined
-  /** The code receives the outcome of this call again, because an operator has changed it. */
+  /** A call whose result an operator has changed. The code receives its outcome again. */
   readonly corrected?: CallRow | undefined
-  /** True if an ancestor has drawn values, which may be in the saga's input. */
+  /**
+   * True if an ancestor has called `s.id()` or `s.random()`, so that the saga's input may contain such a
+   * value.
+   */
   readonly hasDrawnInput?: boolean
 }
 
@@ -76,7 +90,9 @@ export function planRetry(item: JournalTree, { from, corrected, hasDrawnInput }:
       child !== undefined && (inner !== undefined || (!forced.has(row) && mayContinue(child, row)))
     if (!continues) return atTheCut(item, row, forced.has(row))
     const plan = planOfChild(child, { from: inner, hasDrawnInput: hasDrawn })
-    // A child that continues keeps its input, and with it the ids that its compensated calls have used.
+    // A child that continued would keep its input, which may contain ids that its compensated calls have
+    // already used. If none of its kept calls needs those ids, drop the child, so that the parent starts it
+    // anew.
     if (hasDrawn && plan.refusal === undefined && !plan.kept.some(mayUseIds)) return undefined
     children.push([row.step, plan])
     return reopened(row)
@@ -86,7 +102,8 @@ export function planRetry(item: JournalTree, { from, corrected, hasDrawnInput }:
   const dropped = calls.filter((_, i) => versions[i] === undefined)
   const seeds = keepDraws(callerOf(item), item.calls, kept)
   if (seeds !== undefined) kept.push(seeds)
-  // The row remembers the job's first identity, so its key stays, as its transactions do.
+  // A job always keeps one row, which stores its first identity. Its idempotency key thus stays the same
+  // after a retry, just as its committed transactions stay.
   if (item.isJob && kept.length === 0 && !item.waitsForCode)
     kept.push({
       ...begunJobRow(calls[0]?.beganAtMs ?? 0),
@@ -122,7 +139,8 @@ export function planRetry(item: JournalTree, { from, corrected, hasDrawnInput }:
 export function effectsOf(item: JournalTree, row: CallRow): string[] {
   const child = item.children.get(row.step)
   const isReversed = row.stage === STAGE.compensated
-  // If a job or a completed child counts as compensated, a function of its parent has reversed all that it did.
+  // If a job or a completed child counts as compensated, a function of its parent has reversed all that it
+  // did.
   if (child !== undefined && !(isReversed && (child.isJob || child.state === 'completed')))
     return child.calls.flatMap((inner) => effectsOf(child, inner)).map((step) => `${row.step}/${step}`)
   const hasOnlyRefusedAttempts = row.outcome === null && row.attempts > 0 && !item.isHeld
@@ -156,7 +174,9 @@ function findCut(
   const enclosing = calls.filter((row) => first !== undefined && isUnder(first, row))
   const chosen = first === undefined ? culpritOf(item, calls) : [first, ...forced, ...enclosing]
   let cut = firstDelivery([...chosen, ...looseEnds(item, calls, first)])
-  // The code relies on the effects of the calls that it has received. If a cut reopens a race, that includes its losers.
+  // The code relies on the effect of each success that it has received. So move the cut back before any
+  // success that was compensated, until none is left. The losers of a race do not count, unless the cut makes
+  // that race run again.
   for (;;) {
     const races = decidedBefore(cut, calls, forced).filter(({ kind }) => kind === 'race')
     const reversed = calls.filter(
@@ -174,9 +194,11 @@ function culpritOf({ reason }: JournalTree, calls: readonly CallRow[]): CallRow[
 }
 
 /**
- * Returns the outcomes that may have made the code fail, and that can be repeated for free:
- * - A failure, unless it has led to an effect. A saga that fell back to a second card must not charge the first one now.
- * - A wait after which the code has only thrown. It was probably a time limit.
+ * Returns further calls that must run again, because their outcomes may have made the code fail, and
+ * repeating them does no harm:
+ * - A failed call, unless the code has caused an effect after receiving that failure. A saga that fell back
+ *   to a second card must not charge the first one now.
+ * - A sleep or a receive after which the code has only thrown. The code probably used it as a time limit.
  */
 function looseEnds(item: JournalTree, calls: readonly CallRow[], first: CallRow | undefined): CallRow[] {
   const withEffect = calls.filter((row) => effectsOf(item, row).length > 0)
@@ -197,7 +219,11 @@ function deliveredAfter(made: readonly CallRow[], rows: readonly CallRow[]): Cal
   return rows.filter(({ deliveryOrder }) => deliveryOrder > last)
 }
 
-/** Returns the groups whose deciding branch stays. A race needs only the deliveries of its branches for that. */
+/**
+ * Returns the calls of `s.all` and `s.race` that keep their decision: the branch that has won, or has failed
+ * first. That holds if the call was delivered before the cut. For a race, it is enough that everything in its
+ * branches happened before the cut.
+ */
 function decidedBefore(cut: number, calls: readonly CallRow[], forced: ReadonlySet<CallRow>): CallRow[] {
   return calls.filter((group) => {
     if (!isGroup(group) || group.result === null) return false
@@ -212,11 +238,16 @@ function decidedBefore(cut: number, calls: readonly CallRow[], forced: ReadonlyS
 
 // --- calls at the cut --------------------------------------------------------------------------------------
 
-/** Returns the row with which the call continues, or undefined if it is made anew. */
+/**
+ * Decides about a call that was made before the cut, but not delivered before it. Returns the row with which
+ * the call continues, or undefined if the row is dropped and the call is made anew.
+ */
 function atTheCut(item: JournalTree, row: CallRow, isForced: boolean): CallRow | undefined {
-  // New code may not have the call at all.
+  // The item waits for matching code, and the new code may not make this call at all. A kept row would be
+  // another mismatch.
   if (isForced && item.waitsForCode) return undefined
-  // Without its row, a patch would take the old path, because later rows of its branch may stay.
+  // Keep the row of `s.patched`. Without it, later rows of its branch would make the replay take the path of
+  // the old code.
   if (row.kind === 'patch') return row
   if (isGroup(row)) return isForced ? undefined : reopened(row)
   if (row.kind === 'child') {
@@ -228,7 +259,8 @@ function atTheCut(item: JournalTree, row: CallRow, isForced: boolean): CallRow |
   }
   if (effectsOf(item, row).length === 0) return undefined
   if (row.outcome === 'done') return isForced ? undefined : { ...row, deliveryOrder: 0 }
-  // In an unfinished saga, the compensation of a failed call may be in flight. Its key is then used up.
+  // In an unfinished saga, the compensation of a failed call may be in flight. The call cannot continue under
+  // the same idempotency key then, so it is made anew.
   return row.stage === STAGE.settled && !item.hasEnded ? undefined : reopened(row)
 }
 
@@ -247,7 +279,10 @@ function reopened(row: CallRow): CallRow {
   }
 }
 
-/** A group that begins again without any of its calls is made anew, so that it keeps no drawn value. */
+/**
+ * Drops each reopened `s.all` or `s.race` that keeps none of the calls in its branches. Its row would only
+ * keep the earlier values of `s.id()` and `s.random()` from being renewed.
+ */
 function withoutEmptyGroups(versions: readonly (CallRow | undefined)[]): (CallRow | undefined)[] {
   const isOpenGroup = (row: CallRow): boolean => isGroup(row) && row.stage === STAGE.begun
   const others = versions.filter((row): row is CallRow => row !== undefined && !isOpenGroup(row))
@@ -257,7 +292,8 @@ function withoutEmptyGroups(versions: readonly (CallRow | undefined)[]): (CallRo
 }
 
 function mayContinue(child: JournalTree, call: CallRow): boolean {
-  // The parent has reversed what the job did under its key.
+  // The parent has compensated this job. The job cannot continue, because its idempotency key and its
+  // committed transactions would make it skip the work that was reversed.
   if (child.isJob && call.stage === STAGE.compensated) return false
   return child.hasEnded && child.state !== 'completed' && refusalToCut(child) === undefined
 }
@@ -269,7 +305,10 @@ function planOfChild(child: JournalTree, start: RetryStart): RetryPlan {
 
 // --- refusals ----------------------------------------------------------------------------------------------
 
-/** The journal must show for each call whether its effect is still there. */
+/**
+ * Returns why the item cannot be retried, or undefined. A retry needs a journal that shows for each call
+ * whether its effect is still there.
+ */
 function refusalToCut({ calls, hasEnded, reason }: JournalTree): string | undefined {
   if (parseError(reason ?? '').name === ABANDONED) return 'it was abandoned'
   const isReversing = calls.some(
@@ -337,7 +376,10 @@ function isUnder(row: CallRow, group: CallRow): boolean {
   return row.step.startsWith(`${group.step}/`)
 }
 
-/** True if the call is in a branch that one of these groups has closed. */
+/**
+ * True if the call is in a branch that has lost: one of the `decided` calls of `s.race` or `s.all` has
+ * aborted that branch.
+ */
 function isLoser(row: CallRow, decided: readonly CallRow[]): boolean {
   return decided.some(
     (group) =>

@@ -118,7 +118,8 @@ export const ACTION_WORDS: Record<ActionName, Words> = {
     verb: 'Retry',
     noun: 'dead letter',
     effect:
-      'Delivers the message again, possibly after newer messages with the same key. If it keeps failing, it becomes a dead letter again.',
+      'Delivers the message again, possibly after newer messages with the same key. ' +
+      'If it keeps failing, it becomes a dead letter again.',
     isRequest: true,
   },
   'dead-letters.purge': {
