@@ -150,7 +150,8 @@ begin
   );
   if new is distinct from old then
     update "holdfast"."holdfast_outbox_floor"
-    set version = version + 1, floors = new.floors, settled = new.settled, drawn = new.drawn, writers = new.writers
+    set version = version + 1, floors = new.floors, settled = new.settled, drawn = new.drawn,
+      writers = new.writers
     where name = outbox_name and version = old.version;
   end if;
   return last_drawn = all(new.floors);
@@ -279,7 +280,8 @@ begin
       notice := concat_ws(' ', '', first_offset, first_offset + moved, head_at, array_to_string(touched, ','));
       -- The move is atomic, and the commit of any handler that depends on it also makes it durable.
       perform set_config('synchronous_commit', 'off', true),
-        pg_notify('holdfast', sender || case when length(notice) <= 7000 then notice else '' end);
+        pg_notify('holdfast',
+          sender || case when length(notice) <= 7000 then notice else '' end);
     end if;
   end if;
   if is_search and first_offset is null then
@@ -354,14 +356,18 @@ CREATE FUNCTION holdfast.holdfast_replica_count() RETURNS trigger
     AS $$
 begin
   if tg_op = 'TRUNCATE' then delete from "holdfast"."holdfast_replica_sum"; end if;
-  if tg_op in ('UPDATE', 'DELETE') then insert into "holdfast"."holdfast_replica_change" values (old.key_hash >> 36, -1, -(old.digest & 1099511627775)); end if;
-  if tg_op in ('UPDATE', 'INSERT') then insert into "holdfast"."holdfast_replica_change" values (new.key_hash >> 36, 1, (new.digest & 1099511627775)); end if;
+  if tg_op in ('UPDATE', 'DELETE') then insert into "holdfast"."holdfast_replica_change"
+    values (old.key_hash >> 36, -1, -(old.digest & 1099511627775)); end if;
+  if tg_op in ('UPDATE', 'INSERT') then insert into "holdfast"."holdfast_replica_change"
+    values (new.key_hash >> 36, 1, (new.digest & 1099511627775)); end if;
   return null;
 end $$;
 CREATE FUNCTION holdfast.holdfast_start(name text, input json, id text DEFAULT NULL::text, delay_ms bigint DEFAULT NULL::bigint, priority integer DEFAULT NULL::integer, total_timeout_ms bigint DEFAULT NULL::bigint, due_at timestamp with time zone DEFAULT NULL::timestamp with time zone, timeout_ms bigint DEFAULT NULL::bigint) RETURNS text
     LANGUAGE sql
     AS $$
-select "holdfast"."holdfast_start"(name, input::jsonb, id, delay_ms, priority, total_timeout_ms, due_at, timeout_ms) $$;
+select "holdfast"."holdfast_start"(
+  name, input::jsonb, id, delay_ms, priority, total_timeout_ms, due_at, timeout_ms
+) $$;
 CREATE FUNCTION holdfast.holdfast_start(name text, input jsonb, id text DEFAULT NULL::text, delay_ms bigint DEFAULT NULL::bigint, priority integer DEFAULT NULL::integer, total_timeout_ms bigint DEFAULT NULL::bigint, due_at timestamp with time zone DEFAULT NULL::timestamp with time zone, timeout_ms bigint DEFAULT NULL::bigint) RETURNS text
     LANGUAGE plpgsql
     AS $$
@@ -376,14 +382,17 @@ begin
     raise 'pass either delay_ms or due_at' using errcode = 'invalid_parameter_value';
   end if;
   delay_ms := coalesce(delay_ms, ceil(date_part('epoch', due_at) * 1000)::bigint - now_ms);
-  insert into "holdfast"."holdfast_work_request" (request_id, requested_at_ms, name, id, input, priority, delay_ms, total_timeout_ms)
-    values (random_id, now_ms, name, id, input::text, priority, delay_ms, total_timeout_ms);
+  insert into "holdfast"."holdfast_work_request"
+    (request_id, requested_at_ms, name, id, input, priority, delay_ms, total_timeout_ms)
+  values (random_id, now_ms, name, id, input::text, priority, delay_ms, total_timeout_ms);
   return coalesce(id, random_id);
 end $$;
 CREATE FUNCTION holdfast.holdfast_start(name text, input text DEFAULT NULL::text, id text DEFAULT NULL::text, delay_ms bigint DEFAULT NULL::bigint, priority integer DEFAULT NULL::integer, total_timeout_ms bigint DEFAULT NULL::bigint, due_at timestamp with time zone DEFAULT NULL::timestamp with time zone, timeout_ms bigint DEFAULT NULL::bigint) RETURNS text
     LANGUAGE sql
     AS $$
-select "holdfast"."holdfast_start"(name, input::jsonb, id, delay_ms, priority, total_timeout_ms, due_at, timeout_ms) $$;
+select "holdfast"."holdfast_start"(
+  name, input::jsonb, id, delay_ms, priority, total_timeout_ms, due_at, timeout_ms
+) $$;
 CREATE FUNCTION holdfast.holdfast_work_assert(held bigint, written bigint) RETURNS integer
     LANGUAGE plpgsql
     AS $$
@@ -916,222 +925,223 @@ INSERT INTO holdfast.holdfast_consumer VALUES
 	('tickets', 'kitchen', 'kitchen', 0, NULL, NULL, 0, NULL),
 	('replies', 'sagas', 'sagas', 0, NULL, NULL, 0, NULL);
 INSERT INTO holdfast.holdfast_dead_letter VALUES
-	('0130821c-32be-47e9-9937-5a1e560ea8c5', 'inbox/billing', 7, 1, 0, NULL, 0, 1798700798437, 1798700795627, 'dead', 'orders', 'dead', '{"type":"placed","data":{"key":"dead","name":"dead"}}', '{"holdfast-retention":"315360000000,"}', 'no such customer', '924c9702de', '{"group":"924c9702de","headline":"no such customer","name":"HoldfastError","message":"no such customer","code":"MESSAGE_INVALID","outcome":"not-applied"}');
+	('d1223f4a-6b24-4dc9-a033-b2793503eb19', 'inbox/billing', 7, 1, 0, NULL, 0, 1798702386089, 1798702381124, 'dead', 'orders', 'dead', '{"type":"placed","data":{"key":"dead","name":"dead"}}', '{"holdfast-retention":"315360000000,"}', 'no such customer', '924c9702de', '{"group":"924c9702de","headline":"no such customer","name":"HoldfastError","message":"no such customer","code":"MESSAGE_INVALID","outcome":"not-applied"}');
 INSERT INTO holdfast.holdfast_fence VALUES
-	('import', 1798700800033000, 'host:22997:8:bf71ad42-9a14/1');
+	('import', 1798702388055000, 'host:15377:8:b77b6c9a-76e5/1');
 INSERT INTO holdfast.holdfast_heartbeat VALUES
-	('5a2a37ae-eee7-4d76-a4ee-1a879eaf5b65', 2, 1798700805152, 10000),
-	('036c7d66-2dad-41bb-8743-f9a53358323b', 5, 1798700808627, 10000),
-	('ad786fd2-3a29-4845-9ba1-97cf33cd97d5', 4, 1798700810284, 10000);
+	('3a61d1e5-2f0b-4047-8fa6-a0ad7db2253d', 1, 1798702389378, 10000),
+	('9769b41a-4002-4cdb-8cf7-27a7bfee4a46', 5, 1798702394705, 10000),
+	('5f25d78a-a0d7-41e6-94d4-8df57ed28b68', 0, 1798702397115, 10000),
+	('d3a8238e-dee4-45a1-8532-a3df5f22dbb1', 4, 1798702398823, 10000);
 INSERT INTO holdfast.holdfast_history VALUES
-	(1798700760000, '', 4, 3, 2, 2768, NULL, NULL),
-	(1798700760000, 'inbox/billing/orders', 1, 1, 1, 2768, NULL, NULL),
-	(1798700760000, 'inbox/kitchen/tickets', 2, 0, 0, 0, NULL, NULL),
-	(1798700760000, 'inbox/mail/orders', 0, 0, 0, 2768, NULL, NULL),
-	(1798700760000, 'work/checkout', 1, 2, 1, 0, NULL, NULL);
+	(1798702380000, '', 4, 3, 2, 4486, NULL, NULL),
+	(1798702380000, 'inbox/billing/orders', 1, 1, 1, 4486, NULL, NULL),
+	(1798702380000, 'inbox/kitchen/tickets', 2, 0, 0, 0, NULL, NULL),
+	(1798702380000, 'inbox/mail/orders', 0, 0, 0, 4486, NULL, NULL),
+	(1798702380000, 'work/checkout', 1, 2, 1, 0, NULL, NULL);
 INSERT INTO holdfast.holdfast_id_counter VALUES
 	('ids', 1, 4096);
 INSERT INTO holdfast.holdfast_idempotency_record VALUES
-	('once', 'k', 'ada', 0, 'dCNOmK_nSY-12vHzasLXiswzlGT5UHA7jAGYkvmCuQs {"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', 1798700795557, 315360000000),
-	('inbox/kitchen', 'asking~10r24rog36/cook:do', 'tickets', 1, NULL, 1798700798258, 604800000),
-	('participant/messages', 'asking~10r24rog36', '', 0, NULL, 1798700798264, 315360000000),
-	('participant/messages', 'asking~10r24rog36', 'cook/do', 0, NULL, 1798700798264, 315360000000),
-	('inbox/kitchen', 'cancelled~19m4evzzpd/cook:do', 'tickets', 1, NULL, 1798700798388, 604800000),
-	('inbox/billing', 'handled', 'orders', 1, NULL, 1798700798394, 315360000000),
-	('participant/messages', 'cancelled~19m4evzzpd', '', 0, NULL, 1798700798396, 315360000000),
-	('participant/messages', 'cancelled~19m4evzzpd', 'cook/do', 0, NULL, 1798700798396, 315360000000),
-	('inbox/billing', 'dead', 'orders', 1, NULL, 1798700798420, 315360000000);
+	('once', 'k', 'ada', 0, 'dCNOmK_nSY-12vHzasLXiswzlGT5UHA7jAGYkvmCuQs {"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', 1798702380932, 315360000000),
+	('inbox/billing', 'handled', 'orders', 1, NULL, 1798702385592, 315360000000),
+	('inbox/kitchen', 'asking~2j46cuf2nt/cook:do', 'tickets', 1, NULL, 1798702385610, 604800000),
+	('inbox/kitchen', 'cancelled~fb0qiasud/cook:do', 'tickets', 1, NULL, 1798702385614, 604800000),
+	('participant/messages', 'asking~2j46cuf2nt', '', 0, NULL, 1798702385632, 315360000000),
+	('participant/messages', 'asking~2j46cuf2nt', 'cook/do', 0, NULL, 1798702385632, 315360000000),
+	('participant/messages', 'cancelled~fb0qiasud', '', 0, NULL, 1798702385752, 315360000000),
+	('participant/messages', 'cancelled~fb0qiasud', 'cook/do', 0, NULL, 1798702385752, 315360000000),
+	('inbox/billing', 'dead', 'orders', 1, NULL, 1798702385935, 315360000000);
 INSERT INTO holdfast.holdfast_inbox_parked VALUES
-	('inbox/billing', 'orders', 1, 'key parked', 1798700796681001, 2, 1798700795984, 1798783632746, '1798700795641', 'parked', 'parked', '{"holdfast-retention":"315360000000,"}', '{"type":"placed","data":{"key":"parked","name":"parked"}}', '{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}', 0, 0, NULL),
-	('inbox/billing', 'orders', 1, 'key parked', 1798700796681002, 1, 1798700795984, 1798700798599, '1798700795643', 'behind', 'parked', '{"holdfast-retention":"315360000000,"}', '{"type":"placed","data":{"key":"parked","name":"behind"}}', NULL, 0, 0, NULL);
+	('inbox/billing', 'orders', 1, 'key parked', 1798702383849001, 2, 1798702381945, 1798776594660, '1798702381128', 'parked', 'parked', '{"holdfast-retention":"315360000000,"}', '{"type":"placed","data":{"key":"parked","name":"parked"}}', '{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}', 0, 0, NULL),
+	('inbox/billing', 'orders', 1, 'key parked', 1798702383849002, 1, 1798702381945, 1798702386224, '1798702381136', 'behind', 'parked', '{"holdfast-retention":"315360000000,"}', '{"type":"placed","data":{"key":"parked","name":"behind"}}', NULL, 0, 0, NULL);
 INSERT INTO holdfast.holdfast_inbox_session VALUES
-	('inbox/billing/orders', 0, 'host:22997:11:bf71ad42-9a14'),
-	('inbox/billing/orders', 3, 'host:22997:11:bf71ad42-9a14'),
-	('inbox/billing/orders', 1, 'host:22997:11:bf71ad42-9a14'),
-	('inbox/billing/orders', 4, 'host:22997:11:bf71ad42-9a14'),
-	('inbox/billing/orders', 2, 'host:22997:11:bf71ad42-9a14'),
-	('inbox/billing/orders', 6, 'host:22997:11:bf71ad42-9a14'),
-	('inbox/billing/orders', 5, 'host:22997:11:bf71ad42-9a14'),
-	('inbox/billing/orders', 7, 'host:22997:11:bf71ad42-9a14'),
-	('inbox/sagas/replies', 0, 'host:22997:13:bf71ad42-9a14'),
-	('inbox/sagas/replies', 1, 'host:22997:13:bf71ad42-9a14'),
-	('inbox/sagas/replies', 4, 'host:22997:13:bf71ad42-9a14'),
-	('inbox/sagas/replies', 5, 'host:22997:13:bf71ad42-9a14'),
-	('inbox/sagas/replies', 6, 'host:22997:13:bf71ad42-9a14'),
-	('inbox/sagas/replies', 7, 'host:22997:13:bf71ad42-9a14'),
-	('inbox/sagas/replies', 3, 'host:22997:13:bf71ad42-9a14'),
-	('inbox/sagas/replies', 2, 'host:22997:13:bf71ad42-9a14'),
-	('inbox/kitchen/tickets', 0, 'host:22997:12:bf71ad42-9a14'),
-	('inbox/kitchen/tickets', 1, 'host:22997:12:bf71ad42-9a14'),
-	('inbox/kitchen/tickets', 2, 'host:22997:12:bf71ad42-9a14'),
-	('inbox/kitchen/tickets', 3, 'host:22997:12:bf71ad42-9a14'),
-	('inbox/kitchen/tickets', 6, 'host:22997:12:bf71ad42-9a14'),
-	('inbox/kitchen/tickets', 7, 'host:22997:12:bf71ad42-9a14'),
-	('inbox/kitchen/tickets', 4, 'host:22997:12:bf71ad42-9a14'),
-	('inbox/kitchen/tickets', 5, 'host:22997:12:bf71ad42-9a14');
+	('inbox/billing/orders', 0, 'host:15377:11:b77b6c9a-76e5'),
+	('inbox/billing/orders', 1, 'host:15377:11:b77b6c9a-76e5'),
+	('inbox/billing/orders', 4, 'host:15377:11:b77b6c9a-76e5'),
+	('inbox/billing/orders', 3, 'host:15377:11:b77b6c9a-76e5'),
+	('inbox/billing/orders', 2, 'host:15377:11:b77b6c9a-76e5'),
+	('inbox/billing/orders', 6, 'host:15377:11:b77b6c9a-76e5'),
+	('inbox/billing/orders', 7, 'host:15377:11:b77b6c9a-76e5'),
+	('inbox/billing/orders', 5, 'host:15377:11:b77b6c9a-76e5'),
+	('inbox/sagas/replies', 0, 'host:15377:13:b77b6c9a-76e5'),
+	('inbox/sagas/replies', 1, 'host:15377:13:b77b6c9a-76e5'),
+	('inbox/sagas/replies', 2, 'host:15377:13:b77b6c9a-76e5'),
+	('inbox/sagas/replies', 3, 'host:15377:13:b77b6c9a-76e5'),
+	('inbox/sagas/replies', 4, 'host:15377:13:b77b6c9a-76e5'),
+	('inbox/sagas/replies', 5, 'host:15377:13:b77b6c9a-76e5'),
+	('inbox/sagas/replies', 6, 'host:15377:13:b77b6c9a-76e5'),
+	('inbox/sagas/replies', 7, 'host:15377:13:b77b6c9a-76e5'),
+	('inbox/kitchen/tickets', 1, 'host:15377:12:b77b6c9a-76e5'),
+	('inbox/kitchen/tickets', 0, 'host:15377:12:b77b6c9a-76e5'),
+	('inbox/kitchen/tickets', 2, 'host:15377:12:b77b6c9a-76e5'),
+	('inbox/kitchen/tickets', 4, 'host:15377:12:b77b6c9a-76e5'),
+	('inbox/kitchen/tickets', 3, 'host:15377:12:b77b6c9a-76e5'),
+	('inbox/kitchen/tickets', 6, 'host:15377:12:b77b6c9a-76e5'),
+	('inbox/kitchen/tickets', 5, 'host:15377:12:b77b6c9a-76e5'),
+	('inbox/kitchen/tickets', 7, 'host:15377:12:b77b6c9a-76e5');
 INSERT INTO holdfast.holdfast_lease VALUES
-	('drained', 'inbox/mail/orders', 'drain', 1, 1798700795301, 600000, NULL),
-	('drained', 'outbox/default', 'drain', 1, 1798700795301, 600000, NULL),
-	('inbox/mail/orders', '1', 'host:22997:2:bf71ad42-9a14', 1, 0, 10000, '5a2a37ae-eee7-4d76-a4ee-1a879eaf5b65'),
-	('inbox/mail/orders', '0', 'host:22997:2:bf71ad42-9a14', 1, 0, 10000, '5a2a37ae-eee7-4d76-a4ee-1a879eaf5b65'),
-	('inbox/mail/orders', '2', 'host:22997:2:bf71ad42-9a14', 1, 0, 10000, '5a2a37ae-eee7-4d76-a4ee-1a879eaf5b65'),
-	('inbox/mail/orders', '3', 'host:22997:2:bf71ad42-9a14', 1, 0, 10000, '5a2a37ae-eee7-4d76-a4ee-1a879eaf5b65'),
-	('inbox/mail/orders', '4', 'host:22997:2:bf71ad42-9a14', 1, 0, 10000, '5a2a37ae-eee7-4d76-a4ee-1a879eaf5b65'),
-	('inbox/mail/orders', '5', 'host:22997:2:bf71ad42-9a14', 1, 0, 10000, '5a2a37ae-eee7-4d76-a4ee-1a879eaf5b65'),
-	('inbox/mail/orders', '6', 'host:22997:2:bf71ad42-9a14', 1, 0, 10000, '5a2a37ae-eee7-4d76-a4ee-1a879eaf5b65'),
-	('inbox/mail/orders', '7', 'host:22997:2:bf71ad42-9a14', 1, 0, 10000, '5a2a37ae-eee7-4d76-a4ee-1a879eaf5b65'),
-	('inbox/billing/orders', '0', 'host:22997:11:bf71ad42-9a14', 2, 1798700810402, 10000, NULL),
-	('inbox/billing/orders', '1', 'host:22997:11:bf71ad42-9a14', 2, 1798700810402, 10000, NULL),
-	('inbox/billing/orders', '2', 'host:22997:11:bf71ad42-9a14', 2, 1798700810402, 10000, NULL),
-	('inbox/billing/orders', '3', 'host:22997:11:bf71ad42-9a14', 2, 1798700810402, 10000, NULL),
-	('inbox/billing/orders', '4', 'host:22997:11:bf71ad42-9a14', 2, 1798700810402, 10000, NULL),
-	('inbox/billing/orders', '5', 'host:22997:11:bf71ad42-9a14', 2, 1798700810402, 10000, NULL),
-	('inbox/billing/orders', '6', 'host:22997:11:bf71ad42-9a14', 2, 1798700810402, 10000, NULL),
-	('inbox/billing/orders', '7', 'host:22997:11:bf71ad42-9a14', 2, 1798700810402, 10000, NULL),
-	('inbox/kitchen/tickets', '0', 'host:22997:12:bf71ad42-9a14', 2, 1798700810493, 10000, NULL),
-	('inbox/kitchen/tickets', '1', 'host:22997:12:bf71ad42-9a14', 2, 1798700810493, 10000, NULL),
-	('inbox/kitchen/tickets', '2', 'host:22997:12:bf71ad42-9a14', 2, 1798700810493, 10000, NULL),
-	('inbox/kitchen/tickets', '3', 'host:22997:12:bf71ad42-9a14', 2, 1798700810493, 10000, NULL),
-	('inbox/kitchen/tickets', '4', 'host:22997:12:bf71ad42-9a14', 2, 1798700810493, 10000, NULL),
-	('inbox/kitchen/tickets', '5', 'host:22997:12:bf71ad42-9a14', 2, 1798700810493, 10000, NULL),
-	('inbox/kitchen/tickets', '6', 'host:22997:12:bf71ad42-9a14', 2, 1798700810493, 10000, NULL),
-	('inbox/kitchen/tickets', '7', 'host:22997:12:bf71ad42-9a14', 2, 1798700810493, 10000, NULL),
-	('drained', 'inbox/billing/orders', 'drain', 1, 1798700798763, 600000, NULL),
-	('drained', 'inbox/kitchen/tickets', 'drain', 1, 1798700798763, 600000, NULL),
-	('drained', 'inbox/sagas/replies', 'drain', 1, 1798700798763, 600000, NULL),
-	('drained', 'schedule/report', 'drain', 1, 1798700798763, 600000, NULL),
-	('drained', 'work/checkout', 'drain', 1, 1798700798763, 600000, NULL),
-	('drained', 'work/child', 'drain', 1, 1798700798763, 600000, NULL),
-	('drained', 'work/index', 'drain', 1, 1798700798763, 600000, NULL),
-	('drained', 'work/report', 'drain', 1, 1798700798763, 600000, NULL),
-	('work-runners/members', 'host:22997:9:bf71ad42-9a14', 'host:22997:9:bf71ad42-9a14', 1, 1798700810208, 10000, NULL),
-	('inbox/billing/orders/members', 'host:22997:11:bf71ad42-9a14', 'host:22997:11:bf71ad42-9a14', 1, 1798700810313, 10000, NULL),
-	('inbox/sagas/replies', '0', 'host:22997:13:bf71ad42-9a14', 2, 1798700810437, 10000, NULL),
-	('inbox/sagas/replies', '1', 'host:22997:13:bf71ad42-9a14', 2, 1798700810437, 10000, NULL),
-	('inbox/sagas/replies', '2', 'host:22997:13:bf71ad42-9a14', 2, 1798700810437, 10000, NULL),
-	('inbox/sagas/replies', '3', 'host:22997:13:bf71ad42-9a14', 2, 1798700810437, 10000, NULL),
-	('inbox/sagas/replies', '4', 'host:22997:13:bf71ad42-9a14', 2, 1798700810437, 10000, NULL),
-	('inbox/sagas/replies', '5', 'host:22997:13:bf71ad42-9a14', 2, 1798700810437, 10000, NULL),
-	('inbox/sagas/replies', '6', 'host:22997:13:bf71ad42-9a14', 2, 1798700810437, 10000, NULL),
-	('inbox/sagas/replies', '7', 'host:22997:13:bf71ad42-9a14', 2, 1798700810437, 10000, NULL),
-	('outbox/default/members', 'host:22997:10:bf71ad42-9a14', 'host:22997:10:bf71ad42-9a14', 1, 1798700810341, 10000, NULL),
-	('inbox/kitchen/tickets/members', 'host:22997:12:bf71ad42-9a14', 'host:22997:12:bf71ad42-9a14', 1, 1798700810347, 10000, NULL),
-	('outbox/default', 'mover', 'host:22997:10:bf71ad42-9a14', 1, 1798700810521, 10000, NULL),
-	('inbox/sagas/replies/members', 'host:22997:13:bf71ad42-9a14', 'host:22997:13:bf71ad42-9a14', 1, 1798700810351, 10000, NULL);
+	('drained', 'inbox/mail/orders', 'drain', 1, 1798702380445, 600000, NULL),
+	('drained', 'outbox/default', 'drain', 1, 1798702380445, 600000, NULL),
+	('inbox/mail/orders', '0', 'host:15377:2:b77b6c9a-76e5', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '2', 'host:15377:2:b77b6c9a-76e5', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '1', 'host:15377:2:b77b6c9a-76e5', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '3', 'host:15377:2:b77b6c9a-76e5', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '4', 'host:15377:2:b77b6c9a-76e5', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '5', 'host:15377:2:b77b6c9a-76e5', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '6', 'host:15377:2:b77b6c9a-76e5', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '7', 'host:15377:2:b77b6c9a-76e5', 1, 0, 10000, NULL),
+	('inbox/billing/orders', '0', 'host:15377:11:b77b6c9a-76e5', 2, 1798702399064, 10000, NULL),
+	('inbox/billing/orders', '1', 'host:15377:11:b77b6c9a-76e5', 2, 1798702399064, 10000, NULL),
+	('inbox/billing/orders', '2', 'host:15377:11:b77b6c9a-76e5', 2, 1798702399064, 10000, NULL),
+	('inbox/billing/orders', '3', 'host:15377:11:b77b6c9a-76e5', 2, 1798702399064, 10000, NULL),
+	('inbox/billing/orders', '4', 'host:15377:11:b77b6c9a-76e5', 2, 1798702399064, 10000, NULL),
+	('inbox/billing/orders', '5', 'host:15377:11:b77b6c9a-76e5', 2, 1798702399064, 10000, NULL),
+	('inbox/billing/orders', '6', 'host:15377:11:b77b6c9a-76e5', 2, 1798702399064, 10000, NULL),
+	('inbox/billing/orders', '7', 'host:15377:11:b77b6c9a-76e5', 2, 1798702399064, 10000, NULL),
+	('inbox/sagas/replies', '0', 'host:15377:13:b77b6c9a-76e5', 2, 1798702399115, 10000, NULL),
+	('inbox/sagas/replies', '1', 'host:15377:13:b77b6c9a-76e5', 2, 1798702399115, 10000, NULL),
+	('inbox/sagas/replies', '2', 'host:15377:13:b77b6c9a-76e5', 2, 1798702399115, 10000, NULL),
+	('inbox/sagas/replies', '3', 'host:15377:13:b77b6c9a-76e5', 2, 1798702399115, 10000, NULL),
+	('inbox/sagas/replies', '4', 'host:15377:13:b77b6c9a-76e5', 2, 1798702399115, 10000, NULL),
+	('inbox/sagas/replies', '5', 'host:15377:13:b77b6c9a-76e5', 2, 1798702399115, 10000, NULL),
+	('inbox/sagas/replies', '6', 'host:15377:13:b77b6c9a-76e5', 2, 1798702399115, 10000, NULL),
+	('inbox/sagas/replies', '7', 'host:15377:13:b77b6c9a-76e5', 2, 1798702399115, 10000, NULL),
+	('inbox/kitchen/tickets', '0', 'host:15377:12:b77b6c9a-76e5', 2, 1798702399167, 10000, NULL),
+	('inbox/kitchen/tickets', '1', 'host:15377:12:b77b6c9a-76e5', 2, 1798702399167, 10000, NULL),
+	('inbox/kitchen/tickets', '2', 'host:15377:12:b77b6c9a-76e5', 2, 1798702399167, 10000, NULL),
+	('drained', 'inbox/billing/orders', 'drain', 1, 1798702386477, 600000, NULL),
+	('drained', 'inbox/kitchen/tickets', 'drain', 1, 1798702386477, 600000, NULL),
+	('drained', 'inbox/sagas/replies', 'drain', 1, 1798702386477, 600000, NULL),
+	('drained', 'schedule/report', 'drain', 1, 1798702386477, 600000, NULL),
+	('drained', 'work/checkout', 'drain', 1, 1798702386477, 600000, NULL),
+	('drained', 'work/child', 'drain', 1, 1798702386477, 600000, NULL),
+	('drained', 'work/index', 'drain', 1, 1798702386477, 600000, NULL),
+	('drained', 'work/report', 'drain', 1, 1798702386477, 600000, NULL),
+	('inbox/kitchen/tickets/members', 'host:15377:12:b77b6c9a-76e5', 'host:15377:12:b77b6c9a-76e5', 1, 1798702398946, 10000, NULL),
+	('inbox/kitchen/tickets', '3', 'host:15377:12:b77b6c9a-76e5', 2, 1798702399167, 10000, NULL),
+	('inbox/kitchen/tickets', '4', 'host:15377:12:b77b6c9a-76e5', 2, 1798702399167, 10000, NULL),
+	('inbox/kitchen/tickets', '5', 'host:15377:12:b77b6c9a-76e5', 2, 1798702399167, 10000, NULL),
+	('inbox/kitchen/tickets', '6', 'host:15377:12:b77b6c9a-76e5', 2, 1798702399167, 10000, NULL),
+	('inbox/kitchen/tickets', '7', 'host:15377:12:b77b6c9a-76e5', 2, 1798702399167, 10000, NULL),
+	('work-runners/members', 'host:15377:9:b77b6c9a-76e5', 'host:15377:9:b77b6c9a-76e5', 1, 1798702398824, 10000, 'd3a8238e-dee4-45a1-8532-a3df5f22dbb1'),
+	('outbox/default/members', 'host:15377:10:b77b6c9a-76e5', 'host:15377:10:b77b6c9a-76e5', 1, 1798702398748, 10000, NULL),
+	('outbox/default', 'mover', 'host:15377:10:b77b6c9a-76e5', 1, 1798702398989, 10000, NULL),
+	('inbox/billing/orders/members', 'host:15377:11:b77b6c9a-76e5', 'host:15377:11:b77b6c9a-76e5', 1, 1798702398860, 10000, NULL),
+	('inbox/sagas/replies/members', 'host:15377:13:b77b6c9a-76e5', 'host:15377:13:b77b6c9a-76e5', 1, 1798702398960, 10000, NULL);
 INSERT INTO holdfast.holdfast_lock VALUES
-	('import', 1798700800033000, '[{"mode": "exclusive", "ageMs": 0, "limit": 1, "behind": 0, "holder": "host:22997:8:bf71ad42-9a14/1", "leftMs": 5000}]', 1798700800033, 499640);
+	('import', 1798702389786000, '[{"mode": "exclusive", "ageMs": 1731, "limit": 1, "behind": 1731000, "holder": "host:15377:8:b77b6c9a-76e5/1", "leftMs": 5000}]', 1798702389786, 499640);
 INSERT INTO holdfast.holdfast_outbox VALUES
-	('replica', 6, 0, 7, 1798700801068, NULL, '6c2135ad-c500-43d8-9dbf-413ce3db45dc', 'replica.default', 'EtB9RYRIHuKtWhbV', '{"v":1,"kind":"change","from":"berlin","at":"01a2caec1bf9-0000-berlin","collection":"cart","key":"ada","state":{"context":[["berlin~hkEvKH5h",1798700801017001]],"alive":[["berlin~hkEvKH5h",1798700801017001,{"at":"01a2caec1bf9-0000-berlin","value":"soup"}]]}}', NULL),
-	('default', 9, 1, 8, 1798700801068, NULL, 'c7d99baf-ad00-4a03-90fe-27c5cad4de03', 'orders', 'parked', '{"type":"placed","data":{"key":"parked","name":"unsent"}}', '{"holdfast-retention":"315360000000,"}');
+	('replica', 6, 0, 7, 1798702389921, NULL, '28960fab-fdb6-46bf-a8c4-3ea1fda0fa89', 'replica.default', 'EtB9RYRIHuKtWhbV', '{"v":1,"kind":"change","from":"berlin","at":"01a2cb045a42-0000-berlin","collection":"cart","key":"ada","state":{"context":[["berlin~oZqX3wht",1798702389824001]],"alive":[["berlin~oZqX3wht",1798702389824001,{"at":"01a2cb045a42-0000-berlin","value":"soup"}]]}}', NULL),
+	('default', 9, 1, 8, 1798702389921, NULL, '4890f949-7873-46d5-b11e-64f8b052f054', 'orders', 'parked', '{"type":"placed","data":{"key":"parked","name":"unsent"}}', '{"holdfast-retention":"315360000000,"}');
 INSERT INTO holdfast.holdfast_outbox_floor VALUES
-	('default', 4, '1798700790.87564 base/5/16461', '{6,6,6,6,6,6,6,6,6,6,6,6,6,6,6,6}', 6, 6, '{}');
+	('default', 3, '1798702377.18374 base/5/16461', '{6,6,6,6,6,6,6,6,6,6,6,6,6,6,6,6}', 6, 6, '{}');
 INSERT INTO holdfast.holdfast_outbox_later VALUES
-	(1, 'default', 13, 1798787195654, 1798700795654, 'delayed', 'orders', 'delayed', '{"type":"placed","data":{"key":"delayed","name":"delayed"}}', '{"holdfast-retention":"315360000000,"}');
+	(1, 'default', 13, 1798788781165, 1798702381165, 'delayed', 'orders', 'delayed', '{"type":"placed","data":{"key":"delayed","name":"delayed"}}', '{"holdfast-retention":"315360000000,"}');
 INSERT INTO holdfast.holdfast_queue_group VALUES
-	(1830493247526, 'orders', 'mail', 8, NULL),
-	(53601658905398, 'tickets', 'kitchen', 8, NULL),
-	(61324001703991, 'orders', 'billing', 8, NULL),
-	(136697437185075, 'replies', 'sagas', 8, NULL);
+	(33545082721521, 'orders', 'mail', 8, NULL),
+	(25298186619173, 'orders', 'billing', 8, NULL),
+	(75923849311274, 'tickets', 'kitchen', 8, NULL),
+	(114874470565568, 'replies', 'sagas', 8, NULL);
 INSERT INTO holdfast.holdfast_queue_head VALUES
 	(1, 6, NULL);
 INSERT INTO holdfast.holdfast_queue_message VALUES
-	(0, 1798700795604, 1798700795984, 13, 0, 'orders', 'handled', 'handled', '{"type":"placed","data":{"key":"handled","name":"handled"}}', '{"holdfast-retention":"315360000000,"}'),
-	(1, 1798700795627, 1798700795984, 7, 0, 'orders', 'dead', 'dead', '{"type":"placed","data":{"key":"dead","name":"dead"}}', '{"holdfast-retention":"315360000000,"}'),
-	(2, 1798700795641, 1798700795984, 9, 0, 'orders', 'parked', 'parked', '{"type":"placed","data":{"key":"parked","name":"parked"}}', '{"holdfast-retention":"315360000000,"}'),
-	(3, 1798700795643, 1798700795984, 9, 0, 'orders', 'behind', 'parked', '{"type":"placed","data":{"key":"parked","name":"behind"}}', '{"holdfast-retention":"315360000000,"}'),
-	(4, 1798700797851, 1798700797852, 11, 0, 'tickets', 'asking~10r24rog36/cook:do', 'asking', '{"type":"create","data":"asking"}', '{"holdfast-reply-topic":"replies","holdfast-saga":"asking~10r24rog36","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}'),
-	(5, 1798700798111, 1798700798271, 15, 0, 'tickets', 'cancelled~19m4evzzpd/cook:do', 'cancelled', '{"type":"create","data":"cancelled"}', '{"holdfast-reply-topic":"replies","holdfast-saga":"cancelled~19m4evzzpd","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
+	(0, 1798702381084, 1798702381945, 13, 0, 'orders', 'handled', 'handled', '{"type":"placed","data":{"key":"handled","name":"handled"}}', '{"holdfast-retention":"315360000000,"}'),
+	(1, 1798702381124, 1798702381945, 7, 0, 'orders', 'dead', 'dead', '{"type":"placed","data":{"key":"dead","name":"dead"}}', '{"holdfast-retention":"315360000000,"}'),
+	(2, 1798702381128, 1798702381945, 9, 0, 'orders', 'parked', 'parked', '{"type":"placed","data":{"key":"parked","name":"parked"}}', '{"holdfast-retention":"315360000000,"}'),
+	(3, 1798702381136, 1798702381945, 9, 0, 'orders', 'behind', 'parked', '{"type":"placed","data":{"key":"parked","name":"behind"}}', '{"holdfast-retention":"315360000000,"}'),
+	(4, 1798702383786, 1798702384211, 11, 0, 'tickets', 'asking~2j46cuf2nt/cook:do', 'asking', '{"type":"create","data":"asking"}', '{"holdfast-reply-topic":"replies","holdfast-saga":"asking~2j46cuf2nt","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}'),
+	(5, 1798702384112, 1798702384211, 15, 0, 'tickets', 'cancelled~fb0qiasud/cook:do', 'cancelled', '{"type":"create","data":"cancelled"}', '{"holdfast-reply-topic":"replies","holdfast-saga":"cancelled~fb0qiasud","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
 INSERT INTO holdfast.holdfast_queue_pending VALUES
-	(1830493247526, 0, 1798700795984, 5),
-	(1830493247526, 1, 1798700795984, 7),
-	(1830493247526, 2, 1798700795984, 1),
-	(1830493247526, 3, 1798700795984, 1);
+	(33545082721521, 0, 1798702381945, 5),
+	(33545082721521, 1, 1798702381945, 7),
+	(33545082721521, 2, 1798702381945, 1),
+	(33545082721521, 3, 1798702381945, 1);
 INSERT INTO holdfast.holdfast_queue_topic VALUES
-	('tickets', 0, 0),
 	('orders', 0, 0),
+	('tickets', 0, 0),
 	('replies', 0, 0);
 INSERT INTO holdfast.holdfast_replica_change VALUES
-	(301, 1, 691781159545);
+	(301, 1, 971736926540);
 INSERT INTO holdfast.holdfast_replica_member VALUES
 	('berlin', 1, '{"set":"default","members":["berlin","paris"]}', NULL, NULL, 0, NULL, NULL, NULL, NULL);
 INSERT INTO holdfast.holdfast_replica_record VALUES
-	('cart', 'ada', '[["berlin~hkEvKH5h",1798700801017001]]', '[["berlin~hkEvKH5h",1798700801017001,{"at":"01a2caec1bf9-0000-berlin","value":"soup"}]]', 0, 20686664205384, 142528781142649, 1798700801025, 0);
+	('cart', 'ada', '[["berlin~oZqX3wht",1798702389824001]]', '[["berlin~oZqX3wht",1798702389824001,{"at":"01a2cb045a42-0000-berlin","value":"soup"}]]', 0, 20686664205384, 262655504337228, 1798702389841, 0);
 INSERT INTO holdfast.holdfast_schema VALUES
-	(1, 1, 1, '544e3731d8c24d9ab1e031292d4fb928');
+	(1, 1, 1, '1c4d296adff64807ad92c677dc6eb69b');
 INSERT INTO holdfast.holdfast_two_phase VALUES
-	('962541df8177f1554757a6ee', '605af54006c30203', 'commit', '{"bank":"7725361054098840059/5"}', '7899935c-cdf6-4ac8-b513-e12a0b0720e6', 1798700799477, 1798700799512, 1798700799696, NULL, 965, 315360000000),
-	('23d7407893a7ca66a906978c', '605af54006c30203', 'commit', '{"bank":"7725361054098840059/5"}', '7899935c-cdf6-4ac8-b513-e12a0b0720e6', 1798700799956, 1798700799975, NULL, NULL, 969, 315360000000);
+	('e0f049c094b780ef1bbc243d', 'b7cddc50a7526548', 'commit', '{"bank":"7725367861508054720/5"}', '74a8f144-5938-4e95-a036-991b05ba7f41', 1798702387470, 1798702387544, 1798702387762, NULL, 968, 315360000000),
+	('28cc4ed8a56944c2e9e66faa', 'b7cddc50a7526548', 'commit', '{"bank":"7725367861508054720/5"}', '74a8f144-5938-4e95-a036-991b05ba7f41', 1798702387913, 1798702387943, NULL, NULL, 972, 315360000000);
 INSERT INTO holdfast.holdfast_two_phase_log VALUES
-	('default', '605af54006c30203', '{"shop":"7725361054098840059/5 30875640 7725361054098840059/5 30875640","bank":"7725361054098840059/5 30875640 7725361054098840059/5 30875640"}', 0);
+	('default', 'b7cddc50a7526548', '{"shop":"7725367861508054720/5 57183741 7725367861508054720/5 57183741","bank":"7725367861508054720/5 57183741 7725367861508054720/5 57183741"}', 0);
 INSERT INTO holdfast.holdfast_two_phase_receipt VALUES
-	('605af54006c30203', 'bank', 1798700799477, '962541df8177f1554757a6ee');
+	('b7cddc50a7526548', 'bank', 1798702387470, 'e0f049c094b780ef1bbc243d');
 INSERT INTO holdfast.holdfast_work VALUES
-	(67013665559056, 1798700795798, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'delayed', 'checkout', 'saga', NULL, NULL, NULL, 'JZxj9vS9O1HIWokS', '"delayed"', NULL, NULL, 1, 0, 0, 0, 0, 0, 0, 0, NULL, NULL, NULL, 1798787195798, NULL, NULL, 0, NULL, NULL, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(97863670846336, 1798700795811, NULL, NULL, NULL, NULL, NULL, 0, 0, 0, '896c1bb7-d7a3-4964-a671-b6e1c3b23c68', 'index', 'saga', NULL, NULL, 'page', 'hBSe1SrjMv-5LVbU', '"last"', NULL, 'debounce', 1, 0, 0, 0, 0, 0, 0, 0, NULL, NULL, NULL, 1798787195820, NULL, NULL, 0, NULL, NULL, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(189861177005075, 1798700795709, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'sleeping', 'checkout', 'saga', NULL, NULL, NULL, 'vtU38ODCjkEJXXvN', '"sleeping"', NULL, NULL, 1, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798787197670, 1798700797771, 1798700796688, 1, 'host:22997:3:bf71ad42-9a14', NULL, NULL, 'forward', 'timer', '[{"for":"timer","name":"wait"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(111292884449809, 1798700795743, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'waiting', 'checkout', 'saga', NULL, NULL, NULL, 'Wem_IMAoB8PLYXod', '"waiting"', NULL, NULL, 1, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798700797786, 1798700796688, 1, 'host:22997:3:bf71ad42-9a14', NULL, NULL, 'forward', 'signal', '[{"for":"signal","name":"approved"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(81767741540886, 1798700795756, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'signalled', 'checkout', 'saga', NULL, NULL, NULL, 'MVHkhBTzvk0oRRp5', '"signalled"', NULL, NULL, 1, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798700797853, 1798700796688, 1, 'host:22997:3:bf71ad42-9a14', NULL, NULL, 'forward', 'signal', '[{"for":"signal","name":"approved"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(103680431018610, 1798700795771, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'asking', 'checkout', 'saga', NULL, NULL, NULL, 'NSsBwZpdteKzNkN8', '"asking"', NULL, NULL, 1, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798700797853, 1798700796688, 1, 'host:22997:3:bf71ad42-9a14', NULL, NULL, 'forward', 'reply', '[{"for":"reply","name":"cook"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(106148103938563, 1798700795723, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'parent', 'checkout', 'saga', NULL, NULL, NULL, 'Z9cwxzeiDFobfrmb', '"parent"', NULL, NULL, 1, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798700798034, 1798700796688, 1, 'host:22997:3:bf71ad42-9a14', NULL, NULL, 'forward', 'child', '[{"for":"child","name":"parent/child"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(214227495619098, 1798700795780, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'retrying', 'checkout', 'saga', NULL, NULL, NULL, 'h9hbsnjpM2VrNDb-', '"retrying"', NULL, NULL, 1, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798771584061, 1798700798080, 1798700796688, 1, 'host:22997:3:bf71ad42-9a14', NULL, NULL, 'forward', 'retry', '[{"for":"retry","name":"charge"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(128683564848769, 1798700795777, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'cancelled', 'checkout', 'saga', NULL, NULL, NULL, 'Mv01wqzc6cDmFihD', '"cancelled"', NULL, NULL, 1, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798700798080, 1798700796688, 1, 'host:22997:3:bf71ad42-9a14', NULL, NULL, 'forward', 'reply', '[{"for":"reply","name":"cook"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(182179299039987, 1798700795791, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'stuck', 'checkout', 'saga', NULL, NULL, NULL, '8GKjV9dYpOPYHu5z', '"stuck"', NULL, NULL, 1, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, 1798700796688, 1, 'host:22997:3:bf71ad42-9a14', NULL, NULL, 'stuck', NULL, NULL, NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","position":"0","phase":"compensate"}', 'ad87ef1434', DEFAULT, DEFAULT, DEFAULT),
-	(106708111527121, 1798700795787, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'compensating', 'checkout', 'saga', NULL, NULL, NULL, 'vrutQc-XKEoNYDf3', '"compensating"', NULL, NULL, 1, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798782639161, 1798700798393, 1798700796688, 1, 'host:22997:3:bf71ad42-9a14', NULL, NULL, 'compensating', 'retry', '[{"for":"retry","name":"reserve"}]', NULL, '{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}', NULL, DEFAULT, DEFAULT, DEFAULT),
-	(101716156573564, 1798700795671, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'completed', 'checkout', 'saga', NULL, NULL, NULL, 'jKfSbg1zaAx6lvfY', '"completed"', NULL, NULL, 1, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, 1798700796688, 1, 'host:22997:3:bf71ad42-9a14', NULL, 1798700798388, 'completed', NULL, NULL, '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(6308493162560, 1798700797849, NULL, 106148103938563, NULL, 315360000000, NULL, 0, 0, 0, 'parent/child', 'child', 'saga', 'parent', NULL, NULL, 'K-iMpCQsduglOsYk', 'null', NULL, NULL, 1, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798787198390, 1798700798405, 1798700798285, 1, 'host:22997:3:bf71ad42-9a14', NULL, NULL, 'forward', 'timer', '[{"for":"timer","name":"wait"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(67299431865533, 1798700800955, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'crashed', 'checkout', 'saga', NULL, NULL, NULL, 'oWISMgFX5keyYUOa', '"crashed"', NULL, NULL, 1, 0, 0, 1, 1, 0, 0, 0, NULL, NULL, NULL, 1798700800955, NULL, 1798700800955, 1, 'host:22997:9:bf71ad42-9a14', 1, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(225688609298510, 1798700801035, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'new', 'checkout', 'saga', NULL, NULL, NULL, 'CDgtwqxAhKDGwSZg', '"new"', NULL, NULL, 1, 0, 0, 1, 1, 0, 0, 0, NULL, NULL, NULL, 1798700801035, NULL, 1798700801035, 1, 'host:22997:9:bf71ad42-9a14', 1, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT);
+	(209281071105399, 1798702381431, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'delayed', 'checkout', 'saga', NULL, NULL, NULL, 'JZxj9vS9O1HIWokS', '"delayed"', NULL, NULL, 1, 0, 0, 0, 0, 0, 0, 0, NULL, NULL, NULL, 1798788781431, NULL, NULL, 0, NULL, NULL, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(120471644241404, 1798702381443, NULL, NULL, NULL, NULL, NULL, 0, 0, 0, '012b62df-c9a5-443c-9587-386453c5fc54', 'index', 'saga', NULL, NULL, 'page', 'hBSe1SrjMv-5LVbU', '"last"', NULL, 'debounce', 1, 0, 0, 0, 0, 0, 0, 0, NULL, NULL, NULL, 1798788781478, NULL, NULL, 0, NULL, NULL, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(48595431030853, 1798702381224, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'sleeping', 'checkout', 'saga', NULL, NULL, NULL, 'vtU38ODCjkEJXXvN', '"sleeping"', NULL, NULL, 1, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798788783520, 1798702383700, 1798702382602, 1, 'host:15377:3:b77b6c9a-76e5', NULL, NULL, 'forward', 'timer', '[{"for":"timer","name":"wait"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(141973617180121, 1798702381259, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'waiting', 'checkout', 'saga', NULL, NULL, NULL, 'Wem_IMAoB8PLYXod', '"waiting"', NULL, NULL, 1, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798702383706, 1798702382602, 1, 'host:15377:3:b77b6c9a-76e5', NULL, NULL, 'forward', 'signal', '[{"for":"signal","name":"approved"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(161529960066862, 1798702381266, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'signalled', 'checkout', 'saga', NULL, NULL, NULL, 'MVHkhBTzvk0oRRp5', '"signalled"', NULL, NULL, 1, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798702383762, 1798702382602, 1, 'host:15377:3:b77b6c9a-76e5', NULL, NULL, 'forward', 'signal', '[{"for":"signal","name":"approved"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(257048295614777, 1798702381314, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'asking', 'checkout', 'saga', NULL, NULL, NULL, 'NSsBwZpdteKzNkN8', '"asking"', NULL, NULL, 1, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798702383762, 1798702382601, 1, 'host:15377:3:b77b6c9a-76e5', NULL, NULL, 'forward', 'reply', '[{"for":"reply","name":"cook"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(122287711274763, 1798702381246, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'parent', 'checkout', 'saga', NULL, NULL, NULL, 'Z9cwxzeiDFobfrmb', '"parent"', NULL, NULL, 1, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798702384068, 1798702382602, 1, 'host:15377:3:b77b6c9a-76e5', NULL, NULL, 'forward', 'child', '[{"for":"child","name":"parent/child"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(43180257274501, 1798702381359, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'cancelled', 'checkout', 'saga', NULL, NULL, NULL, 'Mv01wqzc6cDmFihD', '"cancelled"', NULL, NULL, 1, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798702384170, 1798702382602, 1, 'host:15377:3:b77b6c9a-76e5', NULL, NULL, 'forward', 'reply', '[{"for":"reply","name":"cook"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(119397466260770, 1798702381395, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'retrying', 'checkout', 'saga', NULL, NULL, NULL, 'h9hbsnjpM2VrNDb-', '"retrying"', NULL, NULL, 1, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798777970722, 1798702384478, 1798702382602, 1, 'host:15377:3:b77b6c9a-76e5', NULL, NULL, 'forward', 'retry', '[{"for":"retry","name":"charge"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(243030481990563, 1798702383734, NULL, 122287711274763, NULL, 315360000000, NULL, 0, 0, 0, 'parent/child', 'child', 'saga', 'parent', NULL, NULL, 'K-iMpCQsduglOsYk', 'null', NULL, NULL, 1, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798788784449, 1798702384612, 1798702384262, 1, 'host:15377:3:b77b6c9a-76e5', NULL, NULL, 'forward', 'timer', '[{"for":"timer","name":"wait"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(146822000037238, 1798702381204, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'completed', 'checkout', 'saga', NULL, NULL, NULL, 'jKfSbg1zaAx6lvfY', '"completed"', NULL, NULL, 1, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, 1798702382602, 1, 'host:15377:3:b77b6c9a-76e5', NULL, 1798702384720, 'completed', NULL, NULL, '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(63614146486409, 1798702381423, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'stuck', 'checkout', 'saga', NULL, NULL, NULL, '8GKjV9dYpOPYHu5z', '"stuck"', NULL, NULL, 1, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, 1798702382602, 1, 'host:15377:3:b77b6c9a-76e5', NULL, NULL, 'stuck', NULL, NULL, NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","position":"0","phase":"compensate"}', 'ad87ef1434', DEFAULT, DEFAULT, DEFAULT),
+	(224403107019293, 1798702381405, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'compensating', 'checkout', 'saga', NULL, NULL, NULL, 'vrutQc-XKEoNYDf3', '"compensating"', NULL, NULL, 1, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798762059610, 1798702384965, 1798702382602, 1, 'host:15377:3:b77b6c9a-76e5', NULL, NULL, 'compensating', 'retry', '[{"for":"retry","name":"reserve"}]', NULL, '{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}', NULL, DEFAULT, DEFAULT, DEFAULT),
+	(144502131740201, 1798702389667, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'crashed', 'checkout', 'saga', NULL, NULL, NULL, 'oWISMgFX5keyYUOa', '"crashed"', NULL, NULL, 1, 0, 0, 1, 1, 0, 0, 0, NULL, NULL, NULL, 1798702389667, NULL, 1798702389667, 1, 'host:15377:9:b77b6c9a-76e5', 1, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(223308292416830, 1798702389880, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'new', 'checkout', 'saga', NULL, NULL, NULL, 'CDgtwqxAhKDGwSZg', '"new"', NULL, NULL, 1, 0, 0, 1, 1, 0, 0, 0, NULL, NULL, NULL, 1798702389880, NULL, 1798702389880, 1, 'host:15377:9:b77b6c9a-76e5', 1, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT);
 INSERT INTO holdfast.holdfast_work_call VALUES
-	(101716156573564, 1798700796839, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 0, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798700797221, NULL),
-	(189861177005075, 1798700796840, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 0, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798700797259, NULL),
-	(106148103938563, 1798700796840, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 0, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798700797401, NULL),
-	(111292884449809, 1798700796840, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 0, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798700797416, NULL),
-	(103680431018610, 1798700796840, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 0, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798700797456, NULL),
-	(81767741540886, 1798700796840, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 0, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798700797448, NULL),
-	(101716156573564, 1798700797440, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 0, 'done', NULL, NULL, NULL, NULL, NULL, 1798700797662, NULL),
-	(189861177005075, 1798700797447, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 0, 'done', NULL, NULL, NULL, NULL, NULL, 1798700797662, NULL),
-	(106148103938563, 1798700797470, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 0, 'done', NULL, NULL, NULL, NULL, NULL, 1798700797662, NULL),
-	(111292884449809, 1798700797507, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 0, 'done', NULL, NULL, NULL, NULL, NULL, 1798700797662, NULL),
-	(189861177005075, 1798700797670, 3, 0, 3, '2', 'sleep', 'wait', NULL, NULL, 0, 0, 0, 1, 0, 'done', NULL, NULL, NULL, NULL, 1798787197670, 1798700797670, NULL),
-	(106148103938563, 1798700797671, 3, 0, 3, '2', 'child', 'child', NULL, 'K-iMpCQsduglOsYk', 0, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL),
-	(111292884449809, 1798700797670, 3, 0, 3, '2', 'receive', 'approved', NULL, NULL, 0, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL),
-	(81767741540886, 1798700797538, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 0, 'done', NULL, NULL, NULL, NULL, NULL, 1798700797753, NULL),
-	(103680431018610, 1798700797543, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 0, 'done', NULL, NULL, NULL, NULL, NULL, 1798700797753, NULL),
-	(81767741540886, 1798700797755, 3, 0, 3, '2', 'receive', 'approved', NULL, NULL, 0, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL),
-	(103680431018610, 1798700797762, 3, 0, 3, '2', 'message', 'cook', NULL, 'NSsBwZpdteKzNkN8', 0, 0, 0, 0, 0, NULL, '"asking"', NULL, NULL, NULL, NULL, NULL, NULL),
-	(128683564848769, 1798700797880, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 0, 'done', NULL, NULL, NULL, NULL, NULL, 1798700798043, NULL),
-	(6308493162560, 1798700798390, 1, 0, 0, '0', 'sleep', 'wait', NULL, NULL, 0, 0, 0, 1, 0, 'done', NULL, NULL, NULL, NULL, 1798787198390, 1798700798390, NULL),
-	(214227495619098, 1798700796840, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 0, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798700797809, NULL),
-	(128683564848769, 1798700796840, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 0, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798700797803, NULL),
-	(101716156573564, 1798700797671, 3, 0, 3, '2', 'transaction', 'ship', NULL, NULL, 0, 0, 5, 1, 0, 'done', '1', NULL, NULL, NULL, NULL, 1798700798278, NULL),
-	(106708111527121, 1798700796840, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 1, 1, 2, 1, 0, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798700798283}', '[{"phase":"compensate","beganAtMs":1798700798130,"retryAtMs":1798782639161,"endedAtMs":1798700798283,"worker":"host:22997:3:bf71ad42-9a14","number":1,"error":{"name":"Error","headline":"the service fails"}}]', 1798782639161, 1798700797816, NULL),
-	(182179299039987, 1798700796840, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 1, 0, 2, 1, 0, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798700798285}', '[{"phase":"compensate","beganAtMs":1798700798130,"endedAtMs":1798700798285,"worker":"host:22997:3:bf71ad42-9a14","number":1,"error":{"name":"Error","headline":"the service fails"}}]', NULL, 1798700797916, NULL),
-	(214227495619098, 1798700797897, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 1, 1, 0, 0, 0, 'failed', NULL, '{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}', '{"group":"ad87ef1434","headline":"step \"charge\" failed: the service fails","name":"Error","message":"the service fails","during":"step \"charge\"","phase":"do","sinceMs":1798700798041}', '[{"phase":"do","beganAtMs":1798700798035,"retryAtMs":1798771584061,"endedAtMs":1798700798037,"worker":"host:22997:3:bf71ad42-9a14","number":1,"error":{"name":"Error","headline":"the service fails"}}]', 1798771584061, NULL, NULL),
-	(106708111527121, 1798700797916, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 0, 'done', NULL, NULL, NULL, NULL, NULL, 1798700798043, NULL),
-	(182179299039987, 1798700798000, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 0, 'done', NULL, NULL, NULL, NULL, NULL, 1798700798044, NULL),
-	(128683564848769, 1798700798057, 3, 0, 3, '2', 'message', 'cook', NULL, 'Mv01wqzc6cDmFihD', 0, 0, 0, 0, 0, NULL, '"cancelled"', NULL, NULL, NULL, NULL, NULL, NULL),
-	(106708111527121, 1798700798056, 3, 0, 0, '#compensate', 'compensate', '', NULL, NULL, 0, 0, 0, 1, 0, 'done', '{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}', NULL, NULL, NULL, NULL, 1798700798056, NULL),
-	(182179299039987, 1798700798057, 3, 0, 0, '#compensate', 'compensate', '', NULL, NULL, 0, 0, 0, 1, 0, 'done', '{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}', NULL, NULL, NULL, NULL, 1798700798057, NULL),
-	(67299431865533, 1798700800956, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 0, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798700800966, NULL),
-	(67299431865533, 1798700800971, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL);
+	(146822000037238, 1798702382787, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 0, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798702383015, NULL),
+	(48595431030853, 1798702382787, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 0, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798702383002, NULL),
+	(122287711274763, 1798702382787, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 0, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798702383034, NULL),
+	(141973617180121, 1798702382787, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 0, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798702383042, NULL),
+	(161529960066862, 1798702382787, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 0, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798702383102, NULL),
+	(257048295614777, 1798702382787, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 0, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798702383111, NULL),
+	(43180257274501, 1798702382787, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 0, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798702383617, NULL),
+	(48595431030853, 1798702383125, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 0, 'done', NULL, NULL, NULL, NULL, NULL, 1798702383484, NULL),
+	(146822000037238, 1798702383141, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 0, 'done', NULL, NULL, NULL, NULL, NULL, 1798702383484, NULL),
+	(122287711274763, 1798702383161, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 0, 'done', NULL, NULL, NULL, NULL, NULL, 1798702383484, NULL),
+	(141973617180121, 1798702383182, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 0, 'done', NULL, NULL, NULL, NULL, NULL, 1798702383484, NULL),
+	(48595431030853, 1798702383520, 3, 0, 3, '2', 'sleep', 'wait', NULL, NULL, 0, 0, 0, 1, 0, 'done', NULL, NULL, NULL, NULL, 1798788783520, 1798702383520, NULL),
+	(122287711274763, 1798702383542, 3, 0, 3, '2', 'child', 'child', NULL, 'K-iMpCQsduglOsYk', 0, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL),
+	(141973617180121, 1798702383521, 3, 0, 3, '2', 'receive', 'approved', NULL, NULL, 0, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL),
+	(161529960066862, 1798702383327, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 0, 'done', NULL, NULL, NULL, NULL, NULL, 1798702383647, NULL),
+	(257048295614777, 1798702383367, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 0, 'done', NULL, NULL, NULL, NULL, NULL, 1798702383647, NULL),
+	(161529960066862, 1798702383663, 3, 0, 3, '2', 'receive', 'approved', NULL, NULL, 0, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL),
+	(257048295614777, 1798702383665, 3, 0, 3, '2', 'message', 'cook', NULL, 'NSsBwZpdteKzNkN8', 0, 0, 0, 0, 0, NULL, '"asking"', NULL, NULL, NULL, NULL, NULL, NULL),
+	(119397466260770, 1798702382787, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 0, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798702383922, NULL),
+	(43180257274501, 1798702383719, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 0, 'done', NULL, NULL, NULL, NULL, NULL, 1798702383933, NULL),
+	(43180257274501, 1798702383951, 3, 0, 3, '2', 'message', 'cook', NULL, 'Mv01wqzc6cDmFihD', 0, 0, 0, 0, 0, NULL, '"cancelled"', NULL, NULL, NULL, NULL, NULL, NULL),
+	(243030481990563, 1798702384449, 1, 0, 0, '0', 'sleep', 'wait', NULL, NULL, 0, 0, 0, 1, 0, 'done', NULL, NULL, NULL, NULL, 1798788784449, 1798702384449, NULL),
+	(146822000037238, 1798702383542, 3, 0, 3, '2', 'transaction', 'ship', NULL, NULL, 0, 0, 5, 1, 0, 'done', '1', NULL, NULL, NULL, NULL, 1798702384676, NULL),
+	(224403107019293, 1798702382787, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 1, 1, 2, 1, 0, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798702384952}', '[{"phase":"compensate","beganAtMs":1798702384583,"retryAtMs":1798762059610,"endedAtMs":1798702384952,"worker":"host:15377:3:b77b6c9a-76e5","number":1,"error":{"name":"Error","headline":"the service fails"}}]', 1798762059610, 1798702383994, NULL),
+	(119397466260770, 1798702384094, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 1, 1, 0, 0, 0, 'failed', NULL, '{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}', '{"group":"ad87ef1434","headline":"step \"charge\" failed: the service fails","name":"Error","message":"the service fails","during":"step \"charge\"","phase":"do","sinceMs":1798702384345}', '[{"phase":"do","beganAtMs":1798702384287,"retryAtMs":1798777970722,"endedAtMs":1798702384309,"worker":"host:15377:3:b77b6c9a-76e5","number":1,"error":{"name":"Error","headline":"the service fails"}}]', 1798777970722, NULL, NULL),
+	(224403107019293, 1798702384141, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 0, 'done', NULL, NULL, NULL, NULL, NULL, 1798702384359, NULL),
+	(63614146486409, 1798702384157, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 0, 'done', NULL, NULL, NULL, NULL, NULL, 1798702384359, NULL),
+	(224403107019293, 1798702384370, 3, 0, 0, '#compensate', 'compensate', '', NULL, NULL, 0, 0, 0, 1, 0, 'done', '{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}', NULL, NULL, NULL, NULL, 1798702384370, NULL),
+	(63614146486409, 1798702384380, 3, 0, 0, '#compensate', 'compensate', '', NULL, NULL, 0, 0, 0, 1, 0, 'done', '{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}', NULL, NULL, NULL, NULL, 1798702384380, NULL),
+	(63614146486409, 1798702382788, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 1, 0, 2, 1, 0, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798702384955}', '[{"phase":"compensate","beganAtMs":1798702384583,"endedAtMs":1798702384955,"worker":"host:15377:3:b77b6c9a-76e5","number":1,"error":{"name":"Error","headline":"the service fails"}}]', NULL, 1798702384010, NULL),
+	(144502131740201, 1798702389668, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 0, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798702389699, NULL),
+	(144502131740201, 1798702389707, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL);
 INSERT INTO holdfast.holdfast_work_runner VALUES
 	('checkout', '', 'saga', '{"concurrencyPerWorker":100}'),
 	('child', '', 'saga', '{"concurrencyPerWorker":100}'),
 	('index', '', 'saga', '{"concurrencyPerWorker":100,"rate":{"limit":1,"perMs":1000}}'),
 	('report', '', 'schedule', '{"concurrencyPerWorker":100}'),
-	('checkout', 'host:22997:9:bf71ad42-9a14', 'saga', '{"concurrencyPerWorker":100}'),
-	('child', 'host:22997:9:bf71ad42-9a14', 'saga', '{"concurrencyPerWorker":100}'),
-	('index', 'host:22997:9:bf71ad42-9a14', 'saga', '{"concurrencyPerWorker":100,"rate":{"limit":1,"perMs":1000}}'),
-	('report', 'host:22997:9:bf71ad42-9a14', 'schedule', '{"concurrencyPerWorker":100}');
+	('checkout', 'host:15377:9:b77b6c9a-76e5', 'saga', '{"concurrencyPerWorker":100}'),
+	('child', 'host:15377:9:b77b6c9a-76e5', 'saga', '{"concurrencyPerWorker":100}'),
+	('index', 'host:15377:9:b77b6c9a-76e5', 'saga', '{"concurrencyPerWorker":100,"rate":{"limit":1,"perMs":1000}}'),
+	('report', 'host:15377:9:b77b6c9a-76e5', 'schedule', '{"concurrencyPerWorker":100}');
 INSERT INTO holdfast.holdfast_work_schedule VALUES
-	('report', 1798700796571, '0 3 * * *', 'UTC', 'report', '[{"cron":"0 3 * * *","timezone":"UTC","workName":"report","owner":"host:22997:9:bf71ad42-9a14","isFunction":true}]', NULL, NULL, 1798772400000, NULL, 1, 0, NULL, NULL, NULL);
+	('report', 1798702382553, '0 3 * * *', 'UTC', 'report', '[{"cron":"0 3 * * *","timezone":"UTC","workName":"report","owner":"host:15377:9:b77b6c9a-76e5","isFunction":true}]', NULL, NULL, 1798772400000, NULL, 1, 0, NULL, NULL, NULL);
 INSERT INTO holdfast.holdfast_work_signal VALUES
-	(1798700801039860, 'signalled', 81767741540886, 'checkout', 'approved', '28269d19-bc84-4f57-af95-fd975ac86597', 'null', 1798700801040, NULL),
-	(1798700801049607, 'cancelled', 128683564848769, 'checkout', '/cancel', '5d852151-5722-4030-b563-3665a6ed7f3d', NULL, 1798700801050, NULL);
+	(1798702389894882, 'signalled', 161529960066862, 'checkout', 'approved', '8b5d150b-0615-4cc3-9c75-f96e65a3cac3', 'null', 1798702389895, NULL),
+	(1798702389911609, 'cancelled', 43180257274501, 'checkout', '/cancel', 'd0289923-f9a9-4644-92c2-e4a3ecbe4b6e', NULL, 1798702389912, NULL);
 INSERT INTO public.effect VALUES
 	('request', ''),
-	('completed reserve', ''),
 	('sleeping reserve', ''),
+	('completed reserve', ''),
 	('parent reserve', ''),
 	('waiting reserve', ''),
 	('signalled reserve', ''),
@@ -1140,16 +1150,16 @@ INSERT INTO public.effect VALUES
 	('retrying reserve', ''),
 	('compensating reserve', ''),
 	('stuck reserve', ''),
-	('asking cook', '["replies","asking~10r24rog36","cook"]'),
 	('completed ship', ''),
-	('cancelled cook', '["replies","cancelled~19m4evzzpd","cook"]'),
 	('billing handled', ''),
+	('asking cook', '["replies","asking~2j46cuf2nt","cook"]'),
+	('cancelled cook', '["replies","cancelled~fb0qiasud","cook"]'),
 	('transfer finished credit', ''),
 	('transfer finished debit', ''),
 	('transfer decided credit', ''),
 	('crashed reserve', ''),
-	('given', '{"key":"54041941-335d-8bd5-ad4c-ac05b47623d5","context":"EtB9RYRIHuKtWhbV.W1siYmVybGlufmhrRXZLSDVoIiwxNzk4NzAwODAxMDE3MDAxXV0","id":"7825488622542424286","token":"1798700800033000"}');
-SELECT pg_catalog.setval('holdfast.holdfast_outbox_checked', 1798700790892066, true);
+	('given', '{"key":"a94611d2-bbc8-82f6-bc79-8d354cd7011a","context":"EtB9RYRIHuKtWhbV.W1siYmVybGlufm9acVgzd2h0IiwxNzk4NzAyMzg5ODI0MDAxXV0","id":"7825488622542424286","token":"1798702388055000"}');
+SELECT pg_catalog.setval('holdfast.holdfast_outbox_checked', 1798702377200167, true);
 SELECT pg_catalog.setval('holdfast.holdfast_outbox_later_id_seq', 1, true);
 SELECT pg_catalog.setval('holdfast.holdfast_outbox_sequence_seq', 8, true);
 ALTER TABLE ONLY holdfast.holdfast_audit
@@ -1319,13 +1329,13 @@ CREATE INDEX holdfast_work_unready ON holdfast.holdfast_work USING btree (name, 
 CREATE INDEX holdfast_work_urgency ON holdfast.holdfast_work USING btree (name, urgency, poll_at_ms, place) WHERE ((poll_at_ms IS NOT NULL) AND (priority >= 0));
 CREATE TRIGGER holdfast_count AFTER INSERT OR DELETE OR UPDATE ON holdfast.holdfast_replica_record FOR EACH ROW EXECUTE FUNCTION holdfast.holdfast_replica_count();
 CREATE TRIGGER holdfast_count_all AFTER TRUNCATE ON holdfast.holdfast_replica_record FOR EACH STATEMENT EXECUTE FUNCTION holdfast.holdfast_replica_count();
-UPDATE holdfast.holdfast_two_phase SET participants = replace(participants, '7725361054098840059/5', (select (pg_control_system()).system_identifier || '/' || oid from pg_database where datname = current_database()));
+UPDATE holdfast.holdfast_two_phase SET participants = replace(participants, '7725367861508054720/5', (select (pg_control_system()).system_identifier || '/' || oid from pg_database where datname = current_database()));
 COMMIT;
 BEGIN;
 INSERT INTO public.effect SELECT ('("transfer decided debit","")'::public.effect).*;
-INSERT INTO holdfast.holdfast_two_phase_receipt SELECT ('(605af54006c30203,bank,1798700799956,23d7407893a7ca66a906978c)'::holdfast.holdfast_two_phase_receipt).*;
-PREPARE TRANSACTION 'holdfast:605af54006c30203:23d7407893a7ca66a906978c:bank';
+INSERT INTO holdfast.holdfast_two_phase_receipt SELECT ('(b7cddc50a7526548,bank,1798702387913,28cc4ed8a56944c2e9e66faa)'::holdfast.holdfast_two_phase_receipt).*;
+PREPARE TRANSACTION 'holdfast:b7cddc50a7526548:28cc4ed8a56944c2e9e66faa:bank';
 BEGIN;
 INSERT INTO public.effect SELECT ('("transfer undecided debit","")'::public.effect).*;
-INSERT INTO holdfast.holdfast_two_phase_receipt SELECT ('(605af54006c30203,bank,1798700799972,e6a64bb5a5916bd8d9067c4a)'::holdfast.holdfast_two_phase_receipt).*;
-PREPARE TRANSACTION 'holdfast:605af54006c30203:e6a64bb5a5916bd8d9067c4a:bank';
+INSERT INTO holdfast.holdfast_two_phase_receipt SELECT ('(b7cddc50a7526548,bank,1798702387940,53744a44a634b1d90947e015)'::holdfast.holdfast_two_phase_receipt).*;
+PREPARE TRANSACTION 'holdfast:b7cddc50a7526548:53744a44a634b1d90947e015:bank';

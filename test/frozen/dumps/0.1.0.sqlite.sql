@@ -3,7 +3,7 @@ BEGIN TRANSACTION;
 CREATE TABLE IF NOT EXISTS "holdfast_schema" (id integer primary key,
     version integer not null, readable_from integer not null,
     store_id text not null default (lower(hex(randomblob(16)))));
-INSERT INTO holdfast_schema VALUES(1,1,1,'835f62422053c42bfa2707f7ed367d95');
+INSERT INTO holdfast_schema VALUES(1,1,1,'7ff7bd2c02d8069eecc8072146f0eb48');
 CREATE TABLE IF NOT EXISTS "holdfast_lease" (
   scope text not null,
   name text not null,
@@ -14,53 +14,53 @@ CREATE TABLE IF NOT EXISTS "holdfast_lease" (
   heartbeat text,
   primary key (scope, name)
 ) without rowid;
-INSERT INTO holdfast_lease VALUES('drained','inbox/billing/orders','drain',1,1798700806452,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','inbox/kitchen/tickets','drain',1,1798700806452,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','inbox/mail/orders','drain',1,1798700804105,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','inbox/sagas/replies','drain',1,1798700806452,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','outbox/default','drain',1,1798700804105,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','schedule/report','drain',1,1798700806452,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','work/checkout','drain',1,1798700806452,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','work/child','drain',1,1798700806452,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','work/index','drain',1,1798700806452,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','work/report','drain',1,1798700806452,600000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','0','host:22997:24:bf71ad42-9a14',2,1798700816761,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','1','host:22997:24:bf71ad42-9a14',2,1798700816761,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','2','host:22997:24:bf71ad42-9a14',2,1798700816761,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','3','host:22997:24:bf71ad42-9a14',2,1798700816761,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','4','host:22997:24:bf71ad42-9a14',2,1798700816761,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','5','host:22997:24:bf71ad42-9a14',2,1798700816761,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','6','host:22997:24:bf71ad42-9a14',2,1798700816761,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','7','host:22997:24:bf71ad42-9a14',2,1798700816761,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders/members','host:22997:24:bf71ad42-9a14','host:22997:24:bf71ad42-9a14',1,1798700816749,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','0','host:22997:25:bf71ad42-9a14',2,1798700816793,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','1','host:22997:25:bf71ad42-9a14',2,1798700816793,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','2','host:22997:25:bf71ad42-9a14',2,1798700816793,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','3','host:22997:25:bf71ad42-9a14',2,1798700816793,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','4','host:22997:25:bf71ad42-9a14',2,1798700816793,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','5','host:22997:25:bf71ad42-9a14',2,1798700816793,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','6','host:22997:25:bf71ad42-9a14',2,1798700816793,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','7','host:22997:25:bf71ad42-9a14',2,1798700816793,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets/members','host:22997:25:bf71ad42-9a14','host:22997:25:bf71ad42-9a14',1,1798700816751,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','0','host:22997:15:bf71ad42-9a14',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','1','host:22997:15:bf71ad42-9a14',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','2','host:22997:15:bf71ad42-9a14',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','3','host:22997:15:bf71ad42-9a14',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','4','host:22997:15:bf71ad42-9a14',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','5','host:22997:15:bf71ad42-9a14',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','6','host:22997:15:bf71ad42-9a14',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','7','host:22997:15:bf71ad42-9a14',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','0','host:22997:26:bf71ad42-9a14',2,1798700816802,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','1','host:22997:26:bf71ad42-9a14',2,1798700816802,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','2','host:22997:26:bf71ad42-9a14',2,1798700816802,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','3','host:22997:26:bf71ad42-9a14',2,1798700816802,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','4','host:22997:26:bf71ad42-9a14',2,1798700816802,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','5','host:22997:26:bf71ad42-9a14',2,1798700816802,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','6','host:22997:26:bf71ad42-9a14',2,1798700816802,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','7','host:22997:26:bf71ad42-9a14',2,1798700816802,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies/members','host:22997:26:bf71ad42-9a14','host:22997:26:bf71ad42-9a14',1,1798700816755,10000,NULL);
-INSERT INTO holdfast_lease VALUES('outbox/default/members','host:22997:23:bf71ad42-9a14','host:22997:23:bf71ad42-9a14',1,1798700816726,10000,'427413c1-9ab7-40af-89d7-ec111e5520a3');
-INSERT INTO holdfast_lease VALUES('work-runners/members','host:22997:22:bf71ad42-9a14','host:22997:22:bf71ad42-9a14',1,1798700816717,10000,'427413c1-9ab7-40af-89d7-ec111e5520a3');
+INSERT INTO holdfast_lease VALUES('drained','inbox/billing/orders','drain',1,1798702398478,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','inbox/kitchen/tickets','drain',1,1798702398478,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','inbox/mail/orders','drain',1,1798702394039,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','inbox/sagas/replies','drain',1,1798702398478,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','outbox/default','drain',1,1798702394039,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','schedule/report','drain',1,1798702398478,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','work/checkout','drain',1,1798702398478,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','work/child','drain',1,1798702398478,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','work/index','drain',1,1798702398478,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','work/report','drain',1,1798702398478,600000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','0','host:15377:24:b77b6c9a-76e5',2,1798702409103,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','1','host:15377:24:b77b6c9a-76e5',2,1798702409103,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','2','host:15377:24:b77b6c9a-76e5',2,1798702409103,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','3','host:15377:24:b77b6c9a-76e5',2,1798702409103,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','4','host:15377:24:b77b6c9a-76e5',2,1798702409103,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','5','host:15377:24:b77b6c9a-76e5',2,1798702409103,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','6','host:15377:24:b77b6c9a-76e5',2,1798702409103,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','7','host:15377:24:b77b6c9a-76e5',2,1798702409103,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders/members','host:15377:24:b77b6c9a-76e5','host:15377:24:b77b6c9a-76e5',1,1798702409062,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','0','host:15377:25:b77b6c9a-76e5',2,1798702409113,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','1','host:15377:25:b77b6c9a-76e5',2,1798702409113,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','2','host:15377:25:b77b6c9a-76e5',2,1798702409113,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','3','host:15377:25:b77b6c9a-76e5',2,1798702409113,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','4','host:15377:25:b77b6c9a-76e5',2,1798702409113,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','5','host:15377:25:b77b6c9a-76e5',2,1798702409113,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','6','host:15377:25:b77b6c9a-76e5',2,1798702409113,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','7','host:15377:25:b77b6c9a-76e5',2,1798702409113,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets/members','host:15377:25:b77b6c9a-76e5','host:15377:25:b77b6c9a-76e5',1,1798702409064,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','0','host:15377:15:b77b6c9a-76e5',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','1','host:15377:15:b77b6c9a-76e5',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','2','host:15377:15:b77b6c9a-76e5',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','3','host:15377:15:b77b6c9a-76e5',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','4','host:15377:15:b77b6c9a-76e5',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','5','host:15377:15:b77b6c9a-76e5',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','6','host:15377:15:b77b6c9a-76e5',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','7','host:15377:15:b77b6c9a-76e5',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','0','host:15377:26:b77b6c9a-76e5',2,1798702409115,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','1','host:15377:26:b77b6c9a-76e5',2,1798702409115,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','2','host:15377:26:b77b6c9a-76e5',2,1798702409115,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','3','host:15377:26:b77b6c9a-76e5',2,1798702409115,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','4','host:15377:26:b77b6c9a-76e5',2,1798702409115,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','5','host:15377:26:b77b6c9a-76e5',2,1798702409115,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','6','host:15377:26:b77b6c9a-76e5',2,1798702409115,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','7','host:15377:26:b77b6c9a-76e5',2,1798702409115,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies/members','host:15377:26:b77b6c9a-76e5','host:15377:26:b77b6c9a-76e5',1,1798702409083,10000,NULL);
+INSERT INTO holdfast_lease VALUES('outbox/default/members','host:15377:23:b77b6c9a-76e5','host:15377:23:b77b6c9a-76e5',1,1798702409027,10000,'cbf50a1d-49c3-4ad9-9088-1bf706343ae5');
+INSERT INTO holdfast_lease VALUES('work-runners/members','host:15377:22:b77b6c9a-76e5','host:15377:22:b77b6c9a-76e5',1,1798702408987,10000,'cbf50a1d-49c3-4ad9-9088-1bf706343ae5');
 CREATE TABLE IF NOT EXISTS "holdfast_heartbeat" (
   id text not null,
   beat integer not null,
@@ -68,9 +68,9 @@ CREATE TABLE IF NOT EXISTS "holdfast_heartbeat" (
   ttl_ms integer not null,
   primary key (id, beat)
 );
-INSERT INTO holdfast_heartbeat VALUES('cc9d4c46-90bd-4042-a7ca-0540156b22b5',1,1798700813999,10000);
-INSERT INTO holdfast_heartbeat VALUES('2ea54bd2-d2d3-4286-8a16-912684f93f56',4,1798700814655,10000);
-INSERT INTO holdfast_heartbeat VALUES('427413c1-9ab7-40af-89d7-ec111e5520a3',4,1798700816726,10000);
+INSERT INTO holdfast_heartbeat VALUES('c7003d35-09e3-4dfa-96c6-0460adcdbc52',1,1798702403746,10000);
+INSERT INTO holdfast_heartbeat VALUES('532e8913-1376-4530-bf9d-dfd150ee9e9c',5,1798702407324,10000);
+INSERT INTO holdfast_heartbeat VALUES('cbf50a1d-49c3-4ad9-9088-1bf706343ae5',4,1798702409027,10000);
 CREATE TABLE IF NOT EXISTS "holdfast_idempotency_record" (
   scope text not null,
   id text not null,
@@ -81,21 +81,21 @@ CREATE TABLE IF NOT EXISTS "holdfast_idempotency_record" (
   retention_ms integer not null default 604800000,
   primary key (scope, id, phase)
 ) without rowid;
-INSERT INTO holdfast_idempotency_record VALUES('inbox/billing','dead','orders',1,NULL,1798700805957,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('inbox/billing','handled','orders',1,NULL,1798700805575,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('inbox/kitchen','asking~2lu186kzua/cook:do','tickets',1,NULL,1798700806404,604800000);
-INSERT INTO holdfast_idempotency_record VALUES('inbox/kitchen','cancelled~1o9shboaa0/cook:do','tickets',1,NULL,1798700806431,604800000);
-INSERT INTO holdfast_idempotency_record VALUES('once','k','ada',0,'dCNOmK_nSY-12vHzasLXiswzlGT5UHA7jAGYkvmCuQs {"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',1798700804293,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('participant/messages','asking~2lu186kzua','',0,NULL,1798700806405,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('participant/messages','asking~2lu186kzua','cook/do',0,NULL,1798700806405,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('participant/messages','cancelled~1o9shboaa0','',0,NULL,1798700806431,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('participant/messages','cancelled~1o9shboaa0','cook/do',0,NULL,1798700806431,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('inbox/billing','dead','orders',1,NULL,1798702397801,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('inbox/billing','handled','orders',1,NULL,1798702397447,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('inbox/kitchen','asking~230a4xnzfo/cook:do','tickets',1,NULL,1798702398342,604800000);
+INSERT INTO holdfast_idempotency_record VALUES('inbox/kitchen','cancelled~proad094x/cook:do','tickets',1,NULL,1798702398371,604800000);
+INSERT INTO holdfast_idempotency_record VALUES('once','k','ada',0,'dCNOmK_nSY-12vHzasLXiswzlGT5UHA7jAGYkvmCuQs {"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',1798702394258,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('participant/messages','asking~230a4xnzfo','',0,NULL,1798702398346,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('participant/messages','asking~230a4xnzfo','cook/do',0,NULL,1798702398346,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('participant/messages','cancelled~proad094x','',0,NULL,1798702398372,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('participant/messages','cancelled~proad094x','cook/do',0,NULL,1798702398372,315360000000);
 CREATE TABLE IF NOT EXISTS "holdfast_fence" (
   resource text primary key,
   token integer not null,
   holder text not null
 ) without rowid;
-INSERT INTO holdfast_fence VALUES('import',1798700806581000,'host:22997:21:bf71ad42-9a14/1');
+INSERT INTO holdfast_fence VALUES('import',1798702398799000,'host:15377:21:b77b6c9a-76e5/1');
 CREATE TABLE IF NOT EXISTS "holdfast_outbox" (
   sequence integer primary key autoincrement,
   name text not null,
@@ -109,8 +109,8 @@ CREATE TABLE IF NOT EXISTS "holdfast_outbox" (
   payload text not null,
   headers text
 );
-INSERT INTO holdfast_outbox VALUES(7,'replica',6,0,1798700807025,NULL,'04027adc-ec7d-4a06-89a4-04c309d0e16a','replica.default','EtB9RYRIHuKtWhbV','{"v":1,"kind":"change","from":"berlin","at":"01a2caec336c-0000-berlin","collection":"cart","key":"ada","state":{"context":[["berlin~SSKmyztT",1798700807019001]],"alive":[["berlin~SSKmyztT",1798700807019001,{"at":"01a2caec336c-0000-berlin","value":"soup"}]]}}',NULL);
-INSERT INTO holdfast_outbox VALUES(8,'default',9,1,1798700807025,NULL,'7849eee1-afc1-4b91-a232-014b16efd0f9','orders','parked','{"type":"placed","data":{"key":"parked","name":"unsent"}}','{"holdfast-retention":"315360000000,"}');
+INSERT INTO holdfast_outbox VALUES(7,'replica',6,0,1798702399657,NULL,'2e37699b-959a-4c25-a0fc-ec2d2c125ef1','replica.default','EtB9RYRIHuKtWhbV','{"v":1,"kind":"change","from":"berlin","at":"01a2cb048077-0000-berlin","collection":"cart","key":"ada","state":{"context":[["berlin~BEhc2a_E",1798702399605001]],"alive":[["berlin~BEhc2a_E",1798702399605001,{"at":"01a2cb048077-0000-berlin","value":"soup"}]]}}',NULL);
+INSERT INTO holdfast_outbox VALUES(8,'default',9,1,1798702399657,NULL,'bf8b8477-5571-442e-83de-e883e2f59408','orders','parked','{"type":"placed","data":{"key":"parked","name":"unsent"}}','{"holdfast-retention":"315360000000,"}');
 CREATE TABLE IF NOT EXISTS "holdfast_outbox_later" (
   id integer primary key autoincrement,
   name text not null,
@@ -123,7 +123,7 @@ CREATE TABLE IF NOT EXISTS "holdfast_outbox_later" (
   payload text not null,
   headers text
 );
-INSERT INTO holdfast_outbox_later VALUES(1,'default',13,1798787204349,1798700804349,'delayed','orders','delayed','{"type":"placed","data":{"key":"delayed","name":"delayed"}}','{"holdfast-retention":"315360000000,"}');
+INSERT INTO holdfast_outbox_later VALUES(1,'default',13,1798788794341,1798702394341,'delayed','orders','delayed','{"type":"placed","data":{"key":"delayed","name":"delayed"}}','{"holdfast-retention":"315360000000,"}');
 CREATE TABLE IF NOT EXISTS "holdfast_outbox_parked" (
   name text not null,
   partition_no integer not null,
@@ -165,7 +165,7 @@ CREATE TABLE IF NOT EXISTS "holdfast_dead_letter" (
   cause text not null default '',
   error text
 );
-INSERT INTO holdfast_dead_letter VALUES('4bf19a14-1972-4d87-9702-2fc246571d6f','inbox/billing',7,1,0,NULL,0,1798700805958,1798700804326,'dead','orders','dead','{"type":"placed","data":{"key":"dead","name":"dead"}}','{"holdfast-retention":"315360000000,"}','no such customer','924c9702de','{"group":"924c9702de","headline":"no such customer","name":"HoldfastError","message":"no such customer","code":"MESSAGE_INVALID","outcome":"not-applied"}');
+INSERT INTO holdfast_dead_letter VALUES('a6e30056-81b4-49c9-9a74-607e9f4bfbbe','inbox/billing',7,1,0,NULL,0,1798702397802,1798702394302,'dead','orders','dead','{"type":"placed","data":{"key":"dead","name":"dead"}}','{"holdfast-retention":"315360000000,"}','no such customer','924c9702de','{"group":"924c9702de","headline":"no such customer","name":"HoldfastError","message":"no such customer","code":"MESSAGE_INVALID","outcome":"not-applied"}');
 CREATE TABLE IF NOT EXISTS "holdfast_inbox_attempt" (
   scope text not null,
   id text not null,
@@ -180,30 +180,30 @@ CREATE TABLE IF NOT EXISTS "holdfast_inbox_session" (
   owner text not null,
   primary key (scope, partition_no)
 );
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',0,'host:22997:24:bf71ad42-9a14');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',1,'host:22997:24:bf71ad42-9a14');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',2,'host:22997:24:bf71ad42-9a14');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',3,'host:22997:24:bf71ad42-9a14');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',4,'host:22997:24:bf71ad42-9a14');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',5,'host:22997:24:bf71ad42-9a14');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',6,'host:22997:24:bf71ad42-9a14');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',7,'host:22997:24:bf71ad42-9a14');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',0,'host:22997:25:bf71ad42-9a14');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',1,'host:22997:25:bf71ad42-9a14');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',2,'host:22997:25:bf71ad42-9a14');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',3,'host:22997:25:bf71ad42-9a14');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',4,'host:22997:25:bf71ad42-9a14');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',5,'host:22997:25:bf71ad42-9a14');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',6,'host:22997:25:bf71ad42-9a14');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',7,'host:22997:25:bf71ad42-9a14');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',0,'host:22997:26:bf71ad42-9a14');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',1,'host:22997:26:bf71ad42-9a14');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',2,'host:22997:26:bf71ad42-9a14');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',3,'host:22997:26:bf71ad42-9a14');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',4,'host:22997:26:bf71ad42-9a14');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',5,'host:22997:26:bf71ad42-9a14');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',6,'host:22997:26:bf71ad42-9a14');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',7,'host:22997:26:bf71ad42-9a14');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',0,'host:15377:24:b77b6c9a-76e5');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',1,'host:15377:24:b77b6c9a-76e5');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',2,'host:15377:24:b77b6c9a-76e5');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',3,'host:15377:24:b77b6c9a-76e5');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',4,'host:15377:24:b77b6c9a-76e5');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',5,'host:15377:24:b77b6c9a-76e5');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',6,'host:15377:24:b77b6c9a-76e5');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',7,'host:15377:24:b77b6c9a-76e5');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',0,'host:15377:25:b77b6c9a-76e5');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',1,'host:15377:25:b77b6c9a-76e5');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',2,'host:15377:25:b77b6c9a-76e5');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',3,'host:15377:25:b77b6c9a-76e5');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',4,'host:15377:25:b77b6c9a-76e5');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',5,'host:15377:25:b77b6c9a-76e5');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',6,'host:15377:25:b77b6c9a-76e5');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',7,'host:15377:25:b77b6c9a-76e5');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',0,'host:15377:26:b77b6c9a-76e5');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',1,'host:15377:26:b77b6c9a-76e5');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',2,'host:15377:26:b77b6c9a-76e5');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',3,'host:15377:26:b77b6c9a-76e5');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',4,'host:15377:26:b77b6c9a-76e5');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',5,'host:15377:26:b77b6c9a-76e5');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',6,'host:15377:26:b77b6c9a-76e5');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',7,'host:15377:26:b77b6c9a-76e5');
 CREATE TABLE IF NOT EXISTS "holdfast_inbox_parked" (
   scope text not null,
   topic text not null,
@@ -224,8 +224,8 @@ CREATE TABLE IF NOT EXISTS "holdfast_inbox_parked" (
   request text,
   primary key (message_id, scope, topic)
 );
-INSERT INTO holdfast_inbox_parked VALUES('inbox/billing','orders',1,'key parked',1798700804784001,2,1798700804754,1798752635089,'1798700804326','parked','parked','{"holdfast-retention":"315360000000,"}','{"type":"placed","data":{"key":"parked","name":"parked"}}','{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}',0,0,NULL);
-INSERT INTO holdfast_inbox_parked VALUES('inbox/billing','orders',1,'key parked',1798700804784002,1,1798700804754,1798700805643,'1798700804327','behind','parked','{"holdfast-retention":"315360000000,"}','{"type":"placed","data":{"key":"parked","name":"behind"}}',NULL,0,0,NULL);
+INSERT INTO holdfast_inbox_parked VALUES('inbox/billing','orders',1,'key parked',1798702395618001,2,1798702395440,1798757030359,'1798702394305','parked','parked','{"holdfast-retention":"315360000000,"}','{"type":"placed","data":{"key":"parked","name":"parked"}}','{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}',0,0,NULL);
+INSERT INTO holdfast_inbox_parked VALUES('inbox/billing','orders',1,'key parked',1798702395618002,1,1798702395440,1798702397422,'1798702394322','behind','parked','{"holdfast-retention":"315360000000,"}','{"type":"placed","data":{"key":"parked","name":"behind"}}',NULL,0,0,NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_queue_head" (
   id integer primary key,
   next_offset integer not null default 0,
@@ -248,10 +248,10 @@ CREATE TABLE IF NOT EXISTS "holdfast_queue_group" (
   store_mark text,
   unique (topic, group_name)
 );
-INSERT INTO holdfast_queue_group VALUES(2054298780067,'orders','billing',8,NULL);
-INSERT INTO holdfast_queue_group VALUES(31550419720009,'replies','sagas',8,NULL);
-INSERT INTO holdfast_queue_group VALUES(65745880906165,'tickets','kitchen',8,NULL);
-INSERT INTO holdfast_queue_group VALUES(132739076329842,'orders','mail',8,NULL);
+INSERT INTO holdfast_queue_group VALUES(4167701638097,'replies','sagas',8,NULL);
+INSERT INTO holdfast_queue_group VALUES(29962882700703,'tickets','kitchen',8,NULL);
+INSERT INTO holdfast_queue_group VALUES(34425684985376,'orders','mail',8,NULL);
+INSERT INTO holdfast_queue_group VALUES(82680179072881,'orders','billing',8,NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_consumer" (
   topic text not null,
   name text not null,
@@ -280,12 +280,12 @@ CREATE TABLE IF NOT EXISTS "holdfast_queue_message" (
   headers text,
   primary key (topic, log_offset)
 ) without rowid;
-INSERT INTO holdfast_queue_message VALUES(0,1798700804325,1798700804754,13,0,'orders','handled','handled','{"type":"placed","data":{"key":"handled","name":"handled"}}','{"holdfast-retention":"315360000000,"}');
-INSERT INTO holdfast_queue_message VALUES(1,1798700804326,1798700804754,7,0,'orders','dead','dead','{"type":"placed","data":{"key":"dead","name":"dead"}}','{"holdfast-retention":"315360000000,"}');
-INSERT INTO holdfast_queue_message VALUES(2,1798700804326,1798700804754,9,0,'orders','parked','parked','{"type":"placed","data":{"key":"parked","name":"parked"}}','{"holdfast-retention":"315360000000,"}');
-INSERT INTO holdfast_queue_message VALUES(3,1798700804327,1798700804754,9,0,'orders','behind','parked','{"type":"placed","data":{"key":"parked","name":"behind"}}','{"holdfast-retention":"315360000000,"}');
-INSERT INTO holdfast_queue_message VALUES(4,1798700806347,1798700806358,11,0,'tickets','asking~2lu186kzua/cook:do','asking','{"type":"create","data":"asking"}','{"holdfast-reply-topic":"replies","holdfast-saga":"asking~2lu186kzua","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
-INSERT INTO holdfast_queue_message VALUES(5,1798700806367,1798700806419,15,0,'tickets','cancelled~1o9shboaa0/cook:do','cancelled','{"type":"create","data":"cancelled"}','{"holdfast-reply-topic":"replies","holdfast-saga":"cancelled~1o9shboaa0","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
+INSERT INTO holdfast_queue_message VALUES(0,1798702394287,1798702395440,13,0,'orders','handled','handled','{"type":"placed","data":{"key":"handled","name":"handled"}}','{"holdfast-retention":"315360000000,"}');
+INSERT INTO holdfast_queue_message VALUES(1,1798702394302,1798702395440,7,0,'orders','dead','dead','{"type":"placed","data":{"key":"dead","name":"dead"}}','{"holdfast-retention":"315360000000,"}');
+INSERT INTO holdfast_queue_message VALUES(2,1798702394305,1798702395440,9,0,'orders','parked','parked','{"type":"placed","data":{"key":"parked","name":"parked"}}','{"holdfast-retention":"315360000000,"}');
+INSERT INTO holdfast_queue_message VALUES(3,1798702394322,1798702395440,9,0,'orders','behind','parked','{"type":"placed","data":{"key":"parked","name":"behind"}}','{"holdfast-retention":"315360000000,"}');
+INSERT INTO holdfast_queue_message VALUES(4,1798702397914,1798702398227,11,0,'tickets','asking~230a4xnzfo/cook:do','asking','{"type":"create","data":"asking"}','{"holdfast-reply-topic":"replies","holdfast-saga":"asking~230a4xnzfo","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
+INSERT INTO holdfast_queue_message VALUES(5,1798702398167,1798702398227,15,0,'tickets','cancelled~proad094x/cook:do','cancelled','{"type":"create","data":"cancelled"}','{"holdfast-reply-topic":"replies","holdfast-saga":"cancelled~proad094x","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
 CREATE TABLE IF NOT EXISTS "holdfast_queue_pending" (
   group_id integer not null,
   log_offset integer not null,
@@ -293,10 +293,10 @@ CREATE TABLE IF NOT EXISTS "holdfast_queue_pending" (
   partition_no integer not null,
   primary key (group_id, partition_no, log_offset)
 ) without rowid;
-INSERT INTO holdfast_queue_pending VALUES(132739076329842,2,1798700804754,1);
-INSERT INTO holdfast_queue_pending VALUES(132739076329842,3,1798700804754,1);
-INSERT INTO holdfast_queue_pending VALUES(132739076329842,0,1798700804754,5);
-INSERT INTO holdfast_queue_pending VALUES(132739076329842,1,1798700804754,7);
+INSERT INTO holdfast_queue_pending VALUES(34425684985376,2,1798702395440,1);
+INSERT INTO holdfast_queue_pending VALUES(34425684985376,3,1798702395440,1);
+INSERT INTO holdfast_queue_pending VALUES(34425684985376,0,1798702395440,5);
+INSERT INTO holdfast_queue_pending VALUES(34425684985376,1,1798702395440,7);
 CREATE TABLE IF NOT EXISTS "holdfast_two_phase_log" (
   name text primary key,
   id text not null,
@@ -336,7 +336,7 @@ CREATE TABLE IF NOT EXISTS "holdfast_lock" (
   changed_ms integer not null,
   listed_hour integer not null default 0
 ) without rowid;
-INSERT INTO holdfast_lock VALUES('import',1798700806581000,'[{"holder":"host:22997:21:bf71ad42-9a14/1","mode":"exclusive","limit":1,"leftMs":5000,"ageMs":0,"behind":0}]',1798700806581,499640);
+INSERT INTO holdfast_lock VALUES('import',1798702398799000,'[{"holder":"host:15377:21:b77b6c9a-76e5/1","mode":"exclusive","limit":1,"leftMs":5000,"ageMs":0,"behind":0}]',1798702398799,499640);
 CREATE TABLE IF NOT EXISTS "holdfast_id_counter" (
   name text not null,
   instance integer not null,
@@ -406,21 +406,21 @@ CREATE TABLE IF NOT EXISTS "holdfast_work" (
     when begun = 0 and due_at_ms > started_at_ms then 'scheduled'
     else 'queued' end) stored
 );
-INSERT INTO holdfast_work VALUES(166677756541634,1798700804356,NULL,NULL,NULL,315360000000,NULL,0,0,0,'completed','checkout','saga',NULL,NULL,NULL,'jKfSbg1zaAx6lvfY','"completed"',NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,NULL,1798700804691,1,'host:22997:16:bf71ad42-9a14',NULL,1798700806354,'completed',NULL,NULL,'{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL);
-INSERT INTO holdfast_work VALUES(74823984968252,1798700804359,NULL,NULL,NULL,315360000000,NULL,0,0,0,'sleeping','checkout','saga',NULL,NULL,NULL,'vtU38ODCjkEJXXvN','"sleeping"',NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,1798787205097,1798700805193,1798700804691,1,'host:22997:16:bf71ad42-9a14',NULL,NULL,'forward','timer','[{"for":"timer","name":"wait"}]',NULL,NULL,NULL);
-INSERT INTO holdfast_work VALUES(272546381054799,1798700804365,NULL,NULL,NULL,315360000000,NULL,0,0,0,'parent','checkout','saga',NULL,NULL,NULL,'Z9cwxzeiDFobfrmb','"parent"',NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798700805890,1798700804691,1,'host:22997:16:bf71ad42-9a14',NULL,NULL,'forward','child','[{"for":"child","name":"parent/child"}]',NULL,NULL,NULL);
-INSERT INTO holdfast_work VALUES(155285144261935,1798700804366,NULL,NULL,NULL,315360000000,NULL,0,0,0,'waiting','checkout','saga',NULL,NULL,NULL,'Wem_IMAoB8PLYXod','"waiting"',NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798700805655,1798700804691,1,'host:22997:16:bf71ad42-9a14',NULL,NULL,'forward','signal','[{"for":"signal","name":"approved"}]',NULL,NULL,NULL);
-INSERT INTO holdfast_work VALUES(219705783985066,1798700804367,NULL,NULL,NULL,315360000000,NULL,0,0,0,'signalled','checkout','saga',NULL,NULL,NULL,'MVHkhBTzvk0oRRp5','"signalled"',NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798700805890,1798700804691,1,'host:22997:16:bf71ad42-9a14',NULL,NULL,'forward','signal','[{"for":"signal","name":"approved"}]',NULL,NULL,NULL);
-INSERT INTO holdfast_work VALUES(264716817885298,1798700804373,NULL,NULL,NULL,315360000000,NULL,0,0,0,'asking','checkout','saga',NULL,NULL,NULL,'NSsBwZpdteKzNkN8','"asking"',NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798700806247,1798700804691,1,'host:22997:16:bf71ad42-9a14',NULL,NULL,'forward','reply','[{"for":"reply","name":"cook"}]',NULL,NULL,NULL);
-INSERT INTO holdfast_work VALUES(170033869363464,1798700804374,NULL,NULL,NULL,315360000000,NULL,0,0,0,'cancelled','checkout','saga',NULL,NULL,NULL,'Mv01wqzc6cDmFihD','"cancelled"',NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798700806359,1798700804691,1,'host:22997:16:bf71ad42-9a14',NULL,NULL,'forward','reply','[{"for":"reply","name":"cook"}]',NULL,NULL,NULL);
-INSERT INTO holdfast_work VALUES(235978074613120,1798700804381,NULL,NULL,NULL,315360000000,NULL,0,0,0,'retrying','checkout','saga',NULL,NULL,NULL,'h9hbsnjpM2VrNDb-','"retrying"',NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,1798758124640,1798700806359,1798700804691,1,'host:22997:16:bf71ad42-9a14',NULL,NULL,'forward','retry','[{"for":"retry","name":"charge"}]',NULL,NULL,NULL);
-INSERT INTO holdfast_work VALUES(147212034833573,1798700804382,NULL,NULL,NULL,315360000000,NULL,0,0,0,'compensating','checkout','saga',NULL,NULL,NULL,'vrutQc-XKEoNYDf3','"compensating"',NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,1798752081820,1798700806403,1798700804691,1,'host:22997:16:bf71ad42-9a14',NULL,NULL,'compensating','retry','[{"for":"retry","name":"reserve"}]',NULL,'{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}',NULL);
-INSERT INTO holdfast_work VALUES(22785286881196,1798700804393,NULL,NULL,NULL,315360000000,NULL,0,0,0,'stuck','checkout','saga',NULL,NULL,NULL,'8GKjV9dYpOPYHu5z','"stuck"',NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,NULL,1798700804691,1,'host:22997:16:bf71ad42-9a14',NULL,NULL,'stuck',NULL,NULL,NULL,'{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","position":"0","phase":"compensate"}','ad87ef1434');
-INSERT INTO holdfast_work VALUES(202275868396097,1798700804395,NULL,NULL,NULL,315360000000,NULL,0,0,0,'delayed','checkout','saga',NULL,NULL,NULL,'JZxj9vS9O1HIWokS','"delayed"',NULL,NULL,1,0,0,0,0,0,0,0,NULL,NULL,NULL,1798787204395,NULL,NULL,0,NULL,NULL,NULL,'forward',NULL,NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_work VALUES(54852004805389,1798700804402,NULL,NULL,NULL,NULL,NULL,0,0,0,'90c5da9d-6b53-4584-ba67-89cf0655fa22','index','saga',NULL,NULL,'page','hBSe1SrjMv-5LVbU','"last"',NULL,'debounce',1,0,0,0,0,0,0,0,NULL,NULL,NULL,1798787204409,NULL,NULL,0,NULL,NULL,NULL,'forward',NULL,NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_work VALUES(44411624941086,1798700805871,NULL,272546381054799,NULL,315360000000,NULL,0,0,0,'parent/child','child','saga','parent',NULL,NULL,'K-iMpCQsduglOsYk','null',NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,1798787205913,1798700806010,1798700805907,1,'host:22997:16:bf71ad42-9a14',NULL,NULL,'forward','timer','[{"for":"timer","name":"wait"}]',NULL,NULL,NULL);
-INSERT INTO holdfast_work VALUES(212417828530745,1798700806994,NULL,NULL,NULL,315360000000,NULL,0,0,0,'crashed','checkout','saga',NULL,NULL,NULL,'oWISMgFX5keyYUOa','"crashed"',NULL,NULL,1,0,0,1,1,0,0,0,NULL,NULL,NULL,1798700806994,NULL,1798700806994,1,'host:22997:22:bf71ad42-9a14',1,NULL,'forward',NULL,NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_work VALUES(214947204155742,1798700807021,NULL,NULL,NULL,315360000000,NULL,0,0,0,'new','checkout','saga',NULL,NULL,NULL,'CDgtwqxAhKDGwSZg','"new"',NULL,NULL,1,0,0,1,1,0,0,0,NULL,NULL,NULL,1798700807021,NULL,1798700807021,1,'host:22997:22:bf71ad42-9a14',1,NULL,'forward',NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_work VALUES(222505823981187,1798702394342,NULL,NULL,NULL,315360000000,NULL,0,0,0,'completed','checkout','saga',NULL,NULL,NULL,'jKfSbg1zaAx6lvfY','"completed"',NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,NULL,1798702395030,1,'host:15377:16:b77b6c9a-76e5',NULL,1798702398288,'completed',NULL,NULL,'{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL);
+INSERT INTO holdfast_work VALUES(233426170411758,1798702394370,NULL,NULL,NULL,315360000000,NULL,0,0,0,'sleeping','checkout','saga',NULL,NULL,NULL,'vtU38ODCjkEJXXvN','"sleeping"',NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,1798788796665,1798702396693,1798702395030,1,'host:15377:16:b77b6c9a-76e5',NULL,NULL,'forward','timer','[{"for":"timer","name":"wait"}]',NULL,NULL,NULL);
+INSERT INTO holdfast_work VALUES(191750796947700,1798702394392,NULL,NULL,NULL,315360000000,NULL,0,0,0,'parent','checkout','saga',NULL,NULL,NULL,'Z9cwxzeiDFobfrmb','"parent"',NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798702397632,1798702395030,1,'host:15377:16:b77b6c9a-76e5',NULL,NULL,'forward','child','[{"for":"child","name":"parent/child"}]',NULL,NULL,NULL);
+INSERT INTO holdfast_work VALUES(239970223494688,1798702394395,NULL,NULL,NULL,315360000000,NULL,0,0,0,'waiting','checkout','saga',NULL,NULL,NULL,'Wem_IMAoB8PLYXod','"waiting"',NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798702397633,1798702395030,1,'host:15377:16:b77b6c9a-76e5',NULL,NULL,'forward','signal','[{"for":"signal","name":"approved"}]',NULL,NULL,NULL);
+INSERT INTO holdfast_work VALUES(71485738422233,1798702394421,NULL,NULL,NULL,315360000000,NULL,0,0,0,'signalled','checkout','saga',NULL,NULL,NULL,'MVHkhBTzvk0oRRp5','"signalled"',NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798702397633,1798702395030,1,'host:15377:16:b77b6c9a-76e5',NULL,NULL,'forward','signal','[{"for":"signal","name":"approved"}]',NULL,NULL,NULL);
+INSERT INTO holdfast_work VALUES(211605309293604,1798702394431,NULL,NULL,NULL,315360000000,NULL,0,0,0,'asking','checkout','saga',NULL,NULL,NULL,'NSsBwZpdteKzNkN8','"asking"',NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798702397801,1798702395030,1,'host:15377:16:b77b6c9a-76e5',NULL,NULL,'forward','reply','[{"for":"reply","name":"cook"}]',NULL,NULL,NULL);
+INSERT INTO holdfast_work VALUES(72696449401665,1798702394443,NULL,NULL,NULL,315360000000,NULL,0,0,0,'cancelled','checkout','saga',NULL,NULL,NULL,'Mv01wqzc6cDmFihD','"cancelled"',NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798702397976,1798702395030,1,'host:15377:16:b77b6c9a-76e5',NULL,NULL,'forward','reply','[{"for":"reply","name":"cook"}]',NULL,NULL,NULL);
+INSERT INTO holdfast_work VALUES(177325114199568,1798702394453,NULL,NULL,NULL,315360000000,NULL,0,0,0,'retrying','checkout','saga',NULL,NULL,NULL,'h9hbsnjpM2VrNDb-','"retrying"',NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,1798770125943,1798702398225,1798702395030,1,'host:15377:16:b77b6c9a-76e5',NULL,NULL,'forward','retry','[{"for":"retry","name":"charge"}]',NULL,NULL,NULL);
+INSERT INTO holdfast_work VALUES(265913616491984,1798702394454,NULL,NULL,NULL,315360000000,NULL,0,0,0,'compensating','checkout','saga',NULL,NULL,NULL,'vrutQc-XKEoNYDf3','"compensating"',NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,1798763893870,1798702398383,1798702395030,1,'host:15377:16:b77b6c9a-76e5',NULL,NULL,'compensating','retry','[{"for":"retry","name":"reserve"}]',NULL,'{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}',NULL);
+INSERT INTO holdfast_work VALUES(93473414468308,1798702394505,NULL,NULL,NULL,315360000000,NULL,0,0,0,'stuck','checkout','saga',NULL,NULL,NULL,'8GKjV9dYpOPYHu5z','"stuck"',NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,NULL,1798702395030,1,'host:15377:16:b77b6c9a-76e5',NULL,NULL,'stuck',NULL,NULL,NULL,'{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","position":"0","phase":"compensate"}','ad87ef1434');
+INSERT INTO holdfast_work VALUES(167524913613666,1798702394507,NULL,NULL,NULL,315360000000,NULL,0,0,0,'delayed','checkout','saga',NULL,NULL,NULL,'JZxj9vS9O1HIWokS','"delayed"',NULL,NULL,1,0,0,0,0,0,0,0,NULL,NULL,NULL,1798788794507,NULL,NULL,0,NULL,NULL,NULL,'forward',NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_work VALUES(269524599271697,1798702394551,NULL,NULL,NULL,NULL,NULL,0,0,0,'bd0da05a-b6ad-48fe-8544-8abece8935b5','index','saga',NULL,NULL,'page','hBSe1SrjMv-5LVbU','"last"',NULL,'debounce',1,0,0,0,0,0,0,0,NULL,NULL,NULL,1798788794554,NULL,NULL,0,NULL,NULL,NULL,'forward',NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_work VALUES(170674032307754,1798702397571,NULL,191750796947700,NULL,315360000000,NULL,0,0,0,'parent/child','child','saga','parent',NULL,NULL,'K-iMpCQsduglOsYk','null',NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,1798788797715,1798702397801,1798702397713,1,'host:15377:16:b77b6c9a-76e5',NULL,NULL,'forward','timer','[{"for":"timer","name":"wait"}]',NULL,NULL,NULL);
+INSERT INTO holdfast_work VALUES(20491504042705,1798702399483,NULL,NULL,NULL,315360000000,NULL,0,0,0,'crashed','checkout','saga',NULL,NULL,NULL,'oWISMgFX5keyYUOa','"crashed"',NULL,NULL,1,0,0,1,1,0,0,0,NULL,NULL,NULL,1798702399483,NULL,1798702399483,1,'host:15377:22:b77b6c9a-76e5',1,NULL,'forward',NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_work VALUES(89404850443985,1798702399637,NULL,NULL,NULL,315360000000,NULL,0,0,0,'new','checkout','saga',NULL,NULL,NULL,'CDgtwqxAhKDGwSZg','"new"',NULL,NULL,1,0,0,1,1,0,0,0,NULL,NULL,NULL,1798702399637,NULL,1798702399637,1,'host:15377:22:b77b6c9a-76e5',1,NULL,'forward',NULL,NULL,NULL,NULL,NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_work_call" (
   incarnation integer not null,
   began_at_ms integer not null,
@@ -447,38 +447,38 @@ CREATE TABLE IF NOT EXISTS "holdfast_work_call" (
   finished_at_ms integer,
   primary key (incarnation, position)
 ) without rowid;
-INSERT INTO holdfast_work_call VALUES(22785286881196,1798700806374,3,0,0,'#compensate','compensate','',NULL,NULL,0,0,0,1,0,'done','{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}',NULL,NULL,NULL,NULL,1798700806374,NULL);
-INSERT INTO holdfast_work_call VALUES(22785286881196,1798700804720,1,0,0,'0','transaction','reserve',NULL,NULL,1,0,2,1,0,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,'{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798700806414}','[{"phase":"compensate","beganAtMs":1798700806403,"endedAtMs":1798700806414,"worker":"host:22997:16:bf71ad42-9a14","number":1,"error":{"name":"Error","headline":"the service fails"}}]',NULL,1798700806323,NULL);
-INSERT INTO holdfast_work_call VALUES(22785286881196,1798700806337,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,0,'done',NULL,NULL,NULL,NULL,NULL,1798700806373,NULL);
-INSERT INTO holdfast_work_call VALUES(44411624941086,1798700805913,1,0,0,'0','sleep','wait',NULL,NULL,0,0,0,1,0,'done',NULL,NULL,NULL,NULL,1798787205913,1798700805913,NULL);
-INSERT INTO holdfast_work_call VALUES(74823984968252,1798700804720,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,0,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798700804884,NULL);
-INSERT INTO holdfast_work_call VALUES(74823984968252,1798700804899,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,0,'done',NULL,NULL,NULL,NULL,NULL,1798700805097,NULL);
-INSERT INTO holdfast_work_call VALUES(74823984968252,1798700805097,3,0,3,'2','sleep','wait',NULL,NULL,0,0,0,1,0,'done',NULL,NULL,NULL,NULL,1798787205097,1798700805097,NULL);
-INSERT INTO holdfast_work_call VALUES(147212034833573,1798700806351,3,0,0,'#compensate','compensate','',NULL,NULL,0,0,0,1,0,'done','{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}',NULL,NULL,NULL,NULL,1798700806351,NULL);
-INSERT INTO holdfast_work_call VALUES(147212034833573,1798700804720,1,0,0,'0','transaction','reserve',NULL,NULL,1,1,2,1,0,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,'{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798700806374}','[{"phase":"compensate","beganAtMs":1798700806372,"retryAtMs":1798752081820,"endedAtMs":1798700806374,"worker":"host:22997:16:bf71ad42-9a14","number":1,"error":{"name":"Error","headline":"the service fails"}}]',1798752081820,1798700806274,NULL);
-INSERT INTO holdfast_work_call VALUES(147212034833573,1798700806309,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,0,'done',NULL,NULL,NULL,NULL,NULL,1798700806350,NULL);
-INSERT INTO holdfast_work_call VALUES(155285144261935,1798700804720,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,0,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798700805539,NULL);
-INSERT INTO holdfast_work_call VALUES(155285144261935,1798700805548,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,0,'done',NULL,NULL,NULL,NULL,NULL,1798700805629,NULL);
-INSERT INTO holdfast_work_call VALUES(155285144261935,1798700805630,3,0,3,'2','receive','approved',NULL,NULL,0,0,0,0,0,NULL,NULL,NULL,NULL,NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_work_call VALUES(166677756541634,1798700804720,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,0,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798700804765,NULL);
-INSERT INTO holdfast_work_call VALUES(166677756541634,1798700804778,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,0,'done',NULL,NULL,NULL,NULL,NULL,1798700804922,NULL);
-INSERT INTO holdfast_work_call VALUES(166677756541634,1798700804923,3,0,3,'2','transaction','ship',NULL,NULL,0,0,5,1,0,'done','1',NULL,NULL,NULL,NULL,1798700806353,NULL);
-INSERT INTO holdfast_work_call VALUES(170033869363464,1798700804720,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,0,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798700806055,NULL);
-INSERT INTO holdfast_work_call VALUES(170033869363464,1798700806133,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,0,'done',NULL,NULL,NULL,NULL,NULL,1798700806350,NULL);
-INSERT INTO holdfast_work_call VALUES(170033869363464,1798700806351,3,0,3,'2','message','cook',NULL,'Mv01wqzc6cDmFihD',0,0,0,0,0,NULL,'"cancelled"',NULL,NULL,NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_work_call VALUES(212417828530745,1798700806995,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,0,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798700807004,NULL);
-INSERT INTO holdfast_work_call VALUES(212417828530745,1798700807010,2,0,2,'1','step','charge',NULL,NULL,0,0,0,0,0,NULL,NULL,NULL,NULL,NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_work_call VALUES(219705783985066,1798700804720,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,0,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798700805664,NULL);
-INSERT INTO holdfast_work_call VALUES(219705783985066,1798700805676,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,0,'done',NULL,NULL,NULL,NULL,NULL,1798700805882,NULL);
-INSERT INTO holdfast_work_call VALUES(219705783985066,1798700805882,3,0,3,'2','receive','approved',NULL,NULL,0,0,0,0,0,NULL,NULL,NULL,NULL,NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_work_call VALUES(235978074613120,1798700804720,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,0,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798700806227,NULL);
-INSERT INTO holdfast_work_call VALUES(235978074613120,1798700806247,2,0,2,'1','step','charge',NULL,NULL,1,1,0,0,0,'failed',NULL,'{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}','{"group":"ad87ef1434","headline":"step \"charge\" failed: the service fails","name":"Error","message":"the service fails","during":"step \"charge\"","phase":"do","sinceMs":1798700806349}','[{"phase":"do","beganAtMs":1798700806349,"retryAtMs":1798758124640,"endedAtMs":1798700806349,"worker":"host:22997:16:bf71ad42-9a14","number":1,"error":{"name":"Error","headline":"the service fails"}}]',1798758124640,NULL,NULL);
-INSERT INTO holdfast_work_call VALUES(264716817885298,1798700804720,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,0,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798700805890,NULL);
-INSERT INTO holdfast_work_call VALUES(264716817885298,1798700805901,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,0,'done',NULL,NULL,NULL,NULL,NULL,1798700806179,NULL);
-INSERT INTO holdfast_work_call VALUES(264716817885298,1798700806180,3,0,3,'2','message','cook',NULL,'NSsBwZpdteKzNkN8',0,0,0,0,0,NULL,'"asking"',NULL,NULL,NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_work_call VALUES(272546381054799,1798700804720,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,0,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798700805456,NULL);
-INSERT INTO holdfast_work_call VALUES(272546381054799,1798700805467,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,0,'done',NULL,NULL,NULL,NULL,NULL,1798700805629,NULL);
-INSERT INTO holdfast_work_call VALUES(272546381054799,1798700805630,3,0,3,'2','child','child',NULL,'K-iMpCQsduglOsYk',0,0,0,0,0,NULL,NULL,NULL,NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_work_call VALUES(20491504042705,1798702399484,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,0,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798702399523,NULL);
+INSERT INTO holdfast_work_call VALUES(20491504042705,1798702399539,2,0,2,'1','step','charge',NULL,NULL,0,0,0,0,0,NULL,NULL,NULL,NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_work_call VALUES(71485738422233,1798702395111,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,0,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798702397502,NULL);
+INSERT INTO holdfast_work_call VALUES(71485738422233,1798702397510,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,0,'done',NULL,NULL,NULL,NULL,NULL,1798702397597,NULL);
+INSERT INTO holdfast_work_call VALUES(71485738422233,1798702397598,3,0,3,'2','receive','approved',NULL,NULL,0,0,0,0,0,NULL,NULL,NULL,NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_work_call VALUES(72696449401665,1798702395111,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,0,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798702397833,NULL);
+INSERT INTO holdfast_work_call VALUES(72696449401665,1798702397849,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,0,'done',NULL,NULL,NULL,NULL,NULL,1798702397945,NULL);
+INSERT INTO holdfast_work_call VALUES(72696449401665,1798702397946,3,0,3,'2','message','cook',NULL,'Mv01wqzc6cDmFihD',0,0,0,0,0,NULL,'"cancelled"',NULL,NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_work_call VALUES(93473414468308,1798702398338,3,0,0,'#compensate','compensate','',NULL,NULL,0,0,0,1,0,'done','{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}',NULL,NULL,NULL,NULL,1798702398338,NULL);
+INSERT INTO holdfast_work_call VALUES(93473414468308,1798702395111,1,0,0,'0','transaction','reserve',NULL,NULL,1,0,2,1,0,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,'{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798702398428}','[{"phase":"compensate","beganAtMs":1798702398423,"endedAtMs":1798702398428,"worker":"host:15377:16:b77b6c9a-76e5","number":1,"error":{"name":"Error","headline":"the service fails"}}]',NULL,1798702398114,NULL);
+INSERT INTO holdfast_work_call VALUES(93473414468308,1798702398129,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,0,'done',NULL,NULL,NULL,NULL,NULL,1798702398338,NULL);
+INSERT INTO holdfast_work_call VALUES(170674032307754,1798702397715,1,0,0,'0','sleep','wait',NULL,NULL,0,0,0,1,0,'done',NULL,NULL,NULL,NULL,1798788797715,1798702397715,NULL);
+INSERT INTO holdfast_work_call VALUES(177325114199568,1798702395111,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,0,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798702397869,NULL);
+INSERT INTO holdfast_work_call VALUES(177325114199568,1798702397888,2,0,2,'1','step','charge',NULL,NULL,1,1,0,0,0,'failed',NULL,'{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}','{"group":"ad87ef1434","headline":"step \"charge\" failed: the service fails","name":"Error","message":"the service fails","during":"step \"charge\"","phase":"do","sinceMs":1798702398176}','[{"phase":"do","beganAtMs":1798702398175,"retryAtMs":1798770125943,"endedAtMs":1798702398175,"worker":"host:15377:16:b77b6c9a-76e5","number":1,"error":{"name":"Error","headline":"the service fails"}}]',1798770125943,NULL,NULL);
+INSERT INTO holdfast_work_call VALUES(191750796947700,1798702395111,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,0,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798702397224,NULL);
+INSERT INTO holdfast_work_call VALUES(191750796947700,1798702397250,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,0,'done',NULL,NULL,NULL,NULL,NULL,1798702397403,NULL);
+INSERT INTO holdfast_work_call VALUES(191750796947700,1798702397417,3,0,3,'2','child','child',NULL,'K-iMpCQsduglOsYk',0,0,0,0,0,NULL,NULL,NULL,NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_work_call VALUES(211605309293604,1798702395111,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,0,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798702397634,NULL);
+INSERT INTO holdfast_work_call VALUES(211605309293604,1798702397668,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,0,'done',NULL,NULL,NULL,NULL,NULL,1798702397736,NULL);
+INSERT INTO holdfast_work_call VALUES(211605309293604,1798702397765,3,0,3,'2','message','cook',NULL,'NSsBwZpdteKzNkN8',0,0,0,0,0,NULL,'"asking"',NULL,NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_work_call VALUES(222505823981187,1798702395111,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,0,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798702395470,NULL);
+INSERT INTO holdfast_work_call VALUES(222505823981187,1798702395518,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,0,'done',NULL,NULL,NULL,NULL,NULL,1798702395680,NULL);
+INSERT INTO holdfast_work_call VALUES(222505823981187,1798702395680,3,0,3,'2','transaction','ship',NULL,NULL,0,0,5,1,0,'done','1',NULL,NULL,NULL,NULL,1798702398252,NULL);
+INSERT INTO holdfast_work_call VALUES(233426170411758,1798702395111,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,0,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798702396486,NULL);
+INSERT INTO holdfast_work_call VALUES(233426170411758,1798702396510,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,0,'done',NULL,NULL,NULL,NULL,NULL,1798702396665,NULL);
+INSERT INTO holdfast_work_call VALUES(233426170411758,1798702396665,3,0,3,'2','sleep','wait',NULL,NULL,0,0,0,1,0,'done',NULL,NULL,NULL,NULL,1798788796665,1798702396665,NULL);
+INSERT INTO holdfast_work_call VALUES(239970223494688,1798702395111,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,0,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798702397377,NULL);
+INSERT INTO holdfast_work_call VALUES(239970223494688,1798702397379,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,0,'done',NULL,NULL,NULL,NULL,NULL,1798702397597,NULL);
+INSERT INTO holdfast_work_call VALUES(239970223494688,1798702397598,3,0,3,'2','receive','approved',NULL,NULL,0,0,0,0,0,NULL,NULL,NULL,NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_work_call VALUES(265913616491984,1798702398186,3,0,0,'#compensate','compensate','',NULL,NULL,0,0,0,1,0,'done','{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}',NULL,NULL,NULL,NULL,1798702398186,NULL);
+INSERT INTO holdfast_work_call VALUES(265913616491984,1798702395111,1,0,0,'0','transaction','reserve',NULL,NULL,1,1,2,1,0,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,'{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798702398352}','[{"phase":"compensate","beganAtMs":1798702398337,"retryAtMs":1798763893870,"endedAtMs":1798702398351,"worker":"host:15377:16:b77b6c9a-76e5","number":1,"error":{"name":"Error","headline":"the service fails"}}]',1798763893870,1798702398016,NULL);
+INSERT INTO holdfast_work_call VALUES(265913616491984,1798702398028,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,0,'done',NULL,NULL,NULL,NULL,NULL,1798702398185,NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_work_signal" (
   number integer primary key,
   work_id text not null,
@@ -491,8 +491,8 @@ CREATE TABLE IF NOT EXISTS "holdfast_work_signal" (
   refusal text,
   unique (incarnation, name, id)
 );
-INSERT INTO holdfast_work_signal VALUES(1,'signalled',219705783985066,'checkout','approved','308cb49c-b1c0-4994-8ef2-f29f065e3541','null',1798700807023,NULL);
-INSERT INTO holdfast_work_signal VALUES(2,'cancelled',170033869363464,'checkout','/cancel','26595cd5-fb91-41b0-bd55-985bed676913',NULL,1798700807024,NULL);
+INSERT INTO holdfast_work_signal VALUES(1,'signalled',71485738422233,'checkout','approved','ef9c405b-1a5b-43c9-bfce-073c1cfeee24','null',1798702399637,NULL);
+INSERT INTO holdfast_work_signal VALUES(2,'cancelled',72696449401665,'checkout','/cancel','a5ce0882-7a25-4387-9c1b-68ce9024d885',NULL,1798702399638,NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_work_schedule" (
   name text primary key,
   last_tick_ms integer not null,
@@ -510,7 +510,7 @@ CREATE TABLE IF NOT EXISTS "holdfast_work_schedule" (
   input text,
   context text
 );
-INSERT INTO holdfast_work_schedule VALUES('report',1798700804663,'0 3 * * *','UTC','report','[{"cron":"0 3 * * *","timezone":"UTC","workName":"report","owner":"host:22997:22:bf71ad42-9a14","isFunction":true}]',NULL,NULL,1798772400000,NULL,1,0,NULL,NULL,NULL);
+INSERT INTO holdfast_work_schedule VALUES('report',1798702395004,'0 3 * * *','UTC','report','[{"cron":"0 3 * * *","timezone":"UTC","workName":"report","owner":"host:15377:22:b77b6c9a-76e5","isFunction":true}]',NULL,NULL,1798772400000,NULL,1,0,NULL,NULL,NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_work_runner" (
   name text not null,
   owner text not null,
@@ -519,13 +519,13 @@ CREATE TABLE IF NOT EXISTS "holdfast_work_runner" (
   primary key (name, owner)
 ) without rowid;
 INSERT INTO holdfast_work_runner VALUES('checkout','','saga','{"concurrencyPerWorker":100}');
-INSERT INTO holdfast_work_runner VALUES('checkout','host:22997:22:bf71ad42-9a14','saga','{"concurrencyPerWorker":100}');
+INSERT INTO holdfast_work_runner VALUES('checkout','host:15377:22:b77b6c9a-76e5','saga','{"concurrencyPerWorker":100}');
 INSERT INTO holdfast_work_runner VALUES('child','','saga','{"concurrencyPerWorker":100}');
-INSERT INTO holdfast_work_runner VALUES('child','host:22997:22:bf71ad42-9a14','saga','{"concurrencyPerWorker":100}');
+INSERT INTO holdfast_work_runner VALUES('child','host:15377:22:b77b6c9a-76e5','saga','{"concurrencyPerWorker":100}');
 INSERT INTO holdfast_work_runner VALUES('index','','saga','{"concurrencyPerWorker":100,"rate":{"limit":1,"perMs":1000}}');
-INSERT INTO holdfast_work_runner VALUES('index','host:22997:22:bf71ad42-9a14','saga','{"concurrencyPerWorker":100,"rate":{"limit":1,"perMs":1000}}');
+INSERT INTO holdfast_work_runner VALUES('index','host:15377:22:b77b6c9a-76e5','saga','{"concurrencyPerWorker":100,"rate":{"limit":1,"perMs":1000}}');
 INSERT INTO holdfast_work_runner VALUES('report','','schedule','{"concurrencyPerWorker":100}');
-INSERT INTO holdfast_work_runner VALUES('report','host:22997:22:bf71ad42-9a14','schedule','{"concurrencyPerWorker":100}');
+INSERT INTO holdfast_work_runner VALUES('report','host:15377:22:b77b6c9a-76e5','schedule','{"concurrencyPerWorker":100}');
 CREATE TABLE IF NOT EXISTS "holdfast_work_rate_window" (
   rate_key text primary key,
   window_at_ms integer not null,
@@ -537,11 +537,13 @@ CREATE TABLE IF NOT EXISTS "holdfast_work_request" (
   request_id text not null unique,
   requested_at_ms integer not null default (cast((julianday('now') - 2440587.5) * 86400000.0 as integer)),
   name text not null constraint name_has_1_to_150_characters check (length(name) between 1 and 150),
-  id text constraint id_has_1_to_380_characters check (length(id) between 1 and 380),
+  id text constraint id_has_1_to_380_characters
+    check (length(id) between 1 and 380),
   input text constraint input_has_at_most_1_mib check (length(cast(input as blob)) <= 1048576),
   priority integer constraint priority_is_0_to_1000 check (priority between 0 and 1000),
   delay_ms integer constraint delay_is_at_most_10_years check (delay_ms <= 315576000000),
-  total_timeout_ms integer constraint total_timeout_is_1_ms_to_10_years check (total_timeout_ms between 1 and 315576000000)
+  total_timeout_ms integer constraint total_timeout_is_1_ms_to_10_years
+    check (total_timeout_ms between 1 and 315576000000)
 );
 CREATE TABLE IF NOT EXISTS "holdfast_replica_record" (
   collection text not null,
@@ -555,7 +557,7 @@ CREATE TABLE IF NOT EXISTS "holdfast_replica_record" (
   retention_ms integer not null default 0,
   primary key (collection, record_key)
 );
-INSERT INTO holdfast_replica_record VALUES('cart','ada','[["berlin~SSKmyztT",1798700807019001]]','[["berlin~SSKmyztT",1798700807019001,{"at":"01a2caec336c-0000-berlin","value":"soup"}]]',0,20686664205384,224153175073638,1798700807020,0);
+INSERT INTO holdfast_replica_record VALUES('cart','ada','[["berlin~BEhc2a_E",1798702399605001]]','[["berlin~BEhc2a_E",1798702399605001,{"at":"01a2cb048077-0000-berlin","value":"soup"}]]',0,20686664205384,165850763026781,1798702399608,0);
 CREATE TABLE IF NOT EXISTS "holdfast_replica_member" (
   replica text primary key,
   is_self integer not null default 0,
@@ -586,10 +588,18 @@ CREATE TABLE IF NOT EXISTS "holdfast_replica_ack" (
   primary key (change_id, replica)
 ) without rowid;
 CREATE TABLE IF NOT EXISTS "holdfast_replica_epoch" (id text primary key, changes integer not null);
-INSERT INTO holdfast_replica_epoch VALUES('eef26139-fb33-4d86-8ceb-8bdc4e56e1e7',1);
-CREATE TABLE IF NOT EXISTS "holdfast_replica_sum" (bucket integer primary key, records integer not null, digests integer not null) without rowid;
-CREATE TABLE IF NOT EXISTS "holdfast_replica_change" (leaf integer not null, records integer not null, digest integer not null);
-INSERT INTO holdfast_replica_change VALUES(301,1,952314635110);
+INSERT INTO holdfast_replica_epoch VALUES('66630022-fbdc-473a-b12e-21a6e1bf048f',1);
+CREATE TABLE IF NOT EXISTS "holdfast_replica_sum" (
+  bucket integer primary key,
+  records integer not null,
+  digests integer not null
+) without rowid;
+CREATE TABLE IF NOT EXISTS "holdfast_replica_change" (
+  leaf integer not null,
+  records integer not null,
+  digest integer not null
+);
+INSERT INTO holdfast_replica_change VALUES(301,1,924018860381);
 CREATE TABLE IF NOT EXISTS "holdfast_audit" (
   id text primary key,
   at_ms integer not null,
@@ -614,11 +624,11 @@ CREATE TABLE IF NOT EXISTS "holdfast_history" (
   counted_by text,
   primary key (scope, at_ms)
 );
-INSERT INTO holdfast_history VALUES(1798700760000,'',4,3,2,1696,NULL,NULL);
-INSERT INTO holdfast_history VALUES(1798700760000,'inbox/billing/orders',1,1,1,1696,NULL,NULL);
-INSERT INTO holdfast_history VALUES(1798700760000,'inbox/kitchen/tickets',2,0,0,0,NULL,NULL);
-INSERT INTO holdfast_history VALUES(1798700760000,'inbox/mail/orders',0,0,0,1696,NULL,NULL);
-INSERT INTO holdfast_history VALUES(1798700760000,'work/checkout',1,2,1,0,NULL,NULL);
+INSERT INTO holdfast_history VALUES(1798702380000,'',4,3,2,3030,NULL,NULL);
+INSERT INTO holdfast_history VALUES(1798702380000,'inbox/billing/orders',1,1,1,3030,NULL,NULL);
+INSERT INTO holdfast_history VALUES(1798702380000,'inbox/kitchen/tickets',2,0,0,0,NULL,NULL);
+INSERT INTO holdfast_history VALUES(1798702380000,'inbox/mail/orders',0,0,0,3030,NULL,NULL);
+INSERT INTO holdfast_history VALUES(1798702380000,'work/checkout',1,2,1,0,NULL,NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_placement" (subject text primary key, value text not null) without rowid;
 CREATE TABLE effect (what text, detail text);
 INSERT INTO effect VALUES('request','');
@@ -634,10 +644,10 @@ INSERT INTO effect VALUES('retrying reserve','');
 INSERT INTO effect VALUES('compensating reserve','');
 INSERT INTO effect VALUES('stuck reserve','');
 INSERT INTO effect VALUES('completed ship','');
-INSERT INTO effect VALUES('asking cook','["replies","asking~2lu186kzua","cook"]');
-INSERT INTO effect VALUES('cancelled cook','["replies","cancelled~1o9shboaa0","cook"]');
+INSERT INTO effect VALUES('asking cook','["replies","asking~230a4xnzfo","cook"]');
+INSERT INTO effect VALUES('cancelled cook','["replies","cancelled~proad094x","cook"]');
 INSERT INTO effect VALUES('crashed reserve','');
-INSERT INTO effect VALUES('given','{"key":"c4472475-290a-883c-b947-97c690c10f7e","context":"EtB9RYRIHuKtWhbV.W1siYmVybGluflNTS215enRUIiwxNzk4NzAwODA3MDE5MDAxXV0","id":"7825488622542424286","token":"1798700806581000"}');
+INSERT INTO effect VALUES('given','{"key":"3f7a9d36-3927-8160-afa6-34944abbf052","context":"EtB9RYRIHuKtWhbV.W1siYmVybGlufkJFaGMyYV9FIiwxNzk4NzAyMzk5NjA1MDAxXV0","id":"7825488622542424286","token":"1798702398799000"}');
 DELETE FROM sqlite_sequence;
 INSERT INTO sqlite_sequence VALUES('holdfast_outbox',8);
 INSERT INTO sqlite_sequence VALUES('holdfast_outbox_later',1);
@@ -649,28 +659,34 @@ CREATE INDEX "holdfast_idempotency_record_barrier" on "holdfast_idempotency_reco
 CREATE INDEX "holdfast_outbox_name" on "holdfast_outbox" (name);
 CREATE INDEX "holdfast_outbox_later_due" on "holdfast_outbox_later" (partition_no, name, due_at_ms, id);
 CREATE INDEX "holdfast_outbox_later_message" on "holdfast_outbox_later" (message_id);
-CREATE INDEX "holdfast_outbox_parked_key_queue" on "holdfast_outbox_parked" (key_queue, name, sequence);
-CREATE INDEX "holdfast_outbox_key_queue_due" on "holdfast_outbox_key_queue" (partition_no, name, due_at_ms);
+CREATE INDEX "holdfast_outbox_parked_key_queue"
+  on "holdfast_outbox_parked" (key_queue, name, sequence);
+CREATE INDEX "holdfast_outbox_key_queue_due"
+  on "holdfast_outbox_key_queue" (partition_no, name, due_at_ms);
 CREATE INDEX "holdfast_dead_letter_source" on "holdfast_dead_letter" (source, failed_at_ms, id);
 CREATE INDEX "holdfast_dead_letter_topic" on "holdfast_dead_letter" (topic, failed_at_ms, id);
 CREATE INDEX "holdfast_dead_letter_cause" on "holdfast_dead_letter" (topic, cause, failed_at_ms, id);
-CREATE INDEX "holdfast_dead_letter_key" on "holdfast_dead_letter" (substr(message_key, 1, 200), failed_at_ms, id);
+CREATE INDEX "holdfast_dead_letter_key"
+  on "holdfast_dead_letter" (substr(message_key, 1, 200), failed_at_ms, id);
 CREATE INDEX "holdfast_dead_letter_retry" on "holdfast_dead_letter" (source, topic, failed_at_ms)
   where retry_requested = 1;
 CREATE INDEX "holdfast_dead_letter_in_order" on "holdfast_dead_letter" (source, topic, partition_no)
   where is_overtaken = 0;
 CREATE INDEX "holdfast_inbox_attempt_started" on "holdfast_inbox_attempt" (started_at_ms);
-CREATE INDEX "holdfast_inbox_parked_key_queue" on "holdfast_inbox_parked" (partition_no, scope, topic, key_queue, sequence);
+CREATE INDEX "holdfast_inbox_parked_key_queue"
+  on "holdfast_inbox_parked" (partition_no, scope, topic, key_queue, sequence);
 CREATE INDEX "holdfast_inbox_parked_request" on "holdfast_inbox_parked" (scope) where request is not null;
 CREATE INDEX "holdfast_queue_topic_swept" on "holdfast_queue_topic" (topic) where first_offset > 0;
 CREATE INDEX "holdfast_queue_message_end" on "holdfast_queue_message" (topic, (appended_at_ms + case when (case when json_valid(headers) then headers ->> '$."holdfast-retention"' end) glob '[0-9]*,[0-9]*'
     then cast(substr((case when json_valid(headers) then headers ->> '$."holdfast-retention"' end), instr((case when json_valid(headers) then headers ->> '$."holdfast-retention"' end), ',') + 1) as integer) end))
   where appended_at_ms + case when (case when json_valid(headers) then headers ->> '$."holdfast-retention"' end) glob '[0-9]*,[0-9]*'
     then cast(substr((case when json_valid(headers) then headers ->> '$."holdfast-retention"' end), instr((case when json_valid(headers) then headers ->> '$."holdfast-retention"' end), ',') + 1) as integer) end is not null;
-CREATE INDEX "holdfast_two_phase_open" on "holdfast_two_phase" (log, begun_at_ms, id) where finished_at_ms is null;
+CREATE INDEX "holdfast_two_phase_open" on "holdfast_two_phase" (log, begun_at_ms, id)
+  where finished_at_ms is null;
 CREATE INDEX "holdfast_two_phase_finished" on "holdfast_two_phase" (log, decision, begun_at_ms, id)
   where finished_at_ms is not null;
-CREATE INDEX "holdfast_two_phase_expiry" on "holdfast_two_phase" ((begun_at_ms + retention_ms)) where decision = 'abort' and finished_at_ms is not null;
+CREATE INDEX "holdfast_two_phase_expiry" on "holdfast_two_phase" ((begun_at_ms + retention_ms))
+  where decision = 'abort' and finished_at_ms is not null;
 CREATE INDEX "holdfast_lock_held" on "holdfast_lock" (listed_hour);
 CREATE INDEX "holdfast_work_poll" on "holdfast_work" (name, poll_at_ms)
   where poll_at_ms is not null and urgency >= 0;
@@ -719,31 +735,39 @@ CREATE INDEX "holdfast_work_expiry" on "holdfast_work" ((ended_at_ms + (case
 CREATE UNIQUE INDEX "holdfast_work_dedup" on "holdfast_work" (name, dedup_key, (case when dedup = 'unique' then 0 when dedup = 'debounce' and begun = 0 then 1 end))
   where dedup is not null and ended_at_ms is null;
 CREATE INDEX "holdfast_work_signal_order" on "holdfast_work_signal" (incarnation, number);
-CREATE INDEX "holdfast_work_signal_unread" on "holdfast_work_signal" (unread_in, number) where unread_in is not null;
-CREATE INDEX "holdfast_work_schedule_next" on "holdfast_work_schedule" (work_name, next_at_ms) where next_at_ms is not null and paused_by is null;
+CREATE INDEX "holdfast_work_signal_unread" on "holdfast_work_signal" (unread_in, number)
+  where unread_in is not null;
+CREATE INDEX "holdfast_work_schedule_next" on "holdfast_work_schedule" (work_name, next_at_ms)
+  where next_at_ms is not null and paused_by is null;
 CREATE INDEX "holdfast_work_schedule_kind" on "holdfast_work_schedule" (work_name, name);
 CREATE INDEX "holdfast_work_schedule_declared" on "holdfast_work_schedule" (name) where is_declared = 1;
 CREATE INDEX "holdfast_work_schedule_tick" on "holdfast_work_schedule" (last_tick_ms);
 CREATE INDEX "holdfast_work_runner_owner" on "holdfast_work_runner" (owner);
-CREATE INDEX "holdfast_work_rate_window_expiry" on "holdfast_work_rate_window" ((window_at_ms + window_ms));
+CREATE INDEX "holdfast_work_rate_window_expiry"
+  on "holdfast_work_rate_window" ((window_at_ms + window_ms));
 CREATE INDEX "holdfast_work_request_order" on "holdfast_work_request" (name, number);
 CREATE INDEX "holdfast_work_request_id" on "holdfast_work_request" ((coalesce(id, request_id)));
 CREATE INDEX "holdfast_replica_record_hash" on "holdfast_replica_record" (key_hash, digest);
 CREATE INDEX "holdfast_replica_record_changed" on "holdfast_replica_record" (changed_at_ms);
 CREATE INDEX "holdfast_replica_record_dead" on "holdfast_replica_record" ((changed_at_ms + retention_ms))
   where dead = 1;
-CREATE UNIQUE INDEX "holdfast_replica_member_self" on "holdfast_replica_member" (is_self) where is_self = 1;
+CREATE UNIQUE INDEX "holdfast_replica_member_self" on "holdfast_replica_member" (is_self)
+  where is_self = 1;
 CREATE INDEX "holdfast_replica_conflict_at" on "holdfast_replica_conflict" (at_ms, id);
 CREATE INDEX "holdfast_replica_conflict_of" on "holdfast_replica_conflict" (collection, at_ms, id);
 CREATE INDEX "holdfast_replica_conflict_key" on "holdfast_replica_conflict" (record_key, at_ms, id);
 CREATE INDEX "holdfast_replica_conflict_expiry" on "holdfast_replica_conflict" ((at_ms + retention_ms));
 CREATE INDEX "holdfast_replica_ack_at" on "holdfast_replica_ack" (at_ms);
 CREATE TRIGGER "holdfast_replica_count_insert" after insert on "holdfast_replica_record"
-  begin insert into "holdfast_replica_change" values (new.key_hash >> 36, 1, (new.digest & 1099511627775)); end;
+  begin insert into "holdfast_replica_change"
+    values (new.key_hash >> 36, 1, (new.digest & 1099511627775)); end;
 CREATE TRIGGER "holdfast_replica_count_update" after update on "holdfast_replica_record"
-  begin insert into "holdfast_replica_change" values (old.key_hash >> 36, -1, -(old.digest & 1099511627775)); insert into "holdfast_replica_change" values (new.key_hash >> 36, 1, (new.digest & 1099511627775)); end;
+  begin insert into "holdfast_replica_change"
+    values (old.key_hash >> 36, -1, -(old.digest & 1099511627775)); insert into "holdfast_replica_change"
+    values (new.key_hash >> 36, 1, (new.digest & 1099511627775)); end;
 CREATE TRIGGER "holdfast_replica_count_delete" after delete on "holdfast_replica_record"
-  begin insert into "holdfast_replica_change" values (old.key_hash >> 36, -1, -(old.digest & 1099511627775)); end;
+  begin insert into "holdfast_replica_change"
+    values (old.key_hash >> 36, -1, -(old.digest & 1099511627775)); end;
 CREATE INDEX "holdfast_audit_state" on "holdfast_audit" (state, at_ms, id);
 CREATE INDEX "holdfast_history_expiry" on "holdfast_history" (at_ms);
 COMMIT;

@@ -112,7 +112,8 @@ create table "holdfast_outbox_parked" (
   error text,
   primary key (partition_no, sequence)
 ) with (autovacuum_vacuum_scale_factor = 0, autovacuum_vacuum_threshold = 2000, autovacuum_vacuum_cost_delay = 0, autovacuum_analyze_scale_factor = 0, autovacuum_analyze_threshold = 20000);
-create index "holdfast_outbox_parked_key_queue" on "holdfast_outbox_parked" (key_queue, name, sequence);
+create index "holdfast_outbox_parked_key_queue"
+  on "holdfast_outbox_parked" (key_queue, name, sequence);
 create table "holdfast_outbox_key_queue" (
   key_queue text not null,
   name text not null,
@@ -120,7 +121,8 @@ create table "holdfast_outbox_key_queue" (
   due_at_ms bigint not null,
   primary key (key_queue, name)
 ) with (autovacuum_vacuum_scale_factor = 0, autovacuum_vacuum_threshold = 2000, autovacuum_vacuum_cost_delay = 0, autovacuum_analyze_scale_factor = 0, autovacuum_analyze_threshold = 20000);
-create index "holdfast_outbox_key_queue_due" on "holdfast_outbox_key_queue" (partition_no, name, due_at_ms);
+create index "holdfast_outbox_key_queue_due"
+  on "holdfast_outbox_key_queue" (partition_no, name, due_at_ms);
 create sequence "holdfast_outbox_sequence_seq" owned by "holdfast_outbox".sequence;
 create sequence "holdfast_outbox_later_id_seq" owned by "holdfast_outbox_later".id;
 create sequence "holdfast_outbox_checked";
@@ -198,7 +200,8 @@ create table "holdfast_dead_letter" (
 create index "holdfast_dead_letter_source" on "holdfast_dead_letter" (source, failed_at_ms, id);
 create index "holdfast_dead_letter_topic" on "holdfast_dead_letter" (topic, failed_at_ms, id);
 create index "holdfast_dead_letter_cause" on "holdfast_dead_letter" (topic, cause, failed_at_ms, id);
-create index "holdfast_dead_letter_key" on "holdfast_dead_letter" (substr(message_key, 1, 200), failed_at_ms, id);
+create index "holdfast_dead_letter_key"
+  on "holdfast_dead_letter" (substr(message_key, 1, 200), failed_at_ms, id);
 create index "holdfast_dead_letter_retry" on "holdfast_dead_letter" (source, topic, failed_at_ms)
   where retry_requested = 1;
 create index "holdfast_dead_letter_in_order" on "holdfast_dead_letter" (source, topic, partition_no)
@@ -238,7 +241,8 @@ create table "holdfast_inbox_parked" (
   request text,
   primary key (message_id, scope, topic)
 );
-create index "holdfast_inbox_parked_key_queue" on "holdfast_inbox_parked" (partition_no, scope, topic, key_queue, sequence);
+create index "holdfast_inbox_parked_key_queue"
+  on "holdfast_inbox_parked" (partition_no, scope, topic, key_queue, sequence);
 create index "holdfast_inbox_parked_request" on "holdfast_inbox_parked" (scope) where request is not null;
 create table "holdfast_queue_head" (
   id integer primary key,
@@ -380,7 +384,8 @@ begin
   );
   if new is distinct from old then
     update "holdfast_outbox_floor"
-    set version = version + 1, floors = new.floors, settled = new.settled, drawn = new.drawn, writers = new.writers
+    set version = version + 1, floors = new.floors, settled = new.settled, drawn = new.drawn,
+      writers = new.writers
     where name = outbox_name and version = old.version;
   end if;
   return last_drawn = all(new.floors);
@@ -476,7 +481,8 @@ begin
       notice := concat_ws(' ', '', first_offset, first_offset + moved, head_at, array_to_string(touched, ','));
       -- The move is atomic, and the commit of any handler that depends on it also makes it durable.
       perform set_config('synchronous_commit', 'off', true),
-        pg_notify('holdfast', sender || case when length(notice) <= 7000 then notice else '' end);
+        pg_notify('holdfast',
+          sender || case when length(notice) <= 7000 then notice else '' end);
     end if;
   end if;
   if is_search and first_offset is null then
@@ -571,7 +577,8 @@ create function "holdfast_queue_claim_all" (
   of_group bigint, part integer, offsets bigint[], times bigint[],
   lease_scope text, lease_epoch bigint, lease_owner text, run integer
 ) returns integer
-language plpgsql set enable_seqscan = off set plan_cache_mode = force_generic_plan as $holdfast$
+language plpgsql set enable_seqscan = off set plan_cache_mode = force_generic_plan
+as $holdfast$
 declare
   claimed integer;
 begin
@@ -607,10 +614,12 @@ create table "holdfast_two_phase" (
   xid bigint,
   retention_ms bigint not null default 3600000
 );
-create index "holdfast_two_phase_open" on "holdfast_two_phase" (log, begun_at_ms, id) where finished_at_ms is null;
+create index "holdfast_two_phase_open" on "holdfast_two_phase" (log, begun_at_ms, id)
+  where finished_at_ms is null;
 create index "holdfast_two_phase_finished" on "holdfast_two_phase" (log, decision, begun_at_ms, id)
   where finished_at_ms is not null;
-create index "holdfast_two_phase_expiry" on "holdfast_two_phase" ((begun_at_ms + retention_ms)) where decision = 'abort' and finished_at_ms is not null;
+create index "holdfast_two_phase_expiry" on "holdfast_two_phase" ((begun_at_ms + retention_ms))
+  where decision = 'abort' and finished_at_ms is not null;
 create table "holdfast_two_phase_receipt" (
   log text not null,
   participant text not null,
@@ -785,7 +794,8 @@ create table "holdfast_work_signal" (
   primary key (incarnation, name, id)
 );
 create index "holdfast_work_signal_order" on "holdfast_work_signal" (incarnation, number);
-create index "holdfast_work_signal_unread" on "holdfast_work_signal" (unread_in, number) where unread_in is not null;
+create index "holdfast_work_signal_unread" on "holdfast_work_signal" (unread_in, number)
+  where unread_in is not null;
 create table "holdfast_work_schedule" (
   name text primary key,
   last_tick_ms bigint not null,
@@ -803,7 +813,8 @@ create table "holdfast_work_schedule" (
   input text,
   context text
 );
-create index "holdfast_work_schedule_next" on "holdfast_work_schedule" (work_name, next_at_ms) where next_at_ms is not null and paused_by is null;
+create index "holdfast_work_schedule_next" on "holdfast_work_schedule" (work_name, next_at_ms)
+  where next_at_ms is not null and paused_by is null;
 create index "holdfast_work_schedule_kind" on "holdfast_work_schedule" (work_name, name);
 create index "holdfast_work_schedule_declared" on "holdfast_work_schedule" (name) where is_declared = 1;
 create index "holdfast_work_schedule_tick" on "holdfast_work_schedule" (last_tick_ms);
@@ -821,7 +832,8 @@ create table "holdfast_work_rate_window" (
   window_ms bigint not null,
   used integer not null
 );
-create index "holdfast_work_rate_window_expiry" on "holdfast_work_rate_window" ((window_at_ms + window_ms));
+create index "holdfast_work_rate_window_expiry"
+  on "holdfast_work_rate_window" ((window_at_ms + window_ms));
 create function "holdfast_work_assert" (held bigint, written bigint) returns integer
 language plpgsql as $holdfast$
 begin
@@ -833,8 +845,8 @@ begin
   end if;
   return 1;
 end $holdfast$;
-create function "holdfast_work_lock_limits" (work_name text, lock_id bigint, seen_held text[]) returns text[]
-language plpgsql as $holdfast$
+create function "holdfast_work_lock_limits" (work_name text, lock_id bigint, seen_held text[])
+returns text[] language plpgsql as $holdfast$
 declare
   keys text[];
 begin
@@ -860,11 +872,13 @@ create table "holdfast_work_request" (
   request_id text not null primary key,
   requested_at_ms bigint not null default ((date_part('epoch', clock_timestamp()) * 1000)::bigint),
   name text not null constraint name_has_1_to_150_characters check (length(name) between 1 and 150),
-  id text constraint id_has_1_to_380_characters check (length(id) between 1 and 380),
+  id text constraint id_has_1_to_380_characters
+    check (length(id) between 1 and 380),
   input text constraint input_has_at_most_1_mib check (octet_length(input) <= 1048576),
   priority integer constraint priority_is_0_to_1000 check (priority between 0 and 1000),
   delay_ms bigint constraint delay_is_at_most_10_years check (delay_ms <= 315576000000),
-  total_timeout_ms bigint constraint total_timeout_is_1_ms_to_10_years check (total_timeout_ms between 1 and 315576000000)
+  total_timeout_ms bigint constraint total_timeout_is_1_ms_to_10_years
+    check (total_timeout_ms between 1 and 315576000000)
 );
 create index "holdfast_work_request_order" on "holdfast_work_request" (name, number);
 create index "holdfast_work_request_id" on "holdfast_work_request" ((coalesce(id, request_id)));
@@ -877,7 +891,8 @@ create function "holdfast_start" (
   total_timeout_ms bigint default null,
   due_at timestamptz default null,
   timeout_ms bigint default null
-) returns text language plpgsql as $holdfast$
+) returns text
+language plpgsql as $holdfast$
 declare
   random_id text := gen_random_uuid();
   now_ms bigint := (date_part('epoch', clock_timestamp()) * 1000)::bigint;
@@ -889,8 +904,9 @@ begin
     raise 'pass either delay_ms or due_at' using errcode = 'invalid_parameter_value';
   end if;
   delay_ms := coalesce(delay_ms, ceil(date_part('epoch', due_at) * 1000)::bigint - now_ms);
-  insert into "holdfast_work_request" (request_id, requested_at_ms, name, id, input, priority, delay_ms, total_timeout_ms)
-    values (random_id, now_ms, name, id, input::text, priority, delay_ms, total_timeout_ms);
+  insert into "holdfast_work_request"
+    (request_id, requested_at_ms, name, id, input, priority, delay_ms, total_timeout_ms)
+  values (random_id, now_ms, name, id, input::text, priority, delay_ms, total_timeout_ms);
   return coalesce(id, random_id);
 end $holdfast$;
 create function "holdfast_start" (
@@ -904,7 +920,9 @@ create function "holdfast_start" (
   timeout_ms bigint default null
 ) returns text language sql
 as $holdfast$
-select "holdfast_start"(name, input::jsonb, id, delay_ms, priority, total_timeout_ms, due_at, timeout_ms) $holdfast$;
+select "holdfast_start"(
+  name, input::jsonb, id, delay_ms, priority, total_timeout_ms, due_at, timeout_ms
+) $holdfast$;
 create function "holdfast_start" (
   name text,
   input text default null,
@@ -916,7 +934,9 @@ create function "holdfast_start" (
   timeout_ms bigint default null
 ) returns text language sql
 as $holdfast$
-select "holdfast_start"(name, input::jsonb, id, delay_ms, priority, total_timeout_ms, due_at, timeout_ms) $holdfast$;
+select "holdfast_start"(
+  name, input::jsonb, id, delay_ms, priority, total_timeout_ms, due_at, timeout_ms
+) $holdfast$;
 create table "holdfast_replica_record" (
   collection text not null,
   record_key text collate "C" not null,
@@ -945,7 +965,8 @@ create table "holdfast_replica_member" (
   has_ours_at_ms bigint,
   has_all_at_ms bigint
 );
-create unique index "holdfast_replica_member_self" on "holdfast_replica_member" (is_self) where is_self = 1;
+create unique index "holdfast_replica_member_self" on "holdfast_replica_member" (is_self)
+  where is_self = 1;
 create table "holdfast_replica_conflict" (
   id text primary key,
   collection text not null,
@@ -967,17 +988,28 @@ create table "holdfast_replica_ack" (
   primary key (change_id, replica)
 );
 create index "holdfast_replica_ack_at" on "holdfast_replica_ack" (at_ms);
-create table "holdfast_replica_sum" (bucket integer primary key, records bigint not null, digests bigint not null) with (fillfactor = 50);
-create table "holdfast_replica_change" (leaf integer not null, records integer not null, digest bigint not null);
+create table "holdfast_replica_sum" (
+  bucket integer primary key,
+  records bigint not null,
+  digests bigint not null
+) with (fillfactor = 50);
+create table "holdfast_replica_change" (
+  leaf integer not null,
+  records integer not null,
+  digest bigint not null
+);
 alter table "holdfast_replica_change" replica identity full;
 create function "holdfast_replica_count" () returns trigger language plpgsql as $holdfast$
 begin
   if tg_op = 'TRUNCATE' then delete from "holdfast_replica_sum"; end if;
-  if tg_op in ('UPDATE', 'DELETE') then insert into "holdfast_replica_change" values (old.key_hash >> 36, -1, -(old.digest & 1099511627775)); end if;
-  if tg_op in ('UPDATE', 'INSERT') then insert into "holdfast_replica_change" values (new.key_hash >> 36, 1, (new.digest & 1099511627775)); end if;
+  if tg_op in ('UPDATE', 'DELETE') then insert into "holdfast_replica_change"
+    values (old.key_hash >> 36, -1, -(old.digest & 1099511627775)); end if;
+  if tg_op in ('UPDATE', 'INSERT') then insert into "holdfast_replica_change"
+    values (new.key_hash >> 36, 1, (new.digest & 1099511627775)); end if;
   return null;
 end $holdfast$;
-create trigger holdfast_count after insert or update or delete on "holdfast_replica_record" for each row execute function "holdfast_replica_count"();
+create trigger holdfast_count after insert or update or delete on "holdfast_replica_record"
+  for each row execute function "holdfast_replica_count"();
 create trigger holdfast_count_all after truncate on "holdfast_replica_record" execute function "holdfast_replica_count"();
 create table "holdfast_audit" (
   id text primary key,
@@ -1008,8 +1040,10 @@ create index "holdfast_history_expiry" on "holdfast_history" (at_ms);
 create table "holdfast_placement" (subject text primary key, value text not null);
 perform set_config('citus.' || key, value, true) from json_each_text(former_settings) where value is not null;
 end;
-insert into "holdfast_schema" as stored (id, version, readable_from) values (1, 1, 1)
-  on conflict (id) do update set version = excluded.version, readable_from = excluded.readable_from where stored.version < excluded.version;
+insert into "holdfast_schema" as stored (id, version, readable_from)
+  values (1, 1, 1)
+  on conflict (id) do update set version = excluded.version, readable_from = excluded.readable_from
+  where stored.version < excluded.version;
 perform set_config('lock_timeout', former_timeout, true);
 end $holdfast_$;
 --> statement-breakpoint
@@ -1049,14 +1083,27 @@ if not (to_regclass('pg_catalog.pg_dist_partition') is not null) then return; en
 if exists (select from (select is_distributed, case
     when is_distributed
       then 'Citus manages Holdfast''s tables, which breaks their guarantees: make them local with citus_schema_undistribute or undistribute_table'
-    when to_regclass('holdfast_citus.anchor') is null or exists (select from pg_class c where c.relkind = 'r' and starts_with(c.relname, 'holdfast_')
-    and c.relnamespace = (select relnamespace from pg_class where oid = to_regclass('"holdfast_schema"')) and c.relname <> 'holdfast_two_phase_receipt'
+    when to_regclass('holdfast_citus.anchor') is null or exists (select from pg_class c
+    where c.relkind = 'r'
+      and starts_with(c.relname, 'holdfast_')
+      and c.relnamespace = (select relnamespace from pg_class where oid = to_regclass('"holdfast_schema"')) and c.relname <> 'holdfast_two_phase_receipt'
     and not exists (select from pg_trigger where tgrelid = c.oid and tgname = 'holdfast_anchor'))
       then 'Citus was installed after Holdfast''s tables, so they would not commit with distributed tables: run "holdfast migrate"'
     end as problem
-    from (select exists (select from pg_class c where c.relkind = 'r' and starts_with(c.relname, 'holdfast_')
-    and c.relnamespace = (select relnamespace from pg_class where oid = to_regclass('"holdfast_schema"')) 
-      and (c.oid in (select logicalrelid from pg_dist_partition) or c.relnamespace in (select schemaid from pg_dist_schema))) as is_distributed) placement) p where is_distributed or problem is null) then return; end if;
+    from (
+      select exists (
+        select from pg_class c
+    where c.relkind = 'r'
+      and starts_with(c.relname, 'holdfast_')
+      and c.relnamespace = (select relnamespace from pg_class where oid = to_regclass('"holdfast_schema"'))
+          and (
+            c.oid in (select logicalrelid from pg_dist_partition)
+            or c.relnamespace in (select schemaid from pg_dist_schema)
+          )
+      ) as is_distributed
+    ) placement) p where is_distributed or problem is null) then
+  return;
+end if;
 if (select groupid from pg_dist_local_group) = 0 then execute create_anchors;
 elsif to_regclass('holdfast_citus.anchor') is null then
   select result into failure from run_command_on_coordinator(create_anchors) where not success;
@@ -1066,8 +1113,10 @@ declare vacuumed regclass;
 begin
 perform set_config('lock_timeout',
   (date_part('epoch', current_setting('deadlock_timeout')::interval) * 1000 + 4000)::integer::text, true);
-for vacuumed in select c.oid from pg_class c where c.relkind = 'r' and starts_with(c.relname, 'holdfast_')
-    and c.relnamespace = (select relnamespace from pg_class where oid = to_regclass('"holdfast_schema"')) and c.relname <> 'holdfast_two_phase_receipt'
+for vacuumed in select c.oid from pg_class c
+    where c.relkind = 'r'
+      and starts_with(c.relname, 'holdfast_')
+      and c.relnamespace = (select relnamespace from pg_class where oid = to_regclass('"holdfast_schema"')) and c.relname <> 'holdfast_two_phase_receipt'
     and not exists (select from pg_trigger where tgrelid = c.oid and tgname = 'holdfast_anchor') loop
   execute format('lock table %s in share update exclusive mode', vacuumed);
 end loop;
@@ -1108,8 +1157,10 @@ begin
   delete from holdfast_citus.anchor;
   return null;
 end $holdfast$;
-for found_table in select c.oid from pg_class c where c.relkind = 'r' and starts_with(c.relname, 'holdfast_')
-    and c.relnamespace = (select relnamespace from pg_class where oid = to_regclass('"holdfast_schema"')) and c.relname <> 'holdfast_two_phase_receipt'
+for found_table in select c.oid from pg_class c
+    where c.relkind = 'r'
+      and starts_with(c.relname, 'holdfast_')
+      and c.relnamespace = (select relnamespace from pg_class where oid = to_regclass('"holdfast_schema"')) and c.relname <> 'holdfast_two_phase_receipt'
     and not exists (select from pg_trigger where tgrelid = c.oid and tgname = 'holdfast_anchor') loop
   perform set_config('lock_timeout',
     greatest(1, 900 - date_part('epoch', clock_timestamp() - began) * 1000)::integer::text, true);

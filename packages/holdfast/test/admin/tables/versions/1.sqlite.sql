@@ -95,7 +95,8 @@ create table if not exists "holdfast_outbox_parked" (
   primary key (partition_no, sequence)
 );
 --> statement-breakpoint
-create index if not exists "holdfast_outbox_parked_key_queue" on "holdfast_outbox_parked" (key_queue, name, sequence);
+create index if not exists "holdfast_outbox_parked_key_queue"
+  on "holdfast_outbox_parked" (key_queue, name, sequence);
 --> statement-breakpoint
 create table if not exists "holdfast_outbox_key_queue" (
   key_queue text not null,
@@ -105,7 +106,8 @@ create table if not exists "holdfast_outbox_key_queue" (
   primary key (key_queue, name)
 );
 --> statement-breakpoint
-create index if not exists "holdfast_outbox_key_queue_due" on "holdfast_outbox_key_queue" (partition_no, name, due_at_ms);
+create index if not exists "holdfast_outbox_key_queue_due"
+  on "holdfast_outbox_key_queue" (partition_no, name, due_at_ms);
 --> statement-breakpoint
 create table if not exists "holdfast_dead_letter" (
   id text primary key,
@@ -133,7 +135,8 @@ create index if not exists "holdfast_dead_letter_topic" on "holdfast_dead_letter
 --> statement-breakpoint
 create index if not exists "holdfast_dead_letter_cause" on "holdfast_dead_letter" (topic, cause, failed_at_ms, id);
 --> statement-breakpoint
-create index if not exists "holdfast_dead_letter_key" on "holdfast_dead_letter" (substr(message_key, 1, 200), failed_at_ms, id);
+create index if not exists "holdfast_dead_letter_key"
+  on "holdfast_dead_letter" (substr(message_key, 1, 200), failed_at_ms, id);
 --> statement-breakpoint
 create index if not exists "holdfast_dead_letter_retry" on "holdfast_dead_letter" (source, topic, failed_at_ms)
   where retry_requested = 1;
@@ -180,7 +183,8 @@ create table if not exists "holdfast_inbox_parked" (
   primary key (message_id, scope, topic)
 );
 --> statement-breakpoint
-create index if not exists "holdfast_inbox_parked_key_queue" on "holdfast_inbox_parked" (partition_no, scope, topic, key_queue, sequence);
+create index if not exists "holdfast_inbox_parked_key_queue"
+  on "holdfast_inbox_parked" (partition_no, scope, topic, key_queue, sequence);
 --> statement-breakpoint
 create index if not exists "holdfast_inbox_parked_request" on "holdfast_inbox_parked" (scope) where request is not null;
 --> statement-breakpoint
@@ -267,12 +271,14 @@ create table if not exists "holdfast_two_phase" (
   retention_ms integer not null default 3600000
 ) without rowid;
 --> statement-breakpoint
-create index if not exists "holdfast_two_phase_open" on "holdfast_two_phase" (log, begun_at_ms, id) where finished_at_ms is null;
+create index if not exists "holdfast_two_phase_open" on "holdfast_two_phase" (log, begun_at_ms, id)
+  where finished_at_ms is null;
 --> statement-breakpoint
 create index if not exists "holdfast_two_phase_finished" on "holdfast_two_phase" (log, decision, begun_at_ms, id)
   where finished_at_ms is not null;
 --> statement-breakpoint
-create index if not exists "holdfast_two_phase_expiry" on "holdfast_two_phase" ((begun_at_ms + retention_ms)) where decision = 'abort' and finished_at_ms is not null;
+create index if not exists "holdfast_two_phase_expiry" on "holdfast_two_phase" ((begun_at_ms + retention_ms))
+  where decision = 'abort' and finished_at_ms is not null;
 --> statement-breakpoint
 create table if not exists "holdfast_two_phase_receipt" (
   log text not null,
@@ -474,7 +480,8 @@ create table if not exists "holdfast_work_signal" (
 --> statement-breakpoint
 create index if not exists "holdfast_work_signal_order" on "holdfast_work_signal" (incarnation, number);
 --> statement-breakpoint
-create index if not exists "holdfast_work_signal_unread" on "holdfast_work_signal" (unread_in, number) where unread_in is not null;
+create index if not exists "holdfast_work_signal_unread" on "holdfast_work_signal" (unread_in, number)
+  where unread_in is not null;
 --> statement-breakpoint
 create table if not exists "holdfast_work_schedule" (
   name text primary key,
@@ -494,7 +501,8 @@ create table if not exists "holdfast_work_schedule" (
   context text
 );
 --> statement-breakpoint
-create index if not exists "holdfast_work_schedule_next" on "holdfast_work_schedule" (work_name, next_at_ms) where next_at_ms is not null and paused_by is null;
+create index if not exists "holdfast_work_schedule_next" on "holdfast_work_schedule" (work_name, next_at_ms)
+  where next_at_ms is not null and paused_by is null;
 --> statement-breakpoint
 create index if not exists "holdfast_work_schedule_kind" on "holdfast_work_schedule" (work_name, name);
 --> statement-breakpoint
@@ -519,18 +527,21 @@ create table if not exists "holdfast_work_rate_window" (
   used integer not null
 ) without rowid;
 --> statement-breakpoint
-create index if not exists "holdfast_work_rate_window_expiry" on "holdfast_work_rate_window" ((window_at_ms + window_ms));
+create index if not exists "holdfast_work_rate_window_expiry"
+  on "holdfast_work_rate_window" ((window_at_ms + window_ms));
 --> statement-breakpoint
 create table if not exists "holdfast_work_request" (
   number integer primary key,
   request_id text not null unique,
   requested_at_ms integer not null default (cast((julianday('now') - 2440587.5) * 86400000.0 as integer)),
   name text not null constraint name_has_1_to_150_characters check (length(name) between 1 and 150),
-  id text constraint id_has_1_to_380_characters check (length(id) between 1 and 380),
+  id text constraint id_has_1_to_380_characters
+    check (length(id) between 1 and 380),
   input text constraint input_has_at_most_1_mib check (length(cast(input as blob)) <= 1048576),
   priority integer constraint priority_is_0_to_1000 check (priority between 0 and 1000),
   delay_ms integer constraint delay_is_at_most_10_years check (delay_ms <= 315576000000),
-  total_timeout_ms integer constraint total_timeout_is_1_ms_to_10_years check (total_timeout_ms between 1 and 315576000000)
+  total_timeout_ms integer constraint total_timeout_is_1_ms_to_10_years
+    check (total_timeout_ms between 1 and 315576000000)
 );
 --> statement-breakpoint
 create index if not exists "holdfast_work_request_order" on "holdfast_work_request" (name, number);
@@ -570,7 +581,8 @@ create table if not exists "holdfast_replica_member" (
   has_all_at_ms integer
 ) without rowid;
 --> statement-breakpoint
-create unique index if not exists "holdfast_replica_member_self" on "holdfast_replica_member" (is_self) where is_self = 1;
+create unique index if not exists "holdfast_replica_member_self" on "holdfast_replica_member" (is_self)
+  where is_self = 1;
 --> statement-breakpoint
 create table if not exists "holdfast_replica_conflict" (
   id text primary key,
@@ -602,18 +614,30 @@ create index if not exists "holdfast_replica_ack_at" on "holdfast_replica_ack" (
 --> statement-breakpoint
 create table if not exists "holdfast_replica_epoch" (id text primary key, changes integer not null);
 --> statement-breakpoint
-create table if not exists "holdfast_replica_sum" (bucket integer primary key, records integer not null, digests integer not null) without rowid;
+create table if not exists "holdfast_replica_sum" (
+  bucket integer primary key,
+  records integer not null,
+  digests integer not null
+) without rowid;
 --> statement-breakpoint
-create table if not exists "holdfast_replica_change" (leaf integer not null, records integer not null, digest integer not null);
+create table if not exists "holdfast_replica_change" (
+  leaf integer not null,
+  records integer not null,
+  digest integer not null
+);
 --> statement-breakpoint
 create trigger if not exists "holdfast_replica_count_insert" after insert on "holdfast_replica_record"
-  begin insert into "holdfast_replica_change" values (new.key_hash >> 36, 1, (new.digest & 1099511627775)); end;
+  begin insert into "holdfast_replica_change"
+    values (new.key_hash >> 36, 1, (new.digest & 1099511627775)); end;
 --> statement-breakpoint
 create trigger if not exists "holdfast_replica_count_update" after update on "holdfast_replica_record"
-  begin insert into "holdfast_replica_change" values (old.key_hash >> 36, -1, -(old.digest & 1099511627775)); insert into "holdfast_replica_change" values (new.key_hash >> 36, 1, (new.digest & 1099511627775)); end;
+  begin insert into "holdfast_replica_change"
+    values (old.key_hash >> 36, -1, -(old.digest & 1099511627775)); insert into "holdfast_replica_change"
+    values (new.key_hash >> 36, 1, (new.digest & 1099511627775)); end;
 --> statement-breakpoint
 create trigger if not exists "holdfast_replica_count_delete" after delete on "holdfast_replica_record"
-  begin insert into "holdfast_replica_change" values (old.key_hash >> 36, -1, -(old.digest & 1099511627775)); end;
+  begin insert into "holdfast_replica_change"
+    values (old.key_hash >> 36, -1, -(old.digest & 1099511627775)); end;
 --> statement-breakpoint
 create table if not exists "holdfast_audit" (
   id text primary key,
@@ -647,5 +671,7 @@ create index if not exists "holdfast_history_expiry" on "holdfast_history" (at_m
 --> statement-breakpoint
 create table if not exists "holdfast_placement" (subject text primary key, value text not null) without rowid;
 --> statement-breakpoint
-insert into "holdfast_schema" as stored (id, version, readable_from) values (1, 1, 1)
-  on conflict (id) do update set version = excluded.version, readable_from = excluded.readable_from where stored.version < excluded.version;
+insert into "holdfast_schema" as stored (id, version, readable_from)
+  values (1, 1, 1)
+  on conflict (id) do update set version = excluded.version, readable_from = excluded.readable_from
+  where stored.version < excluded.version;
