@@ -318,6 +318,7 @@ it('moves the home store and its shards under load, and running processes follow
   await expectOnce([url], table, later)
 })
 
+// The check after the copy backs up the seal: without a seal, the move fails.
 it('finishes or undoes a move that was killed in any step, and never has two open stores', async () => {
   const { connect, table, schema } = await startCluster(2)
   const shop = connect('pg')
@@ -326,7 +327,6 @@ it('finishes or undoes a move that was killed in any step, and never has two ope
   await shop.worker({ ttlMs: 3_000 }).start()
   const stopOrdering = keepOrdering(shop)
   const name = `${schema}_2`
-  const seen = new Set<string>()
   async function killIn(step: string, to: typeof first): Promise<void> {
     const child = spawn(process.execPath, [
       'packages/holdfast/dist/cli/main.js',
@@ -336,7 +336,7 @@ it('finishes or undoes a move that was killed in any step, and never has two ope
     ])
     child.stderr.on('data', (text) => String(text).includes(step) && child.kill('SIGKILL'))
     expect(await once(child, 'exit')).toEqual([null, 'SIGKILL'])
-    seen.add((await copiesOf(name)).join(' and '))
+    expect(await copiesOf(name), step).not.toEqual(['open', 'open'])
   }
   for (const step of ['move shard', 'seal the', 'copy the']) await killIn(step, second)
   expect(await command([...moveOf(name, first), '--store', url])).toMatchObject({ code: 0 })
@@ -346,7 +346,6 @@ it('finishes or undoes a move that was killed in any step, and never has two ope
   await killIn('unseal the', first)
   expect(await command([...moveOf(name, first), '--store', url])).toMatchObject({ code: 0 })
   expect(await copiesOf(name)).toEqual(['open', 'missing'])
-  expect(seen).not.toContain('open and open')
   await expectOnce([url], table, await stopOrdering())
 }, 600_000)
 

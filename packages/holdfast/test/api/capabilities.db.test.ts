@@ -61,6 +61,19 @@ describe('locks', () => {
     await expect(hf.transaction((tx) => fence(hf, tx, first))).rejects.toMatchObject({ code: 'STALE_FENCE' })
   })
 
+  it('does not commit a transaction that has caught the error of a stale fence', async () => {
+    const { hf } = main
+    const lock = (resource: string, token: bigint) => ({ resource, token, holder: 'h' })
+    await hf.transaction((tx) => fence(hf, tx, lock('taken', 2n)))
+    const caught = hf.transaction(async (tx) => {
+      await fence(hf, tx, lock('written', 2n))
+      await fence(hf, tx, lock('taken', 1n)).catch(() => {})
+    })
+    await expect(caught).rejects.toThrow()
+    // This token would be stale if the transaction had committed.
+    await hf.transaction((tx) => fence(hf, tx, lock('written', 1n)))
+  })
+
   it('refuses the transaction of another database', async () => {
     const lock = { resource: 'r', token: 1n, holder: 'h' }
     await expect(other.hf.transaction((tx) => fence(main.hf, tx, lock))).rejects.toMatchObject({

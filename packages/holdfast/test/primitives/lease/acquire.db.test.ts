@@ -26,6 +26,17 @@ it('returns leases sorted by name, whatever the order of the rows', async () => 
   expect(leases.map(({ name }) => name)).toEqual(['a', 'b', 'c'])
 })
 
+it('delays a takeover by at most one time to live if the clock of the store was set back', async () => {
+  const options = { scope: 'ahead', name: 'a', ttlMs: 60_000 }
+  const moveEnd = (ms: number) =>
+    db.pool.query(`update holdfast_lease set until_ms = until_ms + ${ms} where scope = 'ahead'`)
+  await acquireLease(store, { ...options, owner: 'ann' })
+  await moveEnd(3_600_000)
+  expect(await acquireLease(store, { ...options, owner: 'bob' })).toBeUndefined()
+  await moveEnd(-60_001)
+  expect(await acquireLease(store, { ...options, owner: 'bob' })).toMatchObject({ epoch: 2n })
+})
+
 it('raiseEpoch releases the lease, so that the next holder gets a higher epoch', async () => {
   const options = { scope: 'raised', name: 'a', ttlMs: 60_000 }
   const [ann, bob] = [uniqueOwner('ann'), uniqueOwner('bob')]

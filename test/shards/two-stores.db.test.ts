@@ -1,0 +1,37 @@
+/** The main rules of `createShards`. tenants.e2e.test.ts has the others. */
+import { holdfast, silentLog } from 'holdfast'
+import { createShards } from 'holdfast/shards'
+import { expect, it, onTestFinished } from 'vitest'
+import { freshHoldfast } from '#support/fresh-holdfast'
+
+async function database(): Promise<string> {
+  const fresh = await freshHoldfast('postgres')
+  onTestFinished(async () => fresh[Symbol.asyncDispose]())
+  return fresh.url
+}
+
+/** Opens the stores as a new process would. Its map assigns every key to `store`. */
+function open(a: string, b: string, store: 'a' | 'b') {
+  const stores = { a: holdfast(a, { log: silentLog }), b: holdfast(b, { log: silentLog }) }
+  const shards = createShards({ stores, home: 'a', storeOf: () => store }, (hf, name) => {
+    const job = hf.job('name', () => name)
+    return { job, work: [job] }
+  })
+  onTestFinished(() => shards.close())
+  return shards
+}
+
+it('refuses a map that assigns a known key to another store', async () => {
+  const [a, b] = [await database(), await database()]
+  await open(a, b, 'a').of('key')
+  await expect(open(a, b, 'b').of('key')).rejects.toMatchObject({ code: 'SHARD_MISMATCH' })
+})
+
+it('runs the work of one store although the other has failed', async () => {
+  const [a, b, recreated] = [await database(), await database(), await database()]
+  await open(a, b, 'b').of('other key')
+  const shards = open(a, recreated, 'a')
+  await shards.worker().start()
+  await expect(open(a, recreated, 'b').of('other key')).rejects.toMatchObject({ code: 'SHARD_MISMATCH' })
+  expect(await (await shards.of('key')).job.run(undefined)).toBe('a')
+})
