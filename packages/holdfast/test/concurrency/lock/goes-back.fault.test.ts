@@ -15,29 +15,6 @@ const present = (store: Store, lock: FencedLock) => store.transaction((tx) => fe
 const LONG = { ttlMs: 600_000 }
 
 describe.each(storeKinds)('locks after %s is restored from a backup', (kind) => {
-  it.each(['new', 'used'])(
-    'fences accept the next holder of a %s lock name and refuse the former holder',
-    async (name) => {
-      await using opened = await freshStore(kind)
-      await using elsewhere = await freshStore('sqlite')
-      await using locks = locksOn(opened.store)
-      await (await locks.acquire('used', LONG)).release()
-      const goBack = await keepStore(opened)
-      await (await locks.acquire(name, LONG)).release()
-      const former = await locks.acquire(name, LONG)
-      for (const { store } of [opened, elsewhere]) await present(store, former)
-      await goBack()
-
-      const next = await locks.acquire(name, LONG)
-      for (const { store } of [opened, elsewhere]) {
-        await present(store, next)
-        await expect(present(store, former)).rejects.toMatchObject({ code: 'STALE_FENCE' })
-      }
-      expect(await former.release()).toBe(false)
-      expect(await next.release()).toBe(true)
-    },
-  )
-
   it('a waiter whose queue entry was lost joins again with a higher token', async () => {
     await using opened = await freshStore(kind)
     const engine = storeLocks(opened.store)

@@ -92,6 +92,15 @@ describe.each(inThisRun(storeKinds))('a replica on %s', (kind) => {
     expect((await berlin.replica.get('cart', 'k')).value).toEqual(['pear', 'plum'])
   })
 
+  it('refuses to replace a multi-value record without a context', async () => {
+    await using berlin = await open('berlin')
+    const put = (item: string) =>
+      berlin.store.transaction((tx) => berlin.replica.put(tx, 'cart', 'k', [item]))
+    await put('pear')
+    await expect(put('plum')).rejects.toMatchObject({ code: 'REPLICA_STALE_CONTEXT' })
+    expect((await berlin.replica.get('cart', 'k')).values).toEqual([['pear']])
+  })
+
   it('refuses to update a record with several values, and keeps all of them', async () => {
     await using berlin = await open('berlin')
     await using paris = await open('paris')
@@ -128,6 +137,7 @@ describe.each(inThisRun(storeKinds))('a replica on %s', (kind) => {
     }
   })
 
+  // The merge sorts the versions, and the decoder refuses unsorted ones. The two back each other up.
   it('agrees with other replicas even if the merge function is not commutative', async () => {
     await using berlin = await open('berlin')
     await using oslo = await open('oslo')

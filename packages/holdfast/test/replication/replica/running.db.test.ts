@@ -1,13 +1,15 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { describe, expect, it } from 'vitest'
 import { startReplication } from '#support/on-store'
-import { inThisRun, storeKinds } from '#support/stores'
+import { freshStore, inThisRun, storeKinds } from '#support/stores'
 import { LONG_WAIT_MS } from '#support/time/limits'
 import { until } from '#support/wait'
 import { createCleanup } from '../../../src/admin/tables/cleanup.ts'
 import { memoryBroker } from '../../../src/api/testing/index.ts'
+import { deferred } from '../../../src/core/time/deferred.ts'
 import { decodeContext, encodeContext } from '../../../src/replication/replica/context.ts'
-import { openSite, pulledBy, replace, type Site } from './world.ts'
+import { pull, put, read } from './site-actions.ts'
+import { openSite, pulledBy, replace, type Site, siteOf } from './world.ts'
 
 const links = (...sites: readonly Site[]) => Object.fromEntries(sites.map((site) => [site.id, site.link]))
 
@@ -57,6 +59,46 @@ describe.each(inThisRun(storeKinds))('a running replica on %s', (kind) => {
       "update holdfast_replica_member set pulled_at_ms = pulled_at_ms - 3600000 where replica = 'oslo'",
     )
     expect((await berlin.replica.staleness()).staleMs).toBeGreaterThanOrEqual(3_600_000)
+  })
+
+  it('counts its staleness from the start of an exchange, which can miss later writes', async () => {
+    await using berlin = siteOf('berlin', await freshStore(kind), ['berlin', 'paris'])
+    await using paris = siteOf('paris', await freshStore('sqlite'), ['berlin', 'paris'])
+    const written = deferred<number>()
+    const link: Site['link'] = {
+      async ask(question, options) {
+        if (question.ask === 'done') {
+          await put(paris, 'k', 'missed')
+          written.resolve(Date.now())
+          await sleep(100)
+        }
+        return paris.link.ask(question, options)
+      },
+    }
+    await using running = startReplication(berlin.replica, {
+      peers: { paris: link },
+      pullIntervalMs: 2_000_000,
+    })
+    const writtenAtMs = await written.promise
+    await until(() => running.stats().pulls === 1)
+    expect(await read(berlin, 'k')).toBe('')
+    const missingMs = Date.now() - writtenAtMs
+    expect((await berlin.replica.staleness()).staleMs).toBeGreaterThanOrEqual(missingMs)
+  })
+
+  it('passes writes and progress between two members that nobody calls', async () => {
+    await using office = await openSite('berlin', kind)
+    await using oslo = await openSite('oslo')
+    await using paris = await openSite('paris')
+    await put(oslo, 'k', 'pear')
+    for (const shop of [oslo, paris, paris, oslo]) await pull(shop, office)
+    expect(await read(paris, 'k')).toBe('pear')
+    const { staleMs, peers } = await oslo.replica.staleness()
+    expect(staleMs).not.toBeNull()
+    // A member prunes its deletions up to this time.
+    expect(peers).toContainEqual(
+      expect.objectContaining({ replica: 'paris', hasOursAgoMs: expect.any(Number) }),
+    )
   })
 
   it('catches up without a broker, and fetches only records that differ', async () => {

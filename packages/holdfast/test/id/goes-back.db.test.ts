@@ -1,14 +1,14 @@
 import { describe, expect, it, vi } from 'vitest'
 import { keepStore } from '#support/go-back'
 import { hfOn } from '#support/on-store'
-import { freshStore, storeKinds } from '#support/stores'
+import { freshStore, inThisRun, storeKinds } from '#support/stores'
 import { createIdGenerator } from '../../src/api/ids.ts'
 import { silentLog } from '../../src/core/diagnostics/log.ts'
 import { multiplicative } from '../../src/id/multiplicative.ts'
 
 const options = { instance: 1, permutation: multiplicative('public'), blockSize: 2, prefetch: false }
 
-describe.each(storeKinds)('an id counter after %s is restored from a backup', (kind) => {
+describe.each(inThisRun(storeKinds))('an id counter after %s is restored from a backup', (kind) => {
   it('is moved forward by a running generator, which repeats no id', async () => {
     await using opened = await freshStore(kind)
     const warn = vi.fn()

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest'
 import { keepStore } from '#support/go-back'
-import { freshStore, storeKinds } from '#support/stores'
+import { freshStore, inThisRun, storeKinds } from '#support/stores'
 import { until } from '#support/wait'
 import { keepLeases, renewLeases } from '../../../../../test/contracts/base/keepers.ts'
 import { silentLog } from '../../../src/core/diagnostics/log.ts'
@@ -16,7 +16,7 @@ const ttlMs = 600_000
 const acquire = async (store: Store, owner: string) =>
   (await acquireLease(store, { scope, name: 'a', owner, ttlMs })) as Lease
 
-describe.each(storeKinds)('leases after %s is restored from a backup', (kind) => {
+describe.each(inThisRun(storeKinds))('leases after %s is restored from a backup', (kind) => {
   it('refuses the former holder if a new holder gets the same epoch', async () => {
     await using opened = await freshStore(kind)
     const { store } = opened
