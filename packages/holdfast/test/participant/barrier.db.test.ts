@@ -181,6 +181,19 @@ describe.each(inThisRun(stores))('on $name', ({ open }) => {
     expect(forward).toBeUndefined()
   })
 
+  it.each([
+    ['do', 'compensate'],
+    ['try', 'confirm'],
+    ['try', 'cancel'],
+  ] as const)('answers a duplicate of each phase with its stored result: %s and %s', async (...phases) => {
+    const p = createParticipant(opened.store, 'default')
+    for (const phase of phases) {
+      await step(p, call(phase), phase)
+      expect(await step(p, call(phase), 'duplicate')).toEqual({ kind: 'repeated', result: { note: phase } })
+    }
+    expect((await applied(opened.store)).toSorted()).toEqual(phases.toSorted())
+  })
+
   it('rejects an older epoch at every step of the saga, even for a duplicate', async () => {
     const p = createParticipant(opened.store, 'default')
     await step(p, call('do', { epoch: 3n }))

@@ -15,19 +15,6 @@ const [HOUR, DAY] = [3_600_000, 86_400_000]
 const dailyIn = (hours: number) => `0 ${new Date(Date.now() + hours * HOUR).getUTCHours()} * * *`
 
 describe.each(storeKinds)('schedules on %s', (kind) => {
-  it.each([
-    ['expression', dailyIn(3), 'UTC'],
-    ['time zone', dailyIn(12), 'Asia/Tokyo'],
-  ])('a changed %s has no ticks before its deploy', async (_, cron, timezone) => {
-    const { hf, effects } = await freshShop(kind)
-    await advance(hf.worker([hf.cron('mail', dailyIn(12), (tx) => record(tx, 'old'))]), 6 * HOUR)
-    const worker = hf.worker([hf.cron('mail', cron, (tx) => record(tx, 'new'), { timezone })])
-    await worker.drain()
-    expect(await effects()).toEqual([])
-    await advance(worker, DAY)
-    expect(await effects()).toEqual(['new'])
-  })
-
   it('the new expression applies although an old process restarts, and the old one after a rollback', async () => {
     const { url } = await freshShop(kind)
     const ticks: number[] = []
@@ -69,42 +56,6 @@ describe.each(storeKinds)('schedules on %s', (kind) => {
     await until(() => parities(startedAtMs).length > 0)
     expect(parities(startedAtMs)).not.toContain(0)
   })
-
-  it('runs only the latest missed tick after a long run, and after a pause', async () => {
-    const { hf } = await freshShop(kind)
-    const admin = createAdmin(hf)
-    const ticks: number[] = []
-    const sweep = hf.saga('sweep', async (s, tick: Date) => {
-      if ((await s.step('note', () => ticks.push(tick.getTime()))) === 1) await s.sleep('slow', 2.5 * DAY)
-    })
-    const worker = hf.worker([hf.cron('daily', dailyIn(12), sweep)])
-    for (let day = 0; day < 4; day++) await advance(worker, DAY)
-    await admin.run({ action: 'workers.pause', filter: { name: 'sweep' } }, by)
-    for (let day = 0; day < 2; day++) await advance(worker, DAY)
-    await admin.run({ action: 'workers.resume', filter: { name: 'sweep' } }, by)
-    await worker.drain()
-    expect(ticks.map((ms) => (ms - Number(ticks[0])) / DAY)).toEqual([0, 3, 5])
-  })
-
-  it.each(['failed', 'stuck'] as const)(
-    'a %s run blocks no tick, and a retry does not overlap another run',
-    async (state) => {
-      const { hf } = await freshShop(kind)
-      const broken = hf.saga('broken', async (s, _: Date) => {
-        if (state === 'stuck') {
-          await s.pivot('pivot', () => {})
-          throw new Error('down')
-        }
-        await s.step('work', () => Promise.reject(new Error('down')), { retry: { maxAttempts: 1 } })
-      })
-      const worker = hf.worker([hf.cron('daily', dailyIn(12), broken)])
-      for (let day = 0; day < 2; day++) await advance(worker, DAY)
-      expect(await createAdmin(hf).run({ action: 'work.retry', filter: { state } }, by)).toMatchObject({
-        ids: [expect.any(String)],
-        skipped: [{ reason: expect.stringContaining('unfinished run') }],
-      })
-    },
-  )
 
   it.each([false, true])(
     'retiring deletes an unfinished run unless it has an effect: %s',

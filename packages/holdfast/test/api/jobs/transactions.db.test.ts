@@ -1,10 +1,11 @@
 /** The named transactions of a job. */
-import { HoldfastError, type OwnTransaction } from 'holdfast'
+import { HoldfastError, type OwnTransaction, sql } from 'holdfast'
 import { createAdmin } from 'holdfast/admin'
 import { advance } from 'holdfast/testing'
 import { describe, expect, it } from 'vitest'
 import { storeKinds } from '#support/stores'
 import { deferred } from '../../../src/core/time/deferred.ts'
+import { INTERNALS } from '../../../src/core/validation/private-keys.ts'
 import { freshShop, record } from '../messages/shop.ts'
 
 const DAY = 86_400_000
@@ -180,10 +181,32 @@ describe.each(storeKinds)('the transactions of a job on %s', (kind) => {
   })
 })
 
-it('a transaction of a job cannot commit after the worker has lost the job', async () => {
-  const { hf, effects } = await freshShop('postgres')
+type Shop = Awaited<ReturnType<typeof freshShop>>
+
+function update(table: 'work' | 'lease', assignment: string) {
+  return ({ hf }: Shop) => {
+    const { store } = hf[INTERNALS]
+    return store.execute(sql`update ${store.table(table)} set ${sql.raw(assignment)}`)
+  }
+}
+
+// A takeover changes the epoch, the holder and the lease, and each check alone would refuse the commit. So each
+// case changes only one of them. An abandonment changes both the epoch and the phase.
+it.for<[string, (shop: Shop, id: string) => Promise<unknown>]>([
+  ['it has a new epoch', update('work', 'epoch = epoch + 1')],
+  ['it has another holder', update('work', "holder = 'successor'")],
+  ['the lease was revoked', update('lease', 'epoch = epoch + 1')],
+  [
+    'it was abandoned',
+    ({ hf }, id) => createAdmin(hf).run({ action: 'work.abandon', filter: { ids: [id] } }, ANN),
+  ],
+])('a transaction of a job cannot commit after the worker has lost the job: %s', async ([, lose]) => {
+  const shop = await freshShop('postgres')
+  const { hf, effects } = shop
   const [isInside, mayCommit, hasEnded] = [deferred<void>(), deferred<void>(), deferred<unknown>()]
+  let attempts = 0
   const zombie = hf.job('credit', async (_, { transaction }) => {
+    if (++attempts > 1) return // the worker may claim the job again
     await transaction('old', async (tx) => {
       await record(tx, 'zombie')
       isInside.resolve()
@@ -193,8 +216,9 @@ it('a transaction of a job cannot commit after the worker has lost the job', asy
   const handle = await zombie.start(hf, undefined)
   await hf.worker([zombie]).start()
   await isInside.promise
-  await createAdmin(hf).run({ action: 'work.abandon', filter: { ids: [handle.id] } }, ANN)
+  await lose(shop, handle.id)
   mayCommit.resolve()
-  expect(await hasEnded.promise).toBeInstanceOf(Error)
+  const error = await hasEnded.promise
   expect(await effects()).toEqual([])
+  expect(error).toBeInstanceOf(Error)
 })
