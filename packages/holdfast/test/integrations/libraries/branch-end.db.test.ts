@@ -7,8 +7,9 @@ import { connect, createTables, freshPlace, setups } from './setups.ts'
 
 afterEach(() => failpoints.reset())
 
-// The gate of the connection and the guard of the library's transaction back each other up.
-it.each(setups.filter(({ name, driver }) => name === 'kysely' && driver === 'pg'))(
+// On pg, the ended scope refuses the statement. On Kysely, the gate of the connection and the guard of the
+// library's transaction back each other up.
+it.each(setups.filter(({ name, driver }) => ['pg', 'kysely'].includes(name) && driver === 'pg'))(
   'a statement of $name does not commit by itself after its branch has prepared',
   async (setup) => {
     await using here = await freshPlace(setup)
