@@ -14,6 +14,7 @@ it.each<[given: string, meant: string, call: () => unknown]>([
   ['timeoutMs', 'totalTimeoutMs', () => saga({ timeoutMs: 1 })],
   ['timeoutMs', 'totalTimeoutMs', () => saga({}).start(hf, undefined, { timeoutMs: 1 } as never)],
   ['timeoutMs', 'totalTimeoutMs', () => job({}).start(hf, undefined, { timeoutMs: 1 } as never)],
+  ['timeoutMs', 'handlerTimeoutMs', () => consumer({ timeoutMs: 1 })],
   ['debounce.timeoutMs', 'maxDelayMs', () => job({ debounce: { periodMs: 1, timeoutMs: 2 } })],
   ['onFailure', 'whileRetrying', () => consumer({ onFailure: 'skip' })],
   ['relay.onFailure', 'whileRetrying', () => hf.worker([], { relay: { onFailure: 'skip' } as never })],
@@ -23,4 +24,5 @@ it.each<[given: string, meant: string, call: () => unknown]>([
 
 it('suggests no name that has another meaning', () => {
   expect(() => job({ retry: { timeoutMs: 1 } })).toThrow('unknown option "retry.timeoutMs" (known: ')
+  expect(() => consumer({ onFailure() {} })).toThrow('unknown option "onFailure" (known: ')
 })

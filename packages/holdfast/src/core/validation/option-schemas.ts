@@ -83,7 +83,7 @@ function entryOf(schema: AnySchema | undefined, name: string): AnySchema | undef
 function unknownNames(entries: Entries, given: object, prefix: string): string[] {
   return Object.entries(given).flatMap(([name, value]) => {
     const schema = Object.hasOwn(entries, name) ? entries[name] : undefined
-    if (schema === undefined) return [unknownOption(entries, `${prefix}${name}`)]
+    if (schema === undefined) return [unknownOption(entries, `${prefix}${name}`, value)]
     const nested = entriesOf(schema)
     // valibot accepts an array as an object.
     if (nested !== undefined && Array.isArray(value))
@@ -95,14 +95,16 @@ function unknownNames(entries: Entries, given: object, prefix: string): string[]
 /** Names that are right for other calls, each with the options that a caller means by it elsewhere. */
 const MEANT = new Map([
   ['concurrency', ['concurrencyPerWorker', 'concurrencyPerBatch']],
-  ['timeoutMs', ['totalTimeoutMs']],
+  ['timeoutMs', ['totalTimeoutMs', 'handlerTimeoutMs']],
   ['debounce.timeoutMs', ['maxDelayMs']],
   ['onFailure', ['whileRetrying']],
   ['relay.onFailure', ['whileRetrying']],
 ])
 
-function unknownOption(entries: Entries, path: string): string {
-  const meant = MEANT.get(path)?.find((name) => Object.hasOwn(entries, name))
+function unknownOption(entries: Entries, path: string, value: unknown): string {
+  // A function as `onFailure` is meant as a callback, which `whileRetrying` is not.
+  const candidates = typeof value === 'function' ? undefined : MEANT.get(path)
+  const meant = candidates?.find((name) => Object.hasOwn(entries, name))
   const help = meant === undefined ? `known: ${publicNames(entries).join(', ')}` : `use "${meant}"`
   return `unknown option "${path}" (${help})`
 }
