@@ -13,13 +13,13 @@ export interface TableState {
   readonly rows: readonly (readonly (string | null)[])[]
 }
 
-/** A snapshot of a database. Table, column and sequence names are already quoted for SQL. */
+/** A snapshot of a database. The names of tables, columns and sequences are already quoted for SQL. */
 export interface DatabaseState {
   readonly tables: Readonly<Record<string, TableState>>
   readonly sequences: Readonly<Record<string, readonly [value: string, isCalled: boolean]>>
   /** A hash of columns, indexes, constraints, triggers, views, functions and the default isolation level. */
   readonly schema?: string
-  /** Race files have neither this nor `schema`. */
+  /** The keys and other facts of the schema. A snapshot from a race file has neither `catalog` nor `schema`. */
   readonly catalog?: SqlCatalog
 }
 
@@ -35,30 +35,50 @@ const ROWS_MAX = 500_000
  */
 const OWN_RELATIONS = `
     select c.oid, c.relkind, format('%I.%I', n.nspname, c.relname) as name
-    from pg_class c join pg_namespace n on n.oid = c.relnamespace
-    where c.relkind in ('r', 'p', 'S') and n.nspname !~ '^(pg_|information_schema)'
-      and c.relname !~* '^(_*(prisma|drizzle|knex|kysely|mikro_orm|typeorm|schema|pg)?_?migrations?(_lock)?(_id_seq|_index_seq)?)$'
+    from pg_class c
+    join pg_namespace n on n.oid = c.relnamespace
+    where c.relkind in ('r', 'p', 'S')
+      and n.nspname !~ '^(pg_|information_schema)'
+      and c.relname !~*
+        '^(_*(prisma|drizzle|knex|kysely|mikro_orm|typeorm|schema|pg)?_?migrations?(_lock)?(_id_seq|_index_seq)?)$'
       and lower(c.relname) not in ('sequelizemeta', 'flyway_schema_history')
-      and not exists (select from pg_depend d where d.classid = 'pg_class'::regclass and d.objid = c.oid and d.deptype = 'e')`
+      and not exists (
+        select
+        from pg_depend d
+        where d.classid = 'pg_class'::regclass
+          and d.objid = c.oid
+          and d.deptype = 'e')`
 
+/**
+ * Returns a `Catalog` as JSON. `own` lists the application's relations, and `tables` adds the columns that can be
+ * written. `parts` lists the definitions that can change the outcome of a race, and `schema` is their hash.
+ */
 const CATALOG = `
   with own as (${OWN_RELATIONS}),
   tables as (
     select name, json_agg(quote_ident(attname) order by attnum) as columns,
       json_agg(format_type(atttypid, atttypmod) order by attnum) as types
-    from own join pg_attribute on attrelid = own.oid and attnum > 0 and not attisdropped and attgenerated = ''
-    where relkind = 'r' group by name)
+    from own
+    join pg_attribute on attrelid = own.oid and attnum > 0 and not attisdropped and attgenerated = ''
+    where relkind = 'r'
+    group by name)
   select json_build_object(
     'tables', (select coalesce(json_agg(tables order by name), '[]') from tables),
     'sequences', (select coalesce(json_agg(name order by name), '[]') from own where relkind = 'S'),
     'schema', (select md5(string_agg(part, ';' order by part)) from (
       select tables::text as part from tables
-      union all select pg_get_indexdef(indexrelid) from pg_index join own on own.oid = indrelid where indisunique
-      union all select name || pg_get_constraintdef(c.oid) from pg_constraint c join own on own.oid = conrelid
-      union all select pg_get_triggerdef(oid) from pg_trigger where not tgisinternal
-      union all select pg_get_viewdef(oid) from pg_class where oid >= 16384 and relkind = 'v'
-      union all select prosrc from pg_proc where oid >= 16384
-      union all select current_setting('default_transaction_isolation')) parts))`
+      union all
+      select pg_get_indexdef(indexrelid) from pg_index join own on own.oid = indrelid where indisunique
+      union all
+      select name || pg_get_constraintdef(c.oid) from pg_constraint c join own on own.oid = conrelid
+      union all
+      select pg_get_triggerdef(oid) from pg_trigger where not tgisinternal
+      union all
+      select pg_get_viewdef(oid) from pg_class where oid >= 16384 and relkind = 'v'
+      union all
+      select prosrc from pg_proc where oid >= 16384
+      union all
+      select current_setting('default_transaction_isolation')) parts))`
 
 interface Catalog {
   readonly tables: readonly (Omit<TableState, 'rows'> & { readonly name: string })[]
@@ -66,7 +86,10 @@ interface Catalog {
   readonly schema: string
 }
 
-/** Settings for an exact copy. `row_security = off` raises an error if a policy would hide rows. */
+/**
+ * Settings with which rows are read and written without loss. If a policy would hide rows, `row_security = off` raises
+ * an error instead.
+ */
 const EXACT = `set local row_security = off; set local datestyle = iso; set local extra_float_digits = 3;
 set local standard_conforming_strings = on; set local jit = off`
 
@@ -83,11 +106,13 @@ export async function readDatabaseState(
   await client.query(`${begin}; set local lock_timeout = 500; ${EXACT}`)
   try {
     const catalog = await json<Catalog>(client, CATALOG)
+    // Each write changes the `ctid` or `xmin` of a row. So a table with the same count and hash need not be read again.
     const versions = await each<[number, string]>(
       client,
       catalog.tables.map(
         ({ name }) =>
-          `select json_build_array(count(*), sum(hashtextextended(concat(tableoid, ctid, xmin), 0))::text) from only ${name}`,
+          `select json_build_array(count(*), sum(hashtextextended(concat(tableoid, ctid, xmin), 0))::text)
+          from only ${name}`,
       ),
     )
     if (versions.reduce((sum, [count]) => sum + count, 0) > ROWS_MAX)
@@ -113,7 +138,8 @@ export async function readDatabaseState(
       client,
       catalog.sequences.map(
         (name) =>
-          `select json_build_array(${literal(name)}, json_build_array(last_value::text, is_called)) from ${name}`,
+          `select json_build_array(${literal(name)}, json_build_array(last_value::text, is_called))
+          from ${name}`,
       ),
     )
     return { tables, sequences: Object.fromEntries(sequences), schema: catalog.schema }
@@ -151,7 +177,9 @@ function scriptOf(state: DatabaseState, present: DatabaseState): string {
     )
     return [
       `delete from only ${name}`,
-      `insert into ${name} (${columns.join(', ')}) overriding system value select ${values.join(', ')} from jsonb_array_elements(${literal(rows)}) r`,
+      `insert into ${name} (${columns.join(', ')}) overriding system value
+      select ${values.join(', ')}
+      from jsonb_array_elements(${literal(rows)}) r`,
     ]
   })
   const sequences = Object.entries(state.sequences)
@@ -204,7 +232,7 @@ export function rowsOnlyIn(
   return own === others ? [] : minus(own, others)
 }
 
-/** Duplicates count: [x, x, y] minus [x] is [x, y]. */
+/** Returns the items of `a` without those of `b`. Duplicates count: [x, x, y] minus [x] is [x, y]. */
 export function minus<T>(a: readonly T[], b: readonly T[]): T[] {
   const left = new Map<string, number>()
   for (const key of b.map((one) => JSON.stringify(one))) left.set(key, (left.get(key) ?? 0) + 1)

@@ -4,8 +4,8 @@ import { checkArguments, isName } from 'holdfast/internal'
 export const OPERATION = Symbol.for('holdfast.hunt.operation')
 
 /**
- * The adapter stores its hook on `EventEmitter`. A global variable would not work, because test runners give
- * each sandbox its own globals.
+ * While a hunt runs, its adapter in this process stores a function here that records or repeats each operation. The
+ * function is kept on `EventEmitter`, because test runners give each sandbox its own global variables.
  */
 export const hooks = EventEmitter as { [OPERATION]?: (name: string, run: () => unknown) => Promise<unknown> }
 

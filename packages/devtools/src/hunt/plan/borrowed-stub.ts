@@ -1,14 +1,15 @@
 /**
  * Lets a request use the stub of another test. Pure.
  *
- * Many suites sign in by stubbing a function, so that it returns the user whom the test has just inserted. A copy of
- * the application that is paused in such a test treats every request as that user's. The request of another test
- * then fails, because its recorded rows do not have this user. It works if its own user gets the stubbed user's id,
- * in the rows and in the request. This saves a start of the tests for each route.
+ * Many suites sign in by stubbing a function, so that it returns the user whom the test has just inserted. For a
+ * search, the tests run again and are paused, and the paused process is called a *copy* of the application. A copy that
+ * is paused in such a test treats every request as that user's. The request of another test then fails, because its
+ * recorded rows do not have this user. It works if its own user gets the stubbed user's id, in the rows and in the
+ * request. This saves a start of the tests for each route.
  *
  * The recording does not say which ids a stub has supplied. So for each table, the first primary key that the request
- * has used is renamed, preferably one that it has not sent itself. Renaming too many ids does no harm, because each
- * is renamed everywhere. The search checks that the request still behaves as recorded.
+ * has used is renamed, preferably one that it has not sent itself. Renaming too many ids does no harm, because each is
+ * renamed everywhere. The search checks that the request still behaves as recorded.
  */
 import { literalsOf } from '../../sql/format.ts'
 import { bareName, type DatabaseState } from '../database-state.ts'
@@ -17,8 +18,9 @@ import { DISTINCTIVE_LENGTH, type PausedCall, renamedRequest, renamedState } fro
 import { sends } from './uses.ts'
 
 /**
- * Says which ids of `call` to rename, so that it can run in copies that are paused at `lender`.
- * If `lender` has used no row of a table, the newest row is taken.
+ * Returns the ids of `call` to rename, so that the call can run in copies that are paused at `lender`, a request of
+ * another test. Each id is replaced by that of the row which `lender` uses in the same table, or else of the newest
+ * row.
  */
 export function borrowedIdsOf(call: RecordedCall, lender: RecordedCall): BorrowedId[] {
   const theirs = firstKeysOf(lender)
@@ -28,12 +30,12 @@ export function borrowedIdsOf(call: RecordedCall, lender: RecordedCall): Borrowe
   }))
 }
 
-/** Returns the scenario with the ids of the paused test. */
+/** Returns the scenario with each of its `borrowedIds` replaced by the id from the paused test. */
 export function withBorrowedIds<S extends HuntScenario | CrashScenario>(scenario: S, paused: PausedCall): S {
   const names = new Map(
     (scenario.borrowedIds ?? []).flatMap(({ value, table, column, fromLast }) => {
       const theirs = cellsOf(paused.state, table, column).at(-1 - fromLast)
-      // An id that both tests have, such as that of a seeded role, already belongs to a row.
+      // If the recorded rows have the new id too, as with a seeded role, renaming would give two rows the same key.
       return theirs && !cellsOf(scenario.state, table, column).includes(theirs)
         ? [[value, theirs] as const]
         : []
@@ -52,7 +54,10 @@ export function withBorrowedIds<S extends HuntScenario | CrashScenario>(scenario
   }
 }
 
-/** Returns one used primary key of each table, with the place of its row. Short keys cannot be renamed safely. */
+/**
+ * For each table, returns one primary key that the call has used, with the position of its row. Skips short keys, which
+ * could equal other values by accident and so cannot be renamed safely.
+ */
 function firstKeysOf(call: RecordedCall): BorrowedId[] {
   const { state, statements } = call
   if (state === undefined) return []

@@ -1,13 +1,19 @@
 /**
  * Lists the conflicts between the recorded statements. Pure. See docs/design/hunt.md.
  *
- * SQL text cannot prove that a lock works, because the locked row may not exist. A lock therefore only makes a
- * conflict less suspicious, and the search decides whether there is a race.
+ * A *conflict* is two statements of one call, and a statement of another call, the *rival*, that may come between them
+ * and cause a race. An *example* is two recorded calls with which a conflict can be searched. Two calls *meet* if they
+ * use a common row. A *branch* is the calls of one route that have the same SQL and status.
  *
- * By default, a route meets itself, a refusal meets its cause, and a write that carries an old value meets a few
- * routes that change that value. So the conflicts grow with the routes, and not with their pairs.
+ * SQL text cannot prove that a lock works, because the locked row may not exist. A lock therefore only makes a conflict
+ * less suspicious, and the search decides whether there is a race.
  *
- * Most tests create their own rows, so two different calls conflict by their tables and columns, whatever their keys.
+ * By default, only these pairs are considered, so that the conflicts grow with the routes and not with their pairs:
+ * - a route and itself;
+ * - a *refusal*, which is a call with a 4xx status, and the earlier call that has caused it;
+ * - a route that writes back a value which it has read, and a few routes that change that value.
+ *
+ * Most tests create their own rows. So two different calls conflict by their tables and columns, whatever their keys.
  *
  * @see Warszawski, Bailis 2017, ACIDRain: Concurrency-Related Attacks on Database-Backed Web Applications
  */
@@ -32,7 +38,7 @@ import { onAnyRow } from './new-ids.ts'
 import { overwrites, type Split, splitsOf } from './splits.ts'
 import { type Use, usesOf } from './uses.ts'
 
-/** What a conflict looks like, the most suspicious first. */
+/** The patterns by which conflicts are ranked, the most suspicious first. See `suspicionOf`. */
 export const SUSPICIONS = [
   'refusal',
   'writes back',
@@ -50,23 +56,24 @@ export interface Conflict {
   readonly routes: readonly string[]
   /** The two routes of the first example. */
   readonly pair: readonly [string, string]
-  /** The calls with which to search it, the most promising first. One that shows the conflict is enough. */
+  /** The pairs of calls with which to search the conflict, the most promising first. One that works is enough. */
   readonly examples: readonly Example[]
-  /** The statements that an example must send, and the table in which its calls must use a common row. */
+  /** The conflicting statements. An example counts only if it sends them, and its calls meet in their table. */
   readonly split?: Split
-  /** True if two different routes meet only because the first may overwrite the second. */
+  /** True if the routes differ, and are paired only because the first may overwrite a write of the second. */
   readonly isOverwrite?: boolean
-  /** True for a refusal that is probably no race, such as a failed check of a role. It is searched last. */
+  /** True for a refusal that is probably not a race, such as a failed check of a role. It is searched last. */
   readonly isUnlikely?: boolean
 }
 
 const EXAMPLES_MAX = 8
 
+/** One occurrence of a conflict in a pair of branches. The sightings with the same id are merged into a `Conflict`. */
 interface Sighting extends Omit<Conflict, 'examples' | 'routes'> {
   readonly examples: () => readonly Example[]
 }
 
-/** So many rivals show that a write overwrites others. One fix protects the rest too. */
+/** The most rival routes to search for one write that may overwrite them. One fix protects against all rivals. */
 const RIVALS_MAX = 3
 
 /**
@@ -112,7 +119,8 @@ export function conflictsOf(
         ...sighted('two calls', [a, b], examples, usesIn),
         ...sighted('two calls', [b, a], examples, usesIn),
       ]
-      // Only the keys show that one call has made the row of the other.
+      // `anyRow` has no keys, and so omits the case in which one call uses the row that the other has inserted. Two
+      // calls of one test, with their real keys, show that case.
       const near = neighboursOf(one, other)
       return [...both([one[0], other[0]], (call) => anyRow.get(call) ?? []), ...(near ? both(near) : [])]
     }),
@@ -124,7 +132,9 @@ export function conflictsOf(
     .sort(bySuspicion)
 }
 
-/** Counts the pairs of different routes that have a conflict, but none among `searched`. */
+/**
+ * Counts the pairs of different routes that have conflicting statements, but are not among the examples of `searched`.
+ */
 export function pairsLeftOut(calls: readonly RecordedCall[], searched: readonly Conflict[]): number {
   const keyOf = (routes: readonly string[]) => String(routes.toSorted())
   const covered = new Set(
@@ -141,7 +151,10 @@ export function pairsLeftOut(calls: readonly RecordedCall[], searched: readonly 
   return leftOut.size
 }
 
-/** A quick test that ignores the keys, and the order of the statements. */
+/**
+ * True if `call` may write back an old value over a write of `rival`. This is a cheap filter, which ignores the keys
+ * and the order of the statements.
+ */
 function mayOverwrite(call: RecordedCall, rival: RecordedCall): boolean {
   const [own, theirs] = [usesOf(call), usesOf(rival).filter(({ writes }) => writes)]
   return own.some(
@@ -149,7 +162,10 @@ function mayOverwrite(call: RecordedCall, rival: RecordedCall): boolean {
   )
 }
 
-/** Keeps a few rivals for each write that can overwrite another route's. They change different columns if possible. */
+/**
+ * For each write that can overwrite the writes of other routes, keeps the sightings of up to `RIVALS_MAX` such routes.
+ * Prefers routes that change different columns.
+ */
 function overwritesAmong(all: readonly Sighting[]): Sighting[] {
   const overwriting = all.filter(({ pair: [a, b], split }) => a !== b && split?.overwrite !== undefined)
   const byWrite = grouped(overwriting, ({ pair, split }) => `${pair[0]} ${split?.overwrite?.statement}`)
@@ -166,7 +182,10 @@ export function bySuspicion(a: Pick<Conflict, 'suspicion'>, b: Pick<Conflict, 's
   return SUSPICIONS.indexOf(a.suspicion) - SUSPICIONS.indexOf(b.suspicion)
 }
 
-/** A refused call has not shown its writes, so only a search can tell where to interrupt it. */
+/**
+ * Pairs each refusal with its cause. A refused call has stopped before its writes, so the recording does not show where
+ * to interrupt it. These sightings therefore have no `split`, and the search finds the points itself.
+ */
 function refusalSightings(calls: readonly RecordedCall[]): Sighting[] {
   return refusalsOf(calls).map((example) => ({
     id: digest(['refusal', ...example.map(({ name }) => name), pathOf(example[1])]),
@@ -192,7 +211,8 @@ function merged(all: readonly Sighting[]): Conflict | undefined {
     .sort((a, b) => doubts(a.example) - doubts(b.example) || a.rank - b.rank)
     .slice(0, EXAMPLES_MAX)
     .map(({ example }) => example)
-  // Two routes without an example are a gap. One route may simply have no second call.
+  // If two routes conflict but have no example, the conflict stays, so that the report can list it as a gap in the
+  // tests. A single route may simply have been called only once, so its conflict is dropped.
   if (examples.length === 0 && best.pair[0] === best.pair[1]) return undefined
   const { pair } = all.find((one) => examples[0] && one.examples().includes(examples[0])) ?? best
   return { ...best, pair, routes: [...new Set(all.flatMap((one) => one.pair))], examples }

@@ -1,4 +1,9 @@
-/** Chooses the recorded requests to check for crashes, and what each check needs from the recording. Pure. */
+/**
+ * Chooses the recorded requests to check for crashes, and what each check needs from the recording. Pure.
+ *
+ * A crash between two commits of a request can leave the request half done. The check looks for the harm by sending the
+ * requests that followed it in its test.
+ */
 
 import { changedTables, type DatabaseState, rowsOnlyIn } from '../database-state.ts'
 import type { CrashScenario, RecordedCall } from '../model.ts'
@@ -6,10 +11,13 @@ import { grouped, kindOf, pathOf, varied } from '../record/calls.ts'
 import type { Conflict } from './conflicts.ts'
 import { actionOf } from './scenario.ts'
 
-/** A request with several commits is searched like a conflict, with this as its rival. */
+/** A check for crashes is planned and reported like a conflict of two routes. This text stands for the second route. */
 export const CRASH = 'a crash'
 
-/** How many requests of a kind are checked. The first user of a test may never sign in. */
+/**
+ * The most requests with the same SQL to check. One is not enough, because only later requests show the harm. For
+ * example, the first user that a test registers may never sign in.
+ */
 const CALLS_MAX = 6
 const LATER_MAX = 30
 const CREDENTIAL_HEADER = /cookie|authorization|token/
@@ -31,13 +39,13 @@ export function crashScenarioOf(call: RecordedCall, calls: readonly RecordedCall
   const state = call.state as DatabaseState
   const following = followersOf(call, calls)
   const after = following[0]?.state
-  /** Names the rows that differ from `state` by their table and their first column. */
+  /** Lists the rows that differ between `now` and `state`. Each row is named by its table and its first column. */
   const changedIn = (now = state): string[] =>
     changedTables(now, state).flatMap((table) =>
       [...rowsOnlyIn(now, state, table), ...rowsOnlyIn(state, now, table)].map(([key]) => `${table} ${key}`),
     )
   const own = new Set(changedIn(after))
-  // If nothing remains of the request's changes, a test has reset the rows.
+  // Once the rows show none of the request's changes, a test has reset them. Later requests cannot show any harm.
   const end = following.findIndex((one) => !changedIn(one.state).some((row) => own.has(row)))
   const later = following
     .slice(0, end < 0 ? undefined : end)

@@ -1,4 +1,9 @@
-/** Chooses the recorded calls with which a conflict is searched. Pure. */
+/**
+ * Chooses the recorded calls with which a conflict, a possible race between statements, is searched. Pure.
+ *
+ * The *distance* of two calls is how far apart they are in the recording. Calls that are near each other probably use
+ * the same test data. A *forked* call is one of a Python or Ruby test, which is repeated in a fork of that test.
+ */
 import { isDeepStrictEqual } from 'node:util'
 import type { RecordedCall } from '../model.ts'
 import { grouped, pathOf } from '../record/calls.ts'
@@ -10,10 +15,13 @@ import { conflicts, type Use, usesOf } from './uses.ts'
 /** Two calls to interleave. The search starts from the rows that were recorded before the first call. */
 export type Example = readonly [RecordedCall, RecordedCall]
 
-/** The calls of one route that have the same SQL and status. Those that cannot be repeated come last. */
+/**
+ * The calls of one route that have the same SQL and status. Calls that cannot be repeated are included only if the
+ * branch has no others.
+ */
 export type Branch = readonly [RecordedCall, ...RecordedCall[]]
 
-/** Of the pairs of calls of two branches, so many of the nearest are checked for a common row. */
+/** Two branches can form many pairs of calls. Only this many, the nearest ones, are checked for a common row. */
 const NEAREST = 50
 
 export function branchesOf(calls: readonly RecordedCall[]): Branch[] {
@@ -27,12 +35,15 @@ export function branchesOf(calls: readonly RecordedCall[]): Branch[] {
   })
 }
 
-/** Returns the first and the last call. One may work where the other does not. */
+/** Returns the first and the last call of a branch. If one of them cannot be repeated, the other may still work. */
 export function endsOf(branch: Branch): RecordedCall[] {
   return [...new Set([branch[0], branch.at(-1) as RecordedCall])]
 }
 
-/** The last call of a series is the closest to a limit, such as the number of failed logins. */
+/**
+ * Pairs a call with itself: the last call of the test that uses this branch most often. That call is the closest to a
+ * limit, such as the number of failed logins. Returns nothing if no test uses the branch twice.
+ */
 export function lastOfSeries(branch: Branch): Example[] {
   const [longest = []] = [...grouped(branch, ({ script }) => script).values()].sort(
     (a, b) => b.length - a.length,
@@ -43,7 +54,10 @@ export function lastOfSeries(branch: Branch): Example[] {
     .map((call) => [call, call])
 }
 
-/** Simulates two users sending the same request, with the credentials of a nearby request. A fork cannot borrow them. */
+/**
+ * Simulates two users who send the same request. The second gets the credentials of the nearest request by another
+ * user. Returns nothing for a forked call, because a fork sends the credentials of its own test.
+ */
 export function withOtherUser([call]: Branch, calls: readonly RecordedCall[]): Example[] {
   const user = userOf(call.request)
   if (call.request === undefined || call.image !== undefined || user === '') return []
@@ -77,12 +91,13 @@ export function neighboursOf(ones: Branch, others: Branch): Example | undefined 
 }
 
 /**
- * Returns the ways in which different calls of two branches may meet, the most promising first: as one test has sent
- * them, with one request moved into the test of the other, and as two tests have sent them.
+ * Returns pairs of different calls from two branches that may use a common row, the most promising first: two calls of
+ * one test, a request that is moved into the test of the other call (see `move.ts`), and calls of two tests.
  */
 export function meetingsOf(ones: Branch, others: Branch, calls: readonly RecordedCall[]): Example[] {
   const isFixed = !isMovable(ones[0]) || !isMovable(others[0])
-  // Jobs and operations cannot be moved, and their keys may not show that they meet.
+  // A job or an operation cannot be moved to another test, and its keys may not show the common row. So the nearest
+  // pair in one test is tried anyway.
   const near =
     neighboursOf(ones, others) ?? (isFixed && ones !== others ? pairsInOneTest(ones, others)[0] : undefined)
   const far = nearestPairs(endsOf(ones), () => others).find(
@@ -111,7 +126,7 @@ function nearestPairs(
     .filter(([a, b]) => !isSameRequest(a, b) && !needsIdFrom(a, b))
 }
 
-/** The recording of a forked test has no bodies. */
+/** False for forked calls, because their bodies are not recorded and may differ. */
 function isSameRequest(a: RecordedCall, b: RecordedCall): boolean {
   return a.request !== undefined && a.image === undefined && isDeepStrictEqual(a.request, b.request)
 }
@@ -126,6 +141,7 @@ function inBothOrders(example: Example | undefined): Example[] {
   return startAlike(...example) ? [example] : [example, [example[1], example[0]]]
 }
 
+/** Pairs calls of `hosts` with a request of `guests` that is rewritten to use the ids of the host's test. */
 function movedInto(hosts: Branch, guests: Branch, calls: readonly RecordedCall[]): Example[] {
   const guest = hosts === guests ? (guests.at(-1) as RecordedCall) : guests[0]
   return endsOf(hosts)
@@ -133,7 +149,7 @@ function movedInto(hosts: Branch, guests: Branch, calls: readonly RecordedCall[]
     .flatMap((host) => {
       const plain = moved(guest, host)
       const renewed = moved({ ...guest, request: withTokensOf(guest, host, calls) }, host)
-      // The guest may need its own token, such as an administrator's, so both are tried.
+      // The moved request may need the token of the host's test, or its own, such as an administrator's. Try both.
       const requests = isDeepStrictEqual(plain, renewed) ? [plain] : [plain, renewed]
       return requests.map((request): Example => [host, { ...guest, request, isMoved: true }])
     })
@@ -144,20 +160,22 @@ function isMovable({ request }: RecordedCall): boolean {
 }
 
 /**
- * A test of a limit sends a call that passes, and then one that is refused. Sent at once, both may pass. So each
- * refusal is paired with the last call that wrote what it has read.
+ * A test of a limit sends one call that passes, and then one that is refused with a 4xx status. If both were sent at
+ * once, both might pass. So each refused call is paired with its *cause*: the last call that wrote what it has read.
  */
 export function refusalsOf(calls: readonly RecordedCall[]): Example[] {
   return calls
     .filter(({ status }) => status >= 400 && status < 500)
     .flatMap((refused): Example[] => {
       const reads = usesOf(refused)
-      // An insert that names no column may have made the very row that the refused call has found.
+      // The keys of some inserts are unknown. Such an insert may have made the very row that the refused call has
+      // found. `conflicts` would rule that out for a read with `isPinned`.
       const isRead = (write: Use) =>
         write.writes &&
         reads.some((read) => conflicts(write, write.keys.size === 0 ? { ...read, isPinned: false } : read))
       const earlier = calls.filter(({ id, script }) => id < refused.id && script === refused.script)
-      // Every call may touch a session, so the last read of a refusal says most about its cause.
+      // Any earlier call may have written a session that the refused call reads too. The table that the refused call
+      // has read last is more likely the reason for the refusal, so a write to that table is preferred.
       const last = reads.findLast(({ writes }) => !writes)
       const cause =
         earlier.findLast((one) => usesOf(one).some((use) => use.table === last?.table && isRead(use))) ??
@@ -192,7 +210,10 @@ export function mayPassLimit([cause, refused]: Example, calls: readonly Recorded
     )
 }
 
-/** For each call that starts from its own rows, returns the tables in which it writes what the other reads. */
+/**
+ * For each call, returns the tables in which it writes what the other call reads. The second call is omitted unless the
+ * search starts from the very rows that preceded it in the recording, because it may otherwise write other tables.
+ */
 export function contestedTables([a, b]: Example): string[][] {
   const tablesOf = (own: Use[], other: Use[]): string[] =>
     own
@@ -205,7 +226,10 @@ export function contestedTables([a, b]: Example): string[][] {
   ]
 }
 
-/** True if the same rows preceded both requests. Forks and operations get their rows from another run. */
+/**
+ * True if the same rows preceded both requests. False for forked calls and operations, because their search does not
+ * start from the recorded rows, but from those of a second run of the tests.
+ */
 function startAlike(a: RecordedCall, b: RecordedCall): boolean {
   const isPlain = [a, b].every(({ image, operation }) => (image ?? operation) === undefined)
   return isPlain && a.script === b.script && isDeepStrictEqual(a.state?.tables, b.state?.tables)

@@ -1,19 +1,35 @@
-/** Plans which calls a run of the tests leaves as images. See search/forks.ts. */
+/**
+ * Plans at which calls a run of Python or Ruby tests is forked. See `search/forks.ts`.
+ *
+ * - An *image* is a forked test process that waits just before one call, so that the search can repeat the call.
+ * - A *key* names an image by its test and the number of its call: `test_pay#2` is the second call of `test_pay`.
+ * - An *entry* is a `StopCondition`: the point at which the tests are paused. Here, that is once all images exist.
+ */
 import { totalmem } from 'node:os'
 import type { Action, RecordedCall, StopCondition } from '../model.ts'
 
-/** Each image is a process, and holds a socket. */
+/** The most images in one run of the tests. Each image is a process, and holds a socket to the `holdfast` process. */
 const MAX_IMAGES = 256
-/** The part of the memory that the images may take. */
+/** The fraction of the machine's memory that all images together may take. */
 const MEMORY_SHARE = 0.25
-/** The part of its pages that an image does not share with the others. A Django application had a quarter. */
+/**
+ * A fork shares each page of memory with its parent until one of them writes to it. This is the estimated fraction of
+ * its pages that an image does not share. In a Django application, it was a quarter.
+ */
 const OWN_SHARE = 1 / 3
 
-/** Returns the key of the next call of the same test. */
+/** Returns the key of the next call of the same test: `test_pay#3` for `test_pay#2`. */
 export function imageAfter(key: string): string {
   return key.replace(/\d+$/, (number) => String(Number(number) + 1))
 }
 
+/**
+ * Returns the keys of the images that the search of a scenario needs: one for each action that comes from a forked
+ * test.
+ *
+ * A check for crashes may also have `after`: the rows before its second action. Rows are saved with each image, so the
+ * call that follows the first action in its test then needs an image too.
+ */
 export function imagesOf({
   actions,
   after,
@@ -25,13 +41,22 @@ export function imagesOf({
   return [...new Set([...keys, ...keys.slice(0, after === undefined ? 0 : 1).map(imageAfter)])]
 }
 
-/** The first entry runs only the tests of these calls. The fallback runs all, because a test may need earlier ones. */
+/**
+ * Returns two entries that make the same images. The first runs only the tests that these calls belong to. The second
+ * is the fallback if the first fails: it runs all tests, because a test may depend on earlier ones.
+ * @param operations the keys of the images, and not calls of `hunt.operation`. `StopCondition` has one field for both.
+ */
 export function forkEntries(operations: readonly string[]): [StopCondition, StopCondition] {
   const entry = { script: '', operations, isForked: true }
   return [{ ...entry, tests: [...new Set(operations.map((key) => key.replace(/#[^#]+$/, '')))] }, entry]
 }
 
-/** Returns the images of as many searches as one run of the tests can hold. The first search always fits. */
+/**
+ * Returns the keys of the images for as many searches as one run of the tests can hold in memory. The images of the
+ * first search are always included, even if they exceed the limit.
+ * @param needs for each search, the keys of its images, with the most urgent search first
+ * @param calls the recorded calls, which tell the size of a test process
+ */
 export function packImages(needs: readonly (readonly string[])[], calls: readonly RecordedCall[]): string[] {
   const bytes = calls.reduce((most, { memoryBytes }) => Math.max(most, memoryBytes ?? 0), 1)
   const memory = Math.min(totalmem(), process.constrainedMemory() || totalmem())

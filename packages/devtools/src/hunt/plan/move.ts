@@ -1,9 +1,10 @@
 /**
- * Moves a request, the guest, into the test of another call, the host, so that both address the same rows. Pure.
+ * Rewrites a request, the *guest*, so that it addresses the same rows as a call of another test, the *host*. This is
+ * called *moving* the request into that test. Pure.
  *
- * The guest's SQL shows which values of its request are keys, and of which columns. The host's SQL shows which row
- * of that table it uses. Each key is replaced by the value of that row. This is a guess, and the rehearsal rejects
- * a wrong one: the guest must still succeed, commit, and meet the host.
+ * The guest's SQL shows which values of its request are keys, and of which columns. The host's SQL shows which row of
+ * that table it uses. Each key is replaced by the value of that row. This is a guess. The search rejects a wrong one by
+ * running both calls serially first: the guest must still succeed, commit, and use a row that the host uses.
  */
 import { unescape as decoded } from 'node:querystring'
 import type { HttpRequest, RecordedCall } from '../model.ts'
@@ -19,10 +20,15 @@ interface Exchange {
   readonly to: string
 }
 
-/** Returns the replacement of a value. `name` is its field, or the segment of the path before it. */
+/**
+ * Returns the replacement for a value of a request. `name` is the value's field, or the preceding segment of the path.
+ */
 type Replace = (value: string, name: string, isInPath?: boolean) => string
 
-/** A shorter value, such as a quantity of 1, can equal a key by accident. */
+/**
+ * A shorter value, such as a quantity of 1, can equal a key by accident. It is replaced only if it is in the path, or
+ * if its name suggests a key.
+ */
 const DISTINCTIVE_LENGTH = 5
 const KEY_NAME = /(^|[^a-z])(id|pk)s?\W*$|I[dD]s?$/
 
@@ -52,8 +58,11 @@ export function moved(guest: ObservedCall, host: ObservedCall): HttpRequest {
 }
 
 /**
- * Replaces each token that an earlier response has issued to the guest with the one that the same route has last
- * issued before the host. SQL does not show the keys inside such a token, and a host such as a login sends none.
+ * Returns the guest's request with tokens from the host's test. Each token that the guest got from an earlier response
+ * is replaced by the last token that the same route has issued before the host.
+ *
+ * `moved` cannot do this. The SQL does not show the ids inside a token, and a host such as a login sends no credentials
+ * that could be copied.
  */
 export function withTokensOf(
   guest: RecordedCall,
@@ -77,7 +86,10 @@ function stemOf(name: string): string {
     .replace(/(ids?|ies|e?s|e|y)+$/, '')
 }
 
-/** Returns the likeliest first: a request is mostly about what it writes, and reads its session before anything else. */
+/**
+ * Returns the call's accesses to tables, with those first that most likely show the row which the call is about. Writes
+ * come before reads, and later statements before earlier ones, because a request begins by reading its session.
+ */
 function byRelevance(call: ObservedCall): Use[] {
   return usesOf(call)
     .reverse()
@@ -97,7 +109,8 @@ function exchangesOf(guest: ObservedCall, host: ObservedCall): Exchange[] {
       let to: string | null | undefined
       if (rows.length > 0) to = row?.[column] ?? named ?? (exists() ? undefined : present.at(-1)?.[column])
       else if (KEY_NAME.test(column) && column !== 'id') to = named ?? row?.[column]
-      // The guest has checked that a value is free, so it gets the value that the host has found free.
+      // The guest has searched for a value and found no row, as when it checks that a name is free. It gets the value
+      // that the host has found free, so that both compete for that value.
       else if (!inserts) to = named
       return typeof to === 'string' ? { table, column, from, to } : []
     })
@@ -131,7 +144,7 @@ function inForm(text: string, replace: Replace): string {
   })
 }
 
-/** Replaces within the text, because parsing would round large ids. */
+/** Replaces the values of a JSON text without parsing it, because parsing would round large ids. */
 function inJson(text: string, replace: Replace): string {
   let name = ''
   return text.replace(

@@ -1,8 +1,11 @@
 /**
- * Decides which splits are one conflict. Pure.
+ * Gives each split the id of its conflict. Splits with the same id are searched only once. Pure.
  *
- * Different code can send the same SQL, so a statement belongs to its route. There are two exceptions. Call stacks can
- * show that two routes run the same code. Without them, a statement that many routes send is taken for a middleware's.
+ * A *split* is two statements of a call, and a statement of another call, the *rival*, that may come between them.
+ *
+ * Different code can send the same SQL, so equal statements of different routes normally get different ids. There are
+ * two exceptions. Call stacks can show that two routes run the same code. Without stacks, a statement that many routes
+ * send is assumed to come from one middleware.
  */
 import type { Frame } from '../../race/scheduler/task.ts'
 import { digest, type RecordedCall } from '../model.ts'
@@ -13,18 +16,29 @@ import { type Use, usesOf } from './uses.ts'
 /** How the two calls of an example are related. The same statements can race in one relation, and not in another. */
 export type Relation = 'twice' | 'last of a series' | 'other user' | 'two calls' | 'refusal' | 'crash'
 
-/** So many routes with otherwise different SQL share a statement. Fewer may well send it from different code. */
+/**
+ * A statement counts as shared code if at least this many routes send it, and their other SQL differs. Fewer routes may
+ * well send the same statement from different code.
+ */
 const MANY_ROUTES = 4
-/** A statement is sent everywhere if this share of the routes sends it. */
+/**
+ * A statement counts as sent everywhere, as by a session middleware, if at least this fraction of the routes sends it.
+ */
 const EVERYWHERE = 0.75
-/** So many callers of a rival's statement usually reach beyond the helpers that send it. */
+/**
+ * The code of a rival's statement is identified by this many of its innermost callers. That is usually enough to get
+ * past the helper functions that all queries go through.
+ */
 const RIVAL_CALLERS = 3
 
 export class ConflictNames {
   /** For each statement, the number of routes with otherwise different SQL that send it. */
   readonly #counts: ReadonlyMap<string, number>
   readonly #routes: number
-  /** For each statement, its routes. Each has the different stacks of its own callers, innermost first. */
+  /**
+   * Maps a statement to the routes that send it, and each route to the distinct call stacks from which it does so. A
+   * stack has only the application's own lines, innermost first.
+   */
   readonly #senders = new Map<string, Map<string, Map<string, readonly string[]>>>()
   readonly #codes = new Map<string, string | undefined>()
 
@@ -50,13 +64,15 @@ export class ConflictNames {
     return (this.#counts.get(statement) ?? 0) >= MANY_ROUTES
   }
 
-  /** @param routes the interrupted route and its rival */
+  /** Returns the id of the split's conflict. The second argument names the interrupted route and its rival. */
   idOf(relation: Relation, [own = '', other = '']: readonly string[], { first, next, rival }: Split): string {
-    // After two runs of a middleware have met, it does not matter with what their routes go on.
+    // Both calls conflict in a middleware that almost all routes run. The rest of each route does not matter then, so
+    // the id names only the middleware's statements.
     if (this.#isEverywhere(first) && this.#isEverywhere(rival) && first.table !== next.table)
       return [relation, first.statement, rival.statement].join(' ')
     const isShared = this.isShared(first) && this.isShared(next)
-    // Each route meets itself, because its values may differ from those of other callers.
+    // If a route races with itself, equal call stacks do not merge it with other routes, because each route may pass
+    // other values to the shared code. Statements that many routes send are the exception.
     const known = isShared || relation === 'two calls' ? this.#codeOf(own, first, next) : undefined
     const callers = this.#stacksOf(other, rival)[0]?.slice(0, RIVAL_CALLERS)
     const rivalCode = this.isShared(rival) ? '' : (callers ?? other)
@@ -73,7 +89,10 @@ export class ConflictNames {
     )
   }
 
-  /** Names the lines from each statement up to the function that leads to both. */
+  /**
+   * Returns a hash of the lines that lead to the two statements, up to the function that calls both. Routes with the
+   * same hash run the same code. Undefined if the call stacks are not known.
+   */
   #codeOf(route: string, first: Use, next: Use): string | undefined {
     const key = route + first.statement + next.statement
     if (!this.#codes.has(key)) {

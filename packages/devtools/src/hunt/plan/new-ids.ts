@@ -1,11 +1,16 @@
-/** Nobody can use an id before the call that creates its row has returned it. Pure. */
+/**
+ * Rules out races on a row that one of the calls has just created. No other call can use the generated id of that row
+ * before the creating call has returned it. Pure.
+ *
+ * A *use* is one access of a statement to a table. Its `keys` are the column values by which it selects rows.
+ */
 import { EMPTY_CATALOG } from '../../sql/catalog.ts'
 import type { RecordedCall } from '../model.ts'
 import { comparable, FOREIGN_KEY, isStored, rowsOf, sends, type Use, usesOf } from './uses.ts'
 
 /**
- * Returns the uses as if the caller could name any row. Uses of a row that the call has just inserted are omitted,
- * and so are those of its children, because no other call knows that row yet.
+ * Returns the call's uses without their keys, so that they conflict with any row of their tables. Omits the uses of a
+ * row that the call has just inserted, and of that row's children, because no other call knows the row yet.
  */
 export function onAnyRow(call: RecordedCall): Use[] {
   const uses = usesOf(call)
@@ -25,15 +30,19 @@ export function onAnyRow(call: RecordedCall): Use[] {
   return uses.filter((use) => !isNew(use) && !isChildOfNew(use)).map((use) => ({ ...use, keys: new Map() }))
 }
 
-/** Matches a token or a public id. A slug that follows from a title has hardly ever this form. */
+/** Matches a random token or public id. A slug that is derived from a title rarely has this form. */
 const RANDOM = /^(?=.*\d)(?=.*[a-z])([\da-f-]{8,}|\w{16,})$/
 
-/** True if the later call names a row by an id or a token that the earlier call has generated. They cannot overlap then. */
+/**
+ * True if the later call names a row by an id or a token that the earlier call has generated. The later call needs the
+ * earlier one's response then, so the two cannot run at the same time.
+ */
 export function needsIdFrom(earlier: RecordedCall, later: RecordedCall): boolean {
   const uses = usesOf(later)
   return creationsOf(earlier).some((creation) => {
     const { table, primaryKey } = creation
-    // A call may also find the row by its name, and so learn the id from the database.
+    // The later call may have found the row by its name, and learned the id from the database. So an id counts only if
+    // the request has sent it, or if it is in the call's first use of the table.
     const opening = uses.find((use) => use.table === table)
     const isNewId = (use: Use, column: string, id: string) =>
       (use.table === table ? column === primaryKey : refersTo(column, table)) &&
@@ -52,20 +61,23 @@ export function needsIdFrom(earlier: RecordedCall, later: RecordedCall): boolean
   })
 }
 
-/** True if the call has had this value before its insert. */
+/** True if the value existed before the call's insert, so that the call has not generated it. */
 function knows(call: RecordedCall, { at }: Use, value: string): boolean {
   const isLookedUp = usesOf(call).some((use) => use.at < at && [...use.keys.values()].includes(value))
   return isLookedUp || sends(call, value) || isStored(value, call)
 }
 
-/** Returns the inserts whose id the sender of the call does not know. */
+/** Returns the inserts whose primary key is generated, so that the client cannot know it in advance. */
 function creationsOf(call: RecordedCall): Use[] {
   return usesOf(call).filter(
     ({ inserts, yields, keys, primaryKey }) => inserts && !yields && !keys.has(primaryKey),
   )
 }
 
-/** True for `product_id` and `shop_products`. The catalog does not name the columns of a foreign key. */
+/**
+ * Guesses from the names whether a column refers to a table, as `product_id` does to `shop_products`. The catalog does
+ * not say which columns a foreign key has.
+ */
 function refersTo(column: string, table: string): boolean {
   const plain = (name: string) => name.toLowerCase().replace(/_|(y|ies|e?s|e)$/g, '')
   return FOREIGN_KEY.test(column) && plain(table).endsWith(plain(column.replace(FOREIGN_KEY, '')))

@@ -1,16 +1,17 @@
 /**
- * Repeats a request within its own test. Pure.
+ * Adapts a recorded scenario, so that its first request can be repeated inside its own test. Pure.
  *
- * A stub, a signing key or a cache of a paused test holds the ids of the second run, so the recording's request and
- * rows do not fit it. The copy is then paused at that very request, and the search uses the request and the rows of
- * that run. The scenario's other requests get the new ids: both runs have made their rows in the same order.
+ * For a search, the tests run a second time and are paused. If a stub, a signing key or a cache of the paused test
+ * holds the ids of that second run, the recorded request and rows do not work there. The test is then paused at that
+ * very request, and the search uses the request and the rows of the second run. The scenario's other requests get the
+ * new ids too. Old and new ids are matched by position, because both runs have made their rows in the same order.
  */
 import type { DatabaseState } from '../database-state.ts'
 import { type Action, type CrashScenario, digest, type HttpRequest, type HuntScenario } from '../model.ts'
 import { segmentsOf } from '../protocols/requests.ts'
 import { credentialHeaders } from '../record/credentials.ts'
 
-/** The request at which a copy is paused. */
+/** The request at which the second run of the tests is paused. The application has not received it. */
 export interface PausedCall {
   readonly request: HttpRequest
   /** The rows before the request. */
@@ -45,7 +46,10 @@ export function inOwnTest<S extends HuntScenario | CrashScenario>(scenario: S, p
 
 type Renaming = readonly [recorded: string, now: string]
 
-/** Compares from the last row, because the second run may also have the rows that the recording has left. */
+/**
+ * Pairs each recorded value with the value in the same cell of the second run, if they differ. Rows are matched from
+ * the end of each table, because the second run may begin with rows that the recording has left behind.
+ */
 function renamedCells(recorded: DatabaseState, now: DatabaseState): Renaming[] {
   return Object.entries(recorded.tables).flatMap(([name, { rows }]) => {
     const present = now.tables[name]?.rows ?? []

@@ -1,4 +1,9 @@
-/** Turns recorded calls into what a search needs: actions, rows, and where to pause the command. Pure. */
+/**
+ * Turns recorded calls into what a search needs: actions, rows, and where to pause the command. Pure.
+ *
+ * For a search, the user's command runs a second time. An *entry* is the point at which that run is paused, so that its
+ * process can repeat the calls. An *example* is two recorded calls to search.
+ */
 import { EMPTY_CATALOG } from '../../sql/catalog.ts'
 import type { DatabaseState } from '../database-state.ts'
 import { type Action, digest, type HuntScenario, type RecordedCall, type StopCondition } from '../model.ts'
@@ -10,14 +15,17 @@ import type { Example } from './examples.ts'
 import type { ConflictNames } from './names.ts'
 import { usesOf } from './uses.ts'
 
-/** The callback of `hunt.operation` exists only in the script that created it, so it cannot run elsewhere. */
+/**
+ * True if the calls can be repeated at this entry. The callback of `hunt.operation` exists only in the script that
+ * created it, so an operation needs an entry in that script.
+ */
 export function canRunAt(example: Example, { script }: StopCondition): boolean {
   return example.every((call) => call.operation === undefined || call.script === script)
 }
 
 /**
- * Chooses where to pause the user's command for this search. The first choice is the test file's first
- * request, because it is reached soonest. The fallback is the very request, which may need the stubs of its test.
+ * Returns the entries to try for these calls, the best first. The first is at the first request of their test file,
+ * because that is reached soonest. The fallback is at the example's own request, which may need the stubs of its test.
  */
 export function entriesOf(example: Example, { calls, exitCode }: HuntRecording): StopCondition[] {
   const { script, isTest } = example[0]
@@ -46,8 +54,9 @@ export function entriesOf(example: Example, { calls, exitCode }: HuntRecording):
 }
 
 /**
- * Returns the pattern by which a second run recognizes a request. Any segment may be an id that differs in that
- * run, so the pattern has only as many segments of the label as it takes to exclude the earlier requests.
+ * Returns a pattern such as `POST /orders/*`, by which the second run recognizes this request. Any segment of the path
+ * may be an id that differs in that run. So the pattern spells out only as many segments of the call's name as it takes
+ * to exclude the earlier requests of other routes.
  */
 function patternOf({ id, script, name, request }: RecordedCall, calls: readonly RecordedCall[]): string {
   const [segments, fixed] = [segmentsOf(`${request?.method} ${request?.url}`), name.split('/')]

@@ -1,4 +1,7 @@
-/** Names the routes that write on the strength of an unlocked read. Needs only the recording, and proves nothing. Pure. */
+/**
+ * Lists the routes that read a row without a lock, and then write based on that read. This is a guess from the recorded
+ * SQL, and only a search can confirm a race. Pure.
+ */
 import { relative } from 'node:path'
 import { placeText, StepLocations } from '../../race/report/source-location.ts'
 import type { Step } from '../../race/scheduler/task.ts'
@@ -12,7 +15,7 @@ export interface Suspect {
   readonly routes: readonly string[]
   /** For example `reads a row of account, and then overwrites it`. */
   readonly text: string
-  /** The read and the write, as `file:line` or only as the file. Empty if the adapter does not know them. */
+  /** The places of the read and the write, as `file:line` or only as the file. Empty if no call stack was recorded. */
   readonly lines: readonly string[]
 }
 
@@ -38,7 +41,8 @@ export function suspectsOf(calls: readonly RecordedCall[], root: string): Suspec
   const hasBetter = ({ route, text, lines }: (typeof all)[number]): boolean =>
     lines.length === 0 && all.some((one) => one.route === route && one.text === text && one.lines.length > 0)
   const best = all.filter((one) => !hasBetter(one))
-  // Equal texts show shared code only if they have the same lines. A file alone may hold many routes.
+  // Merge the suspects of different routes only if they have the same line numbers, and so the same code. An equal file
+  // name is not enough, because one file may hold many routes.
   const codeOf = ({ route, text, lines }: (typeof all)[number]): string =>
     text + lines + (lines.length > 0 && lines.every((place) => /:\d+( in \S+)?$/.test(place)) ? '' : route)
   return [...grouped(best, codeOf).values()].map((same) => {

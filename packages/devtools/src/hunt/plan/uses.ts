@@ -1,4 +1,9 @@
-/** Describes how a call uses tables and rows, and when the uses of two calls conflict. Pure. */
+/**
+ * Describes how a call uses tables and rows, and when the uses of two calls conflict. Pure.
+ *
+ * A *use* is one access of a statement to a table. Its `keys` are the column values by which it selects or inserts
+ * rows. Two uses *conflict* if their order can matter.
+ */
 import { unescape as decoded } from 'node:querystring'
 import type { StepStatement } from '../../race/scheduler/task.ts'
 import { type StepAccess, stepAccessesOf } from '../../race/search/step-accesses.ts'
@@ -13,15 +18,21 @@ import { versionTablesOf } from './version-tables.ts'
 export type Row = Readonly<Record<string, string | null | undefined>>
 
 export interface Use extends StepAccess {
-  /** Names the statement by its table and columns. Values, and the columns that a read returns, are left out. */
+  /**
+   * A short hash that names the statement by its kind, table and columns. It ignores the values, and the columns that a
+   * read returns, so that similar statements get the same name.
+   */
   readonly statement: string
   readonly writes: boolean
   readonly inserts: boolean
-  /** True if the statement only joins this table, as the parent of another. */
+  /** True if the statement reads this table only through a join, as the parent of another table's rows. */
   readonly isJoinedParent: boolean
-  /** The rows that had the keys of this use before the call. Empty without keys. */
+  /** The rows that matched the keys of this use before the call began. Empty if the use has no keys. */
   readonly rows: readonly Row[]
-  /** True if the use looks up one existing row, and not the children of some row. No insert changes its result. */
+  /**
+   * True if the use looks up exactly one existing row, and not by a foreign key alone. An insert by another call cannot
+   * change the result of such a look-up.
+   */
   readonly isPinned: boolean
   /** The column that identifies a row of the table. */
   readonly primaryKey: string
@@ -56,7 +67,8 @@ function analyzed(call: Call): Use[] {
     const { table, kind, counts, at } = access
     const primaryKey = catalog.primaryKeys.find((one) => one.table === table)?.column ?? 'id'
     const keys = new Map(access.keys)
-    // It makes no difference to other calls whether the server or the application chooses an id.
+    // An id that the application has just generated cannot collide with that of another call. So treat the insert like
+    // one whose id the database chooses.
     if (kind === 'insert' && !access.yields && isGenerated(keys.get(primaryKey), all.slice(0, index), call))
       keys.delete(primaryKey)
     const rows = kind === 'insert' ? [] : rowsWith(keys, rowsOf(state, table))
@@ -88,23 +100,31 @@ function analyzed(call: Call): Use[] {
   })
 }
 
-/** A shorter id may be a constant, or the successor of a value that the call has read. */
+/**
+ * Matches an id that is long enough to be generated. A shorter one may be a constant, or a value that was read plus 1.
+ */
 const GENERATED_ID = /^\S{16,}$/
-/** The versions 4 and 7 are random. Other ids may be a hash, which a second call would compute too. */
+/**
+ * Matches a UUID of version 4 or 7, which is random. Another id may be a hash, which a second call would compute too.
+ */
 const RANDOM_UUID = /^[\da-f]{8}-?[\da-f]{4}-?[47][\da-f-]{19,21}$/
 
-/** True if the call has made this id up. Some ORMs look for a new id before they insert it. */
+/**
+ * True if the call has generated this id. An id that an earlier statement has looked up normally comes from elsewhere.
+ * A random UUID can be an exception, because some ORMs look up a new id before they insert it.
+ */
 function isGenerated(id: string | undefined, earlier: readonly StepAccess[], call: Call): boolean {
   if (id === undefined || !GENERATED_ID.test(id) || sends(call, id)) return false
   const isLookedUp = earlier.some(({ keys }) => [...keys.values()].includes(id))
-  // The recording of a forked test has no bodies.
+  // A random UUID counts as generated if the request did not send it and no row has it. We cannot tell that for a call
+  // of a Python or Ruby test (one with an `image`), whose request body is not recorded.
   return (
     !isLookedUp ||
     (RANDOM_UUID.test(id) && call.request !== undefined && call.image === undefined && !isStored(id, call))
   )
 }
 
-/** True if any row has this key before the call. */
+/** True if any cell of the database had this value before the call. */
 export function isStored(key: string, { state }: Pick<Call, 'state'>): boolean {
   const isKey = (value: string | null) =>
     value !== null && value.length >= key.length && comparable(value) === comparable(key)
@@ -125,7 +145,7 @@ function columnsWrittenBy(
   const columns = (sets ?? [...assigned.keys()]).filter((column) => !isBookkeeping(column))
   const isKept = (column: string) =>
     assigned.has(column) && row !== undefined && isSameValue(assigned.get(column), row[column])
-  // A number or a document is often computed from the old one. A new text comes from the request.
+  // A number or a JSON document is often computed from the old value. A new text probably comes from the request.
   const isDerived = (column: string) =>
     assigned.has(column) &&
     !FOREIGN_KEY.test(column) &&
@@ -136,7 +156,10 @@ function columnsWrittenBy(
   }
 }
 
-/** The recording omits NULL, binary values and long texts. */
+/**
+ * True if a write sends the value that is already stored. The recording omits NULL, binary values and long texts, so a
+ * missing parameter counts as equal to a stored NULL or a stored long text.
+ */
 function isSameValue(sent: unknown, stored: string | null | undefined): boolean {
   if (sent === undefined || sent === null)
     return (stored ?? undefined) === undefined || String(stored).length > KEY_LENGTH_MAX
@@ -152,7 +175,10 @@ function nameOf({ kind, table, keys, sets, columns, locks, computes, yields, cou
   return digest([kind, table, searched.toSorted(), sets, locks, computes, yields, counts]).slice(0, 12)
 }
 
-/** Within the transaction of a test, the outermost savepoints stand for the transactions of the application. */
+/**
+ * If a test wraps the call in a transaction, the application's transactions run as savepoints. Replaces the outermost
+ * savepoints by BEGIN and COMMIT, as production would send them.
+ */
 function withTestTransactionsAsReal(statements: readonly StepStatement[]): StepStatement[] {
   let [isOpen, outermost] = [false, undefined as string | undefined]
   return statements.map((one) => {
@@ -172,17 +198,25 @@ export function conflicts(a: Use, b: Use): boolean {
   return (a.locks && b.locks) || (a.writes && changesColumnsOf(a, b)) || (b.writes && changesColumnsOf(b, a))
 }
 
-/** True if the id of the new row is generated, or if `onAnyRow` has removed the keys that would tell. */
+/**
+ * True if the insert cannot have made the one existing row that the other use looks up. The insert has a generated id,
+ * and the look-up is by primary key. A look-up whose keys `onAnyRow` has removed is assumed to be by primary key.
+ */
 function addsOtherRow(insert: Use, { isPinned, keys, primaryKey }: Use): boolean {
   return (
     insert.inserts && isPinned && !insert.keys.has(primaryKey) && (keys.has(primaryKey) || keys.size === 0)
   )
 }
 
-/** Returns the tables in which the statements of two calls, which have run on `state`, conflict on a row. */
+/**
+ * Returns the tables in which two calls conflict on a common row.
+ * @param sent the statements of each call
+ * @param state the rows before both calls
+ */
 export function tablesMet(sent: readonly (readonly StepStatement[])[], state: DatabaseState): string[] {
   const [own = [], other = []] = sent.map((statements) => usesOf({ statements, state }))
-  // One call may name its row by id, and the other by slug. A write may also move a row into the other's search.
+  // Compare the matched rows and not the keys, because one call may name a row by id, and the other by slug. An update
+  // of a column by which the other call searches also counts, because it can add a row to that result.
   const enters = (write: Use, { keys }: Use) => write.sets?.some((column) => keys.has(column)) === true
   const sharesRow = (a: Use, b: Use): boolean =>
     a.rows.length === 0 ||
@@ -228,7 +262,7 @@ function indexOf(rows: readonly Row[], column: string): ReadonlyMap<string | und
   return index
 }
 
-/** Returns a key in one spelling. Some drivers send a UUID without its hyphens. */
+/** Normalizes a key, so that equal keys have equal texts. For example, some drivers send a UUID without its hyphens. */
 export function comparable(value: unknown): string | undefined {
   const text = keyText(value)
   return text?.length === 36 ? text.replaceAll('-', '') : text

@@ -2,9 +2,12 @@
  * Recognizes the tables in which a library keeps a copy of each version of a row, as SQLAlchemy-Continuum,
  * django-simple-history and Hibernate Envers do. Pure.
  *
- * Almost any two writes leave such a table in a state that no serial order has, although the rows themselves are
- * right. If they are not, their own table shows it. So the search neither interrupts a call for these tables, nor
- * compares them. A ledger is not one of them: it has an amount, or a key of its own under the name of the row's key.
+ * Almost any two concurrent writes leave such a table in a state that no serial order has, even if the original rows
+ * are right. If the original rows are wrong, their own table shows it. So the search neither interrupts a call for the
+ * version tables, nor compares them.
+ *
+ * A ledger must not be mistaken for a version table. It differs by an extra column such as an amount, or by a primary
+ * key that has the name of one of the original table's columns.
  */
 import { isBookkeeping } from '../../sql/accesses.ts'
 import type { SqlCatalog } from '../../sql/catalog.ts'
@@ -16,7 +19,10 @@ const METADATA = /(^|_)(id|type|operation|action|date|time|at|by|reason|user|ver
 
 const known = new WeakMap<SqlCatalog, ReadonlySet<string>>()
 
-/** Returns the names of these tables, without their schemas, and those of the tables that number their changes. */
+/**
+ * Returns the names of the version tables, without their schemas. Includes a table in which the library numbers its
+ * changes, such as `transaction` of SQLAlchemy-Continuum.
+ */
 export function versionTablesOf({
   tables,
   catalog,

@@ -1,4 +1,7 @@
-/** The address that clients use while `hunt --serve` records. It accepts HTTP and Thrift on one port. */
+/**
+ * The port to which clients send their requests while `hunt --serve` records. It accepts both HTTP and Thrift, and
+ * forwards each request to the application.
+ */
 import http from 'node:http'
 import { connect, createServer, type Socket } from 'node:net'
 import { buffer } from 'node:stream/consumers'

@@ -14,7 +14,10 @@ export interface Response {
   readonly body: string
 }
 
-/** @param agent by default, each request has its own connection, because a server may close an idle one */
+/**
+ * Sends the request to this local port.
+ * @param agent reuses connections. By default, each request gets its own, because a server may close an idle one.
+ */
 export async function send(
   port: number,
   request: HttpRequest,
@@ -23,7 +26,7 @@ export async function send(
   const { method, url: path, body, encoding } = request
   const sent = Buffer.from(body, encoding)
   if (method === THRIFT) return sendThrift(port, sent)
-  // The default host would contain the port, which differs between the copies.
+  // Send a fixed Host header. Node's default would contain the port, which differs between the application's copies.
   const headers = {
     host: 'localhost',
     ...request.headers,

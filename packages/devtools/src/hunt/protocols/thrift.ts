@@ -1,4 +1,6 @@
-/** Reads Thrift's binary protocol, framed or buffered. It needs no IDL, so fields are known by their ids. */
+/**
+ * Reads Thrift's binary protocol, framed or buffered. Without the service's IDL, fields are named by their numeric ids.
+ */
 import type { Socket } from 'node:net'
 
 export interface ThriftMessage {
@@ -19,7 +21,7 @@ export function isThrift(start: Buffer): boolean {
   return start[0] === VERSION || start[0] === 0
 }
 
-/** Returns undefined if bytes are missing. */
+/** Reads the first message in `bytes`. Returns undefined if that message is not complete yet. */
 export function readThrift(bytes: Buffer): ThriftMessage | undefined {
   let at = bytes[0] === VERSION ? 0 : 4
   const invalid = (what: string): Error => new Error(`not a message of Thrift's binary protocol: ${what}`)

@@ -1,6 +1,6 @@
 /**
- * Redirects a command to clones of the user's databases. A database is cloned at the first connection to it.
- * The name of a clone contains the machine and the process, so that a later hunt can remove what kill -9 left.
+ * Redirects a command to clones of the user's databases. A database is cloned at the first connection to it. The name
+ * of a clone identifies the machine and the process, so that a later hunt can drop the clones of a killed one.
  */
 import { hostname } from 'node:os'
 import { errorText, HoldfastError } from 'holdfast/internal'
@@ -10,18 +10,31 @@ import { databaseCommandOf } from '../../sql/rewrite.ts'
 import { type DatabaseAddress, databaseName, digest } from '../model.ts'
 import { connectTo, withClient } from './upstream.ts'
 
-/** A statement without an effect. Some drivers reject the reply to an empty one. */
+/** A statement without an effect, to send in place of a suppressed one. Some drivers reject the reply to empty SQL. */
 export const NO_OPERATION = 'unlisten holdfast'
 
+/**
+ * Describes the current database, before it is cloned:
+ * - `hasObjects` is true if the user has created a relation, a function or a schema in it.
+ * - `template` and `empty` are the options of CREATE DATABASE for a full clone and for an empty one.
+ * - `settings` has its settings from ALTER DATABASE and ALTER ROLE, which a clone does not inherit.
+ * - `clones` lists the databases whose names start with $1, so that abandoned clones can be dropped.
+ */
 const SOURCE = `
-  select exists (select from pg_class where oid >= 16384) or exists (select from pg_proc where oid >= 16384)
+  select exists (select from pg_class where oid >= 16384)
+      or exists (select from pg_proc where oid >= 16384)
       or exists (select from pg_namespace where oid >= 16384) as "hasObjects",
-    format('template template0 encoding %L lc_collate %L lc_ctype %L', pg_encoding_to_char(encoding), datcollate, datctype) as empty,
+    format('template template0 encoding %L lc_collate %L lc_ctype %L',
+      pg_encoding_to_char(encoding), datcollate, datctype) as empty,
     format('template %I', datname) as template,
-    array(select unnest(setconfig) from pg_db_role_setting where setdatabase = d.oid
-      and setrole in (0, quote_ident(session_user)::regrole) order by setrole) as settings,
+    array(select unnest(setconfig)
+      from pg_db_role_setting
+      where setdatabase = d.oid
+        and setrole in (0, quote_ident(session_user)::regrole)
+      order by setrole) as settings,
     array(select datname::text from pg_database where starts_with(datname, $1)) as clones
-  from pg_database d where datname = current_database()`
+  from pg_database d
+  where datname = current_database()`
 
 const MISSING: Readonly<Record<string, string>> = {
   '42501': 'its user needs the right CREATEDB, and must own it',
@@ -37,9 +50,9 @@ const prefix = (): string => `holdfast_hunt_${digest(hostname()).slice(0, 8)}_`
 export class Clones {
   readonly #sourceOf: (address: DatabaseAddress) => Promise<string | undefined>
   readonly #current = new Map<string, Promise<string>>()
-  /** Each clone, with an address from which it can be dropped. */
+  /** Maps the name of each clone to an address from which the clone can be dropped. */
   readonly #all = new Map<string, DatabaseAddress>()
-  /** The databases that the command has created, as test runners do. */
+  /** The clones that stand for databases which the command has created itself, as test runners do. */
   readonly #created = new Set<string>()
   /** The reason why a clone could not be made. */
   failure: Error | undefined
@@ -48,7 +61,11 @@ export class Clones {
     this.#sourceOf = sourceOf
   }
 
-  /** Returns clones of these clones. If the tests have created the database `used`, it stands for every name. */
+  /**
+   * Returns a new set of clones, which are copied from these clones and not from the user's databases.
+   * @param used the clone that the recording has used. If the tests have created it, every new clone is copied from it,
+   *   because the tests may give their database another name in each run.
+   */
   derive(used = ''): Clones {
     return new Clones(async (address) =>
       this.#created.has(used) ? used : this.#current.get(databaseName(address)),
@@ -74,7 +91,7 @@ export class Clones {
     const command = databaseCommandOf(sql)
     if (command === undefined) return undefined
     const { action, name, template, renamed } = command
-    // A dropped clone stays until the end, because the search needs its schema.
+    // Ignore a DROP DATABASE, because the search still needs the clone's schema. `drop` removes the clone at the end.
     if (action === 'drop') return NO_OPERATION
     const cloneOf = async (database: string) => (await this.of({ ...from, database })).database
     if (action === 'alter') return renamed(await cloneOf(name))
@@ -92,7 +109,8 @@ export class Clones {
       await client.query(`drop database if exists ${name} with (force)`).finally(() => client.end())
     })
     this.#all.clear()
-    await Promise.allSettled(drops) // The next hunt removes what remains.
+    // Ignore failures. The next hunt drops any clones that remain.
+    await Promise.allSettled(drops)
   }
 
   #newName(address: DatabaseAddress): string {
@@ -132,7 +150,8 @@ async function dropAbandoned(client: RawClient, clones: readonly string[]): Prom
   for (const name of clones) {
     const pid = /^(\d+)_\d+$/.exec(name.slice(prefix().length))?.[1]
     if (pid !== undefined && !isRunning(Number(pid)))
-      await client.query(`drop database if exists ${name}`).catch(() => {}) // It may belong to another user.
+      // Ignore a failure: the clone may belong to another user.
+      await client.query(`drop database if exists ${name}`).catch(() => {})
   }
 }
 

@@ -3,7 +3,7 @@
  * @see https://www.postgresql.org/docs/current/protocol-message-formats.html
  */
 
-/** PostgreSQL's own limit. */
+/** PostgreSQL's own limit on the size of a message. */
 const MAX_MESSAGE_BYTES = 2 ** 30
 
 export function int32(value: number): Buffer {
@@ -81,7 +81,9 @@ export class Splitter {
     this.#bytes += chunk.length
   }
 
-  /** Returns the next message if it is complete. The first messages of a client have no type. */
+  /**
+   * Returns the next message if it is complete. Pass false for a client's startup messages, which have no type byte.
+   */
   next(hasType = true): Buffer | undefined {
     const start = hasType ? 1 : 0
     if (this.#bytes < start + 4) return undefined

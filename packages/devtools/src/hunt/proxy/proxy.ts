@@ -1,4 +1,10 @@
-/** The PostgreSQL proxy of one launched command. It has one loopback port per server and adapter. */
+/**
+ * The PostgreSQL proxy of one launched command. It has one loopback port for each database server and each process of
+ * the application that asks for one, so that the port tells which process has connected.
+ *
+ * A *clone* is a temporary copy of a database. A *fork* is a forked Python or Ruby test process that repeats one call.
+ * It cannot share its parent's connections, so it reconnects, and the proxy restores the state of each session.
+ */
 import { once } from 'node:events'
 import { existsSync } from 'node:fs'
 import { type AddressInfo, connect, createServer, type Server, type Socket } from 'node:net'
@@ -9,21 +15,21 @@ import { type Group, type Login, type SavedSession, Session } from './session.ts
 import { openUpstream, type Upstream } from './upstream.ts'
 
 export interface ProxyHandler {
-  /** Runs before the client learns that it has logged in. */
+  /** Runs during a login, before the client is told that it has succeeded. */
   connects?(target: DatabaseAddress, login: Login): Promise<void>
   handle(session: Session, group: Group): Promise<void>
-  /** Delays the end of the server's session after the client has left. */
+  /** Runs after the client has left. The session on the server stays open until the returned promise resolves. */
   closing?(session: Session): Promise<void> | undefined
 }
 
-/** Leads connections, and commands such as CREATE DATABASE, to clones. */
+/** Redirects connections, and commands such as CREATE DATABASE, to clones. */
 interface Clones {
   of(address: DatabaseAddress): Promise<DatabaseAddress>
   confine(sql: string, from: DatabaseAddress): Promise<string | undefined>
 }
 
 const [CANCEL, SSL, GSS] = [80_877_102, 80_877_103, 80_877_104]
-/** Our own start of a connection, with which a fork continues a saved session. */
+/** Holdfast's own code for a startup message. A fork sends it in place of a login, to continue a saved session. */
 const RESUME = 80_877_200
 const CLEARTEXT_PASSWORD = 3
 
@@ -34,7 +40,7 @@ export async function listenOnLoopback(server: Server): Promise<number> {
 
 export class PgProxy {
   readonly sessions = new Set<Session>()
-  /** Each database with the adapters that have connected to it, the most recently opened last. */
+  /** Each database that clients have used, with the processes that have connected to it. The latest one comes last. */
   readonly logins = new Map<string, UsedDatabase & { readonly owners: Set<object | undefined> }>()
   /** The last reason why a client could not log in. */
   failure: unknown
@@ -42,9 +48,12 @@ export class PgProxy {
   readonly #clones: Clones | undefined
   readonly #warn: (text: string) => void
   readonly #routes = new Map<number, { readonly listener: Server; readonly server: ServerAddress }>()
-  /** Set if the clients are forks. */
+  /** The sessions that a client can ask to continue. Set only if the clients are forks. */
   readonly #saved: readonly (SavedSession | undefined)[] | undefined
-  /** For each login, the connection of the last fork. A new one would have to read the catalog again. */
+  /**
+   * For each set of login parameters, the server connection of the last fork, which the next fork reuses. A new
+   * connection would be slower, because PostgreSQL would have to load its catalog caches again.
+   */
   readonly #spares = new Map<string, Upstream>()
   readonly #clients = new Set<Socket>()
 
@@ -61,7 +70,10 @@ export class PgProxy {
     this.#warn = warn
   }
 
-  /** Opens a port that leads to `given`, which may itself be a port of this proxy. */
+  /**
+   * Opens a proxy port for the server `given`, and returns it. If `given` is already a port of this proxy, the new port
+   * leads to the same real server.
+   */
   async route(given: ServerAddress, owner?: object): Promise<number> {
     const server = this.#routes.get(given.port)?.server ?? withDefaultHost(given)
     const listener = createServer({ noDelay: true }, (client) => {
@@ -107,7 +119,8 @@ export class PgProxy {
     try {
       if (saved === undefined) client.write(upstream.greeting)
       else await session.restore(saved)
-      // The host may have replaced the clone during the login, before it could move this session.
+      // A search moves all sessions of its second copy of the application to the clone of the first. A session that was
+      // still logging in has missed that move, so check its clone again.
       const target = (await this.#clones?.of(login.address)) ?? session.target
       if (target.database !== session.target.database) await session.moveTo(target)
       await session.serve(incoming, (group) => this.#handle(session, group))
@@ -147,16 +160,16 @@ export class PgProxy {
   }
 }
 
-/** Without a host, libpq uses the Unix socket in the folder that it was built with. */
+/** Fills in an empty host as libpq would: with the folder of the server's Unix socket, or else with `localhost`. */
 function withDefaultHost(server: ServerAddress): ServerAddress {
   const folder = ['/var/run/postgresql', '/tmp'].find((one) => existsSync(`${one}/.s.PGSQL.${server.port}`))
   return { ...server, host: server.host || (folder ?? 'localhost') }
 }
 
 /**
- * Reads the startup message, and declines TLS. The password is asked for only if the server wants one. It is
- * asked for in clear text, because `hunt` needs its own connections to the same database.
- * For a fork, returns the number of its saved session.
+ * Reads the startup message, and declines TLS. The client is asked for its password only if the server wants one. It is
+ * asked for clear text, because `hunt` needs the password for its own connections to the same database. For a fork,
+ * returns the number of its saved session instead.
  */
 async function readLogin(
   client: Socket,
@@ -176,7 +189,7 @@ async function readLogin(
   let hello = await next(false)
   for (; [SSL, GSS].includes(hello.readInt32BE(4)); hello = await next(false)) client.write('N')
   if (hello.readInt32BE(4) === RESUME) {
-    // Most connections of a pool stay unused, and need no session.
+    // A fork reconnects its whole pool, but uses few of the connections. Restore a session only once data arrives.
     if (client.bytesRead === hello.length)
       await new Promise((resolve) => client.once('data', resolve).once('close', resolve))
     return client.destroyed ? undefined : hello.readInt32BE(8)

@@ -1,4 +1,7 @@
-/** Decodes values for prediction, sorting and reports. The application always receives the server's bytes. */
+/**
+ * Decodes PostgreSQL's values, so that the hunt can analyze, sort and report them. The application never gets the
+ * decoded values, but always the server's own bytes.
+ */
 import { errorMessage, message, Reader, typeOf } from './messages.ts'
 
 export interface Field {
@@ -9,7 +12,7 @@ export interface Field {
 /** The server's replies to one statement. */
 export interface WireResult {
   readonly messages: readonly Buffer[]
-  /** The caller may change the order. */
+  /** The decoded rows. If the caller reorders them, `encodeResult` sends them to the client in the new order. */
   readonly rows: Record<string, unknown>[]
   rowCount: number | null
   command?: string
@@ -22,11 +25,11 @@ const TIMESTAMPS = [1114, 1184]
 const TEXTS = [19, 25, 114, 1042, 1043]
 const POSTGRES_EPOCH_MS = Date.UTC(2000, 0)
 
-/** The message from which a row or an error was decoded. */
+/** Maps each decoded row or error to the server's message, so that `encodeResult` can send the original bytes. */
 const sources = new WeakMap<object, Buffer>()
 
 function fromText(text: string, oid: number): unknown {
-  // Many drivers do not declare the types of parameters.
+  // Many drivers do not declare the types of parameters (oid 0). Treat such a value as a number if it looks like one.
   if ((oid === 0 || INTEGERS.includes(oid)) && /^(0|-?[1-9]\d{0,14})$/.test(text)) return Number(text)
   if (oid === BOOLEAN) return /^[t1]/.test(text)
   return TIMESTAMPS.includes(oid) && /^\d/.test(text) ? new Date(text) : text
@@ -91,7 +94,10 @@ export function resultOf(
   return result
 }
 
-/** Encodes a result with its present error and order of rows. `status` replaces the transaction status. */
+/**
+ * Returns the bytes to send to the client, with the result's current `error` and order of `rows`. If `status` is set,
+ * it replaces the transaction status that the server has reported.
+ */
 export function encodeResult({ messages, rows, error }: WireResult, status: string | undefined): Buffer {
   let at = 0
   const out = messages.flatMap((bytes) => {

@@ -1,6 +1,9 @@
 /**
  * One connection of the application through the proxy. The session cuts the client's messages into
  * statements, one per Query or Execute. Its handler decides when each runs, and when the client gets the reply.
+ *
+ * A *fork* is a forked Python or Ruby test process that repeats one call. It gets a new connection, on which the saved
+ * state of its test's session is restored.
  */
 import type { Socket } from 'node:net'
 import type { DriverClient, Frame } from '../../race/scheduler/task.ts'
@@ -9,14 +12,14 @@ import { malformed, message, Reader, Splitter, typeOf } from './messages.ts'
 import { decodeValues, encodeResult, type Field, fieldsOf, resultOf, type WireResult } from './results.ts'
 import { openUpstream, type Upstream } from './upstream.ts'
 
-/** The Node adapter's description of the statements that follow. */
+/** Describes the statements that follow. The Node adapter, which runs inside the application, sends it before them. */
 export interface Note {
   readonly frames?: readonly Frame[]
-  /** The recorded call in whose asynchronous context they were sent. */
+  /** The id of the recorded call in whose asynchronous context the statements were sent. */
   readonly call?: number
-  /** In a search, true if they were sent in the context of a request. */
+  /** During a search, true if the statements were sent in the asynchronous context of a request. */
   readonly isInRequest?: boolean
-  /** The operation that has sent them, if two may run in this process. */
+  /** If both calls of a search run in this process, says which of them has sent the statements. */
   readonly lane?: Lane | undefined
 }
 
@@ -28,8 +31,8 @@ export interface Group {
   readonly values: readonly unknown[]
   readonly note: Note
   /**
-   * Sends the messages, with `sql` in place of the client's text. With `holdsCommit`, a statement outside a
-   * transaction stays uncommitted: until the client's Sync, or after a Query until the caller commits.
+   * Sends the messages to the server. `sql` replaces the client's text. With `holdsCommit`, a statement outside a
+   * transaction is not committed at once: an Execute waits for the client's Sync, and a Query for the caller's COMMIT.
    */
   run(options?: { readonly sql?: string | undefined; readonly holdsCommit?: boolean }): Promise<WireResult>
 }
@@ -61,7 +64,7 @@ export interface Login {
   /** The database as the application has named it. */
   readonly address: DatabaseAddress
   readonly parameters: Readonly<Record<string, string>>
-  /** The adapter that has redirected the connection, if any. */
+  /** Identifies the application's process, if its adapter has redirected this connection to the proxy. */
   readonly owner: object | undefined
 }
 
@@ -71,9 +74,9 @@ export interface SavedSession {
   readonly settings: readonly string[]
   readonly prepared: ReadonlyMap<string, Prepared>
   readonly isInTransaction: boolean
-  /** True if the transaction belongs to the test, and the outermost savepoints stand for those of the application. */
+  /** True if the open transaction belongs to the test. The application's own transactions then arrive as savepoints. */
   isHeldByTest?: boolean
-  /** True if the call would not rely on its library to begin a transaction. */
+  /** True if the call sends its own BEGIN or savepoint. False if it relies on its driver to begin a transaction. */
   beginsItself?: boolean
 }
 
@@ -82,9 +85,12 @@ const SETTINGS = `select format('select set_config(%L, %L, false)', name, settin
 const [SYNC, FLUSH] = [message('S'), message('H')]
 /** Every message that a client may send after its login. */
 const CLIENT_TYPES = `BCDEFHPQSXcdf${NOTE_MESSAGE}`
-/** Sync, Flush, Query, FunctionCall and Terminate. A client sends nothing more until it has a reply. */
+/**
+ * Sync, Flush, Query, FunctionCall and Terminate. After one of these, a client may wait for the replies, so the queued
+ * messages must be handled.
+ */
 const ENDS_BATCH = 'SHQFX'
-/** A batch is also cut after each Execute. */
+/** The messages that end a `Group`: those of `ENDS_BATCH`, and Execute, so that a group has at most one statement. */
 const ENDS_GROUP = `E${ENDS_BATCH}`
 /** Execute and Query. */
 const RUNS_SQL = 'EQ'
@@ -92,13 +98,16 @@ const RUNS_SQL = 'EQ'
 const AWAITS_READY = 'SQF'
 /** Parse, Bind, Describe, Execute and Close. Each gets one of `FINAL_REPLIES`. */
 const EXTENDED_QUERY = 'PBDEC'
-/** These begin with the name of a statement or a portal. Query begins with its SQL. */
+/** The messages whose first field is a string: the name of a statement or a portal, or the SQL of a Query. */
 const STARTS_WITH_TEXT = `Q${EXTENDED_QUERY}`
 /** CopyDone, CopyData and CopyFail. */
 const COPY_STREAM = 'cdf'
 /** Sync and Flush. */
 const IGNORED_DURING_COPY = 'SH'
-/** ParseComplete, BindComplete, CloseComplete, RowDescription, NoData, CommandComplete, EmptyQueryResponse and PortalSuspended. */
+/**
+ * The replies that complete one message of the extended protocol: ParseComplete, BindComplete, CloseComplete,
+ * RowDescription, NoData, CommandComplete, EmptyQueryResponse and PortalSuspended.
+ */
 const FINAL_REPLIES = '123TnCIs'
 /** CloseComplete and ParseComplete. */
 const REPLIES_TO_OWN_PARSE = '31'
@@ -108,16 +117,19 @@ const isOneOf = (types: string) => (bytes: Buffer | undefined) => types.includes
 
 export class Session implements DriverClient {
   readonly login: Login
-  /** The server's transaction status. */
+  /** The server's transaction status: `I` for idle, `T` in a transaction, and `E` in a failed transaction. */
   status = 'I'
   /** True between an Execute outside a transaction and the Sync that commits it. */
   isImplicit = false
-  /** Tells the scheduler that the locks of the session may be free. */
+  /** `_ending` and `_ended` are named as in a client of `pg`. They tell the scheduler that the locks may be free. */
   _ending = false
   _ended = false
-  /** Set while a fork believes that it is in a transaction of its test. Holds the savepoints that it has made since. */
+  /** Set while a fork believes that it is still in its test's transaction. Holds the savepoints made since the fork. */
   ownSavepoints: Set<string> | undefined
-  /** True if a transaction stands in for that of a test. Nothing in the fork may commit it. */
+  /**
+   * True if the proxy has begun a transaction in place of the test's. The fork's code may never commit it, so the
+   * search ends it after the response.
+   */
   isStandIn = false
   readonly #client: Socket
   #upstream: Upstream
@@ -127,9 +139,11 @@ export class Session implements DriverClient {
   #listeners: Record<string, (chunk: Buffer) => void> = {}
   #note: Note = {}
   #exchange: Exchange | undefined
-  /** Keeps our own SQL from overlapping with that of the client. */
+  /**
+   * The end of the queue of work on this connection. It keeps the proxy's own SQL from overlapping with the client's.
+   */
   #last: Promise<unknown> = Promise.resolve()
-  /** After an error, the server ignores everything up to the next Sync. */
+  /** True from an error until the next Sync, because the server ignores all messages in between. */
   #skips = false
   #isCopying = false
   #failure: unknown
@@ -197,7 +211,7 @@ export class Session implements DriverClient {
     )
   }
 
-  /** Runs a statement for the proxy. It is named, so that the client's unnamed statement stays intact. */
+  /** Runs the proxy's own SQL. Uses a named prepared statement, so that the client's unnamed one stays intact. */
   query(text: string): Promise<WireResult> {
     const execute = [
       message('B', `\0holdfast${'\0'.repeat(7)}`),
@@ -254,7 +268,9 @@ export class Session implements DriverClient {
     })
   }
 
-  /** Ends the session, and returns its connection to the server in the state of a new one. */
+  /**
+   * Ends the session, but keeps its connection to the server open. Resets that connection, and returns it for reuse.
+   */
   release(): Promise<Upstream> {
     this._ending = true
     return this.borrow(async (query) => {
@@ -344,7 +360,8 @@ export class Session implements DriverClient {
       const isRewritten = sql !== undefined && portal !== undefined
       const sent = isRewritten ? rewritten(messages, sql, portal.prepared) : messages
       const replies = await this.#inTurn(() => this.#execute(sent, holdsCommit))
-      // The client does not expect the replies to the Close and the Parse of our statement.
+      // Rewritten SQL needs an extra Close and Parse. Drop the replies to those, because the client does not expect
+      // them.
       const added = isRewritten && type === 'E' ? [...REPLIES_TO_OWN_PARSE] : []
       const shown = replies.filter((bytes) => typeOf(bytes) !== added[0] || !added.shift())
       if (described !== undefined) describe(described, shown)
@@ -361,7 +378,7 @@ export class Session implements DriverClient {
     if (isExecute) this.isImplicit = this.status === 'I'
     const syncs = isExecute && !holdsCommit && typeOf(this.#queue[0]) === 'S'
     const replies = await this.#send([...messages, ...this.#queue.splice(0, syncs ? 1 : 0)])
-    // After an error, go on to the Sync, because the locks are free only then.
+    // After an error, send the client's queued Sync at once. The server releases the locks only at that Sync.
     const skipped = this.#queue.splice(0, this.#skips ? this.#queue.findIndex(isOneOf('S')) + 1 : 0)
     return skipped.length === 0 ? replies : [...replies, ...(await this.#send([SYNC]))]
   }

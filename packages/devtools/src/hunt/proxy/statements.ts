@@ -2,7 +2,9 @@ import type { Frame } from '../../race/scheduler/task.ts'
 import { withoutComments } from '../../sql/format.ts'
 import type { Group } from './session.ts'
 
-/** The Python adapter appends this comment, with the call stack as JSON in Base64. */
+/**
+ * The Python and Ruby adapters append an SQL comment that starts like this. It holds the call stack, as JSON in Base64.
+ */
 const TRAILER = '\n/*holdfast='
 
 export interface WireStatement {

@@ -13,7 +13,7 @@ class QuietClient extends pg.Client {
   }
 }
 
-/** The server has no rule for this client. It may have one for the same client with TLS. */
+/** The SQLSTATE for a client that no line of `pg_hba.conf` admits. The server may admit the same client with TLS. */
 const NO_ACCESS_RULE = '28000'
 
 export async function connectTo(
@@ -28,7 +28,8 @@ export async function connectTo(
   } catch (error) {
     client.connection.stream.destroy()
     if ((error as { code?: string }).code !== NO_ACCESS_RULE || address.ssl) throw error
-    const ssl = { rejectUnauthorized: false } // as libpq does by default
+    // Do not verify the certificate, as libpq does not by default.
+    const ssl = { rejectUnauthorized: false }
     const secure = await connectTo({ ...address, ssl }, prepare).catch(() => Promise.reject(error))
     address.ssl = ssl
     return secure
@@ -47,7 +48,10 @@ export async function withClient<T>(
   }
 }
 
-/** Returns what the explorer needs to open its control connection. The connection ends with its clone. */
+/**
+ * Returns a minimal pool, from which the search engine of `race` opens its own connection. That connection is not
+ * closed, and ends when the cloned database is dropped.
+ */
 export function storeOf(address: DatabaseAddress): PoolLike {
   return { Client: QuietClient, options: address, spares: [] } as unknown as PoolLike
 }

@@ -6,7 +6,10 @@ import type { SqlCatalog } from '../../sql/catalog.ts'
 import { shapeOf } from '../../sql/format.ts'
 import { digest, type RecordedCall } from '../model.ts'
 
-/** Omits the control of transactions, because the names of savepoints vary. */
+/**
+ * Returns the call's distinct statements, without their values. Omits savepoints, whose names vary, and plain BEGIN,
+ * COMMIT and ROLLBACK.
+ */
 export function shapesOf({ statements }: { readonly statements: readonly StepStatement[] }): string[] {
   const isControl = (one: StepStatement) =>
     statementsOf(one).every(
@@ -16,7 +19,7 @@ export function shapesOf({ statements }: { readonly statements: readonly StepSta
   return [...new Set(statements.flatMap((one) => (isControl(one) ? [] : shapeOf(one.text))))]
 }
 
-/** Calls are of one kind if they send the same SQL, whatever their URLs. */
+/** Returns a hash that is equal for calls that send the same SQL, whatever their URLs and values. */
 export function kindOf(call: RecordedCall): string {
   return digest(shapesOf(call))
 }
@@ -31,7 +34,10 @@ export function writtenTables(statements: readonly StepStatement[], catalog: Sql
   return [...new Set(writes.map(({ table }) => table))].filter((table) => table !== ANY_TABLE)
 }
 
-/** Takes the first item of each kind, then the second of each kind, and so on. `limit` drops no kind. */
+/**
+ * Takes the first item of each kind, then the second of each kind, and so on, up to `limit` items. The first item of
+ * each kind is always taken, even beyond `limit`.
+ */
 export function varied<T>(items: readonly T[], kindOf: (item: T) => string, limit: number): T[] {
   return [...grouped(items, kindOf).values()]
     .flatMap((all) => all.map((item, round) => ({ item, round })))

@@ -14,13 +14,12 @@ interface ChannelMessage {
 const CLOSED = 'the application process has exited'
 
 /**
- * Two-way remote calls between the `holdfast` process and one application process, as lines of JSON.
- * The socket keeps a process
- * alive only while it waits for a reply.
+ * Two-way remote calls between the `holdfast` process and its *adapter*, the code that it loads into one process of the
+ * application. Messages are lines of JSON. The socket keeps a process alive only while it waits for a reply.
  */
 export class AdapterChannel {
   readonly closed: Promise<unknown>
-  /** Only the Node adapter answers calls. */
+  /** True if the other side is a Node process. The Python and Ruby adapters make calls, but do not answer any. */
   isNode = false
   readonly #socket: Socket
   readonly #handlers: Handlers
@@ -31,7 +30,8 @@ export class AdapterChannel {
     this.#socket = socket.unref()
     this.#handlers = handlers
     this.closed = new Promise((resolve) => socket.on('close', resolve))
-    socket.on('error', () => {}) // `close` follows
+    // An error is always followed by `close`, which rejects the pending calls.
+    socket.on('error', () => {})
     socket.on('close', () => {
       for (const settle of this.#waiting.values()) settle({ error: CLOSED })
     })

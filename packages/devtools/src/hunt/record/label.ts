@@ -5,9 +5,9 @@ import { literalsOf } from '../../sql/format.ts'
 import type { RecordedCall } from '../model.ts'
 
 /**
- * Replaces the segments of a path that the call has passed to the database: `GET /users/ada.json` becomes
- * `GET /users/*.json`. Not every framework names its routes, and a label must stay the same from run to run,
- * because it names race files. Pure.
+ * Returns a name for the call's route. Replaces each segment of the path that the call has passed to the database, and
+ * that is therefore a parameter: `GET /users/ada.json` becomes `GET /users/*.json`. Not every framework names its
+ * routes, and the name must stay the same from run to run, because race files are named after it. Pure.
  */
 export function labelOf({
   name,
@@ -21,7 +21,8 @@ export function labelOf({
   const lookedUp = statements
     .flatMap((one) => accessesOf(one, EMPTY_CATALOG))
     .flatMap(({ kind, keys }) => (kind === 'insert' ? [] : [...keys.values()]))
-  // A route may use its own words as values, as `/orders/7/cancel` does if it logs its action.
+  // A plain word may be a fixed part of the route even if it is sent to the database, as when `/orders/7/cancel` logs
+  // its action. So a word counts only if the route's pattern is unknown, and a query has searched for the word.
   const isParameter = (text: string, at: number): boolean =>
     /^[a-z_-]*$/i.test(text)
       ? !route && at > 1 && text !== '' && lookedUp.includes(text.toLowerCase())

@@ -1,4 +1,7 @@
-/** Runs a command of the user behind a PostgreSQL proxy, with an adapter in each Node, Python and Ruby process. */
+/**
+ * Runs a command of the user behind a PostgreSQL proxy. Loads an *adapter* into each of its Node, Python and Ruby
+ * processes, which reports requests, redirects database connections, and blocks calls to other services.
+ */
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { cpSync, existsSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
@@ -16,18 +19,20 @@ import { LOCALHOST, NewLocalPorts } from './local-ports.ts'
 type Environment = Readonly<Record<string, string | undefined>>
 
 export interface Project {
-  /** The tests or the client. It may be empty if there is a server. */
+  /** The command that runs the tests, or a client of the server. It may be empty if `serve` is set. */
   readonly command: readonly string[]
   /** The shell command that starts the server. */
   readonly serve?: string | undefined
   readonly root: string
   readonly env: Environment
   readonly allow: readonly string[]
-  /** The local ports that listened when the hunt started. Undefined if the system does not tell. */
+  /** The local ports that were already listening when the hunt started. Undefined if the system does not tell. */
   readonly earlierPorts?: readonly number[] | undefined
   /** True if the database is on a temporary server. */
   readonly isTemporary?: boolean | undefined
-  /** The clones on which a server is recorded. Without a server, the command uses its databases as always. */
+  /**
+   * With `serve`, the cloned databases on which the recording runs. Otherwise it runs on the command's own databases.
+   */
   readonly clones?: Clones | undefined
   progress(text: string): void
 }
@@ -42,7 +47,10 @@ interface LaunchOptions {
 }
 
 export interface Launched {
-  /** Resolves with the exit code, or with null after a signal. Rejects if the command cannot start, or if an adapter stops the hunt. */
+  /**
+   * Resolves with the exit code, or with null after a signal. Rejects if the command cannot start, or if an adapter
+   * stops the hunt.
+   */
   readonly ended: Promise<number | null>
   readonly proxy: PgProxy
   readonly channels: ReadonlySet<AdapterChannel>
@@ -54,7 +62,10 @@ export interface Launched {
 
 const OUTPUT_MAX = 1_500
 const KILL_MS = 5_000
-/** Ends the command when its input closes, which happens even if `hunt` is killed. */
+/**
+ * A shell script that kills the command's process group ($1) and removes the temporary folder ($2) once the script's
+ * input closes. That happens when the `holdfast` process ends, even if it is killed.
+ */
 const WATCHDOG = 'read _; kill -9 "-$1"; rm -rf "$2"'
 
 export async function launch(project: Project, options: LaunchOptions): Promise<Launched> {
@@ -128,7 +139,8 @@ export async function launch(project: Project, options: LaunchOptions): Promise<
       ),
     )
   })
-  ended.catch(() => {}) // A caller may begin to wait for it only later.
+  // Avoid an unhandled rejection, because the caller may await `ended` only later.
+  ended.catch(() => {})
   const exited = once(child, 'exit').catch(() => {})
   const gone = () => Promise.all([exited, ...[...channels].map(({ closed }) => closed)])
   return {
@@ -160,7 +172,7 @@ function warnOnce(project: Project, text: string): void {
   warnings.set(project, shown.add(text))
 }
 
-/** Points the variables that name a PostgreSQL server to the proxy. Variables that are not set stay so. */
+/** Returns the variables that name a PostgreSQL server, changed to point to the proxy. Unset variables stay unset. */
 async function proxiedEnvironment(env: Environment, proxy: PgProxy): Promise<Environment> {
   const { DATABASE_URL: given = '', PGHOST, PGPORT, PGSSLMODE } = env
   const route = async (host = '', port = '', sslmode = PGSSLMODE): Promise<string> =>
@@ -183,7 +195,10 @@ async function proxiedEnvironment(env: Environment, proxy: PgProxy): Promise<Env
   return { ...proxied, ...(PGSSLMODE && { PGSSLMODE: 'disable' }) }
 }
 
-/** Loads the adapters. A script may overwrite NODE_OPTIONS, so a `node` first in PATH sets it again. */
+/**
+ * Returns the variables that load the Node and Python adapters. A script may overwrite NODE_OPTIONS, so a wrapper named
+ * `node` is put first in PATH, and sets that variable again.
+ */
 function adapterEnvironment(
   { PATH = '', PYTHONPATH, NODE_OPTIONS = '' }: Environment,
   folder: string,
@@ -204,7 +219,10 @@ function adapterEnvironment(
   }
 }
 
-/** Spring would run the tests in a process without the adapter. Calls are recorded one at a time anyway. */
+/**
+ * Returns the variables that load the Ruby adapter. Disables Rails's preloader Spring, which would run the tests in a
+ * process without the adapter. Also disables parallel tests, because calls are recorded one at a time anyway.
+ */
 function railsEnvironment({ RUBYOPT = '' }: Environment, folder: string): Environment {
   return {
     RUBYOPT: `-r${join(folder, 'holdfast_hunt.rb')} ${RUBYOPT}`,

@@ -1,6 +1,6 @@
 /**
- * Decides which addresses `--allow localhost` admits: the ports of this machine that began to listen after the hunt started.
- * The tests have probably started those servers. A port that listened before may be a tunnel to production.
+ * Decides which addresses `--allow localhost` admits: the ports of this machine that began to listen after the hunt
+ * started. The tests have probably started those servers. A port that listened before may be a tunnel to production.
  */
 import programs from 'node:child_process'
 import { existsSync, readFileSync } from 'node:fs'
@@ -10,7 +10,7 @@ export const LOCALHOST = 'localhost'
 
 export const LOOPBACK = /^(localhost|127\.\d+\.\d+\.\d+|::1?|\[::1?]|0\.0\.0\.0)$/
 
-// The Node adapter later replaces this function by one that blocks programs.
+// Keep the original function. The Node adapter later replaces it by one that blocks the start of programs.
 const { execFileSync } = programs
 const LINUX_TABLES = ['/proc/net/tcp', '/proc/net/tcp6']
 
@@ -24,8 +24,8 @@ export class NewLocalPorts {
   }
 
   /**
-   * True if `target` is such a port. The port must be seen listening, because a firewall or Docker can forward a port
-   * without a socket, and such a port is missing from both lists.
+   * True if `target` is a local port that has begun to listen since the hunt started. Being absent from the earlier
+   * ports is not enough: a firewall or Docker can forward a port without a listening socket, so it is never listed.
    */
   has(target: string): boolean {
     const port = this.candidateOf(target)
@@ -53,7 +53,10 @@ export function listeningPorts(): number[] | undefined {
   }
 }
 
-/** Reads lines like `0: 0100007F:18EB 00000000:0000 0A …`. The numbers are hexadecimal, and the state 0A is LISTEN. */
+/**
+ * Reads Linux's lines, like `0: 0100007F:18EB 00000000:0000 0A …`. The numbers are hexadecimal, and the state 0A is
+ * LISTEN.
+ */
 function portsInProc(text: string): number[] {
   return [...text.matchAll(/^ *\d+: \w+:(\w+) \S+ 0A /gm)].map(([, port = '']) => Number.parseInt(port, 16))
 }

@@ -1,6 +1,10 @@
 /**
- * Records one ordinary run of the user's command. Calls run one at a time across all processes, so that the
- * database state before each call can be saved. A call is reported by an adapter, or passes the front of a server.
+ * Records one ordinary run of the user's command. A *call* is an HTTP request, a job or an operation. Calls run one at
+ * a time across all processes, so that the rows before each call can be saved.
+ *
+ * Calls are reported by an *adapter*, the code that the hunt loads into each process. With --serve, they can also
+ * arrive at a port that forwards them to the server (see `protocols/front.ts`). A *poller* is background work that
+ * sends SQL on a timer. Its statements must not be attributed to a call.
  */
 
 import { setTimeout as delay } from 'node:timers/promises'
@@ -49,7 +53,7 @@ export interface HuntRecording {
   /** The exit code of the command. Undefined if the user stopped the command. */
   readonly exitCode: number | null | undefined
   readonly durationMs: number
-  /** Drivers for other databases that calls may have used. */
+  /** The drivers for databases other than PostgreSQL that calls may have used. Their SQL is not recorded. */
   readonly otherDrivers: readonly string[]
   /** The fixed ports on which Node processes have listened. */
   readonly ports: readonly number[]
@@ -58,16 +62,19 @@ export interface HuntRecording {
   readonly outsideWrites: readonly string[]
 }
 
-/** The first statement of a transaction tells a poller from a request. */
+/**
+ * A transaction of the application. `shape` is its first query, without values. If the same query also begins a
+ * transaction outside any call, both are assumed to come from a poller.
+ */
 interface Transaction {
   shape?: string
-  /** The call during which it began. */
+  /** The call during which the transaction began. */
   readonly call: Open | undefined
 }
 
 interface Open {
   readonly begun: CallStart
-  /** The adapter that has reported the call, or the server that got it. */
+  /** The adapter that has reported the call, or `server` if the call was forwarded to the server of --serve. */
   readonly source: AdapterChannel | 'server'
   readonly atMs: number
   readonly states: Map<string, DatabaseState>
@@ -81,7 +88,9 @@ interface Open {
   /** The outside services that the call has used, and that --allow does not admit. */
   readonly blocked: Set<string>
   readonly writes: WriteLog
-  /** The callers of the next statement, as an adapter has announced them. */
+  /**
+   * The call stack of the next statement. The Python and Ruby adapters report it just before they send the statement.
+   */
   frames?: readonly Frame[] | undefined
   ended?: CallEnd
   problem?: string
@@ -95,7 +104,7 @@ interface Open {
 const TURN_MS = { adapter: 1_000, server: 5_000 }
 const SHUTDOWN_MS = 5_000
 const START_MS = 120_000
-/** How long an idle server is watched for pollers. */
+/** After the last request to a server, the recording goes on for this long, to see which statements pollers send. */
 const IDLE_MS = 1_100
 /** Limits the statements per recorded call, because a request may start a poller that sends SQL forever. */
 const MAX_STATEMENTS = 5_000
@@ -308,7 +317,8 @@ class Recorder {
     const sessions = [...(this.#launched.tests?.proxy.sessions ?? [])]
     try {
       const state = await reader.read(sessions.filter(({ login }) => login.owner === call.source))
-      // Several connections may open at once. Only the first read precedes the statements of the call.
+      // If a call opens several connections at once, each starts a read. Keep the first result, because a later one may
+      // include the call's own writes.
       if (!call.states.has(name)) call.states.set(name, state)
     } catch (error) {
       call.problem = errorText(error)
@@ -318,7 +328,7 @@ class Recorder {
   #note(active: Open | undefined, session: Session, group: Group): void {
     if (group.sql === undefined) return
     const { text, values, frames } = statementOf(group)
-    // The Python adapter marks background work with its call stack.
+    // During a recording, the Python adapter appends a call stack to the SQL only if it comes from background work.
     const isMarked = frames !== undefined && group.note.frames === undefined
     const call = isMarked ? undefined : (active ?? this.#all[group.note.call ?? -1])
     const transaction = this.#transactions.get(session) ?? { call }
@@ -329,7 +339,9 @@ class Recorder {
       for (const table of writtenTables([{ task: '', text, values: [] }], EMPTY_CATALOG))
         this.#outsideWrites.add(table)
     if (call === undefined) return void (this.#all.length > 0 && this.#background.add(transaction))
-    // The code of a Python test waits for its request, and often starts transactions like those of requests.
+    // A statement surely belongs to the call if the Node adapter says so, or if a Python or Ruby test is waiting for
+    // the call. Such a test's own code often sends the same queries as a request, which would otherwise look like a
+    // poller's.
     const isCertain = group.note.call !== undefined || (call.source !== 'server' && !call.source.isNode)
     const statement = {
       task: '',
@@ -365,7 +377,8 @@ function callOf(call: Open, id: number, background: ReadonlySet<string>): Record
   if (second !== undefined) obstacles.add('uses more than one database')
   if (state === undefined)
     obstacles.add(`has no recorded rows (${problem ?? 'its database was not known yet'})`)
-  // Within the transaction of a test, each write may be a commit of the application.
+  // Count the transactions with a write. If a transaction began before the call, it belongs to the test and hides the
+  // application's commits, so each write in it counts as one commit.
   const commits = new Set(
     sent.flatMap((one) =>
       mayWrite(one.statement.text, catalog) ? (one.transaction.call === call ? one.transaction : one) : [],
@@ -392,7 +405,10 @@ function callOf(call: Open, id: number, background: ReadonlySet<string>): Record
   ]
 }
 
-/** Returns a parameter that may identify a row. Omitting the others can cause a needless search, but hides no race. */
+/**
+ * Returns a parameter as text if it may identify a row, and otherwise undefined. An unknown value is assumed to match
+ * any row, which can cause a needless search but hides no race.
+ */
 function keyValue(value: unknown): string | undefined {
   return typeof value === 'object' || String(value).length > KEY_LENGTH_MAX ? undefined : String(value)
 }

@@ -7,7 +7,10 @@ import { type DatabaseAddress, databaseName } from '../model.ts'
 import type { Session } from '../proxy/session.ts'
 import { connectTo } from '../proxy/upstream.ts'
 
-/** Idle connections are closed quickly, so that tests can drop or copy their database. */
+/**
+ * The reader closes its connection after this idle time, because a connection keeps tests from dropping or copying
+ * their database.
+ */
 const IDLE_MS = 200
 const READ_ATTEMPTS = 4
 /** Errors that a retry may fix: a table was locked, or the application dropped it during the read. */
@@ -26,8 +29,8 @@ export class RowReader {
   }
 
   /**
-   * Tests often keep their rows in a transaction that they roll back. Only their own connection sees those
-   * rows, so it is used if one of the `sessions` has a transaction open.
+   * Reads all rows. Tests often keep their rows in a transaction that they roll back, and only that connection sees
+   * them. So if one of the `sessions` has a transaction open, the rows are read through that session.
    */
   read(sessions: readonly Session[]): Promise<DatabaseState> {
     const result = this.#last.then(async () => {

@@ -38,10 +38,10 @@ const FORMS: Readonly<Record<string, (value: string) => string>> = {
 }
 
 const PLACEHOLDER = /\{\{env\.(\w+)(\|\w+)?\}\}/g
-/** Marks credentials of the scheme Basic that are stored decoded, because they contain a placeholder. */
+/** The prefix of an HTTP Basic header that is stored without Base64, so that a placeholder can replace its secret. */
 const DECODED_BASIC = 'Basic (decoded) '
 
-/** A short word such as `postgres` stays, because it could match unrelated text. */
+/** True if a secret is unusual enough to be replaced. A short word such as `postgres` could match unrelated text. */
 function isDistinctive(value: string): boolean {
   return value.length >= 16 || (value.length >= 8 && /\d/.test(value) && /\D/.test(value))
 }

@@ -13,12 +13,14 @@ export class WriteLog {
   readonly committed = new Set<string>()
   readonly #open = new Map<Session, Entry[]>()
 
-  /** The tables with a write that was not rolled back. The transaction of a test may still hold it. */
+  /**
+   * The tables with a write that was not rolled back. That includes writes that a test's open transaction still holds.
+   */
   get kept(): string[] {
     return [...new Set([...this.committed, ...tablesIn([...this.#open.values()].flat())])]
   }
 
-  /** Call this when the server has answered. */
+  /** Call this for each statement, once the server has answered it. */
   note(session: Session, sql: string, { error, command }: WireResult, catalog: SqlCatalog): void {
     const open = this.#open.get(session) ?? []
     this.#open.set(session, open)

@@ -15,7 +15,9 @@ export interface CallCoverage {
 
 export const NO_SQL = 'no SQL'
 const SEARCHED = 'searched'
-/** A call can be in several conflicts. The first of these texts that applies describes it. */
+/**
+ * The text for each result of a call's search. A call can be in several searches, and gets the first text that applies.
+ */
 export const STATES = {
   searched: SEARCHED,
   unknown: 'no verdict',
@@ -43,7 +45,8 @@ export function coverageOf(
   const reasonOf = (call: RecordedCall): string => {
     if (call.statements.length === 0) return NO_SQL
     if (call.status >= 400) return call.status < 500 ? 'refused' : 'failed'
-    // A route may have only conflicts that the calls of other routes stand for.
+    // A call counts as covered if a searched call sends the same SQL. It also counts if its route shares all its
+    // conflicts (possible races) with other routes, whose calls were searched in its place.
     const isCovered = kinds.has(kindOf(call)) || (suspected.has(call.name) && !represented.has(call.name))
     return isCovered ? STATES.clean : 'no conflict suspected'
   }

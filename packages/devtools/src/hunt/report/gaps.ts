@@ -1,4 +1,8 @@
-/** Lists the conflicts that the tests cannot decide. A hunt is incomplete until each is closed or accepted. Pure. */
+/**
+ * Lists the *gaps*: the conflicts, or possible races, that the hunt cannot decide with the existing tests. Usually no
+ * test makes the two routes *meet*, that is, use a common row. A hunt is incomplete until the user has closed each gap
+ * with a test, or has accepted it. Pure.
+ */
 import { ANY_TABLE } from '../../sql/accesses.ts'
 import type { Gap } from '../model.ts'
 import { bySuspicion, type Conflict } from '../plan/conflicts.ts'
@@ -19,8 +23,8 @@ export function gapsOf(results: ReadonlyMap<Conflict, ConflictResult>): Gap[] {
         return [{ id: idOf(label, []), pair, reason: result.reason, remedy: result.remedy ?? '' }]
       const table = conflict.split?.first.table
       if (result.kind !== 'apart' || table === undefined || pair[0] === pair[1]) return []
-      // Branches of two routes can exclude each other, so one meeting of the routes is enough.
-      // One rival is enough for a write that overwrites others.
+      // Some paths through two routes can never run on the same row. So there is no gap if the routes have met in this
+      // table in any search. For a write that may overwrite several routes, meeting one of them is enough.
       const rivals = all.filter(
         (one) =>
           conflict.isOverwrite && one.conflict.isOverwrite && one.conflict.pair[0] === conflict.pair[0],

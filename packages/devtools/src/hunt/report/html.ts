@@ -1,4 +1,6 @@
-/** Renders the results of a hunt as one page that loads nothing, with the colors and type of the studio. Pure. */
+/**
+ * Renders the results of a hunt as one self-contained HTML page, with the colors and fonts of Holdfast's studio. Pure.
+ */
 import { plural } from 'holdfast/internal'
 import { cut, escapeText as escaped } from '../../race/report/escape-text.ts'
 import { placeText } from '../../race/report/source-location.ts'
@@ -64,7 +66,10 @@ ${groups('Calls', [{ text: `${report.requests} recorded`, pairs: coverageTexts(r
 `
 }
 
-/** @param at the index of the entry. Those that fail the build come first, and are numbered. */
+/**
+ * Returns the label of one entry of the report. Entries that fail the build come first, and are numbered.
+ * @param at the index of the entry
+ */
 function badge(entry: Entry, at: number): string {
   const text = fails(entry) ? `${at + 1}. ${entry.finding.rank}` : entry.standing
   return `<span class="badge ${TONES[entry.standing]}">${text}</span>`
@@ -169,12 +174,14 @@ nav .muted { display: block; margin-left: 130px }
 summary::after { content: "show"; float: right; color: var(--accent) }
 [open] > summary::after { content: "hide" }
 .body { padding: 16px }
-.lanes { display: grid; grid-template-columns: repeat(2, minmax(0, 1fr)); gap: 6px 16px; margin: 16px 0; padding: 0; list-style: none }
+.lanes { display: grid; grid-template-columns: repeat(2, minmax(0, 1fr)); gap: 6px 16px; margin: 16px 0; padding: 0;
+  list-style: none }
 .A, .kept { grid-column: 1; --tone: var(--accent) } .B, .lost { grid-column: 2; --tone: light-dark(#0b7285, #5cc8d9) }
 .head { padding-bottom: 4px; border-bottom: 2px solid var(--tone) }
 .head pre { max-height: 120px; overflow: auto; color: var(--muted) }
 .head b, .step b { color: var(--tone) }
-.step { display: grid; gap: 2px; padding: 8px 12px; border: 1px solid var(--line); border-left: 3px solid var(--tone); border-radius: 6px }
+.step { display: grid; gap: 2px; padding: 8px 12px; border: 1px solid var(--line); border-left: 3px solid var(--tone);
+  border-radius: 6px }
 .step pre { margin: 2px 0; padding: 4px 8px; border-radius: 4px; background: var(--hover) }
 .place { font-weight: 600 }
 .folded { padding: 0 12px; border-left: 3px dotted var(--line) }

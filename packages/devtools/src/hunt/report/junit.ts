@@ -14,7 +14,10 @@ import {
 } from './report.ts'
 import { raceLines } from './terminal.ts'
 
-/** Of the conflicts of two routes, one that was searched outweighs those with incompatible rows. */
+/**
+ * A pair of routes can have several results, and its test case shows the first kind in this list. `apart` (the calls
+ * need different rows) is last, so that it shows only if nothing of the pair could be searched.
+ */
 const WORST_FIRST = ['unknown', 'untried', 'doubtful', 'clean', 'apart']
 
 function worstOf(all: readonly ReportedResult[]): ReportedResult {
@@ -23,7 +26,10 @@ function worstOf(all: readonly ReportedResult[]): ReportedResult {
   )[0] as ReportedResult
 }
 
-/** Returns JUnit XML with one test case for the recording, and one for each race, each gap and each pair of routes without a race. */
+/**
+ * Returns JUnit XML with one test case for the recording, and one for each race, each gap in the tests, and each pair
+ * of routes without a race.
+ */
 export function junitOf(report: HuntReport): string {
   const { results, problems, accepted, gaps = [] } = report
   const element = (tag: string, message: string, lines: readonly string[] = []): string =>

@@ -1,4 +1,11 @@
-/** Sorts the results of a hunt, and decides its verdict. All formats of the report use this. Pure. */
+/**
+ * Sorts the results of a hunt, and decides its verdict. All formats of the report use this. Pure.
+ *
+ * - A *conflict* is a possible race between statements of two calls. Each conflict has one result.
+ * - An *entry* of the report groups the findings that need the same fix.
+ * - A *gap* is a conflict that the hunt cannot decide with the existing tests.
+ * - The user *accepts* a finding or a gap by its id, so that it no longer fails the build.
+ */
 
 import { dirname } from 'node:path'
 import { oneLine, plural } from 'holdfast/internal'
@@ -17,7 +24,7 @@ import { type CallCoverage, NO_SQL, STATES } from './coverage.ts'
 /** The result of a conflict, or of a check for crashes. */
 export type ReportedResult = ConflictResult & {
   readonly pair: readonly [string, string]
-  /** Every route that takes part in it. */
+  /** Every route that takes part in the conflict or the check. */
   readonly routes: readonly string[]
   readonly isRemembered: boolean
 }
@@ -29,13 +36,13 @@ export interface HuntReport {
   readonly outsideWrites?: readonly string[]
   readonly results: readonly ReportedResult[]
   readonly gaps?: readonly Gap[]
-  /** The pairs of different routes that only --all-pairs would search. */
+  /** The number of pairs of different routes that only --all-pairs would search. */
   readonly pairsLeftOut?: number
-  /** Set if the time has expired: the limit that would have been enough. */
+  /** Set if the time limit has expired: an estimate of the --seconds that would have been enough. */
   readonly secondsNeeded?: number | undefined
-  /** Set if calls to outside services were blocked: the values that --allow lacks, and the whole command with them. */
+  /** Set if calls to outside services were blocked: the values that --allow lacks, and the command line with them. */
   readonly allowCommand?: { readonly missing: readonly string[]; readonly line: string } | undefined
-  /** The routes that own the conflicts which the time limit has left. */
+  /** The routes that still had conflicts to search when the time limit expired. */
   readonly unfinished?: readonly UnfinishedRoute[]
   /** Reasons why the recording is not complete. */
   readonly problems: readonly string[]
@@ -44,12 +51,14 @@ export interface HuntReport {
   readonly acceptedFile: string
 }
 
-/** Returns the entries as a reader sees them, the most harmful first. */
+/**
+ * Returns the entries for a human reader, the most harmful first. Errors on duplicate keys are merged into one entry.
+ */
 export function entriesIn(report: HuntReport): Entry[] {
   return withAlikeJoined(separateEntriesIn(report))
 }
 
-/** Returns one entry for each id that can be accepted. Code scanning and JUnit track each id on its own. */
+/** Returns the entries without merging any, because code scanning and JUnit track each id separately. */
 export function separateEntriesIn({ results, accepted }: HuntReport): Entry[] {
   return entriesOf(
     results.flatMap(({ findings }) => findings),
@@ -82,7 +91,7 @@ export function openGapsOf({ gaps = [], accepted }: HuntReport): Gap[] {
   return gaps.filter(({ id }) => !accepted.has(id))
 }
 
-/** Groups the accepted gaps by the team's reason. */
+/** Groups the accepted gaps by the reason that the user has given for them. */
 export function acceptedGapsOf({ gaps = [], accepted }: HuntReport): PairGroup[] {
   const all = gaps.filter(({ id }) => accepted.has(id))
   return [...grouped(all, ({ id }) => accepted.get(id) ?? '')].map(([text, some]) => ({
@@ -102,7 +111,7 @@ export function isComplete(report: HuntReport): boolean {
   return openGapsOf(report).length === 0 && !isAllApart(report)
 }
 
-/** True if no conflict could be searched, and no gap says so. */
+/** True if the calls of every conflict needed different rows, so that nothing was searched, and no gap reports that. */
 export function isAllApart(report: HuntReport): boolean {
   const pairs = conflictResultsOf(report)
   return !report.gaps?.length && pairs.length > 0 && pairs.every(({ kind }) => kind === 'apart')
@@ -120,7 +129,7 @@ export function verdictOf(report: HuntReport): string {
   return report.results.length === 0 ? 'nothing to search' : 'no race found in the searched conflicts'
 }
 
-/** The first of these that applies describes a route. */
+/** The labels by which the summary counts routes. A route gets the first label that applies. */
 const LABELS = {
   race: 'with a race',
   untried: 'not finished in time',
@@ -173,7 +182,7 @@ export function leftOutTexts({ pairsLeftOut: count = 0 }: HuntReport): string[] 
       ]
 }
 
-/** Returns texts like `POST /import: 1030 conflicts and 1 crash check, after 95 s`, the route with the most first. */
+/** Returns texts like `POST /import: 1030 conflicts and 1 crash check, after 95 s`, one for each unfinished route. */
 export function unfinishedTexts({ unfinished = [] }: HuntReport): string[] {
   return unfinished.map(({ route, conflicts, crashChecks, seconds }) => {
     const left = [
@@ -201,7 +210,8 @@ export function coverageTexts({ calls = [], outsideWrites = [] }: HuntReport): s
     ? lines
     : [
         ...lines,
-        `Code outside any request, such as a fixture or a job, wrote to ${outsideWrites.join(', ')}. Only requests and operations are searched.`,
+        `Code outside any request, such as a fixture or a job, wrote to ${outsideWrites.join(', ')}. ` +
+          'Only requests and operations are searched.',
       ]
 }
 
@@ -235,7 +245,10 @@ function groupPairs(
 
 const NEEDS_ALLOW = 'calls to outside services are not repeated without --allow'
 
-/** Groups the pairs without a verdict by reason. Incompatible rows matter only if no pair was searched. */
+/**
+ * Groups the pairs of routes without a verdict by the reason. Pairs whose calls need different rows are listed only if
+ * nothing at all could be searched.
+ */
 export function reasonsOf(report: HuntReport): PairGroup[] {
   return groupPairs(report, (result) => {
     if (result.kind === 'apart') return isAllApart(report) ? [result.reason] : []
@@ -244,7 +257,7 @@ export function reasonsOf(report: HuntReport): PairGroup[] {
   })
 }
 
-/** Returns a sentence, and the command that also admits the blocked outside services. Returns nothing if none was blocked. */
+/** If outside services were blocked, returns a sentence for the user and the command that admits those services. */
 export function allowTexts({ allowCommand }: HuntReport): [] | [sentence: string, command: string] {
   if (allowCommand === undefined) return []
   const names = allowCommand.missing.map((one) =>
@@ -268,7 +281,10 @@ export function byPair(results: readonly ReportedResult[]): Map<string, Reported
   return grouped(results, ({ pair }) => pairText({ pair: pair[1] === CRASH ? pair : [...pair].sort() }))
 }
 
-/** Groups the observations that are not findings, such as a setting that stays in the pool. */
+/**
+ * Groups the observations that are not findings, such as a session setting that a request leaves on a pooled
+ * connection.
+ */
 export function remarksOf(report: HuntReport): PairGroup[] {
   return groupPairs(report, ({ remarks = [] }) => remarks)
 }
@@ -277,7 +293,7 @@ export function pairText({ pair }: { readonly pair: readonly string[] }): string
   return oneLine(pair.join(' × '))
 }
 
-/** Names the further routes of an entry. A route that needs a fix of its own comes with the place of its write. */
+/** Names the further routes of an entry. A route that needs its own fix is followed by the `file:line` of its write. */
 export function otherRouteTexts({ otherRoutes, alike = [] }: HuntFinding): string[] {
   const placed = alike.map((one) =>
     [[...new Set(one.pair)].join(' × '), placeOf(one) ?? []].flat().join(' at '),
@@ -297,7 +313,7 @@ function anomalyText({ anomaly, harm, changes }: HuntFinding): string {
   return changes.length === 0 ? anomaly : `${anomaly}: ${HARM_TEXTS[harm]}`
 }
 
-/** Returns the sentences that follow the difference. */
+/** Returns the sentences that explain a finding. The report prints them below the line that says what differs. */
 export function explanationOf(finding: HuntFinding): readonly string[] {
   return finding.anomaly === 'half done' ? finding.changes : [anomalyText(finding), sendersText(finding)]
 }

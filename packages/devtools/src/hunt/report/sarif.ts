@@ -20,7 +20,10 @@ import {
   separateEntriesIn,
 } from './report.ts'
 
-/** @param folder the path of the project within its repository */
+/**
+ * Returns the report as SARIF.
+ * @param folder the path of the project within its repository
+ */
 export function sarifOf(report: HuntReport, folder: string): string {
   // GitHub ignores suppressions and would keep the alert open, so accepted findings are omitted.
   const failures = separateEntriesIn(report).filter(fails)
@@ -86,7 +89,8 @@ function resultOf(finding: HuntFinding, folder: string): object {
       ? []
       : [{ ...placeOf(location.file, location.line), message: { text: `${request} ${action}` } }]
   const steps = shownSteps(finding)
-  // A pull request can show only files of the repository. Every result needs a location.
+  // A pull request can show only files of the repository, so skip the lines of dependencies. Every result needs a
+  // location, so fall back to the race file or to `package.json`.
   const own = steps.filter(
     ({ location }) => location !== undefined && !/node_modules|site-packages|\/gems\//.test(location.file),
   )
@@ -100,7 +104,7 @@ function resultOf(finding: HuntFinding, folder: string): object {
   return {
     ruleId: ruleId(anomaly),
     level: isNote(rank) ? 'note' : 'error',
-    // In a message, brackets would start a link.
+    // Escape brackets, because they would start a link in a SARIF message.
     message: { text: text.replace(/[[\]]/g, '\\$&') },
     locations: [main],
     relatedLocations: steps.flatMap(locationOf).map((location, at) => ({ id: at + 1, ...location })),

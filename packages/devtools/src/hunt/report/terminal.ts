@@ -29,12 +29,12 @@ import {
   verdictOf,
 } from './report.ts'
 
-/** How many pairs are listed below one reason. */
+/** The most pairs of routes that are listed below one reason. */
 const MAX_PAIRS = 3
 /** How many unfinished routes are listed. */
 const MAX_ROUTES = 10
 
-/** Returns the races in full, followed by two lines for each note and each accepted finding. */
+/** Returns the lines for each race in full, followed by a short form of each accepted finding and each harmless one. */
 export function findingLines(report: HuntReport, width: number): string[] {
   const isRemembered = (finding: HuntFinding): boolean =>
     report.results.some((one) => one.isRemembered && one.findings.some(({ id }) => id === finding.id))

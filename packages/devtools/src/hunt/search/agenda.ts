@@ -1,9 +1,12 @@
 /**
  * Tracks which conflicts are decided, and what is left to try for the others. Does no I/O.
  *
- * A *candidate* is two recorded calls that may show a conflict. A conflict has up to eight, and most candidates serve
- * several conflicts. A conflict is *open* until the search of a candidate has decided it, or until none is left to try.
- * An *entry* is a point at which the tests are paused, so that their process can repeat the calls.
+ * - A *conflict* is a possible race between statements of two calls. It is *open* until a search has decided it, or
+ *   until nothing is left to try.
+ * - A *candidate* is two recorded calls that may show a conflict. A conflict has up to eight, and most candidates serve
+ *   several conflicts. The calls *meet* if they use a common row.
+ * - An *entry* is a point at which the tests are paused, so that their process can repeat the calls.
+ * - The *first pass* runs one interleaving for each conflict. The *deeper search* follows it, and runs more.
  */
 
 import type { HuntScenario, PairVerdict, StopCondition } from '../model.ts'
@@ -20,36 +23,51 @@ import type { Search } from './search.ts'
 
 export type Searched = Extract<PairVerdict, { kind: 'searched' }>
 
-/** Says where the calls get their ids, if the recorded ones do not fit the stub of the paused test. */
+/**
+ * If the paused test has stubbed the sign-in, the recorded ids do not fit the stubbed user. Says how the calls then get
+ * fitting ids: by running in their own test, or by borrowing the ids of the paused test.
+ */
 export type Stubbing = Pick<HuntScenario, 'isInOwnTest' | 'borrowedIds'>
 
 /** Two recorded calls to search, and how far their search has got. */
 export interface Candidate {
   readonly example: Example
   readonly relation: Relation
-  /** The calls at which a test must be forked. */
+  /** For Python and Ruby, the keys of the calls at which the tests must be forked. Otherwise empty. */
   readonly images: readonly string[]
   /** The entries at which the calls can still be tried. Empty when their search has ended. */
   entries: readonly StopCondition[]
-  /** How many copies have failed to repeat the calls. */
+  /** How many starts of the application have failed to repeat the calls. */
   failures: number
   result?: ConflictResult
-  /** The entry at which the calls were last searched, how they were made to work there, and what the search has seen. */
+  /**
+   * The entry at which the calls were last searched. The next two fields say how the calls were made to work there, and
+   * what that search has seen.
+   */
   searchedAt?: StopCondition
   stubbing?: Stubbing
   seen?: Pick<Searched, 'statements' | 'met' | 'passesFirst' | 'hasNotes'>
-  /** Set while the search has paused to let other routes run. This conflict stays open, so that the search resumes. */
+  /**
+   * Set while the search has paused to let other routes run. The conflict named here stays open, so that the search is
+   * resumed later.
+   */
   pausedFor?: Conflict | undefined
   readonly deeper: ConflictResult[]
 }
 
-/** A server is not paused. */
+/** The placeholder entry with --serve. The search then sends its requests to a running server, and pauses nothing. */
 const SERVED: StopCondition = { script: '', operations: [] }
 
-/** If so many examples meet and take other paths, the branches of the conflict probably exclude each other. */
+/**
+ * A *near miss* is a candidate whose calls have met, but have not sent the conflict's statements. After this many, the
+ * conflict is closed, because its two paths through the code probably cannot run on the same row.
+ */
 const NEAR_MISSES = 2
 
-/** If so many requests of a route fail even in their own tests, no further copies are started for it. */
+/**
+ * If this many candidates of a route fail even inside their own tests, the tests are not started again to pause at that
+ * route's requests.
+ */
 const OWN_TEST_FAILURES = 2
 
 export const UNTRIED: ConflictResult = {
@@ -68,12 +86,14 @@ const OTHER_ROWS: ConflictResult = { kind: 'apart', findings: [], reason: 'the c
 export class Agenda {
   readonly conflicts: readonly Conflict[]
   readonly #candidates = new Map<Example, Candidate>()
-  /** For the id of each conflict whose interleaving has run, the candidate that has run it. */
+  /** Maps the id of each conflict whose interleaving has run to the candidate that has run it. */
   readonly #searchedBy = new Map<string, Candidate>()
-  /** For each candidate that has found something, the conflicts that it serves. */
+  /** Maps each candidate that has a finding to the conflicts of which it is an example. */
   readonly #finders = new Map<Candidate, readonly Conflict[]>()
   readonly #ownTestFailures = new Map<string, number>()
-  /** A conflict never opens again, so only these need another look. */
+  /**
+   * The conflicts that were open at the last check. A closed conflict never opens again, so only these are rechecked.
+   */
   #open: readonly Conflict[]
   #hasStubs = false
 
@@ -94,7 +114,10 @@ export class Agenda {
     return examples.map((example) => this.#candidates.get(example) as Candidate)
   }
 
-  /** Returns the candidates whose search has not ended. If one has paused for this conflict, returns only that one. */
+  /**
+   * Returns the conflict's candidates whose search has not ended. If the search of one candidate has paused for this
+   * conflict, returns only that candidate.
+   */
   pendingOf(conflict: Conflict): Candidate[] {
     const all = this.candidatesOf(conflict)
     const paused = all.filter(({ pausedFor }) => pausedFor === conflict)
@@ -106,7 +129,10 @@ export class Agenda {
     return this.#open
   }
 
-  /** Returns the best pending candidate of each conflict, and then the others. The other candidates of crash checks come last. */
+  /**
+   * Returns the candidates that still need a search, the most urgent first: the best candidate of each conflict, then
+   * the further candidates of races, and then the further candidates of checks for crashes.
+   */
   waiting(conflicts: readonly Conflict[]): Candidate[] {
     const hasFailed = ({ result, pausedFor }: Candidate) => Number(result !== undefined && !pausedFor)
     return conflicts
@@ -136,14 +162,17 @@ export class Agenda {
       )
   }
 
-  /** Makes each request try its own test before the beginning of its test file. */
+  /** Reorders the entries of each candidate, so that the entry inside its own test is tried first. */
   preferOwnTests(): void {
     const isLater = ({ occurrence }: StopCondition) => Number(occurrence === undefined)
     for (const candidate of this.#candidates.values())
       candidate.entries = candidate.entries.toSorted((a, b) => isLater(a) - isLater(b))
   }
 
-  /** Call this when calls have worked only with the stub of a test. The lack of a stub explains the failures so far. */
+  /**
+   * Call this when some calls have worked only with the stub of a test. The suite evidently needs stubs, which explains
+   * the failures so far. So those failures are forgotten, and entries inside tests are preferred from now on.
+   */
   noteStub(): void {
     if (this.#hasStubs) return
     this.#hasStubs = true
@@ -164,7 +193,12 @@ export class Agenda {
     }
   }
 
-  /** Returns the parts of the default deeper search, each with the most suspicious candidate first. */
+  /**
+   * Returns the work of the default deeper search, in three parts. Each has its most suspicious candidate first.
+   * - `bodies`: the candidates without a finding in which the body of a response has differed.
+   * - `splits`: the candidates that were never tried, beginning with pairs of routes that were not searched yet.
+   * - `schedules`: the candidates without a finding, for schedules with more interruptions.
+   */
   deeper(): [Search['depth'], Candidate[]][] {
     const all = this.conflicts.filter(({ relation, isOverwrite }) => relation !== 'crash' && !isOverwrite)
     const candidatesOf = (some: readonly Conflict[]) => [
@@ -186,7 +220,10 @@ export class Agenda {
     ]
   }
 
-  /** Returns the candidates of a full search: those that have worked, and the untried ones of other routes. */
+  /**
+   * Returns the candidates for a search with --schedules: all that have worked in the first pass, and one untried
+   * candidate for each further pair of routes.
+   */
   explorable(): Candidate[] {
     const all = [...this.#candidates.values()].filter(({ relation }) => relation !== 'crash')
     const worked = all.filter(({ result }) => result?.kind === 'clean')
@@ -239,7 +276,10 @@ export class Agenda {
     )
   }
 
-  /** Returns the candidate that has shown this write to lose an update of another rival. One fix protects against all. */
+  /**
+   * If the conflict is about a write that overwrites another route, returns the candidate in which the same write has
+   * already lost the update of some route. One fix protects against all routes, so this conflict needs no search.
+   */
   #overwriterOf({ isOverwrite, pair: [route], split }: Conflict): Candidate | undefined {
     if (!isOverwrite) return undefined
     return this.#finderOf(
@@ -255,8 +295,9 @@ export class Agenda {
   }
 
   /**
-   * Returns the candidate that has shown two different requests of this route to lose an update or to pass a limit in
-   * this table. Each further pair of the route's branches would end in the same entry of the report.
+   * If the conflict is between two different requests of one route, returns the candidate in which such requests have
+   * already lost an update or exceeded a limit in the same table. This conflict needs no search then, because the
+   * report would merge its finding with the earlier one.
    */
   #earlierRaceOf(conflict: Conflict): Candidate | undefined {
     const isOfRoute = ({ relation, pair: [a, b] }: Conflict) =>
@@ -270,7 +311,7 @@ export class Agenda {
     )
   }
 
-  /** Returns the first candidate that has such a finding, and serves such a conflict. */
+  /** Returns the first candidate with a finding that matches `isFinding`, and a conflict that matches `isConflict`. */
   #finderOf(
     isFinding: (finding: HuntFinding) => boolean,
     isConflict: (conflict: Conflict) => boolean,
@@ -283,7 +324,10 @@ export class Agenda {
     return undefined
   }
 
-  /** Returns the candidates whose calls have worked and met, although they may not have sent the statements of the conflict. */
+  /**
+   * Returns the candidates whose calls have worked and used a common row, even if they have not sent the statements of
+   * the conflict.
+   */
   #nearMissesOf(conflict: Conflict): Candidate[] {
     const hasMet = ({ seen }: Candidate) =>
       conflict.relation !== 'two calls' || seen?.met.includes(conflict.split?.first.table ?? '')
@@ -299,9 +343,10 @@ function isFinished({ result, pausedFor }: Candidate): boolean {
 function decides(candidate: Candidate, { relation, split }: Conflict): boolean {
   const { result, seen } = candidate
   if (!isFinished(candidate)) return result?.kind === 'doubtful'
-  // If rows were left out but nothing broke, another request of this kind may have better followers.
+  // A remark means that a crash left rows out, but that no later request failed. The check then stays open, because the
+  // requests that follow another candidate may show the harm.
   if (relation === 'crash') return result?.remarks === undefined
-  // A request that is refused in either order shows no limit.
+  // If the request is refused even when it runs first, the other call is not the cause, and no limit was tested.
   if (relation === 'refusal') return seen?.passesFirst === true
   if (relation !== 'two calls' || split === undefined) return true
   const { first, next, rival } = split

@@ -1,4 +1,9 @@
-/** Manages the folder `.holdfast`, which caches results. */
+/**
+ * Manages the folder `.holdfast`, which caches results between hunts.
+ *
+ * A result belongs to a *conflict*: a possible race between statements of two calls. An *example* is two recorded calls
+ * with which the conflict is searched.
+ */
 
 import { existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join, resolve } from 'node:path'
@@ -20,7 +25,9 @@ type Progress =
       readonly blocked?: readonly string[] | undefined
     }
 
-/** A result of any kind can have findings, because each example is searched on its own. */
+/**
+ * The result of a conflict. Even one without a verdict can have findings, because each example is searched separately.
+ */
 export type ConflictResult = Progress & {
   readonly findings: readonly HuntFinding[]
   /** The indexes of the examples that were searched. */
@@ -36,7 +43,7 @@ export type ConflictResult = Progress & {
 interface Stored {
   /** The cached results, keyed by the id of the conflict. */
   readonly conflicts: Record<string, { readonly key: string; readonly result: ConflictResult }>
-  /** The gaps of the last hunt. */
+  /** The conflicts that the last hunt could not decide with the existing tests. */
   gaps?: readonly Gap[]
 }
 
@@ -60,7 +67,8 @@ export class HuntCache {
     writeFileSync(this.path('.gitignore'), '*\n')
     try {
       Object.assign(this.#stored, JSON.parse(readFileSync(this.path('hunt.json'), 'utf8')))
-    } catch {} // Without a readable file, every conflict is tried.
+      // If the file is missing or unreadable, the cache is empty, and every conflict is searched.
+    } catch {}
   }
 
   path(name: string): string {
@@ -75,7 +83,10 @@ export class HuntCache {
     return hasFiles ? result : undefined
   }
 
-  /** Returns the cached results, except those of an entry that has no file, because it is no longer accepted. */
+  /**
+   * Returns the cached results that are still valid. An accepted finding gets no race file. If the user has withdrawn
+   * the acceptance since, its results are omitted here, so that the search runs again and writes the file.
+   */
   recallAll(
     conflicts: readonly Conflict[],
     settings: unknown,
@@ -94,7 +105,7 @@ export class HuntCache {
     return new Map(all.filter(([, { findings }]) => !findings.some(({ id }) => unfiled.includes(id))))
   }
 
-  /** Stores the results, apart from those without a verdict, and the gaps. */
+  /** Stores the gaps, and each result that has a verdict. */
   remember(results: ReadonlyMap<Conflict, ConflictResult>, settings: unknown, gaps: readonly Gap[]): void {
     const decided = [...results].filter(([, { kind }]) => kind !== 'unknown' && kind !== 'untried')
     const entries = decided.map(([one, result]) => [one.id, { key: this.#keyOf(one, settings), result }])
@@ -102,7 +113,7 @@ export class HuntCache {
     writeFileSync(this.path('hunt.json'), JSON.stringify(this.#stored))
   }
 
-  /** Returns the gaps of the last hunt, or undefined if no hunt has ended here. */
+  /** Returns the gaps of the last hunt, or undefined if no hunt has finished in this project. */
   recallGaps(): readonly Gap[] | undefined {
     return this.#stored.gaps
   }

@@ -9,7 +9,7 @@ import type { PlainResponse } from './crash-replayer.ts'
  */
 const UPDATED_AT = /updated_?at$/i
 
-/** A JWT holds its time in whole seconds, so two tokens are equal or differ by chance. */
+/** Matches a JWT. Tokens are not compared: they hold a time in whole seconds, so they are equal or differ by chance. */
 const JWT = /\beyJ[\w-]+\.eyJ[\w-]+\.[\w-]+/g
 
 export function plainRow(row: SnapshotRow['r']): SnapshotRow['r'] {
@@ -24,7 +24,8 @@ function withoutJwts(text: string): string {
 }
 
 export function plainResponse({ status, headers, body }: Response): PlainResponse {
-  // A page shows far more than its request has decided.
+  // An HTML page shows much data that its request has not decided, and would differ in harmless ways. So only the title
+  // of an error page is compared, and nothing of a successful page's body.
   const isPage = /html/.test(headers['content-type'] ?? '') && (status < 400 || /<html\b/i.test(body))
   const title = () => (status < 400 ? undefined : /<title>([^<]*)/i.exec(body)?.[1]?.replace(/\s+/g, ' '))
   return { status, location: headers.location, body: isPage ? title() : parsed(withoutJwts(body)) }

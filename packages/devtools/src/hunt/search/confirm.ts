@@ -1,17 +1,23 @@
 /**
  * Searches the conflicts until all are decided or the time limit expires. See docs/design/hunt.md.
  *
- * A *candidate* is two recorded calls that may show a conflict. `agenda.ts` tracks them, and `rounds.ts` orders them.
- * They run on a *host*: two copies of the application. A copy of a test command is paused at a point called an *entry*.
+ * - A *conflict* is a possible race between statements of two calls.
+ * - A *candidate* is two recorded calls that may show a conflict. `agenda.ts` tracks them, and `rounds.ts` orders them.
+ * - A *host* is two running copies of the application, on which candidates are searched.
+ * - An *entry* is the point at which the tests of a host are paused. A candidate's *own* entries are in its test file.
+ * - A *remedy* is a possible fix, such as a row lock, which the hunt tries out by changing the SQL in its proxy.
+ *
  * Starting the command is slow, so each host tries the candidates of all test files, unless it keeps failing them.
  *
  * If the tests sign in through a stub, a request needs a host that is paused inside such a test, just before a request.
  * That can be its own test (`plan/own-test.ts`) or another one (`plan/borrowed-stub.ts`).
  *
- * The phases are: the first pass with the checks for crashes, the deeper search, and the remedies. The three most
- * harmful races get their remedies at once, so that a hunt that runs out of time has them too.
- * An acceptance never shortens a search, and a finding only spares the further rivals of the same overwrite. Otherwise,
- * accepting one race would uncover the next.
+ * There are three phases. The *first pass* runs one interleaving for each conflict, and checks for crashes. The *deeper
+ * search* runs more interleavings. The last phase tries remedies. The three most harmful races get their remedies at
+ * once, so that a hunt that runs out of time has them too.
+ *
+ * Accepting a finding never shortens the search, and a finding spares only the searches that would show the same race
+ * again. Otherwise one race would hide another, which would appear only after the user has accepted the first.
  */
 
 import { hasKind } from '../../sql/analyze.ts'
@@ -50,23 +56,31 @@ export interface SearchProgress {
   readonly seconds: number
 }
 
-/** How often two calls have run. The checks for crashes are not counted. */
+/** How many runs of a pair of calls each phase has made. The checks for crashes are not counted. */
 export interface RunCounts {
   firstPass: number
   deeper: number
   remedies: number
 }
 
-/** The fraction of the time limit that the deeper search leaves for remedies, and that one remedy may take. */
+/** The fraction of the time limit that the deeper search leaves for remedies. One race's remedies may take as much. */
 const REMEDY_SHARE = 0.2
-/** Each part of the deeper search gets this share of the runs of the first pass, but at least `minRuns`. */
+/**
+ * Each part of the deeper search may make `share` times the runs of the first pass, but at least `minRuns`. `schedules`
+ * is the default limit on the schedules of one candidate.
+ */
 const DEEPER = { share: 0.1, minRuns: 20, schedules: 24 }
-/** So many races get their remedies at once. Each may take so long. */
+/**
+ * The `count` most harmful races get their remedies as soon as they are found. Each race may take `seconds` for that.
+ */
 const FIRST_REMEDIES = { count: 3, seconds: 20 }
 const START_MS = 60_000
-/** A start is given up a little after the time limit, so that its conflicts count as unfinished and not as failed. */
+/**
+ * A host that is still starting at the time limit is abandoned this much later. The limit has then surely expired, so
+ * its conflicts are reported as unfinished and not as failed.
+ */
 const LATE_MS = 100
-/** Work that is under way at the time limit may go on for so long. The hunt then needs a moment to end its copies. */
+/** How long work that is under way at the time limit may go on. After that, the search is aborted. */
 const GRACE_SECONDS = 7
 
 export interface SearchPlan {
@@ -79,22 +93,24 @@ export interface SearchPlan {
   readonly remembered: readonly string[]
 }
 
-/** The use of one host. */
+/** The state of one host, from its start until it is stopped. */
 interface Visit {
   readonly host: Host
   readonly entry: StopCondition
   /** The candidate for which the host was started. */
   readonly wanted: Candidate
   readonly startSeconds: number
-  /** False once the time has expired, or the host has failed. */
+  /** False once the host has failed, or once no more than `reserveSeconds` of the time limit are left. */
   goesOn(reserveSeconds?: number): boolean
   /** The recorded call at which the host is paused, if the host is inside a test. Other calls may borrow its stub. */
   readonly lender: RecordedCall | undefined
-  /** True if the latest calls have worked only with the stub of this host. The next ones probably need it too. */
+  /** True if the latest calls have worked only with the stub of the paused test. The next calls try that stub first. */
   needsStub: boolean
 }
 
-/** The result of one search. A paused search has more to run. */
+/**
+ * The result of one search. `paused` means that it has more to run, and `failed` that the calls could not be repeated.
+ */
 interface Attempt {
   readonly result: ConflictResult
   readonly state: 'ended' | 'paused' | 'failed'
@@ -110,12 +126,15 @@ export class Confirmation {
   readonly #rounds: Rounds
   readonly #races: Races
   readonly #remembered: readonly string[]
-  /** Aborts when the time limit and the grace after it have expired. */
+  /** Aborts `GRACE_SECONDS` after the time limit. */
   readonly #overrun = new AbortController()
   #overrunTimer: NodeJS.Timeout | undefined
-  /** The candidates that the deeper search has yet to explore, if the user has asked for more schedules. */
+  /**
+   * With --schedules, the candidates that the deeper search has yet to explore. Without it, an empty set once the
+   * deeper search has begun. Undefined before that.
+   */
   #unexplored: Set<Candidate> | undefined
-  /** When the first host became ready. Later starts count against the time limit. */
+  /** When the first host became ready. The time limit counts from here, so it includes the starts of later hosts. */
   #beganMs: number | undefined
 
   constructor(
@@ -139,7 +158,7 @@ export class Confirmation {
     return { done: this.#agenda.conflicts.length - left, left, seconds: this.#seconds() }
   }
 
-  /** The routes that own the open conflicts. */
+  /** The routes that still have open conflicts. */
   get unfinished(): UnfinishedRoute[] {
     return this.#rounds.unfinished(this.#agenda.open())
   }
@@ -186,7 +205,8 @@ export class Confirmation {
         this.#beganMs ??= performance.now()
         this.#overrunTimer ??= setTimeout(() => this.#overrun.abort(), (seconds + GRACE_SECONDS) * 1_000)
         const [startSeconds, hasStarted] = [(performance.now() - launchedMs) / 1_000, host.isAlive]
-        // The first start serves all routes, and does not count against the time limit.
+        // The first start serves all routes, so no route is charged for it. A later start is charged to the route of
+        // the most urgent conflict.
         if (!isFirst && open[0] !== undefined) this.#rounds.chargeStart(open[0], startSeconds)
         const goesOn = (reserve = 0) => this.#secondsLeft() > reserve && host.isAlive === hasStarted
         const lender = entry.occurrence === undefined ? undefined : call
@@ -195,7 +215,10 @@ export class Confirmation {
     }
   }
 
-  /** @param waiting the candidates that need a host, the most urgent first */
+  /**
+   * Chooses where to pause the next host.
+   * @param waiting the candidates that need a host, the most urgent first
+   */
   #entryFor(waiting: readonly Candidate[], isFirst: boolean): StopCondition {
     const entryOf = ({ entries, searchedAt }: Candidate) => (entries[0] ?? searchedAt) as StopCondition
     const entry = entryOf(waiting[0] as Candidate)
@@ -205,7 +228,8 @@ export class Confirmation {
       const needs = alike.map(({ images }) => images)
       return forkEntries(packImages(needs, calls))[entry.tests ? 0 : 1]
     }
-    // Reaching a later test file would run all earlier ones again.
+    // To reach a later test file, the command may have to run all earlier ones again. So if requests come from several
+    // files, the first host pauses at the very first request, where most candidates work too.
     const isLate = calls.some(({ request, script }) => request !== undefined && script !== entry.script)
     const isRequest = entry.request !== undefined && entry.operations.length === 0
     return isFirst && isLate && isRequest ? { ...EARLIEST, ports: entry.ports } : entry
@@ -223,7 +247,7 @@ export class Confirmation {
       await this.#counted(host, 'remedies', () => this.#tryRemedies(host, entry, goesOn))
   }
 
-  /** Counts the runs of `work`, except for those that an inner call has counted. */
+  /** Adds the runs that `work` makes to the count of `phase`, except for those that a nested `#counted` has added. */
   async #counted(host: Host, phase: keyof RunCounts, work: () => Promise<void>): Promise<void> {
     const uncounted = () => host.runs - Object.values(this.runs).reduce((sum, count) => sum + count)
     const before = uncounted()
@@ -231,7 +255,9 @@ export class Confirmation {
     this.runs[phase] += uncounted() - before
   }
 
-  /** Searches the open conflicts until this host can do no more, or until other routes need a start more urgently. */
+  /**
+   * Searches the open conflicts until this host can do no more, or until other routes need a new host more urgently.
+   */
   async #firstPass(visit: Visit): Promise<void> {
     const { entry, wanted, startSeconds } = visit
     const [fitness, beganSeconds] = [new Fitness(entry), this.#seconds()]
@@ -239,7 +265,7 @@ export class Confirmation {
       this.#agenda.pendingOf(conflict).some((one) => fitness.isLeft(one))
     for (let isFirst = true; visit.goesOn(); isFirst = false) {
       const open = this.#rounds.inSearchOrder(this.#agenda.open())
-      // The candidate for which the host was started goes first. It shows whether the host has a stub.
+      // The candidate for which the host was started goes first. Its search shows whether the paused test has a stub.
       const [conflict, candidate] =
         (isFirst ? this.#nextAmong(open, (one) => one === wanted && fitness.accepts(one)) : undefined) ??
         this.#nextAmong(open, (one) => fitness.accepts(one)) ??
@@ -268,7 +294,10 @@ export class Confirmation {
     return undefined
   }
 
-  /** Returns false if the host could not repeat the calls. That uses up an entry only if it is one of their own. */
+  /**
+   * Searches a candidate on this host, and stores the result. Returns false if the host could not repeat the calls. If
+   * the host is paused at one of the candidate's own entries, that entry is then not tried again.
+   */
   async #tryCandidate(visit: Visit, conflict: Conflict, candidate: Candidate): Promise<boolean> {
     const { host, entry } = visit
     const rest = otherEntriesOf(candidate, entry)
@@ -285,22 +314,27 @@ export class Confirmation {
       candidate.entries = isHopeless ? [] : rest
       candidate.failures += 1
       if (isOwn && entry.occurrence !== undefined) this.#agenda.noteOwnTestFailure(candidate, result)
-      // A host inside a test can do whatever one at the beginning of its file can, and has the test's stubs too.
+      // Prefer hosts inside tests from now on. Such a host can do whatever a host at the beginning of the test file
+      // can, and has the test's stubs too.
       else if (isOwn) this.#agenda.preferOwnTests()
-      // The first reason says more than the failure of a fallback entry.
+      // Keep the reason of the first failure, which usually says more than the failure at a fallback entry.
       if (isOwn) candidate.result ??= result
       if (!candidate.pausedFor || candidate.entries.length > 0) return false
     }
     candidate.result = earlier ? joined(earlier, result) : result
     candidate.pausedFor = state === 'paused' ? (candidate.pausedFor ?? conflict) : undefined
     if (state !== 'paused') candidate.entries = []
-    // The remedies of a slow route would take the time of the others, so they wait for the end of the first pass.
+    // Trying the remedies of a slow route now would take time from the other routes. So only a quick search gets them
+    // at once, and the others wait for the last phase.
     if (state === 'ended' && !earlier && seconds < FIRST_REMEDIES.seconds)
       await this.#tryFirstRemedies(host, candidate)
     return state !== 'failed'
   }
 
-  /** Tries the calls as they were recorded, and with the stub of the paused test. Stops at the first way that works. */
+  /**
+   * Tries the calls in two ways: with their recorded ids, and with ids that fit the stub of the paused test. Stops at
+   * the first way that works.
+   */
   async #attemptEachWay(
     visit: Visit,
     conflict: Conflict,
@@ -324,7 +358,7 @@ export class Confirmation {
       if (visit.needsStub) this.#agenda.noteStub()
       return attempt
     }
-    // A failure with the stub says more than the refusal that a request gets without it.
+    // If both ways fail, report the failure with the stub. Without the stub, a request is usually just unauthorized.
     return failures.get(stubbed ?? (ways[0] as Stubbing)) as Attempt
   }
 
@@ -374,7 +408,11 @@ export class Confirmation {
     }
   }
 
-  /** @param isOwn false if the host may run other code than the test of these calls */
+  /**
+   * Searches one candidate.
+   * @param isOwn false if the host is paused in another test file, which may run another application. The first call
+   *   must then send its recorded statements, to prove that it runs the same code.
+   */
   #search(
     host: Host,
     { example, relation, stubbing }: Candidate,
@@ -427,7 +465,8 @@ export class Confirmation {
   async #tryRemedies(host: Host, entry: StopCondition, goesOn: () => boolean): Promise<void> {
     for (const [id, candidate] of this.#races.withoutRemedy()) {
       if (!goesOn() || !canRun(candidate, entry)) continue
-      // Each host has its own rows and ids, so the trials need a finding of this host.
+      // Remedies are tried on a finding, whose rows and ids are valid only on the host that found it. If the race was
+      // found on an earlier host, find it again here.
       if (!this.#races.isFoundOn(host, id)) {
         const verdict = await this.#search(host, candidate, true, { depth: 'splits' })
         if (verdict.kind === 'searched')
@@ -462,7 +501,7 @@ function stubbingOf(
   return borrowedIds.length === 0 ? undefined : { borrowedIds }
 }
 
-/** Adds what a search has found before its pause to the result of its continuation. */
+/** Merges the results of a search that was paused and resumed. Keeps the findings and remarks of both parts. */
 function joined(earlier: ConflictResult, later: ConflictResult): ConflictResult {
   const remarks = earlier.remarks && [...earlier.remarks, ...(later.remarks ?? [])]
   return { ...later, findings: [...earlier.findings, ...later.findings], ...(remarks && { remarks }) }

@@ -1,7 +1,12 @@
 /**
- * One copy of the application during a search. A copy serves one request at a time, so each statement that
- * reaches its proxy belongs to that request or to background work. The request's statements become steps of the
- * scheduler. Background work waits before its first statement, where it holds no lock, and runs between schedules.
+ * Handles the SQL of one *copy*, a running instance of the application, during a search.
+ *
+ * A *schedule* is one run of two requests, in which a scheduler decides the order of their statements. Each statement
+ * that it orders is a *step*. The other request runs in a second copy, the *rival*.
+ *
+ * A copy serves one request at a time, so each statement that reaches its proxy belongs to that request or to
+ * background work, such as a *poller* that queries on a timer. Background work is *parked*: it waits before its first
+ * statement, where it holds no lock, and runs between schedules.
  */
 
 import { setTimeout as delay } from 'node:timers/promises'
@@ -22,7 +27,7 @@ import { statementOf, type WireStatement } from '../proxy/statements.ts'
 import { WriteLog } from '../record/write-log.ts'
 import { Treatment, withoutTestSavepoint } from './treatment.ts'
 
-/** One request in one schedule. */
+/** The state of one request while it runs in one schedule. */
 interface Turn {
   readonly task: Task
   readonly interception: Interception
@@ -33,19 +38,25 @@ interface Turn {
   activeMs: number
 }
 
-/** Runs a message of a request that has no scheduler. `statement` is undefined if the message executes nothing. */
+/**
+ * Runs a protocol message of a request that is sent without a scheduler, as in a check for crashes. `statement` is
+ * undefined if the message executes no SQL.
+ */
 export type Relay = (
   session: Session,
   statement: WireStatement | undefined,
   run: () => Promise<WireResult>,
 ) => Promise<WireResult>
 
-/** The transaction of a session, or its single statement. */
+/** The current transaction of a session, or its single statement outside a transaction. */
 interface Unit {
-  /** BEGIN and the like are not steps. They affect no one, and do not show yet whether a poller has sent them. */
+  /**
+   * The statements that have opened the transaction, such as BEGIN. They run at once and are not steps, because they
+   * affect no other session, and do not show yet whether a request or a poller has sent them.
+   */
   before: string[]
   sender?: Turn | 'alone' | 'background'
-  /** True if the client's next Sync commits a write. */
+  /** True if a write outside a transaction has run, and the client's next Sync message will commit it. */
   owesCommit?: boolean
 }
 
@@ -53,44 +64,57 @@ type Sent = Pick<WireStatement, 'text'> & Partial<WireStatement> & Pick<Step, 'w
 
 /** How long a request that has answered may keep a transaction open without using it. */
 const LEFT_OPEN_MS = 1_000
-/** How long an idle server is watched for pollers. */
+/** How long to watch an idle server, so that each poller with an interval of up to a second sends a statement. */
 export const POLLER_MS = 1_100
-/** So many parked pollers may exhaust a pool. */
+/** If this many pollers are parked, they may hold all connections of the application's pool. */
 const PILE = 3
 const STUCK_MS = 100
-/** The bounds of the silence after which a request counts as waiting for a lock in another server. */
+/**
+ * A request that sends nothing for a while is assumed to wait for a lock in another server, such as Redis. These are
+ * the bounds of that time. See `#waitsOutside`.
+ */
 const OUTSIDE_LOCK_MS = { min: 400, max: 5_000 }
-/** After an uncaught error, a request that is silent for so long will not answer. */
+/** After an uncaught error, a request that sends no SQL for this long is assumed never to answer. */
 const SILENT_MS = 500
 const BACKLOG_MS = 20
 const DRAIN_MS = 5_000
 const OPENS: readonly StatementKind[] = ['begin', 'set transaction', 'savepoint', 'commit', 'rollback']
 
 export class Copy implements ProxyHandler {
-  /** Set while a search runs. */
+  /** The connection to the scheduler. Set while a search runs. */
   interception: Interception | undefined
-  /** `starting` and `login`: everything passes. `learning`: everything is background work. `frozen`: see above. */
+  /**
+   * Says how statements are treated:
+   * - `starting` and `login`: all statements run at once.
+   * - `learning`: no request is running, so each statement is remembered as background work, and runs at once.
+   * - `frozen`: the search is running. A request's statements become steps, and background work is parked.
+   */
   phase: 'starting' | 'learning' | 'frozen' | 'login' = 'starting'
   /** When the last statement arrived. */
   lastMs = 0
-  /** The other copy, if both may use an outside server, or share a process. */
+  /** The other copy. Set only if a request can wait for it outside PostgreSQL: in another server, or in one process. */
   rival: Copy | undefined
   /** For each kind of request, whether it sends statements after its response. Both copies share this. */
   lingers = new Map<string, boolean>()
-  /** True if the process of each request ends with its response. */
+  /** True if each request runs in a forked process that ends with the response, so that no statement can follow. */
   isFork = false
   /** The writes of the latest request. */
   writes = new WriteLog()
-  /** The keys that requests have claimed or counted in a cache in memory, each with the name of its cache. */
+  /**
+   * The keys that requests have added or incremented in an in-memory cache, perhaps as a lock. Maps each key to the
+   * name of its cache.
+   */
   readonly cacheKeys = new Map<string, string>()
-  /** For each kind of request, its longest silence while it ran alone. */
+  /** For each kind of request, the longest time without a statement while the rival had no request running. */
   readonly #silencesMs = new Map<string, number>()
   #turn: Turn | undefined
   #relay: Relay | undefined
   readonly #units = new Map<Session, Unit>()
-  /** How often a transaction with this first statement has started without a request. */
+  /**
+   * For the first statement of a transaction, how often it has arrived without a request. A high count marks a poller.
+   */
   readonly #idleStarts = new Map<string, number>()
-  /** The first statements of the requests' transactions. */
+  /** The statements with which requests have begun their transactions. */
   readonly #ownStarts = new Set<string>()
   #kind = ''
   readonly #parked: (() => void)[] = []
@@ -124,13 +148,16 @@ export class Copy implements ProxyHandler {
     const turn = this.#turn
     if (turn?.treatment.session === session) await turn.treatment.close().then(() => this.#wake())
     if (turn?.treatment.session === session || session.isStandIn) await turn?.done
-    // The locks must be free before the next step.
+    // Roll back before the session closes, so that its locks are free before the scheduler runs the next step.
     if (session.getTransactionStatus() !== 'I') await session.query('rollback').catch(() => {})
     this.#units.delete(session)
     this.#wake()
   }
 
-  /** The body of a task. Sends a request, and ends when the application has finished with it. */
+  /**
+   * Sends a request as one task of the scheduler. Resolves when the application has finished with the request, which
+   * includes any statements that follow the response.
+   */
   async run<T>(action: Action, send: () => Promise<T>, statusOf: (response: T) => number): Promise<T> {
     const kind = kindOf(action)
     const [task, interception] = [currentTask.getStore() as Task, this.interception as Interception]
@@ -155,7 +182,8 @@ export class Copy implements ProxyHandler {
       Object.assign(turn, { isAnswered: true, activeMs: performance.now() })
       await this.#endStandIns(turn, statusOf(response) < 400)
       await this.#untilFinished(turn, this.#trailMs(kind))
-      // A declined request does not show what a successful one does.
+      // No statement has followed the response, so later runs need not wait for one. Conclude that only if the status
+      // is the recorded one, because a declined request may skip the work that a successful one does.
       if (!this.lingers.has(kind) && statusOf(response) === action.status) this.lingers.set(kind, false)
       const { session, ending: text } = treatment
       if (session !== undefined) await this.#step(turn, session, { text }, () => session.query(text))
@@ -211,14 +239,15 @@ export class Copy implements ProxyHandler {
       await delay(50)
   }
 
-  /** Call this after ending the application's transactions from outside. */
+  /** Call this after the hunt has itself committed or closed the application's open transactions. */
   forgetTransactions(): void {
     this.#units.clear()
   }
 
-  /** Lets the background work and the request of an aborted schedule run to their ends. */
+  /** Lets the parked background work, and any request of an aborted schedule, run to their ends. */
   async drain(): Promise<void> {
-    // More pollers may wait for the connections of the parked ones, and would take them before the request.
+    // Resume in rounds. More pollers may be queued for the connections of the parked ones, and would otherwise take
+    // those connections before the next request gets one.
     for (const endMs = performance.now() + POLLER_MS; ; await delay(BACKLOG_MS)) {
       const count = this.#resume()
       if (count < PILE || performance.now() > endMs) break
@@ -230,8 +259,8 @@ export class Copy implements ProxyHandler {
   }
 
   /**
-   * True if the request seems to wait for a lock that its rival holds in another server, such as Redis. The rival
-   * then takes a step. That step may release the lock, so the silence is measured again.
+   * True if the request seems to wait for a lock that its rival holds in another server, such as Redis. The scheduler
+   * then lets the rival take a step. That step may release the lock, so the silence is measured again from then on.
    */
   #waitsOutside({ activeMs, isAnswered }: Turn): boolean {
     if (this.rival === undefined || isAnswered) return false
@@ -252,7 +281,10 @@ export class Copy implements ProxyHandler {
     return this.#parked.splice(0).map((resume) => resume()).length
   }
 
-  /** Resumes the pollers if they have piled up and nothing else happens. They may hold the whole pool. */
+  /**
+   * Calls `send`. Parked pollers may hold all connections of the pool, so that the request cannot get one. They are
+   * therefore resumed if `PILE` of them are parked and no statement has arrived for `STUCK_MS`.
+   */
   async #withFreePool<T>(send: () => Promise<T>): Promise<T> {
     const timer = setInterval(() => {
       const isIdle = this.#busy === 0 && performance.now() - this.lastMs > STUCK_MS
@@ -261,7 +293,10 @@ export class Copy implements ProxyHandler {
     return send().finally(() => clearInterval(timer))
   }
 
-  /** In production, the code that a fixture has replaced would end the transaction of the request. */
+  /**
+   * A test's fixture may replace the code that commits after a request, so that the request's transaction stays open.
+   * Ends each such transaction as production would: with a commit after a success, and otherwise with a rollback.
+   */
   async #endStandIns(turn: Turn, hasSucceeded: boolean): Promise<void> {
     const text = hasSucceeded ? 'commit' : 'rollback'
     for (const [session, { sender }] of this.#units)
@@ -314,7 +349,11 @@ export class Copy implements ProxyHandler {
     session.reply(result, this.#turn?.treatment.statusOf(session))
   }
 
-  /** A request may send late statements. Only one that starts repeatedly without a request is a poller's. */
+  /**
+   * Decides whether a request or background work has begun a transaction, and parks background work. Timing alone
+   * cannot tell, because a request may send statements after its response. So a statement counts as a poller's only
+   * once it has repeatedly arrived without a request.
+   */
   async #senderOf(shape: string, { isInRequest }: Note): Promise<Turn | 'alone' | 'background'> {
     if (this.phase === 'starting' || this.phase === 'login') return 'background'
     const starts = this.#idleStarts.get(shape) ?? 0
@@ -396,7 +435,7 @@ export class Copy implements ProxyHandler {
     try {
       return (await answer) as WireResult
     } catch (error) {
-      // The request of an aborted schedule runs to its end, because an error could crash the application.
+      // If the schedule was aborted, let the request run to its end, because an error could crash the application.
       if (task.closed) return running ?? run()
       const result = await running?.catch(() => undefined)
       return { messages: [], rows: [], rowCount: null, ...result, error: error as Error }

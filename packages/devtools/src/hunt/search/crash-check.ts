@@ -1,6 +1,9 @@
 /**
- * Checks whether a crash can leave a request half done. Nothing is killed: a crash leaves the rows of the last
- * commit, so these rows are saved, restored, and the request is sent again. See docs/design/hunt-half-done.md.
+ * Checks whether a crash can leave a request half done. See docs/design/hunt-half-done.md.
+ *
+ * No process is killed. A crash would leave the rows of the last commit, so the rows are saved at each commit. For each
+ * commit, the check restores those rows and sends the request again, as a client's retry would. If writes stay missing,
+ * it sends the *later requests*, which followed in the recording, to see whether any of them breaks.
  */
 import { statusClassOf } from '../../race/oracle/harm.ts'
 import type { ReportedStep } from '../../race/report/report.ts'
@@ -15,12 +18,12 @@ import type { Commit, Replayer } from './crash-replayer.ts'
 import { deviationFrom } from './rehearse.ts'
 
 export interface HalfDone {
-  /** The kinds of write that the crash leaves. */
+  /** The kinds of write that were committed before the crash, such as `insert into account`. */
   readonly left: readonly string[]
   readonly missing: readonly string[]
   /** The status of the retry. Undefined if the client had its response before the crash. */
   readonly retry: number | undefined
-  /** A later request that no longer works. `index` is its place among the actions. */
+  /** A later request that no longer works after the crash. Its `index` is its position among the scenario's actions. */
   readonly affected: Affected | undefined
   readonly cause: 'no transaction' | 'escaped write' | 'early key'
   /** The last write before the crash, and the first write that stays missing. */
@@ -39,9 +42,9 @@ export type CrashVerdict =
   | {
       readonly kind: 'checked'
       readonly halfDone?: HalfDone
-      /** True if a crash can leave rows out, even if no request is affected. */
+      /** True if a crash can leave some writes of the request missing, even if no later request is affected. */
       readonly leavesRowsOut: boolean
-      /** False if the last action failed even without a crash, so that it could not show any harm. */
+      /** False if the last of the later requests failed even without a crash, so that it could not show any harm. */
       readonly reachesLast?: boolean
       readonly needsLogin?: boolean
       /** True if `sliceSeconds` has expired, so that some commits were not checked. */
@@ -49,17 +52,29 @@ export type CrashVerdict =
     }
 
 export interface CrashCheckOptions {
-  /** Also finds the lines of the writes, and waits for pollers. Both are slow. */
+  /**
+   * Also finds the source lines of the writes, and waits to see whether background work repairs the rows. Both are
+   * slow.
+   */
   readonly isThorough?: boolean
-  /** After so long, the check of no further commit begins. Without this, all commits are checked. */
+  /** After this time, the check does not go on to another commit. Without this option, all commits are checked. */
   readonly sliceSeconds?: number
 }
 
-/** The sender of such a request relies on its retry, and no later request shows a loss. */
+/**
+ * Matches the headers of a webhook or an idempotent request. The sender of such a request relies on its retry, so
+ * missing writes count as harm even if no later request fails.
+ */
 const KEY_HEADER = /signature|hmac|idempotency/
-/** A proxy may add this header to every request, so it counts only if the request stores its value. */
+/**
+ * A request id may serve as an idempotency key. But a proxy may add one to every request, so it counts only if the
+ * request stores its value.
+ */
 const REQUEST_ID = /request-id/
-/** One run starts with higher sequences, so that generated ids vary like random values. */
+/**
+ * One extra run starts with each sequence higher by this much. Its generated ids then differ from those of the first
+ * run, so the comparison learns to ignore them like random values.
+ */
 const SEQUENCE_SHIFT = 1_000n
 
 export async function checkCrash(
@@ -89,7 +104,10 @@ export async function checkCrash(
   if (unexplained !== undefined)
     return { kind: 'unknown', reason: `two runs of ${action.name} differ: ${unexplained}` }
   const [once, twice] = [effects.of(whole), effects.of(second.rows)]
-  /** Returns nothing if a transaction could have left these rows: as after zero, one or two requests. */
+  /**
+   * Returns the changes of one complete request that `end` lacks. After a retry, nothing counts as missing if the rows
+   * are as after zero or two complete requests, because an atomic request could have left those rows too.
+   */
   const missingIn = (end: Change[], isRetried: boolean): Change[] =>
     isRetried && (end.length === 0 || (end.length === twice.length && minus(end, twice).length === 0))
       ? []
@@ -107,7 +125,8 @@ export async function checkCrash(
     const missing = missingIn(end, retry !== undefined)
     if (missing.length === 0) continue
     leavesRowsOut = true
-    // A retry that inserts another row would shift later ids, and break later requests for that reason alone.
+    // Send the later requests only if the retry has repeated none of the request's writes. A retry that inserts another
+    // row would shift the generated ids, and break later requests for that reason alone.
     const isStuck = !minus(end, left).some((one) => once.some(({ kind }) => kind === one.kind))
     if (isStuck) control ??= await laterResults(actions, replayer, continued(whole))
     const affected =
@@ -129,12 +148,18 @@ export async function checkCrash(
   return { kind: 'checked', leavesRowsOut, reachesLast: reachesLast(control) }
 }
 
-/** @param control the results of the later requests without a crash, if they were sent */
+/**
+ * False if the last of the later requests has failed without a crash.
+ * @param control the results of the later requests without a crash, if they were sent
+ */
 function reachesLast(control: readonly string[] = []): boolean {
   return control.at(-1) !== FAILED
 }
 
-/** @param at the index of the last commit before the crash */
+/**
+ * Says why a crash can separate the writes, and finds the two writes to show.
+ * @param at the index of the last commit before the crash
+ */
 function causeOf(
   commits: readonly Commit[],
   at: number,
@@ -157,10 +182,13 @@ function causeOf(
   }
 }
 
-/** Marks a later request that does not succeed as it did in the recording. */
+/** The result of a later request that fails even without a crash. Such a request is not compared. */
 const FAILED = ''
 
-/** Sends the later requests, and returns their results. Stops at the first that differs from `control`. */
+/**
+ * Sends the later requests from `rows`, and returns their results. If `control` has the results without a crash, stops
+ * at the first result that differs.
+ */
 async function laterResults(
   [, ...later]: CrashScenario['actions'],
   replayer: Replayer,

@@ -1,8 +1,8 @@
 /**
- * Describes what requests have done to the rows, in a form that two runs can be compared in. Pure.
+ * Describes the *effect* of a request, its changes to the rows, in a form that can be compared between runs. Pure.
  *
- * An effect omits times, the tables of sessions, and the deletion of a row that has not expired yet, which is
- * a token that was used up. Random values and generated ids are all equal.
+ * An effect omits times and the tables of login sessions. It also omits the deletion of a row that has not expired yet,
+ * because such a row is probably a token that was used up. All random values and generated ids count as equal.
  */
 import { differenceOf, GENERATED } from '../../race/oracle/difference.ts'
 import { learnNoise } from '../../race/oracle/learn-noise.ts'
@@ -21,7 +21,7 @@ export interface Change {
 /** Matches dates, and numbers that may be seconds, milliseconds or microseconds since 1970. */
 const TIME = /\d{4}-\d\d-\d\d(?:[T ]\d\d:\d\d[\d:.]*(?:Z|[+-][\d:]+)?)?|\b(\d{10})(?:\d{3}){0,2}(?:\.\d+)?\b/g
 const YEAR_MS = 365 * 86_400_000
-/** A column that is added to a deleted row with a time in the future. */
+/** The name of a marker column. It is added to a deleted row that holds a future time, so that `of` omits the row. */
 const UNEXPIRED = ' unexpired'
 
 export class Effects {
@@ -36,7 +36,10 @@ export class Effects {
     this.#atMs = atMs
   }
 
-  /** Learns the random values from two runs of one request. Returns a difference that they do not explain. */
+  /**
+   * Compares the rows after two runs of one request, to learn which values are random. Returns a description of any
+   * difference that random values do not explain.
+   */
   learn(one: DatabaseState, other: DatabaseState): string | undefined {
     const [a, b] = [one, other].map((state) => this.#snapshot(state, this.#before)) as [Snapshot, Snapshot]
     return learnNoise(this.#noise, a, b, []).unexplained
@@ -81,9 +84,12 @@ export class Effects {
 }
 
 /**
- * Later requests refer to the ids and tokens of the recording, but a repeated request generates new ones.
- * Returns a function that puts the rows of a repeated request into the `recorded` rows, with the recorded values.
- * @param whole the rows after a complete repetition
+ * The requests that follow in a test refer to the ids and tokens of the recording, but a repeated request generates new
+ * ones. Returns a function that gives the rows of a repeated request their recorded values, and merges them into
+ * `recorded`, so that those requests can be sent unchanged.
+ *
+ * `before` has the rows before the request. `whole` has the rows after a complete repeat, and `recorded` those after
+ * the request in the recording.
  */
 export function asRecorded(
   { before, whole, recorded }: Record<'before' | 'whole' | 'recorded', DatabaseState>,
@@ -96,7 +102,7 @@ export function asRecorded(
     for (const [number, row] of rows.length === originals.length ? rows.entries() : [])
       for (const [at, column] of whole.tables[table]?.columns.entries() ?? []) {
         const original = originals[number]?.[recorded.tables[table]?.columns.indexOf(column) ?? -1]
-        // A short value may also occur elsewhere, with another meaning.
+        // Do not replace a short value, because it may also occur elsewhere with another meaning.
         if (original && (row[at]?.length ?? 0) >= 6) names.set(row[at] ?? '', original)
       }
   }

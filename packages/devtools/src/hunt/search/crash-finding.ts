@@ -1,4 +1,9 @@
-/** Checks a recorded request for crashes, confirms the finding, and describes it like a race. */
+/**
+ * Checks whether a crash can leave a recorded request half done, confirms that, and reports it in the form of a race.
+ *
+ * The check runs on a `Host`, a running instance of the application. A *race file* lets `holdfast race` reproduce a
+ * finding.
+ */
 import { HoldfastError } from 'holdfast/internal'
 import { accessesOf } from '../../sql/accesses.ts'
 import { EMPTY_CATALOG } from '../../sql/catalog.ts'
@@ -48,7 +53,7 @@ export async function checkForCrash(
   const confirm = () =>
     verdict.halfDone && confirmed({ ...scenario, actions: actions as [Action] }, verdict.halfDone, host)
   let found = await confirm()
-  // On a busy machine, one run can miss a write that follows the response.
+  // On a busy machine, one run can miss a write that follows the response. So try once more.
   if (found === 'inconclusive') found = await confirm()
   if (found === 'inconclusive') {
     const reason = `could not confirm that a crash leaves ${call.name} half done`
@@ -72,7 +77,7 @@ export async function checkForCrash(
     return halfDone && [...describe(halfDone), halfDone.cause]
   })
   context.progress(`confirmed that a crash leaves ${call.name} half done`)
-  // After an interruption, the scenario may still hold secrets that it does not need. The next hunt writes the file.
+  // An interrupted `minimize` may have left secrets in the scenario, so write no race file. The next hunt writes it.
   if (host.isInterrupted) return { ...clean, findings: [finding] }
   const file = writeRaceFile(project, { out, id: finding.id, secrets }, { entry, ...needed })
   return { ...clean, findings: [{ ...finding, file }] }
@@ -131,7 +136,9 @@ function crashFindingOf(
   const { missing, writes } = halfDone
   const remedies: Record<HalfDone['cause'], string> = {
     'no transaction': 'one transaction around these writes',
-    'escaped write': `the write to ${writes[0]?.writes[0] ?? 'the database'} escapes the transaction: use the transaction's connection`,
+    'escaped write':
+      `the write to ${writes[0]?.writes[0] ?? 'the database'} escapes the transaction: ` +
+      "use the transaction's connection",
     'early key': 'store the key in the transaction of its effect, as `once` of Holdfast does',
   }
   const id = idOf(`${name} crash`, [...missing].sort())
@@ -159,7 +166,8 @@ function halfDoneOf(verdict: CrashVerdict): HalfDone | undefined {
 function describe({ left, missing, retry, affected }: HalfDone): string[] {
   return [
     `a crash leaves: ${left.join(', ') || 'only sessions, times or used tokens'}`,
-    `${retry === undefined ? 'the client already has its response' : `the retry returns ${retry}`}; still missing: ${missing.join(', ')}`,
+    `${retry === undefined ? 'the client already has its response' : `the retry returns ${retry}`}; ` +
+      `still missing: ${missing.join(', ')}`,
     affected === undefined
       ? 'the request has a signature or a key, so its sender relies on the retry'
       : `afterwards ${affected.name} returns ${affected.got} instead of ${affected.expected}`,

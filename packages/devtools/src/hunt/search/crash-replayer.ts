@@ -1,4 +1,7 @@
-/** Sends single requests to one copy of the application, and saves the rows at their commits. */
+/**
+ * Sends single requests to one running copy of the application, and saves the rows at each of their commits. A check
+ * for crashes restores those rows, because a crash after that commit would leave them.
+ */
 import { setTimeout as delay } from 'node:timers/promises'
 import { traceCallStacks } from '../../race/scheduler/call-stacks.ts'
 import type { Step } from '../../race/scheduler/task.ts'
@@ -37,7 +40,10 @@ interface ReplayerOptions {
   perform(action: Action): Promise<PlainResponse>
 }
 
-/** Statements run one at a time, so that each commit is seen. One that waits for a lock is passed after this time. */
+/**
+ * A request's statements run one at a time, so that the rows can be saved after each commit. If a statement takes
+ * longer than this, it may be waiting for a lock of the request's other connection, so the next one starts anyway.
+ */
 const LOCK_WAIT_MS = 1_000
 
 export class Replayer {
@@ -65,7 +71,10 @@ export class Replayer {
     return response
   }
 
-  /** Sends a request. Holds the reply to each commit until the rows are saved. */
+  /**
+   * Sends a request, and returns the rows after each commit that has changed them. The application gets the reply to a
+   * commit only once the rows are saved. `answeredAt` is the number of commits before the response.
+   */
   async watch(action: Action, isTraced: boolean) {
     let rows = await this.read()
     const { catalog = EMPTY_CATALOG } = rows
@@ -104,7 +113,10 @@ export class Replayer {
     return { response, commits, answeredAt, written: writtenTables(steps, catalog) }
   }
 
-  /** Lets the pollers see these rows once, and returns what they leave. Undefined if there is no poller. */
+  /**
+   * Restores these rows, lets the application's periodic background work run once, and returns the resulting rows.
+   * Returns undefined if the application has no such work.
+   */
   async afterBackgroundWork(rows: DatabaseState): Promise<DatabaseState | undefined> {
     const { copy } = this.#options
     if (!copy.hasPollers) return undefined

@@ -8,15 +8,18 @@ import { digest, type StopCondition } from '../model.ts'
 import { canRunAt } from '../plan/scenario.ts'
 import type { Candidate } from './agenda.ts'
 
-/** A host that fails so many routes in a row, and most of all that it has tried, runs another application or has a stub. */
+/**
+ * A host stops trying calls once this many routes have failed on it in a row, if more routes have failed than worked.
+ * Its paused test probably runs another application, or has a stub that the calls do not fit.
+ */
 const FAILED_ROUTES_MAX = 3
-/** A candidate that so many hosts have failed waits for a host in its own test file. */
+/** A candidate that has failed on this many hosts is tried again only on a host that is paused in its own test file. */
 const FAILED_HOSTS_MAX = 2
 
-/** Follows how well one host repeats the calls of other tests. */
+/** Tracks how well one host repeats the calls of other tests, so that no time is spent on hopeless ones. */
 export class Fitness {
   readonly #entry: StopCondition
-  /** The candidates that this host has failed, or has no hope of repeating. */
+  /** The candidates that have failed on this host, or that it has skipped as hopeless. */
   readonly #declined = new Set<Candidate>()
   readonly #worked = new Set<string>()
   readonly #failed = new Set<string>()
@@ -31,7 +34,10 @@ export class Fitness {
     return !this.#declined.has(candidate) && canRun(candidate, this.#entry)
   }
 
-  /** True if the host should try the candidate now. Declining a candidate at one of its own entries uses up that entry. */
+  /**
+   * True if the host should try the candidate now. If the host declines a candidate at one of the candidate's own
+   * entries, that entry is removed, so that no further host is started there.
+   */
   accepts(candidate: Candidate): boolean {
     if (!this.isLeft(candidate)) return false
     if (this.#isWorthTrying(candidate)) return true
@@ -78,7 +84,10 @@ export function canRun(candidate: Candidate, entry: StopCondition): boolean {
   return (images.length === 0 && canRunAt(example, entry)) || entries.some((one) => covers(entry, one))
 }
 
-/** True if trying a candidate at `entry` uses up its entry `own`. A run of all tests includes a run of some. */
+/**
+ * True if trying a candidate at `entry` also counts as trying it at its entry `own`. For forked Python and Ruby tests,
+ * a run of all tests counts as a run of only some, but not the other way round.
+ */
 function covers(entry: StopCondition, own: StopCondition): boolean {
   return entry.isForked && own.isForked
     ? entry.tests === undefined || own.tests !== undefined

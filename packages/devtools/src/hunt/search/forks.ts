@@ -1,7 +1,10 @@
 /**
- * Repeats the calls of tests in Python and Ruby. The tests run once more, on a clone, and fork before each call
- * that the search needs. The child waits as a frozen *image*. For each run the image forks again, makes its
- * call through the proxy of copy A or B, and exits. So each run has the login, the stubs and the memory of its test.
+ * Repeats the calls of tests in Python and Ruby. The tests run once more, on a clone of the database, and fork before
+ * each call that the search needs. The child waits as a frozen *image*, whose *key* names the test and the number of
+ * the call. For each run the image forks again. That *fork* makes the call through the proxy for call A or B, and
+ * exits. So each run has the login, the stubs and the memory of its test.
+ *
+ * A *moved* request comes from another test, and is sent by an image in place of its own. See `plan/move.ts`.
  *
  * The tests stay paused after the last of these calls, so that they do not drop their tables. All forks are in the
  * process group of the command, and end with it. See docs/design/hunt-forks-tests.md.
@@ -30,16 +33,16 @@ import type { Server } from './server.ts'
 type Outcome =
   | (Omit<Response, 'bytes'> & { readonly remarks?: readonly string[] })
   | {
-      /** Continues the words "the call", as in "does not answer". */
+      /** Why the fork has no response. The text completes a sentence that begins with "the call": "does not answer". */
       readonly problem: string
-      /** True if the cause may be that the fork lacks a thread of its test. */
+      /** True if the cause may be that the call needs another thread of its test. Threads do not survive a fork. */
       readonly needsThread?: boolean
     }
 
 interface Run {
   readonly key: string
   pid?: number
-  /** The thread for which the fork waits after its response. */
+  /** The name of a thread that is still running after the response, and for which the fork is waiting. */
   thread?: string
   finish(outcome: Outcome): void
 }
@@ -52,11 +55,11 @@ interface Order {
   readonly request: HttpRequest | undefined
 }
 
-/** An adapter's report before it leaves an image. */
+/** What a test process reports just before it forks an image. */
 interface ImageStart {
   readonly key: string
   readonly request: HttpRequest
-  /** Its connections to the proxy, by their local ports. */
+  /** The process's connections to the proxy, identified by their local ports. */
   readonly connections: readonly { readonly port: number; readonly isAutocommit: boolean }[]
   /** True if the test has other threads than the one that forks. */
   readonly hasThreads: boolean
@@ -64,9 +67,11 @@ interface ImageStart {
 
 interface Image extends ImageStart {
   readonly atMs: number
-  /** The statements of the call as its test has made it, with the keys of this run. */
+  /**
+   * The statements that the test itself has sent for this call. They have the ids of this run, not of the recording.
+   */
   readonly statements: StepStatement[]
-  /** The status that the test has got. */
+  /** The status that the test itself has received for this call. */
   status?: number
   readonly sessions: (SavedSession | undefined)[]
   /** The port of the connection that has sent each statement. */
@@ -76,11 +81,14 @@ interface Image extends ImageStart {
   wake?: (value?: unknown) => void
   /** Why the call cannot be repeated, as a whole sentence. */
   problem?: string
-  /** What its latest fork has left out, such as the wait for a library's thread. */
+  /** Remarks for the report from the image's latest fork, such as that it did not wait for a library's thread. */
   remarks?: readonly string[] | undefined
 }
 
-/** A silent fork is ended before the scheduler gives up on it. */
+/**
+ * A fork is killed if no statement arrives for this long. That is just before the scheduler would report a stall, so
+ * that the error can name the fork's problem.
+ */
 const SILENT_MS = STALL_MS - 1_000
 
 export class ForkedTests {
@@ -181,7 +189,7 @@ export class ForkedTests {
     )
   }
 
-  /** Waits for all images, and returns the copies A and B. */
+  /** Waits until all images exist. Returns two servers, which run the forks for call A and for call B. */
   async servers(): Promise<[Server, Server]> {
     const paused = await Promise.race([this.#paused, this.ended])
     if (typeof paused === 'string') throw new Error(paused)
@@ -190,7 +198,7 @@ export class ForkedTests {
       throw new Error('the tests have not connected to PostgreSQL through the proxy')
     this.database = database
     for (const session of (this.#launched as Launched).proxy.sessions) {
-      // The transaction of the test may have created the tables.
+      // Commit the paused test's transaction. It may have created the tables, which the forks could not see otherwise.
       if (session.login.owner === paused)
         await orUndefinedAfter(
           SILENT_MS,
@@ -229,7 +237,10 @@ export class ForkedTests {
     for (const proxy of this.#proxies) proxy.close()
   }
 
-  /** Saves the rows, and the sessions whose clients have these ports. Returns the numbers of the sessions. */
+  /**
+   * Saves the rows before a call, and the state of the process's database sessions. Returns a number for each saved
+   * session, with which a fork later asks the proxy to restore it.
+   */
   async #save(owner: AdapterChannel, start: ImageStart): Promise<number[]> {
     const { key, connections } = start
     const image: Image = { ...start, atMs: Date.now(), statements: [], sessions: [], senders: [], orders: [] }
@@ -272,14 +283,14 @@ export class ForkedTests {
       image.remarks = remarks
       return { response: { ...response, bytes: Buffer.from(response.body) } }
     }
-    // A moved request says nothing about the test's own call.
+    // If a moved request fails, the image may still repeat its own call. So do not mark the image as broken.
     if (order.request !== undefined) throw new Error(`it ${outcome.problem} in another test`)
     const cause = outcome.needsThread ? '. Threads do not survive a fork: use --serve' : ''
     image.problem = `the call ${key} ${outcome.problem} in a fork of its test${cause}`
     throw new Error(image.problem)
   }
 
-  /** Says why a fork has failed. No result that involves this call can be trusted then. */
+  /** Returns why a fork of this image has failed, if one has. No result that involves the call can be trusted then. */
   problemOf(key = ''): string | undefined {
     return this.#images.get(key)?.problem
   }
@@ -289,7 +300,7 @@ export class ForkedTests {
     return this.#images.get(key)?.remarks ?? []
   }
 
-  /** True if the test itself has made this call as it did in the recording. */
+  /** True if the test itself has made this call with the same status and statements as in the recording. */
   isAsRecorded(call: RecordedCall): boolean {
     const image = this.#images.get(call.image ?? '')
     return image?.status === call.status && shapesOf(call).every((one) => shapesOf(image).includes(one))
@@ -315,15 +326,17 @@ export class ForkedTests {
 }
 
 /**
- * A transaction that was open before the call, and that the call does not end, belongs to the test. The fork then starts
- * outside it, as a request does in production. A library that is not in autocommit mode would begin its own transaction.
+ * Marks the sessions whose transaction belongs to the test: it was open before the call, and the call does not end it.
+ * A fork starts outside such a transaction, as a request does in production. Also notes whether the call begins its
+ * transactions itself. If it relies on its driver to do so, the proxy has to begin one for the fork.
  */
 function markHeldSessions({ connections, statements, senders, sessions }: Image): void {
   for (const [at, { port, isAutocommit }] of connections.entries()) {
     const [session, sent] = [sessions[at], statements.filter((_, step) => senders[step] === port)]
     if (session === undefined) continue
     session.isHeldByTest = !sent.some((one) => hasKind(one, 'commit') || hasKind(one, 'rollback'))
-    // An outermost savepoint stands for a BEGIN, except in SQLAlchemy, where it may be the application's own.
+    // Inside a test's transaction, the application's BEGIN arrives as a savepoint. A savepoint of SQLAlchemy does not
+    // count, because the application may really have asked for one.
     const { kind, savepoint = '' } = analyze(sent[0]?.text ?? '')[0] ?? {}
     session.beginsItself = isAutocommit || (kind === 'savepoint' && !savepoint.startsWith('sa_savepoint_'))
   }

@@ -1,9 +1,10 @@
 /**
- * Starts two copies of the application, which together are called a host. With --serve, a copy is the server.
- * Otherwise it is the user's command, paused at the `StopCondition`. For Python and Ruby, see `forks.ts`.
+ * Starts two running *copies* of the application, which together are called a *host*. With --serve, a copy is the
+ * server. Otherwise it is the user's command, paused at a point called the *entry* (see `StopCondition`), so that its
+ * process can repeat recorded calls. Python and Ruby tests are forked instead: see `forks.ts`.
  *
- * Each copy starts on its own clone, because two start-ups would disturb each other. The connections of the
- * second copy then move to the clone of the first.
+ * Each copy starts on its own clone of the database, because two start-ups would disturb each other. The connections of
+ * the second copy then move to the clone of the first.
  */
 
 import { Agent } from 'node:http'
@@ -58,15 +59,18 @@ export interface Host {
   readonly isAlive: boolean
   /** True once the signal has aborted. All calls then return at once, without a result. */
   readonly isInterrupted: boolean
-  /** How often two actions have run. */
+  /** How many runs of a pair of actions this host has made. */
   readonly runs: number
   search(search: Search): Promise<PairVerdict>
   checkCrash(scenario: CrashScenario, options?: CrashCheckOptions): Promise<CrashVerdict>
-  /** Tries remedies for a finding, until one removes it. */
+  /** Tries possible fixes for a finding, until one removes the race. */
   remedy(search: RemedySearch): Promise<RemedyResult[]>
-  /** True if a forked test has made this call as recorded, and so does not need the tests before it. */
+  /**
+   * True if a forked test has made this call just as in the recording. If the call still cannot be repeated, running
+   * the earlier tests too would not help.
+   */
   isAsRecorded(call: RecordedCall): boolean
-  /** Repeats actions in the way that worked for the last search. */
+  /** Runs actions serially, with the clock and login that worked for the last search, and returns what they did. */
   observe: Observe
   /** The secrets of the application's process, of this process, and of the project's `.env` files. */
   readonly secrets: Secrets
@@ -76,13 +80,15 @@ interface HostOptions {
   readonly entry: StopCondition
   /** A request that warms up a server, and makes it connect to its database. */
   readonly probe: HttpRequest | undefined
-  /** The database of the recording. A race file does not have it. */
+  /** The database that the recording has used. Undefined when a race file is run, because the file does not name it. */
   readonly recorded?: UsedDatabase | undefined
   readonly startMs: number
   readonly signal: AbortSignal
 }
 
-/** Extra time to wait for a reply. A search always finishes its serial runs, even past its time limit. */
+/**
+ * How long to wait for a search beyond its time limit. A search always finishes its serial runs, even if it is late.
+ */
 const OVERTIME_MS = 60_000
 const PAUSE_MS = 10_000
 const QUIET_MS = 30
@@ -226,9 +232,9 @@ class RunningCopy implements Server {
   readonly #options: HostOptions
   readonly #blocked: Set<string>
   #launched: Launched | undefined
-  /** The adapter of the paused process. */
+  /** The channel to the process that has reached the entry, and serves the search's requests. */
   #paused: AdapterChannel | undefined
-  /** The port of a paused process belongs to its adapter, which keeps connections open. */
+  /** Reuses connections. That is safe only for a paused process, whose adapter never closes an idle connection. */
   readonly #agent = new Agent({ keepAlive: true })
   #arrived!: Promise<unknown>
   #login!: UsedDatabase
@@ -258,7 +264,7 @@ class RunningCopy implements Server {
       clones: this.clones,
       handler: this.lanes,
       handlersOf: (channel) => ({
-        // Never reply to `arrive`. The application's process stays alive while it waits for the reply.
+        // A process calls `arrive` once it is paused. Never reply, because the pending call keeps the process alive.
         arrive: (port?: number) =>
           new Promise(() => {
             if (port === undefined || this.#paused !== undefined) return
@@ -289,8 +295,10 @@ class RunningCopy implements Server {
     const { operations, request, script } = this.#options.entry
     const output = this.#launched?.output()
     return this.#project.serve === undefined
-      ? `the second run of the command did not reach ${operations.at(-1) ?? request ?? 'its server'} in ${script}; its output ends with: ${output}`
-      : `a copy of the server did not start; two copies must be able to run at once, on $PORT only. Its output ends with: ${output}`
+      ? `the second run of the command did not reach ${operations.at(-1) ?? request ?? 'its server'} ` +
+          `in ${script}; its output ends with: ${output}`
+      : 'a copy of the server did not start; two copies must be able to run at once, on $PORT only. ' +
+          `Its output ends with: ${output}`
   }
 
   async untilReady(): Promise<void> {
@@ -304,7 +312,7 @@ class RunningCopy implements Server {
     )
     await orUndefinedAfter(PAUSE_MS, Promise.allSettled(others.map((other) => other.call('pause'))))
     if (serve !== undefined && channels.size === 0 && !allow.includes('any')) throw consentError()
-    // An open port proves little: many servers listen before they have loaded the application.
+    // Many servers listen before they have loaded the application, so send one request to make sure that it is loaded.
     const { probe: request } = this.#options
     this.#isProbing = true
     if (request !== undefined && (serve !== undefined || proxy.logins.size === 0))
@@ -316,7 +324,7 @@ class RunningCopy implements Server {
     for (const session of proxy.sessions) {
       if (this.#paused === undefined) continue
       if (session.login.owner !== this.#paused) session.end(true)
-      // A paused test may have a transaction open.
+      // The paused test may have a transaction open, whose locks would block the search. Commit it.
       else await session.borrow((query) => query('commit; unlisten *')).catch(() => {})
     }
     this.copy.phase = 'learning'
@@ -363,14 +371,17 @@ class RunningCopy implements Server {
     await this.#launched?.stop()
   }
 
-  /** Reads the rows as this process sees them. */
+  /** Reads the rows as the process of `owner` sees them, which includes the rows of its open transaction. */
   async #rowsOf(owner: AdapterChannel): Promise<DatabaseState> {
     const reader = new RowReader((await this.#findDatabase(owner)).target)
     const own = [...(this.#launched as Launched).proxy.sessions].filter(({ login }) => login.owner === owner)
     return reader.read(own).finally(() => reader.close())
   }
 
-  /** Prefers the database of the recording. Tests may create a database with another name in each run. */
+  /**
+   * Returns the database to search: the one of the recording, if the application has connected to it again. Otherwise
+   * returns the one that it has used last, because tests may create a database with another name in each run.
+   */
   async #findDatabase(owner: object | undefined): Promise<UsedDatabase> {
     const { recorded } = this.#options
     const { proxy } = this.#launched as Launched
@@ -391,7 +402,8 @@ async function checkRights(database: DatabaseAddress): Promise<void> {
     (cause) => {
       if (cause.code !== '42501') throw cause
       const reason =
-        'this database user is not allowed to restore rows: use a superuser, or run "grant set on parameter session_replication_role"'
+        'this database user is not allowed to restore rows: ' +
+        'use a superuser, or run "grant set on parameter session_replication_role"'
       throw new HoldfastError('HUNT_FAILED', { reason }, { cause })
     },
   )

@@ -3,11 +3,18 @@ import type { ProxyHandler } from '../proxy/proxy.ts'
 import type { Group, Session } from '../proxy/session.ts'
 import { Copy } from './copy.ts'
 
-/** Lets two calls run in one process. The adapter says which of them has sent a statement. */
+/**
+ * Lets both calls of a search run in one process. Each call has a *lane*: `own` is the process's usual call, and
+ * `guest` is the call that would normally run in a second process. The adapter in the process marks each statement with
+ * its lane, and this class passes the statement to that lane's handler.
+ */
 export class Lanes implements ProxyHandler {
   readonly own = new Copy()
   readonly guest = new Copy()
-  /** How often one call has sent a message while the other was waiting for a reply. */
+  /**
+   * How often one call has sent a message while the other was waiting for a reply. If that never happens, something in
+   * the process, such as a mutex, keeps the calls apart.
+   */
   overlaps = 0
   readonly #waiting = new Map<Session, Copy>()
   readonly #lanes = new WeakMap<Session, Lane>()

@@ -1,6 +1,9 @@
 /**
- * Removes everything from a scenario that its replay does not need: tables, headers, cookies, and the values of
- * columns that look secret. Each removal is tested. It is kept only if both requests still behave as before.
+ * Shrinks a *scenario*, the requests and rows that reproduce a finding, before it is written to a race file. Removes
+ * what its replay does not need: tables, headers, cookies, and the values of columns that look secret.
+ *
+ * Each removal is tested in an *experiment*, a serial run without that part. The removal is kept only if the requests
+ * still behave as before.
  *
  * @see Zeller, Hildebrandt 2002, Simplifying and Isolating Failure-Inducing Input
  */
@@ -28,8 +31,9 @@ const SECRET_COLUMN = /secret|password|token|private|api_?key|credential/i
 const TEXT_TYPE = /^(text|character varying)/
 
 /**
- * @param used the tables that the search has seen the actions use. The replay of a race may take other paths
- * than a serial run, so these always stay.
+ * Returns the scenario without the parts that it does not need.
+ * @param used the tables that the search has seen the actions use. These always stay, because the replay of a race may
+ *   take other paths than a serial run.
  */
 export async function minimize<S extends Scenario>(
   scenario: S,
@@ -40,7 +44,8 @@ export async function minimize<S extends Scenario>(
   const all = [...rowRemovalsOf(scenario, used), ...headerRemovalsOf(scenario)]
   const likely = all.filter(({ isLikely }) => isLikely)
   const [first, reduced] = [await observe(scenario), await observe(without(scenario, likely, 'empty'))]
-  // A second run shows which facts vary by chance. It is needed only if some have differed.
+  // If the reduced scenario behaves differently, that may be chance. A second run of the full scenario shows which
+  // observations vary by themselves.
   const second = isDeepStrictEqual(first, reduced) ? first : await observe(scenario)
   const behavesAsBefore = (now: readonly string[] | undefined): boolean =>
     now !== undefined &&
@@ -57,7 +62,8 @@ export async function minimize<S extends Scenario>(
     await remove(some.slice(0, some.length >> 1))
     await remove(some.slice(some.length >> 1))
   }
-  // If two runs send different statements, an experiment shows nothing. Remove only the unused tables then.
+  // If the full scenario fails or sends a varying number of statements, experiments prove nothing. Then remove only the
+  // tables that the actions do not use.
   if (!behavesAsBefore(second))
     return without(
       scenario,
@@ -70,7 +76,7 @@ export async function minimize<S extends Scenario>(
   return without(scenario, removed, 'omit')
 }
 
-/** A forked test brings its own rows and credentials. */
+/** Removes all rows and credentials. A Python or Ruby test is replayed in a fork of itself, which has its own. */
 function withoutTestData<S extends Scenario>(scenario: S): S {
   const state = { tables: {}, sequences: {} }
   const after = 'after' in scenario && scenario.after !== undefined && { after: state }
@@ -112,7 +118,10 @@ function headerRemovalsOf({ actions }: Scenario): Removal[] {
   ]
 }
 
-/** A table is emptied for an experiment, and omitted from the result. */
+/**
+ * Applies the removals. For an experiment, a removed table is emptied, because an omitted one would keep its rows in
+ * the database. In the final scenario, it is omitted.
+ */
 function without<S extends Scenario>(scenario: S, removals: readonly Removal[], tables: 'empty' | 'omit'): S {
   const sent = JSON.stringify(scenario.actions.map(({ request, login }) => [request, login?.request]))
   const reduced = (state: DatabaseState): DatabaseState => stateWithout(state, removals, tables, sent)
@@ -140,7 +149,8 @@ function stateWithout(
   const tables = Object.entries(state.tables).flatMap(([name, table]): [string, TableState][] => {
     if (isRemoved(name)) return mode === 'omit' ? [] : [[name, { ...table, rows: [] }]]
     const isHidden = table.columns.map((column) => isRemoved(name, column))
-    // The row number keeps the values unique. A value that the requests send is in the file anyway.
+    // The row number keeps hidden values unique. A value that a request sends is not hidden, because the race file has
+    // it in that request anyway.
     const rows = table.rows.map((row, number) =>
       row.map((value, at) => (isHidden[at] && value && !sent.includes(value) ? `hidden-${number}` : value)),
     )

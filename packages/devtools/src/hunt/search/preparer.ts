@@ -1,4 +1,10 @@
-/** Makes recorded actions ready to run on two copies: chooses their rows, their clock, their credentials and their processes. */
+/**
+ * Makes recorded actions ready to run: chooses their rows, their clock, their credentials and their processes.
+ *
+ * The actions A and B run in two *copies* of the application, whose tests are paused. For Python and Ruby, each run is
+ * instead a fork of an *image*: a test process that waits just before the call. A *rehearsal* is a serial run that
+ * checks whether the actions still behave as recorded.
+ */
 import { isDeepStrictEqual } from 'node:util'
 import type { Interception } from '../../race/postgres/enqueue-query.ts'
 import { wallClock } from '../../race/scheduler/real-time.ts'
@@ -36,14 +42,21 @@ import { RESPONSE, withoutPlaces } from './unstable.ts'
  * - `recorded clock` sets the clock back to the time of the recording, so that expired tokens are valid.
  */
 const SETTINGS = ['no cache', 'advancing clock', 'warm cache', 'new login', 'recorded clock'] as const
-/** `looping clock` returns to the time of the image again and again, for tokens that last less than a search. */
+/**
+ * The ways to repeat an action in a fork. `looping clock` sets the clock back to the time of the image every `LOOP_MS`,
+ * for tokens that would otherwise expire during the search.
+ */
 const FORK_SETTINGS = ['recorded clock', 'looping clock', 'warm cache'] as const
 export type Setting = (typeof SETTINGS | typeof FORK_SETTINGS)[number]
-/** Longer than a second, so that serial runs still show which values depend on the time. */
+/**
+ * The period of `looping clock`. It is longer than a second, so that serial runs still show which values depend on the
+ * time.
+ */
 const LOOP_MS = 2_000
 /**
- * The recorded clock of a fork starts so long after its image. Otherwise the rows that the test has just made would
- * seem to be written by the first runs, and not by the later ones. It is enough for times in whole seconds.
+ * With `recorded clock`, a fork's clock starts this long after the time of its image. The search treats a timestamp
+ * near the present as written by the current run. Without this offset, the rows that the test has just made would count
+ * as such in the first runs, but not in later ones. The offset also covers times that are rounded to seconds.
  */
 const AFTER_IMAGE_MS = 1_600
 
@@ -52,22 +65,22 @@ export function settingsFor(
   { actions: [{ image }] }: HuntScenario | CrashScenario,
   last: Setting,
 ): Iterable<Setting> {
-  // Each fork starts from the same memory as its test, so only the clock can make a difference.
+  // Each fork starts from the memory of its test, with the same caches and login. So only the clock can matter.
   return image === undefined ? new Set([last, ...SETTINGS]) : FORK_SETTINGS
 }
 
 export class Preparer {
-  /** How often two actions have run. */
+  /** How many runs of a pair of actions have been made. */
   runs = 0
   readonly #application: Application
   readonly #store: ReturnType<typeof storeOf>
   readonly #cache: TableCache = new Map()
-  /** Loads the rows. It ends when the clone is dropped. */
+  /** The connection that restores the rows. It is never closed, and ends when the cloned database is dropped. */
   #client: ReturnType<typeof connectTo> | undefined
   #versions: Promise<ReadonlySet<string>> | undefined
-  /** The places that vary by chance, for each pair of actions. */
+  /** For each pair of actions, the columns and response fields that vary by chance, and so are not compared. */
   readonly #unstable = new Map<string, Set<string>>()
-  /** For each pair of actions that may need one process, the server that runs B. */
+  /** For each pair of actions that may have to run in one process, the server that `secondServer` has chosen for B. */
   readonly #seconds = new Map<string, Server>()
   /**
    * How far the application's clock is moved forward. The value never decreases, because cache entries from
@@ -82,7 +95,10 @@ export class Preparer {
     b.lingers = a.lingers
   }
 
-  /** Returns the scenario with the request, the rows or the ids of the paused test, if it needs them. */
+  /**
+   * If the scenario relies on a stub of the paused test, returns it with that test's request, rows or ids. Otherwise
+   * returns it unchanged.
+   */
   resolved<S extends HuntScenario | CrashScenario>(scenario: S): S {
     if (!usesStub(scenario)) return scenario
     const [{ pausedCall }] = this.#application.servers
@@ -91,7 +107,7 @@ export class Preparer {
     return scenario.isInOwnTest ? inOwnTest(scenario, pausedCall) : withBorrowedIds(scenario, pausedCall)
   }
 
-  /** Returns the actions of a resolved scenario, with the requests that are really sent. */
+  /** Returns the names of the actions, with the requests that are really sent. Pass the result of `resolved`. */
   callsOf({ actions }: HuntScenario): Calls {
     const [server] = this.#application.servers
     return actions.map(({ name, request, image, isMoved }) => ({
@@ -100,7 +116,7 @@ export class Preparer {
     }))
   }
 
-  /** Says which of these tables only keep versions, and so are not compared. */
+  /** Returns a remark for the report if one of these tables only keeps old versions of rows, and so is not compared. */
   async versionRemarks(tables: ReadonlySet<string>): Promise<string[]> {
     const names = [...(await this.#versionTables())].sort()
     return names.some((name) => tables.has(name))
@@ -108,7 +124,7 @@ export class Preparer {
       : []
   }
 
-  /** Returns the places that the runs of these actions do not compare. The caller may add some. */
+  /** Returns the columns and response fields that are not compared for these actions. The caller may add to the set. */
   unstableOf(scenario: HuntScenario): Set<string> {
     const key = pairKeyOf(scenario)
     const places = this.#unstable.get(key) ?? new Set()
@@ -120,7 +136,10 @@ export class Preparer {
     this.#unstable.set(pairKeyOf(scenario), places)
   }
 
-  /** Returns the scenario with the rows and credentials to use, and the means to send its requests one by one. */
+  /**
+   * Prepares a check for crashes. Returns the scenario with the rows and credentials to use, and a `Replayer` that
+   * sends its requests one by one.
+   */
   async prepareCrash(
     scenario: CrashScenario,
     setting: Setting,
@@ -141,8 +160,8 @@ export class Preparer {
   }
 
   /**
-   * Loads the recorded rows and builds the `Race`. The `Race` has no `setup`, so the explorer restores these
-   * rows before each run.
+   * Loads the recorded rows and builds the `Race`. The `Race` has no `setup`, so the search engine restores these rows
+   * before each run.
    */
   async prepare(scenario: HuntScenario, setting: Setting, other?: Server): Promise<PreparedRace> {
     const state = this.#forkedRows(scenario)?.state ?? this.#rowsOf(scenario)
@@ -178,7 +197,7 @@ export class Preparer {
       compared: ({ t, r }) =>
         unstable.has(t) || versions.has(bareName(t)) ? [] : { t, r: withoutPlaces(plainRow(r), t, unstable) },
       rejectsServerErrors: true,
-      // Each fork starts from the memory of its image.
+      // Each fork starts from the memory of its image, so no state outlives a run, unless an outside service keeps it.
       isSteady: first.image !== undefined && !this.#application.hasOutside,
       remote: {
         intercept: (interception: Interception) => {
@@ -190,9 +209,9 @@ export class Preparer {
   }
 
   /**
-   * An operation is a closure over the ids and secrets that its own process has generated, and so is the stub of a test.
-   * If B behaves differently in the second copy, it runs beside A in the first. Two processes are better, because they
-   * share no mutex.
+   * Chooses the process for action B. Normally that is the second copy, because two processes share no mutex that could
+   * hide a race. But an operation or a test's stub is a closure over the ids and secrets that its own process has
+   * generated. If B therefore behaves differently in the second copy, it runs beside A in the first, as its `guest`.
    */
   async secondServer(scenario: HuntScenario): Promise<Server> {
     const [{ guest }, second] = this.#application.servers
@@ -210,7 +229,7 @@ export class Preparer {
 
   /** Returns a function that tells how far ahead the application's clock is in the next run. */
   #clockOf(scenario: HuntScenario | CrashScenario, setting: Setting): () => number {
-    // A token of a later call must not seem to come from the future.
+    // Use the time of the latest image. At an earlier time, the token of that call would seem to come from the future.
     const times = scenario.actions.flatMap(({ image = '', isMoved }) =>
       isMoved ? [] : (this.#application.servers[0].timeOf?.(image) ?? []),
     )
@@ -224,7 +243,10 @@ export class Preparer {
     }
   }
 
-  /** An image holds the ids of its own run of the tests, so it needs the rows of that run. */
+  /**
+   * For a forked call, returns the rows that were saved with its image, and those before the test's next call. The
+   * recorded rows would not work, because the image holds the ids of its own run of the tests.
+   */
   #forkedRows({ actions: [{ image }] }: HuntScenario | CrashScenario) {
     if (image === undefined) return undefined
     const { operations } = this.#application.servers[0]
@@ -233,7 +255,10 @@ export class Preparer {
     return { state, after: operations.get(imageAfter(image)) }
   }
 
-  /** An operation is a closure over the ids of one run. It needs the rows of that run. */
+  /**
+   * Returns the rows from which the runs start. If the first action is an operation, these are the rows that the first
+   * copy has saved before it, because its callback holds the ids of that copy. Otherwise they are the recorded rows.
+   */
   #rowsOf({ actions, state }: HuntScenario): DatabaseState {
     for (const { name, operation } of actions)
       if (operation !== undefined && !this.#application.servers.every((one) => one.operations.has(operation)))
@@ -274,7 +299,10 @@ export class Preparer {
     }
   }
 
-  /** Reads the schema itself, because a race file has only some tables, and no catalog. */
+  /**
+   * Returns the tables that only keep old versions of rows. Reads the schema from the database, because a scenario from
+   * a race file has only some tables, and no catalog.
+   */
   #versionTables(): Promise<ReadonlySet<string>> {
     this.#versions ??= this.#connected().then(async (client) =>
       versionTablesOf({

@@ -1,6 +1,10 @@
 /**
- * Collects the findings of all searches. Each id keeps its first example, and gathers its routes. The most harmful
- * finding of each failing entry gets a file and a remedy. See `findings/entries.ts`.
+ * Collects the findings of all searches. If several searches find the same race, the first finding is kept, and the
+ * routes of the others are added to it.
+ *
+ * The report groups the findings that need the same fix into one *entry* (see `findings/entries.ts`), and *shows* the
+ * most harmful of them. If the entry fails the build, that finding gets a *race file*, which reproduces it, and a
+ * *remedy*, a fix that the hunt has tried out. A *host* is a running pair of copies of the application.
  */
 import { existsSync, rmSync } from 'node:fs'
 import type { RaceFinding } from '../../race/index.ts'
@@ -24,12 +28,12 @@ export interface RacesOptions {
   readonly out: string
   readonly accepted: Accepted
   readonly remedies: boolean
-  /** The findings of earlier runs. */
+  /** The findings that earlier hunts have cached. */
   readonly known: readonly HuntFinding[]
   progress(text: string): void
 }
 
-/** A finding as the search of one host has returned it. Each host has its own rows and ids. */
+/** A finding as the search on one host has returned it. Its rows and ids are valid only on that host. */
 interface Sighting {
   readonly finding: RaceFinding
   readonly calls: Calls
@@ -43,7 +47,7 @@ export class Races {
   readonly #sightings = new WeakMap<Host, Map<string, Sighting>>()
   /** For each new race whose remedies are not tried yet, the recorded calls that have shown it. */
   readonly #untried = new Map<string, Candidate>()
-  /** The ids whose files did not exist before this hunt. */
+  /** The ids whose race files this hunt has created. Only these files may be removed again. */
   readonly #created = new Set<string>()
 
   constructor(project: Project, names: ConflictNames, options: RacesOptions) {
@@ -61,7 +65,10 @@ export class Races {
     for (const one of findings) if (!this.#first.has(one.id)) this.#first.set(one.id, one)
   }
 
-  /** True if this race is confirmed already, or a worse one that its entry would show instead. */
+  /**
+   * True if this race needs no confirmation: its id is known, or a known race of the same code and rank damages more of
+   * the same data, so that the report would show that race instead.
+   */
   isKnown(finding: RaceFinding, scenario: HuntScenario, calls: Calls): boolean {
     return identify([finding], originOf(scenario, calls, this.#project.root)).some(
       ({ id, rank, cause: { code, targets, extent } }) =>
@@ -76,7 +83,10 @@ export class Races {
     )
   }
 
-  /** Returns the id and the recorded calls of each entry that still needs a remedy, among the first `count` of the report. */
+  /**
+   * Returns the id and the recorded calls of each failing entry whose remedies are not tried yet.
+   * @param count considers only this many entries from the top of the report
+   */
   withoutRemedy(count?: number): [string, Candidate][] {
     return this.#shownIds()
       .slice(0, count)
@@ -89,7 +99,7 @@ export class Races {
     return this.#sightings.get(host)?.has(id) === true
   }
 
-  /** Tries the remedies once. Without a sighting on this host, they stay untried. */
+  /** Tries the remedies for a race, at most once per hunt. If this host has not found the race, gives up on them. */
   async tryRemedies(host: Host, id: string, seconds: number): Promise<void> {
     this.#untried.delete(id)
     const [sighting, shown] = [this.#sightings.get(host)?.get(id), this.#first.get(id) as HuntFinding]
@@ -104,14 +114,17 @@ export class Races {
     this.#first.set(id, { ...shown, remedy: withoutSecrets(remedy, host.secrets) })
   }
 
-  /** Returns each race once, as it is now. Of the differing bodies, only one is kept, and only if there is nothing else. */
+  /**
+   * Returns the current state of these findings, once for each id, the most harmful first. A finding in which only a
+   * response's body differs is returned only if there is no other kind, and then only one.
+   */
   latest(findings: readonly HuntFinding[]): HuntFinding[] {
     return [...new Set(findings.map(({ id }) => this.#first.get(id) as HuntFinding))]
       .sort((a, b) => byRank(a.rank, b.rank))
       .filter(({ rank }, at) => at === 0 || rank !== 'differing body')
   }
 
-  /** Stores the findings of a search, and writes a file for each one that its entry now shows. */
+  /** Stores the findings of a search. Writes a race file for each new one that the report would show. */
   async keep(
     host: Host,
     entry: StopCondition,
@@ -129,11 +142,12 @@ export class Races {
       const isNew = !this.#first.has(id)
       if (!sightings.has(id)) sightings.set(id, { finding, calls })
       this.#gather(shown, finding)
-      // Findings of different code may still part, if that code turns out to be shared.
+      // Compare the finding only with those of the same code. A worse finding of other code may share its entry now,
+      // but the entry is split if a later search shows that other routes run that code too. Both then need a file.
       const ofSameCode = this.all.filter(({ cause }) => cause.code === shown.cause.code)
       if (isNew && this.#shownIds(ofSameCode).includes(id)) {
         const needed = await neededPartOf(verdict, finding, host)
-        // After an interruption, the scenario may still hold secrets that it does not need. The next hunt writes the file.
+        // An interrupted search may have left secrets in the scenario, so write no race file. The next hunt writes it.
         if (!host.isInterrupted) this.#writeFile(id, host, { entry, ...needed })
         if (this.#options.remedies) this.#untried.set(id, candidate)
         this.#options.progress(`confirmed a race of ${shown.pair.join(' and ')}`)
@@ -147,7 +161,7 @@ export class Races {
     return reason === undefined ? { ...result, kind: 'clean' } : { ...result, kind: 'unknown', reason }
   }
 
-  /** Removes each new file whose entry has since got a worse finding, or an accepted one. */
+  /** Removes the race files that this hunt has written, but whose entry now shows a worse or an accepted finding. */
   removeSuperseded(): void {
     const shown = this.#shownIds()
     for (const id of [...this.#created].filter((one) => !shown.includes(one))) {
@@ -157,14 +171,16 @@ export class Races {
     }
   }
 
-  /** Returns the ids of the failing entries, in the order of the report. */
+  /** Returns the id of the finding that each failing entry shows, in the order of the report. */
   #shownIds(findings = this.all): string[] {
     return entriesOf(findings, this.#options.accepted)
       .filter(fails)
       .map(({ finding }) => finding.id)
   }
 
-  /** Adds the routes of this example, and those that share its code, to the first example of its id. */
+  /**
+   * Stores the finding if its id is new. Adds its routes, and the routes that share its code, to the stored finding.
+   */
   #gather(shown: HuntFinding, finding: RaceFinding): void {
     const first = this.#first.get(shown.id) ?? shown
     const { task, uses } = racingUsesOf(finding)
@@ -189,7 +205,7 @@ export class Races {
   }
 }
 
-/** Says why a search without a race cannot pass. */
+/** Returns the reason why a search that has found no race still does not count as passed, if there is one. */
 function doubtOf({ report, untested }: Searched): string | undefined {
   if (report?.finding !== undefined && report.finding.difference === undefined)
     return `the search cannot start before the fault "${report.finding.anomaly}" is fixed`
@@ -198,7 +214,7 @@ function doubtOf({ report, untested }: Searched): string | undefined {
     : untested[0]
 }
 
-/** Returns the part of a scenario that belongs in its race file. */
+/** Returns the scenario without the tables, headers and logins that its race file does not need. */
 function neededPartOf(
   { scenario, needsLogin, tables }: Searched,
   { steps }: RaceFinding,

@@ -1,4 +1,9 @@
-/** Runs the actions of a scenario serially, to check that they still behave as in the recording. */
+/**
+ * Runs the two actions of a scenario one after the other, to check that they still behave as in the recording. This is
+ * called a *rehearsal*. Without it, a search could pass only because both requests are declined.
+ *
+ * A *setting* is a way to repeat the actions, such as with a new login. See `preparer.ts`.
+ */
 
 import { errorText } from 'holdfast/internal'
 import type { Race } from '../../race/race.ts'
@@ -20,7 +25,7 @@ export type Declined = Exclude<PairVerdict, { kind: 'searched' }> & {
   readonly isUnstable?: boolean
   /** True if the first action has failed on its own rows, before the second has run. */
   readonly failsAlone?: boolean
-  /** True if the copy runs another application, so that no other setting would help. */
+  /** True if the running application does not have this route, so that no other setting would help. */
   readonly lacksRoute?: boolean
 }
 
@@ -33,7 +38,10 @@ interface Rehearsal {
   readonly orders: readonly [PairRun, PairRun | undefined]
   /** True if the second action was recorded as refused, and succeeds when it goes first. */
   readonly passesFirst: boolean
-  /** The suspected writes that did not happen or were not committed. The search can still find a race, but cannot pass. */
+  /**
+   * One sentence for each expected write that did not happen or was not committed. If there is one, the search can
+   * still find a race, but does not count as passed.
+   */
   readonly untested: readonly string[]
   /** The tables in which the actions have used a common row. */
   readonly met: readonly string[]
@@ -49,7 +57,8 @@ export interface PreparedRace extends Race {
 
 /**
  * Runs the actions in both serial orders, and checks that they behave as recorded.
- * @param twice requires two runs to have the same number of steps
+ * @param twice runs the order AB a second time, and requires the same number of steps. A cache would change that
+ *   number.
  */
 export async function rehearse(
   race: PreparedRace,
@@ -89,8 +98,8 @@ export async function rehearse(
   const reversed = isSame && worksSecond ? undefined : await runOrder([1, 0])
   const other = worksSecond ? run : (reversed as PairRun)
   const deviation = deviationOf(second, other, 1)
-  // The same request has succeeded on the same rows, so the rows cannot explain this failure. The
-  // cause must be in the application's memory.
+  // The second action has succeeded on these very rows before, so different test data (`apart`) cannot explain this
+  // failure. The cause must be in the application's memory.
   if (deviation !== undefined && (isSame || contested[1] !== undefined)) return unknown(deviation)
   if (deviation !== undefined)
     return {
@@ -104,14 +113,18 @@ export async function rehearse(
     ...uncommitted(first, logs.get(run)?.[0]),
     ...uncommitted(second, logs.get(other)?.[1]),
   ]
-  // A race file has no `contested`. Its calls may rightly stop meeting once the code is fixed.
+  // Calls without a common row cannot race, so they prove nothing. The exception is a run of a race file, which has no
+  // `contested`: its calls may rightly stop sharing a row once the code is fixed.
   if (met.size + untested.length === 0 && contested.length > 0 && !isSame)
     return { kind: 'apart', reason: 'the calls used different rows' }
   const passesFirst = second.status >= 400 && statusOf(second, (reversed ?? run).results[1]) < 400
   return { orders: [run, isSame ? undefined : reversed], passesFirst, untested, met: [...met] }
 }
 
-/** A write that is never committed leaves the same rows in every schedule, so the search would pass blindly. */
+/**
+ * Returns a sentence if the action has not committed a write that it kept in the recording. Such a write leaves the
+ * same rows in every schedule, so the search would pass without testing it.
+ */
 function uncommitted({ name, kept = [] }: Action, log: WriteLog | undefined): string[] {
   const tables = kept.filter((table) => log?.written.has(table) && !log.committed.has(table))
   return tables.length === 0

@@ -1,4 +1,9 @@
-/** Tries remedies for the findings of two actions. */
+/**
+ * Tries out *remedies*, possible fixes such as a row lock, for a race of two actions.
+ *
+ * A *trial* repeats the search while the proxy changes the application's SQL as the remedy would. It usually runs only
+ * the *splits*: the schedules in which one action is interrupted once, and the whole other action runs in the gap.
+ */
 
 import { exploreOnce } from '../../race/explore.ts'
 import type { ResolvedOptions } from '../../race/race.ts'
@@ -15,15 +20,15 @@ import type { PreparedRace } from './rehearse.ts'
 import { STALL_MS } from './runs.ts'
 import { splitSchedulesOf } from './screen.ts'
 
-/** Enough schedules for the likely races that need more than a split. */
+/** The number of schedules that usually suffices to find a race which needs more than one interruption. */
 export const LIKELY_SCHEDULES = 40
 
 export interface Explored {
   readonly found: Exploration
   readonly options: ResolvedOptions
-  /** The report, with the findings in the order of their ranks. */
+  /** The report, with the most harmful finding first. */
   readonly report: RaceReport
-  /** False if there are only notes. */
+  /** False if there is no finding, or only harmless ones that fail no build. */
   readonly hasRace: boolean
 }
 
@@ -47,13 +52,14 @@ export async function firstRemedy(
     const tried = await tryRemedies(
       {
         ...race,
-        // The search has looked for leftover state already.
+        // The search has already checked that no state outlives a run, so the trial skips that check.
         isSteady: true,
         stopsEarly: true,
         guesses: splitsOn(scenario, race.state),
         onlyGuesses: schedules === undefined,
       },
-      // A trial runs all its splits, even if they are fewer than those of the search.
+      // A trial normally counts only if it runs as many schedules as the search needed for the finding. `run: 0` lifts
+      // that rule, because running all splits is enough here, however few they are.
       { ...found, report: { ...found.report, finding: schedules ? finding : { ...finding, run: 0 } } },
       limits,
       (treated, options, trial) =>
@@ -79,7 +85,10 @@ export async function withAllRemedies(
   return withRemedies(report, await tryRemedies(treated, found, options, exploreOnce, proposals))
 }
 
-/** A remedy changes the steps, so a trial finds the splits in its own serial runs. */
+/**
+ * Returns a function that finds the splits in a trial's own serial runs. The splits of the search would not fit,
+ * because a remedy changes the statements.
+ */
 function splitsOn(
   { actions: [a, b] }: HuntScenario,
   state: DatabaseState,
@@ -90,7 +99,10 @@ function splitsOn(
     splitSchedulesOf([byTask(forward), byTask(reversed)], digest(a) === digest(b) ? [0] : [0, 1], state)
 }
 
-/** A version check would have to remove a column from the rows that the application receives. */
+/**
+ * Returns the remedies to try. A version check is listed as not tried, because its trial would have to remove an added
+ * column from the rows that the application receives, and the proxy cannot do that.
+ */
 function proposalsFor(...given: Parameters<typeof propose>): Proposal[] {
   return propose(...given).map((proposal) =>
     proposal.remedy === 'version check' && 'trials' in proposal

@@ -1,19 +1,23 @@
 /**
  * Decides in which order the conflicts are searched, so that no route uses up the time of the others. Does no I/O.
  *
+ * A *conflict* is a possible race between statements of two calls. A *refusal* is a conflict between a call with a 4xx
+ * status and the call that has caused it. A search needs two running *copies* of the application. If those cannot
+ * repeat the calls, it needs another *start* of the tests, which is slow.
+ *
  * Each conflict belongs to one route, its *owner*, which is charged for the time that its search takes. A route's
  * *share* is the time limit divided by the number of routes. The search goes in rounds:
  *
- * 1. The routes that the recording has made suspect, with up to three conflicts each.
+ * 1. The *suspects*, routes that write after an unlocked read, with up to three conflicts each.
  * 2. One conflict of each other route, and the checks for crashes.
  * 3. The remaining conflicts.
- * 4. The refusals that are probably no races, such as a failed check of a role.
+ * 4. The refusals that are probably not races, such as a failed check of a role.
  *
  * A route that has used its share waits until all others have finished round 4 or have used theirs. The shares then
  * double, and rounds 3 and 4 repeat. A route's first check for crashes never waits.
  *
  * Within a round, the conflicts keep their given order. So the order does not depend on timing as long as all routes
- * stay within their shares. That matters because the order decides which example shows a race.
+ * stay within their shares. That matters because the order decides which pair of calls shows a race in the report.
  */
 import type { Conflict } from '../plan/conflicts.ts'
 import { grouped } from '../record/calls.ts'
@@ -21,11 +25,17 @@ import { grouped } from '../record/calls.ts'
 const ROUND = { suspects: 1, first: 2, rest: 3, unlikely: 4 } as const
 /** A share must be enough to confirm an ordinary race, however many routes there are. */
 const SHARE_MIN_SECONDS = 5
-/** A route with more conflicts is probably slow, and so comes last in each round. */
+/** A route with more conflicts than this is probably slow to search, and so comes last in each round. */
 const MANY_CONFLICTS = 100
-/** A suspect gets so many starts of the tests ahead of other routes. The first may only show that it needs a stub. */
+/**
+ * A suspect gets this many starts of the tests ahead of other routes. One is not enough, because the first start may
+ * only show that the route needs the stub of its own test.
+ */
 const SUSPECT_STARTS = 2
-/** After this part of the time limit, running copies give way to routes that have not been searched at all. */
+/**
+ * Once the running copies have been used for this fraction of the time limit, they are stopped in favor of a route that
+ * needs another start and has not had one.
+ */
 const PATIENCE = 1 / 3
 
 /** The time and the starts that one route has used. */
@@ -50,7 +60,7 @@ export interface UnfinishedRoute {
 export interface RunningCopies {
   /** How long they took to start. */
   readonly startSeconds: number
-  /** How long they have been searched. */
+  /** How long the search has been using them. */
   readonly usedSeconds: number
   readonly secondsLeft: number
 }
@@ -59,7 +69,7 @@ export class Rounds {
   readonly #limitSeconds: number
   readonly #shareSeconds: number
   readonly #accounts = new Map<string, Account>()
-  /** The conflicts of rounds 1 and 2. */
+  /** Maps each conflict of rounds 1 and 2 to its round. */
   readonly #early = new Map<Conflict, number>()
   /** The conflicts for which one pair of calls has been searched. */
   readonly #searched = new Set<Conflict>()
@@ -91,7 +101,7 @@ export class Rounds {
     })
   }
 
-  /** Returns the conflicts in the order in which they deserve a start of the tests. */
+  /** Returns the conflicts in the order in which the tests should be started for them. */
   inStartOrder(open: readonly Conflict[]): Conflict[] {
     return sortedBy(this.inSearchOrder(open), (one) => {
       const { starts, startSeconds } = this.#accountOf(one)
@@ -103,8 +113,8 @@ export class Rounds {
   }
 
   /**
-   * True if the running copies should be ended, although they could still search `next`. Coming back to `next` may
-   * cost another start, so a small advantage is not enough.
+   * True if the running copies should be stopped in favor of another route, although they could still search `next`.
+   * Coming back to `next` may cost another start, so a small advantage is not enough.
    * @param waiting the open conflicts that these copies cannot search
    */
   shouldGiveWay(next: Conflict, waiting: readonly Conflict[], copies: RunningCopies): boolean {
@@ -119,14 +129,20 @@ export class Rounds {
     })
   }
 
-  /** Returns how long one search of this conflict may go on before it pauses. This grows with each pause. */
+  /**
+   * Returns how long one search of this conflict may go on before it pauses to let other routes run. That is at least
+   * the time that its owner has used so far, so pauses become rarer.
+   */
   sliceSecondsOf(conflict: Conflict): number {
     const seconds = Math.max(this.#shareSeconds, this.#chargedFor(conflict))
-    // A check for crashes has to begin again after a pause, so it gets longer.
+    // A check for crashes cannot resume after a pause, but has to begin again. So it gets twice the time.
     return isCrashCheck(conflict) ? 2 * seconds : seconds
   }
 
-  /** @param hasWorked false if the calls could not be repeated */
+  /**
+   * Charges the conflict's owner for a search.
+   * @param hasWorked false if the calls could not be repeated
+   */
   chargeSearch(conflict: Conflict, seconds: number, hasWorked: boolean): void {
     const account = this.#accountOf(conflict)
     account.searchSeconds += seconds
@@ -141,7 +157,7 @@ export class Rounds {
     account.startSeconds += seconds
   }
 
-  /** Returns the owners of the open conflicts, the one with the most first. */
+  /** Returns the owners of the open conflicts, the route with the most conflicts first. */
   unfinished(open: readonly Conflict[]): UnfinishedRoute[] {
     const routes = [...grouped(open, ownerOf)].map(([route, own]) => {
       const crashChecks = own.filter(isCrashCheck).length
@@ -161,7 +177,7 @@ export class Rounds {
 
   #roundOf(conflict: Conflict): number {
     const isSearched = this.#searched.has(conflict)
-    // If a refusal is still open after a search, its request was probably refused in either order.
+    // A refusal that is still open after a search was probably refused in either order, so it moves to the last round.
     if (conflict.isUnlikely || (isSearched && conflict.relation === 'refusal')) return ROUND.unlikely
     return (isSearched ? undefined : this.#early.get(conflict)) ?? ROUND.rest
   }
@@ -172,7 +188,10 @@ export class Rounds {
     return seconds < this.#shareSeconds ? 0 : 1 + Math.floor(Math.log2(seconds / this.#shareSeconds))
   }
 
-  /** Returns the time of the owner's searches. It does not count against the owner's first check for crashes. */
+  /**
+   * Returns the time that the owner's searches have taken. Returns 0 for the owner's first check for crashes, so that
+   * this check never waits.
+   */
   #chargedFor(conflict: Conflict): number {
     const { searchSeconds, hasCrashCheck } = this.#accountOf(conflict)
     return isCrashCheck(conflict) && !hasCrashCheck ? 0 : searchSeconds
@@ -183,12 +202,17 @@ export class Rounds {
   }
 }
 
-/** A refusal belongs to the refused route. Any other conflict belongs to the route that is interrupted. */
+/**
+ * Returns the route that is charged for a conflict: the refused route of a refusal, and otherwise the interrupted one.
+ */
 function ownerOf({ relation, pair }: Conflict): string {
   return pair[relation === 'refusal' ? 1 : 0]
 }
 
-/** Returns the likeliest ways for a route to race: it passes its own limit, meets itself, or overwrites another route. */
+/**
+ * Returns up to three conflicts in which the route most likely races: two of its calls exceed a limit, one request is
+ * sent twice, or it overwrites the write of another route.
+ */
 function suspectedAmong(conflicts: readonly Conflict[], route: string): Conflict[] {
   return [
     conflicts.find(({ relation, pair }) => relation === 'refusal' && pair.every((one) => one === route)),

@@ -1,4 +1,7 @@
-/** Runs schedules of two actions. The explorer continues on the same connection, so it need not repeat these runs. */
+/**
+ * Runs *schedules* of two actions: orders in which their statements reach the database. The *explorer*, the search
+ * engine of `race`, can then continue on the same connection, and reuses these runs instead of repeating them.
+ */
 
 import type { Snapshot } from '../../race/oracle/noise.ts'
 import { openPgBackend } from '../../race/postgres/pg-backend.ts'
@@ -25,7 +28,7 @@ export interface PairRun {
   readonly isFaulty: boolean
 }
 
-/** Runs a serial order, or another schedule. */
+/** Runs the actions once. An array such as `[1, 0]` gives a serial order, and a `WorkUnit` any other schedule. */
 export type RunPair = (unit: number[] | WorkUnit) => Promise<PairRun>
 
 export type Explore = (
@@ -59,7 +62,9 @@ export async function withRuns<T>(
       isFaulty: (deadlock ?? faultWithoutConcurrency(names, executed)) !== undefined,
     }
   }
-  // A rehearsal serves as the second sample of its order. State that outlives a run shows only in consecutive runs.
+  // Returns an earlier run that the explorer may reuse. It samples each serial order twice, and an earlier run can be
+  // the second sample (`draw` 1). That needs `isSteady`, because state that outlives a run shows only in consecutive
+  // runs.
   const earlier = (unit: WorkUnit) =>
     unit.kind === 'guess' || (unit.kind === 'serial' && unit.draw === 1 && race.isSteady)
       ? latest.get(keyOf(unit))

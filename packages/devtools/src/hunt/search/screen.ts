@@ -1,6 +1,10 @@
 /**
- * Runs each split of two calls once, and keeps those that do not end like a serial order. Only these reach the
- * explorer, which learns what varies by chance and confirms. A needless suspect costs runs, but cannot report a race.
+ * Runs each split of two calls once, and keeps the *suspects*: the splits that do not end like a serial order. A
+ * *split* is a schedule in which one call is interrupted once, and the whole other call, the *rival*, runs in the gap.
+ * It tests one or more *conflicts*: statements of the two calls that may race.
+ *
+ * Only the suspects go to the explorer, the search engine of `race`, which learns what varies by chance and confirms a
+ * race. So a needless suspect costs runs, but cannot cause a false report.
  */
 import { isDeepStrictEqual } from 'node:util'
 import { isMarked } from '../../race/oracle/generated-value-names.ts'
@@ -17,17 +21,19 @@ import { grouped, shapesOf } from '../record/calls.ts'
 import type { PairRun, RunPair } from './runs.ts'
 import type { Search } from './search.ts'
 
-/** The task that takes each of the first steps. The last of them then runs to its end. */
+/**
+ * For each of the first steps, the call that takes it: 0 for A, and 1 for B. The call named last then runs to its end.
+ */
 export type Schedule = readonly number[]
 
 export interface Screened {
-  /** The ids of the conflicts that the calls have, without those whose splits have yet to run. */
+  /** The ids of the calls' conflicts. If the search has paused, those whose splits have not run are omitted. */
   readonly conflicts: readonly string[]
   /** False if the search has paused before the last split. */
   readonly isComplete: boolean
   /** The schedules whose rows or statuses need a closer look. */
   readonly suspects: readonly Schedule[]
-  /** The schedules in which only a body has differed. */
+  /** The schedules that differ from the serial orders only in the body of a response. */
   readonly notes: readonly Schedule[]
 }
 
@@ -41,8 +47,9 @@ const GENERATED = /^(?!\d{4}-\d\d-\d\d)(?![\d.-]+$)\S{12,}$/
 const DOUBLE_SPLITS_MAX = 6
 
 /**
- * @param reversed is undefined if A and B are the same request, whose two orders mirror each other
- * @param pauseAtMs no split begins after this time, except the first, so that each call makes progress
+ * Runs the splits. `forward` and `reversed` are the serial runs AB and BA. `reversed` is undefined if A and B are the
+ * same request, whose two orders mirror each other.
+ * @param pauseAtMs no split begins after this time, except the first, so that each call of `screen` makes progress
  */
 export async function screen(
   run: RunPair,
@@ -60,7 +67,8 @@ export async function screen(
     const ran = await run({ kind: 'guess', choices: schedule })
     const endsLike = (view: (one: Snapshot) => Snapshot) =>
       ends.some((end) => endsAlike(view(end), view(ran.snapshot), known))
-    // If a token has expired since the rehearsal, all later runs end alike.
+    // If a token has expired since the serial runs, both calls are declined in every split, which proves nothing. Make
+    // such a split a suspect, so that it gets a closer look.
     const isDeclined = succeeds(forward.snapshot) && !succeeds(ran.snapshot)
     if (ran.isFaulty || isDeclined || !endsLike(withoutBodies)) return void suspects.push(schedule)
     if (!endsLike((one) => one)) notes.push(schedule)
@@ -98,7 +106,10 @@ export function splitSchedulesOf(
   })
 }
 
-/** The rival may take its path of either order. */
+/**
+ * Returns the splits that interrupt `task`. The rival may send other statements when it runs first than when it runs
+ * second, so its statements of both orders are considered.
+ */
 function splitsIn(orders: readonly [Sent, Sent], task: Task, state: DatabaseState): Split[] {
   const [own, rival] = [orders[task][task], rivalOf(task)]
   const theirs = orders.flatMap((sent) => usesOf({ statements: sent[rival], state }))
@@ -106,8 +117,9 @@ function splitsIn(orders: readonly [Sent, Sent], task: Task, state: DatabaseStat
 }
 
 /**
- * A split can make a write fail, and so send a call down a path that no serial order takes: a fallback or a retry. That
- * path has splits of its own. To reach them, the first part of the rival opens the path, and the rest interrupts it.
+ * Returns the schedules in which both calls are interrupted. A split can make a write fail, and so send the interrupted
+ * call down a path that no serial order takes, such as a fallback or a retry. That path can race too. To test it, the
+ * first part of the rival makes the write fail, and the rest of the rival interrupts the new path.
  */
 function doubleSplitsOf(
   { sent }: PairRun,
@@ -138,7 +150,7 @@ function doubleSplitsOf(
     .slice(0, DOUBLE_SPLITS_MAX)
 }
 
-/** The tasks take turns, for so many steps each. */
+/** Returns the schedule in which the calls alternate, beginning with `task`. `turns` has the steps of each turn. */
 function scheduleOf(task: Task, turns: readonly number[]): Schedule {
   return [...turns, 1].flatMap((length, turn) => Array.from({ length }, () => (task + turn) % 2))
 }
@@ -151,7 +163,10 @@ function rivalOf(task: Task): Task {
   return task === 0 ? 1 : 0
 }
 
-/** True if the runs differ only in times, and in generated values that no other run has seen. */
+/**
+ * True if the runs differ only in times, and in freshly generated values.
+ * @param known the text of the initial rows and the serial results. A value that occurs in it is not fresh.
+ */
 function endsAlike(serial: Snapshot, split: Snapshot, known: string): boolean {
   if (!isDeepStrictEqual(serial.errors, split.errors)) return false
   const { unexplained, differences } = learnNoise(new Noise(), ...withoutEqualTables(serial, split), [
@@ -167,12 +182,15 @@ function endsAlike(serial: Snapshot, split: Snapshot, known: string): boolean {
   )
 }
 
-/** Most rows are in tables that neither call writes, and comparing them would take longer than the run. */
+/**
+ * Drops the tables that are equal in both runs. Most rows are in tables that neither call writes, and a detailed
+ * comparison of them would take longer than the run.
+ */
 function withoutEqualTables(one: Snapshot, other: Snapshot): [Snapshot, Snapshot] {
   const [ours, theirs] = [grouped(one.rows, ({ t }) => t), grouped(other.rows, ({ t }) => t)]
   const equal = [...ours].flatMap(([table, rows]) => {
     const text = JSON.stringify(rows)
-    // The name of a generated id depends on all rows that hold it.
+    // Keep a table with a marked, generated id. The comparison names such an id after all rows that hold it.
     return !isMarked(text) && text === JSON.stringify(theirs.get(table)) ? table : []
   })
   const rest = (run: Snapshot) => ({ ...run, rows: run.rows.filter(({ t }) => !equal.includes(t)) })

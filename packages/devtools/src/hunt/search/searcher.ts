@@ -5,6 +5,10 @@
  * declined requests never race, so their search would pass without testing anything. Each search therefore
  * starts with a rehearsal: a serial run in which each action must behave as it did in the recording. If the
  * rehearsal fails, the searcher tries the next setting. See `preparer.ts`.
+ *
+ * A *setting* is a way to repeat the actions, such as with a new login or another clock. After the rehearsal, the
+ * searcher runs the *splits*: the schedules in which one action is interrupted once. The suspicious ones go as
+ * *guesses* to the *explorer*, the search engine of `race`, which confirms a race.
  */
 
 import { errorText, isHoldfastError } from 'holdfast/internal'
@@ -46,11 +50,15 @@ export class Searcher {
   readonly #application: Application
   readonly #preparer: Preparer
   readonly #found = new Map<RaceFinding, Found>()
-  /** The verdicts of the actions that fail even alone. */
+  /** Caches the verdict for each first action that fails even without a second one, so that it is not tried again. */
   readonly #failing = new Map<string, Declined>()
-  /** The actions that have sent the same statements twice in a row. */
+  /**
+   * The actions that have sent as many statements in two consecutive runs, and so need no further check for a cache.
+   */
   readonly #steady = new Set<string>()
-  /** Tables that the application has read only at first. It probably keeps them in a cache. */
+  /**
+   * Tables that an earlier run has used, but a later one has not. The application probably keeps their rows in a cache.
+   */
   readonly #cachedTables = new Set<string>()
   /** The setting with which the last search succeeded. It is tried first. */
   #setting: Setting = 'no cache'
@@ -60,7 +68,7 @@ export class Searcher {
     this.#preparer = new Preparer(application)
   }
 
-  /** How often two actions have run. */
+  /** How many runs of a pair of actions have been made. */
   get runs(): number {
     return this.#preparer.runs
   }
@@ -91,9 +99,11 @@ export class Searcher {
       })
       if (blocked.size > 0) return blockedCall(blocked)
       if (verdict.kind === 'searched') this.#setting = setting
-      // A token that expires between two runs makes every write look like chance.
+      // Forget the fields that this failed attempt has marked as varying by chance. If a token has expired between two
+      // runs, every written field would seem to vary.
       else this.#preparer.setUnstable(search.scenario, unstable)
-      // A fork has the clock of its test already, and cannot log in again.
+      // After a 401, another setting may help. That is not so for a forked Python or Ruby test, which already has the
+      // clock of its test and cannot log in again.
       const mayLogIn = search.scenario.actions[0].image === undefined
       if (verdict.kind === 'apart' && verdict.isUnauthorized && mayLogIn) apart = verdict
       else if (verdict.kind !== 'unknown' || isFinal || verdict.lacksRoute) return verdict
@@ -122,7 +132,7 @@ export class Searcher {
     return verdict as CrashVerdict
   }
 
-  /** Tries remedies until one removes the race. */
+  /** Tries possible fixes until one removes the race. */
   async remedy({ finding, seconds }: RemedySearch): Promise<RemedyResult[]> {
     const { scenario, setting, ...found } = this.#found.get(finding) as Found
     return firstRemedy(await this.#preparer.prepare(scenario, setting), scenario, found, { finding, seconds })
@@ -137,7 +147,10 @@ export class Searcher {
     }
   }
 
-  /** If equal runs had different outcomes, searches again without the places that vary by chance. */
+  /**
+   * Searches once. If equal runs had different outcomes, finds the fields that vary by chance, and searches again
+   * without comparing them.
+   */
   async #attemptTwice(
     search: Search,
     setting: Setting,
@@ -242,7 +255,9 @@ export class Searcher {
     return { ...facts, ...screened, statements: uses.map((use) => use.statement), hasRun: this.runs > runs }
   }
 
-  /** Lets the explorer judge the guesses. With the depth `schedules`, it goes on with its own. */
+  /**
+   * Lets the explorer confirm or reject the guesses. With the depth `schedules`, it also tries schedules of its own.
+   */
   async #explore(
     { race, run, explore }: { race: PreparedRace; run: RunPair; explore: Explore },
     search: Search,
@@ -279,11 +294,13 @@ export class Searcher {
           `If that is not a lock, they race: ${headline(finding, report.tasks)}`,
         remedy: 'run the tests with a cache server, and pass --allow HOST:PORT',
       }
-    // A search without a race proves little if a token has expired in the meantime, for example.
+    // If no race was found, rehearse again. The search proves little if the actions have stopped working meanwhile, for
+    // example because a token has expired.
     const afterwards = hasRace ? { untested: [] } : await rehearse(race, run, search, false)
     if ('reason' in afterwards) return unknown(`after the search, ${afterwards.reason}`)
     const untested = [...report.untested, ...afterwards.untested]
-    // Error responses are not failures here. `rehearse` has checked that they match the recording.
+    // The explorer lists the actions that fail in every serial order as `failing`. That list is dropped here, because
+    // `rehearse` has checked that any error responses match the recording.
     const ok = finding === undefined && untested.length === 0
     return {
       found,
@@ -304,6 +321,8 @@ function ignoredRemarks(places: readonly string[]): string[] {
 }
 
 function blockedCall(targets: ReadonlySet<string>): { kind: 'unknown'; reason: string; blocked: string[] } {
-  const reason = `a call to ${[...targets].join(', ')} was blocked, because calls to outside services are not repeated without --allow`
+  const reason =
+    `a call to ${[...targets].join(', ')} was blocked, ` +
+    'because calls to outside services are not repeated without --allow'
   return { kind: 'unknown', reason, blocked: [...targets] }
 }

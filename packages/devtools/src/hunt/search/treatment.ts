@@ -1,4 +1,8 @@
-/** Changes the statements of a request at the wire, to try a remedy without changing the application. */
+/**
+ * Changes the statements of a request in the proxy, to try out a fix without changing the application. Such an
+ * experiment is a *trial*. It may rewrite statements, for example to add a lock, or wrap the whole request in one
+ * transaction.
+ */
 import type { InterceptedTrial } from '../../race/postgres/enqueue-query.ts'
 import { hasSqlState } from '../../race/refusal.ts'
 import type { Task } from '../../race/scheduler/task.ts'
@@ -13,7 +17,7 @@ export class Treatment {
   session: Session | undefined
   readonly #task: Task
   readonly #trial: InterceptedTrial | undefined
-  /** True while the application believes that it has a transaction. That transaction runs as a savepoint. */
+  /** True while the application believes that it has its own transaction. Inside the trial's, that is a savepoint. */
   #isOpen = false
 
   constructor(task: Task, trial: InterceptedTrial | undefined) {
@@ -21,7 +25,7 @@ export class Treatment {
     this.#trial = trial
   }
 
-  /** The statement that ends the transaction around the request. */
+  /** The statement that ends the transaction around the request: ROLLBACK after an error that the fix would retry. */
   get ending(): string {
     return hasSqlState(this.#task.databaseError, this.#trial?.againOn ?? []) ? 'rollback' : 'commit'
   }
@@ -35,7 +39,10 @@ export class Treatment {
     return (this.statusOf(session) ?? session.getTransactionStatus()) !== 'I'
   }
 
-  /** Call this when the application has closed the session. That would roll back its own transaction. */
+  /**
+   * Call this when the application has closed the session. Closing would normally roll back the application's open
+   * transaction, so this rolls back the savepoint that replaces it.
+   */
   async close(): Promise<void> {
     if (this.#isOpen) await this.session?.query('rollback to holdfast').catch(() => {})
     this.#isOpen = false
@@ -70,8 +77,9 @@ export class Treatment {
 const outermost = new WeakMap<Session, string | undefined>()
 
 /**
- * A test that rolls back its rows runs the application's transactions as savepoints. The transaction of the
- * paused test has ended, so the outermost savepoint becomes a real transaction again.
+ * Returns the SQL to send in place of `text`. A test that wraps itself in a transaction makes the application's
+ * transactions run as savepoints. During a search, the test's transaction no longer exists. So the outermost savepoint
+ * is turned back into BEGIN, and its end into COMMIT or ROLLBACK.
  */
 export function withoutTestSavepoint(session: Session, text: string): string {
   const [statement, other] = analyze(text)

@@ -1,6 +1,8 @@
 /**
  * Finds the fields that take one of a few values by chance, such as the group of an A/B test. The search cannot
  * seed the random numbers of another process, and two serial runs are too few to see such a field vary.
+ *
+ * A *place* is the path of such a field in a table or a response. The search does not compare these places.
  */
 import { learnNoise } from '../../race/oracle/learn-noise.ts'
 import { Noise, type Snapshot } from '../../race/oracle/noise.ts'
@@ -9,13 +11,15 @@ import type { Race } from '../../race/race.ts'
 import { withRuns } from './runs.ts'
 
 const RUNS = 20
-/** The runs span more than a second, so that a value that depends on the second varies. */
+/** The runs last at least this long, so that a value that depends on the current second is seen to vary. */
 const SPAN_MS = 1_100
 export const RESPONSE = 'response'
 
 /**
- * Timestamps and values that never repeat are not returned, because `Noise` can still compare them.
- * @param hasOutside also returns numbers that never repeat, because a stub may count its calls
+ * Runs both serial orders many times, and returns the places whose values vary. Omits timestamps and values that never
+ * repeat, because the search's usual comparison (`Noise`) already handles them.
+ * @param hasOutside true if outside services are allowed. Numbers that never repeat are then returned too, because a
+ *   stub of such a service may count its calls.
  */
 export function unstablePlaces(race: Race, hasOutside: boolean): Promise<string[]> {
   return withRuns(race, async (run) => {

@@ -6,6 +6,7 @@ import type { AdapterChannel } from '../../record/channel.ts'
 // biome-ignore lint/suspicious/noExplicitAny: the adapter wraps methods with many different signatures
 export type Any = any
 
+/** The state of the *adapter*: the code that the hunt loads into each Node process of the application. */
 export interface Adapter {
   readonly settings: AdapterSettings
   readonly channel: AdapterChannel

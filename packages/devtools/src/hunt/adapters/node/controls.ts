@@ -1,8 +1,11 @@
-/** Lets the search move the clock of a copy, and ask for the call stacks of its statements. */
+/** Lets the search move the clock of this process, and turn on call stacks for its SQL statements. */
 import { callStack, traceCallStacks } from '../../../race/scheduler/call-stacks.ts'
 import type { Adapter } from './adapter.ts'
 
-/** @param isInRequest true in the asynchronous context of a request that has no response yet */
+/**
+ * Installs both controls.
+ * @param isInRequest true in the asynchronous context of a request that has no response yet
+ */
 export function acceptControls(adapter: Adapter, isInRequest = (): boolean => false): void {
   let aheadMs = 0
   let stopTracing: (() => void) | undefined

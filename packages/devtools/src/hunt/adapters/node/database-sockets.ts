@@ -8,9 +8,12 @@ import { message } from '../../proxy/messages.ts'
 import type { Note } from '../../proxy/session.ts'
 import type { Adapter, Any } from './adapter.ts'
 
-/** The first half of the version 3, and of the codes that ask for TLS or cancel a statement. */
+/**
+ * The upper 16 bits of the code in a client's first message: 3 for a login with protocol version 3, and 1234 for a
+ * request to use TLS or to cancel a statement.
+ */
 const GREETINGS = [3, 1234]
-/** Parse, Bind and Query. */
+/** The types of the messages with which a client begins a statement: Parse, Bind and Query. */
 const STARTS_STATEMENT = 'PBQ'
 
 export function bytesOf([isList, data, encoding]: Any[]): Buffer {
@@ -27,7 +30,7 @@ export function isPostgresGreeting(bytes: Buffer): boolean {
 export class DatabaseSockets {
   readonly #adapter: Adapter
   readonly #ports = new Map<string, Promise<number>>()
-  /** For each redirected socket, the number of bytes that its last message still lacks. */
+  /** For each redirected socket, how many bytes of its current message the driver has yet to write. */
   readonly #missing = new WeakMap<Socket, number>()
 
   constructor(adapter: Adapter) {
@@ -38,7 +41,9 @@ export class DatabaseSockets {
     return this.#missing.has(socket)
   }
 
-  /** Connects the same socket object again, to the proxy. Its listeners do not notice. */
+  /**
+   * Reconnects the same socket object to the proxy. The second `connect` and `ready` events are hidden from the driver.
+   */
   async redirect(socket: Any, target: string): Promise<void> {
     const [, host = '', port] = /^(.*)(?:\/\.s\.PGSQL\.|:)(\d+)$/.exec(target) ?? []
     const address: ServerAddress = { host, port: Number(port) }
@@ -63,7 +68,10 @@ export class DatabaseSockets {
     socket._read()
   }
 
-  /** Puts a note for the proxy before the bytes, unless they continue a message. */
+  /**
+   * Returns the bytes to write. If they begin a statement, prepends a `Note`, which tells the proxy who has sent it.
+   * Nothing is inserted in the middle of a message.
+   */
   annotated(socket: Socket, bytes: Buffer): Buffer {
     let at = this.#missing.get(socket) ?? 0
     const startsStatement = at === 0 && STARTS_STATEMENT.includes(bytes.toString('latin1', 0, 1))

@@ -10,7 +10,10 @@ import type { Arrival } from './servers.ts'
 
 type Fetch = (request: Request) => Promise<Response>
 
-/** @param isInCall true if a request or an operation is already being handled */
+/**
+ * Calls `arrives` for each request that a test passes directly to a Hono application.
+ * @param isInCall true if a request or an operation is already being handled
+ */
 export function watchHono(arrives: (arrival: Arrival) => void, isInCall: () => boolean): void {
   onEachApplication((app) =>
     wrap(app, 'fetch', (fetch, _, [request, env, ...rest]) => {
@@ -30,8 +33,9 @@ export function watchHono(arrives: (arrival: Arrival) => void, isInCall: () => b
 }
 
 /**
- * Hono announces nothing, and `fetch` is a field of each instance. But its constructor passes the instance to
- * `Object.assign`. Unlike a hook in a module loader, this also works in a bundle and in the sandbox of a test runner.
+ * Calls `found` for each new Hono application. Hono has no hook for that, and no prototype to patch, because `fetch` is
+ * a field of each instance. But its constructor passes the instance to `Object.assign`, so that function is patched.
+ * Unlike a hook in a module loader, this also works in a bundle and in the sandbox of a test runner.
  */
 function onEachApplication(found: (app: object) => void): void {
   const seen = new WeakSet<object>()
@@ -54,7 +58,10 @@ function onEachApplication(found: (app: object) => void): void {
   })
 }
 
-/** Shows the call to the adapter in the form of `node:http`. The application and the test keep their own objects. */
+/**
+ * Passes a Fetch API request to `arrives` as a request and a response of `node:http`, which the rest of the adapter
+ * expects. The application and the test still get their original objects.
+ */
 async function inject(given: Request, fetch: Fetch, arrives: (arrival: Arrival) => void): Promise<Response> {
   const { host, pathname, search, protocol } = new URL(given.url)
   const body = Buffer.from(await given.clone().arrayBuffer())
@@ -70,7 +77,7 @@ async function inject(given: Request, fetch: Fetch, arrives: (arrival: Arrival) 
     response.statusCode = 500
     try {
       const answer = await fetch(given)
-      // Only JSON is scanned for credentials. Another body may be an endless stream.
+      // The response is scanned for credentials only if it is JSON, because another body may be an endless stream.
       if (answer.headers.get('content-type')?.startsWith('application/json'))
         text = await answer.clone().text()
       response.writeHead(answer.status, headersOf(answer))
@@ -91,7 +98,7 @@ async function inject(given: Request, fetch: Fetch, arrives: (arrival: Arrival) 
   )
 }
 
-/** Returns a server that never listens. A search hands its requests to it. */
+/** Wraps the application in an HTTP server that never listens. A search emits its requests directly on that server. */
 function serverOf(fetch: Fetch, protocol: string): Server {
   return createServer(async (incoming, outgoing) => {
     try {

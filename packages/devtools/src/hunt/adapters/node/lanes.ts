@@ -1,6 +1,7 @@
 /**
- * Tells which of two calls in this process has sent a statement. The asynchronous context knows, except where a
- * driver sends from a callback of its socket or its pool. Those callbacks get the right context here.
+ * If both calls of a search run in this process, tells which of them has sent a statement. Each call has a *lane*,
+ * which is kept in the asynchronous context. A driver loses that context when it sends from a callback of its socket or
+ * its pool, so this file restores it for those callbacks.
  */
 import { AsyncLocalStorage, AsyncResource } from 'node:async_hooks'
 import { createRequire } from 'node:module'
@@ -10,7 +11,7 @@ import { type Adapter, type Any, wrap } from './adapter.ts'
 
 export const currentLane = new AsyncLocalStorage<Lane | undefined>()
 
-/** Call this when the application has loaded its driver. */
+/** Starts marking each statement with its lane. Call this after the application has loaded its driver. */
 export function noteLanes(adapter: Adapter): void {
   const { note } = adapter
   const senders = new WeakMap<Socket, Lane | undefined>()
@@ -26,7 +27,10 @@ export function noteLanes(adapter: Adapter): void {
   }
 }
 
-/** Gives each pool of `pg` as many connections as two processes would have. */
+/**
+ * Doubles each pool of `pg`, so that two calls have as many connections as two processes would have. Also keeps the
+ * caller's asynchronous context for the callback of `connect`.
+ */
 function sharePools(prototype: Any): void {
   const doubled = new WeakSet<object>()
   wrap(prototype, 'connect', (connect, pool, [callback]) => {

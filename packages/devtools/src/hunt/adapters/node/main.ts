@@ -1,6 +1,6 @@
 /**
- * The entry point of the adapter. `--import` loads it into every Node process of the user's command, so it
- * imports most modules only when they are needed.
+ * The entry point of the *adapter*: the code that lets the hunt record and control a Node process of the application.
+ * `--import` loads it into every Node process of the user's command, so it imports most modules only when needed.
  */
 import { ChildProcess } from 'node:child_process'
 import { connect } from 'node:net'
@@ -12,7 +12,10 @@ import { type Adapter, wrap } from './adapter.ts'
 import { adjustRunner, watchTestFile } from './test-runners.ts'
 
 const settingsJson = process.env[SETTINGS_VARIABLE]
-/** Vitest can run test files in threads. Other threads, such as module loaders, must not be paused. */
+/**
+ * The adapter also runs in Vitest's threads, which may run test files. It must not pause other threads, such as module
+ * loaders.
+ */
 const mayRunTests = isMainThread || /\/node_modules\/(tinypool|vitest)\//.test(process.argv[1] ?? '')
 if (settingsJson !== undefined && mayRunTests) {
   const settings: AdapterSettings = JSON.parse(settingsJson)

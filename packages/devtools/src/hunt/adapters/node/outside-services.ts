@@ -41,7 +41,8 @@ export function watchOutside(
     const error = refusal(target)
     if (error !== undefined) throw error
   }
-  // Two copies cannot listen on one fixed port, so each gets other ports in place of the recorded ones.
+  // A search starts the application twice, and both copies cannot listen on the same port. So each fixed port is
+  // replaced by a free one, in `listen` and in local `connect` calls.
   const moved = ([first, ...rest]: Any[]): Any[] => {
     const port = ports[first?.port ?? first]
     if (port === undefined) return [first, ...rest]

@@ -18,7 +18,7 @@ const BODY_BYTES_MAX = 1_000_000
 /** Only this many characters of a response are scanned for credentials. */
 const RESPONSE_MAX = 16_000
 const FRAMES = 60
-/** Call stacks are slow. A process spends at most this time in calls that record them. */
+/** Collecting call stacks is slow. It stops once this process has spent this much time in calls that collect them. */
 const TRACED_MS = 10_000
 
 type Ended = Omit<AdapterEnd, 'id'>
@@ -90,8 +90,9 @@ export function startRecorder(adapter: Adapter): void {
 }
 
 /**
- * Returns a function that records call stacks until its result is called with the status. It does so only until a
- * call of that name has succeeded, which is enough to name the lines of a route.
+ * Returns a function that starts collecting call stacks for one call. That function returns another, which takes the
+ * call's status and stops the collection. Once a call with a given name has succeeded, later calls of that name are
+ * skipped, because one success is enough to know the lines of a route.
  */
 function tracer(isInCall: () => boolean): (name: string) => (status: number) => void {
   const known = new Set<string>()
@@ -111,12 +112,12 @@ function tracer(isInCall: () => boolean): (name: string) => (status: number) => 
   }
 }
 
-/** Copies the request without consuming it. Calls `report` before and after the response is sent. */
+/** Copies the request without consuming it. Calls `report` twice: before and after the response is sent. */
 function observeArrival(
   { request, response }: Arrival,
   report: (ended: Ended, obstacle: string | undefined) => void,
 ): void {
-  // Frameworks change these fields.
+  // Copy these fields now, because frameworks change them while they route the request.
   const original = { method: request.method, url: request.url, headers: { ...request.headers } }
   const chunks: Buffer[] = []
   const written: Record<string, unknown> = {}

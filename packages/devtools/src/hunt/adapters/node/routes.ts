@@ -27,7 +27,7 @@ export function watchExpress(request: Any): void {
   })
 }
 
-/** Asks Hono's router. Middleware is registered for the method ALL. */
+/** Finds the request's route pattern with Hono's router. Skips matches for the method ALL, which are middleware. */
 export function noteHonoRoute(incoming: object, app: Any, request: Request, env: unknown): void {
   const [matches] = app.router.match(request.method, app.getPath(request, { env }))
   const routes = matches.map((match: Any) => match[0]?.[1])

@@ -1,11 +1,12 @@
 /**
- * Turns the user's command into a copy of the application. The adapter pauses the command at a chosen point,
- * called the entry (see `StopCondition`). Each process is in one of three phases:
+ * Turns a second run of the user's command into a *copy* of the application, to which a search can send recorded calls.
+ * The adapter pauses the command at a chosen point, called the *entry* (see `StopCondition`). Each process is in one of
+ * three phases:
  *
  * - `running`: the application runs as usual, but requests and operations cannot reach outside services.
- * - `serving`: this process has reached the entry, and serves the requests of the search on a new port. Other
- *   requests and operations wait forever, and the timers that were set before do not fire. Tests therefore
- *   neither continue nor time out, and pollers stop.
+ * - `serving`: this process has reached the entry, and serves the requests of the search on a new port. Other requests
+ *   and operations wait forever, and the timers that were set before do not fire. Tests therefore neither continue nor
+ *   time out, and pollers stop.
  * - `paused`: another process is serving. Timers do not fire.
  *
  * The last two phases end when the `holdfast` process kills this process.
@@ -45,14 +46,18 @@ export function awaitEntry(adapter: Adapter, entry: StopCondition): void {
   const isEarliest = entry.script === EARLIEST.script
   /** The number of requests and operations of the search that are in flight. */
   let searching = 0
-  /** The number of requests that have fit the entry. */
+  /** The number of requests so far that have matched `entry.request`. */
   let occurrences = 0
 
-  /** Express 4 never answers if an async handler throws. Outside the search, that error would end the process. */
+  /**
+   * Handles an uncaught error by answering the current request with status 500. Express 4 never answers if an async
+   * handler throws. In production, that error would end the process, but the search needs the process to go on.
+   */
   const failRequest = async (): Promise<void> => {
     const response = responses.getStore()
     if (response === undefined || response.writableEnded) return
-    // The error may come from work that the handler does not await. The handler then still answers.
+    // The error may come from work that the handler does not await, and the handler then still answers. So wait until
+    // the request has stopped sending SQL.
     await channel.call('silence').catch(() => {})
     if (response.writableEnded) return
     response.statusCode = 500
@@ -70,7 +75,8 @@ export function awaitEntry(adapter: Adapter, entry: StopCondition): void {
     )
   }
 
-  // The application's server may use TLS, or a test may have closed it.
+  // The search sends its requests to this extra server, which passes them on. The application's own port would not do,
+  // because it may use TLS, or a test may have closed it.
   const door = http.createServer({ keepAliveTimeout: 0 }, (request, response) => {
     searching += 1
     response.once('close', () => (searching -= 1))
@@ -114,7 +120,10 @@ export function awaitEntry(adapter: Adapter, entry: StopCondition): void {
     channel.notify('outside', target)
     return true
   })
-  /** Reports the request, which the application never gets. The `holdfast` process saves the rows meanwhile. */
+  /**
+   * Pauses at this request, which the application never receives. Sends the request to the `holdfast` process, which
+   * saves the current rows before it replies.
+   */
   const pauseAt = async (arrival: Arrival): Promise<void> => {
     const body = arrival.body ?? (await buffer(arrival.request))
     await channel.call('request', requestOf(arrival.request, body))

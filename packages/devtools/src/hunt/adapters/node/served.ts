@@ -1,4 +1,7 @@
-/** The adapter in a server that --serve has started. Requests reach it through its port. */
+/**
+ * The adapter, the hunt's code inside the application, for a server that --serve has started. Nothing is paused here,
+ * because requests reach the server through its own port.
+ */
 import { AsyncLocalStorage } from 'node:async_hooks'
 import type { Adapter } from './adapter.ts'
 import { acceptControls } from './controls.ts'

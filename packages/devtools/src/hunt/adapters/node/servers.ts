@@ -13,7 +13,7 @@ export interface Arrival {
   readonly response: ServerResponse
   /** True for Fastify's `inject` and Hono's `app.request`, which run in the context of their caller. */
   readonly isInjected?: boolean
-  /** Set if `request` does not stream the body until it is handled. */
+  /** The request's body. Set if `request` does not stream the body until the application handles it. */
   readonly body?: Buffer
   /** Passes the request to the application. */
   handle(): void

@@ -5,8 +5,8 @@ import vm from 'node:vm'
 import { type Any, wrap } from './adapter.ts'
 
 /**
- * A recorded request waits for those of other processes, and for a copy of the rows, and a search starts the tests
- * twice at once. A suite that passes by itself could time out.
+ * The timeout for each test. A hunt slows tests down: a recorded request waits for the requests of other processes and
+ * for a snapshot of the rows, and a search runs the tests twice at once. With the usual timeout, they could fail.
  */
 const TIMEOUT_MS = 300_000
 /** Jest keeps the state of `expect` under this key, in the sandbox of each test file. */
@@ -25,25 +25,26 @@ export function watchTestFile(isJest: () => boolean): () => string | undefined {
 }
 
 /**
- * Lengthens the default timeouts, if `argv` starts a test runner.
- * @param onlyFile makes Jest and Vitest run this file, and not all that come before it
+ * Lengthens the default timeouts, if `argv` starts a test runner. Changes `argv` in place.
+ * @param onlyFile makes Jest and Vitest run only this test file, so that the search need not wait for the earlier ones
  */
 export function adjustRunner(argv: string[], onlyFile: string | undefined): void {
   const [, main = '', ...args] = argv
   if (!main.includes('node_modules')) return
   const runner = basename(main).replace(/\.[cm]?js$/, '')
   const plain = (text: string): string => text.toLowerCase().replaceAll('-', '')
-  // Jest and Vitest reject an option that is given twice. Mocha takes the last.
+  // Add an option only if it is missing, because Jest and Vitest reject a repeated one. Mocha takes the last value.
   const isMissing = (name: string): boolean => !args.some((arg) => plain(arg).startsWith(plain(name)))
   const timeouts = (...names: string[]): string[] => names.map((name) => `--${name}=${TIMEOUT_MS}`)
   const append = (...added: string[]) =>
     argv.splice(argv.includes('--') ? argv.indexOf('--') : argv.length, 0, ...added)
-  // In a workspace, the command may also start the runner for packages without this file.
+  // In a workspace, the command may also start the runner for packages without `onlyFile`. Those runs must not fail.
   const passes = isMissing('passWithNoTests') ? ['--passWithNoTests=true'] : []
   if (runner === 'mocha' || runner === '_mocha') append(...timeouts('timeout'))
   if (runner === 'jest') {
     append(...timeouts(...['testTimeout'].filter(isMissing)))
-    // Jest runs each file that matches any pattern of the command, so the others must be ignored instead.
+    // Adding the file as a pattern would not exclude others, because Jest runs each file that matches any pattern. So
+    // tell Jest to ignore all other files.
     if (onlyFile) append(...passes, `--testPathIgnorePatterns=^(?!${onlyFile.replace(/[^\w/-]/g, '\\$&')}$)`)
   }
   if (runner === 'vitest' && majorVersionOf(main) >= 2) {
@@ -54,8 +55,9 @@ export function adjustRunner(argv: string[], onlyFile: string | undefined): void
 }
 
 /**
- * True if this argument of Vitest selects test files. Vitest runs each file that matches any of them. An argument
- * that follows an option may be its value, and so counts only if that option is known to take none.
+ * True if this argument of Vitest selects test files. Such filters must be removed to run only one file, because Vitest
+ * runs each file that matches any of them. An argument that follows an option may be that option's value, so it counts
+ * as a filter only if the option is known to take no value.
  */
 function isVitestFilter(args: readonly string[], at: number): boolean {
   const [arg = '', before = ''] = [args[at], args[at - 1]]
@@ -64,7 +66,7 @@ function isVitestFilter(args: readonly string[], at: number): boolean {
   return !arg.startsWith('-') && !isCommand && !mayBeValue
 }
 
-/** Older versions of Vitest lack some options, and reject them. */
+/** Returns the major version of Vitest, or 0 if it is unknown. Versions before 2 reject the options that are added. */
 function majorVersionOf(main: string): number {
   try {
     const { version } = JSON.parse(readFileSync(join(dirname(realpathSync(main)), 'package.json'), 'utf8'))

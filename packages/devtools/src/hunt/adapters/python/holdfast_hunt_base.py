@@ -1,4 +1,7 @@
-"""The state that the files of the adapter share, and its channel to the `holdfast` process."""
+"""The shared state of the adapter, and its channel to the `holdfast` process.
+
+The adapter is the code that `holdfast hunt` loads into each Python process of the application.
+"""
 
 import contextlib
 import contextvars
@@ -13,9 +16,11 @@ import weakref
 SETTINGS = json.loads(os.environ.get("HOLDFAST_HUNT", "null"))
 NOT_OWN = (sysconfig.get_path("stdlib"), os.path.dirname(__file__) + os.sep, "<")
 
-is_inside = contextvars.ContextVar("is_inside", default=False)  # True within a request or a job of a test
+# True while a test's request or job is running.
+is_inside = contextvars.ContextVar("is_inside", default=False)
 psycopg_connections = weakref.WeakSet()
-sqlalchemy_drivers = set()  # the drivers through which SQLAlchemy has sent a statement
+# The names of the drivers through which SQLAlchemy has sent a statement.
+sqlalchemy_drivers = set()
 
 
 class Channel:
@@ -53,7 +58,8 @@ def is_dependency(file):
 
 
 def is_own(file):
-    """True for a file of the application or of its tests, and False for a library, Python itself and this adapter."""
+    """True for a file of the application or its tests. False for libraries, Python itself and this adapter.
+    """
     return not is_dependency(file) and not file.startswith(NOT_OWN)
 
 
@@ -61,8 +67,9 @@ def is_own(file):
 def adapting(module, consequence, report):
     """Surrounds code that relies on the internals of a library, which any release may change.
 
-    If that code raises an error, `report` gets a sentence with the library, its version, the error and `consequence`.
-    The error goes no further, so `report` must end the process if going on would be unsafe.
+    If that code raises an error, `report` gets a sentence with the library, its version, the error and
+    `consequence`. The error is not raised again, so `report` must end the process if going on would be
+    unsafe.
     """
     try:
         yield
@@ -71,9 +78,12 @@ def adapting(module, consequence, report):
 
 
 def release_of(module):
-    """Returns a text like "sqlalchemy 2.0.36" for the module "sqlalchemy.orm". The standard library is "Python 3.12.1"."""
+    """Returns a text like "sqlalchemy 2.0.36" for the module "sqlalchemy.orm".
+
+    For the standard library, returns a text like "Python 3.12.1".
+    """
     name = module.partition(".")[0]
-    # `getattr` would make some libraries warn that `__version__` is deprecated.
+    # Read `__dict__`, because `getattr` would make some libraries warn that `__version__` is deprecated.
     attributes = getattr(sys.modules.get(name), "__dict__", {})
     file = attributes.get("__file__") or "<built-in>"
     if not is_dependency(file) and not is_own(file):

@@ -1,4 +1,10 @@
-"""Reports the requests and jobs of a test, and forks the test at those that a search needs. See search/forks.ts."""
+"""Reports the requests and jobs of a test, and forks the test before those that a search needs.
+
+A *call* is a request or a job. An *image* is a forked test process that waits just before one call. For each
+run of the search, the image forks again, and that *fork* makes the call and exits. `SETTINGS` has the key
+"run" only in such a fork. A *moved* request comes from another test, and a fork sends it in place of its own.
+See search/forks.ts.
+"""
 
 import base64
 import collections
@@ -16,34 +22,47 @@ import time
 import types
 import urllib.parse
 
-from holdfast_hunt_base import SETTINGS, adapting, channel, is_inside, psycopg_connections, sqlalchemy_drivers, wrap
+from holdfast_hunt_base import (
+    SETTINGS,
+    adapting,
+    channel,
+    is_inside,
+    psycopg_connections,
+    sqlalchemy_drivers,
+    wrap,
+)
 from holdfast_hunt_threads import await_threads, skipped_libraries, waiting_threads, watch_lost_threads
 
 TRANSPORT = {"connection", "content-length", "transfer-encoding", "accept-encoding"}
 IS_SERVED = SETTINGS["isServed"]
 WANTED = SETTINGS.get("entry", {}).get("operations", [])
 TESTS = SETTINGS.get("entry", {}).get("tests")
-RESUME = 80877200  # see proxy/proxy.ts
-NINJA_ROUTER = "x-ninja-router"  # the header that keeps a request with its router when it is moved to another test
+# The startup code with which a fork asks the proxy to restore a saved session. See proxy/proxy.ts.
+RESUME = 80877200
+# This header names the Django Ninja router of a request, so that a moved request reaches the same router.
+NINJA_ROUTER = "x-ninja-router"
 STAYS_IN_TRANSACTION = "a fork cannot leave the test's transaction: use --serve"
 
 counts, unit_tests, abandoned = collections.Counter(), [""], []
 shared_fixtures, ninja_routers = [], []
-remarks = []  # the notes for the report, which each fork sends with its result
+# Notes for the report, which each fork sends with its result.
+remarks = []
 
 
 @contextlib.contextmanager
 def call(method, url, headers, read_body=bytes):
-    """Surrounds a request or a job. The caller adds the status, and the route, headers and body if it knows them.
+    """Surrounds a request or a job, and yields a dict for its outcome.
 
-    In a fork, the outcome may have the entry "moved": the request of another test, which the caller sends instead.
+    The caller adds the status to the dict, and the route, headers and body if it knows them. In a fork, the
+    dict may have the key "moved": the request of another test, which the caller must send instead.
     """
     outcome = {"status": 500, "headers": {}, "body": b""}
     if is_inside.get() or "run" in SETTINGS:
         yield outcome
         return
     test = os.environ.get("PYTEST_CURRENT_TEST", "").rpartition(" ")[0] or unit_tests[-1]
-    # A shared fixture runs in the first test that needs it. In a run of fewer tests, its calls must not shift the others.
+    # Calls are numbered within their test. A fixture with a wider scope runs in whichever test needs it
+    # first, which changes if fewer tests run. So its calls are numbered separately.
     series = f"{test}#{shared_fixtures[-1]}:" if shared_fixtures else f"{test}#"
     counts[series] += 1
     key, token = f"{series}{counts[series]}", is_inside.set(True)
@@ -62,7 +81,7 @@ def call(method, url, headers, read_body=bytes):
 
 
 def request_of(method, url, headers, body):
-    # A server does not know the host name that test clients use by default.
+    # Drop the host "testserver", which test clients send by default, because a real server would reject it.
     headers = {name: value for name, value in headers.items() if name not in TRANSPORT and value not in ("", "testserver")}
     try:
         text, encoding = body.decode(), "utf8"
@@ -89,7 +108,10 @@ def record(test, key, request, outcome):
 
 
 def leave_image(key, request):
-    """Returns False in the test, and True in each fork of the image. The image itself never returns."""
+    """Forks an image of the test at this call.
+
+    Returns False in the test, and True in each fork of the image. The image itself never returns.
+    """
     sockets = dict(database_sockets())
     connections = [{"port": port, "isAutocommit": is_autocommit(descriptor)} for descriptor, port in sockets.items()]
     start = {"key": key, "request": request, "connections": connections, "hasThreads": threading.active_count() > 1}
@@ -111,7 +133,8 @@ def leave_image(key, request):
             shift_clock()
         if "sqlalchemy.orm.session" in sys.modules:
             leave_sqlalchemy_transaction(lambda: required("sqlalchemy", STAYS_IN_TRANSACTION))
-        gc.freeze()  # A collection would copy the pages that the forks share.
+        # Garbage collection would write to the memory that the forks share, and so make each copy it.
+        gc.freeze()
         signal_children(signal.SIG_IGN)
         while True:
             SETTINGS["run"] = channel().call("next", key)
@@ -135,7 +158,10 @@ def leave_image(key, request):
 
 
 def fail(key, problem):
-    """Reports that no fork of this image can be trusted, and ends the process, so that the rest of the test does not run again."""
+    """Reports that no fork of this image can be trusted, and ends the process.
+
+    The process must not return, because it would run the rest of the test again.
+    """
     try:
         channel().call("failed", {"key": key, "problem": problem})
     finally:  # The call fails if the hunt has ended.
@@ -178,13 +204,17 @@ def database_sockets():
 
 
 def is_autocommit(descriptor):
-    """False if the library begins a transaction by itself, before a statement outside one."""
+    """False if the driver of this connection sends BEGIN by itself before a statement outside a transaction.
+    """
     modes = [one.autocommit for one in psycopg_connections if not one.closed and one.fileno() == descriptor]
     return modes[0] if modes else "asyncpg" not in sqlalchemy_drivers
 
 
 def reconnect(descriptor, session):
-    """Puts a new connection under the driver, which notices nothing. The proxy restores the session."""
+    """Replaces the driver's socket by a new connection to the proxy, which restores the saved session.
+
+    The file descriptor stays the same, so the driver notices nothing.
+    """
     with socket.socket() as fresh:
         fresh.connect(("127.0.0.1", SETTINGS["run"]["port"]))
         fresh.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
@@ -194,7 +224,10 @@ def reconnect(descriptor, session):
 
 
 def leave_django_transaction():
-    """Inside the transaction of a TestCase, Django would omit some transactions of its own."""
+    """Gives Django a new connection, outside the transaction of a TestCase.
+
+    Inside that transaction, Django would omit some of the transactions that it begins in production.
+    """
     if "django.db" in sys.modules and sys.modules["django.conf"].settings.configured:
         for one in sys.modules["django.db"].connections.all():
             if one.in_atomic_block and one.vendor == "postgresql":
@@ -206,16 +239,19 @@ def leave_django_transaction():
 def leave_sqlalchemy_transaction(guarded):
     """Makes a session that has joined the transaction of its test behave like the new session of a request.
 
-    `guarded()` returns a context that reports an error and ends the fork. Otherwise a search could miss every commit, and pass.
+    `guarded()` returns a context that reports an error and ends the fork. If an error were ignored here, the
+    request might never commit, and the search would pass without testing anything.
     """
 
-    # Such a session only releases a savepoint, or sends nothing. For any other session, this COMMIT does nothing.
+    # When such a session commits, it only releases a savepoint or sends nothing. So send a real COMMIT
+    # afterwards. For any other session, the extra COMMIT has no effect.
     def commit(session):
         connections = set()
         with guarded():
             if hasattr(session, "in_nested_transaction") and not session.in_nested_transaction():
                 connections = {one[0] for one in session.get_transaction()._connections.values()}
-        for connection in connections:  # An error of the COMMIT itself belongs to the application.
+        # This is outside `guarded`, because an error of the COMMIT itself belongs to the application.
+        for connection in connections:
             connection.dialect.do_commit(connection.connection)
 
     with guarded():
@@ -223,19 +259,24 @@ def leave_sqlalchemy_transaction(guarded):
         from sqlalchemy.orm.session import Session, _sessions
 
         event.listen(Session, "after_commit", commit)
-        # Objects that the test has loaded would hide the other call's writes, even in a serial order.
+        # Expire the objects that the test has loaded. Their cached values would hide the writes of the other
+        # call in the search, even if that call has finished before.
         for session in list(_sessions.values()):
             for instance in list(session.identity_map.values()):
                 state = inspect(instance)
                 if not state.modified:
                     session.expire(instance)
-                    # A test may pass its user to an asynchronous view, which cannot load the id lazily.
+                    # Keep the primary key loaded. A test may pass its user to an asynchronous view, which
+                    # cannot load the id lazily.
                     for column, value in zip(state.mapper.primary_key, state.identity):
                         state.dict[state.mapper.get_property_by_column(column).key] = value
 
 
 def patch_sqlalchemy_session(module):
-    """Records the read of `get`, even if the test has already loaded that object."""
+    """Makes `Session.get` send its query during a recorded call, even if the test has loaded the object.
+
+    In production, a request would have to read that row, so the recording must show the read.
+    """
 
     def look_up(original, *args, **kwargs):
         return None if is_inside.get() and sys._getframe(2).f_code.co_name == "_get_impl" else original(*args, **kwargs)
@@ -245,7 +286,7 @@ def patch_sqlalchemy_session(module):
 
 
 def shift_clock():
-    """Lets each run choose the time, so that a token of the test does not expire during the search."""
+    """Lets each fork shift the clock, so that a token of the test does not expire during the search."""
     import ctypes
     import datetime
 
@@ -258,7 +299,8 @@ def shift_clock():
     for module in list(sys.modules.values()):
         if type(module) is types.ModuleType and vars(module).get("time") is real:  # after "from time import time"
             module.time = time.time
-    # The class is written in C, and has been imported everywhere, so it is changed in place.
+    # `datetime` is written in C, so its methods cannot be assigned. Other modules have imported the class
+    # already, so it cannot be replaced either. Change its method table in place.
     (methods,) = gc.get_referents(vars(datetime.datetime))
     methods["now"] = classmethod(lambda cls, tz=None: cls.fromtimestamp(time.time(), tz))
     methods["utcnow"] = classmethod(lambda cls: cls.now(datetime.timezone.utc).replace(tzinfo=None))
@@ -266,7 +308,10 @@ def shift_clock():
 
 
 def revive(loop, task):
-    """Gives the event loop its own selector and worker threads. Its other tasks stay asleep."""
+    """Makes the event loop usable in a fork, with its own selector and worker threads.
+
+    Only the task of the call goes on. The pending callbacks of other tasks are cancelled.
+    """
     sys.modules["asyncio"]._set_running_loop(loop)
     # Since Python 3.14, a fork also forgets the current task, which timeouts and task groups need.
     if task is not None and sys.modules["asyncio"].current_task(loop) is None:
@@ -279,12 +324,13 @@ def revive(loop, task):
     for handle in [*loop._scheduled, *loop._ready]:
         handle.cancel()
     loop._default_executor = None
-    # Newer versions of AnyIO lack this variable, and replace their worker threads after a fork themselves.
+    # AnyIO's idle worker threads do not exist in the fork, so forget them. Newer versions of AnyIO lack this
+    # variable, and replace their threads after a fork themselves.
     with contextlib.suppress(LookupError, AttributeError):
         sys.modules["anyio._backends._asyncio"]._threadpool_idle_workers.get().clear()
 
 
-# Entries of applications
+# Where requests and jobs enter each framework
 
 
 def wsgi_call(environ, read_body, **added):
@@ -328,8 +374,10 @@ def patch_django(base):
         from django.conf import settings
 
         if WANTED:
-            base.get_resolver().reverse_dict  # Otherwise each fork would import the views.
-        # The test client skips the CSRF check, but the server does not. Any token passes if cookie and header agree.
+            # Load the URL patterns before the fork. Otherwise each fork would import the views.
+            base.get_resolver().reverse_dict
+        # The test client skips the CSRF check, but the server of --serve does not. So add a token to the
+        # recorded request. Any token passes if the cookie and the header agree.
         token, header = "h" * 32, settings.CSRF_HEADER_NAME[5:].lower().replace("_", "-")
         cookie = "; ".join(filter(None, [request.META.get("HTTP_COOKIE"), f"{settings.CSRF_COOKIE_NAME}={token}"]))
         csrf = {"cookie": cookie, header: token} if IS_SERVED and getattr(request, "_dont_enforce_csrf_checks", False) else {}
@@ -343,8 +391,14 @@ def patch_django(base):
             other = type(request)(moved_scope(request.scope, moved), io.BytesIO(body_of(moved)))
         else:
             other = type(request)(moved_environ(request.environ, moved))
-        # Test clients keep a forced login on the request.
-        vars(other).update({name: value for name, value in vars(request).items() if name.startswith(("_force_auth", "_dont_enforce"))})
+        # Test clients store a forced login and the CSRF exemption on the request. Copy them to the moved one.
+        vars(other).update(
+            {
+                name: value
+                for name, value in vars(request).items()
+                if name.startswith(("_force_auth", "_dont_enforce"))
+            }
+        )
         return other
 
     def noted(outcome, request, response):
@@ -377,7 +431,10 @@ def list_instances(class_name):
 
 
 def patch_ninja(clients):
-    """The test clients of Django Ninja call a view without Django's handler, by a path within the view's router."""
+    """Reports the requests of Django Ninja's test clients, which `patch_django` does not see.
+
+    These clients call a view without Django's handler, by a path that is relative to the view's router.
+    """
     from django.core.handlers.base import BaseHandler
     from django.http import QueryDict
 
@@ -385,7 +442,12 @@ def patch_ninja(clients):
         headers = {name: str(value) for name, value in lowered(request.headers.items()).items()}
         headers[NINJA_ROUTER] = str(ninja_routers.index(client.router_or_app))
         body = request.body or request.POST.urlencode()
-        return call(request.method, "/" + request.path.lstrip("/"), headers, lambda: body.encode() if isinstance(body, str) else body)
+        return call(
+            request.method,
+            "/" + request.path.lstrip("/"),
+            headers,
+            lambda: body.encode() if isinstance(body, str) else body,
+        )
 
     def chosen(outcome, client, view, request, parameters):
         moved = outcome.get("moved")
@@ -394,7 +456,8 @@ def patch_ninja(clients):
             kept = {"headers": moved["headers"], "user": request.user, "COOKIES": request.COOKIES, "body": body}
             view, request, parameters = other._resolve(moved["method"], moved["url"], QueryDict(body), kept)
         outcome["route"] = route_of("/" + request.path.lstrip("/").partition("?")[0], parameters)
-        # A server would apply ATOMIC_REQUESTS. Without it, a fork could show a fault that production does not have.
+        # Ninja's test client skips ATOMIC_REQUESTS, which a server would apply. Apply it in a fork, which
+        # could otherwise show a fault that production does not have.
         return BaseHandler().make_view_atomic(view) if "run" in SETTINGS else view, request, parameters
 
     def noted(outcome, response):
@@ -409,7 +472,8 @@ def patch_ninja(clients):
         with ninja_call(self, request) as outcome:
             return noted(outcome, await original(self, *chosen(outcome, self, view, request, parameters)))
 
-    if not IS_SERVED:  # A server would not know these paths.
+    # These paths are relative to a router, so the server of --serve could not repeat the requests.
+    if not IS_SERVED:
         wrap(clients.TestClient, "_call", respond)
         wrap(clients.TestAsyncClient, "_call", respond_async)
 
@@ -443,7 +507,8 @@ def patch_starlette(applications):
     def decoded(headers):
         return lowered((name.decode("latin1"), value.decode("latin1")) for name, value in headers)
 
-    async def respond(self, scope, receive, send):  # Servers recognize ASGI 3 by the coroutine function.
+    # This must be `async def`, because servers recognize ASGI 3 by a coroutine function.
+    async def respond(self, scope, receive, send):
         if scope["type"] != "http":
             return await original(self, scope, receive, send)
         parts = []
@@ -458,11 +523,17 @@ def patch_starlette(applications):
                 outcome.update(status=message["status"], headers=decoded(message.get("headers", [])))
                 outcome["route"] = route_of(scope["path"], scope.get("path_params", {}))
             outcome["body"] += message.get("body", b"")
-            if "run" not in SETTINGS:  # In a fork, the thread of the client is gone.
+            # A fork does not send the response on, because the test client's thread does not exist there.
+            if "run" not in SETTINGS:
                 await send(message)
 
         url = "?".join(filter(None, [urllib.parse.quote(scope["path"]), scope["query_string"].decode("latin1")]))
-        with call(scope["method"], url, decoded(scope["headers"]), lambda: b"".join(one.get("body", b"") for one in parts)) as outcome:
+        with call(
+            scope["method"],
+            url,
+            decoded(scope["headers"]),
+            lambda: b"".join(one.get("body", b"") for one in parts),
+        ) as outcome:
             if outcome.get("moved"):
                 scope, parts = moved_scope(scope, outcome["moved"]), [{"type": "http.request", "body": body_of(outcome["moved"])}]
             await original(self, scope, receive_again, note)
@@ -510,14 +581,16 @@ def patch_pytest(config):
             yield
             del shared_fixtures[outer:]
 
-        @config.hookimpl(tryfirst=True)  # A worker of pytest-xdist reports its tests in this hook.
+        # Run first, because a worker of pytest-xdist reports its list of tests in this same hook.
+        @config.hookimpl(tryfirst=True)
         def pytest_collection_finish(self, session):
             session.items[:] = [item for item in session.items if TESTS is None or item.nodeid in TESTS]
 
     def parse(original, self, *args, **kwargs):
         original(self, *args, **kwargs)
         self.pluginmanager.register(Plugin())
-        # Calls are recorded one at a time anyway. One worker remains, because fixtures may ask for its name.
+        # Reduce pytest-xdist to one worker, because calls are recorded one at a time anyway. Do not turn it
+        # off, because fixtures may ask for the worker's name.
         if getattr(self.option, "numprocesses", None):
             self.option.numprocesses = 1
 

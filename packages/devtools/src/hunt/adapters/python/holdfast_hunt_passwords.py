@@ -1,7 +1,11 @@
-"""Keeps a fork from hashing passwords, which by design takes longer than the rest of a request.
+"""Speeds up password hashing in the forks that repeat a test's request.
 
-A fork gets the keys that its tests have derived, also those after its image, so each stored password still matches. Any other
-key has a salt that a fork has drawn. Only forks compare it, so they all derive it with the least work.
+By design, hashing takes longer than the rest of a request. The test process therefore writes each key that it
+derives to a file, and the forks look keys up there. So each password that a test has stored still matches,
+even if the test stored it after the fork.
+
+A key that is not in the file has a salt that some fork has generated. Only forks compare such a key, so they
+all derive it with the lowest cost parameters.
 """
 
 import os
@@ -11,7 +15,8 @@ from holdfast_hunt_base import SETTINGS, wrap
 
 
 def patch_hashlib(hashlib):
-    shared = tempfile.TemporaryFile("a+b", buffering=0)  # has no name, and every fork inherits it
+    # The file has no name, and every fork inherits its descriptor.
+    shared = tempfile.TemporaryFile("a+b", buffering=0)
 
     def derive(arguments, exactly, cheaply):
         texts = [bytes(one) if isinstance(one, (bytearray, memoryview)) else one for one in arguments]

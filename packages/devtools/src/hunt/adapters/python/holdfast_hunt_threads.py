@@ -1,10 +1,11 @@
 """Decides which threads belong to a request that is repeated in a fork of its test.
 
-A thread that runs the application's code may still write after the response, so the fork waits for it without a limit.
-A shorter wait would hide the races of those writes. Libraries such as OpenTelemetry and Sentry have daemon threads that
-never end. The fork does not wait for those, and the report says so.
+A thread that runs the application's code may still write after the response, so the fork waits for it without
+a limit. A shorter wait would hide the races of those writes. Libraries such as OpenTelemetry and Sentry have
+daemon threads that never end. The fork does not wait for those, and the report says so.
 
-A thread is *lost* if it ran in the test before the fork. A fork has only the thread that has called `os.fork`.
+A thread is *lost* if it ran in the test before the fork. A fork has only the thread that has called
+`os.fork`.
 """
 
 import functools
@@ -15,17 +16,23 @@ import types
 
 from holdfast_hunt_base import is_own, wrap
 
-# The threads of these pools are idle once the request has its results.
+# The name prefixes of thread pools. Their threads never end, but are idle once the request has its results,
+# so the fork does not wait for them.
 POOLS = ("AnyIO", "asyncio", "ThreadPool")
 POLL_SECONDS = 0.005
-# A library's thread gets so many polls to begin with a function of the application that the request has handed to it.
+# The request may just have handed a function of the application to a library's thread. The fork waits this
+# many polls for that function to start, before it ignores the thread.
 GRACE_POLLS = 12
 
-skipped_libraries = set()  # the libraries that have a daemon thread for which this fork has not waited
+# The libraries that have a daemon thread for which this fork has not waited.
+skipped_libraries = set()
 
 
 def await_threads(report_wait):
-    """Returns when only daemon threads of libraries are left. `report_wait` gets the name of each thread that takes long."""
+    """Waits until only pools and the daemon threads of libraries are left.
+
+    `report_wait` gets the name of each thread that takes long.
+    """
     polls, reported = 0, None
     while True:
         others = [one for one in threading.enumerate() if one is not threading.current_thread()]
@@ -41,32 +48,37 @@ def await_threads(report_wait):
 
 
 def waiting_threads():
-    """Call this before the fork. Returns a dict with the lock on which each thread waits in `Condition.wait`.
+    """Call this before the fork. Returns a dict with an item for each thread that is in `Condition.wait`.
 
-    Its value names the library if the thread is a library's daemon, and is None otherwise.
+    The key is the lock on which the thread waits. The value is the name of a library if the thread is that
+    library's daemon, and None otherwise.
     """
     threads = {one.ident: one for one in threading.enumerate()}
     return {
-        frame.f_locals.get("waiter"): library_of(threads[ident]) if ident in threads and is_daemon_of_library(threads[ident]) else None
+        frame.f_locals.get("waiter"): library_of(threads[ident])
+        if ident in threads and is_daemon_of_library(threads[ident])
+        else None
         for ident, frame in sys._current_frames().items()
         if frame.f_code is threading.Condition.wait.__code__
     }
 
 
 def watch_lost_threads(waiting, give_up):
-    """Calls `give_up` if the request hands the application's work to a lost thread. That work would never be done.
+    """Calls `give_up` if the request hands the application's work to a lost thread.
 
-    `waiting` is the result of `waiting_threads`.
+    That work would never be done. `waiting` is the result of `waiting_threads`.
     """
     from concurrent.futures import ThreadPoolExecutor
 
     def notify(original, self, *args, **kwargs):
         for lock in [one for one in self._waiters if one in waiting]:
-            item = sys._getframe(2).f_locals.get("item")  # the argument of `Queue.put`, which is the usual caller
+            # The usual caller of `notify` is `Queue.put`, whose argument `item` is the work.
+            item = sys._getframe(2).f_locals.get("item")
             if waiting[lock] is None or has_own_function([item, *getattr(item, "__dict__", {}).values()]):
                 give_up()
             skipped_libraries.add(waiting[lock])
-            self._waiters.remove(lock)  # If the library starts a new thread, that thread must get the notification.
+            # Remove the lost waiter, so that a thread which the library starts anew gets the notification.
+            self._waiters.remove(lock)
         return original(self, *args, **kwargs)
 
     def submit(original, self, *args, **kwargs):
@@ -79,20 +91,23 @@ def watch_lost_threads(waiting, give_up):
 
 
 def is_daemon_of_library(thread):
-    """True for a daemon thread that does not run the application's code, and does not hold a function of it to call later."""
+    """True for a daemon thread that neither runs the application's code nor holds a function of it for later.
+    """
     innermost = sys._current_frames().get(thread.ident)
     frames = [frame for frame, _ in traceback.walk_stack(innermost)] if innermost else []
     if not thread.daemon or any(is_own(frame.f_code.co_filename) for frame in frames):
         return False
-    # A worker that waits for its next task may still have its last task in a variable.
+    # Ignore the variables of a worker that waits for its next task, because one may still hold its last task.
     is_idle = any(frame.f_globals.get("__name__") == "queue" and frame.f_code.co_name == "get" for frame in frames)
     variables = [] if is_idle else [value for frame in frames for value in list(frame.f_locals.values())]
-    # The attributes have the target of a thread that has just started, and the function of a `threading.Timer`.
+    # Check the thread's attributes too. They hold the target of a thread that has just started, and the
+    # function of a `threading.Timer`.
     return not has_own_function([type(thread).run, *vars(thread).values(), *variables])
 
 
 def has_own_function(values):
-    """True if one of the values is a function of the application, or a method, a partial or a tuple with such a function."""
+    """True if a value is a function of the application, or a method, partial or tuple with such a function.
+    """
 
     def is_own_function(value):
         kind = type(value)  # `isinstance` would evaluate the lazy objects of Django and Flask.

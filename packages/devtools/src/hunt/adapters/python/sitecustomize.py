@@ -1,7 +1,10 @@
 """The adapter of `holdfast hunt` for Python. PYTHONPATH loads it into each process of the user's command.
 
-It redirects connections to PostgreSQL, reports requests and jobs, names the lines that send SQL, and
-blocks calls to other services. It imports a library only after the application has imported it.
+It redirects connections to PostgreSQL, reports requests and jobs, names the lines that send SQL, and blocks
+calls to other services. It imports a library only after the application has imported it.
+
+A search repeats a test's request or job in a *fork* of that test. `SETTINGS` has the key "run" only in such a
+fork. For the values of `SETTINGS["role"]`, see `AdapterSettings` in model.ts.
 """
 
 import base64
@@ -14,7 +17,17 @@ import os
 import socket
 import sys
 
-from holdfast_hunt_base import SETTINGS, adapting, channel, is_dependency, is_inside, is_own, psycopg_connections, sqlalchemy_drivers, wrap
+from holdfast_hunt_base import (
+    SETTINGS,
+    adapting,
+    channel,
+    is_dependency,
+    is_inside,
+    is_own,
+    psycopg_connections,
+    sqlalchemy_drivers,
+    wrap,
+)
 
 PLUMBING = {"django", "sqlalchemy", "sqlmodel", "psycopg", "asyncpg", "asgiref", "peewee", "sitecustomize", "holdfast_hunt_base"}
 MAX_FRAMES = 12
@@ -30,7 +43,8 @@ def proxied(given):
         for name in ("host", "port", "sslmode")
     )
     ports, key = channel().ports, (given.get("hostaddr") or host, int(port or 5432), sslmode)
-    if "run" in SETTINGS:  # a fork of an image
+    # A fork uses the proxy port that the search has chosen for this run.
+    if "run" in SETTINGS:
         ports[key] = SETTINGS["run"]["port"]
     elif key not in ports:
         ports[key] = channel().call("route", dict(zip(("host", "port", "sslmode"), key)))
@@ -47,9 +61,17 @@ def patch_psycopg(psycopg):
 
     for connection in (psycopg.Connection, psycopg.AsyncConnection):
         connection.connect = redirected(connection.connect.__func__)
-        wrap(connection, "__init__", lambda init, self, *args, **kwargs: (init(self, *args, **kwargs), psycopg_connections.add(self))[0])
+        wrap(
+            connection,
+            "__init__",
+            lambda init, self, *args, **kwargs: (
+                init(self, *args, **kwargs),
+                psycopg_connections.add(self),
+            )[0],
+        )
     psycopg.connect = psycopg.Connection.connect
-    with optional("psycopg"):  # This part only names the lines that send SQL.
+    # This patch only names the lines that send SQL, so the hunt can go on if it fails.
+    with optional("psycopg"):
         for cursor in (psycopg.Cursor, psycopg.AsyncCursor):
             wrap(cursor, "execute", lambda run, self, query, *args, **kwargs: run(self, located(query), *args, **kwargs))
 
@@ -93,7 +115,8 @@ def callers():
     frame = sys._getframe()
     # The asynchronous API of SQLAlchemy runs in a greenlet, whose parent has the application's frames.
     outer = sys.modules["greenlet"].getcurrent().parent if "greenlet" in sys.modules else None
-    # The frames outside the event loop, or outside the call of a test, do not belong to the request.
+    # Stop at the event loop, or at the adapter's wrapper around a request. The frames beyond belong to the
+    # test, and not to the request.
     while frame is not None and frame.f_globals.get("__name__") not in ("asyncio.events", "holdfast_hunt_calls"):
         yield frame
         frame = frame.f_back
@@ -102,26 +125,30 @@ def callers():
 
 
 def is_other_task():
-    """True in a task of the event loop that belongs to no call, such as a poller."""
+    """True in an asyncio task that belongs to no request or job, such as a background poller."""
     has_loop = "asyncio" in sys.modules and sys.modules["asyncio"]._get_running_loop() is not None
     return has_loop and not is_inside.get()
 
 
 def qualified_name(frame):
-    """Before Python 3.11, code does not know its class."""
+    """Returns a name like "Class.method". Before Python 3.11, code objects have no `co_qualname`."""
     name = frame.f_code.co_name
     owners = [one.__qualname__ for one in type(frame.f_locals.get("self")).__mro__ if name in vars(one)]
     return ".".join([*owners[:1], name])
 
 
 def located(sql):
-    """Appends the call stack to a statement, as a comment. In a recording, this marks background work."""
+    """Tells the hunt from which lines a statement comes, and returns the SQL to send.
+
+    During a search, the call stack is appended as an SQL comment. During a recording, only background work
+    gets that comment, by which the recorder recognizes it.
+    """
     if not isinstance(sql, str) or not sql or "/*holdfast=" in sql:
         return sql
     role = SETTINGS["role"]
     if is_other_task() if role == "tests" else role == "copy" or "run" in SETTINGS:
         return f"{sql}\n/*holdfast={base64.b64encode(json.dumps(stack()).encode()).decode()}*/"
-    # A recorded statement stays as it is, because a test may inspect it.
+    # For a recorded request, send the stack separately and leave the SQL unchanged. A test may inspect it.
     if role == "server" or (role == "tests" and is_inside.get()):
         channel().call("frames", stack())
     return sql
@@ -134,20 +161,31 @@ def stack():
         is_plumbing = frame.f_globals.get("__name__", "").partition(".")[0] in PLUMBING
         if not is_plumbing and (is_dependency(file) or is_own(file)):
             name = getattr(frame.f_code, "co_qualname", None) or qualified_name(frame)
-            # Python has no line for some instructions.
-            frames.append({"file": os.path.abspath(file), "line": frame.f_lineno or 0, "column": 1, "isOwn": is_own(file), "name": name})
-        # If a view inherits the method that sends the statement, its class is the nearest code of the application.
+            # `f_lineno` is None for some instructions.
+            frames.append(
+                {
+                    "file": os.path.abspath(file),
+                    "line": frame.f_lineno or 0,
+                    "column": 1,
+                    "isOwn": is_own(file),
+                    "name": name,
+                }
+            )
+        # A view may inherit the method that sends the statement from a library. The stack then has no line of
+        # the application, so add the line that defines the view's class.
         if is_dependency(file) and frame.f_code.co_varnames[:1] == ("self",) and not any(one["isOwn"] for one in frames):
             kind = type(frame.f_locals.get("self"))
             if hasattr(kind, "as_view"):
                 frames.extend(frames_of_class(kind))
-    # The report compares the callers of a line, so the depth of a dependency must not cut them off.
+    # Limit only the frames of libraries. The report needs all of the application's own frames, however deep
+    # the library's calls are.
     return [frame for at, frame in enumerate(frames) if at < MAX_FRAMES or frame["isOwn"]]
 
 
 @functools.lru_cache(maxsize=None)
 def frames_of_class(view):
-    """Returns one frame that points to the definition of the class, or none if the class belongs to a library."""
+    """Returns one frame that points to the definition of the class, or none if a library defines the class.
+    """
     file = getattr(sys.modules.get(view.__module__), "__file__", None)
     if file is None or not is_own(file):
         return []
@@ -175,10 +213,15 @@ def patch_sqlalchemy(default):
 
 
 def watch_cache(class_name, *methods):
-    """Reports the atomic operations of a cache that tests use in place of a shared one. They may be locks."""
+    """Returns a patch that reports the atomic operations of an in-memory cache.
+
+    Tests use such a cache in place of a shared one. If the application uses these operations as a lock, that
+    lock does not work between the two processes of a search, so a race found there is doubtful.
+    """
 
     def claim(original, self, key, *args, **kwargs):
-        # Django's `get_or_set` calls `add`. It fills the cache if it gets a function, but a value may name the owner of a lock.
+        # Django's `get_or_set` calls `add`, which must not be reported a second time. With a function as its
+        # default, `get_or_set` only fills the cache. With a plain value, it may store the owner of a lock.
         is_nested = sys._getframe(2).f_code.co_name == "get_or_set"
         fills = any(callable(one) for one in (*args, *kwargs.values()))
         if not is_nested and not fills and ("run" in SETTINGS or SETTINGS["role"] == "copy"):
@@ -196,9 +239,10 @@ def watch_cache(class_name, *methods):
 
 
 def watch_outside():
-    """Asks before the application sends data or starts a program. Libraries that do so in C are not seen.
+    """Asks the `holdfast` process for permission before the application sends data or starts a program.
 
-    The `holdfast` process decides which ports `--allow localhost` admits, when it gets the question "outside".
+    Libraries that do so in C are not seen. The question is called "outside", and its answer also covers the
+    ports that `--allow localhost` admits.
     """
     allowed = {target.replace("localhost:", "127.0.0.1:") for target in SETTINGS["allow"]}
     hosts, targets = {}, {}
@@ -216,7 +260,10 @@ def watch_outside():
                 targets[key] = f"{hosts.pop(key, args[1][0])}:{key}" if isinstance(key, int) else str(key)
                 check(targets[key])
         elif event in ("subprocess.Popen", "os.system"):
-            check(f"the program {os.path.basename(os.fsdecode(args[0][0] if isinstance(args[0], (list, tuple)) else args[0]).split(' ')[0])}")
+            check(
+                "the program "
+                f"{os.path.basename(os.fsdecode(args[0][0] if isinstance(args[0], (list, tuple)) else args[0]).split(' ')[0])}"
+            )
 
     def send(original, self, *args, **kwargs):
         peer = None
@@ -258,7 +305,8 @@ PATCHES = {
 }
 
 
-# Without these patches, a search would write to the application's real database, or call its services hundreds of times.
+# The hunt must stop if the patch of a module in `PROTECTING` fails. Without that patch, a search would write
+# to the application's real database, or call its services hundreds of times.
 UNPROTECTED = "hunt stops, because it could not keep the search away from your database and services"
 PROTECTING = {"psycopg", "psycopg2", "asyncpg.connect_utils", "ssl", "subprocess"}
 
@@ -267,7 +315,8 @@ def required(module):
     def stop(problem):
         try:
             channel().call("stop", problem)
-        finally:  # The application could catch an exception, and go on.
+        # Exit instead of raising, because the application could catch an exception and go on.
+        finally:
             os._exit(1)
 
     return adapting(module, UNPROTECTED, stop)
@@ -293,7 +342,7 @@ class PatchAfterImport:
 
 
 def run_hidden_sitecustomize():
-    """This file hides a sitecustomize module of the system or the project."""
+    """Runs the sitecustomize module of the system or the project, which this file would otherwise hide."""
     others = [folder for folder in sys.path if folder != os.path.dirname(__file__)]
     spec = importlib.machinery.PathFinder.find_spec("sitecustomize", others)
     if spec is not None:
@@ -311,4 +360,5 @@ if SETTINGS is not None:
         with required("socket"):
             watch_outside()
     sys.meta_path.insert(0, PatchAfterImport())
-    channel()  # This comes last, so that `hunt` does not rely on an adapter that has failed to start.
+    # Connect last, so that `hunt` does not rely on an adapter that has failed to start.
+    channel()

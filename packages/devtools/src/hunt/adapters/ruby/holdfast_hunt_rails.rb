@@ -2,10 +2,14 @@
 #
 # It redirects connections to PostgreSQL, reports requests and jobs, names the lines that send SQL, blocks calls to
 # other services, and forks the test at the calls that a search needs. See search/forks.ts.
+#
+# An *image* is a forked test process that waits just before one request or job. For each run of the search, the image
+# forks again, and that *fork* makes the call and exits.
 require 'socket'
 
 module HoldfastHunt
-  # Gems that only pass statements on. Their lines do not tell a reader anything.
+  # Matches the gems that only pass statements on. Their lines are left out of call stacks, because they explain
+  # nothing.
   PLUMBING = %r{/(active_?(record|model|support|job)|action_?(pack|view)|railties|rack|pg|orm_adapter)[-/]}
   MAX_GEM_FRAMES = 12
 
@@ -13,11 +17,12 @@ module HoldfastHunt
 
   class << self
     attr_accessor :test
-    # Set in a fork of an image.
+    # The search's instructions for this run, such as the proxy's port. Set only in a fork of an image.
     attr_reader :run
 
     def settings
-      require 'json' unless @settings # Not earlier, because Bundler chooses the version.
+      # Load JSON only now, so that Bundler has already chosen its version.
+      require 'json' unless @settings
       @settings ||= JSON.parse(ENV.fetch('HOLDFAST_HUNT'))
     end
 
@@ -40,7 +45,8 @@ module HoldfastHunt
       tests.nil? || tests.include?(name)
     end
 
-    # The `holdfast` process decides which ports `--allow localhost` admits, when it gets the question 'outside'.
+    # Raises an error if a request or a job may not reach `target`. Unless --allow names the target, this asks the
+    # `holdfast` process, which also knows the ports that `--allow localhost` admits.
     def check_outside(target)
       return unless run || Thread.current[:holdfast_call]
       allowed = settings['allow'].map { |one| one.sub('localhost:', '127.0.0.1:') }
@@ -51,7 +57,7 @@ module HoldfastHunt
     def located(sql)
       is_recorded = !run && Thread.current[:holdfast_call] && settings['role'] == 'tests'
       return sql unless (run || is_recorded) && sql.is_a?(String) && defined?(Rails.root)
-      # The frames outside `outcome` or `record` belong to the test.
+      # Stop at this file's `outcome` or `record`. The frames beyond them belong to the test, and not to the request.
       callers = caller_locations.take_while { |one| one.path != __FILE__ || !%w[outcome record].include?(one.base_label) }
       frames = callers.filter_map do |one|
         file = one.absolute_path.to_s
@@ -98,7 +104,8 @@ module HoldfastHunt
       id = ask('begin', { script: test.to_s, isTest: true, image: key, memoryBytes: memory })
       response = yield
     ensure
-      ask('end', { id: id, request: request, route: route_of(request[:url], env), status: response ? response.first : status_of($!) })
+      ask('end', { id: id, request: request, route: route_of(request[:url], env),
+                   status: response ? response.first : status_of($!) })
     end
 
     def route_of(path, env)
@@ -106,7 +113,8 @@ module HoldfastHunt
       path.gsub(%r{[^/.]+}) { |part| names.key?(part) ? ":#{names[part]}" : part }
     end
 
-    # In tests, Rails may raise the errors that it would turn into a 404 or a 409 in production.
+    # Returns the status that production would send for an error. In tests, Rails may raise it instead of answering 404
+    # or 409.
     def status_of(error)
       defined?(ActionDispatch) ? ActionDispatch::ExceptionWrapper.status_code_for_exception(error.class.name) : 500
     end
@@ -121,27 +129,30 @@ module HoldfastHunt
       )
     end
 
-    # Puts the request of another test in the place of this test's own.
+    # Rewrites `env`, so that this fork sends a request from another test in place of its own.
     def move(env, request)
-      # A controller test has chosen its action already.
+      # A controller test bypasses the router and has already chosen its action, so another path would have no effect.
       raise ArgumentError, 'cannot move a request into a controller test' if env.key?('action_dispatch.request.path_parameters')
       path, _, query = request['url'].partition('?')
       body = request['encoding'] == 'utf8' ? request['body'].b : request['body'].unpack1('m')
       env.delete_if { |name, _| name.to_s.match?(/\A(HTTP_|CONTENT_|RAW_POST_DATA|rack\.request\.)/) }
       request['headers'].each { |name, value| env["#{'HTTP_' unless name == 'content-type'}#{name.upcase.tr('-', '_')}"] = value }
-      env.update('REQUEST_METHOD' => request['method'], 'PATH_INFO' => path, 'QUERY_STRING' => query, 'REQUEST_URI' => request['url'],
-                 'CONTENT_LENGTH' => body.bytesize.to_s, 'rack.input' => StringIO.new(body))
+      env.update('REQUEST_METHOD' => request['method'], 'PATH_INFO' => path, 'QUERY_STRING' => query,
+                 'REQUEST_URI' => request['url'], 'CONTENT_LENGTH' => body.bytesize.to_s,
+                 'rack.input' => StringIO.new(body))
     end
 
-    # Rails drops its connections after a fork, and with them the transaction of the test.
+    # Forks an image of the test at this call, and returns only in the test. No connections are reported for the forks
+    # to resume, because Rails drops its connections after a fork, and with them the transaction of the test.
     def leave_image(key, request, env)
       ask('image', { key: key, request: request, connections: [], hasThreads: Thread.list.size > 1 })
       queues = ObjectSpace.each_object(Queue).select { |one| one.num_waiting > 0 }
       return if Process.fork
       begin
         ObjectSpace.each_object(TCPSocket) { |one| one.close rescue IOError }
-        # A test that travels in time has set the clock itself.
-        Time.singleton_class.prepend(Clock) if (Time.now.to_f - Process.clock_gettime(Process::CLOCK_REALTIME)).abs < 1 && Time.now != Time.now
+        # Shift the clock, unless the test has set or frozen the time itself.
+        Time.singleton_class.prepend(Clock) if
+          (Time.now.to_f - Process.clock_gettime(Process::CLOCK_REALTIME)).abs < 1 && Time.now != Time.now
         Rails.cache.extend(Cache) if defined?(Rails.cache) && Rails.cache.class.name.match?(/(Memory|Null)Store/)
         queues.each { |one| one.extend(LostQueue) }
         while (@run = ask('next', key)) && (pid = Process.fork)
@@ -171,10 +182,13 @@ module HoldfastHunt
     end
   end
 
-  # A queue whose reader has not survived the fork.
+  # Extends a queue whose reading thread has not survived the fork. A push reports that the work would never be done.
   module LostQueue
     %i[push << enq].each do |name|
-      define_method(name) { |*| HoldfastHunt.ask('finished', { id: HoldfastHunt.run['id'], problem: 'hands work to another thread', needsThread: true }) }
+      define_method(name) { |*|
+        HoldfastHunt.ask('finished', { id: HoldfastHunt.run['id'], problem: 'hands work to another thread',
+                                       needsThread: true })
+      }
     end
   end
 
@@ -183,7 +197,8 @@ module HoldfastHunt
     def now(**) = super + (HoldfastHunt.run&.fetch('aheadMs') || 0) / 1000.0
   end
 
-  # Reports the atomic operations of a cache that tests use in place of a shared one. They may be locks.
+  # Reports the atomic operations of an in-memory cache, which tests use in place of a shared one. If the application
+  # uses them as a lock, that lock does not work between the two processes of a search.
   module Cache
     %i[write increment decrement].each do |name|
       define_method(name) do |key, *rest|
@@ -200,7 +215,7 @@ module HoldfastHunt
     def call(env) = HoldfastHunt.request(env) { super(env) }
   end
 
-  # Controller tests enter here.
+  # Controller tests bypass `Application#call`, so their requests are intercepted here.
   module Controller
     def dispatch(name, request, response) = HoldfastHunt.request(request.env) { super(name, request, response) }
   end

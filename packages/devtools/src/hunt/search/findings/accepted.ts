@@ -2,7 +2,7 @@ import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { errorText, HoldfastError } from 'holdfast/internal'
 
-/** The reason for each accepted finding or gap, keyed by its id. */
+/** The user's reason for each finding or gap in the tests that should not fail the build, keyed by its id. */
 export type Accepted = ReadonlyMap<string, string>
 
 export const ACCEPTED_FILE = 'accepted.json'
@@ -30,7 +30,7 @@ export function readAccepted(folder: string): Accepted {
   return new Map(entries)
 }
 
-/** Adds ids to the file, and returns all its entries. An entry that exists keeps its reason. */
+/** Adds ids to the file, and returns all its entries. An id that is already in the file keeps its reason. */
 export function addAccepted(folder: string, ids: readonly string[], reason: string): Accepted {
   const all = new Map(readAccepted(folder))
   for (const id of ids) if (!all.has(id)) all.set(id, reason)

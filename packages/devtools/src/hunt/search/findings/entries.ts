@@ -1,9 +1,9 @@
 /**
- * Groups findings into the entries of a report: one for each route and fix. Pure.
+ * Groups findings into the *entries* of a report. An entry has the findings of one route that need the same fix. Pure.
  *
- * Code that several routes share, such as a middleware, stands in for its routes. An entry shows its most harmful
- * finding, and the id of that finding accepts the whole entry. If a later hunt finds something worse, the entry
- * fails again under the new id.
+ * If several routes share the racing code, such as a middleware, its findings are grouped by that code and not by
+ * route. An entry shows its most harmful finding, and the user accepts the whole entry by the id of that finding. If a
+ * later hunt finds something worse, the entry fails again under the new id.
  */
 import { byHarm } from '../../../race/oracle/harm.ts'
 import { grouped } from '../../record/calls.ts'
@@ -11,14 +11,14 @@ import type { Accepted } from './accepted.ts'
 import type { HuntFinding } from './finding.ts'
 import { byRank, isNote } from './rank.ts'
 
-/** Only `race` and `half done` make the command fail. */
+/** How an entry affects the result of the hunt. Only `race` and `half done` make the command fail. */
 export type Standing = 'race' | 'half done' | 'accepted' | 'note'
 
 export interface Entry {
   readonly standing: Standing
-  /** The most harmful finding, with the routes of the others. */
+  /** The entry's most harmful finding. Its `otherRoutes` include the routes of the entry's other findings. */
   readonly finding: HuntFinding
-  /** The ids of all its findings. */
+  /** The ids of all findings of the entry. */
   readonly ids: readonly string[]
 }
 
@@ -39,8 +39,9 @@ export function entriesOf(findings: readonly HuntFinding[], accepted: Accepted):
 }
 
 /**
- * Shows all failing entries in which a duplicate key ends in a server error as one entry, whose finding lists the others in
- * `alike`. Each keeps its id and its race file, so accepting them does not accept the same fault in a later route.
+ * Merges, for display, all failing entries in which a duplicate key ends in a server error. The finding of the merged
+ * entry lists the others in `alike`. Each keeps its id and its race file, so accepting them does not accept the same
+ * fault in a route that is added later.
  */
 export function withAlikeJoined(entries: readonly Entry[]): Entry[] {
   const [first, ...others] = entries.filter((one) => fails(one) && one.finding.cause.isDuplicateKey)
@@ -56,7 +57,7 @@ export function withAlikeJoined(entries: readonly Entry[]): Entry[] {
   return entries.filter((one) => !others.includes(one)).map((one) => (one === first ? joined : one))
 }
 
-/** Joins the findings that have a target in common. */
+/** Groups the findings that one fix would remove: those with a table or key in common in `cause.targets`. */
 function byFix(findings: readonly HuntFinding[]): HuntFinding[][] {
   let groups: HuntFinding[][] = []
   for (const finding of findings) {

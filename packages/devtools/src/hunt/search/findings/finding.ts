@@ -1,4 +1,7 @@
-/** Reduces a finding of the explorer to what a reviewer needs. The result is plain data, and is cached. Pure. */
+/**
+ * Reduces a finding of the explorer, the search engine of `race`, to what a reader of the report needs. The result is
+ * plain data, so that it can be cached. Pure.
+ */
 
 import { relative } from 'node:path'
 import { oneLine } from 'holdfast/internal'
@@ -33,18 +36,23 @@ export interface HuntFinding {
   readonly bodies: readonly string[]
   /** The further routes that have shown this race, or that share its statements. */
   readonly otherRoutes: readonly string[]
-  /** The findings of other code that the report shows under this one. Each needs its own fix or acceptance. */
+  /** Findings of the same kind in other code, which the report lists under this one. Each needs its own fix. */
   readonly alike?: readonly HuntFinding[]
   readonly senders: 'one request' | 'same user' | 'different users' | 'unknown'
-  /** Names the harm, unless `difference` does. */
+  /** A sentence that names the harm. Undefined if `difference` already says it. */
   readonly headline?: string | undefined
-  /** The worst change, in one line. */
+  /** The most harmful difference from running the requests one after the other, in one line. */
   readonly difference: string
-  /** For a half-done request: what a crash leaves, what the retry does, and what breaks. */
+  /**
+   * The differences, one per line. For a half-done request: what a crash leaves, what the retry does, and what breaks.
+   */
   readonly changes: readonly string[]
   readonly steps: readonly (ShownStep | FoldedSteps)[]
   readonly remedy: string
-  /** The race file, relative to the project. Only the finding that a failing entry shows has one. */
+  /**
+   * The file that reproduces the race, relative to the project. Of the findings that the report groups together, only
+   * the most harmful has a file, and only if it fails the build.
+   */
   readonly file?: string
 }
 
@@ -58,7 +66,9 @@ export interface ShownStep {
   readonly location: SourceLocation | undefined
 }
 
-/** Consecutive steps of one request that take no part in the race. */
+/**
+ * A count of consecutive statements of one request that take no part in the race. The report shows only their number.
+ */
 export interface FoldedSteps {
   readonly request: string
   readonly folded: number
@@ -71,7 +81,10 @@ export function findingsIn({ finding, others }: RaceReport): RaceFinding[] {
   return finding === undefined ? [] : [finding, ...others]
 }
 
-/** @param calls the actions of `scenario`, with the requests that were really sent */
+/**
+ * Converts one finding.
+ * @param calls the actions of `scenario`, with the requests that were really sent
+ */
 export function huntFindingOf(
   identified: Identified,
   scenario: HuntScenario,
@@ -86,7 +99,7 @@ export function huntFindingOf(
     cause,
     rank,
     harm,
-    // Nothing is lost if both calls write the same values.
+    // If no updated column ends up wrong, as when both calls write the same values, no update was lost.
     anomaly:
       anomaly === 'lost update' && (isNote(rank) || !hasWrongColumn(finding)) ? 'check-then-update' : anomaly,
     pair: [a.name, b.name],
@@ -117,7 +130,8 @@ function foldedSteps({ steps, responsible, decision }: RaceFinding, root: string
     (responsible.length === 0 && (number === decision || writes.length > 0))
   const all: (ShownStep | FoldedSteps)[] = []
   for (const step of steps) {
-    // The application has not sent the COMMIT that follows a write outside a transaction.
+    // The search adds a COMMIT step after each write outside a transaction. Hide it, because the application has not
+    // sent it.
     if (step.kind !== 'statement' || (step.autocommit && step.text === 'commit')) continue
     const last = all.at(-1)
     if (takesPart(step)) all.push(shownStep(step, root))

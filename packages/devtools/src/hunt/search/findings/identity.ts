@@ -1,13 +1,17 @@
 /**
- * Gives each finding the id that names its file, its alert and its acceptance.
+ * Gives each finding a stable id, which names its race file, its code-scanning alert, and its line in `accepted.json`.
  *
- * A race is identified by its rank, the data that ends up wrong, and the code that acts on a stale read. Pairs of
- * calls are only its examples. Lines, values, other statements and the rival's code are left out, so that unrelated
- * changes keep the id. If the code has no telling name, its route stands in: two ids for one race are a nuisance,
- * but one id for two races would hide the second behind the acceptance of the first.
+ * In a typical race, one call makes a *stale read*: the other call, the *rival*, changes the row before the first call
+ * writes. The *rank* of a finding is its kind of harm, such as a lost update. A *note* is a finding that fails no
+ * build.
  *
- * If a request only fails because its rival has deleted a row, the rival's write is the cause. One such write breaks
- * every route that reads the row twice, and they are one note.
+ * A race is identified by its rank, the data that ends up wrong, and the code that acts on the stale read. Pairs of
+ * calls are only its examples. Line numbers, values, other statements and the rival's code are left out, so that
+ * unrelated changes keep the id. If the code's functions have no distinctive names, the route is used instead. Two ids
+ * for one race are a nuisance, but one id for two races would hide the second behind the acceptance of the first.
+ *
+ * If a request fails only because its rival has deleted a row, the id names the rival's delete. One such delete breaks
+ * every route that reads the row twice, and all these failures become one note.
  *
  * @see SARIF 2.1.0, appendix B, "Use of fingerprints by result management systems"
  */
@@ -29,9 +33,9 @@ interface Origin {
   readonly shared: readonly string[]
 }
 
-/** What the findings of one entry have in common. See `entries.ts`. */
+/** The facts by which the report groups findings that need the same fix. See `entries.ts`. */
 export interface Cause {
-  /** Equal for the races of the same functions. */
+  /** A hash of the racing functions. It is equal for all races of the same code. */
   readonly code: string
   /** The routes that run the racing code. */
   readonly routes: readonly string[]
@@ -46,7 +50,7 @@ export interface Cause {
 export interface Identified extends Ranked {
   readonly id: string
   readonly cause: Cause
-  /** The finding as the explorer has returned it. */
+  /** The finding as the search has returned it, before ranking has removed its differing timestamps. */
   readonly explored: RaceFinding
 }
 
@@ -62,7 +66,8 @@ export function identify(findings: readonly RaceFinding[], origin: Origin): Iden
     .map((one) => {
       const { finding, rank } = one
       const { label, code, route } = culpritOf(finding, origin)
-      // Which column is overwritten depends on the rival, and so on the tests.
+      // If the routes differ, name only the wrong tables. Which column is overwritten depends on the rival route, so
+      // the id would otherwise change with the tests.
       const wrong = wrongDataOf(finding, origin.calls[0]?.name === origin.calls[1]?.name)
       const cause = {
         code: digest(code),
@@ -79,7 +84,8 @@ export function identify(findings: readonly RaceFinding[], origin: Origin): Iden
         staleRead,
       }
     })
-  // Other schedules often show a milder effect of the same stale read, or a part of the same effect.
+  // Different schedules often show the same stale read with a milder effect, or with a part of the same effect. Such a
+  // finding is dropped in favor of the earlier, worse one.
   const isCovered = (one: (typeof all)[number], at: number) =>
     all
       .slice(0, at)
@@ -98,7 +104,7 @@ export function idOf(label: string, facts: unknown): string {
   return `${words.join('-').slice(0, 80)}-${digest([label, facts]).slice(0, 8)}`
 }
 
-/** Returns the index of the interrupted call, and the uses of its racing statements. */
+/** Returns the index of the interrupted call (0 for A, 1 for B), and how its racing statements access the tables. */
 export function racingUsesOf(finding: RaceFinding): { readonly task: number; readonly uses: readonly Use[] } {
   const steps = racingSteps(finding)
   const task = steps.at(-1)?.task ?? 'A'
@@ -117,6 +123,7 @@ function isDuplicateKey({ rank, finding }: Ranked): boolean {
   )
 }
 
+/** Gives the finding the id of the rival's delete, so that all routes which that delete breaks share one note. */
 function asRemoval(one: Identified, { calls }: Origin): Identified {
   const { task = '', table = '' } = removalOf(one.finding, calls) ?? {}
   const route = calls['AB'.indexOf(task)]?.name as string
@@ -124,7 +131,11 @@ function asRemoval(one: Identified, { calls }: Origin): Identified {
   return { ...one, id, cause: { code: id, routes: [route], targets: [id], extent: 1 } }
 }
 
-/** One lock protects all that a call reads from a row and writes back. Each check before an insert needs its own key. */
+/**
+ * Returns what a fix has to protect. For a read that is followed by an update, that is the table, because one row lock
+ * protects all columns. For a check before an insert, it is the checked columns, because each check needs its own
+ * unique key.
+ */
 function targetsOf(finding: RaceFinding): string[] {
   if (finding.deadlock !== undefined) return ['deadlock']
   const [read] = lastCheckOf(finding)
@@ -138,8 +149,9 @@ function racingSteps({ steps, responsible }: RaceFinding): ReportedStep[] {
 }
 
 /**
- * Names the wrong columns. If no column is wrong, the columns by which the stale read has searched stand in.
- * Rows that are merely inserted elsewhere, such as links or an audit trail, follow from the race and vary with the test.
+ * Names the data that ends up wrong, for the id: the wrong columns, or else the columns by which the stale read has
+ * searched. Wrong rows in tables other than that of the racing write, such as links or an audit trail, are omitted if
+ * that table has wrong rows too. They only follow from the race, and vary with the test.
  */
 function wrongDataOf(finding: RaceFinding, namesColumns: boolean): string[] {
   const { difference, deadlock, anomaly } = finding
@@ -186,7 +198,10 @@ function checkedKeysOf(finding: RaceFinding): string {
   return `${read?.table}(${sorted(read?.keys.keys() ?? [])})`
 }
 
-/** Of several stale reads of one table, the diagnosis may blame any. The last before the write is always the same. */
+/**
+ * Returns the call's last read of the racing table before its write. If a call reads that table several times, the
+ * search may blame any of those reads. Choosing the last one keeps the id the same in every hunt.
+ */
 function lastCheckOf(finding: RaceFinding): ReportedStep[] {
   const racing = racingSteps(finding)
   const [blamed, write] = [racing[0], racing.at(-1)]
@@ -206,8 +221,8 @@ function onlyAddsOrRemoves(step: ReportedStep): boolean {
 }
 
 /**
- * Names the functions from the write up to the one that has also made the read. The writing function alone would
- * not do, because many callers share the `save` of a repository.
+ * Identifies the racing code by the functions on the write's call stack, up to the one that has also made the read. The
+ * writing function alone would not do, because many callers share the `save` of a repository.
  */
 function culpritOf(
   finding: RaceFinding,
@@ -218,7 +233,8 @@ function culpritOf(
   const write = steps.at(-1)
   const isMutual = write === undefined || finding.deadlock !== undefined
   const route = isMutual ? sorted(names).join(' ') : (names['AB'.indexOf(write.task)] as string)
-  // Without lines, only the SQL shows that many routes run one middleware.
+  // Without call stacks, shared code shows only in the SQL. If many routes send all racing statements, assume a
+  // middleware, and name it by its write.
   const { uses } = racingUsesOf(finding)
   const last = uses.at(-1)
   if (!isMutual && last !== undefined && uses.every(({ statement }) => shared.includes(statement)))
@@ -237,7 +253,7 @@ const READS_AND_WRITES = /or_?create/i
 
 function chainOf(read: ReportedStep, write: ReportedStep): Frame[] {
   const [before = [], after = []] = [read, write].map(({ stack }) => stack?.filter(({ isOwn }) => isOwn))
-  // One call of the ORM has sent both statements, as `set` does for a relation.
+  // Equal stacks mean that one call of the ORM has sent both statements, as Django's `set` does for a relation.
   const isOneCall = write.stack?.[0]?.isOwn === true && digest(before) === digest(after)
   const common = after.findIndex((frame, at) => {
     const lines = before.flatMap(({ file, name, line }) =>
@@ -253,7 +269,10 @@ function chainOf(read: ReportedStep, write: ReportedStep): Frame[] {
 const ANONYMOUS = /^(|handler?|resolve|execute|eval|fn)$|<(anonymous|lambda|module|main|top|class|computed)/
 const ADDS_MIDDLEWARE = /^[\w.]*\.(use|addHook)\(|createMiddleware/
 
-/** @param isHandler true for the function that makes both the read and the write */
+/**
+ * Returns the name of the frame's function, or undefined if it has no distinctive name.
+ * @param isHandler true for the function that makes both the read and the write
+ */
 function functionOf(frame: Frame, isHandler: boolean): string | undefined {
   const lines = enclosingLines(frame)
   // The source maps of Jest give an anonymous function the name of the method that it is calling.

@@ -1,7 +1,11 @@
 /**
- * Ranks a race by what was observed: the statuses, the columns that end up wrong, and the values of surplus rows. Pure.
+ * Gives a race its *rank*: its kind of harm, such as a lost update. The rank follows from what was observed: the
+ * statuses, the columns that end up wrong, and the values of surplus rows. Pure.
  *
- * A note fails no build, so each kind of note needs evidence that nothing is lost. In doubt, a race is not a note.
+ * A race is compared with the *serial orders*, in which the calls A and B run one after the other.
+ *
+ * A *note* is a finding with a harmless rank, and fails no build. So each kind of note needs evidence that nothing is
+ * lost. In doubt, a race is not a note.
  */
 import { unescape as decoded } from 'node:querystring'
 import type { RaceFinding, ReportedStep } from '../../../race/index.ts'
@@ -38,7 +42,7 @@ export type Rank = (typeof RANKS)[number]
 
 export interface Ranked {
   readonly rank: Rank
-  /** The finding without its differing timestamps, unless it has nothing else. */
+  /** The finding without its harmless differences in timestamps. If nothing else is wrong, the unchanged finding. */
   readonly finding: RaceFinding
 }
 
@@ -71,13 +75,17 @@ function rankOf(finding: RaceFinding, calls: Calls): Rank {
     if (removalOf(finding, calls) !== undefined) return 'error beside a delete'
     return second === 'is refused' ? 'passed limit' : 'wrong status'
   }
-  // A form refuses by showing itself again, with status 200.
+  // The rows are wrong, and the second call would normally get another answer. That counts as a passed limit even
+  // without a 4xx status, because an HTML form refuses by showing itself again with status 200.
   if (second !== undefined) return 'passed limit'
   if (anomaly === 'lost update' && hasWrongColumn(finding)) return 'lost update'
   return recordsHarmlessEdit(finding, calls) ? 'repeated record' : 'wrong rows'
 }
 
-/** Says what happens to the second call of each serial order, if both calls have instead succeeded in the race. */
+/**
+ * If both calls have succeeded in the race, says what happens instead to the second call of each serial order. Returns
+ * undefined if a call has failed in the race, or ends as it does when it runs second.
+ */
 export function secondCallOf(finding: RaceFinding): 'is refused' | 'gets another answer' | undefined {
   if (missingSerialError(finding) !== undefined) return 'is refused'
   const { outcome, serial } = finding
@@ -89,7 +97,7 @@ export function secondCallOf(finding: RaceFinding): 'is refused' | 'gets another
   return seconds.every(({ usual }) => isDeclined(usual)) ? 'is refused' : 'gets another answer'
 }
 
-/** Returns the class of the status with which task A or B has ended. */
+/** Returns the class of the status with which call A or B has ended, such as `success`, `refusal` or `failure`. */
 export function classOf({ values, errors }: RunOutcome, task: string): string {
   const at = 'AB'.indexOf(task)
   if (errors[at] !== undefined) return 'failure'
@@ -101,7 +109,7 @@ function isDeclined(statusClass: string): boolean {
   return /^(refusal|failure)$|with an error$/.test(statusClass)
 }
 
-/** True if a row that the calls update ends up with a value that no serial order has. A wrong row that they insert does not count. */
+/** True if a row that the calls update ends up with a value that no serial order has. Inserted rows do not count. */
 export function hasWrongColumn(finding: RaceFinding): boolean {
   const { difference } = finding
   if (difference === undefined || isOnlyCombination(difference)) return false
@@ -114,7 +122,10 @@ export function hasWrongColumn(finding: RaceFinding): boolean {
   )
 }
 
-/** Returns the tables in which a step may have changed a row that existed. That includes each table that only a trigger writes. */
+/**
+ * Returns the tables in which a statement may have updated an existing row. That includes each table that only a
+ * trigger writes, because the kind of that write is unknown.
+ */
 function updatedTablesOf({ steps }: RaceFinding): string[] {
   return steps.flatMap((step) =>
     step.writes.filter((table) => {
@@ -135,14 +146,18 @@ function withoutTimeDrift(finding: RaceFinding): RaceFinding {
     return columns.length === 0 ? [] : [{ ...change, columns }]
   })
   const [harm = 'body'] = changes.map(harmOf).sort(byHarm)
-  // The explorer may have seen a harm that no change shows, such as a transaction that stays open.
+  // The search may have seen a harm that no changed value shows, such as a transaction that stays open. So keep the
+  // finding's own harm, unless removing the timestamps has made the difference milder.
   const isSame = harm === difference.harm
   return { ...finding, harm: isSame ? finding.harm : harm, difference: { ...difference, changes, harm } }
 }
 
-/** The SQL cannot tell these from the use of a one-time code, which must succeed only once. */
+/**
+ * Matches the name of a route that deletes or signs out, where a second success is harmless. The name has to decide,
+ * because the SQL looks like the use of a one-time code, which must succeed only once.
+ */
 const REMOVAL = /^DELETE |(\b|_)(delete|destroy|(log|sign)[-_]?out|log[-_]?off)(\b|_)/i
-/** These also name a withdrawal or an approval, so they count only if a row is deleted. */
+/** These words can also name a withdrawal or an approval, so they count as a removal only if a row is deleted. */
 const AMBIGUOUS = /(\b|_)(remove|sign[-_]?off|unsubscribe|unfollow)(\b|_)/i
 
 function isRemoval({ name }: Calls[number], steps: readonly ReportedStep[]): boolean {
@@ -158,7 +173,10 @@ function isRepeatedDelete({ difference, steps }: RaceFinding, calls: Calls): boo
   return calls.every((call) => isRemoval(call, steps)) && difference?.changes.every(isSuccess) === true
 }
 
-/** True if an edit changes the name by which its path addresses the row. The second would just not find that path. */
+/**
+ * True if both calls change the name by which their path addresses the row, such as a slug. In a serial order, the
+ * second call fails only because that path no longer exists, so two successes are harmless.
+ */
 function isRepeatedRename({ steps }: RaceFinding, calls: Calls): boolean {
   return calls.every(({ request }, at) => {
     const accesses = accessesIn(steps.filter(({ task }) => task === 'AB'[at]))
@@ -183,12 +201,12 @@ function accessesIn(steps: readonly ReportedStep[]): TableAccess[] {
   return steps.flatMap((step) => accessesOf(step, EMPTY_CATALOG))
 }
 
-/** The violations of a foreign key and of NOT NULL. */
+/** Matches the SQLSTATEs for a violated foreign key or NOT NULL, which a write gets if its parent row was deleted. */
 const LOST_PARENT = /^2350[23]/
 
 /**
- * Returns the rival's write, if a call only fails because a row that it has read is deleted. A rival that replaces
- * the row, as the rotation of a token does, is not a delete.
+ * If one call fails only because the other has deleted a row that it has read, returns the deleting call and the table.
+ * Replacing the row, as the rotation of a token does, does not count as a delete.
  */
 export function removalOf(
   finding: RaceFinding,
@@ -212,7 +230,7 @@ export function removalOf(
   const isReplaced = accessesIn(theirs).some(
     ({ kind, table }) => kind === 'insert' && removed.some((one) => one.table === table),
   )
-  // The children of a row are deleted first.
+  // Name the last table, because a call deletes the children of a row before the row itself.
   const table = removed.at(-1)?.table
   return table === undefined || isReplaced ? undefined : { task, table }
 }

@@ -1,8 +1,9 @@
 /**
- * Recognizes a second row of history for one edit. Pure.
+ * Recognizes a harmless race: two requests make the same edit, and a history table records that edit twice. Pure.
  *
- * A doubled payment also follows an update that is harmless to repeat. So the surplus row must hold the edited text,
- * and nothing that the edit does not explain. An amount, an address or a change of state counts as a real effect.
+ * A doubled payment can look the same: an update that is harmless to repeat, and one surplus row. So the surplus row
+ * must hold the edited text, and nothing that the edit does not explain. An amount, an address or a change of state
+ * counts as a real effect.
  */
 import { unescape as decoded } from 'node:querystring'
 import type { RaceFinding } from '../../../race/index.ts'
@@ -14,7 +15,7 @@ import { offsetMsOf } from './timestamps.ts'
 
 const KEY = /(^|_)(id|pk|uuid)$|Id$/
 const STATE = /status|state|stage|phase/i
-/** Matches the label that a history gives to an edit. */
+/** Matches the words with which a history row describes an edit, such as `updated`. */
 const EDIT = /updat|edit|chang|renam|modif/i
 
 export function recordsHarmlessEdit(
@@ -55,7 +56,7 @@ export function recordsHarmlessEdit(
   })
 }
 
-/** True if this is a text from the request, which may be a form. */
+/** True if `value` is a text that occurs in the request's URL or body, also in the encoding of a form. */
 export function isSentBy(request: HttpRequest | undefined, value: unknown): boolean {
   const plain = (text: string) => text.replaceAll('+', ' ')
   return isText(value) && plain(decoded(`${request?.url} ${request?.body}`)).includes(plain(value))
@@ -68,7 +69,7 @@ function leavesOf(name: string, value: unknown): Leaf[] {
   return Object.entries(value).flatMap(([inner, item]) => leavesOf(Array.isArray(value) ? name : inner, item))
 }
 
-/** False for a number, which drivers often send as text. */
+/** True for a string with a letter. False for numbers and booleans, even if a driver has sent them as strings. */
 function isText(value: unknown): value is string {
   return typeof value === 'string' && /\p{L}/u.test(value) && !/^(true|false|t|f)$/.test(value)
 }

@@ -3,20 +3,26 @@ import type { HttpRequest } from '../../model.ts'
 
 const SECRET_NAME =
   /passw|passphrase|passcode|pwd|(?<![a-z])pass(?![a-z])|secret|token|api[_-]?key|credential/i
-/** A string with its colon if it is a name, a bracket, or any other value. */
+/** Matches one token of JSON: a string (with its colon, if it is a field's name), a bracket, or any other value. */
 const JSON_TOKEN = /("(?:[^"\\]|\\.)*")(\s*:\s*)?|[{}[\]]|[^\s",{}[\]]+/g
 const MAX_BODY = 2_000
 
-/** Hides the fields that look secret, because a report is often published with the results of a build. */
+/**
+ * Returns the request's body for the report. Hides the fields that look secret, because a report is often published
+ * with the results of a build.
+ */
 export function shownBody(request: HttpRequest | undefined): string {
   if (request === undefined) return ''
   if (request.encoding !== 'utf8') return '(binary data)'
   const body = request.headers['content-type']?.startsWith('multipart/') ? asForm(request.body) : request.body
-  // A field of a form can hold JSON, and JSON can hold an address.
+  // Apply both filters to every body: a form's field can hold JSON, and JSON can hold a URL with a query.
   return cut(hiddenInForm(hiddenInJson(body)), MAX_BODY)
 }
 
-/** Changes the text in place, because parsing would round large numbers and refuse a malformed body. */
+/**
+ * Hides the values of secret fields. Does not parse the JSON, because that would round large numbers and throw on a
+ * malformed body.
+ */
 function hiddenInJson(json: string): string {
   let shown = ''
   /** Where the text that is still to be shown begins. */

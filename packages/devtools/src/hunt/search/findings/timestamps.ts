@@ -1,12 +1,13 @@
 /** Tells a timestamp that only says when a row was written from one that holds data, such as an expiry. Pure. */
 
-/** Two calls that overlap write their times within this span. */
+/** Two calls that overlap store the current time within this span of each other. */
 const DRIFT_MS = 10_000
 const UNITS_MS: Readonly<Record<string, number>> = { s: 1_000, min: 60_000, h: 3_600_000, d: 86_400_000 }
 
 /**
- * True if both values are about the same time, or if one is the present and the other an earlier time.
- * @param isBookkeeping lets NULL count as an earlier time. In other columns, as in `deleted_at`, NULL is a state.
+ * True if two timestamps differ harmlessly: both are about the same time, or one is the present and the other earlier.
+ * @param isBookkeeping true for a column such as `updated_at`, where NULL counts as an earlier time. In other columns,
+ *   such as `deleted_at`, NULL is a state.
  */
 export function isTimeDrift(is: unknown, instead: unknown, isBookkeeping: boolean): boolean {
   const [one, other] = [is, instead].map((value) =>
@@ -16,7 +17,10 @@ export function isTimeDrift(is: unknown, instead: unknown, isBookkeeping: boolea
   return Math.abs(one - other) <= DRIFT_MS || Math.abs(Math.max(one, other)) <= DRIFT_MS
 }
 
-/** Returns the distance from the present, for a timestamp or for a placeholder such as `<now + 30 d>`. */
+/**
+ * Returns the milliseconds from now until a timestamp, or until a placeholder such as `<now + 30 d>`. Returns undefined
+ * for any other value.
+ */
 export function offsetMsOf(value: unknown): number | undefined {
   if (typeof value !== 'string') return undefined
   const [placeholder, sign = '+', amount = '0', unit = 's'] =

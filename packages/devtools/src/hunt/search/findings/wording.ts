@@ -1,4 +1,4 @@
-/** Words the headline and the remedy of a race for the people who own the application. Pure. */
+/** Writes the headline of a race and its *remedy*, the suggested fix, for the people who own the application. Pure. */
 import { extname } from 'node:path'
 import type { RaceFinding } from '../../../race/index.ts'
 import { hasFoundRow, rowLockText } from '../../../race/remedy/propose.ts'
@@ -19,10 +19,10 @@ const HEADLINES: Partial<Record<Rank, string>> = {
   'repeated delete': 'two deletes both succeed',
 }
 
-/** Names the harm. Returns undefined if the worst difference says it all. */
+/** Returns a sentence that names the harm. Returns undefined if the report's line about the difference is enough. */
 export function headlineOf({ rank, finding }: Ranked): string | undefined {
   const { outcome, serial, harm, anomaly, deadlock } = finding
-  // The explorer's own headline names a deadlock, and an error that was thrown or is missing.
+  // For a deadlock, or an error that was thrown or is missing, the line about the difference already names the harm.
   const throws = [outcome, ...serial.map((one) => one.outcome)].some(({ errors }) => errors.some(Boolean))
   if (harm === 'body' || deadlock !== undefined || throws || serial.length === 0) return undefined
   if (rank in HEADLINES) return HEADLINES[rank]
@@ -43,7 +43,7 @@ export function headlineOf({ rank, finding }: Ranked): string | undefined {
 }
 
 /**
- * Returns the remedies that the trials have confirmed, or else the standard ones.
+ * Returns the text of the remedies that have removed the race when they were tried, or else of the standard ones.
  * @param isOfTwoRoutes true if the calls have different routes
  */
 export function remedyOf(
@@ -54,7 +54,8 @@ export function remedyOf(
   const advice = finding.advice.flatMap((one): Advice | Advice[] => {
     if (one.remedy === 'row lock') return lockAdviceOf(finding, one)
     if (finding.anomaly !== 'lost update' || !one.isAlternative) return one
-    // An UPDATE that computes its value would still pass the check, and would still write the other columns back.
+    // The standard alternative to a lock is an UPDATE that computes its value in SQL. That does not help if both calls
+    // pass a check, or if one writes back the other route's columns. So these cases get other advice.
     if (rank !== 'lost update')
       return { ...one, text: 'one UPDATE with the check in its WHERE, going on only if it has changed a row' }
     return isOfTwoRoutes
@@ -65,8 +66,9 @@ export function remedyOf(
 }
 
 /**
- * Names the stale read as the one to lock. If it has found no row or counts rows, the last row that the call has read
- * before stands in. Returns nothing if the call has not read any row, because there is nothing to lock then.
+ * Says which read to lock. That is the *stale read*, whose result the other call has changed. If the stale read has
+ * found no row or counts rows, names the last row that the call has read before it. Returns nothing if the call has not
+ * read any row, because there is nothing to lock then.
  */
 function lockAdviceOf({ steps, responsible }: RaceFinding, advice: Advice): Advice[] {
   const all = rowAccessesOf(steps, EMPTY_CATALOG)
@@ -105,7 +107,10 @@ const SPELLINGS: Readonly<Record<string, readonly (readonly [sql: string, spelli
   ],
 }
 
-/** Adapts a remedy to the language of the steps. Without their lines, it names only SQL. */
+/**
+ * Adapts a remedy to the application's language, which the source files of the steps show. If no file is known, removes
+ * the names of JavaScript functions, so that the remedy names only SQL.
+ */
 export function inLanguageOf(steps: RaceFinding['steps'], remedy: string): string {
   const extension = extname(steps.find(({ location }) => location)?.location?.file ?? '')
   if (/^\.[cm]?[jt]sx?$/.test(extension)) return remedy
