@@ -230,7 +230,8 @@ async function attemptUntilSettled(
   const { position } = row
   await mayAttempt(branch, call)
   if (run.env.dry) return never()
-  // A running pivot cannot be cancelled, unless an operator has forced the saga to compensate.
+  // A pivot is the step after which a saga cannot compensate, so a cancellation must not abort its attempts. The
+  // signal has already aborted only if an operator has forced the saga to compensate. The step then counts as a plain one.
   const isPivot = row.kind === 'pivot' && !branch.signal.aborted
   if (isPivot) run.cancellation.beginPivot()
   const phase: AttemptPhase = row.kind === 'tcc' ? 'try' : 'do'

@@ -20,7 +20,7 @@ const MAX_RESULT_BYTES = 16 * 1_048_576
 
 /**
  * Encodes an input or a signal, or returns null if it is `undefined`.
- * @throws PAYLOAD_INVALID, outcome `not-applied`
+ * @throws PAYLOAD_INVALID if the value is too large or cannot be stored. The error says that nothing was written.
  */
 export function encodeWorkValue(subject: string, value: unknown): string | null {
   return encodeInput(subject, value, MAX_INPUT_BYTES)
