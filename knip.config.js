@@ -29,8 +29,6 @@ export default {
         // Optional peers of holdfast, which only its own tests import.
         '@nestjs/.+',
         'rxjs',
-        'etcd3',
-        'node-zookeeper-client',
         'rabbitmq-client',
       ],
     },

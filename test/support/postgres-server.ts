@@ -29,7 +29,7 @@ export async function startPostgres(
     settings: { ...SETTINGS, ...settings },
     binaries: bin ?? chosenRelease(),
     parentFolder: tempRoot(),
-    env,
+    env: { ...process.env, ...env },
   })
   return Object.assign(server, { [Symbol.asyncDispose]: server.stop })
 }

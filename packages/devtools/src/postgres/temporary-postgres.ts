@@ -37,8 +37,8 @@ export interface TemporaryPostgresOptions {
   readonly password?: string
   /** The folder in which the server's own folder is created. Default: the system's temporary folder. */
   readonly parentFolder?: string
-  /** Adds to the environment of the server. */
-  readonly env?: Readonly<Record<string, string>>
+  /** The whole environment of the server. Default: that of this process. */
+  readonly env?: NodeJS.ProcessEnv
   /** Set this if the caller handles signals and stops the server itself. Shields the server from Ctrl-C. */
   readonly survivesSignals?: boolean
 }
@@ -181,7 +181,7 @@ export class TemporaryPostgres {
     this.#child = spawn(join(this.#bin ?? '', program), ['-D', this.#data, ...args], {
       ...this.#user,
       cwd: this.#folder,
-      env: { ...process.env, ...env },
+      env,
       detached: this.#options.survivesSignals ?? false,
       stdio: ['ignore', output, output],
     })
