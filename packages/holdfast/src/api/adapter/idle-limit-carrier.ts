@@ -6,7 +6,7 @@
  */
 
 import type { EventEmitter } from 'node:events'
-import { AsyncVariable } from '../../core/context/async-variable.ts'
+import { AsyncVariable } from '../../core/diagnostics/async-variable.ts'
 import { type DriverCallback, fieldsOf, isStream, textOf } from '../../store/engine/driver-statement.ts'
 import type { IdleLimit } from '../../store/engine/engine.ts'
 import { sharedByCopies } from '../../store/engine/shared-by-copies.ts'

@@ -13,7 +13,7 @@
  */
 
 import { setMaxListeners } from 'node:events'
-import { AsyncVariable } from '../../core/context/async-variable.ts'
+import { AsyncVariable } from '../../core/diagnostics/async-variable.ts'
 import { isRunByWorker } from '../../core/diagnostics/channels.ts'
 import { HoldfastError } from '../../core/errors/errors.ts'
 import { type Deferred, deferred } from '../../core/time/deferred.ts'

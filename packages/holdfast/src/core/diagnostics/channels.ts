@@ -7,8 +7,8 @@
  */
 
 import { channel } from 'node:diagnostics_channel'
-import { AsyncVariable } from '../context/async-variable.ts'
 import { inEmptyContext } from './async-context.ts'
+import { AsyncVariable } from './async-variable.ts'
 import type { ChannelCalls, ContextChange } from './channel-calls.ts'
 
 /**

@@ -1,6 +1,6 @@
 /** Kysely and Prisma hide their `pg` client. It is the one that receives BEGIN in the caller's asynchronous context. */
 
-import { AsyncVariable } from '../../core/context/async-variable.ts'
+import { AsyncVariable } from '../../core/diagnostics/async-variable.ts'
 import { textOf } from '../../store/engine/driver-statement.ts'
 import { sharedByCopies } from '../../store/engine/shared-by-copies.ts'
 import { originalOf } from '../../store/orm/members.ts'

@@ -4,7 +4,7 @@
  * Prisma's promises are lazy. The application's line is on the stack only while Prisma creates one, and only its request shows
  * whether it runs at all, whether it writes, and in which transaction. An asynchronous context takes the line to the request.
  */
-import { AsyncVariable } from '../../core/context/async-variable.ts'
+import { AsyncVariable } from '../../core/diagnostics/async-variable.ts'
 import { sharedByCopies } from '../../store/engine/shared-by-copies.ts'
 import { membersOf, originalOf } from '../../store/orm/members.ts'
 import { type CallInCallback, callInCallback, follow, isNew, isWrite, noteWrite } from './outside-writes.ts'

@@ -1,4 +1,4 @@
-import { AsyncVariable } from '../../core/context/async-variable.ts'
+import { AsyncVariable } from '../../core/diagnostics/async-variable.ts'
 import { checkArguments } from '../../core/validation/arguments.ts'
 import { sharedByCopies } from '../../store/engine/shared-by-copies.ts'
 import type { Store } from '../../store/store.ts'

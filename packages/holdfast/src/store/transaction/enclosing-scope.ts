@@ -1,4 +1,4 @@
-import { AsyncVariable } from '../../core/context/async-variable.ts'
+import { AsyncVariable } from '../../core/diagnostics/async-variable.ts'
 import { sharedByCopies } from '../engine/shared-by-copies.ts'
 import type { Transaction } from '../store.ts'
 import type { OwnScope } from './own-scope.ts'

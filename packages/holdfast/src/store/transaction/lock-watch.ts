@@ -1,5 +1,5 @@
 /** Lets code see the write locks of all transactions that it causes, also of those that the application opens in between. */
-import { AsyncVariable } from '../../core/context/async-variable.ts'
+import { AsyncVariable } from '../../core/diagnostics/async-variable.ts'
 import type { Deadline } from '../engine/deadline.ts'
 import type { WriteLock } from '../engine/write-lock.ts'
 import type { Store, TransactionOptions } from '../store.ts'

@@ -1,4 +1,4 @@
-import type { AsyncVariable } from '../../core/context/async-variable.ts'
+import type { AsyncVariable } from '../../core/diagnostics/async-variable.ts'
 import { channels } from '../../core/diagnostics/channels.ts'
 import { failpoint } from '../../core/diagnostics/failpoint.ts'
 import type { Log } from '../../core/diagnostics/log.ts'

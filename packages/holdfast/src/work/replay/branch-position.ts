@@ -1,5 +1,5 @@
 import { createHash } from 'node:crypto'
-import { AsyncVariable } from '../../core/context/async-variable.ts'
+import { AsyncVariable } from '../../core/diagnostics/async-variable.ts'
 import { parseError, restoreError } from '../../core/error-record.ts'
 import { HoldfastError } from '../../core/errors/errors.ts'
 import { checkArguments, isName } from '../../core/validation/arguments.ts'

@@ -1,13 +1,20 @@
 import type { BegunAttempt } from '../attempts/single-attempt.ts'
 import type { CallRow } from '../rows/rows.ts'
-import type { WorkRun } from './work-run.ts'
+import type { RecordedCalls } from './recorded-calls.ts'
+import type { RunActivity } from './run-activity.ts'
+
+/** What this part uses of its `WorkRun`. */
+interface Run {
+  readonly calls: RecordedCalls
+  readonly activity: RunActivity
+}
 
 /**
  * The engine runs a job as a single call, like a saga with one step. This class holds the state of that call
  * that is not in the journal. See job/first-attempt.ts.
  */
 export class JobCall {
-  readonly #run: WorkRun
+  readonly #run: Run
   /** The job's first attempt, from its begin in first-attempt.ts until the retry loop takes it over. */
   firstAttempt: BegunAttempt | undefined
   /**
@@ -20,7 +27,7 @@ export class JobCall {
    */
   hasUnusedClaim: boolean
 
-  constructor(run: WorkRun, hasUnusedClaim: boolean) {
+  constructor(run: Run, hasUnusedClaim: boolean) {
     this.#run = run
     this.hasUnusedClaim = hasUnusedClaim
   }

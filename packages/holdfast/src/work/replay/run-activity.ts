@@ -11,13 +11,21 @@
  */
 import type { Wait } from '../rows/states.ts'
 import { ActiveCalls, never } from './active-calls.ts'
-import type { WorkRun } from './work-run.ts'
+import type { RunEnvironment } from './run-environment.ts'
+
+/** What this part uses of its `WorkRun`. */
+interface Run {
+  readonly env: RunEnvironment
+  readonly over: boolean
+  readonly attempts: { readonly awaitsLateOutcome: boolean }
+  park(dueAtMs: number | undefined): Promise<void>
+}
 
 /** How often an item that cannot be parked looks for a free slot. */
 const SLOT_POLL_MS = 50
 
 export class RunActivity {
-  readonly #run: WorkRun
+  readonly #run: Run
   readonly #calls: ActiveCalls
   #idle = false
   /** True while the run's journal write waits for a row lock. */
@@ -27,7 +35,7 @@ export class RunActivity {
   #parkTimer: NodeJS.Timeout | undefined
   #wakeCount = 0
 
-  constructor(run: WorkRun) {
+  constructor(run: Run) {
     this.#run = run
     this.#calls = new ActiveCalls({
       nowMs: () => run.env.nowMs(),

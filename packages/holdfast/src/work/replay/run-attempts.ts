@@ -1,6 +1,22 @@
+import type { LogFields } from '../../core/diagnostics/log.ts'
 import { type Attempt, OpenAttempts, rememberAttempt } from '../attempts/late-attempts.ts'
-import { STAGE } from '../rows/rows.ts'
-import type { WorkRun } from './work-run.ts'
+import { type CallRow, STAGE } from '../rows/rows.ts'
+import type { Cancellation } from './cancellation.ts'
+import type { RecordedCalls } from './recorded-calls.ts'
+import type { Reversal } from './reversal.ts'
+import type { RunActivity } from './run-activity.ts'
+import type { RunEnvironment } from './run-environment.ts'
+
+/** What this part uses of its `WorkRun`. */
+interface Run {
+  readonly env: RunEnvironment
+  readonly logFields: LogFields
+  readonly calls: RecordedCalls
+  readonly activity: RunActivity
+  readonly cancellation: Cancellation
+  readonly replay: { readonly reversals: ReadonlyMap<string, Reversal> }
+  put(row: CallRow): CallRow
+}
 
 /**
  * The attempts of one run. `open` has those that the run still waits for. An attempt is *late* if it has
@@ -8,12 +24,12 @@ import type { WorkRun } from './work-run.ts'
  */
 export class RunAttempts {
   readonly open = new OpenAttempts()
-  readonly #run: WorkRun
+  readonly #run: Run
   readonly #late = new Set<Attempt>()
   readonly #dropped = new AbortController()
   #outlasting: readonly Attempt[] = []
 
-  constructor(run: WorkRun) {
+  constructor(run: Run) {
     this.#run = run
   }
 

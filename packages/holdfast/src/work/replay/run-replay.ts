@@ -1,12 +1,35 @@
+import type { LogFields } from '../../core/diagnostics/log.ts'
 import { HoldfastError } from '../../core/errors/errors.ts'
-import type { CallRow } from '../rows/rows.ts'
+import type { CallRow, WorkRow } from '../rows/rows.ts'
 import { CANCEL, readUnreadOf, type Signal } from '../rows/signals.ts'
+import type { Wait } from '../rows/states.ts'
 import { never } from './active-calls.ts'
+import type { Cancellation, Subject } from './cancellation.ts'
 import { Mailbox } from './mailbox.ts'
+import type { RecordedCalls } from './recorded-calls.ts'
 import { retryStatement } from './retry-statement.ts'
 import type { Reversal } from './reversal.ts'
+import type { RunActivity } from './run-activity.ts'
+import type { RunAttempts } from './run-attempts.ts'
+import type { RunEnvironment } from './run-environment.ts'
 import { CAUGHT_UP, REPLAYED, Timeline, type TimelineEvent } from './timeline.ts'
-import type { WorkRun } from './work-run.ts'
+
+/** What this part uses of its `WorkRun`. */
+interface Run {
+  readonly id: string
+  readonly row: WorkRow
+  readonly env: RunEnvironment
+  readonly over: boolean
+  readonly subject: Subject
+  readonly logFields: LogFields
+  readonly calls: RecordedCalls
+  readonly activity: RunActivity
+  readonly attempts: RunAttempts
+  readonly cancellation: Cancellation
+  receive(signals: readonly Signal[]): void
+  stuck(error: unknown, at: undefined): void
+  awaitOtherCode(wait: Wait, deadlineAtMs: null): void
+}
 
 /**
  * The state that a run rebuilds by replaying its journal: the order of events, the signals, and the
@@ -17,7 +40,7 @@ export class RunReplay {
   readonly reversals = new Map<string, Reversal>()
   /** The compensations that this run has started, by position. */
   readonly compensations = new Map<string, Promise<boolean>>()
-  readonly #run: WorkRun
+  readonly #run: Run
   /** The journal as the claim has loaded it. */
   readonly #loaded: readonly CallRow[]
   #mailbox: Mailbox | undefined
@@ -26,7 +49,7 @@ export class RunReplay {
   #signalsReadAtMs = 0
   #changed: HoldfastError<'SAGA_CHANGED'> | undefined
 
-  constructor(run: WorkRun, loaded: readonly CallRow[]) {
+  constructor(run: Run, loaded: readonly CallRow[]) {
     this.#run = run
     this.#loaded = loaded
   }
