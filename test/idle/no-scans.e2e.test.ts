@@ -1,6 +1,7 @@
 /**
  * Fills every table with 100,000 rows that need no work, and runs a worker and its metrics beside them.
  * PostgreSQL's auto_explain reports how many rows each statement has read.
+ * @module-tag slow
  */
 import { type OwnTransaction, silentLog } from 'holdfast'
 import { defineLeader } from 'holdfast/lock'

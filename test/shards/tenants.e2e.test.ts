@@ -1,4 +1,7 @@
-/** The rules of `createShards` that need no crash. */
+/**
+ * The rules of `createShards` that need no crash.
+ * @module-tag slow
+ */
 
 import { mkdirSync, rmSync, writeFileSync } from 'node:fs'
 import { jetstream } from '@nats-io/jetstream'

@@ -1,6 +1,7 @@
 /**
  * Runs random saga programs through outages, time limits and cancellations, while an operator retries, rewinds, skips
  * and compensates them. See operated-program.ts for the programs, and programs.fault.test.ts for the variables.
+ * @module-tag slow
  */
 
 import { setTimeout as sleep } from 'node:timers/promises'

@@ -1,4 +1,7 @@
-/** Tests that `holdfast hunt` passes correct code, and nothing that it has not seen. */
+/**
+ * Tests that `holdfast hunt` passes correct code, and nothing that it has not seen.
+ * @module-tag slow
+ */
 import { once } from 'node:events'
 import { createServer } from 'node:http'
 import type { AddressInfo } from 'node:net'

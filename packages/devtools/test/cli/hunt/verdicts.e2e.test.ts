@@ -1,4 +1,7 @@
-/** Tests which differences make `holdfast hunt` fail, and what it writes about them. */
+/**
+ * Tests which differences make `holdfast hunt` fail, and what it writes about them.
+ * @module-tag slow
+ */
 import { mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { buildSync } from 'esbuild'
 import { expect, it } from 'vitest'

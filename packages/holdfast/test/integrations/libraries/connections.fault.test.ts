@@ -1,4 +1,7 @@
-/** The faults of a server and a pool, for every adapter that has them. */
+/**
+ * The faults of a server and a pool, for every adapter that has them.
+ * @module-tag slow
+ */
 import { writeFileSync } from 'node:fs'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { createLocks } from 'holdfast/lock'

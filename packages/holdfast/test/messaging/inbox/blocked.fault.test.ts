@@ -1,4 +1,7 @@
-/** Work that cannot proceed does not delay other work. */
+/**
+ * Work that cannot proceed does not delay other work.
+ * @module-tag slow
+ */
 
 import { randomUUID } from 'node:crypto'
 import { describe, expect, it, onTestFinished } from 'vitest'

@@ -1,3 +1,4 @@
+/** @module-tag slow */
 import { it, onTestFinished } from 'vitest'
 import { startPostgres } from '#support/postgres-server'
 import { holdfast } from '../../../../src/index.ts'
