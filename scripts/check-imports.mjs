@@ -18,7 +18,7 @@ const LAYERS = {
     ['cli'],
     ['index.ts', 'internal.ts'],
   ],
-  devtools: [['sql', 'postgres'], ['race'], ['hunt'], ['index.ts', 'cli']],
+  devtools: [['ports.ts'], ['sql', 'postgres'], ['race'], ['hunt'], ['index.ts', 'cli']],
 }
 
 /** Only the command line chooses an adapter. Other code receives a store, a broker or a lock engine. */

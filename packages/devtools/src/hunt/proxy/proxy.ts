@@ -7,8 +7,9 @@
  */
 import { once } from 'node:events'
 import { existsSync } from 'node:fs'
-import { type AddressInfo, connect, createServer, type Server, type Socket } from 'node:net'
+import { connect, createServer, type Server, type Socket } from 'node:net'
 import { errorText } from 'holdfast/internal'
+import { listenOnLoopback } from '../../ports.ts'
 import type { DatabaseAddress, ServerAddress, UsedDatabase } from '../model.ts'
 import { errorMessage, int32, malformed, message, Reader, Splitter, typeOf } from './messages.ts'
 import { type Group, type Login, type SavedSession, Session } from './session.ts'
@@ -32,11 +33,6 @@ const [CANCEL, SSL, GSS] = [80_877_102, 80_877_103, 80_877_104]
 /** Holdfast's own code for a startup message. A fork sends it in place of a login, to continue a saved session. */
 const RESUME = 80_877_200
 const CLEARTEXT_PASSWORD = 3
-
-export async function listenOnLoopback(server: Server): Promise<number> {
-  await once(server.listen(0, '127.0.0.1'), 'listening')
-  return (server.address() as AddressInfo).port
-}
 
 export class PgProxy {
   readonly sessions = new Set<Session>()

@@ -12,7 +12,7 @@ import { setTimeout as delay } from 'node:timers/promises'
 import { HoldfastError } from 'holdfast/internal'
 import { type AdapterSettings, SETTINGS_VARIABLE, type ServerAddress } from '../model.ts'
 import type { Clones } from '../proxy/clones.ts'
-import { listenOnLoopback, PgProxy, type ProxyHandler } from '../proxy/proxy.ts'
+import { PgProxy, type ProxyHandler } from '../proxy/proxy.ts'
 import { AdapterChannel, type Handlers } from './channel.ts'
 import { LOCALHOST, NewLocalPorts } from './local-ports.ts'
 
@@ -237,13 +237,6 @@ export function consentError(): Error {
       'the search sends each request hundreds of times, and can block calls to other services only in Node and Python. ' +
       'Point the server to stubs or disposable services, then pass --allow any',
   })
-}
-
-export async function freePort(): Promise<number> {
-  const server = createServer()
-  const port = await listenOnLoopback(server)
-  await once(server.close(), 'close')
-  return port
 }
 
 /** Resolves with true when the port accepts connections, or with false when the command has ended. */

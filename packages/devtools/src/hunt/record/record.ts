@@ -9,6 +9,7 @@
 
 import { setTimeout as delay } from 'node:timers/promises'
 import { errorText, HoldfastError } from 'holdfast/internal'
+import { freePort } from '../../ports.ts'
 import type { Frame } from '../../race/scheduler/task.ts'
 import { mayWrite } from '../../sql/accesses.ts'
 import { analyze } from '../../sql/analyze.ts'
@@ -38,7 +39,6 @@ import { issuedBy } from './credentials.ts'
 import { labelOf } from './label.ts'
 import {
   consentError,
-  freePort,
   type Launched,
   launch,
   orUndefinedAfter,

@@ -10,6 +10,7 @@
 import { Agent } from 'node:http'
 import { setTimeout as delay } from 'node:timers/promises'
 import { errorText, HoldfastError, plural } from 'holdfast/internal'
+import { freePort } from '../../ports.ts'
 import type { RemedyResult } from '../../race/report/remedy-result.ts'
 import { isTracing } from '../../race/scheduler/call-stacks.ts'
 import { loadSqlParser } from '../../sql/parser.ts'
@@ -36,7 +37,6 @@ import { withClient } from '../proxy/upstream.ts'
 import type { AdapterChannel } from '../record/channel.ts'
 import {
   consentError,
-  freePort,
   type Launched,
   launch,
   orUndefinedAfter,

@@ -255,7 +255,7 @@ export class Parking {
     const ends = messages.map((parked) => {
       const ended = deferred<void>()
       const key = name === keyQueueOf(parked.message, true) ? parked.message.key : null
-      this.#options.resume(key, toWork(parked, keyQueue, ended.resolve))
+      this.#options.resume(key, toInFlight(parked, keyQueue, ended.resolve))
       return ended.promise
     })
     keyQueue.failed = undefined
@@ -305,7 +305,7 @@ function keyQueueOf({ id, key }: Message, isOrdered: boolean): string {
   return isOrdered && key !== null ? `key ${key}` : `id ${id}`
 }
 
-function toWork(
+function toInFlight(
   { message, attempt, begun, abandoned }: ParkedMessage,
   keyQueue: ParkedKeyQueue,
   ack: () => void,

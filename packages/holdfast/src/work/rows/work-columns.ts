@@ -6,7 +6,7 @@ export interface StoredItem {
   readonly id: string
   readonly incarnation: unknown
   readonly name: string
-  readonly kind: string | null
+  readonly kind: string
   readonly epoch: string | number | bigint
   readonly crashes: unknown
   readonly interruptions: unknown

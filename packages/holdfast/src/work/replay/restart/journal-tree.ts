@@ -35,8 +35,8 @@ export interface JournalTree extends Pick<WorkRow, 'id' | 'incarnation' | 'name'
 type Reader = Pick<TransactionBase, 'store' | 'query'>
 
 interface TreeRow
-  extends Record<'id' | 'name', string>,
-    Record<'kind' | 'parent_id' | 'reason' | 'cause' | 'dedup_key' | 'waits_for' | 'waits', string | null>,
+  extends Record<'id' | 'name' | 'kind', string>,
+    Record<'parent_id' | 'reason' | 'cause' | 'dedup_key' | 'waits_for' | 'waits', string | null>,
     Record<
       'incarnation' | 'retry_id' | 'ended_at_ms' | 'held_epoch' | 'claimed_at_ms' | 'is_erased',
       unknown
