@@ -17,6 +17,7 @@ import { Wakeup } from '../../core/time/wakeup.ts'
 import type { Life } from '../../primitives/worker/background.ts'
 import { DueFloor } from '../../primitives/worker/due-floor.ts'
 import { WATCHED_POLL_MS, watchIdle } from '../../primitives/worker/idle-watch.ts'
+import { batchPauseMs } from '../../store/engine/own-callback.ts'
 import { namesOf } from '../../store/migrations/ddl.ts'
 import type { Listening } from '../../store/notifications.ts'
 import { replanned } from '../../store/sql/planner.ts'
@@ -164,6 +165,7 @@ export class QueueLoop implements LocalRelay {
       const result = await this.#step(begun, aborting)
       if (result === undefined) planner.failed(clock.monotonic(), this.#role)
       else planner.succeeded(begun, result, clock.monotonic(), this.#role)
+      planner.pauseUntil(nowMs + batchPauseMs(this.#store.dialect))
       this.#watchIfIdle()
     }
     this.#unwatch?.()

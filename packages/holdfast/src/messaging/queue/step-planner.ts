@@ -178,6 +178,11 @@ export class StepPlanner {
     this.#planPoll(isPoll && found > 0 && !isAnnounced, nowMs, role)
   }
 
+  /** Delays the next step, unless there is a backlog. */
+  pauseUntil(atMs: number): void {
+    this.#pausedUntilMs = Math.max(this.#pausedUntilMs, atMs)
+  }
+
   failed(nowMs: number, role: LoopRole): void {
     this.#isMore = false
     this.#pausedUntilMs = nowMs + backoffMs(++this.#failures, RETRY_BACKOFF, this.#jitter)

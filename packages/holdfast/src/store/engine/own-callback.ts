@@ -15,15 +15,22 @@
  * *round*. Each admits one waiting transaction, until the round has lasted `ROUND_MS`.
  */
 import timers from 'node:timers/promises'
+import type { Dialect } from '../sql/dialect.ts'
 
 const ROUND_MS = 10
 const COLLECT_MS = 100
 /** An unused immediate is not free, so a round has only a few more than recent rounds have used. */
 const IMMEDIATES = { min: 2, max: 256 }
 
+/** `batchPauseMs` is 0 while rounds take less than this share of the time, and reaches `maxMs` if they take all of it. */
+const BATCH_PAUSE = { fromShare: 0.2, maxMs: 200 }
+/** That share is an exponential moving average with this time constant. */
+const DECAY_MS = 200
+
 const waiting: (() => void)[] = []
 let immediates = IMMEDIATES.min
 let hasRound = false
+let busy = { share: 0, atMs: 0 }
 
 /** Resolves when no other promise is ready to run. Call it after every other wait, directly before BEGIN. */
 export function ownCallback(): Promise<void> {
@@ -44,17 +51,38 @@ export function afterTurn(callback: () => void, expectsMore: () => boolean): voi
   setImmediate(check)
 }
 
+/**
+ * Returns the least time between two batches of a loop that moves messages, unless it has a backlog. It is 0 unless transactions on
+ * SQLite keep this process busy. The loop gets its turn in every round, so its batches would otherwise have only a message or two,
+ * and cost more than the work that they serve.
+ */
+export function batchPauseMs({ singleWriter }: Pick<Dialect, 'singleWriter'>): number {
+  if (!singleWriter) return 0
+  const { fromShare, maxMs } = BATCH_PAUSE
+  return (maxMs * Math.max(0, busyShareAt(performance.now()) - fromShare)) / (1 - fromShare)
+}
+
+function busyShareAt(nowMs: number): number {
+  return busy.share * Math.exp(-Math.abs(nowMs - busy.atMs) / DECAY_MS)
+}
+
+function countAsBusy(fromMs: number): void {
+  const atMs = performance.now()
+  busy = { share: busyShareAt(atMs) + 1 - Math.exp((fromMs - atMs) / DECAY_MS), atMs }
+}
+
 function scheduleRound(): void {
   let left = immediates
   let used = 0
-  let endsAtMs: number | undefined
+  let beganAtMs: number | undefined
   const admitOne = (): void => {
-    if (waiting.length > 0 && (endsAtMs === undefined || performance.now() < endsAtMs)) {
-      endsAtMs ??= performance.now() + ROUND_MS
+    if (waiting.length > 0 && (beganAtMs === undefined || performance.now() < beganAtMs + ROUND_MS)) {
+      beganAtMs ??= performance.now()
       used += 1
       waiting.shift()?.()
     }
     if (--left > 0) return
+    if (beganAtMs !== undefined) countAsBusy(beganAtMs)
     const wanted = used === immediates ? 2 * used : Math.max(used + 1, Math.floor(immediates * 0.9))
     immediates = Math.min(IMMEDIATES.max, Math.max(IMMEDIATES.min, wanted))
     hasRound = false

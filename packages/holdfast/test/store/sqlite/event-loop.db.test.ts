@@ -4,6 +4,7 @@ import { drizzle } from 'drizzle-orm/better-sqlite3'
 import { type Holdfast, silentLog } from 'holdfast'
 import { holdfast as onDrizzle } from 'holdfast/drizzle'
 import { holdfast as onSqlite } from 'holdfast/sqlite'
+import { memoryBroker } from 'holdfast/testing'
 import { describe, expect, it, onTestFinished, vi } from 'vitest'
 import { z } from 'zod'
 import { tempFolder } from '#support/files'
@@ -95,6 +96,24 @@ describe('the event loop turns', () => {
     expect(done).toBe(20)
     expect(largest()).toBeLessThanOrEqual(3)
   })
+})
+
+it('moves events in larger batches while transactions keep the process busy', async () => {
+  const events = 300
+  const broker = memoryBroker()
+  const publish = vi.spyOn(broker, 'publish')
+  await using fresh = await freshHoldfast('sqlite', { broker: () => broker })
+  const topic = fresh.hf.topic('topic', { events: { n: z.number() }, key: () => 'one' })
+  await fresh.hf.worker([]).start()
+
+  for (const n of range(events))
+    await fresh.hf.transaction(async (tx) => {
+      await tx.query('select 1')
+      await topic.publish(tx, 'n', n)
+      block(8)
+    })
+  await until(() => publish.mock.calls.flatMap(([batch]) => batch).length === events)
+  expect(publish.mock.calls.length).toBeLessThan(events / 3)
 })
 
 it('keeps the batches of jobs if few transactions fit into a turn', async () => {

@@ -2,6 +2,7 @@ import { failpoint } from '../../../core/diagnostics/failpoint.ts'
 import { isPermanent } from '../../../core/errors/errors.ts'
 import { Wakeup } from '../../../core/time/wakeup.ts'
 import type { Activity } from '../../../primitives/worker/background.ts'
+import { batchPauseMs } from '../../../store/engine/own-callback.ts'
 import type { RelayPartition } from './partition.ts'
 import type { RelayContext } from './relay-context.ts'
 import {
@@ -111,12 +112,12 @@ export class Deleter {
     this.running = undefined
   }
 
-  /** Waits up to `DELETE_EVERY_MS`, so that one DELETE can cover more rows. */
+  /** Waits for the interval between two deletes, so that one DELETE can cover more rows. */
   async #waitForMoreRows(): Promise<void> {
-    const { life, options } = this.#context
+    const { life, options, store } = this.#context
     const waitMs = this.#nextAtMs - life.clock.monotonic()
     if (waitMs > 0 && this.#waiting < options.batchSize) await this.#batchFull.wait(waitMs, life.stopping)
-    this.#nextAtMs = life.clock.monotonic() + DELETE_EVERY_MS
+    this.#nextAtMs = life.clock.monotonic() + Math.max(DELETE_EVERY_MS, batchPauseMs(store.dialect))
     this.#waiting = 0
   }
 

@@ -44,9 +44,17 @@ const BACKLOG_FROM_ROWS = 100
  * not to polls.
  *
  * The interval lets one read serve many commits. It is longer under load, because reads then compete with the
- * application's inserts. A backlog is read without any pause.
+ * application's inserts. It is at least `minMs`, but a backlog is read without any pause.
  */
-export function readIntervalMs({ rowsFound, batchSize }: { rowsFound: number; batchSize: number }): number {
+export function readIntervalMs({
+  rowsFound,
+  batchSize,
+  minMs = 0,
+}: {
+  rowsFound: number
+  batchSize: number
+  minMs?: number
+}): number {
   if (rowsFound >= Math.min(BACKLOG_FROM_ROWS, batchSize)) return 0
-  return rowsFound < BUSY_FROM_ROWS ? READ_INTERVAL_MS.normal : READ_INTERVAL_MS.busy
+  return Math.max(minMs, rowsFound < BUSY_FROM_ROWS ? READ_INTERVAL_MS.normal : READ_INTERVAL_MS.busy)
 }

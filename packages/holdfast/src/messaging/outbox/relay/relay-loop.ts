@@ -29,6 +29,7 @@ import { runPartitions } from '../../../primitives/lease/run-partitions.ts'
 import type { Activity, Life } from '../../../primitives/worker/background.ts'
 import { every } from '../../../primitives/worker/every.ts'
 import { runTogether } from '../../../primitives/worker/run-together.ts'
+import { batchPauseMs } from '../../../store/engine/own-callback.ts'
 import { outboxSource } from '../../dead-letters/source.ts'
 import { addRelay, type LocalRelay } from '../../local-relays.ts'
 import { listenForCommits, QUEUE_NOTICE } from '../announcements.ts'
@@ -291,11 +292,13 @@ export class RelayLoop implements LocalRelay {
 
   /** Reads once and publishes the result. */
   async #read(): Promise<readonly Chunk[]> {
-    const { clock } = this.#context.store
+    const { clock, dialect } = this.#context.store
     const startedMs = clock.monotonic()
     const chunks = await this.#reader.read()
     const rowsFound = chunks.reduce((sum, { rows }) => sum + rows.length, 0)
-    this.#nextReadAtMs = startedMs + readIntervalMs({ rowsFound, batchSize: this.#context.options.batchSize })
+    const { batchSize } = this.#context.options
+    const minMs = batchPauseMs(dialect)
+    this.#nextReadAtMs = startedMs + readIntervalMs({ rowsFound, batchSize, minMs })
     this.#isAboveFloors ||= rowsFound > 0
     for (const chunk of chunks) void this.#publisher.send(chunk)
     return chunks
