@@ -200,9 +200,9 @@ export function changesColumnsOf({ sets }: Pick<TableAccess, 'sets'>, other: Tab
   return other.columns.includes('*') ? sets.length > 0 : sets.some(uses)
 }
 
-/** True for columns such as `updated_at`, which rarely influence the decisions of a request. */
+/** True for columns such as `updated_at` and `last_active`, which rarely influence the decisions of a request. */
 export function isBookkeeping(column: string): boolean {
-  return /^_?(updated_?at|last_?\w*(at|login|seen))$/i.test(column)
+  return /^_?(updated_?at|last_?\w*(at|login|seen|active|activity|access(ed)?|visit(ed)?))$/i.test(column)
 }
 
 /**

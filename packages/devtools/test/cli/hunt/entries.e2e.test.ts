@@ -135,3 +135,22 @@ it('shows one server error on a duplicate key once, and accepts it only for the 
     accepted: [{}, {}],
   })
 })
+
+it('names the write of the route, and not the time stamp of a middleware that all routes have', async () => {
+  const schema = 'create table member (id int primary key, is_admin boolean, last_active timestamptz)'
+  const signIn = `const [me] = await q('select * from member where id = 1')
+    await q('update member set last_active = $1 where id = 1', [new Date()])`
+  const routes = {
+    'POST /resign': `${signIn}
+      if (!me.is_admin) return [403]
+      await q('update member set is_admin = false where id = 1')`,
+    ...Object.fromEntries(
+      [1, 2, 3, 4].map((n) => [`GET /page${n}`, `${signIn}\nawait q('select ${n} from member')`]),
+    ),
+  }
+  const client = `await q('truncate member; insert into member values (1, true)')
+    for (const route of ${JSON.stringify(Object.keys(routes))}) await send(route)`
+  const { races, all } = await hunted(schema, routes, client, ' --no-remedies')
+  expect(races, all).toMatchObject([{ pair: ['POST /resign', 'POST /resign'], otherRoutes: [] }])
+  expect(JSON.stringify(races[0]?.steps)).toContain('set is_admin')
+})
