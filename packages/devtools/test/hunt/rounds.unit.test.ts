@@ -76,3 +76,22 @@ it('counts an open refusal for the refused route, and lists the route with the m
     { route: 'edit', conflicts: 1, crashChecks: 0, seconds: 0 },
   ])
 })
+
+it('shares the time among a hundred routes, and lets one that is nearly finished go on for a while', () => {
+  const routes = Array.from({ length: 98 }, (_, n) => conflict(`show ${n}`, 'refusal', { isUnlikely: true }))
+  const many = Array.from({ length: 9 }, (_, n) => conflict('load', 'two calls', { id: `load ${n}` }))
+  const all = [...many, edit, editTwo, ...routes]
+  const rounds = new Rounds(all, [], 300)
+  rounds.chargeSearch(many[0] as Conflict, 4, true)
+  rounds.chargeSearch(edit, 14, true)
+  expect(idsOf(rounds.inSearchOrder(all))).toEqual(idsOf([edit, editTwo, ...routes, ...many]))
+  rounds.chargeSearch(edit, 2, true)
+  expect(idsOf(rounds.inSearchOrder(all))).toEqual(idsOf([...routes, ...many, edit, editTwo]))
+})
+
+it('does not let a conflict that many routes share wait for the share of one', () => {
+  const shared = conflict('load', 'other user', { routes: ['load', 'edit', 'pay', 'book'] })
+  const rounds = new Rounds([...ALL, shared], [], 300)
+  rounds.chargeSearch(load, 80, true)
+  expect(idsOf(rounds.inSearchOrder([loadTwo, shared, role]))).toEqual(idsOf([shared, role, loadTwo]))
+})

@@ -14,7 +14,8 @@
  * 4. The refusals that are probably not races, such as a failed check of a role.
  *
  * A route that has used its share waits until all others have finished round 4 or have used theirs. The shares then
- * double, and rounds 3 and 4 repeat. A route's first check for crashes never waits.
+ * double, and rounds 3 and 4 repeat. A route's first check for crashes never waits, and a route that is nearly finished
+ * may exceed a small share.
  *
  * Within a round, the conflicts keep their given order. So the order does not depend on timing as long as all routes
  * stay within their shares. That matters because the order decides which pair of calls shows a race in the report.
@@ -23,8 +24,10 @@ import type { Conflict } from '../plan/conflicts.ts'
 import { grouped } from '../record/calls.ts'
 
 const ROUND = { suspects: 1, first: 2, rest: 3, unlikely: 4 } as const
-/** A share must be enough to confirm an ordinary race, however many routes there are. */
-const SHARE_MIN_SECONDS = 5
+/** A search must have enough time to confirm an ordinary race before it pauses, however many routes there are. */
+const SLICE_MIN_SECONDS = 5
+/** A route with so few open conflicts is close to its verdict, and does not wait before it has used this part of the time limit. */
+const NEARLY_FINISHED = { conflicts: 3, partOfLimit: 1 / 20 }
 /** A route with more conflicts than this is probably slow to search, and so comes last in each round. */
 const MANY_CONFLICTS = 100
 /**
@@ -81,7 +84,7 @@ export class Rounds {
   constructor(conflicts: readonly Conflict[], suspects: readonly string[], limitSeconds: number) {
     const byOwner = grouped(conflicts, ownerOf)
     this.#limitSeconds = limitSeconds
-    this.#shareSeconds = Math.max(SHARE_MIN_SECONDS, limitSeconds / Math.max(1, byOwner.size))
+    this.#shareSeconds = limitSeconds / Math.max(1, byOwner.size)
     for (const [route, own] of byOwner) {
       const unused = { searchSeconds: 0, startSeconds: 0, starts: 0, hasCrashCheck: false }
       this.#accounts.set(route, { conflicts: own.length, ...unused })
@@ -94,10 +97,14 @@ export class Rounds {
 
   /** Returns the conflicts in the order in which running copies should search them. */
   inSearchOrder(open: readonly Conflict[]): Conflict[] {
+    const openOf = grouped(open, ownerOf)
     return sortedBy(open, (one) => {
       const { conflicts, searchSeconds } = this.#accountOf(one)
+      const mayFinish =
+        Number(openOf.get(ownerOf(one))?.length) <= NEARLY_FINISHED.conflicts &&
+        searchSeconds < NEARLY_FINISHED.partOfLimit * this.#limitSeconds
       const isSlow = conflicts > MANY_CONFLICTS || searchSeconds >= this.#shareSeconds
-      return [this.#sharesUsed(one), this.#roundOf(one), Number(isSlow)]
+      return [mayFinish ? 0 : this.#sharesUsed(one), this.#roundOf(one), Number(isSlow)]
     })
   }
 
@@ -134,7 +141,7 @@ export class Rounds {
    * the time that its owner has used so far, so pauses become rarer.
    */
   sliceSecondsOf(conflict: Conflict): number {
-    const seconds = Math.max(this.#shareSeconds, this.#chargedFor(conflict))
+    const seconds = Math.max(SLICE_MIN_SECONDS, this.#shareSeconds, this.#chargedFor(conflict))
     // A check for crashes cannot resume after a pause, but has to begin again. So it gets twice the time.
     return isCrashCheck(conflict) ? 2 * seconds : seconds
   }
@@ -184,7 +191,9 @@ export class Rounds {
 
   /** Returns 0 while the owner is within its share, 1 within twice its share, 2 within four times, and so on. */
   #sharesUsed(conflict: Conflict, extraSeconds = 0): number {
-    const seconds = this.#chargedFor(conflict) + extraSeconds
+    // A conflict in a middleware keeps all of its routes from a verdict, so it can draw on the shares of all.
+    const { length } = conflict.routes
+    const seconds = (this.#chargedFor(conflict) + extraSeconds) / (length > 2 ? length : 1)
     return seconds < this.#shareSeconds ? 0 : 1 + Math.floor(Math.log2(seconds / this.#shareSeconds))
   }
 
