@@ -73,9 +73,10 @@ export function titleOf(finding: HuntFinding): string {
 function otherRouteLines(finding: HuntFinding): string[] {
   const { otherRoutes, alike } = finding
   if (otherRoutes.length === 0 && alike === undefined) return []
-  const what = alike === undefined ? 'cause' : 'error on a duplicate key'
+  // A further route may only be the victim, whose write is lost.
+  const what = alike === undefined ? 'cause affects' : 'error on a duplicate key is in'
   const where = otherRoutes.length > 0 ? plural(otherRoutes.length, 'more route') : 'other code of this route'
-  return [`  the same ${what} is in ${where}:`, ...otherRouteTexts(finding).map((text) => `    ${text}`)]
+  return [`  the same ${what} ${where}:`, ...otherRouteTexts(finding).map((text) => `    ${text}`)]
 }
 
 export function raceLines(finding: HuntFinding, width: number): string[] {

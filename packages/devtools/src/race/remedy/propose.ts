@@ -5,6 +5,7 @@ import { checkedKey, quotedName } from '../../sql/conditions.ts'
 import { isPlainSelect, outerJoinedTables, type RowLockClause, whyNotLockable } from '../../sql/rewrite.ts'
 import type { StatementRewriter } from '../postgres/statement-rewriter.ts'
 import { keyText, type UniqueKey } from '../postgres/unique-index.ts'
+import { CATCH_VIOLATION } from '../report/anomaly.ts'
 import type { RemedyName } from '../report/remedy-result.ts'
 import type { RaceFinding, ReportedStep } from '../report/report.ts'
 import {
@@ -278,6 +279,7 @@ function uniqueConstraint({ all, responsible }: Accesses, facts: readonly Transa
   const tasks = {
     again: facts.map(({ task }) => task),
     wrapped: followsWrite(insert, all) ? inSeveralTransactions(facts) : [],
+    isRefused: responsible.some(({ step }) => step.error?.startsWith('23505')),
   }
   if (numbered !== undefined) {
     const columns = [...(key?.columns ?? []), quotedName(numbered)]
@@ -300,10 +302,14 @@ function uniqueConstraint({ all, responsible }: Accesses, facts: readonly Transa
 function uniqueTrials(
   index: UniqueKey,
   handling: string,
-  { again, wrapped }: Pick<Trial, 'again' | 'wrapped'>,
+  { again, wrapped, isRefused }: Pick<Trial, 'again' | 'wrapped'> & { readonly isRefused: boolean },
 ): Trial[] {
   const how = `UNIQUE ${keyText(index)} on ${index.table}`
-  const change = (steps: string) => `a unique constraint: ${how} (catch its violation, 23505, and ${steps})`
+  // If the database has refused the duplicate, the constraint exists, and only the handling is missing.
+  const change = (steps: string) =>
+    isRefused
+      ? `${CATCH_VIOLATION} and ${steps}`
+      : `a unique constraint: ${how} (catch its violation, 23505, and ${steps})`
   return [
     { ...EMPTY_TRIAL, how, change: change(handling), index },
     {

@@ -92,6 +92,7 @@ export function recommended(advice: readonly Advice[], remedies: readonly Remedy
   return `${first} (${refuted.join(' and ')} alone did not remove it)`
 }
 
-function alternatives(texts: readonly string[]): string {
+function alternatives(given: readonly string[]): string {
+  const texts = [...new Set(given)]
   return texts.length < 2 ? texts.join('') : `${texts.slice(0, -1).join(', ')}, or ${texts.at(-1)}`
 }

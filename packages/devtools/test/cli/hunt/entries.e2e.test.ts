@@ -53,6 +53,20 @@ it('proposes no lock on a row that does not exist, and the next hunt passes with
   expect(repaired.code, repaired.all).toBe(0)
 })
 
+it('proposes no unique constraint that the table already has', async () => {
+  const { races, all } = await hunted(
+    'create table member (email text unique)',
+    {
+      'POST /signup': `if ((await q("select from member where email = 'a@b'")).length > 0) return [409]
+        await q("insert into member values ('a@b')")`,
+    },
+    `await q('truncate member'); await send('POST /signup')`,
+  )
+  expect(races[0]?.remedy, all).toBe(
+    'catch the unique violation (or use INSERT … ON CONFLICT) and repeat the check',
+  )
+})
+
 it('orders the locks of a transfer, so that the next hunt finds no deadlock of opposite transfers', async () => {
   const schema = 'create table account (id int primary key, balance int)'
   const transfer = `const [from] = await q('select balance from account where id = $1', [body.from])

@@ -185,7 +185,7 @@ it('counts a race once in every format if several routes share its function', as
   const { code, out } = await hunt('--no-remedies --html h.html --sarif h.sarif --junit h.xml')
   expect(code).toBe(1)
   expect(out.match(/^RACE /gm)).toHaveLength(1)
-  expect(out).toMatch(/^RACE {2}POST \/a .*the same cause is in 1 more route:\n {4}POST \/b\n/ms)
+  expect(out).toMatch(/^RACE {2}POST \/a .*the same cause affects 1 more route:\n {4}POST \/b\n/ms)
   expect(out).toContain('1 race confirmed')
   expect(readdirSync(folder.file('races'))).toEqual([expect.stringMatching(/^ensuresettings-/)])
   for (const [file, mark] of [
