@@ -155,12 +155,11 @@ const storeErrors = {
         return 'the database cancelled the statement because it exceeded a server timeout'
       if (leaseTtlMs !== undefined) return `${text}; ${STARVED_LEASE}`
       if (waiting === 0) return text
-      return `${text}; ${waiting} transactions waited for a connection: inside a transaction use its \`tx\` instead of the store, or enlarge the pool`
+      return `${text}; ${waiting} transactions waited for a connection: inside a transaction use its \`tx\` instead of the store, or on PostgreSQL enlarge the pool`
     },
     cause:
-      "The transaction did not reach COMMIT within `timeoutMs`, including the wait for a connection, or a statement exceeded the server's timeout. On SQLite, a worker's transaction also times out before the worker's lease ends.",
-    remedy:
-      'Increase the timeout, shorten the work, or enlarge the pool. Inside a transaction, use its `tx` instead of the store. If `details.outsideWrite.isWaiting`, workers do not retry: check whether that write has committed.',
+      "The transaction did not reach COMMIT within `timeoutMs`, including the wait for a connection, or a statement exceeded the server's timeout. On SQLite, a worker's transaction also times out before the worker's lease ends. If `details.outsideWrite.isWaiting`, a write outside the transaction may still commit, so workers do not retry: check whether it has.",
+    remedy: 'If the message names no cause, shorten the work or increase the timeout.',
   },
   CONSTRAINT_VIOLATED: {
     outcome: 'not-applied',

@@ -8,6 +8,7 @@ import {
   recordError,
   restoreError,
 } from '../../core/error-record.ts'
+import { errorText } from '../../core/errors/error-text.ts'
 import type { OpenAttempts } from '../attempts/late-attempts.ts'
 import {
   AheadOfStore,
@@ -154,7 +155,7 @@ export function drop(run: LeavingRun, reason: unknown): void {
     ...run.logFields,
     caller: run.identity,
     calls,
-    reason,
+    reason: errorText(reason),
   })
   env.onDropped()
   env.onOver(undefined)
