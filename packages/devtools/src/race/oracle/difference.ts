@@ -115,7 +115,9 @@ export function differenceOf(
   // If each value fits some order, a row that both tasks write rightly has the value of the last writer. The order that
   // ends with that task therefore shows what is stale.
   const natural = complete.find(({ order, harm }) => order.at(-1) === lastWriter && harm === nearest.harm)
-  return natural !== undefined && isOnlyCombination(difference) ? described(natural) : difference
+  if (natural === undefined || !isOnlyCombination(difference)) return difference
+  // Mirrored schedules with one outcome are one finding, so the kind must not depend on the last writer.
+  return { ...described(natural), kind: difference.kind }
 }
 
 /** Names each changed column of a row. A surplus or a missing row is one value, and a task's result is none. */

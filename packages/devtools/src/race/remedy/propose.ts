@@ -104,6 +104,7 @@ function rowLock({ all, responsible }: Accesses, facts: readonly TransactionUsag
   })
   if (trials.length > 0)
     return { remedy, trials: trials.filter(({ how }, at) => at === 0 || how !== trials[0]?.how) }
+  if (partly !== undefined) return { remedy, reason: partly.incomplete }
   const [first] = stepsOf(near.length > 0 ? near : writing)
   if (first === undefined) return { remedy, reason: 'no task reads before it writes' }
   const why = whyNotLockable(first.text) ?? 'it has found no row'
