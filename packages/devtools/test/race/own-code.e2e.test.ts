@@ -236,7 +236,10 @@ const guarantees: Record<string, Guarantee> = {
     },
     invariant: hasOneRow(`select from holdfast_lock where name = 'job' and jsonb_array_length(entries) = 1
       and token - (entries -> 0 ->> 'behind')::bigint = ${AHEAD + 1n}`),
-    without: { find: /(update "holdfast_lock"[\s\S]*) and entries = '\[\]'(\s+returning)/, put: '$1$2' },
+    without: {
+      find: /(insert into "holdfast_lock"[\s\S]*where) not exists [\s\S]*?(\s+on conflict[\s\S]*)where l\.entries = '\[\]'/,
+      put: '$1 true$2',
+    },
     breaks: 'invariant violated',
   },
   'releasing a lock does not remove a waiter that joins concurrently': {
