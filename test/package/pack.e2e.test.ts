@@ -9,6 +9,7 @@ import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { root } from '#support/checkout'
 import { tempFolder } from '#support/files'
 import { INSTALL_MS, nodeBinary } from '#support/node-binary'
+import { LONG_WAIT_MS } from '#support/time/limits'
 import { readBlocks } from '../docs/blocks.ts'
 
 // This file downloads packages. See `offline` in vitest.config.ts.
@@ -206,7 +207,9 @@ it(
       await hf.close()
     })`,
     )
-    const report = JSON.parse(run('npx', ['jest', '--json'], application.path))
+    const report = JSON.parse(
+      run('npx', ['jest', '--json', `--testTimeout=${LONG_WAIT_MS}`], application.path),
+    )
     expect(report).toMatchObject({ success: true, numPassedTests: entries.length + 1 })
   },
   INSTALL_MS,
