@@ -5,6 +5,7 @@
 import pg from 'pg'
 import { expect, it } from 'vitest'
 import { freshHoldfast } from '#support/fresh-holdfast'
+import { RETENTION } from '../../packages/holdfast/src/work/rows/tables.ts'
 
 const JOBS = 3_000
 const JOBS_PER_SECOND = 100
@@ -37,7 +38,7 @@ it('a poll passes fewer than 1,000 pages of dead entries before the next autovac
   )
 
   const keptJobs =
-    (JOBS_PER_SECOND * Number((await one(`select max(retention_ms) as ms from ${TABLE}`)).ms)) / 1_000
+    (JOBS_PER_SECOND * Number((await one(`select max(${RETENTION}) as ms from ${TABLE}`)).ms)) / 1_000
   const deadRows =
     Number(await setting('autovacuum_vacuum_threshold')) +
     Number(await setting('autovacuum_vacuum_scale_factor')) * keptJobs
