@@ -1,12 +1,13 @@
 /**
  * Type-checks the code blocks of the documentation and the examples of doc comments. Checks that relative links
- * point to existing targets.
+ * point to existing targets, and that the index lists every page.
  *
  * A block marked `ts` must be a complete module. Mark a block `ts fragment` to skip the type check. If a block
  * begins with a comment such as `// app.ts`, the other blocks of its page can import it under that name.
  */
 import { existsSync, mkdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs'
 import { dirname, join, relative } from 'node:path'
+import { sidebar } from '../site/pages.mjs'
 import { docExamples } from './docs/examples.mjs'
 import { filesUnder, root, run } from './tool.mjs'
 
@@ -33,6 +34,12 @@ for (const page of pages) {
     const reason = brokenLink(page, target)
     if (reason !== undefined) problems.push(`${page}:${line}  ${target}: ${reason}`)
   }
+}
+
+try {
+  sidebar()
+} catch (error) {
+  problems.push(error.message)
 }
 
 for (const example of docExamples()) writeModule('comments', example)
