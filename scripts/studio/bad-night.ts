@@ -1,6 +1,5 @@
 /** Causes every kind of problem that the studio shows. It runs real code instead of faking rows. */
 
-import { createRequire } from 'node:module'
 import { drizzle } from 'drizzle-orm/node-postgres'
 import { pgTable, text } from 'drizzle-orm/pg-core'
 import pg from 'pg'
@@ -18,7 +17,6 @@ import { holdfast } from '../../packages/holdfast/src/integrations/libraries/dri
 import { defineCollection } from '../../packages/holdfast/src/replication/replica/collection.ts'
 import { sql } from '../../packages/holdfast/src/store/sql/sql.ts'
 import type { Store } from '../../packages/holdfast/src/store/store.ts'
-import { install } from '../../packages/holdfast/test/integrations/libraries/install.ts'
 import { saga, sagaRunner } from '../../packages/holdfast/test/work/engine.ts'
 import { type Fault, openShop, type Shop } from './shop.ts'
 
@@ -27,8 +25,6 @@ type AtStop = (stop: () => Promise<unknown>) => void
 
 /** `url` must name an empty database and a user who may create databases. The workers run until `stop`. */
 export async function startBadNight(url: string) {
-  // Prisma is too large for `npm ci`. The first run installs the copy that the tests of the libraries use.
-  install('newest')
   const shop = await openShop(url)
   const stops: (() => Promise<unknown>)[] = [shop.close]
   const atStop: AtStop = (stop) => stops.unshift(stop)
@@ -126,15 +122,7 @@ async function sendReceipts({ store, outbox, broker }: Shop, orderIds: string[],
   await untilRows(store, 540, "holdfast.holdfast_dead_letter where topic = 'receipts'")
 }
 
-function openPrisma(connectionString: string) {
-  const load = createRequire(
-    new URL('../../packages/holdfast/test/integrations/libraries/newest/', import.meta.url),
-  )
-  const adapter = new (load('@prisma/adapter-pg').PrismaPg)({ connectionString })
-  return new (load('generated-postgresql').PrismaClient)({ adapter })
-}
-
-/** A deploy has come before its migration: Drizzle and Prisma violate constraints, and `pg` misses a column. */
+/** A deploy has come before its migration: Drizzle violates a constraint, and `pg` misses a column. */
 async function failInLibraries(url: string, orderIds: string[], atStop: AtStop) {
   const pool = new pg.Pool({ connectionString: url })
   const hf = holdfast(drizzle(pool))
@@ -148,16 +136,9 @@ async function failInLibraries(url: string, orderIds: string[], atStop: AtStop) 
   const survey = hf.saga('send-survey', (s, id: string) =>
     s.step('read', () => pool.query('select language from orders where id = $1', [id]), { retry }),
   )
-  await pool.query('create table item (id integer primary key, supplier text not null)')
-  const prisma = openPrisma(url)
-  atStop(() => prisma.$disconnect())
-  const importItem = hf.saga('import-item', (s, id: number) =>
-    s.step('insert', () => prisma.item.create({ data: { id } }), { retry }),
-  )
-  await hf.worker([award, survey, importItem]).start()
+  await hf.worker([award, survey]).start()
   for (const [index, id] of orderIds.entries()) {
     await award.run(`guest${index}@example.com`).catch(() => {})
-    if (index < 3) await importItem.run(index).catch(() => {})
     if (index < 4) await survey.run(id).catch(() => {})
   }
 }

@@ -2,7 +2,6 @@
 import { startExample } from './example.ts'
 
 console.log('Starting the food-delivery services and simulating outages…')
-console.log('The first run downloads Prisma, which takes a minute or more.')
 const { url, orders, storeUrl } = await startExample(Number(process.env.PORT ?? 0))
 console.log(`
 The studio is at ${url}/

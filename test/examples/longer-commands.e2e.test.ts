@@ -8,7 +8,6 @@ import { existsSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, it, onTestFinished } from 'vitest'
 import { root } from '#support/checkout'
-import { INSTALL_MS } from '#support/node-binary'
 import { describeWith, etcdServer, redisServer, zookeeperServer } from '#support/servers'
 import { until } from '#support/wait'
 import { expectFencingToHold, expectToReadNext, runExample } from './run-example.ts'
@@ -44,7 +43,7 @@ it.each([
   expectToReadNext(stdout, `examples/food-delivery/${flow}/${file}`)
 })
 
-it('the studio serves its shop until Ctrl-C', { timeout: 2 * INSTALL_MS }, async () => {
+it('the studio serves its shop until Ctrl-C', async () => {
   const studio = spawn(process.execPath, ['scripts/example.mjs', 'studio'], {
     cwd: root,
     stdio: ['ignore', 'pipe', 'inherit'],
@@ -53,10 +52,7 @@ it('the studio serves its shop until Ctrl-C', { timeout: 2 * INSTALL_MS }, async
   const exited = once(studio, 'exit')
   let output = ''
   studio.stdout.on('data', (text) => (output += text))
-  await until(() => output.includes('Read next') || studio.exitCode !== null, {
-    what: 'the studio',
-    deadlineMs: INSTALL_MS, // its first run downloads Prisma
-  })
+  await until(() => output.includes('Read next') || studio.exitCode !== null, { what: 'the studio' })
   expectToReadNext(output, 'scripts/studio/busy-jobs.ts')
   expect((await fetch(/http:\S+/.exec(output)?.[0] ?? '')).status).toBe(200)
   studio.kill('SIGINT')

@@ -16,10 +16,12 @@ import { createAdmin, createStudio } from '../../../src/api/admin.ts'
 import { failpoints } from '../../../src/api/testing/index.ts'
 import { deferred } from '../../../src/core/time/deferred.ts'
 import { sql } from '../../../src/store/sql/sql.ts'
+import { install } from '../../integrations/libraries/install.ts'
 import { saga } from '../../work/engine.ts'
 import { type OnStores, studio } from '../on-store.ts'
 import { launchChromium } from './chromium.ts'
 import { startCommand } from './command.ts'
+import { failInPrisma } from './fail-in-prisma.ts'
 import { listen, proxyTo } from './http.ts'
 
 let night: BadNight
@@ -33,9 +35,12 @@ const handlerWith = (options: Partial<OnStores<StudioOptions>> = {}, store = nig
   studio(store, { authorize: () => 'ada', ...options })
 
 beforeAll(async () => {
+  // This blocks the process, so it must end before any lease is held.
+  install('newest')
   const postgres = await startPostgres()
   storeUrl = postgres.url
   night = await startBadNight(storeUrl)
+  await failInPrisma(storeUrl)
   const participants = { shop: night.store, bank: night.bank.store }
   const server = await listen(
     express().use(express.json()).use('/ops/holdfast', handlerWith({ participants })),
