@@ -47,7 +47,7 @@ export async function openShop(url: string) {
     (hf, injectCommitFault) => {
       internals = internalsOf('shop', hf)
       const all = [order, payment, restaurant, delivery].map((define) =>
-        define(hf, { fetch: send, injectCommitFault, without: undefined }),
+        define(hf, { fetch: send, injectCommitFault, without: undefined, courierAttempts: 5 }),
       )
       return {
         work: all.flatMap(({ work }) => work),

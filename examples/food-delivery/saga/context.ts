@@ -11,6 +11,8 @@ export interface SagaFaults {
   injectCommitFault(tx: OwnTransaction): void
   /** The mechanism that is disabled in this run, if any. */
   readonly without: SagaMechanism | undefined
+  /** The attempts to find a courier before the command becomes a dead letter. Default 100. */
+  readonly courierAttempts?: number
 }
 
 /** Defines a service with Holdfast's public API. */

@@ -6,7 +6,7 @@ import { defineCommands } from './topics.ts'
 import { trackingRoutes } from './tracking.ts'
 
 /** The delivery service: sends a courier when a saga's message arrives, and maintains the tracking page. */
-export const delivery: SagaService = (hf, { without }) => {
+export const delivery: SagaService = (hf, { without, courierAttempts = 100 }) => {
   const couriers = defineCommands(hf).dispatch.consumer(
     'delivery',
     {
@@ -15,7 +15,7 @@ export const delivery: SagaService = (hf, { without }) => {
         await replyToSaga(hf, tx, replyTo, { kind: 'delivered' })
       }),
     },
-    QUICK_RETRY,
+    { retry: { ...QUICK_RETRY.retry, maxAttempts: courierAttempts } },
   )
   return { work: [couriers], routes: trackingRoutes(hf, { fenced: without !== 'epoch' }) }
 }
