@@ -212,7 +212,10 @@ describe.each(storeKinds)('sagas in a deploy on %s', (kind) => {
     const checkout = hf.saga('checkout', (s) => s.step('pay', () => 'paid'))
     const worker = hf.worker([bulk, checkout])
     await worker.start()
-    await Promise.all(Array.from({ length: 10_000 }, () => bulk.start(hf, undefined)))
+    await bulk.startMany(
+      hf,
+      Array.from({ length: 10_000 }, () => ({ input: undefined })),
+    )
     await until(() => begun >= 10)
     expect(
       await openShop(url)
