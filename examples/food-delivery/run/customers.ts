@@ -93,19 +93,19 @@ async function placeOrder(
 export async function runManager(options: {
   readonly workload: Workload
   readonly processes: Processes
-  /** Returns the number of finished orders. */
-  readonly ended: () => number
+  /** Counts the customers who have left, because their order has finished or has taken too long. */
+  readonly customersLeft: () => number
   readonly record: (operation: Operation) => void
   readonly signal: AbortSignal
 }): Promise<void> {
-  const { workload, processes, ended, record, signal } = options
+  const { workload, processes, customersLeft, record, signal } = options
   let changedAt = 0
   for (const { afterOrders, dish, priceCents } of workload.priceChanges()) {
-    while (!signal.aborted && ended() < changedAt + afterOrders) {
+    while (!signal.aborted && customersLeft() < changedAt + afterOrders) {
       await sleep(MANAGER_POLL_MS, undefined, { signal }).catch(() => {})
     }
     if (signal.aborted) return
-    changedAt = ended()
+    changedAt = customersLeft()
     const log = (type: Operation['type'], value: unknown): void =>
       record({ process: 'manager', type, f: 'change-price', value })
     await untilAnswered(async () => {

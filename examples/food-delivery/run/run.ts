@@ -172,8 +172,9 @@ async function execute(options: RunOptions, storage: Storage, kafka?: KafkaAddre
     await ends.start()
     phase = 'running'
     timeline.start()
+    let left = 0
     const background = Promise.all([
-      runManager({ workload, processes, ended: () => ends.count, record, signal: stopPlacing }),
+      runManager({ workload, processes, customersLeft: () => left, record, signal: stopPlacing }),
       killAtRandom(processes, options, stopPlacing),
     ])
     const customers = await Promise.race([
@@ -181,7 +182,10 @@ async function execute(options: RunOptions, storage: Storage, kafka?: KafkaAddre
         workload,
         processes,
         concurrency: CONCURRENCY,
-        waitForEnd: (key) => ends.wait(key),
+        async waitForEnd(key) {
+          await ends.wait(key)
+          left += 1
+        },
         record,
         signal: customersSignal,
       }),

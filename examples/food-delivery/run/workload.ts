@@ -10,8 +10,8 @@ export interface PlannedOrder {
 
 interface PriceChange {
   /**
-   * The price changes after this many orders have finished. The demo does not use a timer, because a slow
-   * machine would then have more price changes.
+   * The price changes after the customers of this many orders have left. With a timer, a slow machine would have
+   * more price changes. With a count of finished orders, it could accept all orders before the first change.
    */
   readonly afterOrders: number
   readonly dish: string
