@@ -116,7 +116,7 @@ export const huntCommand: Command = {
       if (gapReason !== undefined) return acceptLastGaps(out, gapReason)
       throw usageError('COMMAND is missing: run "holdfast hunt -- npm test"')
     }
-    const progress = new Progress(io.err, process.stderr.isTTY === true)
+    const progress = new Progress(io.err, process.stderr.isTTY ? process.stderr : undefined)
     const width = Math.max(MIN_WIDTH, process.stdout.columns ?? (Number(io.env.COLUMNS) || DEFAULT_WIDTH))
     const options = {
       seconds: wholeNumber(invocation, 'seconds', { min: 1, max: 86_400 }) ?? 300,

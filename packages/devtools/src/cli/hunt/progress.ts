@@ -11,15 +11,20 @@ const CLEAR_LINE = '\r\u001b[K'
 /** A later run may be slower than this one. */
 const MARGIN = 1.25
 
+interface Terminal {
+  write(control: string): unknown
+}
+
 export class Progress {
   readonly #write: (text: string) => void
-  readonly #isTerminal: boolean
+  readonly #terminal: Terminal | undefined
   #loggedSeconds = 0
   #hasBar = false
 
-  constructor(write: (text: string) => void, isTerminal: boolean) {
+  /** `write` escapes control characters, so those that redraw the bar go directly to `terminal`. */
+  constructor(write: (text: string) => void, terminal: Terminal | undefined) {
     this.#write = write
-    this.#isTerminal = isTerminal
+    this.#terminal = terminal
   }
 
   readonly say = (text: string): void => {
@@ -31,8 +36,9 @@ export class Progress {
     const filled = Math.floor((BAR_WIDTH * done) / (done + left))
     const estimate = done === 0 ? '' : `, about ${Math.ceil((seconds / done) * left)} s`
     const text = `[${'#'.repeat(filled).padEnd(BAR_WIDTH, '.')}] ${left} of ${plural(done + left, 'conflict')} left${estimate}`
-    if (this.#isTerminal) {
-      this.#write(`${CLEAR_LINE}holdfast: ${text}`)
+    if (this.#terminal !== undefined) {
+      this.#terminal.write(CLEAR_LINE)
+      this.#write(`holdfast: ${text}`)
       this.#hasBar = true
     } else if (seconds >= this.#loggedSeconds + LOG_INTERVAL_S) {
       this.#loggedSeconds = seconds
@@ -41,7 +47,7 @@ export class Progress {
   }
 
   clear(): void {
-    if (this.#hasBar) this.#write(CLEAR_LINE)
+    if (this.#hasBar) this.#terminal?.write(CLEAR_LINE)
     this.#hasBar = false
   }
 

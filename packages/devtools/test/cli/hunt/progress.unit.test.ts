@@ -1,9 +1,16 @@
+import { printable } from 'holdfast/internal'
 import { expect, it } from 'vitest'
 import { Progress, secondsNeeded } from '../../../src/cli/hunt/progress.ts'
 
 function shown(isTerminal: boolean): string[] {
   const written: string[] = []
-  const progress = new Progress((text) => written.push(text), isTerminal)
+  let control = ''
+  const terminal = { write: (text: string) => (control += text) }
+  const write = (text: string) => {
+    written.push(control + printable(text))
+    control = ''
+  }
+  const progress = new Progress(write, isTerminal ? terminal : undefined)
   progress.advance({ done: 0, left: 40, seconds: 0 })
   progress.advance({ done: 10, left: 30, seconds: 6 })
   progress.advance({ done: 11, left: 29, seconds: 7 })
