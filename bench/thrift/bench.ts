@@ -95,7 +95,8 @@ async function startService(hf: Hf, name: string) {
   const participant = barrierOf(internalsOf('bench', hf), 'http')
   const http = createServer(toNodeHandler(sagaStep(hf, { do: async (_, input) => input })))
   await once(http.listen(0, '127.0.0.1'), 'listening')
-  const thrift = await listenOnSocket(resolveSettings({ port: 0 }, internalsOf('bench', hf).log), [
+  const settings = resolveSettings({ port: 0, token: 'unauthenticated' }, internalsOf('bench', hf).log)
+  const thrift = await listenOnSocket(settings, [
     handler(holdfastStep, async ({ call: { saga, step, phase, epoch, inputJson } }) => {
       const call = { saga, step, phase: phase as StepPhase, epoch }
       const { kind, result } = await participant.transaction(call, async () => JSON.parse(inputJson), {
