@@ -16,7 +16,7 @@ const PLOTS = {
   'sagas/empty': ['saga', '3 trivial steps, 64 at a time', 'Sagas of 3 empty steps, 64 at a time'],
   'sagas/single': ['saga', '3 trivial steps, 1 at a time', 'Sagas of 3 empty steps, 1 at a time'],
   'sagas/rows': ['saga', '3 row steps, 64 at a time', 'Sagas of 3 writing steps, 64 at a time'],
-  'sagas/waiting': ['saga', '3 waiting steps, 100 at a time', 'Sagas of 3 steps of 100 ms, 100 at a time'],
+  'sagas/waiting': ['saga', '3 waiting steps, 100 at a time', '3 steps of 100 ms, 100 sagas at once'],
   'jobs/fleet-4': ['jobs', 'fleet of 4, 0 ms added', '4 jobs of 2 s on 4 workers'],
   'jobs/fleet-8': ['jobs', 'fleet of 8, 0 ms added', '8 jobs of 2 s on 8 workers'],
   'jobs/fleet-24': ['jobs', 'fleet of 24, 0 ms added', '24 jobs of 2 s on 24 workers'],
@@ -75,7 +75,7 @@ const LABELS = {
 }
 
 /** Two plots fit side by side in a page, and one fits on a phone. */
-const [WIDTH, MARGIN, BAR_LEFT, BAR_WIDTH, TOP, ROW] = [336, 14, 138, 135, 56, 24]
+const [WIDTH, MARGIN, BAR_LEFT, BAR_WIDTH, TOP, ROW] = [336, 14, 156, 117, 56, 24]
 
 for (const [file, [bench, metric, title, better]] of Object.entries(PLOTS)) {
   if (!rows.some((row) => row.bench === bench)) {
