@@ -1,6 +1,7 @@
 /** @module-tag slow */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { createAdmin } from 'holdfast/admin'
+import pg from 'pg'
 import * as v from 'valibot'
 import { beforeEach, expect, it } from 'vitest'
 import { freshDatabase } from '#support/postgres'
@@ -18,6 +19,10 @@ import {
   times,
   underSnapshot,
 } from './growth.ts'
+
+/** Rolls back 10,001 transactions of five rows each. */
+const LEAVE_DEAD_ROWS = `do $$ begin for i in 1..10001 loop
+  insert into holdfast.holdfast_queue_pending select i, n, 0, 0 from generate_series(1, 5) as n; rollback; end loop; end $$`
 
 let url: string
 beforeEach(async () => {
@@ -38,9 +43,31 @@ it('names the session of a snapshot that hurts', async () => {
   const admin = createAdmin(process.open())
   const find = async () => (await admin.now()).warnings.find(({ kind }) => kind === 'snapshot')
   expect(await find()).toBeUndefined()
-  await process.pool.query(`do $$ begin for i in 1..10001 loop
-    insert into holdfast.holdfast_queue_pending select i, n, 0, 0 from generate_series(1, 5) as n; rollback; end loop; end $$`)
+  await process.pool.query(LEAVE_DEAD_ROWS)
   expect((await until(find)).found).toMatch(/^session \d+ \(backup\) has kept a snapshot open for/)
+})
+
+it('names a forgotten transaction that has written, and not the sessions that began after it', async () => {
+  const open = async (name: string) => {
+    const client = new pg.Client({ connectionString: url, application_name: name })
+    await client.connect()
+    return { client, [Symbol.asyncDispose]: () => client.end() }
+  }
+  // Every later snapshot is as old as the forgotten transaction. One connects before it and one after it,
+  // so that the order of the sessions cannot decide.
+  await using before = await open('report')
+  await using forgotten = await open('forgotten')
+  await using after = await open('report')
+  await using process = new Process(url)
+  await forgotten.client.query('begin isolation level repeatable read; select txid_current()')
+  await process.pool.query(LEAVE_DEAD_ROWS)
+  for (const { client } of [before, after])
+    await client.query('begin isolation level repeatable read; select 1')
+  const admin = createAdmin(process.open())
+  const { found } = await until(async () =>
+    (await admin.now()).warnings.find(({ kind }) => kind === 'snapshot'),
+  )
+  expect(found).toMatch(/^session \d+ \(forgotten\)/)
 })
 
 it('does not read for idle consumers', async () => {

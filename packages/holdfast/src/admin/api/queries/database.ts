@@ -104,7 +104,11 @@ export async function listBlockers(reader: BoundedReader): Promise<BlockingSessi
 /** A snapshot hurts if one of Holdfast's tables has this many dead rows, and this many transactions have passed. */
 const HARMFUL = { deadRows: 50_000, transactions: 10_000 }
 
-/** Names the session whose snapshot keeps PostgreSQL from removing the dead rows of Holdfast's tables. */
+/**
+ * Names the session whose snapshot keeps PostgreSQL from removing the dead rows of Holdfast's tables.
+ * While a transaction that has written stays open, every later snapshot is as old as it. Among sessions of the
+ * same age, this names that writer, or else the one that began first.
+ */
 export async function findOldSnapshot({ store }: BoundedReader) {
   if (store.dialect.name !== 'postgres') return []
   const rows = await store.read<{ pid: number; name: string; age_ms: number | null; dead: string }>(sql`
@@ -122,10 +126,11 @@ export async function findOldSnapshot({ store }: BoundedReader) {
           and starts_with(relname, ${store.tableName('')})
       ) as tables
     where coalesce(datname = current_database(), true)
+      and pid <> pg_backend_pid()
       and pid not in (select pid from pg_stat_progress_vacuum)
       and passed >= ${HARMFUL.transactions}
       and dead >= ${HARMFUL.deadRows}
-    order by passed desc
+    order by passed desc, age(backend_xid) is not distinct from passed desc, xact_start nulls first
     limit 1`)
   return rows.map(({ pid, name, age_ms, dead }) => ({
     kind: 'snapshot' as const,
