@@ -177,7 +177,7 @@ export class WorkerRun {
     this.#firstBatch.resolve()
     const isIdle = await this.#untilIdle(startMs + timeoutMs, idleMs, signal)
     // Work that has finished may have freed further rows.
-    const isClean = (await first) && this.#all.length === 0
+    const isClean = (await first) && (this.#all.length === 0 || this.#staysIdle)
     if (isIdle && !isClean && !timeout.aborted)
       await this.#tolerate(orAbort(cleanUpFor(timeoutMs), late), late)
     const last = isIdle ? late : AbortSignal.timeout(HISTORY_TIMEOUT_MS)

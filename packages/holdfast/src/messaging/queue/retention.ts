@@ -140,8 +140,10 @@ function firstMessages(store: Store): Sql {
       and ${isNotSwept(store, sql`t.topic`)}
     order by log_offset
     limit 1`
+  // A statement with `select *` would not be prepared.
+  const columns = sql`log_offset, appended_at_ms, partition_no, headers`
   return dialect.lateral
-    ? sql`${topicsInLog(store)} cross join lateral (select * ${first}) as m`
+    ? sql`${topicsInLog(store)} cross join lateral (select ${columns} ${first}) as m`
     : sql`
         ${topicsInLog(store)}
         cross join ${table('queue_message')} as m

@@ -1,5 +1,5 @@
 /** Deletes rows whose stored lifetime has ended. No option of the deleting process has any effect on that. */
-import { replanned } from '../../store/sql/planner.ts'
+import { byIndex, replanned } from '../../store/sql/planner.ts'
 import { type Sql, sql } from '../../store/sql/sql.ts'
 import type { Store, Transaction } from '../../store/store.ts'
 
@@ -96,7 +96,7 @@ export class Cleanup {
         (select ${sql.raw(kind.order)} from ${this.#expired(kind, heldMs)} limit 1) as ${due},
         ${kind.clock?.(store) ?? store.dialect.nowMs} as ${now}`
     })
-    const [row = {}] = await store.read(replanned(sql`select ${sql.join(probes)}`))
+    const [row = {}] = await store.read(byIndex(sql`select ${sql.join(probes)}`))
     for (const [i, kind] of this.#kinds.entries()) {
       if ('sweep' in kind || kind.afterMs === undefined || store.dialect.name !== 'postgres') continue
       const highestMs = Number(row[`now${i}`]) - kind.afterMs - heldMs - FLOOR_MARGIN_MS

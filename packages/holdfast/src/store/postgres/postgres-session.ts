@@ -50,7 +50,11 @@ export class PostgresSession extends PostgresStatements implements Session {
       if (!this.#begin.isSent && !alone) return this.#begin.sendWith(statement)
       this.#mayHaveCommitted ||= alone && statement !== BACKEND_PID
       const settings = alone ? settingsFor(statement.text) : undefined
-      return (settings && sendTogether(pool, client, statement, settings)) || client.query(statement)
+      if (settings === undefined) return client.query(statement)
+      // Without its settings, a prepared statement could keep a plan that scans a table which has since grown.
+      return (
+        sendTogether(pool, client, statement, settings) ?? client.query({ ...statement, name: undefined })
+      )
     })
     this.#client = client
     this.#begin = new DelayedBegin(pool, client, begin)

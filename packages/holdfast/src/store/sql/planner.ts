@@ -64,7 +64,7 @@ export const PLAN_BY_INDEX = setLocally({
 
 /**
  * Applies `PLAN_BY_INDEX` to a statement of `store.autocommit`, in the same round trip. Use it instead of `replanned`
- * if planning costs as much as running. It has no effect if the driver cannot pipeline.
+ * if planning costs as much as running. If the driver cannot pipeline, the statement is planned at each execution.
  */
 export function byIndex(statement: Sql): Sql {
   return sql`${statement}${sql.raw(BY_INDEX)}`
