@@ -3,6 +3,8 @@ import { readdirSync, readFileSync } from 'node:fs'
 import { fileURLToPath } from 'node:url'
 import { defaultExclude, defineConfig, type TestProjectInlineConfiguration } from 'vitest/config'
 import { BaseSequencer, type Reporter, type TestSpecification } from 'vitest/node'
+import { compiledSources } from './test/support/compiled-sources.ts'
+import { WORKERS } from './test/support/each-file/workers.ts'
 import { LONG_TEST_MS, LONG_WAIT_MS } from './test/support/time/limits.ts'
 
 type Options = NonNullable<TestProjectInlineConfiguration['test']>
@@ -113,14 +115,19 @@ const quick = {
   env: { ...offline.env, HOLDFAST_TEST_STORES: process.env.HOLDFAST_TEST_STORES ?? 'postgres' },
   exclude,
   isolate: false,
+  provide: { reusesDatabases: true },
 }
+
+/** In watch mode and for coverage, Vite must see the sources itself. */
+const plugins =
+  process.argv.includes('run') && !process.env.HOLDFAST_TEST_COVERAGE ? [compiledSources(paths)] : []
 
 /**
  * `npm test` runs `quick`, and `npm run test:long` runs `long`. The files of `quick` share processes and loaded
  * modules. Loading them again for each file took a third of the processor time.
  */
 const usual = [
-  system('quick', `${TESTS}/*.{unit,db}.test.ts`, quick),
+  { ...system('quick', `${TESTS}/*.{unit,db}.test.ts`, quick), plugins },
   system('long', `${TESTS}/*.{fault,e2e}.test.ts`, { ...offline, exclude }),
 ]
 
@@ -195,8 +202,7 @@ const isNamed = (name: string): boolean =>
 
 export default defineConfig({
   test: {
-    // CI has two cores. A third worker helps, because many tests wait for leases or for processes to start.
-    maxWorkers: 3,
+    maxWorkers: WORKERS,
     // Prints the progress, the failures and a summary. Add `--reporter=verbose` to see each test, and the reason of a skip.
     reporters: ['minimal', new Progress()],
     // Holdfast writes warnings to the console by default, and most tests cause some.

@@ -3,6 +3,7 @@
  * PostgreSQL's auto_explain reports how many rows each statement has read.
  * @module-tag slow
  */
+
 import { type OwnTransaction, silentLog } from 'holdfast'
 import { defineLeader } from 'holdfast/lock'
 import { holdfast } from 'holdfast/pg'
@@ -13,6 +14,7 @@ import pg from 'pg'
 import * as v from 'valibot'
 import { expect, it, onTestFinished, vi } from 'vitest'
 import { freshHoldfast } from '#support/fresh-holdfast'
+import { DISTANT_CRON } from '#support/time/distant-cron'
 import { until } from '#support/wait'
 import { aborted } from '../../packages/holdfast/src/core/time/abort.ts'
 import { systemClock } from '../../packages/holdfast/src/core/time/clock.ts'
@@ -87,7 +89,7 @@ it('no periodic statement reads rows in proportion to its table', async () => {
         concurrencyPerKey: 2,
         ratePerKey: { limit: 1, perMs: 86_400_000 },
       }),
-      hf.cron('yearly', '0 0 1 1 *', () => {}),
+      hf.cron('yearly', DISTANT_CRON, () => {}),
       barrier,
       both.recovery,
       replica.replication({ broker: () => memoryBroker() }),

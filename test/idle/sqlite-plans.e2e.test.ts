@@ -1,4 +1,5 @@
 /** Explains every statement of a busy worker on SQLite. no-scans.e2e.test.ts has the plans of PostgreSQL. */
+
 import { silentLog } from 'holdfast'
 import { defineLeader } from 'holdfast/lock'
 import { memoryBroker } from 'holdfast/testing'
@@ -6,6 +7,7 @@ import * as v from 'valibot'
 import { expect, it, vi } from 'vitest'
 import { freshHoldfast } from '#support/fresh-holdfast'
 import { openSqlite } from '#support/sqlite'
+import { DISTANT_CRON } from '#support/time/distant-cron'
 import { until } from '#support/wait'
 import { aborted } from '../../packages/holdfast/src/core/time/abort.ts'
 import { SqliteSession } from '../../packages/holdfast/src/store/sqlite/sqlite-session.ts'
@@ -52,7 +54,7 @@ it.each(['queue', 'broker'])('no statement scans a table that can grow, with the
     { deadLetterPollIntervalMs: 50 },
   )
   const others = [
-    hf.cron('yearly', '0 0 1 1 *', () => {}),
+    hf.cron('yearly', DISTANT_CRON, () => {}),
     defineLeader(hf, 'importer', ({ signal }) => aborted(signal)),
   ]
   const worker = hf.worker([billing, saga, ...others], {

@@ -1,4 +1,5 @@
-import { type Holdfast, type HoldfastOptions, holdfast, type OwnTransaction, type Sql } from 'holdfast'
+import type { Holdfast, HoldfastOptions, OwnTransaction, Sql } from 'holdfast'
+import { openHoldfast } from './database/open-holdfast.ts'
 import { tempFolder } from './files.ts'
 import { freshDatabase } from './postgres.ts'
 import type { StoreKind } from './stores.ts'
@@ -16,7 +17,7 @@ export async function freshHoldfast(kind: StoreKind, options?: HoldfastOptions):
   const database = kind === 'postgres' ? await freshDatabase(isCopied ? 'migrated' : 'empty') : undefined
   const folder = database === undefined ? tempFolder('holdfast') : undefined
   const url = database?.url ?? `sqlite:${folder?.file('test.db')}`
-  const hf = holdfast(url, options)
+  const hf = openHoldfast(url, options)
   if (!isCopied) await hf.migrate()
   return {
     hf,

@@ -11,6 +11,8 @@ declare module 'vitest' {
     postgresUrl: string
     /** The templates from which test databases are copied. */
     databaseSources: DatabaseSources
+    /** Whether tests take turns on migrated databases. vitest.config.ts sets it for the quick tests. */
+    reusesDatabases?: boolean
   }
 }
 
@@ -31,8 +33,7 @@ export default async function setup(project: TestProject): Promise<() => Promise
   project.provide('databaseSources', sources)
   return async () => {
     process.off('exit', killSync)
-    await remove()
-    await own?.stop()
+    await (own === undefined ? remove() : own.stop())
     killSync()
     // In watch mode, the next run starts a new server.
     if (own !== undefined) delete process.env.HOLDFAST_TEST_POSTGRES_URL

@@ -1,15 +1,17 @@
 /** Starts PostgreSQL with the settings of the tests, in the folder of the test run. */
+
 import { existsSync, readdirSync } from 'node:fs'
 import { join } from 'node:path'
 import { binariesPackage, type InstalledPostgres } from '../../packages/devtools/src/postgres/binaries.ts'
 import { TemporaryPostgres } from '../../packages/devtools/src/postgres/temporary-postgres.ts'
+import { WORKERS } from './each-file/workers.ts'
 import { tempRoot } from './files.ts'
 import { cachedPackage } from './packages/cached-package.ts'
 
 export type PostgresServer = TemporaryPostgres & AsyncDisposable
 
 const SETTINGS = {
-  max_connections: '200',
+  max_connections: String(100 * WORKERS),
   max_locks_per_transaction: '256',
   wal_level: 'logical',
   log_min_messages: 'panic',

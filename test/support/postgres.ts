@@ -1,6 +1,7 @@
 import { randomBytes } from 'node:crypto'
 import pg from 'pg'
 import { inject } from 'vitest'
+import { ReusableDatabase } from './database/reusable-database.ts'
 import { type Contents, databaseUrl, templateOf } from './database/sources.ts'
 import { afterEachFile } from './each-file/cleanups.ts'
 
@@ -20,24 +21,39 @@ export interface FreshPool extends FreshDatabase {
 }
 
 /**
- * Creates a database with a random name on the test server. Call `drop`, or declare it with `await using`.
+ * Returns a database that only this test uses. Call `drop`, or declare it with `await using`.
  *
- * Requesting tables as `contents` is much faster than migrating an empty database.
+ * Requesting tables as `contents` is much faster than migrating an empty database. In `npm test`, such a
+ * database is emptied instead of dropped, and serves a later test.
  */
 export async function freshDatabase(contents: Contents = 'empty'): Promise<FreshDatabase> {
-  const sources = inject('databaseSources')
-  const name = `t_${randomBytes(6).toString('hex')}`
-  await adminQuery(
-    `create database ${name} template ${await templateOf(sources, contents)}${sources.strategy}`,
-  )
+  const isReused = contents !== 'empty' && inject('reusesDatabases') === true
+  const url = emptied[contents].pop() ?? (await createDatabase(contents, isReused))
+  const reusable = isReused ? (ReusableDatabase.at(url) ?? (await ReusableDatabase.adopt(url))) : undefined
+  let isDropped = false
   const drop = async () => {
-    const dropped = dropDatabase(name)
+    if (isDropped) return
+    isDropped = true
+    if (await reusable?.reset()) return void emptied[contents].push(url)
+    const dropped = dropDatabase(new URL(url).pathname.slice(1))
     dropped.catch(() => {}) // the cleanup below reports the error
     drops.push(dropped)
   }
-  return { url: databaseUrl(sources.url, name), drop, [Symbol.asyncDispose]: drop }
+  return { url, drop, [Symbol.asyncDispose]: drop }
 }
 
+async function createDatabase(contents: Contents, isReused: boolean): Promise<string> {
+  const sources = inject('databaseSources')
+  // The end of the run drops the databases that have its prefix.
+  const name = (isReused ? sources.prefix : 't_') + randomBytes(6).toString('hex')
+  await adminQuery(
+    `create database ${name} template ${await templateOf(sources, contents)}${sources.strategy}`,
+  )
+  return databaseUrl(sources.url, name)
+}
+
+/** The URLs of the databases that wait for their next test. */
+const emptied: Record<Contents, string[]> = { empty: [], migrated: [], 'all tables': [] }
 const drops: Promise<void>[] = []
 /** The admin pool, opened on first use. It has two connections, so that a create and a drop can overlap. */
 let server: pg.Pool | undefined

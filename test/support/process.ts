@@ -10,6 +10,10 @@ import { type UntilOptions, until } from './wait.ts'
 
 const root = fileURLToPath(new URL('../..', import.meta.url))
 
+/** Loading a source map doubles the time that a fixture needs to start, so it is only for debugging. */
+const HAS_SOURCE_MAPS = Boolean(process.env.HOLDFAST_TEST_SOURCE_MAPS || process.env.HOLDFAST_TEST_COVERAGE)
+const SOURCE_MAP_FLAGS = HAS_SOURCE_MAPS ? ['--enable-source-maps'] : []
+
 export interface Exit {
   readonly code: number | null
   readonly signal: NodeJS.Signals | null
@@ -56,7 +60,7 @@ export function startFixture<Line = Record<string, unknown>>(
   { args = [], env = {}, inPlace = false, isKilledByCaller = false }: FixtureOptions = {},
 ): Fixture<Line> {
   const path = file instanceof URL ? fileURLToPath(file) : file
-  const program = inPlace ? ['--import', 'tsx', path] : ['--enable-source-maps', bundled(path)]
+  const program = inPlace ? ['--import', 'tsx', path] : [...SOURCE_MAP_FLAGS, bundled(path)]
   const child = spawn(process.execPath, [...program, ...args], {
     cwd: root,
     env: { ...process.env, ...env },
@@ -143,7 +147,7 @@ function bundled(path: string): string {
       packages: 'external',
       alias: { '#support': './test/support' }, // would otherwise count as an external package
       absWorkingDir: root,
-      sourcemap: 'inline',
+      sourcemap: HAS_SOURCE_MAPS && 'inline',
       tsconfig: join(root, 'tsconfig.json'), // with the paths for `holdfast/x`
       logLevel: 'error',
     })

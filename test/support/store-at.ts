@@ -1,4 +1,5 @@
 /** The stores of real `holdfast()` instances, for tests that call an engine directly. */
+
 import { type Holdfast, holdfast, type OwnTransaction } from 'holdfast'
 import * as v from 'valibot'
 import { assembleHoldfast, HoldfastOptions } from '../../packages/holdfast/src/api/holdfast.ts'
@@ -6,6 +7,7 @@ import { INTERNALS } from '../../packages/holdfast/src/api/internals.ts'
 import type { PgPoolLike } from '../../packages/holdfast/src/store/postgres/postgres-client.ts'
 import { PostgresEngine } from '../../packages/holdfast/src/store/postgres/postgres-engine.ts'
 import type { Store } from '../../packages/holdfast/src/store/store.ts'
+import { openHoldfast } from './database/open-holdfast.ts'
 
 /** With this schema, the SQL of a test can use the same table names on PostgreSQL and on SQLite. */
 const TEST_SCHEMA = 'public'
@@ -55,5 +57,5 @@ export function instanceOf(store: Store): Holdfast<OwnTransaction> | undefined {
 function openPostgres(at: string, { schema = TEST_SCHEMA, max, ...parameters }: PostgresSettings) {
   const url = new URL(at)
   for (const [name, value] of Object.entries(parameters)) url.searchParams.set(name, String(value))
-  return holdfast(url.href, { schema, maxConnections: max })
+  return openHoldfast(url.href, { schema, maxConnections: max })
 }

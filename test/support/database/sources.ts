@@ -18,17 +18,17 @@ export type Contents = 'empty' | 'migrated' | 'all tables'
 export interface DatabaseSources {
   /** The superuser URL of the server. */
   readonly url: string
-  /** Starts the name of each template of this run. */
+  /** Starts the name of each template and each reusable database of this run. */
   readonly prefix: string
   /** The options of CREATE DATABASE that make it copy files. */
   readonly strategy: string
 }
 
-/** Prepares a test run on the server at `url`. `remove` drops the templates of the run. */
+/** Prepares a test run on the server at `url`. `remove` drops the databases that have the run's prefix. */
 export async function prepareDatabaseSources(
   url: string,
 ): Promise<{ sources: DatabaseSources; remove(): Promise<void> }> {
-  const prefix = `template_${randomBytes(6).toString('hex')}_`
+  const prefix = `t_${randomBytes(3).toString('hex')}_`
   const { rows } = await connected(url, (server) =>
     server.query(`select current_setting('server_version_num')::int >= 150000 as has_strategy`),
   )

@@ -1,10 +1,12 @@
 /** The questions of an incident: is the backlog shrinking, how long has this job run, and where is that order? */
+
 import { createAdmin } from 'holdfast/admin'
 import { holdfast } from 'holdfast/pg'
 import pg from 'pg'
 import { describe, expect, it, onTestFinished } from 'vitest'
 import { freshDatabase } from '#support/postgres'
 import { storeKinds } from '#support/stores'
+import { DISTANT_CRON } from '#support/time/distant-cron'
 import { until } from '#support/wait'
 import { MINUTE_MS } from '../../../src/admin/api/backlog.ts'
 import { HistoryWriter } from '../../../src/admin/api/history.ts'
@@ -192,14 +194,14 @@ it('reads the overview on one connection, with at most 60 statements, whatever t
   }
   const kindsOf = (from: number, length: number) =>
     Array.from({ length }, (_, i) => ({
-      cron: hf.cron(`report ${from + i}`, '0 3 1 1 *', () => {}),
+      cron: hf.cron(`report ${from + i}`, DISTANT_CRON, () => {}),
       job: hf.job(`job ${from + i}`, (_: string) => Promise.reject(new Error('no')), {
         retry: { maxAttempts: 1 },
       }),
     }))
   async function add(kinds: ReturnType<typeof kindsOf>): Promise<void> {
     for (const { job } of kinds) {
-      await job.schedule(hf, 'input', { id: 'yearly', cron: '0 3 1 1 *' })
+      await job.schedule(hf, 'input', { id: 'yearly', cron: DISTANT_CRON })
       await job.start(hf, 'fails')
     }
     await hf.worker(kinds.flatMap(({ cron, job }) => [cron, job])).drain()

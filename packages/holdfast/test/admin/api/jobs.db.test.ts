@@ -3,6 +3,7 @@
 import { type AdminOptions, createAdmin } from 'holdfast/admin'
 import { describe, expect, it } from 'vitest'
 import { inThisRun, storeKinds } from '#support/stores'
+import { DISTANT_CRON } from '#support/time/distant-cron'
 import { until } from '#support/wait'
 import { freshShop } from '../../api/messages/shop.ts'
 import { holdfast } from '../../cli/run.ts'
@@ -61,7 +62,7 @@ describe.each(inThisRun(storeKinds))('jobs for operators on %s', (kind) => {
     await mail.start(hf, 3, { delayMs: HOUR_MS })
     await hf.job('orphan', () => {}).start(hf, undefined)
     for (const n of [0, 1]) await hf.transaction((tx) => orders.publish(tx, 'placed', { id: `${n}`, n }))
-    await hf.worker([mail, kitchen, hf.cron('sweep', '0 0 1 1 *', () => {})]).drain()
+    await hf.worker([mail, kitchen, hf.cron('sweep', DISTANT_CRON, () => {})]).drain()
 
     const kinds = (await admin.kinds()) ?? []
     expect(

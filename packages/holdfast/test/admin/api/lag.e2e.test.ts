@@ -9,6 +9,7 @@ import { describe, expect, it, onTestFinished } from 'vitest'
 import { z } from 'zod'
 import { root } from '#support/checkout'
 import { type StoreKind, storeKinds } from '#support/stores'
+import { DISTANT_CRON } from '#support/time/distant-cron'
 import { until } from '#support/wait'
 import { freshShop, openShop } from '../../api/messages/shop.ts'
 import { holdfast } from '../../cli/run.ts'
@@ -269,7 +270,7 @@ const WAITS: Record<
   'a requested run of a schedule waits': [
     ['report', 'has not started'],
     async ({ hf, admin }) => {
-      await hf.worker([hf.cron('report', '0 0 29 2 *', nothing)]).drain()
+      await hf.worker([hf.cron('report', DISTANT_CRON, nothing)]).drain()
       await admin.run({ action: 'schedules.run', filter: { name: 'report' } }, ANN)
     },
   ],

@@ -10,6 +10,7 @@ import { freshHoldfast } from '#support/fresh-holdfast'
 import { twoPhaseOn } from '#support/on-store'
 import { startPostgres } from '#support/postgres-server'
 import { freshStore } from '#support/stores'
+import { DISTANT_CRON } from '#support/time/distant-cron'
 import { type BadNight, startBadNight } from '../../../../../scripts/studio/bad-night.ts'
 import type { StudioOptions } from '../../../src/admin/studio/options.ts'
 import { createAdmin, createStudio } from '../../../src/api/admin.ts'
@@ -503,7 +504,7 @@ describe('jobs', () => {
       },
       { key: ({ to }) => to, concurrency: 3, retry: { maxAttempts: 2, initialDelayMs: 1, maxDelayMs: 1 } },
     )
-    const worker = hf.worker([mail, hf.cron('sweep', '0 0 1 1 *', () => {})])
+    const worker = hf.worker([mail, hf.cron('sweep', DISTANT_CRON, () => {})])
     const failing = await mail.start(hf, { to: 'acme' }, { id: 'mail-1' })
     await mail.start(hf, { to: 'bob' }, { id: 'mail-2' })
     const later = await mail.start(hf, { to: 'cy' }, { id: 'mail-3', delayMs: 3_600_000 })

@@ -1,10 +1,12 @@
 /** A deploy changes the schema of a job or a saga while its work waits. */
+
 import { checkUpgrade, createAdmin } from 'holdfast/admin'
 import { advance } from 'holdfast/testing'
 import * as v from 'valibot'
 import { describe, expect, it } from 'vitest'
 import { z } from 'zod'
 import { inThisRun, storeKinds } from '#support/stores'
+import { DISTANT_CRON } from '#support/time/distant-cron'
 import { until } from '#support/wait'
 import { holdfast } from '../../cli/run.ts'
 import { ADA, HOUR, retry } from '../endings/shop.ts'
@@ -62,7 +64,7 @@ describe.each(inThisRun(storeKinds))('on %s', (kind) => {
       await old.saga.start(old.hf, { cents: 2 })
       await old.parent.start(old.hf, { cents: 3 })
       await old.hf.worker([old.parent]).drain()
-      await old.job.schedule(old.hf, { cents: 4 }, { id: 'a', cron: '@yearly' })
+      await old.job.schedule(old.hf, { cents: 4 }, { id: 'a', cron: DISTANT_CRON })
       await admin.run({ action: 'schedules.run', filter: { name: 'bill/a' } }, ADA)
       await version(NEW).worker.drain()
       expect(seen).toEqual(expect.arrayContaining([1, 2, 3, 4].map((cents) => ({ cents, quantity: 1 }))))

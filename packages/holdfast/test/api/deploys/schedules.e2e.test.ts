@@ -1,6 +1,7 @@
 import { failpoints } from 'holdfast/internal/testing'
 import { describe, expect, it, onTestFinished } from 'vitest'
 import { storeKinds } from '#support/stores'
+import { DISTANT_CRON } from '#support/time/distant-cron'
 import { until } from '#support/wait'
 import { createAdmin } from '../../../src/api/entries/admin.ts'
 import { advance } from '../../../src/api/entries/testing.ts'
@@ -132,7 +133,7 @@ describe.each(storeKinds)('schedules on %s', (kind) => {
   it('runs ticks and a requested run while other jobs hold every slot', async () => {
     const { hf, url, effects } = await freshShop(kind)
     const bulk = hf.saga('bulk', (s) => s.step('work', ({ signal }) => aborted(signal)))
-    const schedules = ['@yearly', '* * * * * *'].map((cron, i) =>
+    const schedules = [DISTANT_CRON, '* * * * * *'].map((cron, i) =>
       hf.cron(`c${i}`, cron, (tx) => record(tx, `c${i}`)),
     )
     for (let i = 0; i < 5; i++) await bulk.start(hf, undefined, { priority: 1_000 })

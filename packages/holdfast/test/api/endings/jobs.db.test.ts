@@ -1,10 +1,12 @@
 /** How the attempts of a job end. interruptions.fault.test.ts has the causes that abort them. */
+
 import { setTimeout as sleep } from 'node:timers/promises'
 import { type JobContext, type Sql, sql } from 'holdfast'
 import { createAdmin } from 'holdfast/admin'
 import { advance } from 'holdfast/testing'
 import { describe, expect, it } from 'vitest'
 import { inThisRun, storeKinds } from '#support/stores'
+import { DISTANT_CRON } from '#support/time/distant-cron'
 import { until } from '#support/wait'
 import { deferred } from '../../../src/core/time/deferred.ts'
 import { INTERNALS } from '../../../src/core/validation/private-keys.ts'
@@ -424,7 +426,7 @@ it.for([
   const report = hf.job('report', () => {})
   const calls = {
     signal: () => approval.signal('approved', true, { id: 'a' }),
-    schedule: () => report.schedule(hf, undefined, { id: 'a', cron: '@yearly' }),
+    schedule: () => report.schedule(hf, undefined, { id: 'a', cron: DISTANT_CRON }),
   }
   const work = async () => void (await calls[call]().catch(() => run(sql`drop trigger away on ${table}`)))
   const job = hf.job('approve', work, { retry: retry(2) })

@@ -1,6 +1,7 @@
 /** A call with `hf` fails in a short outage, and the attempt catches the error. Only the same call can make up for it. */
 
 import { describe, expect, it } from 'vitest'
+import { DISTANT_CRON } from '#support/time/distant-cron'
 import { Order, record } from '../messages/shop.ts'
 import { HOUR, refuse, retry, unreliableShop } from './shop.ts'
 
@@ -41,7 +42,7 @@ async function callsOf({ hf, orders }: Shop) {
     signal: (saga: string, id?: string) => () =>
       approval.get(`saga ${saga}`).signal('approved', true, id === undefined ? {} : { id }),
     cancel: (saga: string) => () => approval.get(`saga ${saga}`).cancel(),
-    schedule: (id: string) => () => plain.schedule(hf, 1, { id, cron: '@yearly' }),
+    schedule: (id: string) => () => plain.schedule(hf, 1, { id, cron: DISTANT_CRON }),
     unschedule: (id: string) => () => plain.unschedule(hf, id),
     transaction: () => hf.transaction((tx) => record(tx, 'transaction')),
   }

@@ -1,4 +1,5 @@
 /** What real jobs and sagas cost with default options, in counts that repeat on any machine. */
+
 import { readFileSync } from 'node:fs'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { createLocks } from 'holdfast/lock'
@@ -6,6 +7,7 @@ import { holdfast } from 'holdfast/pg'
 import pg from 'pg'
 import { expect, it, onTestFinished } from 'vitest'
 import { freshDatabase } from '#support/postgres'
+import { DISTANT_CRON } from '#support/time/distant-cron'
 import { until } from '#support/wait'
 import { deferred } from '../../../src/core/time/deferred.ts'
 import { silentLog } from '../../../src/index.ts'
@@ -82,7 +84,7 @@ it.for(['a rate', 'a slot, and have a schedule'])(
     )
     await other.startMany(hf, inputs(3))
     await hf
-      .worker([mail, other, ...(cause === 'a rate' ? [] : [hf.cron('yearly', '0 0 1 1 *', other)])])
+      .worker([mail, other, ...(cause === 'a rate' ? [] : [hf.cron('yearly', DISTANT_CRON, other)])])
       .start()
     await until(() => begun === 1)
     const [before, beganAtMs] = [sent.length, performance.now()]
@@ -138,7 +140,7 @@ it('prepares each recurring statement, unless it is marked to be planned anew', 
     await Promise.all([debounced.run(1), ...handles.flat().map((handle) => handle.result())])
     await Promise.all([paid.signal('paid'), cancelled.cancel(), paid.state()])
     await Promise.allSettled([paid.result(), cancelled.result()])
-    await plain.schedule(hf, 1, { id: 'a', cron: '@yearly' })
+    await plain.schedule(hf, 1, { id: 'a', cron: DISTANT_CRON })
     await hf.once({ idempotencyKey: `${round}` }, () => round)
     await locks.withLock('invoice', () => {})
   }

@@ -1,10 +1,12 @@
 /** A database with a table of effects, and a topic of orders. Uses only the public API. */
+
 import * as v from 'valibot'
 import { onTestFinished } from 'vitest'
+import { openHoldfast } from '#support/database/open-holdfast'
 import { tempFolder } from '#support/files'
 import { freshDatabase } from '#support/postgres'
 import type { StoreKind } from '#support/stores'
-import { type HoldfastOptions, holdfast, type OwnTransaction, silentLog, sql } from '../../../src/index.ts'
+import { type HoldfastOptions, type OwnTransaction, silentLog, sql } from '../../../src/index.ts'
 
 export const Order = v.object({ id: v.string(), n: v.number() })
 
@@ -27,7 +29,7 @@ async function freshAddress(kind: StoreKind, contents: 'empty' | 'migrated'): Pr
 
 /** Opens one more process of the shop. */
 export function openShop(url: string, options: HoldfastOptions = {}) {
-  const hf = holdfast(url, { log: silentLog, ...options })
+  const hf = openHoldfast(url, { log: silentLog, ...options })
   onTestFinished(() => hf.close())
   const orders = hf.topic('orders', { events: { placed: Order, cancelled: Order }, key: (order) => order.id })
   const effects = async (): Promise<string[]> => {
@@ -42,7 +44,7 @@ export async function freshShop(kind: StoreKind, options?: HoldfastOptions) {
     await freshAddress(kind, options?.schema === undefined ? 'migrated' : 'empty'),
     options,
   )
-  await shop.hf.migrate()
+  if (kind === 'sqlite' || options?.schema !== undefined) await shop.hf.migrate()
   const serial = kind === 'sqlite' ? 'integer' : 'serial'
   await shop.hf.transaction((tx) => tx.execute(`create table effect (at ${serial} primary key, what text)`))
   return shop

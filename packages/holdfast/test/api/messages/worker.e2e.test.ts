@@ -2,6 +2,7 @@ import { PGlite } from '@electric-sql/pglite'
 import { holdfast as onPglite } from 'holdfast/pglite'
 import { describe, expect, it, onTestFinished } from 'vitest'
 import { storeKinds } from '#support/stores'
+import { DISTANT_CRON } from '#support/time/distant-cron'
 import { until } from '#support/wait'
 import { advance, memoryBroker } from '../../../src/api/entries/testing.ts'
 import { databaseBroker, directBroker } from '../../../src/index.ts'
@@ -29,8 +30,7 @@ describe.each(storeKinds)('a worker on %s', (kind) => {
       cancelled: (tx, { n }) => record(tx, `cancelled ${n}`),
     })
     // The tick is months away on every date, so only the last jump reaches it.
-    const yearly = `0 0 1 ${new Date(Date.now() + 180 * DAY_MS).getUTCMonth() + 1} *`
-    const worker = hf.worker([hold, consumer, hf.cron('yearly', yearly, (tx) => record(tx, 'tick'))])
+    const worker = hf.worker([hold, consumer, hf.cron('yearly', DISTANT_CRON, (tx) => record(tx, 'tick'))])
     const place = () =>
       hf.once({ scope: 'ann', idempotencyKey: 'k' }, async (tx) => {
         await orders.publish(tx, 'placed', { id: 'a', n: 1 })

@@ -6,8 +6,7 @@ import { sql } from '../../../src/store/sql/sql.ts'
 import { saga } from '../engine.ts'
 import { sagaOperations } from '../operator/operations.ts'
 import { database } from '../parts.ts'
-import { reusedStores as stores } from '../reused.ts'
-import { effectsOf, startRunner } from '../stores.ts'
+import { effectsOf, startRunner, stores } from '../stores.ts'
 
 const unreadable = {
   get id(): never {

@@ -8,8 +8,7 @@ import { judgeWork, readWorkFacts } from '../../../src/cli/doctor/work.ts'
 import { sql } from '../../../src/store/sql/sql.ts'
 import type { Store } from '../../../src/store/store.ts'
 import { saga } from '../engine.ts'
-import { reusedStores as stores } from '../reused.ts'
-import { startRunner } from '../stores.ts'
+import { startRunner, stores } from '../stores.ts'
 
 const fine = saga('fine', async (s) => s.step('one', () => 1))
 const stuck = saga('stuck', async (s) => {

@@ -9,8 +9,7 @@ import { latestTick, nextTick } from '../../../src/work/schedules/ticks.ts'
 import { adminOf } from '../../admin/on-store.ts'
 import { holdfast } from '../../cli/run.ts'
 import { saga } from '../engine.ts'
-import { reusedStores as stores } from '../reused.ts'
-import { quick, startRunner } from '../stores.ts'
+import { quick, startRunner, stores } from '../stores.ts'
 
 describe.each(stores)('operating sagas on $name', ({ name, open }) => {
   const address = (at: string) => (name === 'sqlite' ? `sqlite:${at}` : at)

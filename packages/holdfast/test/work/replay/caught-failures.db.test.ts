@@ -12,8 +12,7 @@ import { listen } from '../../participant/listen.ts'
 import { saga } from '../engine.ts'
 import { sagaOperations } from '../operator/operations.ts'
 import { database } from '../parts.ts'
-import { reusedStores as stores } from '../reused.ts'
-import { effectsOf, journalOf, quick, startRunner } from '../stores.ts'
+import { effectsOf, journalOf, quick, startRunner, stores } from '../stores.ts'
 
 const refused = (message: string) =>
   Object.assign(new Error(message), { final: true, outcome: 'not-applied' })

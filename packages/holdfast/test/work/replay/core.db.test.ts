@@ -5,8 +5,7 @@ import { sql } from '../../../src/store/sql/sql.ts'
 import type { OwnTransaction } from '../../../src/store/store.ts'
 import { saga } from '../engine.ts'
 import { database } from '../parts.ts'
-import { reusedStores as stores } from '../reused.ts'
-import { effectsOf, journalOf, quick, startRunner } from '../stores.ts'
+import { effectsOf, journalOf, quick, startRunner, stores } from '../stores.ts'
 
 const note = (tx: OwnTransaction, id: string, what: string) =>
   tx.execute(sql`insert into effects (saga, what) values (${id}, ${what})`)

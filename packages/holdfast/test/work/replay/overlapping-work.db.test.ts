@@ -8,8 +8,7 @@ import { systemClock } from '../../../src/core/time/clock.ts'
 import { sql } from '../../../src/store/sql/sql.ts'
 import type { Store } from '../../../src/store/store.ts'
 import { saga } from '../engine.ts'
-import { reusedStores as stores } from '../reused.ts'
-import { gate, startRunner } from '../stores.ts'
+import { gate, startRunner, stores } from '../stores.ts'
 
 const noReply = () => Promise.reject(new Error('no reply'))
 const inAnHour = { initialDelayMs: 3_600_000, maxDelayMs: 3_600_000 }

@@ -8,8 +8,7 @@ import { createParticipant } from '../../../src/participant/participant.ts'
 import { sql } from '../../../src/store/sql/sql.ts'
 import { saga } from '../engine.ts'
 import { database } from '../parts.ts'
-import { reusedStores as stores } from '../reused.ts'
-import { effectsOf, quick, startRunner } from '../stores.ts'
+import { effectsOf, quick, startRunner, stores } from '../stores.ts'
 
 describe.each(inThisRun(stores))('pitfalls on $name', ({ open }) => {
   it('an input that cannot be stored is rejected before any effect', async () => {

@@ -7,8 +7,7 @@ import type { SagaContext } from '../../../src/work/definition/definition.ts'
 import { checkUpgrade } from '../../../src/work/operator/check-upgrade.ts'
 import { saga } from '../engine.ts'
 import { sagaOperations } from '../operator/operations.ts'
-import { reusedStores as stores } from '../reused.ts'
-import { quick, startRunner } from '../stores.ts'
+import { quick, startRunner, stores } from '../stores.ts'
 
 const fail = (message: string) => () => Promise.reject(new Error(message))
 const once = { maxAttempts: 1 }

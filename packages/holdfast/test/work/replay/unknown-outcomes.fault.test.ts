@@ -5,8 +5,7 @@ import { until } from '#support/wait'
 import { deferred } from '../../../src/core/time/deferred.ts'
 import { saga } from '../engine.ts'
 import { sagaOperations } from '../operator/operations.ts'
-import { reusedStores as stores } from '../reused.ts'
-import { quick, startRunner } from '../stores.ts'
+import { quick, startRunner, stores } from '../stores.ts'
 
 const refused = () => Object.assign(new Error('no connection'), { outcome: 'not-applied' })
 const notApplied = () => Object.assign(new Error('the bank says no'), { outcome: 'not-applied', final: true })

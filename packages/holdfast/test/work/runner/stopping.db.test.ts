@@ -6,8 +6,7 @@ import { until } from '#support/wait'
 import { deferred } from '../../../src/core/time/deferred.ts'
 import type { ForwardContext, SagaContext } from '../../../src/work/definition/definition.ts'
 import { saga } from '../engine.ts'
-import { reusedStores as stores } from '../reused.ts'
-import { quick, startRunner } from '../stores.ts'
+import { quick, startRunner, stores } from '../stores.ts'
 
 /** Resolves with the abort reason when the signal aborts. */
 const aborted = (signal: AbortSignal) =>

@@ -15,8 +15,7 @@ import { deliverReply, MESSAGE_HEADERS } from '../../../src/work/saga/message-st
 import { openBroker } from '../../messaging/broker/open-broker.ts'
 import { saga } from '../engine.ts'
 import { commands } from '../parts.ts'
-import { reusedStores as stores } from '../reused.ts'
-import { effectsOf, type OpenedStore, startRunner } from '../stores.ts'
+import { effectsOf, type OpenedStore, startRunner, stores } from '../stores.ts'
 import { kitchen, orderSaga, receiveReplies } from './message-world.ts'
 
 const [sqlite, postgres] = stores as [(typeof stores)[number], (typeof stores)[number]]

@@ -1,0 +1,18 @@
+import { type Holdfast, holdfast, type OwnTransaction, type UrlOptions } from 'holdfast'
+import {
+  assembleHoldfast,
+  HoldfastOptions,
+  resolveHoldfastOptions,
+} from '../../../packages/holdfast/src/api/holdfast.ts'
+import { PostgresEngine } from '../../../packages/holdfast/src/store/postgres/postgres-engine.ts'
+import { ReusableDatabase } from './reusable-database.ts'
+
+/** Does the same as `holdfast(url, options)`, but borrows the pool if tests take turns on that database. */
+export function openHoldfast(url: string, options: UrlOptions = {}): Holdfast<OwnTransaction> {
+  const database = ReusableDatabase.at(url)
+  if (database === undefined) return holdfast(url, options)
+  const { maxConnections = 10, synchronous, busyTimeoutMs, ...given } = options
+  const resolved = resolveHoldfastOptions('holdfast', HoldfastOptions, given)
+  const { pool, giveBack } = database.borrowPool(maxConnections)
+  return assembleHoldfast(new PostgresEngine(pool, resolved.prepare), resolved, giveBack)
+}
