@@ -16,7 +16,9 @@ const changedAt = (file) => statSync(`${here}${file}`, { throwIfNoEntry: false }
 if (changedAt('node_modules/.package-lock.json') < changedAt('package-lock.json'))
   run('npm', ['ci', '--no-fund', '--no-audit'], here, quiet)
 run('npm', ['run', '--silent', 'build', '--', '--if-stale'], `${here}..`, quiet)
-run(`${here}node_modules/.bin/node`, [`${here}main.ts`, ...process.argv.slice(2)], process.cwd(), 'inherit')
+if (process.argv[2] === 'types') run('npx', ['tsc', '-p', 'bench'], `${here}..`, 'inherit')
+else
+  run(`${here}node_modules/.bin/node`, [`${here}main.ts`, ...process.argv.slice(2)], process.cwd(), 'inherit')
 
 function run(command, args, cwd, stdio) {
   const { status, error } = spawnSync(command, args, { cwd, stdio })

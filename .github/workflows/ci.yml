@@ -19,23 +19,55 @@ permissions:
   contents: read
 
 jobs:
-  suites:
+  list-steps:
     runs-on: ubuntu-latest
-    timeout-minutes: ${{ inputs.all && 180 || 45 }}
+    timeout-minutes: 5
+    outputs:
+      steps: ${{ steps.list.outputs.steps }}
+    steps:
+      - uses: actions/checkout@v5
+      - id: list
+        run: echo "steps=$(.ci/run --list ${{ inputs.all && '--all' || '' }})" >>"$GITHUB_OUTPUT"
+
+  # One job for each step of .ci/run. The longest is `long`, for which the limits leave twice its time on two cores.
+  suites:
+    name: ${{ matrix.step }}
+    needs: list-steps
+    runs-on: ubuntu-latest
+    timeout-minutes: ${{ inputs.all && 240 || 60 }}
+    strategy:
+      fail-fast: false
+      matrix:
+        step: ${{ fromJSON(needs.list-steps.outputs.steps) }}
     container:
       image: node:${{ inputs.node || 20 }}-bookworm
       # The cluster tests create network namespaces. The init process reaps the processes that tests kill.
       options: --privileged --init --shm-size 1g
     steps:
       - uses: actions/checkout@v5
-      - if: inputs.all
+      - if: matrix.step == 'hunt-toolchains' || matrix.step == 'server-versions'
         uses: actions/setup-go@v6
         with:
           go-version-file: packages/devtools/test/cli/hunt/shops/go.mod
           cache: false
-      - if: inputs.all
+      - if: matrix.step == 'server-versions'
         uses: mamba-org/setup-micromamba@v2
-      - run: .ci/run ${{ inputs.all && '--all' || '' }}
+      - run: .ci/run ${{ inputs.all && '--all' || '' }} ${{ matrix.step }}
+
+  slow-tests-of-changed-folders:
+    if: github.event_name == 'pull_request'
+    runs-on: ubuntu-latest
+    timeout-minutes: 180
+    container:
+      image: node:20-bookworm
+      options: --privileged --init --shm-size 1g
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          fetch-depth: 0
+      # In a container, the checkout belongs to another user.
+      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - run: .ci/run --since ${{ github.event.pull_request.base.sha }}
 
   newer-node:
     runs-on: ubuntu-latest

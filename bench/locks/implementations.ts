@@ -10,6 +10,7 @@ import { zookeeperLocks } from 'holdfast/zookeeper'
 import { Redis } from 'ioredis'
 import zookeeper from 'node-zookeeper-client'
 import type pg from 'pg'
+// @ts-expect-error: the package's exports omit its types
 import Redlock from 'redlock'
 import { openPool } from '../lib/server.ts'
 
