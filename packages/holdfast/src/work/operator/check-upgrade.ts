@@ -128,6 +128,7 @@ async function replay(
   if (needsInputCheck(run) && row.state !== 'completed') {
     const checked = await run.inContext(() => applySchema(run))
     if ('refusal' in checked) return checked.refusal
+    run.row = { ...run.row, input: checked.input }
   }
   const root = new BranchPosition(run, {
     path: '',

@@ -75,10 +75,7 @@ export interface StuckReason extends Reason {
 }
 
 export class WorkRun {
-  /**
-   * The item's row as it was loaded. `checkInput` replaces it if the worker's schema adds fields to the
-   * input.
-   */
+  /** The item's row as it was loaded. `checkInput` replaces it if the worker's schema changes the input. */
   row: WorkRow
   readonly env: RunEnvironment
   /** Identifies the saga to participants. */

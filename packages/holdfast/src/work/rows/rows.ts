@@ -1,6 +1,8 @@
 /** The row types of the journal, and the constants and naming rules that all processes must share. */
+
 import { createHash, randomInt } from 'node:crypto'
 import type { ErrorRecord } from '../../core/error-record.ts'
+import type { StandardSchemaV1 } from '../../core/validation/standard-schema.ts'
 import type { FORWARD_STATES, Wait, WorkState } from './states.ts'
 
 /**
@@ -101,6 +103,11 @@ export const INPUT_CHECK = {
   applies: 1,
   /** A worker's schema has refused the input, and an operator has let the item run anyway. */
   waived: 2,
+  /**
+   * A worker has stored the converted input of a saga. That input still has fields of its old form, so the
+   * schema would refuse it or convert it again.
+   */
+  converted: 3,
 } as const
 export type InputCheck = (typeof INPUT_CHECK)[keyof typeof INPUT_CHECK]
 
@@ -240,8 +247,7 @@ export interface NewItem {
    */
   readonly given?: {
     readonly input: unknown
-    /** Returns the stored input of an earlier start with the fields that this start's schema adds. */
-    complete(stored: string | null): string | null | Promise<string | null>
+    readonly schema: StandardSchemaV1<unknown, unknown>
   }
   readonly retryId: number | null
   readonly context: string | null

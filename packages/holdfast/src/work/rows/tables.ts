@@ -65,8 +65,7 @@ export function inIndex(name: keyof typeof INDEXED): Sql {
  * - `held_epoch`: the lease epoch of the runner that has the item in memory, or still runs an attempt after
  *   its end. Otherwise null.
  * - `context`: the value that the application's `context.capture` returned at the start, as JSON.
- * - `input_check`: see `INPUT_CHECK`. `input_hash` stays that of the start, even if a worker adds fields to
- *   `input`.
+ * - `input_check`: see `INPUT_CHECK`. `input_hash` stays that of the start, even if a worker changes `input`.
  * - `is_erased`: 1 if the data of the item or of a descendant was erased, so that it cannot be replayed.
  * - `retention_ms`, `failure_retention_ms`: null for the default. See `RETENTION`.
  * - `kept_ms`: how long the cleanup has extended the retention, because an ancestor was still kept.

@@ -38,6 +38,11 @@ export function hashValue(text: string | null): string | null {
   return crypto.createHash('sha1').update(ordered).digest('base64url').slice(0, 16)
 }
 
+/** Compares two JSON texts, and ignores the order of object keys. */
+export function isSameValue(a: string | null, b: string | null): boolean {
+  return a === b || hashValue(a) === hashValue(b)
+}
+
 /** The step has taken effect, but the journal cannot hold its result. */
 export class UnstorableResult extends Error {
   /** The stored error keeps this name, so that a retry by an operator can recognize it. */

@@ -5,7 +5,8 @@ import { orAbort } from '../../core/time/abort.ts'
 import { sql } from '../../store/sql/sql.ts'
 import type { WorkRun } from '../replay/work-run.ts'
 import { INPUT_CHECK, JOB_CALL, STAGE } from '../rows/rows.ts'
-import { completeInput } from '../start/input-schema.ts'
+import { isSameValue } from '../rows/value.ts'
+import { convertInput, withMissingFields } from '../start/input-schema.ts'
 
 /** If an async schema takes longer than this, the input counts as refused. */
 const TIMEOUT_MS = 60_000
@@ -19,18 +20,15 @@ export function needsInputCheck({ row, env, calls, isJob }: WorkRun): boolean {
   return isJob || ![...calls].some(({ step }) => step !== '')
 }
 
-/**
- * Returns the input with the fields that the schema adds, or else says why the schema refuses it. Never
- * rejects.
- */
-export async function applySchema({
-  row,
-  env: { definition },
-}: WorkRun): Promise<{ readonly input: string | null } | { readonly refusal: string }> {
+/** Returns the input for the item's function, or else says why the schema refuses it. Never rejects. */
+export async function applySchema(
+  { row, env: { definition } }: WorkRun,
+  stored = row.input,
+): Promise<{ readonly input: string | null } | { readonly refusal: string }> {
   const { schema } = definition.options
   const subject = `input of ${definition.kind} "${definition.name}"`
   try {
-    const input = schema === undefined ? row.input : completeInput(subject, schema, row.input)
+    const input = schema === undefined ? stored : convertInput(subject, schema, stored)
     return { input: input instanceof Promise ? await orAbort(input, AbortSignal.timeout(TIMEOUT_MS)) : input }
   } catch (error) {
     // Only the text of PAYLOAD_INVALID is safe to store. Any other error comes from the application's schema,
@@ -42,10 +40,7 @@ export async function applySchema({
   }
 }
 
-/**
- * Applies the schema, and stores the fields that it adds, so that every attempt sees the same values. Parks
- * the item if the schema refuses its input.
- */
+/** Gives the run its converted input. Parks the item if the schema refuses the input. */
 export async function checkInput(run: WorkRun): Promise<void> {
   run.activity.enter()
   const checked = await applySchema(run)
@@ -53,17 +48,33 @@ export async function checkInput(run: WorkRun): Promise<void> {
   if ('refusal' in checked) {
     await run.durable() // a start in this process may still be on its way to the store
     if (!onlyHasToEnd(run)) return awaitOtherSchema(run, checked.refusal)
-  } else if (checked.input !== run.row.input) {
+  } else if (!isSameValue(checked.input, run.row.input)) {
+    await storeInput(run, checked.input)
+    if (run.over) return
     run.row = { ...run.row, input: checked.input }
-    run.addStatement((tx) =>
-      tx.execute(sql`
-        update ${tx.store.table('work')}
-        set input = ${checked.input}
-        where id = ${run.id}`),
-    )
-    await run.durable()
   }
   run.activity.leave()
+}
+
+/**
+ * A saga stores its converted input, because each replay needs the same one. A job stores only the added
+ * fields, so that its attempts share a generated default. Each worker converts the job's other fields anew,
+ * because a changed value may be the fallback of an old schema.
+ */
+async function storeInput(run: WorkRun, input: string | null): Promise<void> {
+  const stored = run.isJob ? withMissingFields(run.row.input, input) : input
+  if (stored === run.row.input) return
+  const again = await applySchema(run, stored)
+  const givesSameInput = 'input' in again && isSameValue(again.input, input)
+  if (run.over || (run.isJob && !givesSameInput)) return
+  run.addStatement((tx) =>
+    tx.execute(sql`
+      update ${tx.store.table('work')}
+      set input = ${stored},
+        input_check = ${givesSameInput ? INPUT_CHECK.applies : INPUT_CHECK.converted}
+      where id = ${run.id}`),
+  )
+  await run.durable()
 }
 
 /**

@@ -22,6 +22,7 @@ import { INPUT_CHECK, type NewItem } from '../rows/rows.ts'
 import { insertUnlessTaken } from '../rows/start-statements.ts'
 import { inIndex } from '../rows/tables.ts'
 import { encodeWorkValue, hashValue } from '../rows/value.ts'
+import { hasOutput, withMissingFields } from './input-schema.ts'
 
 export interface Started {
   /** The id of the item that does the work. */
@@ -155,32 +156,33 @@ function differenceOf(item: NewItem, found: Existing): string | undefined {
 
 /**
  * True if a start repeats the input of the existing item. The hashes can differ although it does, if the
- * schema has gained a default since the first start. So the start also counts as a repeat if its input before
- * the schema equals the stored input, or if its output equals the stored input with the new defaults added.
+ * schema has changed since the first start. So the start also counts as a repeat if its input before the
+ * schema equals what the first start has stored, or if its schema turns the stored input into the same output.
  *
  * Neither proves anything if the first schema has transformed its input: 500 euros are not the stored 500
  * cents.
  */
-function hasSameInput({ inputHash, given }: NewItem, found: Existing): boolean {
+function hasSameInput({ input, inputHash, inputCheck, given }: NewItem, found: Existing): boolean {
   if (found.input_hash === inputHash) return true
   if (given === undefined || Number(found.input_check) === INPUT_CHECK.impossible) return false
+  if (hasHash(() => encodeWorkValue('input', given.input), found.input_hash)) return true
   const { input: stored } = found
+  if (stored === undefined) return false
+  if (hashValue(stored) === inputHash) return true
+  // The schema cannot be applied to this stored input again, so ignore the fields that only that input has.
+  if (Number(found.input_check) === INPUT_CHECK.converted)
+    return hasHash(() => withMissingFields(input, stored), hashValue(stored))
+  // A start may run in a synchronous transaction, so it cannot wait for an async schema.
   return (
-    hasHash(() => encodeWorkValue('input', given.input), found.input_hash) ||
-    (stored !== undefined && hasHash(() => given.complete(stored), inputHash))
+    inputCheck === INPUT_CHECK.applies &&
+    hasOutput(given.schema, stored, { expected: input, mayBeAsync: false }) === true
   )
 }
 
-/**
- * True if `makeText` returns a text with this hash. False if it throws or returns a promise: a start may run
- * in a synchronous transaction, so it cannot wait for an async schema.
- */
-function hasHash(makeText: () => string | null | Promise<unknown>, hash: string | null): boolean {
+/** True if `makeText` returns a text with this hash. False if it throws. */
+function hasHash(makeText: () => string | null, hash: string | null): boolean {
   try {
-    const text = makeText()
-    if (!(text instanceof Promise)) return hashValue(text) === hash
-    text.catch(() => {})
-    return false
+    return hashValue(makeText()) === hash
   } catch {
     return false
   }

@@ -24,7 +24,7 @@ import {
 } from '../rows/rows.ts'
 import { encodeWorkResult, encodeWorkValue, hashValue } from '../rows/value.ts'
 import { wakeRunner } from '../rows/wake-runners.ts'
-import { acceptsUnchanged, completeInput } from './input-schema.ts'
+import { hasOutput } from './input-schema.ts'
 import { insertStarts, type Started } from './insert-starts.ts'
 import { runnersOf } from './local-runners.ts'
 import { storedKindOf } from './stored-kind.ts'
@@ -144,10 +144,10 @@ export function prepareStart(
     const own = schema as NonNullable<typeof schema>
     const marked = (isUnchanged: boolean): NewItem => ({
       ...row,
-      given: { input: given, complete: (stored) => completeInput(subject, own, stored) },
+      given: { input: given, schema: own },
       inputCheck: isUnchanged ? INPUT_CHECK.applies : INPUT_CHECK.impossible,
     })
-    const answer = acceptsUnchanged(own, row.input, mayBeAsync)
+    const answer = hasOutput(own, row.input, { expected: row.input, mayBeAsync })
     return answer instanceof Promise ? answer.then(marked) : marked(answer)
   }
   const checked = checkSchema(subject, schema, given)

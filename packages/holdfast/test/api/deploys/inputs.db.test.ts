@@ -119,7 +119,7 @@ describe.each(inThisRun(storeKinds))('on %s', (kind) => {
         LINES,
         { lines: [{ sku: 'a' }, { sku: 'b' }] },
         z.object({ lines: z.array(Line.extend({ sku: z.string().toUpperCase() })) }),
-        { lines: ['a', 'b'].map((sku) => ({ sku, quantity: 1 })) },
+        { lines: ['A', 'B'].map((sku) => ({ sku, quantity: 1 })) },
       ],
       [
         'a list that the new schema reorders',
@@ -172,6 +172,112 @@ describe.each(inThisRun(storeKinds))('on %s', (kind) => {
 
     it.for(CASES)('has the right input with %s', async ([, before, input, after, expected]) => {
       expect(await inputsAfterDeploy(before, input, after)).toStrictEqual([expected])
+    })
+  })
+
+  describe('a schema that converts the old form', () => {
+    const InEuros = z.object({ v: z.literal(1), amount: z.number() })
+    const InCents = z.object({ v: z.literal(2), amount: z.number() })
+    const Amount = z.union([InCents, InEuros.transform(({ amount }) => ({ v: 2, amount: amount * 100 }))])
+    const Euros = z.strictObject({ euros: z.number() })
+    const toCents = Euros.transform(({ euros }) => ({ cents: euros * 100 }))
+    const Renamed = z.union([OLD.strict(), toCents])
+    const WithTip = OLD.extend({ tip: z.number().default(0) }).transform(({ cents, tip }) => ({
+      cents: cents + tip,
+    }))
+    const Visit = z.object({ day: z.coerce.number(), isFree: z.boolean().optional() })
+
+    const CONVERSIONS: [string, z.ZodType, stored: unknown, expected: unknown][] = [
+      ['a unit', Amount, { v: 1, amount: 30, note: 'a' }, { v: 2, amount: 3000, note: 'a' }],
+      [
+        'text to a list',
+        z.union([z.array(z.string()), z.string().transform((one) => [one])]),
+        'ada',
+        ['ada'],
+      ],
+      ['text to a number', z.object({ n: z.coerce.number() }), { n: '30' }, { n: 30 }],
+      ['null to undefined', z.object({ to: z.string().optional().catch(undefined) }), { to: null }, {}],
+      ['a renamed field', z.union([OLD, toCents]), { euros: 30 }, { euros: 30, cents: 3000 }],
+      ['a renamed field of a strict object', Renamed, { euros: 30 }, { euros: 30, cents: 3000 }],
+      ['two fields to their sum', WithTip, { cents: 30, tip: 5 }, { cents: 35, tip: 5 }],
+      [
+        'the items of a list that it sorts',
+        z.array(Visit).transform((visits) => visits.toSorted((a, b) => a.day - b.day)),
+        [{ day: '2', isFree: true }, { day: '1' }],
+        [{ day: 1 }, { day: 2, isFree: true }],
+      ],
+    ]
+
+    it.for(CONVERSIONS)(
+      'converts %s once, and recognizes a repeated start',
+      async ([, schema, stored, expected]) => {
+        const { seen, version } = await openVersions()
+        const [old, next] = [version(undefined), version(schema, { failsFirst: true })]
+        await old.job.start(old.hf, stored, { id: 'job' })
+        const saga = await old.approval.start(old.hf, stored, { id: 'approval' })
+        async function expectRepeats(): Promise<void> {
+          for (const id of ['job', 'approval'] as const) {
+            expect((await old[id].start(old.hf, stored, { id })).isNew).toBe(false)
+            for (const input of [stored, schema.parse(stored)])
+              expect((await next[id].start(next.hf, input, { id })).isNew).toBe(false)
+          }
+        }
+        await expectRepeats()
+        await next.worker.drain()
+        await saga.signal('approved')
+        await advance(version(schema).worker, HOUR)
+        expect(seen).toStrictEqual([expected, expected, expected])
+        await expectRepeats()
+      },
+    )
+
+    it.for(['job', 'saga'] as const)('refuses another input for the id of a converted %s', async (type) => {
+      const { version } = await openVersions()
+      const [old, next] = [version(Euros), version(Renamed)]
+      await old[type].start(old.hf, { euros: 30 }, { id: 'a' })
+      await next.worker.drain()
+      for (const other of [{ cents: 30 }, { euros: 3000 }])
+        await expect(next[type].start(next.hf, other, { id: 'a' })).rejects.toThrow('another input')
+    })
+
+    it('does not convert again for a saga that is retried before its first call', async () => {
+      const { url, admin, seen, version } = await openVersions()
+      const old = version(undefined)
+      await old.saga.start(old.hf, { cents: 30, tip: 5 }, { id: 'a' })
+      const { hf } = openShop(url)
+      await hf
+        .worker([hf.saga('checkout', () => Promise.reject(new Error('a bug')), { schema: WithTip })])
+        .drain()
+      await admin.run({ action: 'work.retry', filter: { ids: ['a'] } }, ADA)
+      await version(WithTip).worker.drain()
+      expect(seen).toEqual([{ cents: 35, tip: 5 }])
+    })
+
+    it('keeps a generated default beside a converted field, with an async schema', async () => {
+      const { seen, version } = await openVersions()
+      const old = version(undefined)
+      await old.job.start(old.hf, { n: '30' })
+      let tokens = 0
+      const schema = z
+        .object({ n: z.coerce.number(), token: z.number().default(() => ++tokens) })
+        .refine(async () => true)
+      await version(schema, { failsFirst: true }).worker.drain()
+      await advance(version(schema).worker, HOUR)
+      expect(seen).toEqual([{ n: 30, token: expect.any(Number) }, seen[0]])
+    })
+
+    it("passes on an old worker's fallback, which only a saga keeps", async () => {
+      const { seen, version } = await openVersions()
+      const old = version(z.enum(['slow']).catch('slow'), { failsFirst: true })
+      const next = version(z.enum(['slow', 'express']))
+      await next.job.start(next.hf, 'express')
+      const saga = await next.approval.start(next.hf, 'express')
+      await old.worker.drain()
+      await advance(next.worker, HOUR)
+      expect(seen.splice(0)).toEqual(['slow', 'express'])
+      await saga.signal('approved')
+      await next.worker.drain()
+      expect(seen).toEqual(['slow'])
     })
   })
 
