@@ -152,9 +152,13 @@ const TIMED = [
 const twoWorkers = { maxWorkers: 2, sequence: { groupOrder: 1 } }
 
 /** The contract of the adapters, on the bundles that bundled-setup.ts writes. */
-const bundled = system('bundled', `${LIBRARIES}/{contract,own-ends,late-undo}.e2e.test.ts`, {
-  globalSetup: [`${LIBRARIES}/bundled-setup.ts`, SERVERS],
-})
+const bundled = system(
+  'bundled',
+  `${LIBRARIES}/{contract.e2e,own-ends.e2e,late-undo.e2e,version-conflicts}.test.ts`,
+  {
+    globalSetup: [`${LIBRARIES}/bundled-setup.ts`, SERVERS],
+  },
+)
 bundled.resolve.alias.unshift(
   { find: /^(holdfast(?:\/.+)?)$/, replacement: pathOf('.cache/bundled/$1.js') },
   { find: /^(?:\.\.\/){3}src\/messaging\/(local-relays)\.ts$/, replacement: pathOf('.cache/bundled/$1.js') },

@@ -24,10 +24,12 @@
  */
 
 import { failpoint } from '../core/diagnostics/failpoint.ts'
-import { HoldfastError, isHoldfastError, isRetriable, isVersionConflict } from '../core/errors/errors.ts'
+import { HoldfastError, isHoldfastError, isRetriable } from '../core/errors/errors.ts'
 import { backoffMs } from '../core/time/backoff.ts'
 import { deferred } from '../core/time/deferred.ts'
+import { isVersionConflict } from '../store/engine/version-conflict.ts'
 import { callApplication } from '../store/orm/application-tx.ts'
+import { engineOf } from '../store/orm/engine-of.ts'
 import type { Sql } from '../store/sql/sql.ts'
 import type { BegunTransaction, PreparedWork, Store, Transaction } from '../store/store.ts'
 import {
@@ -403,8 +405,8 @@ export function isLateDecision(error: unknown): boolean {
 }
 
 /** Returns whether the attempt certainly did not commit and a retry may succeed. A step also retries a version conflict. */
-export function canRetryTwoPhase(error: unknown, isStep: boolean): boolean {
+export function canRetryTwoPhase(error: unknown, stores: readonly Store[], isStep: boolean): boolean {
   if (isLateDecision(error)) return true
-  const isConflict = isRetriable(error) || (isStep && isVersionConflict(error))
+  const isConflict = isRetriable(error) || (isStep && isVersionConflict(error, stores.map(engineOf)))
   return isConflict && !isUnknown(error) && codeOf(error) !== 'AFTER_COMMIT_FAILED'
 }

@@ -120,7 +120,7 @@ export class TwoPhase implements AsyncDisposable {
       } catch (error) {
         // A clock may have jumped, so measure the clock difference again.
         if (isLateDecision(error)) this.#opening = undefined
-        const canRetry = canRetryTwoPhase(error, attemptOf !== undefined)
+        const canRetry = canRetryTwoPhase(error, stores, attemptOf !== undefined)
         if (attempt >= retry.maxAttempts || !canRetry || clock.monotonic() >= untilMs) throw error
         await clock.sleep(backoffMs(attempt, retry, clock), signal)
       }

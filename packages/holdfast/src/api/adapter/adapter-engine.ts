@@ -88,6 +88,7 @@ export class AdapterEngine<Tx> implements Engine {
       root,
       log,
       writesUtc: adapter.writesUtc === true,
+      isVersionConflict: adapter.isVersionConflict,
       find: (tx) => adapter.find(tx),
       enter: (scope, session, work) =>
         session instanceof LibrarySession

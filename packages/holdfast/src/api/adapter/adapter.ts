@@ -104,6 +104,8 @@ export interface BuiltInAdapter<Tx>
   readonly hidesSql?: boolean
   /** True if the library stores UTC in columns that have no time zone. */
   readonly writesUtc?: boolean
+  /** Recognizes the error of a write that has lost a race for the library's own version column. */
+  readonly isVersionConflict?: ((error: Error) => boolean) | undefined
   /** Returns the library's own pool, or undefined until the library has created it. */
   readonly pool?: (() => PgPoolLike | undefined) | undefined
   /** Returns the pool of the library's transactions, if it is known and `pool` does not return it. */

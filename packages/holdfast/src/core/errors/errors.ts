@@ -91,11 +91,6 @@ export function isRetriable(error: unknown): boolean {
   return RETRIABLE.has(firstCodeOf(error) ?? '')
 }
 
-/** Follows the chain of `cause` like `isRetriable`. A callback that reads the row again may succeed. */
-export function isVersionConflict(error: unknown): boolean {
-  return firstCodeOf(error) === 'VERSION_CONFLICT'
-}
-
 function firstCodeOf(error: unknown): string | undefined {
   for (let e = error, depth = 0; e instanceof Error && depth < 8; e = e.cause, depth++) {
     if (isHoldfastError(e)) return e.code

@@ -86,6 +86,7 @@ export function holdfast<Em extends { transactional: unknown }>(
     },
     handleOf: (em) => (isKysely(contextOf(em)) ? undefined : contextOf(em)),
     flush: (em) => em.flush(),
+    isVersionConflict,
     guard(em, ends) {
       const trx = contextOf(em)
       if (isKysely(trx)) guardKysely(trx, ends)
@@ -98,6 +99,14 @@ export function holdfast<Em extends { transactional: unknown }>(
     },
   }
   return connect(adapter as BuiltInAdapter<unknown> as BuiltInAdapter<Em>, options)
+}
+
+/**
+ * Recognizes `OptimisticLockError.lockFailed` without the name of its class, which a minifier changes. Only the
+ * message distinguishes it from a mismatch with the caller's `lockVersion`, which a rerun would not resolve.
+ */
+function isVersionConflict(error: Error): boolean {
+  return 'lockFailed' in error.constructor && error.message.startsWith('The optimistic lock on entity ')
 }
 
 /** The driver's options go to Knex (MikroORM 6) or to pg (MikroORM 7). Both open ten connections by default. */

@@ -82,6 +82,8 @@ export function holdfast<Tx>(sequelize: Sequelize<Tx>, options?: AdapterOptions<
       database: 'postgres',
       clientOf: (tx) => (tx as Transaction).connection,
       handleOf: (tx) => tx,
+      // Sequelize assigns this name as a string, so a minifier keeps it.
+      isVersionConflict: (error) => error.name === 'SequelizeOptimisticLockError',
       root,
       libraryPool: () => poolWithSize(root, root.connectionManager.config.pool.max),
       transaction: (work) => root.transaction(work),

@@ -56,6 +56,8 @@ export interface Library {
   readonly log: Log
   /** True if the library stores UTC in columns that have no time zone. */
   readonly writesUtc: boolean
+  /** Recognizes the error of a write that has lost a race for the library's own version column. */
+  readonly isVersionConflict?: ((error: Error) => boolean) | undefined
   /** Returns undefined if `tx` is not a transaction of this database. */
   find(tx: object): FoundTransaction | undefined
   /** Sets `scope.handle`, and runs the callback of a transaction with the option `application`. */

@@ -13,11 +13,12 @@
  */
 import { channels } from '../../core/diagnostics/channels.ts'
 import { failpoint } from '../../core/diagnostics/failpoint.ts'
-import { HoldfastError, isHoldfastError, isRetriable, isVersionConflict } from '../../core/errors/errors.ts'
+import { HoldfastError, isHoldfastError, isRetriable } from '../../core/errors/errors.ts'
 import { throwIfAborted } from '../../core/time/abort.ts'
 import { backoffMs } from '../../core/time/backoff.ts'
 import { Deadline } from '../engine/deadline.ts'
 import type { Session, Statement } from '../engine/engine.ts'
+import { isVersionConflict } from '../engine/version-conflict.ts'
 import { WriteLock } from '../engine/write-lock.ts'
 import type { TransactionOptions } from '../store.ts'
 import { runHooks } from './after-commit.ts'
@@ -69,7 +70,7 @@ async function runAttempts<T>(
         if (needsSchemaCheck(context, given)) await checkSchemaFirst(context, given, deadline)
         return await runOnce(context, work, { mode: given, attempt, alone, deadline })
       } catch (error) {
-        if (attempt >= retry.maxAttempts || !mayRetry(error, given) || deadline.fired) throw error
+        if (attempt >= retry.maxAttempts || !mayRetry(error, context, given) || deadline.fired) throw error
         const { clock } = context.store
         await clock.sleep(backoffMs(attempt, retry, clock), deadline.signal)
       }
@@ -141,8 +142,8 @@ async function runOnce<T>(
  * A transaction that has committed, or may have committed, is never retried. A version conflict in a step or a handler
  * would cost it an attempt. In `hf.transaction`, it goes to the caller, whose version usually comes from a form.
  */
-function mayRetry(error: unknown, { isSupervised }: TransactionOptions): boolean {
+function mayRetry(error: unknown, { engine }: StoreContext, { isSupervised }: TransactionOptions): boolean {
   const outcome = (error as Partial<HoldfastError> | undefined)?.outcome
   if (outcome === 'applied' || outcome === 'unknown') return false
-  return isRetriable(error) || (isSupervised === true && isVersionConflict(error))
+  return isRetriable(error) || (isSupervised === true && isVersionConflict(error, [engine]))
 }

@@ -21,6 +21,8 @@ export interface Library {
   /** Builds such a write without running it, if the library's queries are lazy. */
   lazyInsert?(tx: Foreign, id: number): unknown
   raw(tx: Foreign, text: string): unknown
+  /** Changes row 1 of `stock` with the library's own version check. `meanwhile` runs after the read. */
+  takeFromStock?(tx: Foreign, meanwhile: () => unknown): Promise<void>
   /** The pool that the library shares with Holdfast, if it accepts one. */
   readonly pool?: Foreign
   close(): unknown
@@ -240,6 +242,11 @@ export const libraries = {
   async sequelize({ load, at, max }) {
     const root = new (load('sequelize').Sequelize)(at, { logging: false, ...(max && { pool: { max } }) })
     const item = root.define('item', {}, { tableName: 'item', timestamps: false })
+    const stock = root.define(
+      'stock',
+      { items: 'integer' },
+      { tableName: 'stock', timestamps: false, version: true },
+    )
     const on = (tx: Foreign) => (tx === root ? {} : { transaction: tx })
     return {
       root,
@@ -248,6 +255,11 @@ export const libraries = {
       nested: (transaction, work) => root.transaction({ transaction }, work),
       insert: async (tx, id) => await item.create({ id }, on(tx)),
       raw: (tx, text) => root.query(text, on(tx)),
+      async takeFromStock(tx, meanwhile) {
+        const row = await stock.findByPk(1, on(tx))
+        await meanwhile()
+        await row.update({ items: row.items - 1 }, on(tx))
+      },
       close: () => root.close(),
     }
   },
@@ -258,7 +270,15 @@ export const libraries = {
     const { MikroORM, EntitySchema } = load(`@mikro-orm/${driver === 'pg' ? 'postgresql' : sqlite}`)
     const item = new EntitySchema({ name: 'item', properties: { id: { type: 'integer', primary: true } } })
     const place = driver === 'pg' ? { clientUrl: at, ...(max && { pool: { min: 0, max } }) } : { dbName: at }
-    const orm = await MikroORM.init({ ...place, entities: [item] })
+    const stock = new EntitySchema({
+      name: 'stock',
+      properties: {
+        id: { type: 'integer', primary: true },
+        items: { type: 'integer' },
+        version: { type: 'integer', version: true },
+      },
+    })
+    const orm = await MikroORM.init({ ...place, entities: [item, stock] })
     return {
       root: orm.em.fork(),
       connect: (options, copy = adapters) => copy.onMikroOrm(orm, options),
@@ -267,6 +287,11 @@ export const libraries = {
       insert: (em, id) => em.persist(em.create(item, { id })).flush(),
       lazyInsert: (em, id) => em.createQueryBuilder(item).insert({ id }),
       raw: (em, text) => em.execute(text, [], /^select/.test(text) ? 'all' : 'run'),
+      async takeFromStock(em, meanwhile) {
+        const row = await em.findOne(stock, 1)
+        await meanwhile()
+        row.items -= 1
+      },
       close: () => orm.close(),
     }
   },
