@@ -30,6 +30,7 @@ from holdfast_client import (
     StepPhase,
     StepRefusedError,
     UnavailableError,
+    VersionConflictError,
     aio,
     check_fence,
     once,
@@ -386,3 +387,32 @@ def test_only_its_own_refusal_shows_that_an_external_step_had_no_effect(error, a
         call(inner)
     with pytest.raises(IDL.Failed if answer is IDL.Refused else answer):
         call(outer)
+
+
+@on("plain-sqlite3")
+def test_each_run_gets_a_fresh_copy(stack):
+    service = Service("test", stack.connect, token=TOKEN)
+    seen = []
+
+    def take(*values):
+        seen.append(values)
+        if len(seen) % 2 == 1:
+            raise VersionConflictError("another request has changed the stock")
+
+    @service.step("create")
+    def create(db, order, context):
+        take(order["lines"].pop())
+        return ["first", "last"]
+
+    @create.compensate
+    def undo(db, order, context):
+        take(order["lines"].pop(), context.forward.pop())
+
+    @service.on("orders", "placed")
+    def placed(db, event):
+        take(event.data["lines"].pop(), event.headers.pop("tenant", None))
+
+    for phase in ("do", "compensate"):
+        service.run_step("create", StepCall("s", "create", phase, 1), {"lines": ["soup", "tea"]})
+    service.handle_event(Event("orders", "placed", {"lines": ["soup", "tea"]}, "1", headers={"tenant": "a"}))
+    assert seen[0::2] == seen[1::2] == [("tea",), ("tea", "last"), ("tea", "a")]

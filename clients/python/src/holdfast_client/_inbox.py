@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Callable, Mapping
+from copy import deepcopy
 from dataclasses import dataclass, field, replace
 from typing import Any
 
@@ -87,7 +88,9 @@ async def handle(
             *(*record, mark, retention_ms),
         )
         if is_new:
-            await db.run_work(lambda: work(replace(event, consumer=consumer)))
+            # `work` may change the event, and then run again after a rollback.
+            fresh = replace(event, data=deepcopy(event.data), headers=dict(event.headers), consumer=consumer)
+            await db.run_work(lambda: work(fresh))
             if mark is not None:
                 await db.run(f"update {table} set result = null {where}", *record)
         elif mark is not None and await db.run(

@@ -11,6 +11,7 @@ import random
 import time
 from collections.abc import Callable, Coroutine, Sequence
 from contextlib import AbstractContextManager, AsyncExitStack, nullcontext
+from copy import deepcopy
 from functools import partial
 from typing import Any, Final, Generic, TypeVar
 
@@ -268,7 +269,8 @@ class BaseService(Generic[Db, R]):
             # A compensation needs no code if its step has not committed. The barrier then blocks that step.
             if call.phase not in phases:
                 raise missing
-            return phases[call.phase](given(), input, context)
+            # The function may change its input, and then run again after a conflict.
+            return phases[call.phase](given(), deepcopy(input), context)
 
         barrier = partial(Barrier, schema=self._schema, name=self.name, retention_ms=self._retention_ms)
         try:
@@ -293,7 +295,7 @@ class BaseService(Generic[Db, R]):
         evidence.has_begun = evidence.was_alive = True
         try:
             with as_attempt():
-                result = await finish(work(input, context), self._is_async)
+                result = await finish(work(deepcopy(input), context), self._is_async)
         except StepRefusedError as error:
             check("StepRefusedError", is_name("the reason", error.reason))
             raise _answer_of(error, evidence) from error

@@ -123,13 +123,13 @@ export function brokerRecordOf(message: MessageContent): BrokerRecord {
   }
 }
 
-/** Returns the headers without those that this file has added. */
+/** Returns a copy of the headers, without those that this file has added. */
 export function applicationHeaders({ headers }: Pick<Message, 'headers'>): Message['headers'] {
   if (
     (headers[EXACT] ?? headers[ROUTING_KEY] ?? headers[RETENTION_HEADER] ?? headers[PRODUCER_ID_HEADER]) ===
     undefined
   )
-    return headers
+    return { ...headers }
   return Object.fromEntries(Object.entries(headers).filter(([name]) => !isReservedHeader(name)))
 }
 

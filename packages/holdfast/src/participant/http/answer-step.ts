@@ -113,7 +113,12 @@ async function performCall(
       reason: `this step does not have the phase "${call.phase}"`,
     })
   }
-  const input = await readInput(step, call.phase, request)
+  const body = await readWholeBody(step, request)
+  const readInput = () => checkInput(step, call.phase, parseBody(body, request))
+  // Invalid input is rejected before a transaction begins. The handler may change its input, so a rerun
+  // parses the body again. A copy would not do, because the schema can return instances of classes.
+  const firstInput = await readInput()
+  let runs = 0
   return runForRequest(
     participant.store,
     step.timeoutMs ?? 10_000,
@@ -122,7 +127,10 @@ async function performCall(
         call,
         (tx, context) =>
           supervisor
-            .call([tx], () => handler(applicationTx(tx), input, context as StepContext<never>))
+            .call([tx], async () => {
+              const input = ++runs === 1 ? firstInput : await readInput()
+              return handler(applicationTx(tx), input, context as StepContext<never>)
+            })
             .catch(disownAnswer),
         supervisor.limits,
       ),
@@ -138,11 +146,10 @@ function disownAnswer(error: unknown): never {
   })
 }
 
-async function readInput(
-  { schema, maxPayloadBytes = 1_000_000 }: HttpStep,
-  phase: StepPhase,
+async function readWholeBody(
+  { maxPayloadBytes = 1_000_000 }: HttpStep,
   request: Request,
-): Promise<unknown> {
+): Promise<Uint8Array> {
   const unread = isUnread(request)
   if (unread !== true) throw invalidCall(unread)
   const body = await readBody(request, maxPayloadBytes).catch((cause: unknown) => {
@@ -150,7 +157,10 @@ async function readInput(
   })
   if (body === undefined)
     throw invalidCall(`the body has more than ${maxPayloadBytes} bytes`, { status: 413 })
-  const value = parseBody(body, request)
+  return body
+}
+
+async function checkInput({ schema }: HttpStep, phase: StepPhase, value: unknown): Promise<unknown> {
   if (schema === undefined || !isForward(phase)) return value
   try {
     return await checkSchema('input of the step', schema, value)

@@ -3,6 +3,7 @@ import { channels } from '../../core/diagnostics/channels.ts'
 import { failpoint } from '../../core/diagnostics/failpoint.ts'
 import type { Log } from '../../core/diagnostics/log.ts'
 import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
+import { copyData } from '../../core/validation/copy-data.ts'
 import { runningAttempt } from '../../participant/repeated-calls.ts'
 import { forwardOf, idempotencyKey } from '../../participant/step.ts'
 import { underLease } from '../../primitives/callback/under-lease.ts'
@@ -41,7 +42,12 @@ export type AttemptPhase = 'do' | 'compensate' | 'try' | 'confirm' | 'cancel'
 
 /** Builds the context for a later phase of a step: its compensation, confirmation or cancellation. */
 export function laterContext<Input>(context: AttemptContext, input: Input, result: unknown) {
-  return { ...context, stepIdempotencyKey: idempotencyKey(context.caller, context.step, 'do'), input, result }
+  return {
+    ...context,
+    stepIdempotencyKey: idempotencyKey(context.caller, context.step, 'do'),
+    input: copyData(input),
+    result: copyData(result),
+  }
 }
 
 /**

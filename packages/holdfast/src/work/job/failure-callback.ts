@@ -6,8 +6,10 @@
  * If it were a further step, it would not run after a time-out. And an operator's retry of the job would have
  * to ask whether that step may be repeated.
  */
+
 import { restoreError } from '../../core/error-record.ts'
 import { decodeResult } from '../../core/validation/codec.ts'
+import { copyData } from '../../core/validation/copy-data.ts'
 import { COMPENSATION_RETRY } from '../attempts/retry-policy.ts'
 import type { CompensationCause } from '../replay/cancellation.ts'
 import type { WorkRun } from '../replay/work-run.ts'
@@ -31,7 +33,10 @@ export function registerFailureCallback(run: WorkRun): void {
     async compensate(attempt, _result, row) {
       const { error } = run.cancellation.cause as CompensationCause
       await runJobAttempt(run, row, attempt, (context) =>
-        onFailure(restoreError(error), Object.assign(context, { input: decodeResult(run.row.input) })),
+        onFailure(
+          restoreError(copyData(error)),
+          Object.assign(context, { input: decodeResult(run.row.input) }),
+        ),
       )
       return undefined
     },

@@ -1,4 +1,5 @@
 import { HoldfastError } from '../../core/errors/errors.ts'
+import { copyData } from '../../core/validation/copy-data.ts'
 import { callFunction } from '../attempts/application-function.ts'
 import type { AttemptContext } from '../attempts/single-attempt.ts'
 import type { StepOptions } from '../definition/definition.ts'
@@ -35,7 +36,8 @@ export function callPlainStep(
         ['compensate'],
       ),
       lacksBarrier: true,
-      attempt: (context) => callFunction(declared ? { ...context, input } : (context as never), work),
+      attempt: (context) =>
+        callFunction(declared ? { ...context, input: copyData(input) } : (context as never), work),
       compensate: wrapCompensation(options.compensate, input),
     })
   })
