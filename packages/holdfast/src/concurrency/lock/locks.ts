@@ -170,15 +170,20 @@ export interface Locks extends AsyncDisposable {
     },
   ): Promise<LockInfo | undefined>
   /**
-   * Waits for the running callbacks of `withLock`, releases all locks of this object, and closes the connections that the
-   * engine opened.
+   * Waits for the running callbacks of `withLock`, releases the locks of this object, and closes the connections that the
+   * engine opened. Call it after your server and your worker have stopped.
    *
    * Waiting and new requests throw LOCK_ENGINE_UNUSABLE, unless a running callback or a worker makes them. A callback keeps
    * its locks until it ends. Other locks are released at once. If a callback takes longer than `drainTimeoutMs`, its
    * `lock.signal` aborts, and its lock is left to expire. A callback that calls `close` does not wait for itself.
+   *
+   * A job, step, handler or leader that is still running keeps its locks, and `close` does not wait for it. The connections
+   * then close after its last release.
    * @example
    * ```ts
-   * process.once('SIGTERM', () => locks.close())
+   * await worker.stop()
+   * await locks.close()
+   * await hf.close()
    * ```
    */
   close(options?: {

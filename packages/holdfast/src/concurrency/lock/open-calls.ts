@@ -1,12 +1,15 @@
 /**
- * Tracks the calls of one `createLocks`, so that `close` never releases a lock under a running callback.
+ * Tracks the calls of one `createLocks`, so that `close` never releases a lock under code that is known to run.
  *
  * A call is `waiting` until it has its lock. A call of `withLock` is then `running` until its callback has ended. Other
  * calls are `holding` until their lock is released or lost.
  *
- * `close` refuses waiting calls, releases the locks of holding calls, and waits for the rest. Work that is still finishing
- * may need further locks, so the calls of running callbacks and of workers are never refused. A worker can make such a call
- * after `close` has returned. The engine then connects again, and closes when no call is left.
+ * `close` refuses waiting calls, releases the locks of holding calls, and waits for the rest. A callback that is still
+ * finishing may need further locks, so its calls are never refused.
+ *
+ * The calls of a worker's running code and of its candidates are left alone. `close` does not wait for them either, because
+ * they may last until the worker stops. If that code ends without releasing a lock, the lock is released then. A worker can
+ * also make a call after `close` has returned. The engine then connects again, and closes when no call is left.
  *
  * If a callback outlasts `drainTimeoutMs`, its signal fires and its renewals stop. Its lock is not released, so the callback
  * has the rest of its lease to react.
@@ -14,7 +17,7 @@
 
 import { setMaxListeners } from 'node:events'
 import { AsyncVariable } from '../../core/diagnostics/async-variable.ts'
-import { isRunByWorker } from '../../core/diagnostics/channels.ts'
+import { WorkerCode, workerCode } from '../../core/diagnostics/worker-code.ts'
 import { HoldfastError } from '../../core/errors/errors.ts'
 import { type Deferred, deferred } from '../../core/time/deferred.ts'
 import { after } from '../../core/time/timer.ts'
@@ -23,7 +26,8 @@ import type { KeptLock, LockKeeper } from './renewal.ts'
 interface Call {
   /** The running callbacks that have led to this call. */
   readonly callers: readonly Call[]
-  readonly isRefusable: boolean
+  /** The worker's code that has made this call. */
+  readonly code: WorkerCode | undefined
   /** Ends the wait for the lock. */
   readonly refusal: AbortController
   state: 'waiting' | 'running' | 'holding'
@@ -42,8 +46,8 @@ const callbacks = new AsyncVariable<readonly Call[]>()
 export class OpenCalls {
   readonly #keeper: LockKeeper
   readonly #calls = new Set<Call>()
-  /** The locks of leaders. Their candidates campaign until their worker stops, so `close` does not wait for them. */
-  readonly #terms = new Set<KeptLock>()
+  /** The code whose calls are closed when it ends. */
+  readonly #watched = new WeakSet<WorkerCode>()
   /** Most calls share this controller, because creating a signal is expensive. */
   readonly #sharedRefusal = new AbortController()
   #isClosed = false
@@ -74,43 +78,56 @@ export class OpenCalls {
     } finally {
       call.state = 'holding'
       await lock[Symbol.asyncDispose]()
-      if (this.#isClosed) await release([...this.#calls].filter(({ callers }) => callers.includes(call)))
+      if (this.#isClosed && !isOfRunningCode(call))
+        await release([...this.#calls].filter(({ callers }) => callers.includes(call)))
       this.#end(call)
     }
   }
 
+  /** Like `hold`, for a candidate. It always releases its own lock, so it counts as code that never ends. */
   async campaign(request: RequestLock, signal: AbortSignal | undefined): Promise<KeptLock | undefined> {
-    const lock = await request(signal)
-    if (lock === undefined) return undefined
-    this.#terms.add(lock)
-    lock.onEnded = () => this.#terms.delete(lock)
-    return lock
+    return this.#request(this.#begin(signal, new WorkerCode()), request, signal, 'holding')
   }
 
   async close(drainTimeoutMs: number): Promise<void> {
     const own = this.#runningCallbacks()
     for (const call of own) call.isClosing = true
-    const calls = [...this.#calls]
+    // A job that calls `close` gives up its own locks, but not those of other jobs.
+    const calls = [...this.#calls].filter(
+      (call) => !isOfRunningCode(call) || call.code === workerCode().get(),
+    )
     this.#isClosed = true
-    for (const call of calls) if (call.isRefusable) this.#refuse(call)
+    for (const call of calls) if (isRefusable(call)) this.#refuse(call)
+    for (const { code } of this.#calls) this.#closeCallsAfter(code)
 
     const timeout = after(this.#keeper.engine.clock, drainTimeoutMs, () => this.#abandon(calls))
     void Promise.all(calls.map(endOf)).then(() => timeout.cancel())
     // A callback must not wait for itself, nor for a call that may be waiting for it.
     const awaited =
       own.length === 0 ? calls : calls.filter((call) => call.state === 'running' && !call.isClosing)
-    await Promise.all([release(calls), this.#endTerms(), ...awaited.map(endOf)])
+    await Promise.all([release(calls), ...awaited.map(endOf)])
     await this.#closeEngineIfUnused()
   }
 
-  #begin(signal: AbortSignal | undefined): Call {
+  #closeCallsAfter(code: WorkerCode | undefined): void {
+    if (code === undefined || this.#watched.has(code)) return
+    this.#watched.add(code)
+    code.onEnded(() => {
+      const left = [...this.#calls].filter((call) => call.code === code)
+      for (const call of left) if (isRefusable(call)) this.#refuse(call)
+      void release(left)
+    })
+  }
+
+  #begin(signal: AbortSignal | undefined, code = workerCode().get()): Call {
     const callers = this.#runningCallbacks()
-    const isRefusable = callers.length === 0 && !isRunByWorker()
-    if (this.#isClosed && isRefusable) throw this.#closedError()
+    const mayBeRefused = isRefusable({ callers, code })
+    if (this.#isClosed && mayBeRefused) throw this.#closedError()
+    if (this.#isClosed) this.#closeCallsAfter(code)
     if (this.#engineClosed !== undefined) this.#keeper.engine.reopen?.()
     this.#engineClosed = undefined
-    const refusal = isRefusable && signal === undefined ? this.#sharedRefusal : new AbortController()
-    const call: Call = { callers, isRefusable, refusal, state: 'waiting' }
+    const refusal = mayBeRefused && signal === undefined ? this.#sharedRefusal : new AbortController()
+    const call: Call = { callers, code, refusal, state: 'waiting' }
     this.#calls.add(call)
     return call
   }
@@ -176,16 +193,12 @@ export class OpenCalls {
 
   #closeEngineIfUnused(): Promise<void> | undefined {
     if (this.#calls.size > 0) return undefined
-    this.#engineClosed ??= this.#endTerms().then(() => {
+    this.#engineClosed ??= Promise.resolve().then(() => {
       if (this.#calls.size > 0) return undefined
       this.#keeper.leaseDeadlines.clear()
       return this.#keeper.engine.close()
     })
     return this.#engineClosed
-  }
-
-  #endTerms(): Promise<unknown> {
-    return Promise.all([...this.#terms].map((lock) => lock[Symbol.asyncDispose]()))
   }
 
   #runningCallbacks(): Call[] {
@@ -199,6 +212,14 @@ export class OpenCalls {
       remedy: 'close the locks after the last request that needs them',
     })
   }
+}
+
+function isOfRunningCode({ code }: Pick<Call, 'code'>): boolean {
+  return code !== undefined && !code.hasEnded
+}
+
+function isRefusable(call: Pick<Call, 'callers' | 'code'>): boolean {
+  return call.callers.length === 0 && !isOfRunningCode(call)
 }
 
 /** Releases the locks of those holding calls that no running callback has made. */

@@ -8,8 +8,8 @@
 
 import { channel } from 'node:diagnostics_channel'
 import { inEmptyContext } from './async-context.ts'
-import { AsyncVariable } from './async-variable.ts'
 import type { ChannelCalls, ContextChange } from './channel-calls.ts'
+import { WorkerCode, workerCode } from './worker-code.ts'
 
 /**
  * Lets a built-in subscriber wrap a traced call: the subscriber sets `event[AROUND]` to its wrapper function.
@@ -123,21 +123,10 @@ export function asBackgroundWork<T>(run: () => T): T {
 
 /** Runs an application callback in an empty async context, and turns tracing back on for the callback. */
 export function asApplicationWork<T>(run: () => T, message?: ContextChange['message']): T {
-  return inEmptyContext(() => workers().run(true, changeContext, { owner: 'application', message }, run)) as T
-}
-
-/** True in the application's code that a worker runs: jobs, sagas, handlers and leaders. */
-export function isRunByWorker(): boolean {
-  return workers().get() === true
-}
-
-const WORKERS = Symbol.for('holdfast.context.workers')
-
-/** All copies of Holdfast in a process share this context. */
-function workers(): AsyncVariable<true> {
-  const shared = globalThis as Record<symbol, AsyncVariable<true>>
-  shared[WORKERS] ??= new AsyncVariable()
-  return shared[WORKERS]
+  const code = new WorkerCode()
+  return code.track(() =>
+    inEmptyContext(() => workerCode().run(code, changeContext, { owner: 'application', message }, run)),
+  ) as T
 }
 
 function changeContext<T>(change: ContextChange, run: () => T): T {

@@ -1,6 +1,7 @@
 /** Connects the store's transactions to the objects that the application's callbacks receive. */
 
 import { types } from 'node:util'
+import { trackWorkerCode } from '../../core/diagnostics/worker-code.ts'
 import { HoldfastError } from '../../core/errors/errors.ts'
 import { checkArguments } from '../../core/validation/arguments.ts'
 import type { Store, Transaction } from '../store.ts'
@@ -18,7 +19,7 @@ export function applicationTx<Tx>(tx: Transaction): Tx {
 
 /** Runs the application's code, which works in `txs`, and notes when it has returned. See transaction/late-undo.ts. */
 export async function callApplication<T>(txs: readonly Transaction[], code: () => T): Promise<Awaited<T>> {
-  const result = await code()
+  const result = await trackWorkerCode(code)
   for (const tx of txs as readonly (Transaction & Scope)[]) tx.hasCallbackReturned = true
   checkHasRun(result)
   return result

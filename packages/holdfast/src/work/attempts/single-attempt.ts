@@ -2,6 +2,7 @@ import type { AsyncVariable } from '../../core/diagnostics/async-variable.ts'
 import { channels } from '../../core/diagnostics/channels.ts'
 import { failpoint } from '../../core/diagnostics/failpoint.ts'
 import type { Log } from '../../core/diagnostics/log.ts'
+import { trackWorkerCode } from '../../core/diagnostics/worker-code.ts'
 import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
 import { copyData } from '../../core/validation/copy-data.ts'
 import { runningAttempt } from '../../participant/repeated-calls.ts'
@@ -273,7 +274,7 @@ export class SingleAttempt<T> {
         running.state = 'failed'
         reject(error)
       }
-      runningStep.run(running, work, this).then((value) => {
+      trackWorkerCode(() => runningStep.run(running, work, this)).then((value) => {
         running.state = 'succeeded'
         resolve(value)
       }, fail)

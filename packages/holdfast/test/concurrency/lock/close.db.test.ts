@@ -124,16 +124,89 @@ describe.each(inThisRun(storeKinds))('locks.close on %s', (kind) => {
     expect(locked.sort()).toEqual(names)
   })
 
-  it('ends the term of a leader, which campaigns again', async () => {
+  type Work = () => Promise<void>
+  async function holding(request: Promise<AsyncDisposable | undefined>, work: Work): Promise<void> {
+    await using _lock = await request
+    await work()
+  }
+
+  it('leaves a job its lock, however the job has acquired it', async () => {
+    const ways: ((work: Work) => Promise<void>)[] = [
+      (work) => holding(locks.acquire('a'), work),
+      (work) => holding(locks.tryAcquire('b'), work),
+      (work) => holding(locks.acquire(['c', 'd']), work),
+      (work) => holding(locks.acquireShared('e'), work),
+      (work) => holding(locks.acquirePermit('f', { permits: 1 }), work),
+      (work) => locks.withLock('g', work),
+    ]
+    const gate = deferred<void>()
+    let entered = 0
+    function work(): Promise<void> {
+      entered += 1
+      return gate.promise
+    }
+    const job = db.hf.job('import', () => Promise.all(ways.map((way) => way(work))))
+    const closing = db.hf.job('close', () => locks.close({ drainTimeoutMs: 1 }))
+    const worker = db.hf.worker([job, closing])
+    await worker.start()
+    await job.start(db.hf, undefined)
+    await until(() => entered === ways.length)
+    await locks.close({ drainTimeoutMs: 1 })
+    await (await closing.start(db.hf, undefined)).result()
+    const held = await staying.list()
+    gate.resolve()
+    await worker.stop()
+    expect(held.map(({ name }) => name).sort()).toEqual([...'abcdefg'])
+    expect(await staying.list()).toEqual([])
+  })
+
+  it('releases the locks that a job never releases, but only after its function has ended', async () => {
+    const [entered, gate] = [deferred<void>(), deferred<void>()]
+    const ended = db.hf.job('ended', async () => void (await locks.acquire('ended')))
+    const slow = db.hf.job('slow', async () => {
+      await locks.acquire('before close')
+      entered.resolve()
+      await gate.promise
+      await locks.acquire('after close')
+      await staying.acquire('done')
+    })
+    const worker = db.hf.worker([ended, slow])
+    await worker.start()
+    await (await ended.start(db.hf, undefined)).result()
+    await slow.start(db.hf, undefined)
+    await entered.promise
+    await worker.stop({ drainTimeoutMs: 1 })
+    await locks.close()
+    const held = await staying.list()
+    gate.resolve()
+    expect(held).toMatchObject([{ name: 'before close' }])
+    await expect.poll(() => staying.list()).toMatchObject([{ name: 'done' }])
+  })
+
+  it('releases the locks of the job that calls it', async () => {
+    const job = db.hf.job('import', async () => {
+      await locks.acquire('import')
+      await locks.close()
+      return isHeld('import')
+    })
+    const handle = await job.start(db.hf, undefined)
+    await db.hf.worker([job]).drain()
+    expect(await handle.result()).toBe(false)
+  })
+
+  it('leaves a leader its term until its worker stops', async () => {
     const terms: AbortSignal[] = []
     const lead = ({ signal }: { signal: AbortSignal }) => {
       terms.push(signal)
       return new Promise<void>((resolve) => signal.addEventListener('abort', () => resolve()))
     }
-    await db.hf.worker([defineLeader(db.hf, 'leader', lead, { locks })]).start()
+    const worker = db.hf.worker([defineLeader(db.hf, 'leader', lead, { locks })])
+    await worker.start()
     await until(() => terms.length === 1)
     await locks.close()
-    expect(terms[0]?.aborted).toBe(true)
-    await until(() => terms.length === 2)
+    expect(terms[0]?.aborted).toBe(false)
+    expect(await staying.list()).toHaveLength(1)
+    await worker.stop()
+    expect(await staying.list()).toEqual([])
   })
 })
