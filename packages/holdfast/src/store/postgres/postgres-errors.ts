@@ -180,8 +180,12 @@ export function translatePostgresError(error: unknown, phase: RequestPhase, pool
       return new HoldfastError('SCHEMA_VERSION_MISMATCH', { table: missing, found: 0 }, { cause: error })
   }
   const make = code === undefined ? undefined : (TABLE[code] ?? TABLE[code.slice(0, 2)])
+  const known = make?.(pgError, phase)
+  // No statement has run yet. The proxies of hosted databases refuse a login with XX000, for example.
+  if (phase === 'connect' && !isHoldfastError(known, 'STORE_UNAVAILABLE'))
+    return unavailable(`or its proxy refused the login: ${errorText(error)}`)(pgError, phase)
   return (
-    make?.(pgError, phase) ??
+    known ??
     new HoldfastError(
       'STATEMENT_FAILED',
       { sqlState: code, hint: textWithoutValues(pgError) },

@@ -253,3 +253,13 @@ describe('the error table of PostgreSQL', () => {
     })
   })
 })
+
+it('reports a refused login as unavailability, whatever its SQLSTATE', async () => {
+  const error = await failed(login((url) => url.searchParams.set('options', '-c no_such_setting=1')))
+  expect(error).toMatchObject({ ...UNAVAILABLE, message: expect.stringContaining('no_such_setting') })
+  for (const code of ['XX000', '42501']) {
+    const refusal = Object.assign(new Error('no more clients'), { severity: 'FATAL', code })
+    expect(translatePostgresError(refusal, 'connect')).toMatchObject(UNAVAILABLE)
+    expect(translatePostgresError(refusal, 'statement')).toMatchObject({ code: 'STATEMENT_FAILED' })
+  }
+})
