@@ -254,7 +254,8 @@ const storeErrors = {
       if (isEmptied)
         return (
           "Holdfast's tables exist, but holdfast_schema was emptied; in tests, call reset(hf, { database }) of holdfast/testing, " +
-          "and leave Holdfast's tables out of your own cleanup; elsewhere, restore that table from a backup"
+          "and leave Holdfast's tables out of your own cleanup; if all of them are empty, as after pg_dump --schema-only, " +
+          `drop Holdfast's schema ("holdfast" by default) and migrate; otherwise, restore that table from a backup`
         )
       const which = table === undefined || table === 'schema' ? '' : ` of "${table}"`
       if (found === 0) return `Holdfast's tables${which} do not exist; run "holdfast migrate"`
@@ -776,7 +777,8 @@ const workErrors = {
     message: (d: { readonly calls: readonly string[] }) =>
       `the saga has returned without the outcome of "${d.calls.slice(0, 5).join('", "')}"` +
       `${d.calls.length > 5 ? ` and ${d.calls.length - 5} more` : ''}; await each call, give one up with s.race, ` +
-      'and run several with s.all or Promise.allSettled',
+      'and run several with s.all or Promise.allSettled; for this saga, run "holdfast sagas skip" to give up ' +
+      'the call, or "holdfast sagas compensate" to undo the saga',
     cause:
       'The function has returned while a step, a message or a child was open. The code may have forgotten the call or given it up, so the saga is stuck.',
     remedy:
