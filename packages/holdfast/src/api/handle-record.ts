@@ -20,6 +20,10 @@ export interface ClientRecord {
    * `holdfast-id` takes precedence, unless another program has changed the record's key or value.
    */
   readonly id?: string | undefined
+  /**
+   * Omit it if your client has no keys. Null means that the record's key is empty, so a record that Holdfast has
+   * sent with a key would count as changed, and its repeat as a new event.
+   */
   readonly key?: string | Uint8Array | null | undefined
   readonly value: string | Uint8Array | null
   readonly headers?: Readonly<Record<string, unknown>> | undefined
