@@ -3,8 +3,8 @@ import { readdirSync, readFileSync } from 'node:fs'
 import { fileURLToPath } from 'node:url'
 import { defaultExclude, defineConfig, type TestProjectInlineConfiguration } from 'vitest/config'
 import { BaseSequencer, type Reporter, type TestSpecification } from 'vitest/node'
-import { compiledSources } from './test/support/compiled-sources.ts'
 import { WORKERS } from './test/support/each-file/workers.ts'
+import { compiledSources } from './test/support/packages/compiled-sources.ts'
 import { LONG_TEST_MS, LONG_WAIT_MS } from './test/support/time/limits.ts'
 
 type Options = NonNullable<TestProjectInlineConfiguration['test']>

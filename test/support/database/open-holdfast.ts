@@ -1,9 +1,10 @@
-import { type Holdfast, holdfast, type OwnTransaction, type UrlOptions } from 'holdfast'
+import { type Holdfast, holdfast, type OwnTransaction } from 'holdfast'
 import {
   assembleHoldfast,
   HoldfastOptions,
   resolveHoldfastOptions,
 } from '../../../packages/holdfast/src/api/holdfast.ts'
+import type { UrlOptions } from '../../../packages/holdfast/src/api/open-url.ts'
 import { PostgresEngine } from '../../../packages/holdfast/src/store/postgres/postgres-engine.ts'
 import { ReusableDatabase } from './reusable-database.ts'
 

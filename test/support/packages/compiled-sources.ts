@@ -8,7 +8,7 @@ import { fileURLToPath, pathToFileURL } from 'node:url'
 import { transform, version } from 'esbuild'
 import type { Plugin } from 'vitest/config'
 
-const root = fileURLToPath(new URL('../..', import.meta.url))
+const root = fileURLToPath(new URL('../../..', import.meta.url))
 /** Vitest leaves the modules under node_modules to Node. */
 const CACHE = join(root, 'node_modules/.cache/holdfast-sources')
 const FOLDERS = ['holdfast', 'devtools'].map((name) => join(root, 'packages', name, 'src'))
