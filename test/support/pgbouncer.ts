@@ -5,13 +5,13 @@ import { freePorts, isListening } from './ports.ts'
 import { findBinary, launch, type Server, shared } from './servers.ts'
 
 /**
- * Starts PgBouncer in transaction mode in front of the PostgreSQL test server. Each transaction may run on a
+ * Starts PgBouncer in front of the PostgreSQL test server. In transaction mode, each transaction may run on a
  * different connection, so clients cannot rely on session locks, settings or prepared statements.
  */
-export async function pgbouncerServer(): Promise<Server> {
+export async function pgbouncerServer(mode: 'transaction' | 'session' = 'transaction'): Promise<Server> {
   const binary = findBinary('pgbouncer', ['/usr/sbin'])
   if (binary === undefined) return { missing: 'pgbouncer is not installed' }
-  return shared('pgbouncer', async (folder) => {
+  return shared(`pgbouncer-${mode}`, async (folder) => {
     const [port = 0] = await freePorts(1)
     const { hostname, port: serverPort, username, password } = new URL(inject('postgresUrl'))
     const settings = {
@@ -20,7 +20,7 @@ export async function pgbouncerServer(): Promise<Server> {
       unix_socket_dir: '',
       auth_type: 'trust',
       auth_file: join(folder, 'users.txt'),
-      pool_mode: 'transaction',
+      pool_mode: mode,
       default_pool_size: 6,
       max_client_conn: 1_000,
       ignore_startup_parameters: 'extra_float_digits',

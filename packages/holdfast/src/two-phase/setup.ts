@@ -1,5 +1,5 @@
 import { HoldfastError, isHoldfastError } from '../core/errors/errors.ts'
-import type { Store } from '../store/store.ts'
+import type { PreparedTransactions, Store } from '../store/store.ts'
 import { requireSchema } from '../store/transaction/schema-check.ts'
 import { ensureLogId } from './decision-log.ts'
 
@@ -38,7 +38,7 @@ export async function checkCanPrepare(name: string, store: Store): Promise<boole
   let obstacles: string[]
   try {
     const limits = { timeoutMs: CHECK_TIMEOUT_MS }
-    obstacles = await store.prepared.obstacles(limits)
+    obstacles = [...(await sharedObstacles(store.prepared))]
     await requireSchema(store, limits).catch((error: unknown) => {
       if (!isHoldfastError(error, 'SCHEMA_VERSION_MISMATCH') || error.details.found !== 0) throw error
       obstacles.push(
@@ -53,4 +53,15 @@ export async function checkCanPrepare(name: string, store: Store): Promise<boole
   const problems = obstacles.map((obstacle) => `participant "${name}": ${obstacle}`)
   if (problems.length > 0) throw new HoldfastError('TWO_PHASE_SETUP', { problems })
   return true
+}
+
+const checks = new WeakMap<PreparedTransactions, Promise<readonly string[]>>()
+
+/** Concurrent first calls share one check. It needs two connections, which they would take from each other. */
+function sharedObstacles(prepared: PreparedTransactions): Promise<readonly string[]> {
+  const check =
+    checks.get(prepared) ??
+    prepared.obstacles({ timeoutMs: CHECK_TIMEOUT_MS }).finally(() => checks.delete(prepared))
+  checks.set(prepared, check)
+  return check
 }

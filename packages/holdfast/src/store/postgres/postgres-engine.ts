@@ -70,7 +70,7 @@ export class PostgresEngine implements Engine {
     this.pool = pool
     this.#options = { prepare, proxy: watchForProxy(pool) }
     this.#urgent = urgentConnections(pool)
-    this.prepared = postgresPrepared(pool, this.#urgent)
+    this.prepared = postgresPrepared(this.#urgent)
     const max = pool.options?.max ?? 0
     if (max >= POOL_WITH_RESERVE && !permitsOfPool.has(pool))
       permitsOfPool.set(pool, new PrioritySemaphore(max - 1))

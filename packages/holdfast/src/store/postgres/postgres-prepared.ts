@@ -2,19 +2,25 @@ import { expiryOf } from '../engine/deadline.ts'
 import type { PreparedEngine } from '../engine/engine.ts'
 import type { PreparedEnd, PreparedListing } from '../store.ts'
 import { awaitReply, isLateReply } from '../transaction/await-reply.ts'
-import type { PgClientLike, PgPoolLike, PgResultLike } from './postgres-client.ts'
+import type { PgClientLike, PgResultLike } from './postgres-client.ts'
 import { DATABASE_ID, SERVER_RUN } from './postgres-dialect.ts'
 import { translatePostgresError } from './postgres-errors.ts'
 import type { UrgentConnections } from './postgres-urgent.ts'
 
-/** How long proxy detection waits for a second connection. A pool of size 1 never provides one. */
+/** How long proxy detection waits for a second connection. */
 const SECOND_CONNECTION_MS = 1_000
+/** A busy proxy can return the same server process by chance, so proxy detection samples this often. */
+const PROXY_ROUNDS = 10
+const PROXY_REPLY_MS = 5_000
+
+const POOLED =
+  'the server is behind a proxy that pools by transaction: connect to the server itself, or to a proxy that pools by session'
 
 /**
  * Implements prepared transactions on PostgreSQL. The whole pool might be blocked by the locks of a prepared
  * transaction, so these calls can use an extra connection (see postgres-urgent.ts).
  */
-export function postgresPrepared(pool: PgPoolLike, urgent: UrgentConnections): PreparedEngine {
+export function postgresPrepared(urgent: UrgentConnections): PreparedEngine {
   const withClient = async <T>(
     signal: AbortSignal,
     use: (client: PgClientLike) => Promise<T>,
@@ -57,7 +63,7 @@ export function postgresPrepared(pool: PgPoolLike, urgent: UrgentConnections): P
     obstacles: (signal) =>
       withClient(signal, async (client) => [
         ...(await limitObstacles(client)),
-        ...(await proxyObstacles(client, pool)),
+        ...((await poolsByTransaction(client, () => urgent.connect(expiryOf(signal)))) ? [POOLED] : []),
       ]),
   }
 }
@@ -141,34 +147,41 @@ async function limitObstacles(client: PgClientLike): Promise<string[]> {
  * Detects a proxy that pools by transaction. Such a proxy could send COMMIT PREPARED or session settings to
  * the wrong server.
  *
- * The test reads the server's process id, opens a transaction on a second connection, and reads the id again.
- * If the id has changed, a proxy is switching connections.
+ * With session pooling, each client keeps a server process to itself. So the proxy pools by transaction if a second
+ * client gets the process of the first, or if the process of the first changes. An idle proxy shows the former,
+ * because it reuses its last connection, and a busy proxy shows the latter.
  */
-async function proxyObstacles(client: PgClientLike, pool: PgPoolLike): Promise<string[]> {
+async function poolsByTransaction(
+  client: PgClientLike,
+  connect: () => Promise<PgClientLike>,
+): Promise<boolean> {
   const first = await backend(client)
-  if (client.processID === undefined || client.processID === first) return []
-  const connecting = pool.connect()
-  const other = await awaitReply(SECOND_CONNECTION_MS, connecting).catch((error: unknown) => {
-    if (!isLateReply(error)) throw error
-  })
-  if (other === undefined) {
-    connecting.then((late) => late.release()).catch(() => {})
-    return []
-  }
+  if (client.processID === undefined || client.processID === first) return false
+  const other = await secondClient(connect())
+  let isBroken = true
   try {
-    await other.query('begin')
-    await backend(other)
-    const second = await backend(client)
-    await other.query('rollback')
-    other.release()
-    if (second === first) return []
+    let isShared = false
+    for (let round = 0; round < PROXY_ROUNDS && !isShared; round++) {
+      const second = other && (await awaitReply(PROXY_REPLY_MS, backend(other)))
+      isShared = second === first || (await backend(client)) !== first
+    }
+    isBroken = false
+    return isShared
+  } finally {
+    other?.release(isBroken)
+  }
+}
+
+/** Returns undefined if the pool, or a proxy that pools by session, has no second connection to give. */
+async function secondClient(connecting: Promise<PgClientLike>): Promise<PgClientLike | undefined> {
+  try {
+    await awaitReply(SECOND_CONNECTION_MS, connecting.then(backend))
+    return await connecting
   } catch (error) {
-    other.release(true)
+    connecting.then((late) => late.release(true)).catch(() => {})
+    if (isLateReply(error)) return undefined
     throw error
   }
-  return [
-    'the server is behind a proxy that pools by transaction: connect to the server itself, or to a proxy that pools by session',
-  ]
 }
 
 async function backend(client: PgClientLike): Promise<number> {
