@@ -92,6 +92,7 @@ export interface RecordReplica<Tx, C extends Collections> {
   /**
    * Locks the record, calls `change` once with its value and writes the result. If the record does not exist, the
    * value is undefined. With a schema, `change` receives and returns an input of the schema, so no transform applies twice.
+   * The value includes stored fields that the schema does not declare. Spread it, so that the fields of newer members survive.
    *
    * For a `Mergeable`, `change` receives the state, which is never undefined, and the name of the writer. Holdfast chooses
    * that name, so that no two changes get the same number, also after a restore.

@@ -204,7 +204,8 @@ async function warnOfUnreadable(
   const undeclared = changes.find(({ record }) => !collections.has(record.collection))?.record.collection
   if (undeclared !== undefined)
     log.warn(
-      'received records of a collection that this member has not declared; check its spelling, or deploy code that declares it',
+      'received records of a collection that this member has not declared; check its spelling, or deploy code that declares it. ' +
+        'Records that arrive before that deploy have no change events, so copy them with replica.list() before you start a consumer',
       { collection: undeclared },
     )
   const failures: (RecordId & { error: unknown })[] = []

@@ -17,7 +17,7 @@ type Question<Kind> = Extract<PeerRequest, { ask: Kind }>
  * @throws CONFIG_INVALID unless the sender is another member of the same set
  */
 export async function servePeer(replica: LocalReplica, json: unknown): Promise<object> {
-  const { id, set, members } = replica.options
+  const { id, set, members, log } = replica.options
   const question = await decodeQuestion(json)
   const { from } = question
   checkArguments(
@@ -27,8 +27,14 @@ export async function servePeer(replica: LocalReplica, json: unknown): Promise<o
         `of set "${question.set}"; peers must have the same set and different ids`,
     members.includes(from) || `"${from}" is not a member; add it to the option members of replica "${id}"`,
   )
-  await replica.claimStore()
-  return { replica: id, ...(await answer(replica, question)) }
+  try {
+    await replica.claimStore()
+    return { replica: id, ...(await answer(replica, question)) }
+  } catch (error) {
+    // The peer only learns the error's code.
+    log.warn('could not answer the request of a peer', { replica: id, peer: from, error })
+    throw error
+  }
 }
 
 async function answer(replica: LocalReplica, question: PeerRequest): Promise<PeerAnswer<PeerRequest['ask']>> {

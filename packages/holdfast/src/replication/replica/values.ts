@@ -35,6 +35,14 @@ export async function encodeValue(
   return json
 }
 
+interface UpdateInput {
+  readonly input: unknown
+  /** With a schema, the stored JSON that `input` was read from. Undefined if a merge has computed a new value. */
+  readonly source: unknown
+  /** With a schema, the stored JSON of the other versions that the merge function has received. */
+  readonly siblings: readonly unknown[]
+}
+
 /**
  * Returns the value that `update` changes: an input of the schema, because the result is stored as an input.
  *
@@ -42,18 +50,23 @@ export async function encodeValue(
  * coercions. Otherwise a transform would apply twice, so the stored input is returned.
  * @throws REPLICA_SIBLINGS if no single input stands for all versions; the errors of `readValue`
  */
-export async function readInput(collection: Collection, state: RecordState): Promise<unknown> {
+export async function readInput(collection: Collection, state: RecordState): Promise<UpdateInput> {
   const { name, merge, schema } = collection
   const { exists, value, values, versions } = await readValue(collection, state)
   if (values.length > 1)
     throw new HoldfastError('REPLICA_SIBLINGS', { collection: name, siblings: values.length })
-  if (schema === undefined || !exists) return value
+  if (schema === undefined || !exists) return { input: value, source: undefined, siblings: [] }
+  const all = versionsOf(state, merge)
+  const isSource = (version: RecordVersion) => !version.deleted && isDeepStrictEqual(version.value, value)
+  const chosen = merge === 'last-writer-wins' ? latest(all) : all[versions.findIndex(isSource)]
+  const others = merge === 'last-writer-wins' ? [] : all.filter((version) => version !== chosen)
+  const stored = { source: chosen?.value, siblings: others.map((version) => version.value) }
   const isUnchanged = async () =>
     isDeepStrictEqual(await checkSchema(name, schema, structuredClone(value)), value)
-  if (await isUnchanged().catch(() => false)) return value
-  const source = versions.findIndex((version) => !version.deleted && isDeepStrictEqual(version.value, value))
-  if (source < 0) throw new HoldfastError('REPLICA_SIBLINGS', { collection: name, siblings: versions.length })
-  return versionsOf(state, merge)[source]?.value
+  if (await isUnchanged().catch(() => false)) return { input: value, ...stored }
+  if (chosen === undefined)
+    throw new HoldfastError('REPLICA_SIBLINGS', { collection: name, siblings: versions.length })
+  return { input: chosen.value, ...stored }
 }
 
 /** @throws PAYLOAD_INVALID if a version that the policy needs is invalid here; REPLICA_MERGE_FAILED */

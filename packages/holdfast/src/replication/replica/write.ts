@@ -31,7 +31,8 @@ import {
   recordState,
   writeRecord,
 } from './record-state.ts'
-import { encodeValue, readInput, readValue, withoutUnreadable } from './values.ts'
+import { changeKeepingUnknown, warnOfReplacedFields } from './unknown-fields/unknown-fields.ts'
+import { encodeValue, readValue, withoutUnreadable } from './values.ts'
 import { memberOf, nameWriter } from './writer-name.ts'
 
 export const WriteOptions = v.object({
@@ -102,6 +103,12 @@ export async function putRecord(
       value === undefined ? undefined : { json: await encodeValue(collection, value, maxPayloadBytes) }
     const writer = await writerFor(tx, id, collection)
     planned = await plan(replica, tx, collection, { local, seen, writer, value: encoded })
+    if (encoded !== undefined)
+      await warnOfReplacedFields(replica.options, collection, {
+        before: local,
+        after: planned.after,
+        ...encoded,
+      })
     return planned.after
   })
   return planned && announce(replica, tx, write, before, planned)
@@ -121,12 +128,10 @@ export async function updateRecord(
   const before = await changeRecordOnce(tx, record, async (local) => {
     const writer = await writerFor(tx, id, collection)
     const readable = given.onUnreadable === 'replace' ? await withoutUnreadable(collection, local) : local
-    const { value, stored } = isMergeable(merge)
+    const changeInput = async (input: unknown) => returned(await change(input as never, undefined as never))
+    const { json, stored } = isMergeable(merge)
       ? await changeMergeable(collection, merge, { local: readable, writer }, change)
-      : {
-          value: returned(await change((await readInput(collection, readable)) as never, undefined as never)),
-        }
-    const json = await encodeValue(collection, value, Number.POSITIVE_INFINITY)
+      : { json: await changeKeepingUnknown(replica.options, collection, readable, changeInput) }
     checkRecordSize(replica.options, record, json, stored)
     planned = await plan(replica, tx, collection, {
       local,
@@ -149,7 +154,7 @@ async function changeMergeable<S>(
   kind: Mergeable<S>,
   { local, writer }: { local: RecordState; writer: ReplicaId },
   change: ChangeValue,
-): Promise<{ value: S; stored: StoredState }> {
+): Promise<{ json: unknown; stored: StoredState }> {
   // Each call decodes the state again, because a function may change its argument.
   const read = async (): Promise<S> => {
     const { exists, value } = await readValue(collection, local)
@@ -159,7 +164,7 @@ async function changeMergeable<S>(
   using loan = lend('replica.update', kind, await read(), writer)
   const changed = loan.accept(returned(await change(loan.state as never, writer as never)) as S)
   return {
-    value: kind.merge(stored, changed),
+    json: await encodeValue(collection, kind.merge(stored, changed), Number.POSITIVE_INFINITY),
     stored: {
       json: kind.encode(stored),
       writers: local.context.size,

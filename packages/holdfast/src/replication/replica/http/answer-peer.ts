@@ -6,6 +6,7 @@ import { PEER_MESSAGE_BYTES_MAX } from '../peer-link.ts'
 /**
  * Handles the POST request that `httpPeer` sends. An invalid request results in an error status, not in an
  * exception. A caller can read and change every record, so protect the endpoint with your own authentication.
+ * If the status is 503, the replica has logged the cause. Let the route accept bodies of up to 64 MiB.
  * @throws CONFIG_INVALID if `replica` is not a replica or `body` is not a string (stringify a parsed body)
  * @example
  * ```ts

@@ -1,0 +1,122 @@
+/**
+ * A member with newer code can store fields that this member's schema strips. `update` passes these *unknown fields*
+ * to the application's function, and stores those that the function returns.
+ *
+ * A returned field is recognized by its name and value, not by its path, because its object may have moved to another
+ * position, list or key. Any other undeclared field comes from the caller, and is stripped as usual.
+ */
+import { isDeepStrictEqual } from 'node:util'
+import { canonicalJson } from '../../../core/validation/json.ts'
+import { checkSchema } from '../../../core/validation/standard-schema.ts'
+import type { Collection } from '../collection.ts'
+import { latest, versionsOf } from '../policy.ts'
+import type { RecordState } from '../record-state.ts'
+import type { ResolvedReplica } from '../replica-options.ts'
+import { encodeValue, readInput } from '../values.ts'
+import { type Field, fillMissing, missingIn } from './missing-fields.ts'
+
+/** Calls `change` with the record's value, and returns the JSON to store. */
+export async function changeKeepingUnknown(
+  options: ResolvedReplica,
+  collection: Collection,
+  state: RecordState,
+  change: (input: unknown) => Promise<unknown>,
+): Promise<unknown> {
+  const encode = (value: unknown) => encodeValue(collection, value, Number.POSITIVE_INFINITY)
+  const { input, source, siblings } = await readInput(collection, state)
+  if (collection.schema === undefined) return encode(await change(input))
+
+  const unknown = await strippedFields(collection, source)
+  const identities = new Set(unknown.map(identityOf))
+  const byPath = new Map(unknown.map(({ path, value }) => [path, value]))
+  const names = new Set(unknown.map(({ name }) => name))
+  const lost: Field[] = []
+  const whole = fillMissing(input, structuredClone(source), (field) => {
+    if (identities.has(identityOf(field))) return field.value
+    // If the schema renames fields, its old names cannot be told from unknown fields.
+    lost.push(field)
+    return undefined
+  })
+
+  const changed = await change(whole)
+  const overwritten = new Set<string>()
+  const json = fillMissing(await encode(changed), JSON.parse(JSON.stringify(changed)), (field) => {
+    if (!names.has(field.name)) return undefined
+    if (identities.has(identityOf(field))) return field.value
+    overwritten.add(field.name)
+    return field.path === undefined ? undefined : byPath.get(field.path)
+  })
+
+  lost.push(...unknown.filter(({ name }) => overwritten.has(name)))
+  for (const sibling of siblings) lost.push(...(await strippedFields(collection, sibling)))
+  warnUnlessKept(options, collection, lost, json)
+  return json
+}
+
+/** Warns if a `put` of `json`, which has led from `before` to `after`, has replaced unknown fields. */
+export async function warnOfReplacedFields(
+  options: ResolvedReplica,
+  collection: Collection,
+  { before, after, json }: { before: RecordState; after: RecordState; json: unknown },
+): Promise<void> {
+  const { schema, merge } = collection
+  if (schema === undefined || warned.has(collection)) return
+  const alive = before.alive.filter(
+    (dot) => !after.alive.some(({ replica, count }) => replica === dot.replica && count === dot.count),
+  )
+  const replaced =
+    merge === 'last-writer-wins'
+      ? [latest(versionsOf(before, merge))]
+      : versionsOf({ ...before, alive }, merge)
+  const fields = await Promise.all(replaced.map((version) => strippedFields(collection, version?.value)))
+  warnUnlessKept(options, collection, fields.flat(), json)
+}
+
+const warned = new WeakSet<Collection>()
+
+function warnUnlessKept(
+  { log }: ResolvedReplica,
+  collection: Collection,
+  fields: readonly Field[],
+  json: unknown,
+): void {
+  if (fields.length === 0 || warned.has(collection)) return
+  const kept = new Set(identitiesIn(json))
+  const lost = new Set(fields.filter((field) => !kept.has(identityOf(field))).map(({ name }) => name))
+  if (lost.size === 0) return
+  warned.add(collection)
+  log.warn(
+    "a write has removed fields that this member's schema does not declare; " +
+      'if newer code needs them, use a schema that keeps unknown fields, such as z.looseObject',
+    { collection: collection.name, fields: [...lost].sort() },
+  )
+}
+
+/** Returns the fields of a stored value that a write of this member would strip. */
+async function strippedFields(collection: Collection, stored: unknown): Promise<Field[]> {
+  const { name, schema } = collection
+  if (schema === undefined || stored === undefined) return []
+  const parse = () => checkSchema(name, schema, structuredClone(stored))
+  try {
+    const output = await parse()
+    if (missingIn(output, stored).length === 0) return []
+    // A write strips fields only if the output stays the same, so fill in defaults such as a random id first.
+    const isStable = isDeepStrictEqual(output, await parse())
+    const input = isStable ? stored : fillMissing(stored, output, ({ value }) => value)
+    return missingIn(await encodeValue(collection, input, Number.POSITIVE_INFINITY), stored)
+  } catch {
+    return [] // `put` may replace a value that this member cannot read
+  }
+}
+
+function identityOf({ name, value }: Omit<Field, 'path'>): string {
+  return canonicalJson([name, value])
+}
+
+function identitiesIn(json: unknown): string[] {
+  if (typeof json !== 'object' || json === null) return []
+  return Object.entries(json).flatMap(([name, value]) => [
+    identityOf({ name, value }),
+    ...identitiesIn(value),
+  ])
+}

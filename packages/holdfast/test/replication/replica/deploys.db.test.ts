@@ -1,0 +1,141 @@
+/** The office has deployed new code, and the shop still runs last week's. */
+import { type CollectionOptions, handlePeerRequest } from 'holdfast/replica'
+import * as v from 'valibot'
+import { expect, it } from 'vitest'
+import { z } from 'zod'
+import type { Foreign } from '#support/foreign'
+import { openMember } from './http-member.ts'
+
+const members = ['office', 'shop']
+const Dish = z.object({ name: z.string() })
+const Guest = z.object({
+  visits: z.number(),
+  home: z.object({ city: z.string() }),
+  ordered: z.array(Dish),
+  served: z.array(Dish),
+})
+const [soup, tea] = [
+  { name: 'soup', note: 'hot' },
+  { name: 'tea', note: 'green' },
+]
+const ada = {
+  visits: 0,
+  allergy: ['nuts'],
+  home: { city: 'Porto', floor: 2 },
+  ordered: [soup, tea],
+  served: [],
+}
+const visit = (guest: Foreign) => ({ ...guest, visits: guest.visits + 1 })
+
+async function openBoth(schema: Foreign = Guest, merge: CollectionOptions['merge'] = 'last-writer-wins') {
+  const office = await openMember('sqlite', { id: 'office', members, collections: { guest: { merge } } })
+  const shop = await openMember('sqlite', { id: 'shop', members, collections: { guest: { merge, schema } } })
+  for (const key of ['ada', 'bob']) await office.put('guest', key, ada)
+  await shop.pull(office)
+  /** Updates the record at the shop, and returns what the office then reads. */
+  async function update(change: (guest: Foreign) => unknown): Promise<unknown> {
+    await shop.replica.update(shop.hf, 'guest', 'ada', change)
+    await shop.pull(office)
+    return (await office.replica.get('guest', 'ada')).value
+  }
+  return { office, shop, update }
+}
+
+it.for<[string, unknown]>([
+  ['z.object', Guest],
+  ['a frozen output', Guest.readonly()],
+  ['a transform', Guest.extend({ visits: z.number().transform((visits) => visits * 2) })],
+  ['a random default', Guest.extend({ id: z.string().default(() => crypto.randomUUID()) })],
+  ['v.object', v.object({ visits: v.number() })],
+])('an update keeps the fields that its member does not know, with %s', async ([, schema]) => {
+  const { shop, update } = await openBoth(schema)
+  const updated = await update((guest) => ({ ...visit(guest), password: 'undeclared' }))
+  expect(updated).toMatchObject({ ...ada, visits: 1 })
+  expect(updated).not.toHaveProperty('password')
+  expect((await shop.replica.get('guest', 'ada')).value).not.toHaveProperty('allergy')
+  expect(shop.warnings).toEqual([])
+})
+
+it.for<[string, (guest: Foreign) => unknown, object]>([
+  ['clones the value', (guest) => structuredClone(guest), {}],
+  [
+    'reverses a list',
+    (guest) => ({ ...guest, ordered: guest.ordered.toReversed() }),
+    { ordered: [tea, soup] },
+  ],
+  [
+    'moves an item to another list',
+    (guest) => ({ ...guest, served: [{ ...guest.ordered.shift(), name: 'stew' }] }),
+    { ordered: [tea], served: [{ ...soup, name: 'stew' }] },
+  ],
+  [
+    'adds an item with an undeclared field',
+    (guest) => ({ ...guest, ordered: [{ name: 'pie', note: 'undeclared' }, ...guest.ordered] }),
+    { ordered: [{ name: 'pie' }, soup, tea] },
+  ],
+  ['overwrites an unknown field', (guest) => ({ ...guest, allergy: 'undeclared' }), {}],
+  ['builds a new object', (guest) => ({ ...guest, home: { city: 'Graz' } }), { home: { city: 'Graz' } }],
+])('unknown fields stay with their object if the function %s', async ([, change, changed]) => {
+  const { shop, update } = await openBoth()
+  expect(await update(change)).toEqual({ ...ada, ...changed })
+  expect(shop.warnings).toEqual([])
+})
+
+it('keeps unknown fields with their items if the schema sorts a list', async () => {
+  const ordered = z.array(Dish).transform((dishes) => dishes.toSorted((a, b) => b.name.localeCompare(a.name)))
+  const { update } = await openBoth(Guest.extend({ ordered }))
+  expect(await update(visit)).toEqual({ ...ada, visits: 1, ordered: [tea, soup] })
+})
+
+it('warns if an update overwrites an unknown field of a list item', async () => {
+  const { shop, update } = await openBoth()
+  const updated = await update((guest) => ({ ...guest, ordered: [{ ...guest.ordered[0], note: 'cold' }] }))
+  expect(updated).toEqual({ ...ada, ordered: [{ name: 'soup' }] })
+  expect(shop.warnings).toEqual([expect.stringContaining('"fields":["note"]')])
+})
+
+it('warns once per collection if a put loses unknown fields', async () => {
+  const { shop } = await openBoth()
+  await shop.put('guest', 'new', ada)
+  await shop.put('guest', 'new', ada)
+  expect(shop.warnings).toEqual([])
+  for (const key of ['ada', 'bob']) await shop.put('guest', key, (await shop.replica.get('guest', key)).value)
+  expect(shop.warnings).toEqual([expect.stringMatching(/"guest".*"fields":\["allergy","floor","note"\]/)])
+  expect(shop.warnings[0]).not.toContain('nuts')
+})
+
+it('warns if an update over merged siblings loses unknown fields', async () => {
+  const { office, shop, update } = await openBoth(Guest, ([first]) => ({ ...first?.value, visits: 7 }))
+  await office.replica.update(office.hf, 'guest', 'ada', visit)
+  await update(visit)
+  expect(shop.warnings).toEqual([])
+  await update(visit)
+  expect(shop.warnings).toEqual([expect.stringContaining('allergy')])
+})
+
+it('keeps the unknown fields of the last writer, if the siblings differ only in them', async () => {
+  const { office, shop, update } = await openBoth()
+  await office.put('guest', 'ada', { ...ada, allergy: ['milk'] })
+  await update((guest) => guest)
+  expect(await update(visit)).toEqual({ ...ada, visits: 1 })
+  expect(shop.warnings).toEqual([])
+})
+
+it('warns that the records of an undeclared collection get no change events', async () => {
+  const newest = { merge: 'last-writer-wins' } as const
+  const office = await openMember('sqlite', { id: 'office', members, collections: { refund: newest } })
+  const shop = await openMember('sqlite', { id: 'shop', members, collections: { order: newest } })
+  await office.put('refund', 'first', 500)
+  await shop.pull(office)
+  expect(shop.warnings).toEqual([expect.stringMatching(/no change events.*replica\.list.*"refund"/)])
+})
+
+it('logs why it answers a peer with status 503', async () => {
+  const { office, shop } = await openBoth()
+  expect(await handlePeerRequest(office.replica, '{}')).toMatchObject({ status: 400 })
+  expect(office.warnings).toEqual([])
+  await office.hf.close()
+  const { replication } = await shop.start(office)
+  await expect(replication.pull('office')).rejects.toThrow('could not exchange')
+  expect(office.warnings[0]).toMatch(/could not answer.*STORE_CLOSED/)
+})
