@@ -1,5 +1,5 @@
 /**
- * Lets the idle limit travel with the BEGIN that a library sends on a `pg` client, which saves a round trip.
+ * Lets the idle limit and the label travel with the BEGIN that a library sends on a `pg` client, which saves a round trip.
  *
  * A BEGIN is changed only if it is sent in the asynchronous context in which Holdfast opens a transaction, and before
  * the library has called back. The application's own transactions are therefore never changed.
@@ -8,13 +8,15 @@
 import type { EventEmitter } from 'node:events'
 import { AsyncVariable } from '../../core/diagnostics/async-variable.ts'
 import { type DriverCallback, fieldsOf, isStream, textOf } from '../../store/engine/driver-statement.ts'
-import type { IdleLimit } from '../../store/engine/engine.ts'
+import type { IdleLimit, TransactionLabel } from '../../store/engine/engine.ts'
 import { sharedByCopies } from '../../store/engine/shared-by-copies.ts'
 import { originalOf } from '../../store/orm/members.ts'
 import { setIdleLimit } from '../../store/transaction/idle-limit.ts'
+import { setLabel } from '../../store/transaction/label.ts'
 
 export interface Opening {
   readonly idleLimit: IdleLimit
+  readonly label: TransactionLabel | undefined
   /** The clients whose BEGIN has carried the limit. */
   readonly limited: Set<unknown>
   isOver: boolean
@@ -57,7 +59,8 @@ export function carryOnClient(given: unknown): void {
     const [statement, ...rest] = given
     if (opening?.isOver !== false || !isPlainBegin(statement)) return original(client, given)
     opening.limited.add(client)
-    const text = [String(textOf(statement)).replace(';', ''), ...setIdleLimit(opening.idleLimit)].join('; ')
+    const settings = [...setIdleLimit(opening.idleLimit), ...setLabel(opening.label, client)]
+    const text = [String(textOf(statement)).replace(';', ''), ...settings].join('; ')
     const both = typeof statement === 'string' ? text : { ...fieldsOf(statement), text }
     const callback = rest.at(-1)
     if (typeof callback !== 'function')

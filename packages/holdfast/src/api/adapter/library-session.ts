@@ -36,6 +36,7 @@ import { translateSqliteError } from '../../store/sqlite/sqlite-errors.ts'
 import type { PreparedEnd, Row } from '../../store/store.ts'
 import { runAsCallbackOf } from '../../store/transaction/enclosing-scope.ts'
 import { idleLimitColumn, setIdleLimit } from '../../store/transaction/idle-limit.ts'
+import { labelColumn } from '../../store/transaction/label.ts'
 import { LateUndo, lateUndoError } from '../../store/transaction/late-undo.ts'
 import type { OwnScope } from '../../store/transaction/own-scope.ts'
 import type { Adapter, BuiltInAdapter, OpenTransaction } from './adapter.ts'
@@ -162,12 +163,14 @@ export class LibrarySession<Tx> implements Session {
     const client = (await inContext(() => this.#adapter.clientOf?.(tx))) as PgClientLike | undefined
     const limit = this.#lacksIdleLimit(client, options) ? options.idleLimit : undefined
     carryOnClient(client)
-    const settings = limit === undefined ? MARK : `${MARK}, ${idleLimitColumn(limit)}`
+    const columns = limit === undefined ? [] : [idleLimitColumn(limit)]
+    if (limit !== undefined && options.label !== undefined) columns.push(labelColumn(options.label))
+    const settings = [MARK, ...columns].join(', ')
     this.#identified = server?.recognize(client)
     if (server !== undefined && this.#identified === undefined)
       this.#identified = await server.identify(this, client, settings)
     else if (server === undefined && this.#mark === 'setting') await this.#run(`select ${settings}`)
-    else if (limit !== undefined && options.isSupervised) await this.#run(`select ${idleLimitColumn(limit)}`)
+    else if (limit !== undefined && options.isSupervised) await this.#run(`select ${columns.join(', ')}`)
     // A SELECT would take the snapshot of a request, and one SET has room only for the first setting.
     else if (limit !== undefined) await this.#run(setIdleLimit(limit)[0] as string)
   }
@@ -388,11 +391,11 @@ export class LibrarySession<Tx> implements Session {
 
 function openTransaction<Tx>(
   { adapter, open, leave }: Opener<Tx>,
-  { timeoutMs, isolation, idleLimit }: BeginOptions,
+  { timeoutMs, isolation, idleLimit, label }: BeginOptions,
 ): Promise<Opened<Tx>> {
   const decided = deferred<void>()
   const opened = deferred<Opened<Tx>>()
-  const opening: Opening = { idleLimit, limited: new Set(), isOver: false }
+  const opening: Opening = { idleLimit, label, limited: new Set(), isOver: false }
   let isSettled = false
   const settled = () => {
     isSettled = true

@@ -67,6 +67,13 @@ export interface Library {
 /** The settings of PostgreSQL that limit one transaction. Times are in milliseconds. */
 export type IdleLimit = Readonly<Record<string, number | string>>
 
+/** See `transaction/label.ts`. */
+export interface TransactionLabel {
+  readonly text: string
+  /** The `application_name` of the store's sessions, for a client that has none in its own configuration. */
+  readonly applicationName: string
+}
+
 export interface BeginOptions {
   readonly isolation: Isolation | undefined
   readonly readOnly: boolean
@@ -80,6 +87,7 @@ export interface BeginOptions {
   readonly isSupervised: boolean
   /** How long PostgreSQL lets the transaction be idle (`transaction/idle-limit.ts`), and for Holdfast's own also `NO_JIT`. */
   readonly idleLimit: IdleLimit
+  readonly label?: TransactionLabel | undefined
   /** The time limit that `deadline` enforces. */
   readonly timeoutMs: number
   /** The transaction's deadline. It also ends the wait for a connection or for the write lock. */

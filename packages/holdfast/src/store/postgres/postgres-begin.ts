@@ -1,5 +1,6 @@
 import type { BeginOptions } from '../engine/engine.ts'
 import { setIdleLimit } from '../transaction/idle-limit.ts'
+import { setLabel } from '../transaction/label.ts'
 import type { PgClientLike, PgPoolLike, PgResultLike } from './postgres-client.ts'
 import { type OnProgress, sendTogether } from './postgres-pipeline.ts'
 import type { PgStatement } from './postgres-statements.ts'
@@ -23,13 +24,17 @@ export class DelayedBegin {
   }
   #isSent = false
 
-  constructor(pool: PgPoolLike, client: PgClientLike, { isolation, readOnly, idleLimit }: BeginOptions) {
+  constructor(
+    pool: PgPoolLike,
+    client: PgClientLike,
+    { isolation, readOnly, idleLimit, label }: BeginOptions,
+  ) {
     const level = isolation === undefined ? '' : ` isolation level ${isolation.replace('-', ' ')}`
     this.#pool = pool
     this.#client = client
     this.#control = {
       before: `begin${level}${readOnly ? ' read only' : ''}`,
-      settings: setIdleLimit(idleLimit),
+      settings: [...setIdleLimit(idleLimit), ...setLabel(label, client)],
       after: undefined,
     }
   }

@@ -36,7 +36,7 @@ export interface UncommittedTransaction<T> {
 interface CallbackOptions {
   readonly mode: Pick<
     TransactionOptions,
-    'isolation' | 'readOnly' | 'urgent' | 'application' | 'isSupervised' | 'hasCallback'
+    'isolation' | 'readOnly' | 'urgent' | 'application' | 'isSupervised' | 'hasCallback' | 'label'
   >
   readonly attempt: number
   /** True if the transaction consists of one statement. */
@@ -52,6 +52,7 @@ export async function runCallback<T>(
   work: (tx: OwnScope, session: Session) => Promise<T>,
 ): Promise<UncommittedTransaction<T>> {
   const { isolation, readOnly = false, urgent = false, application = false } = mode
+  const { applicationName = '' } = store.schemaCheck
   const beginning = engine.begin({
     isolation,
     readOnly,
@@ -62,6 +63,7 @@ export async function runCallback<T>(
     idleLimit: application
       ? idleLimitOf(store, deadline.ms)
       : { ...idleLimitOf(store, mode.hasCallback ? deadline.ms : undefined), ...NO_JIT },
+    label: mode.label === undefined ? undefined : { text: mode.label, applicationName },
     timeoutMs: deadline.ms,
     deadline,
     writeLock,

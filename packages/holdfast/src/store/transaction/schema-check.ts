@@ -63,12 +63,14 @@ export function* readSchemaVersion(tx: Transaction, needed = SCHEMA_VERSION): St
         version, readable_from,
         ${onPostgres(HAS_CITUS)} as has_citus,
         ${onPostgres(SESSION_IDLE_LIMIT)} as idle_limit_ms,
-        ${onPostgres(CAN_LIMIT_REPLIES)} as can_limit_replies
+        ${onPostgres(CAN_LIMIT_REPLIES)} as can_limit_replies,
+        ${onPostgres("current_setting('application_name')")} as application_name
       from ${tx.store.table('schema')}`,
   )
   tx.store.schemaCheck.hasCitus = Boolean(row?.has_citus)
   tx.store.schemaCheck.sessionIdleLimitMs = Number(row?.idle_limit_ms ?? 0)
   tx.store.schemaCheck.canLimitReplies = Boolean(row?.can_limit_replies)
+  tx.store.schemaCheck.applicationName = String(row?.application_name ?? '')
   const found = Number(row?.version ?? 0)
   const state = stateOf(found, needed, Number(row?.readable_from ?? 0))
   if (row === undefined && (yield* hasTables(tx))) return { found, needed, state, isEmptied: true }
