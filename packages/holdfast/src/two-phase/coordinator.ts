@@ -19,6 +19,8 @@
  * If the log's store is a participant, it does not prepare. The decision is the last statement of its own
  * transaction, which commits after all other branches have prepared (the last resource optimization).
  *
+ * Until the decision, a branch can wait for a lock, so wait-monitor.ts may choose the attempt as the victim of a deadlock.
+ *
  * @see Mohan, Lindsay, Obermarck: "Transaction Management in the R* Distributed Database Management System"
  * (1986), for presumed abort
  */
@@ -41,9 +43,11 @@ import {
   readDecision,
 } from './decision-log.ts'
 import { formatGid, newTransactionId } from './gid.ts'
+import { formatLabel } from './lock-waits.ts'
 import type { ResolvedTwoPhase } from './options.ts'
 import { insertReceipt } from './receipts.ts'
 import type { LogIdentity } from './setup.ts'
+import type { WaitMonitor, WatchedAttempt } from './wait-monitor.ts'
 
 /** The deadline for a commit decision is the transaction's timeout plus this time, by the log's clock. */
 const DECISION_GRACE_MS = 60_000
@@ -63,6 +67,9 @@ export interface NamedStore {
 interface RunContext {
   readonly logStore: Store
   readonly identity: LogIdentity
+  readonly monitor: WaitMonitor
+  /** When the first attempt began. A retry keeps this age, so that it wins deadlocks against newer calls. */
+  readonly calledAtMs: number
   readonly options: ResolvedTwoPhase
   readonly isolation: 'read-committed' | 'repeatable-read' | 'serializable' | undefined
   readonly timeoutMs: number
@@ -81,7 +88,8 @@ export async function runTwoPhase<Result>(
   work: (txs: readonly BegunTransaction[]) => Promise<Result>,
   context: RunContext,
 ): Promise<Result> {
-  const attempt = new TwoPhaseAttempt(context)
+  const attempt = new TwoPhaseAttempt(members, context)
+  const watch = context.monitor.watch(attempt, context.timeoutMs)
   const txs: BegunTransaction[] = []
   try {
     // Acquire connections one at a time, sorted by name. Otherwise two transactions could each hold the last
@@ -93,22 +101,28 @@ export async function runTwoPhase<Result>(
     const result = await attempt.orBranchFailure(callApplication(txs, () => work(txs)))
     await failpoint('two-phase.worked')
     const branches = await attempt.prepareAll()
-    await attempt.decide(branches)
+    await attempt.decide(branches, watch.cancel)
     return result
-  } catch (error) {
+  } catch (thrown) {
+    const error = attempt.explain(thrown)
     await attempt.abort(error)
     throw error
+  } finally {
+    watch.cancel()
   }
 }
 
 /** The branches and the decision of one attempt. */
-class TwoPhaseAttempt {
+class TwoPhaseAttempt implements WatchedAttempt {
+  readonly label: string
+  readonly stores: readonly Store[]
   readonly #context: RunContext
   readonly #id: string
   readonly #begunAtMs: number
   readonly #notAfterMs: number
   readonly #limits: {
     timeoutMs: number
+    label: string
     isolation?: NonNullable<RunContext['isolation']>
     signal?: AbortSignal
   }
@@ -119,14 +133,23 @@ class TwoPhaseAttempt {
   #deciding: Promise<void> | undefined
   /** The database of each prepared branch. Excludes participants that ran no statement. */
   readonly #databases = new Map<string, string>()
+  /** Set if this attempt is the victim of a deadlock. */
+  #deadlock: HoldfastError | undefined
 
-  constructor(context: RunContext) {
+  constructor(members: readonly NamedStore[], context: RunContext) {
     const { logStore, identity, isolation, timeoutMs, attemptOf, signal } = context
     this.#context = context
     this.#id = newTransactionId(attemptOf)
     this.#begunAtMs = Math.floor(logStore.clock.now() + identity.clockDifferenceMs)
     this.#notAfterMs = this.#begunAtMs + timeoutMs + DECISION_GRACE_MS
-    this.#limits = { timeoutMs, ...(isolation && { isolation }), ...(signal && { signal }) }
+    this.label = formatLabel(context.calledAtMs + identity.clockDifferenceMs, this.#id)
+    this.stores = members.map(({ store }) => store)
+    this.#limits = {
+      timeoutMs,
+      label: this.label,
+      ...(isolation && { isolation }),
+      ...(signal && { signal }),
+    }
   }
 
   /** Opens the transaction of one participant. */
@@ -143,6 +166,19 @@ class TwoPhaseAttempt {
   /** Waits for `promise`, but rejects as soon as a branch fails. */
   orBranchFailure<T>(promise: Promise<T>): Promise<T> {
     return Promise.race([promise, this.#failed.promise])
+  }
+
+  /** If the attempt is already preparing or deciding, it fails only if one of its statements is cancelled. */
+  async failAsVictim(cancelWaits: () => Promise<unknown>): Promise<void> {
+    const deadlock = new HoldfastError('DEADLOCK', undefined)
+    this.#deadlock = deadlock
+    await cancelWaits()
+    this.#failed.reject(deadlock)
+  }
+
+  /** Replaces the error of a victim's cancelled statement with DEADLOCK, unless the attempt may have committed. */
+  explain(error: unknown): unknown {
+    return isUnknown(error) ? error : (this.#deadlock ?? error)
   }
 
   /** Rolls back the transactions that are still open, and waits until they have ended. */
@@ -188,6 +224,8 @@ class TwoPhaseAttempt {
 
   /** Waits until all branches have prepared. If one fails, rolls the others back. */
   async prepareAll(): Promise<PreparedWork<void>[]> {
+    // The callback may have caught the error of its cancelled statement.
+    if (this.#deadlock !== undefined) throw this.#deadlock
     this.#worked.resolve()
     const ends = await Promise.allSettled(this.#preparing.map((p) => p.running))
     const branches = ends.flatMap((end) => (end.status === 'fulfilled' ? [end.value] : []))
@@ -210,7 +248,7 @@ class TwoPhaseAttempt {
   }
 
   /** Writes the commit decision, then commits the branches. */
-  async decide(branches: readonly PreparedWork<void>[]): Promise<void> {
+  async decide(branches: readonly PreparedWork<void>[], stopWatching: () => void): Promise<void> {
     let hookError: unknown
     try {
       for (const [i, { member }] of this.#preparing.entries()) {
@@ -223,6 +261,9 @@ class TwoPhaseAttempt {
       if (codeOf(error) === 'AFTER_COMMIT_FAILED') hookError = error
       else await this.#handleFailedDecision(error, branches)
     }
+    // The transaction has committed, so no later error may cause a retry.
+    stopWatching()
+    this.#deadlock = undefined
     await branchFailpoint(branches, 'two-phase.decided')
     await this.#commitBranches(branches)
     if (hookError !== undefined) throw hookError

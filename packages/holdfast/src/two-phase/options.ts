@@ -72,6 +72,7 @@ export interface ResolvedTwoPhase {
   readonly name: string
   readonly owner: string
   readonly retentionMs: number
+  readonly recovery?: Pick<RecoveryOptions, 'inDoubtTimeoutMs' | 'timeoutMs'>
   readonly log: Log
 }
 
@@ -136,6 +137,7 @@ export function checkParticipants(
   const names = Object.keys(participants)
   const malformed = names.filter((n) => !PARTICIPANT_NAME.test(n))
   const unable = names.filter((n) => participants[n]?.prepared === undefined && participants[n] !== logStore)
+  const mayLackPool = unable.some((n) => participants[n]?.dialect.name === 'postgres')
   checkArguments(
     subject,
     names.length > 0 || 'participants must name at least one store',
@@ -145,6 +147,7 @@ export function checkParticipants(
       'participants lists the same store under two names',
     unable.length === 0 ||
       `${unable.join(', ')} cannot prepare a transaction; ` +
-        'such a store can take part only as the decision log (the first argument)',
+        'such a store can take part only as the decision log (the first argument)' +
+        (mayLackPool ? '. If it is on a PostgreSQL server, pass the option pool to its holdfast()' : ''),
   )
 }

@@ -74,6 +74,8 @@ export interface RecoverContext {
   readonly ids?: readonly string[] | undefined
   readonly signal: AbortSignal | undefined
   readonly prunes?: boolean
+  /** If set, a transaction is ended only if one of its branches has been prepared for this long. */
+  readonly minAgeMs?: number
 }
 
 /** A prepared transaction of this log, at one participant. */
@@ -187,14 +189,14 @@ class RecoveryPass {
 
   /** Ends the listed branches. Returns when the oldest decided transaction among them began. */
   async endBranches(): Promise<number> {
-    const { logStore, logId, ids } = this.#context
+    const { logStore, logId, ids, minAgeMs = 0 } = this.#context
     const byId = new Map<string, PreparedBranch[]>()
     for (const branch of this.#listing.branches)
       if (ids?.includes(branch.id) ?? true) byId.set(branch.id, [...(byId.get(branch.id) ?? []), branch])
     const filter = { ids: [...byId.keys()], finished: true, limit: byId.size }
     const known = byId.size === 0 ? [] : await listDecisions(logStore, logId, filter, this.#context)
     const decisions = new Map(known.map((row) => [row.id, row.decision]))
-    const open = [...byId.entries()]
+    const open = [...byId.entries()].filter(([, own]) => own.some(({ ageMs }) => ageMs >= minAgeMs))
     const workers = Array.from({ length: Math.min(CONCURRENCY, open.length) }, async () => {
       for (let next = open.shift(); next !== undefined; next = open.shift())
         await this.#recoverTransaction(...next, decisions.get(next[0]))

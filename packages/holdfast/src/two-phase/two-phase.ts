@@ -24,12 +24,14 @@ import {
 } from './options.ts'
 import {
   listPreparedBranches,
+  mayStillDecide,
   type PreparedBranch,
   type RecoverContext,
   type RecoveryReport,
   recover,
 } from './recover.ts'
 import { checkCanPrepare, type LogIdentity, openLog } from './setup.ts'
+import { WaitMonitor } from './wait-monitor.ts'
 
 /** One transaction for each store, in the same order as the stores. */
 export type TransactionsOf<Stores extends readonly unknown[]> = { [I in keyof Stores]: BegunTransaction }
@@ -50,6 +52,9 @@ export interface PreparedBranches {
 
 /** Old decisions are pruned at most once in this interval. */
 const PRUNE_EVERY_MS = 60_000
+
+/** A live coordinator usually ends a prepared branch within milliseconds, so a call leaves younger branches to it. */
+const ABANDONED_MS = 1_000
 
 /**
  * Returns a coordinator for an operator's tool. It never prunes, because the tool may not know all
@@ -75,6 +80,7 @@ export class TwoPhase implements AsyncDisposable {
   readonly #participants: Participants
   readonly #names: ReadonlyMap<Store, string>
   readonly #finisher: DecisionFinisher
+  readonly #monitor: WaitMonitor
   readonly #checked = new Set<string>()
   #opening: Promise<LogIdentity> | undefined
   #pruneAtMs: number
@@ -85,6 +91,12 @@ export class TwoPhase implements AsyncDisposable {
     this.#participants = participants
     this.#names = new Map(Object.entries(participants).map(([name, store]) => [store, name]))
     this.#finisher = new DecisionFinisher(decisionStore, options.log)
+    this.#monitor = new WaitMonitor({
+      logStore: decisionStore,
+      participants: Object.values(participants),
+      log: options.log,
+      recoverAbandoned: (beforeAbort) => this.#recoverAbandoned(beforeAbort),
+    })
     this.#pruneAtMs = mayPrune ? Number.NEGATIVE_INFINITY : Number.POSITIVE_INFINITY
   }
 
@@ -100,6 +112,7 @@ export class TwoPhase implements AsyncDisposable {
     throwIfAborted(signal)
     const { clock } = logStore
     const untilMs = clock.monotonic() + timeoutMs
+    const calledAtMs = clock.now()
     await this.#checkStores(members)
     for (let attempt = 1; ; attempt++) {
       const leftMs = Math.max(1, untilMs - clock.monotonic())
@@ -109,6 +122,8 @@ export class TwoPhase implements AsyncDisposable {
           runTwoPhase(members, (txs) => work(txs as unknown as TransactionsOf<Stores>), {
             logStore,
             identity: await this.#identity(),
+            monitor: this.#monitor,
+            calledAtMs,
             options,
             isolation,
             timeoutMs: leftMs,
@@ -156,6 +171,26 @@ export class TwoPhase implements AsyncDisposable {
     return recover({ ...context, prunes })
   }
 
+  /** Runs a pass for a call that waits behind a prepared branch, in case no worker does. It does not prune. */
+  async #recoverAbandoned(beforeAbort: () => void): Promise<void> {
+    const { name, log, recovery = {} } = this.options
+    const context = this.#context(recovery, (await this.#identity()).id)
+    const { branches } = await listPreparedBranches(context)
+    const old = branches.filter(({ ageMs }) => ageMs >= ABANDONED_MS)
+    if (old.length === 0) return
+    if (!mayStillDecide(old, context.inDoubtTimeoutMs)) beforeAbort()
+    const { committed, rolledBack, pending } = await recover({ ...context, minAgeMs: ABANDONED_MS })
+    if (committed + rolledBack > 0)
+      log.warn(
+        "a call has waited for an abandoned two-phase transaction, and has recovered it; check that a worker lists the coordinator's recovery",
+        { twoPhase: name, committed, rolledBack },
+      )
+    const refused = pending.find(
+      ({ id, error }) => error !== undefined && old.some((branch) => branch.id === id),
+    )
+    if (refused !== undefined) throw refused.error
+  }
+
   async forget(ids: readonly string[]): Promise<number> {
     return markFinished(this.decisionStore, await this.#knownId(), ids, 'forget')
   }
@@ -170,8 +205,9 @@ export class TwoPhase implements AsyncDisposable {
   }
 
   /** Marks this coordinator's decisions as finished now, instead of waiting for the next batch. */
-  close(): Promise<void> {
-    return this.#finisher.flush()
+  async close(): Promise<void> {
+    await this.#monitor.settled()
+    await this.#finisher.flush()
   }
 
   [Symbol.asyncDispose](): Promise<void> {

@@ -13,6 +13,7 @@ import { tempFolder } from '#support/files'
 import type { Foreign } from '#support/foreign'
 import { freshDatabase } from '#support/postgres'
 import { tcpProxy } from '#support/tcp-proxy'
+import { meeting } from '../../two-phase/banks.ts'
 import { type Connected, connect, createTables, freshPlace, hasServer, setups } from './setups.ts'
 
 type Delay = (tx: Foreign) => Promise<void>
@@ -187,7 +188,7 @@ describe.each(setups.filter(hasServer))('$version $name on $driver', (setup) => 
     }
   })
 
-  it('commits and rolls back as a branch of a two-phase commit', async () => {
+  it('commits, rolls back and ends a deadlock as a branch of a two-phase commit', async () => {
     await using elsewhere = await freshPlace(setup)
     await using a = await connect(setup, place.at, 4)
     await using b = await connect(setup, elsewhere.at, 4)
@@ -202,6 +203,25 @@ describe.each(setups.filter(hasServer))('$version $name on $driver', (setup) => 
     await expect(transfer('undone')).rejects.toThrow('undone')
     await transfer('kept')
     expect([await a.marks(), await b.marks()]).toEqual([['kept'], ['kept']])
+
+    // Each transaction now waits for the other's insert, in another database.
+    const sides = { a, b }
+    for (const { read } of [a, b]) await read("create unique index on marks (name) where name = 'contested'")
+    const meet = meeting(2)
+    const insert = (first: 'a' | 'b', second: 'a' | 'b') =>
+      twoPhase.transaction(
+        async (tx) => {
+          await sides[first].mark(tx[first], 'contested')
+          await meet()
+          await sides[second].mark(tx[second], 'contested')
+        },
+        { retry: { maxAttempts: 1 } },
+      )
+    const ends = await Promise.allSettled([insert('a', 'b'), insert('b', 'a')])
+    expect(ends.filter(({ status }) => status === 'rejected')).toMatchObject([
+      { reason: { code: 'DEADLOCK' } },
+    ])
+    expect([await a.marks('contested'), await b.marks('contested')]).toEqual([['contested'], ['contested']])
   })
 })
 
