@@ -339,6 +339,7 @@ const SUBJECTS: readonly Subject[] = [
     open: () => createTwoPhase(hf, { a: hf }),
     rows: {
       transaction: [FN, options()],
+      once: [required({ scope: 's', idempotencyKey: 'k' }, 'input'), FN, options()],
       check: NOTHING,
       recover: [options()],
       forget: [must(['a'], 'an array')],

@@ -22,7 +22,7 @@ it('leads from an empty folder to a recovered transaction', async () => {
     linkPackages(folder.path, 'pg')
     let output = ''
     const blocks = readBlocks(page)
-    expect(blocks.filter(({ info }) => info === 'text')).toHaveLength(4)
+    expect(blocks.filter(({ info }) => info === 'text')).toHaveLength(5)
     for (const { info, text, file } of blocks) {
       if (info === 'js') writeFileSync(folder.file(file ?? ''), text)
       if (info === 'text') expect(output).toBe(`${text}\n`)

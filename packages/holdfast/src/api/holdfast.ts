@@ -31,7 +31,7 @@ import type { JobContext } from '../work/definition/job-context.ts'
 import { type CronOptions, type CronWork, defineCron } from './cron.ts'
 import { type AnyHoldfast, closeAll, INTERNALS, type Internals, type WorkDefinition } from './internals.ts'
 import { defineJob, type JobDefinition, type JobOptions } from './job.ts'
-import { OnceOptions, type OnceRequest, type OnceSettings, once } from './once.ts'
+import { identityOfOnce, OnceOptions, type OnceRequest, type OnceSettings, once } from './once.ts'
 import { defineSaga, type SagaDefinition, type SagaOptions } from './saga.ts'
 import { defineTopic, type Events, type Topic, type TopicDefinition } from './topic.ts'
 import { createWorker, type Worker } from './worker.ts'
@@ -363,9 +363,7 @@ export function assembleHoldfast<Tx>(
       return reportToAttempt(store, committed)
     },
     once: (request, work, given) =>
-      reportToAttempt(store, once(internals, request, work, given), () => [
-        ['once', request.scope ?? '', request.idempotencyKey],
-      ]) as never,
+      reportToAttempt(store, once(internals, request, work, given), () => [identityOfOnce(request)]) as never,
     worker: (definitions, given) => createWorker(internals, definitions, given),
     async migrate() {
       await migrate(store, migrations, ({ state, ...fields }) => {

@@ -72,7 +72,14 @@ export interface DefinedWork {
   /** Only `createShards` reads it. By default, work runs in the store that created it. */
   readonly runsIn?: 'home' | 'every store' | 'store of key'
   /** Other background work. `create` returns it without starting it. */
-  readonly part?: { readonly name: string; create(): Background }
+  readonly part?: {
+    readonly name: string
+    /** The remedy if a worker lists two parts with this name. */
+    readonly howToRename?: string
+    create(): Background
+    /** Does the due work once, for `worker.drain`. Returns false if some is left. */
+    drain?(signal: AbortSignal): Promise<boolean>
+  }
 }
 
 /**

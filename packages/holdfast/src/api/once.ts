@@ -22,8 +22,9 @@ import {
 import { RECORD_RETENTION_MS } from '../primitives/idempotency/tables.ts'
 import { applicationTx, callApplication, refuseNesting } from '../store/orm/application-tx.ts'
 import { sql } from '../store/sql/sql.ts'
-import type { BegunTransaction, TransactionOptions } from '../store/store.ts'
+import type { BegunTransaction, Store, TransactionOptions } from '../store/store.ts'
 import { transactionEntries } from '../store/transaction/transaction-options.ts'
+import type { WriteIdentity } from '../work/attempts/application-function.ts'
 import { runningStep } from '../work/attempts/single-attempt.ts'
 import type { Internals } from './internals.ts'
 
@@ -62,6 +63,20 @@ export type OnceSettings = Pick<TransactionOptions, 'isolation' | 'timeoutMs' | 
 
 const Settings = v.object(transactionEntries satisfies EntriesOf<OnceSettings>)
 
+/** The advice if an idempotency key is used inside a transaction. */
+export const NESTED_KEY = {
+  inTransaction:
+    'use the tx of the enclosing callback, or twoPhase.once to give a two-phase commit an idempotency key',
+}
+
+/**
+ * Runs the transaction that stores the key. Each of its attempts calls `body` with the open transaction, and with a
+ * function that runs the application's work in it.
+ */
+type KeyTransaction<T> = <R>(
+  body: (tx: BegunTransaction, work: () => T | PromiseLike<T>) => Promise<R>,
+) => Promise<R>
+
 /** Implements `hf.once`. */
 export async function once<Tx, T>(
   owner: Internals,
@@ -69,9 +84,17 @@ export async function once<Tx, T>(
   work: (tx: Tx) => T | PromiseLike<T>,
   given: OnceSettings | undefined,
 ): Promise<T> {
-  resolveOptions('hf.once', RequestSchema, request)
+  checkOnce('hf.once', request, work)
+  const settings = resolveOptions('hf.once', Settings, given)
+  refuseNesting('hf.once', owner.store, NESTED_KEY)
+  return callOnce('hf.once', owner, request, work, inStore(owner.store, work, settings))
+}
+
+/** @throws CONFIG_INVALID */
+export function checkOnce(subject: string, request: OnceRequest, work: unknown): void {
+  resolveOptions(subject, RequestSchema, request)
   checkArguments(
-    'hf.once',
+    subject,
     isFunction('the work', work),
     // A missing user id must not select the scope that all callers share.
     !('scope' in request) ||
@@ -79,22 +102,40 @@ export async function once<Tx, T>(
         ? 'scope is undefined or empty; omit it to share keys among all callers'
         : isScope('scope', request.scope)),
   )
-  const settings = resolveOptions('hf.once', Settings, given)
-  refuseNesting('hf.once', owner.store)
-  const forget = noteCall(owner, request, work)
+}
+
+/** Identifies the write of a call for `reportToAttempt`. */
+export function identityOfOnce({ scope = '', idempotencyKey }: OnceRequest): WriteIdentity {
+  return ['once', scope, idempotencyKey]
+}
+
+/** Applies the rules that `hf.once` and `twoPhase.once` share. `transaction` calls `work`. */
+export async function callOnce<T>(
+  subject: string,
+  owner: Internals,
+  request: OnceRequest,
+  work: object,
+  transaction: KeyTransaction<T>,
+): Promise<T> {
+  const forget = noteCall(subject, owner, request, work)
   // The record must still exist when an operator retries the job or the saga that makes this call.
-  const onceRetentionMs = Math.min(FOREVER_MS, owner.onceRetentionMs + (runningStep.get()?.retryMs ?? 0))
+  const retentionMs = Math.min(FOREVER_MS, owner.onceRetentionMs + (runningStep.get()?.retryMs ?? 0))
   try {
-    return (
-      await runOnce({ store: owner.store, onceRetentionMs }, request, work, {
-        ...settings,
-        chosenBy: 'server',
-      })
-    ).result
+    return (await runOnce(request, transaction, { chosenBy: 'server', retentionMs })).result
   } catch (error) {
     forget?.()
     throw error
   }
+}
+
+/** Stores the key and runs `work` in an ordinary transaction. */
+export function inStore<Tx, T>(
+  store: Store,
+  work: (tx: Tx) => T | PromiseLike<T>,
+  settings: OnceSettings,
+): KeyTransaction<T> {
+  const options = { ...settings, application: true, isRecorded: true }
+  return (body) => store.transaction((tx) => body(tx, () => work(applicationTx<Tx>(tx))), options)
 }
 
 /**
@@ -103,12 +144,17 @@ export async function once<Tx, T>(
  * compare.
  * @throws CONFIG_INVALID for any other second call
  */
-function noteCall({ store }: Internals, request: OnceRequest, work: object): (() => void) | undefined {
+function noteCall(
+  subject: string,
+  { store }: Internals,
+  request: OnceRequest,
+  work: object,
+): (() => void) | undefined {
   const attempt = runningStep.get()
   if (attempt === undefined) return undefined
   const { idempotencyKey, scope = '', input } = request
   checkArguments(
-    'hf.once',
+    subject,
     attempt.stepKey !== idempotencyKey ||
       "the step may have used this key, and this call would then be skipped; pass the compensation's own idempotencyKey",
   )
@@ -122,7 +168,7 @@ function noteCall({ store }: Internals, request: OnceRequest, work: object): (()
   }
   const remedy = 'give each call its own scope, or use the transaction of the job or the step'
   checkArguments(
-    'hf.once',
+    subject,
     idempotencyKey === attempt.key
       ? `this attempt has already used its idempotencyKey; ${remedy}`
       : (input !== undefined && calls.get(name) === code) ||
@@ -140,35 +186,31 @@ export function isScope(name: string, scope: unknown): Check {
 const HASH_LENGTH = 43
 
 /**
- * Inserts the key, runs `work` and stores its result, all in one transaction that belongs to this call. An
+ * Inserts the key, runs the work and stores its result, all in one transaction that belongs to this call. An
  * error therefore rolls back the key together with the writes, even if the caller catches it.
  *
  * A concurrent call with the same key waits for the insert. With the key of a client, it fails instead, so
  * that impatient clients cannot occupy all connections.
  * @throws IDEMPOTENCY_KEY_REUSED, IDEMPOTENCY_KEY_IN_USE
  */
-export async function runOnce<Tx, T>(
-  { store, onceRetentionMs: retentionMs }: Pick<Internals, 'store' | 'onceRetentionMs'>,
+export async function runOnce<T>(
   request: OnceRequest,
-  work: (tx: Tx) => T | PromiseLike<T>,
-  { chosenBy, ...settings }: OnceSettings & { readonly chosenBy: keyof typeof ONCE_SCOPES },
+  transaction: KeyTransaction<T>,
+  { chosenBy, retentionMs }: { readonly chosenBy: keyof typeof ONCE_SCOPES; readonly retentionMs: number },
 ): Promise<{ readonly result: T; readonly isReplay: boolean }> {
   const { idempotencyKey: key, scope = '', input } = request
   const hash = hashOf(input)
   const record = { scope: ONCE_SCOPES[chosenBy], id: key, phase: scope, retentionMs }
-  const { stored, isReplay } = await store.transaction(
-    async (tx) => {
-      if (chosenBy === 'client' && (await isRunning(tx, key, scope)))
-        throw new HoldfastError('IDEMPOTENCY_KEY_IN_USE', undefined)
-      const recorded = await writeIdempotencyRecord(tx, record)
-      if (recorded.kind === 'repeated') return { stored: recorded.result ?? '', isReplay: true }
-      const result = await callApplication([tx], () => work(applicationTx<Tx>(tx)))
-      const stored = `${hash} ${encodeResult('result of once', result, MAX_RESULT_BYTES) ?? ''}`
-      storeRecordResult(tx, record, stored)
-      return { stored, isReplay: false }
-    },
-    { ...settings, application: true, isRecorded: true },
-  )
+  const { stored, isReplay } = await transaction(async (tx, work) => {
+    if (chosenBy === 'client' && (await isRunning(tx, key, scope)))
+      throw new HoldfastError('IDEMPOTENCY_KEY_IN_USE', undefined)
+    const recorded = await writeIdempotencyRecord(tx, record)
+    if (recorded.kind === 'repeated') return { stored: recorded.result ?? '', isReplay: true }
+    const result = await callApplication([tx], work)
+    const stored = `${hash} ${encodeResult('result of once', result, MAX_RESULT_BYTES) ?? ''}`
+    storeRecordResult(tx, record, stored)
+    return { stored, isReplay: false }
+  })
   if (stored === ERASED_RESULT) throw new HoldfastError('DATA_ERASED', { subject: 'the work of this key' })
   if (!stored.startsWith(hash)) throw new HoldfastError('IDEMPOTENCY_KEY_REUSED', undefined)
   return { result: decodeResult(stored.slice(HASH_LENGTH + 1) || null) as T, isReplay }

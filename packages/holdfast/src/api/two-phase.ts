@@ -1,9 +1,11 @@
+import type * as v from 'valibot'
 import { checkArguments, isFunction, isObject } from '../core/validation/arguments.ts'
+import type { Stored } from '../core/validation/codec.ts'
 import { resolveOptions } from '../core/validation/option-schemas.ts'
 import { runApplicationCode } from '../primitives/callback/run-application-code.ts'
-import { applicationTx, refuseNesting } from '../store/orm/application-tx.ts'
+import { applicationTx, callApplication, refuseNesting } from '../store/orm/application-tx.ts'
 import type { BegunTransaction, Store } from '../store/store.ts'
-import { backgroundRecovery } from '../two-phase/background-recovery.ts'
+import { backgroundRecovery, drainRecovery } from '../two-phase/background-recovery.ts'
 import type { DecisionFilter, DecisionRow } from '../two-phase/decision-log.ts'
 import {
   type CoordinatorOptions,
@@ -19,8 +21,10 @@ import {
 } from '../two-phase/options.ts'
 import type { RecoveryReport } from '../two-phase/recover.ts'
 import { type PreparedBranches, TwoPhase } from '../two-phase/two-phase.ts'
+import { reportToAttempt } from '../work/attempts/application-function.ts'
 import type { TxOf } from './holdfast.ts'
 import { type AnyHoldfast, INTERNALS, internalsOf, WORK, type WorkDefinition } from './internals.ts'
+import { callOnce, checkOnce, identityOfOnce, type OnceRequest } from './once.ts'
 
 /** The databases that can take part, by name. Recovery depends on the names, so never change them. */
 export type TwoPhaseParticipants = Readonly<Record<string, AnyHoldfast>>
@@ -47,7 +51,7 @@ export interface TwoPhaseCoordinator<P extends TwoPhaseParticipants> {
    * not commit is logged as a warning, and recovery commits it later.
    *
    * The commits are not simultaneous: a reader can see one database change before another. `work` is retried
-   * after a deadlock or a serialization failure, so it must have no other side effects.
+   * after a serialization failure or a deadlock, even one across databases, so it must have no other side effects.
    *
    * @throws TWO_PHASE_SETUP before any transaction starts, for example if a server cannot prepare
    * @throws TWO_PHASE_ABORTED if the decision was not stored
@@ -60,7 +64,36 @@ export interface TwoPhaseCoordinator<P extends TwoPhaseParticipants> {
       readonly only?: readonly Name[]
     },
   ): Promise<T>
-  /** Finishes the transactions of crashed processes. Add it to the list of at least one worker. */
+  /**
+   * Like `transaction`, but commits at most once per idempotency key. A repeated request gets the stored result, and
+   * a concurrent one waits for it. The request, the result and their retention follow the rules of `hf.once`.
+   *
+   * The key commits together with the decision, so the log's database takes part even if `only` or the participants
+   * omit it. If the call throws TWO_PHASE_IN_DOUBT, repeat it with the same key.
+   *
+   * @throws IDEMPOTENCY_KEY_REUSED if the key was used with another `input`
+   * @throws the errors of `transaction`
+   * @example
+   * ```ts
+   * const both = createTwoPhase(shop, { shop, bank })
+   * await both.once({ scope: 'ada', idempotencyKey: 'order-17', input: order }, async (tx) => {
+   *   await createOrder(tx.shop, order)
+   *   await debit(tx.bank, order)
+   * })
+   * ```
+   */
+  once<T, Name extends keyof P & string = keyof P & string>(
+    request: OnceRequest,
+    work: (transactions: BranchTransactions<P, Name>) => T | PromiseLike<T>,
+    options?: RunOptions & {
+      /** The participants whose transactions `work` receives. Default: all. */
+      readonly only?: readonly Name[]
+    },
+  ): Promise<Stored<T>>
+  /**
+   * Finishes the transactions of crashed processes. Add it to the list of at least one worker. Without it, such a
+   * transaction stays half committed until another call waits for its locks.
+   */
   readonly recovery: WorkDefinition
   /**
    * Checks the configuration of the log and all participants. The first transaction does this too, but a call
@@ -80,6 +113,14 @@ export interface TwoPhaseCoordinator<P extends TwoPhaseParticipants> {
   decisions(filter?: DecisionFilter): Promise<DecisionRow[]>
   /** Lists this log's prepared branches in all participants. */
   prepared(options?: Pick<RecoverOptions, 'timeoutMs' | 'signal'>): Promise<PreparedBranches>
+}
+
+/** The usual advice, to use the enclosing transaction, would commit the other databases separately. */
+const NESTED = {
+  inTransaction:
+    'a two-phase commit cannot join it. For an idempotency key, call twoPhase.once outside any transaction. ' +
+    'From a handler, start a saga that calls s.twoPhase',
+  inSaga: 'use s.twoPhase',
 }
 
 /**
@@ -111,15 +152,15 @@ export function createTwoPhase<const P extends TwoPhaseParticipants>(
   const stores = Object.fromEntries(
     Object.entries(participants).map(([name, one]) => [name, internalsOf(subject, one).store]),
   )
-  const { recovery, ...settings } = resolveOptions(subject, CoordinatorSchema, options)
+  const settings = resolveOptions(subject, CoordinatorSchema, options)
   checkParticipants(subject, stores, owner.store)
   const engine = new TwoPhase(owner.store, stores, { ...settings, log: owner.log })
   owner.closers.add(() => engine.close())
 
-  function select(names: readonly string[] = Object.keys(stores)) {
+  function select(names: readonly string[] = Object.keys(stores), caller = 'twoPhase.transaction') {
     const isSome = Array.isArray(names) && names.length > 0 && new Set(names).size === names.length
     checkArguments(
-      'twoPhase.transaction',
+      caller,
       (isSome && names.every((name) => Object.hasOwn(stores, name))) ||
         `only must list some of the participants, each once: ${Object.keys(stores).join(', ')}`,
     )
@@ -130,24 +171,51 @@ export function createTwoPhase<const P extends TwoPhaseParticipants>(
     }
   }
 
+  function run<T>(
+    stores: readonly Store[],
+    limits: Omit<v.InferOutput<typeof RunSchema>, 'only'>,
+    work: (open: readonly BegunTransaction[]) => T | PromiseLike<T>,
+  ): Promise<T> {
+    // Like `hf.transaction`, this is the application's own work, and needs no turn.
+    return runApplicationCode({ turns: [], timeoutMs: limits.timeoutMs }, ({ call }) =>
+      engine.run(stores, (open) => call(open, () => work(open)), limits),
+    )
+  }
+
+  async function once(request: OnceRequest, work: (transactions: never) => unknown, given: unknown) {
+    const subject = 'twoPhase.once'
+    checkOnce(subject, request, work)
+    const { only, ...limits } = resolveOptions(subject, RunSchema, given)
+    const { stores, named } = select(only, subject)
+    const withLog = [...new Set([...stores, owner.store])]
+    for (const store of withLog) refuseNesting(subject, store, NESTED)
+    return callOnce(subject, owner, request, work, (body) =>
+      run(withLog, limits, (open) => {
+        const inLog = open[withLog.indexOf(owner.store)] as BegunTransaction
+        return body(inLog, () => callApplication(open, () => work(named(open.slice(0, stores.length)))))
+      }),
+    )
+  }
+
   return {
     [INTERNALS]: { engine, select },
     async transaction(work, given) {
       checkArguments('twoPhase.transaction', isFunction('the work', work))
       const { only, ...limits } = resolveOptions('twoPhase.transaction', RunSchema, given)
       const { stores, named } = select(only)
-      for (const store of stores) refuseNesting('twoPhase.transaction', store)
-      // Like `hf.transaction`, this is the application's own work, and needs no turn.
-      return runApplicationCode({ turns: [], timeoutMs: limits.timeoutMs }, ({ call }) =>
-        engine.run(stores, (open) => call(open, () => work(named(open))), limits),
-      )
+      for (const store of stores) refuseNesting('twoPhase.transaction', store, NESTED)
+      return run(stores, limits, (open) => work(named(open)))
     },
+    once: (request, work, given) =>
+      reportToAttempt(owner.store, once(request, work, given), () => [identityOfOnce(request)]) as never,
     recovery: {
       [WORK]: {
         owner,
         part: {
           name: `two-phase recovery ${settings.name}`,
-          create: () => backgroundRecovery(engine, recovery),
+          howToRename: 'if these are two coordinators, pass a different option name to each createTwoPhase',
+          create: () => backgroundRecovery(engine, settings.recovery),
+          drain: (signal) => drainRecovery(engine, signal),
         },
       },
     },

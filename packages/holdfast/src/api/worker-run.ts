@@ -175,6 +175,11 @@ export class WorkerRun {
     const first = this.#tolerate(orAbort(cleanUpFor(timeoutMs * CLEANUP_SHARE), late), late)
     await orAbort(first, AbortSignal.timeout(Math.ceil(timeoutMs * CLEANUP_SHARE))).catch(() => {})
     this.#firstBatch.resolve()
+    const passes = Promise.all(this.#all.map(({ part }) => part?.drain?.(late) ?? true))
+    const havePassed = orAbort(passes, late).then(
+      (ends) => ends.every(Boolean),
+      () => false,
+    )
     const isIdle = await this.#untilIdle(startMs + timeoutMs, idleMs, signal)
     // Work that has finished may have freed further rows.
     const isClean = (await first) && (this.#all.length === 0 || this.#staysIdle)
@@ -187,7 +192,7 @@ export class WorkerRun {
         orAbort(recordDrain(this.#owner.store, scopesOf(this.#owner, this.#all)), last),
         last,
       )
-    return isIdle
+    return isIdle && (await havePassed)
   }
 
   /** Housekeeping must not keep a drain from its work. The drain itself reports a wrong schema version. */

@@ -50,7 +50,7 @@ export interface Worker {
   /**
    * Does all work that is due, deletes expired rows, and then resolves. Use it in tests and serverless
    * functions. If the worker is not running, it starts for this call and stops afterwards. Its leaders do not
-   * run then.
+   * run then. The `recovery` of a two-phase commit runs one pass.
    *
    * Due work includes the ticks of schedules, and retries and sleeps that end within one second. Work with a
    * longer delay is left for later. Holdfast cannot ask an external broker whether it is empty, so it waits
@@ -165,7 +165,8 @@ function checkDefinitions(owner: Internals, definitions: readonly WorkDefinition
     'hf.worker',
     ...all.flatMap((work, i): Check[] => [
       work.owner === owner || `${names[i]} belongs to another holdfast()`,
-      names.indexOf(names[i] as string) === i || `${names[i]} is listed twice`,
+      names.indexOf(names[i] as string) === i ||
+        [`${names[i]} is listed twice`, work.part?.howToRename].filter(Boolean).join('; '),
       all.every(
         ({ definition: resolved }) =>
           resolved === work.definition || resolved?.name !== work.definition?.name,

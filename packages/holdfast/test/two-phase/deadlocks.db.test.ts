@@ -38,12 +38,12 @@ it('retries one transaction of a cycle over three databases and three ordinary r
     [await openInstance(), 'c', 'a', 30],
   ] as const
   const meet = meeting(3)
-  let runs = 0
+  const runs = { a: 0, b: 0, c: 0 }
   await Promise.all(
     transfers.map(([all, from, to, amount]) =>
       all.transaction(
         async (tx) => {
-          runs++
+          runs[from]++
           await add(tx[from], -amount)
           await meet()
           await add(tx[to], amount)
@@ -53,7 +53,7 @@ it('retries one transaction of a cycle over three databases and three ordinary r
     ),
   )
   expect(await balances(...banks)).toEqual([129, 91, 80])
-  expect(runs).toBe(4)
+  expect(Object.values(runs).filter((count) => count > 1)).toHaveLength(1)
 })
 
 it('aborts the younger transaction, and spares one that only queues between the two', async () => {

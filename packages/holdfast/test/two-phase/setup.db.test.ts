@@ -1,6 +1,9 @@
 /** An unusable configuration is rejected at start-up, and the error names the remedy. */
 
+import { holdfast } from 'holdfast/postgres-js'
+import { createTwoPhase } from 'holdfast/two-phase'
 import pg from 'pg'
+import postgresJs from 'postgres'
 import { expect, it } from 'vitest'
 import { tempFolder } from '#support/files'
 import { twoPhaseOn } from '#support/on-store'
@@ -100,4 +103,9 @@ it('suggests "holdfast migrate" if the tables are missing', async () => {
     code: 'SCHEMA_VERSION_MISMATCH',
     message: expect.stringMatching(/holdfast migrate/),
   })
+})
+
+it("names the option pool if a participant's library needs it", () => {
+  const [log, bank] = [holdfast(postgresJs()), holdfast(postgresJs())]
+  expect(() => createTwoPhase(log, { bank })).toThrow(/bank cannot prepare.*option pool/)
 })

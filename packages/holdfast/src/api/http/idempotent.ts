@@ -14,7 +14,7 @@ import { refuseNesting } from '../../store/orm/application-tx.ts'
 import { isolation } from '../../store/transaction/transaction-options.ts'
 import type { Holdfast } from '../holdfast.ts'
 import { internalsOf } from '../internals.ts'
-import { isScope, type OnceSettings, runOnce } from '../once.ts'
+import { inStore, isScope, NESTED_KEY, type OnceSettings, runOnce } from '../once.ts'
 import { isMalformedBody, problem, withWatchedParsers } from './client-errors.ts'
 import { fingerprintOf } from './request-fingerprint.ts'
 
@@ -107,7 +107,7 @@ export function idempotent<Tx, Context = AnyContext>(
         ? isScope('the result of scope()', owner)
         : 'scope must return the owner of the request',
     )
-    refuseNesting('idempotent', internals.store)
+    refuseNesting('idempotent', internals.store, NESTED_KEY)
     checkArguments('idempotent', isUnread(request))
     const body = await readBody(request, maxPayloadBytes).catch(() => null)
     if (body === null) return problem(400, 'The body of the request is incomplete')
@@ -129,13 +129,9 @@ export function idempotent<Tx, Context = AnyContext>(
       key === null
         ? { result: await hf.transaction(work, settings), isReplay: false }
         : await runOnce(
-            internals,
             { scope: owner, idempotencyKey: key, input: fingerprintOf(request, body) },
-            work,
-            {
-              ...settings,
-              chosenBy: 'client',
-            },
+            inStore(internals.store, work, settings),
+            { chosenBy: 'client', retentionMs: internals.onceRetentionMs },
           )
     const more: [string, string][] = isReplay
       ? [['idempotent-replayed', 'true']]

@@ -116,7 +116,8 @@ const storeErrors = {
     message: () =>
       'deadlock with another transaction; retry the transaction, or lock rows in the same order everywhere',
     cause: 'Two or more transactions waited for locks that the others held.',
-    remedy: '`hf.transaction` retries automatically. Lock rows in the same order everywhere (`orderBy`).',
+    remedy:
+      '`hf.transaction` and two-phase commits retry automatically. Lock rows in the same order everywhere (`orderBy`).',
   },
   STORE_BUSY: {
     outcome: 'not-applied',
@@ -915,7 +916,8 @@ const twoPhaseErrors = {
     message: (d: { readonly id: string }) =>
       `the outcome of two-phase transaction ${d.id} is unknown; recovery finishes it when the decision log is reachable again`,
     cause: 'The decision log became unreachable while the decision was being written.',
-    remedy: 'Wait for recovery. `holdfast two-phase show ID` shows the decision.',
+    remedy:
+      'Repeat a call of `twoPhase.once` with the same key. Otherwise wait for recovery: `holdfast two-phase show ID` shows the decision.',
   },
   TWO_PHASE_SETUP: {
     outcome: 'not-applied',

@@ -46,17 +46,25 @@ function isLazyQuery(value: unknown): boolean {
   return has('execute') && (has('toOperationNode') || has('getQuery'))
 }
 
+interface NestingRemedies {
+  readonly inTransaction?: string
+  readonly inSaga?: string
+}
+
 /**
  * A second transaction inside a callback would commit even if the callback's transaction rolls back. Every
  * public write without `tx` passes this check, except for locks and ids, which must outlast a rollback.
  * @throws CONFIG_INVALID inside a callback on the same database, and in the code of a saga outside its steps
  */
-export function refuseNesting(subject: string, store: Store): void {
+export function refuseNesting(subject: string, store: Store, remedies?: NestingRemedies): void {
+  const {
+    inTransaction = 'use the tx of the enclosing callback',
+    inSaga = 'make it in s.transaction or s.step',
+  } = remedies ?? {}
   checkArguments(
     subject,
     enclosingScopes().every((outer) => !isSameDatabase(outer.store, store)) ||
-      'a transaction is already open here; use the tx of the enclosing callback',
-    !isReplayed() ||
-      'the code of a saga runs again after each wait, so this call would repeat; make it in s.transaction or s.step',
+      `a transaction is already open here; ${inTransaction}`,
+    !isReplayed() || `the code of a saga runs again after each wait, so this call would repeat; ${inSaga}`,
   )
 }
