@@ -28,7 +28,8 @@ NAME is one of: ${Object.keys(BENCHES).join(', ')}
 Without a name, runs ${PUBLISHED.join(', ')}, saves bench/results.json and draws the plots.
 With one of these names, --save replaces only its rows in that file, and draws the plots.
 "npm run bench -- plots" only draws the plots from that file.
-Starts a temporary PostgreSQL server unless HOLDFAST_BENCH_POSTGRES_URL is set.`
+Starts a temporary PostgreSQL server unless HOLDFAST_BENCH_POSTGRES_URL is set.
+two-phase also compares with the built checkout at HOLDFAST_BENCH_BASELINE, if that is set.`
 
 const { values, positionals } = readArguments()
 const names = positionals.length === 0 ? PUBLISHED : positionals

@@ -23,7 +23,7 @@ export async function perSecond(
  * Returns the average throughput of each variant. The variants take turns, so that changes in the machine's
  * speed affect them equally.
  */
-async function sampleByTurns(
+export async function sampleByTurns(
   variants: Readonly<Record<string, () => Promise<unknown>>>,
   { clients, turns, durationMs }: { clients: number; turns: number; durationMs: number },
   { metric, unit }: Pick<Sample, 'metric' | 'unit'>,

@@ -5,6 +5,7 @@ import type { Bench } from '../lib/bench.ts'
 import { sampleOneAndMany } from '../lib/clients.ts'
 import { atLeast, pairedRatio, type Sample, toRows } from '../lib/report.ts'
 import { openPool, withDatabase } from '../lib/server.ts'
+import { measureTransfers, transferTargets } from './transfers.ts'
 
 const MOVED = 'insert into moved (id, v) values ($1, $2)'
 
@@ -14,12 +15,14 @@ const MOVED = 'insert into moved (id, v) values ($1, $2)'
  * commits each decision separately and deletes decisions in batches of 100.
  */
 export const bench: Bench = {
-  async run({ serverUrl, rounds, scale, only, progress }) {
+  async run(options) {
+    const { serverUrl, rounds, scale, only, progress } = options
     const samples: Sample[] = []
     for (let round = 1; round <= rounds; round++) {
       await withDatabase(serverUrl, (a) =>
         withDatabase(serverUrl, (b) => withDatabase(serverUrl, (c) => measure(a, b, c, round))),
       )
+      samples.push(...(await measureTransfers(options)))
     }
 
     async function measure(a: string, b: string, c: string, round: number): Promise<void> {
@@ -63,6 +66,7 @@ export const bench: Bench = {
       targets: [
         atLeast('twoPhase.vsControl', ratio('holdfast, log in a participant', 16), 0.85),
         atLeast('twoPhase.vsControl1', ratio('holdfast, log in a participant', 1), 0.85),
+        ...transferTargets(samples),
       ],
     }
   },
