@@ -161,7 +161,6 @@ const ROWS: Readonly<Record<string, Readonly<Record<string, Row>>>> = {
     mergeable: [required({ kind: 'mine', empty: 0, merge: Math.max }, 'empty')],
     multiValue: NOTHING,
     nextDot: [must(VECTOR), text('a')],
-    observedRemoveMap: [must(gCounter)],
     observedRemoveSet: NOTHING,
     sameState: [must(gCounter), must(VECTOR, 'left out'), must(new Map())],
     'gCounter.merge': [must(VECTOR), must(VECTOR)],

@@ -10,10 +10,8 @@ import { createLocks, defineLeader, lockRows } from 'holdfast/lock'
 import {
   createHybridClock,
   createReplica,
-  gCounter,
   lastWriterWins,
   multiValue,
-  observedRemoveMap,
   observedRemoveSet,
 } from 'holdfast/replica'
 import { faultyBroker, memoryBroker } from 'holdfast/testing'
@@ -67,7 +65,7 @@ const STATE_ROWS = (state: unknown, more: Readonly<Record<string, Row>>): Subjec
 const VECTOR = new Map([['a', 1]])
 const STAMP = { wallMs: 1, logical: 0, replica: 'a' }
 const REGISTER = multiValue<number>().empty
-const MAP = observedRemoveMap(gCounter).empty
+const SET = observedRemoveSet<string>().empty
 
 const BROKER_ROWS = {
   publish: BROKER_CALLS,
@@ -173,23 +171,13 @@ const SUBJECTS: readonly Subject[] = [
     }),
   },
   {
-    name: 'mergeable: observed-remove map',
-    open: () => observedRemoveMap(gCounter),
-    rows: STATE_ROWS(MAP, {
-      update: [must(MAP), must('a'), must('k'), FN],
-      remove: [must(MAP), must('a'), must('k')],
-      get: [must(MAP), must('k')],
-      keys: [must(MAP)],
-    }),
-  },
-  {
     name: 'mergeable: observed-remove set',
     open: () => observedRemoveSet<string>(),
-    rows: STATE_ROWS(MAP, {
-      add: [must(MAP), must('a'), ELEMENT],
-      remove: [must(MAP), must('a'), ELEMENT],
-      has: [must(MAP), ELEMENT],
-      elements: [must(MAP)],
+    rows: STATE_ROWS(SET, {
+      add: [must(SET), must('a'), ELEMENT],
+      remove: [must(SET), must('a'), ELEMENT],
+      has: [must(SET), ELEMENT],
+      elements: [must(SET)],
     }),
   },
   {

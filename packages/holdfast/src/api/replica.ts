@@ -98,7 +98,7 @@ export interface RecordReplica<Tx, C extends Collections> {
    * that name, so that no two changes get the same number, also after a restore.
    * @throws REPLICA_SIBLINGS if a `multi-value` record has several values; `get` them, and `put` their merge
    * @throws PAYLOAD_INVALID if this member cannot read the record; `onUnreadable: 'replace'` discards the stored value
-   * @throws CONFIG_INVALID if `change` writes the same record, or returns a counter, set or map that is not
+   * @throws CONFIG_INVALID if `change` writes the same record, or returns a counter or a set that is not
    * derived from its argument
    * @example
    * ```ts

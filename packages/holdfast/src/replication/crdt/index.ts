@@ -7,11 +7,6 @@ export { type LastWriterWins, type LastWriterWinsKind, lastWriterWins } from './
 export { type Mergeable, type MergeableOptions, mergeable, sameState } from './mergeable.ts'
 export { type MultiValue, type MultiValueKind, multiValue } from './multi-value.ts'
 export {
-  type ObservedRemoveMap,
-  type ObservedRemoveMapKind,
-  observedRemoveMap,
-} from './observed-remove-map.ts'
-export {
   type ObservedRemoveSet,
   type ObservedRemoveSetKind,
   observedRemoveSet,

@@ -1,4 +1,4 @@
-/** The live dots of each key of a set or a map. All keys share one context (see live-dots.ts). */
+/** The live dots of each key of a set. All keys share one context (see live-dots.ts). */
 import { HoldfastError } from '../../core/errors/errors.ts'
 import { isName } from '../../core/validation/arguments.ts'
 import { malformedState, readPairs } from './decode.ts'

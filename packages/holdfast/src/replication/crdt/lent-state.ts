@@ -1,9 +1,9 @@
 /**
- * Counters, sets, maps and multi-value registers number their changes per writer. If two changes get the same name
+ * Counters, sets and multi-value registers number their changes per writer. If two changes get the same name
  * and number, a merge drops one of them. That happens if a `change` function passes another name than it was given,
  * or changes another state than it was given, such as the result of an earlier read.
  *
- * `replica.update` and a map's `update` therefore *lend* the state to the function. While the loan lasts, the state
+ * `replica.update` therefore *lends* the state to the function. While the loan lasts, the state
  * and all states that are derived from it are changed under the lender's name, and only they are accepted as the result.
  * A merge is not such a state: its other half may use the same names and numbers for other changes, as another record does.
  */

@@ -1,5 +1,5 @@
 /**
- * The merge rule shared by the multi-value register, the observed-remove set and map, and replicated records.
+ * The merge rule shared by the multi-value register, the observed-remove set, and replicated records.
  *
  * Suppose that replica A holds a value and replica B does not. Either B has not received the value yet, or B
  * has removed it. A union would restore removed values, and an intersection would lose new values.

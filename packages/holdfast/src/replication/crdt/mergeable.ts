@@ -32,7 +32,7 @@ export interface Mergeable<S> {
 }
 
 /** Checks that an argument is a built-in or custom `Mergeable`. */
-export function isMergeableArgument(name: string, kind: unknown): Check {
+function isMergeableArgument(name: string, kind: unknown): Check {
   return hasMethods(name, kind, 'a Mergeable such as gCounter or mergeable(…)', 'merge', 'encode')
 }
 

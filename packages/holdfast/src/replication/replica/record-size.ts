@@ -54,10 +54,7 @@ function remedyFor(stored: StoredState | undefined): string {
   const split = 'split it into several records, or raise maxPayloadBytes'
   const writers = stored === undefined ? 0 : stored.writers + Number(stored.isNewWriter)
   if (writers < 2) return `the value has grown; ${split}`
-  return (
-    `the value keeps the names of ${writers} writers, and a map keeps them in each key that they have changed; ` +
-    `each restart on SQLite adds a name; for a map use one record per key, and otherwise ${split}`
-  )
+  return `the value has grown, and keeps the names of ${writers} writers; ${split}`
 }
 
 function sizeOf(json: unknown): number {

@@ -8,7 +8,6 @@ import {
   type Mergeable,
   mergeable,
   multiValue,
-  observedRemoveMap,
   observedRemoveSet,
   pnCounter,
 } from '../../../src/replication/crdt/index.ts'
@@ -32,8 +31,6 @@ const stamps = fc.record({
 const register = lastWriterWins<string>()
 const siblings = multiValue<string>()
 const set = observedRemoveSet<string>()
-const counters = observedRemoveMap(pnCounter)
-const nested = observedRemoveMap(observedRemoveMap(register))
 const largest = mergeable<number>({ kind: 'largest', empty: 0, merge: Math.max })
 
 const cases = {
@@ -64,26 +61,6 @@ const cases = {
     kind: set,
     operations: fc.tuple(fc.boolean(), few),
     apply: (state, replica, [adds, element]) => (adds ? set.add : set.remove)(state, replica, element),
-  }),
-  'observed-remove map of counters': define({
-    kind: counters,
-    operations: fc.tuple(fc.constantFrom(0, 1, -1), few),
-    apply: (state, replica, [by, key]) =>
-      by === 0
-        ? counters.remove(state, replica, key)
-        : counters.update(state, replica, key, (value) => pnCounter.add(value, replica, by)),
-  }),
-  'observed-remove map of maps of registers': define({
-    kind: nested,
-    operations: fc.tuple(fc.boolean(), few, few, stamps),
-    apply: (state, replica, [removes, outer, inner, stamp]) =>
-      removes
-        ? nested.remove(state, replica, outer)
-        : nested.update(state, replica, outer, (map) =>
-            observedRemoveMap(register).update(map, replica, inner, (value) =>
-              register.write(value, stamp, inner),
-            ),
-          ),
   }),
   'custom: the larger number': define({
     kind: largest,

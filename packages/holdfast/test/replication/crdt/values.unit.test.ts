@@ -4,7 +4,6 @@ import {
   lastWriterWins,
   mergeable,
   multiValue,
-  observedRemoveMap,
   observedRemoveSet,
   pnCounter,
   sameState,
@@ -72,63 +71,6 @@ describe('the observed-remove set', () => {
       context: [0, 1, 2, 3].map((i) => [`replica ${i}`, 1000]),
       entries: [],
     })
-  })
-})
-
-describe('the observed-remove map', () => {
-  const map = observedRemoveMap(pnCounter)
-  const count = (state: typeof map.empty, replica: string, by: number) =>
-    map.update(state, replica, 'votes', (value, writer) => pnCounter.add(value, writer, by))
-  const votes = (state: typeof map.empty) => {
-    const value = map.get(state, 'votes')
-    return value && pnCounter.total(value)
-  }
-
-  it('adds up concurrent increments', () => {
-    const start = count(map.empty, 'a', 5)
-    expect(votes(map.merge(count(start, 'a', 1), count(start, 'b', 2)))).toBe(8n)
-  })
-
-  it('removes a key, but keeps the complete value of a concurrent update', () => {
-    const start = count(map.empty, 'a', 5)
-    const removed = map.remove(start, 'a', 'votes')
-    expect(map.keys(map.merge(removed, start))).toEqual([])
-    expect(votes(map.merge(removed, count(start, 'b', 2)))).toBe(7n)
-  })
-
-  it('adds up a recreated counter and a concurrent update of the old one', () => {
-    const start = count(map.empty, 'a', 5)
-    const again = count(map.remove(start, 'a', 'votes'), 'a', 1)
-    expect(votes(map.merge(again, count(start, 'b', 2)))).toBe(8n)
-  })
-
-  it('does not grow while two replicas take turns, or recreate a key', () => {
-    let state = map.empty
-    for (let i = 0; i < 500; i++)
-      state = count(i === 100 ? map.remove(state, 'a', 'votes') : state, i % 2 ? 'a' : 'b', 1)
-    expect([votes(state), map.get(state, 'votes')?.ups.size, state.entries.get('votes')?.length]).toEqual([
-      400n,
-      2,
-      1,
-    ])
-  })
-
-  it('refuses a value that is not derived from the current value', () => {
-    const reset = () =>
-      map.update(map.empty, 'a', 'votes', (_, writer) => pnCounter.add(pnCounter.empty, writer, 1))
-    expect(reset).toThrow('must return its argument')
-  })
-
-  it('accepts the key __proto__', () => {
-    const state = map.update(map.empty, 'a', '__proto__', (value) => pnCounter.add(value, 'a', 1))
-    const copy = map.decode(JSON.parse(JSON.stringify(map.encode(state))))
-    expect(map.keys(copy)).toEqual(['__proto__'])
-  })
-
-  it.each(['', 'a\0b', '\ud800', 'k'.repeat(1001), 7])('refuses the key %j', (key) => {
-    expect(() => map.update(map.empty, 'a', key as string, (value) => value)).toThrow(
-      expect.objectContaining({ code: 'PAYLOAD_INVALID' }),
-    )
   })
 })
 

@@ -6,7 +6,6 @@ import {
   type Collections,
   createReplica,
   defineCollection,
-  observedRemoveMap,
   observedRemoveSet,
   pnCounter,
   type UpDownCounter,
@@ -73,27 +72,6 @@ describe('a value that merges', () => {
       await hf.transaction((tx) => replica.update(tx, 'likes', 'soup', (count) => like(count, 'app')))
     await a.pull(b)
     expect(total(await b.replica.get('likes', 'soup'))).toBe(2)
-  })
-
-  it('keeps an element of a set that was removed from its map and created again', async () => {
-    const carts = observedRemoveMap(set)
-    const [a, b] = await openBoth({ carts: { merge: carts } })
-    const add = ({ hf, replica }: typeof a, item: string) =>
-      hf.transaction((tx) =>
-        replica.update(tx, 'carts', 'shop', (all, writer) =>
-          carts.update(all, writer, 'ada', (cart) => set.add(cart, writer, item)),
-        ),
-      )
-    await add(a, 'milk')
-    await b.pull(a)
-    await a.hf.transaction((tx) =>
-      a.replica.update(tx, 'carts', 'shop', (all, writer) => carts.remove(all, writer, 'ada')),
-    )
-    await add(a, 'eggs')
-    await add(b, 'bread')
-    await a.pull(b)
-    const { value = carts.empty } = await a.replica.get('carts', 'shop')
-    expect(set.elements(carts.get(value, 'ada') ?? set.empty).toSorted()).toEqual(['bread', 'eggs', 'milk'])
   })
 
   it('can shrink, but not grow, if a merge has made it too large', async () => {

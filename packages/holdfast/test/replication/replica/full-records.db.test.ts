@@ -1,67 +1,36 @@
-/** On SQLite, each restart adds a writer's name to each key of a map that it changes. */
-import { holdfast, silentLog } from 'holdfast'
-import { createReplica, observedRemoveMap, pnCounter } from 'holdfast/replica'
+import { observedRemoveSet } from 'holdfast/replica'
 import { expect, it } from 'vitest'
-import { tempFolder } from '#support/files'
 import { storeKinds } from '#support/stores'
 import { openMember } from './http-member.ts'
 
 const members = ['shop', 'office']
-const sales = observedRemoveMap(pnCounter)
-const collections = { sales: { merge: sales }, sold: { merge: pnCounter } }
-const DISHES = Array.from({ length: 100 }, (_, dish) => `dish-${dish}`)
 
-it('warns days before a map is full, and the full map can be split', async () => {
-  using folder = tempFolder('full')
-  let day = 0
-  const warnings: { day: number; text: string }[] = []
-  const log = {
-    ...silentLog,
-    warn: (...line: unknown[]) => warnings.push({ day, text: JSON.stringify(line) }),
-  }
-  async function restart() {
-    const hf = holdfast(`sqlite:${folder.file('shop.db')}`, { log })
-    await hf.migrate()
-    const replica = createReplica(hf, { id: 'shop', members, collections })
-    return { hf, replica, [Symbol.asyncDispose]: () => hf.close() }
-  }
-  async function sellEachDish(): Promise<void> {
-    await using shop = await restart()
-    await shop.replica.update(shop.hf, 'sales', 'all', (all, writer) =>
-      DISHES.reduce(
-        (map, dish) => sales.update(map, writer, dish, (count, name) => pnCounter.add(count, name, 1)),
-        all,
-      ),
-    )
-  }
-  async function sellUntilRefused(): Promise<never> {
-    for (; day < 60; day++) await sellEachDish()
-    throw new Error('the map has not filled up')
-  }
-
-  const advice = /names of \d+ writers.*one record per key/
-  await expect(sellUntilRefused()).rejects.toMatchObject({
-    code: 'PAYLOAD_INVALID',
-    message: expect.stringMatching(advice),
-  })
-  expect(warnings.map(({ text }) => text)).toEqual([expect.stringMatching(advice)])
-  expect(warnings[0]?.text).toContain('"collection":"sales"')
-  expect(warnings[0]?.day).toBeLessThanOrEqual(day - 5)
-
-  await using shop = await restart()
-  const { hf, replica } = shop
-  await hf.transaction(async (tx) => {
-    await replica.update(tx, 'sales', 'all', async (all, writer) => {
-      for (const dish of sales.keys(all)) {
-        const total = Number(pnCounter.total(sales.get(all, dish) ?? pnCounter.empty))
-        await replica.update(tx, 'sold', dish, (count, name) => pnCounter.add(count, name, total))
-      }
-      return sales.keys(all).reduce((rest, dish) => sales.remove(rest, writer, dish), all)
+it('warns long before a set is full, and the full set can be split', async () => {
+  const set = observedRemoveSet<string>()
+  const collections = { guests: { merge: set } }
+  const { hf, replica, warnings } = await openMember('sqlite', { id: 'shop', members, collections })
+  const addTen = () =>
+    replica.update(hf, 'guests', 'all', (all, writer) => {
+      const guests = Array.from({ length: 10 }, () => crypto.randomUUID().repeat(25))
+      return guests.reduce((state, guest) => set.add(state, writer, guest), all)
     })
-  })
-  for (const dish of DISHES)
-    expect(pnCounter.total((await replica.get('sold', dish)).value ?? pnCounter.empty)).toBe(BigInt(day))
-  expect(sales.keys((await replica.get('sales', 'all')).value ?? sales.empty)).toEqual([])
+  for (let batch = 0; batch < 2; batch++) await addTen()
+  expect(warnings).toEqual([expect.stringMatching(/several records.*"collection":"guests"/)])
+  await addTen()
+  await expect(addTen()).rejects.toMatchObject({ code: 'PAYLOAD_INVALID' })
+  expect(warnings).toHaveLength(1)
+
+  await hf.transaction((tx) =>
+    replica.update(tx, 'guests', 'all', async (all, writer) => {
+      const moved = set.elements(all).slice(0, 15)
+      await replica.update(tx, 'guests', 'more', (more, name) =>
+        moved.reduce((state, guest) => set.add(state, name, guest), more),
+      )
+      return moved.reduce((state, guest) => set.remove(state, writer, guest), all)
+    }),
+  )
+  expect(set.elements((await replica.get('guests', 'more')).value ?? set.empty)).toHaveLength(15)
+  await addTen()
 })
 
 it('also warns about a plain value that updates have grown', async () => {

@@ -3,7 +3,7 @@
  * A ledger outside the stores has the accepted operations that each member must know. It uses no vectors or counts.
  */
 
-import { mergeable, observedRemoveMap, observedRemoveSet, pnCounter } from 'holdfast/replica'
+import { mergeable, observedRemoveSet, pnCounter } from 'holdfast/replica'
 import { expect, it } from 'vitest'
 import { type GoBack, keepState } from '#support/go-back'
 import { SEED } from '#support/random/cases'
@@ -12,9 +12,6 @@ import { seededRandom } from '../../../src/api/testing/index.ts'
 import { openMember } from './http-member.ts'
 
 const set = observedRemoveSet<number>()
-const sets = observedRemoveMap(set)
-const counters = observedRemoveMap(pnCounter)
-const shelves = observedRemoveMap(counters)
 const union = mergeable<number[]>({
   kind: 'union',
   empty: [],
@@ -22,21 +19,18 @@ const union = mergeable<number[]>({
 })
 const collections = {
   likes: { merge: pnCounter },
-  carts: { merge: sets },
-  shelves: { merge: shelves },
+  carts: { merge: set },
   union: { merge: union },
 }
 const KEYS = ['soup', 'tea']
 
-/** An addition of `amount` to all four values, or the removal of `key` from both maps. */
+/** An addition of `amount` to all three values, or the removal of all elements from the set `key`. */
 interface Operation {
   readonly amount: number
   /** Undefined if only the counter was changed. */
   readonly key?: string
-  /** The additions under the key that the operation has replaced. */
-  readonly replaced: readonly Operation[]
-  /** The amounts under the key afterwards. */
-  readonly amounts: readonly number[]
+  /** The additions under the key that the operation has removed. */
+  readonly removed: readonly Operation[]
 }
 
 async function open(kind: StoreKind, id: string) {
@@ -50,42 +44,29 @@ const sorted = (amounts: Iterable<number>) => [...amounts].sort((a, b) => a - b)
 const sum = (amounts: readonly number[]) => BigInt(amounts.reduce((a, b) => a + b, 0))
 
 function liveUnder({ known }: Member, key: string): Operation[] {
-  const replaced = new Set([...known].flatMap((operation) => operation.replaced))
+  const removed = new Set([...known].flatMap((operation) => operation.removed))
   return [...known].filter(
-    (operation) => operation.key === key && operation.amount > 0 && !replaced.has(operation),
+    (operation) => operation.key === key && operation.amount > 0 && !removed.has(operation),
   )
 }
 const amountsUnder = (member: Member, key: string) =>
-  sorted(new Set(liveUnder(member, key).flatMap(({ amounts }) => amounts)))
+  sorted(liveUnder(member, key).map(({ amount }) => amount))
 
 async function add(member: Member, key: string, amount: number): Promise<void> {
   const { hf, replica } = member
   await hf.transaction(async (tx) => {
     await replica.update(tx, 'likes', 'k', (likes, writer) => pnCounter.add(likes, writer, amount))
     await replica.update(tx, 'union', 'k', (all) => [...all, amount])
-    await replica.update(tx, 'carts', 'k', (all, writer) =>
-      sets.update(all, writer, key, (cart, inner) => set.add(cart, inner, amount)),
-    )
-    await replica.update(tx, 'shelves', 'k', (all, writer) =>
-      shelves.update(all, writer, key, (shelf, inner) =>
-        counters.update(shelf, inner, 'sold', (sold, last) => pnCounter.add(sold, last, amount)),
-      ),
-    )
+    await replica.update(tx, 'carts', key, (cart, writer) => set.add(cart, writer, amount))
   })
-  member.known.add({
-    amount,
-    key,
-    replaced: liveUnder(member, key),
-    amounts: [...amountsUnder(member, key), amount],
-  })
+  member.known.add({ amount, key, removed: [] })
 }
 
 async function remove(member: Member, key: string): Promise<void> {
-  await member.hf.transaction(async (tx) => {
-    await member.replica.update(tx, 'carts', 'k', (all, writer) => sets.remove(all, writer, key))
-    await member.replica.update(tx, 'shelves', 'k', (all, writer) => shelves.remove(all, writer, key))
-  })
-  member.known.add({ amount: 0, key, replaced: liveUnder(member, key), amounts: [] })
+  await member.replica.update(member.hf, 'carts', key, (cart, writer) =>
+    set.elements(cart).reduce((rest, amount) => set.remove(rest, writer, amount), cart),
+  )
+  member.known.add({ amount: 0, key, removed: liveUnder(member, key) })
 }
 
 /** Both clients read the counter, and then write it back. A write may be refused, but counts if it is accepted. */
@@ -98,7 +79,7 @@ async function readAndWriteBack(member: Member, amount: number): Promise<void> {
     hf.transaction((tx) => replica.update(tx, 'likes', 'k', () => changed)),
   ]
   for (const write of await Promise.allSettled(writes)) {
-    if (write.status === 'fulfilled') member.known.add({ amount, replaced: [], amounts: [] })
+    if (write.status === 'fulfilled') member.known.add({ amount, removed: [] })
     else expect(write.reason).toMatchObject({ code: 'CONFIG_INVALID' })
   }
 }
@@ -106,20 +87,14 @@ async function readAndWriteBack(member: Member, amount: number): Promise<void> {
 async function check(member: Member): Promise<void> {
   const { replica, id, known } = member
   const { value: likes = pnCounter.empty } = await replica.get('likes', 'k')
-  const { value: carts = sets.empty } = await replica.get('carts', 'k')
-  const { value: all = shelves.empty } = await replica.get('shelves', 'k')
   const { value: amounts = [] } = await replica.get('union', 'k')
   expect(pnCounter.total(likes), `the counter of ${id}`).toBe(sum([...known].map(({ amount }) => amount)))
   expect(amounts, `the union of ${id}`).toEqual(
     sorted([...known].flatMap(({ key, amount }) => (key && amount ? [amount] : []))),
   )
   for (const key of KEYS) {
-    const wanted = amountsUnder(member, key)
-    expect(sorted(set.elements(sets.get(carts, key) ?? set.empty)), `the set in a map of ${id}`).toEqual(
-      wanted,
-    )
-    const sold = counters.get(shelves.get(all, key) ?? counters.empty, 'sold') ?? pnCounter.empty
-    expect(pnCounter.total(sold), `the counter in two maps of ${id}`).toBe(sum(wanted))
+    const { value: cart = set.empty } = await replica.get('carts', key)
+    expect(sorted(set.elements(cart)), `the set of ${id}`).toEqual(amountsUnder(member, key))
   }
 }
 
@@ -161,5 +136,6 @@ it(`every accepted change counts, through restores and links in one direction (H
   expect(lost).toBeGreaterThan(0)
   for (const shop of shops)
     for (const name of Object.keys(collections) as (keyof typeof collections)[])
-      expect(await shop.replica.get(name, 'k')).toEqual(await office.replica.get(name, 'k'))
+      for (const key of name === 'carts' ? KEYS : ['k'])
+        expect(await shop.replica.get(name, key)).toEqual(await office.replica.get(name, key))
 })
