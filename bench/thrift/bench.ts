@@ -78,7 +78,8 @@ async function measureSagas(hf: Hf, options: BenchOptions): Promise<Sample[]> {
   const services = await Promise.all(['accounts', 'stock', 'shipping'].map((name) => startService(hf, name)))
   const sagas = (['http', 'thrift'] as const).map((way) =>
     hf.saga(way, async (s) => {
-      for (const service of services) await s[way](service.name, { url: service[way], input: { amount: 1 } })
+      for (const service of services)
+        await s[way](service.name, { url: service[way], input: { amount: 1 }, compensate: false })
     }),
   )
   const worker = hf.worker(sagas)

@@ -184,6 +184,7 @@ export function openService(deployment: Deployment, log: HoldfastOptions['log'])
           url: `${otherServicesUrl}/participant`,
           input: ticket,
           ...limits,
+          compensate: false,
           ...undo(true),
         })
       // In this application, a step that involves two services is a command with a reply.

@@ -88,6 +88,7 @@ const CALLERS: Record<string, (scene: Scene) => Promise<unknown>> = {
     return jobs(other, count, (s) =>
       s.http('a', {
         url: 'http://p/',
+        compensate: false,
         fetch: (url, init) => route(new Request(url, init)),
         retry,
         timeoutMs,

@@ -224,8 +224,11 @@ export interface HttpCall<Result> {
   readonly headers?: Readonly<Record<string, string>>
   /** Validates the result. An invalid result fails the step. Default: none. */
   readonly schema?: StandardSchemaV1<unknown, Result>
-  /** If true, the step is compensated by calling the same URL with the phase `compensate`. Default false. */
-  readonly compensate?: boolean
+  /**
+   * Whether the step is undone if the saga fails. If true, the saga calls the same URL with the phase
+   * `compensate`, which the participant must define. If false, the effect stays. Required before the pivot.
+   */
+  readonly compensate: boolean
   /** As for `s.step`. Default false. */
   readonly compensateLater?: boolean
   /** How a failed attempt is retried. Default: 5 attempts. */
@@ -479,6 +482,7 @@ export interface SagaContext<Tx = OwnTransaction, Signals extends SignalSchemas 
   /**
    * Calls a participant over HTTP. The participant's barrier makes the step take effect once.
    * @throws SAGA_STEP_FAILED if the step is refused or fails permanently
+   * @throws CONFIG_INVALID if `compensate` is missing. Nothing is sent.
    * @example
    * ```ts
    * await s.http('charge', { url: 'https://payments.internal/charge', input: order, compensate: true })
@@ -488,6 +492,7 @@ export interface SagaContext<Tx = OwnTransaction, Signals extends SignalSchemas 
   /**
    * Calls a participant over Thrift. The participant's barrier makes the step take effect once.
    * @throws SAGA_STEP_FAILED if the step is refused or fails permanently
+   * @throws CONFIG_INVALID if `compensate` is missing. Nothing is sent.
    * @example
    * ```ts
    * await s.thrift('reserve', { url: 'thrift://stock:9091/reserve', input: order, compensate: true })

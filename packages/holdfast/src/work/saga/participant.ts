@@ -1,3 +1,4 @@
+import { checkArguments } from '../../core/validation/arguments.ts'
 import { resolveOptions } from '../../core/validation/option-schemas.ts'
 import { callStep } from '../../participant/http/call-step.ts'
 import type { StepCall } from '../../participant/step.ts'
@@ -5,7 +6,7 @@ import { callThriftStep, TlsOption } from '../../participant/thrift/call-thrift-
 import type { AttemptContext } from '../attempts/single-attempt.ts'
 import type { HttpCall, ThriftCall } from '../definition/definition.ts'
 import type { BranchPosition } from '../replay/branch-position.ts'
-import { commonSpec, perform } from '../replay/perform.ts'
+import { CALL_DEFAULTS, commonSpec, perform } from '../replay/perform.ts'
 import { encodeWorkResult } from '../rows/value.ts'
 
 type Phase = Pick<StepCall, 'phase' | 'applied'>
@@ -35,6 +36,13 @@ function callParticipant<Options extends HttpCall<unknown> | ThriftCall<unknown>
   return branch.begin(kind, name, async (call) => {
     const input = encodeWorkResult(`input of step "${name}"`, options.input)
     const common = commonSpec(call.kind, name, options, input, NAMES[kind], 'boolean')
+    // Neither default is safe: false would skip a refund, and true would wait forever for a participant that
+    // has no compensation. A call in the journal may already have been sent, so it must still replay.
+    if (options.compensate === undefined && !branch.forward && call.row === undefined)
+      checkArguments(
+        `step "${name}"`,
+        'compensate is required; pass true to undo the step if the saga fails, or false to keep its effect',
+      )
     if ('tls' in options) resolveOptions(`step "${name}"`, TlsOption, { tls: options.tls })
     return perform(branch, call, {
       ...common,
@@ -70,7 +78,7 @@ async function sendThrift(
 }
 
 function attemptOf(
-  { input, schema, timeoutMs }: HttpCall<unknown> | ThriftCall<unknown>,
+  { input, schema, timeoutMs = CALL_DEFAULTS.timeoutMs }: HttpCall<unknown> | ThriftCall<unknown>,
   phase: Phase,
   context: AttemptContext,
 ) {
@@ -82,6 +90,6 @@ function attemptOf(
     input: input ?? null,
     signal: context.signal,
     ...(schema !== undefined && { schema }),
-    ...(timeoutMs !== undefined && { timeoutMs }),
+    timeoutMs,
   }
 }

@@ -171,7 +171,7 @@ it('sends the login of a step’s URL as a header, and shows it nowhere', async 
   })
   const url = server.url.replace('//', '//shop:hunter2@')
   const job = hf.saga('pay', (s) =>
-    s.http('charge', { url, input: {}, ...ONCE, compensateRetry: ONCE.retry }),
+    s.http('charge', { url, input: {}, compensate: false, ...ONCE, compensateRetry: ONCE.retry }),
   )
   await job.start(hf, undefined, { id: 'p' })
   await hf.worker([job]).drain()

@@ -252,7 +252,7 @@ const WAITS: Record<
   ],
   'the service of a step is down, which costs no attempt': [
     ['trip', 'ECONNREFUSED'],
-    ({ run }) => run((s) => s.http('book', { url: 'http://127.0.0.1:2/', retry })),
+    ({ run }) => run((s) => s.http('book', { url: 'http://127.0.0.1:2/', compensate: false, retry })),
   ],
   'a compensation fails': [
     ['trip', 'compensation of step "charge" failed: the key is revoked'],

@@ -67,7 +67,9 @@ describe.each(inThisRun(storeKinds))('a retry on %s', (kind) => {
     const { hf, fail, failIfDown } = await scene()
     const route = sagaStep(hf, { do: (tx) => record(tx, 'charge') })
     const fetch: typeof globalThis.fetch = (url, init) => route(new Request(url, init)).finally(failIfDown)
-    const { retry } = await fail((s) => s.http('charge', { url: 'http://bank/', fetch, ...ONCE }))
+    const { retry } = await fail((s) =>
+      s.http('charge', { url: 'http://bank/', fetch, compensate: false, ...ONCE }),
+    )
     expect(await retry()).toEqual(['completed', 'charge'])
   })
 

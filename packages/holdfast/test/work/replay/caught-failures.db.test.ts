@@ -264,7 +264,9 @@ describe.each(inThisRun(stores))('sagas that wait, on $name', ({ open }) => {
         .on('end', () => response.writeHead(status).end(status === 200 ? '{"result":"paid"}' : '<html>'))
     })
     await using service = await listen(server)
-    const pay = saga('pay', (s, url: string) => s.http('pay', { url, retry: { maxAttempts: 2, ...quick } }))
+    const pay = saga('pay', (s, url: string) =>
+      s.http('pay', { url, compensate: false, retry: { maxAttempts: 2, ...quick } }),
+    )
     await using _runner = await startRunner(store, [pay])
     expect(await pay.run(store, service.url)).toBe('paid')
     const closed = await listen(createServer())
