@@ -57,7 +57,7 @@ class Outcomes:
         # The call's record may have committed with a part of its writes, so a retry would report a success.
         if isinstance(error, TransactionStateError) and error.outcome == "unknown":
             return error_of("TRANSACTION_ENDED", error.message, "unknown")
-        return error_of("STEP_FAILED", "the call failed; the log of the service has the cause", "unknown")
+        return error_of("STEP_FAILED", "the log of the service has the cause", "unknown")
 
     def _is_outage(self, error: Exception, evidence: Evidence) -> bool:
         losses = self._losses.pop(evidence.subject, 0) + 1

@@ -18,13 +18,13 @@ export interface StepAnswer {
 }
 
 /** Builds a participant's refusal from unchecked fields. It ignores malformed ones, so that the refusal reaches the saga. */
-export function refusalFrom(subject: string, given: Readonly<Record<string, unknown>>): Error {
+export function refusalFrom(given: Readonly<Record<string, unknown>>): Error {
   const { message, details } = given
   const reason = isName('', given.reason) === true ? (given.reason as string) : 'refused'
   const hasDetails = typeof details === 'object' && details !== null && !Array.isArray(details)
   const refusal = new HoldfastError('STEP_REFUSED', {
     reason,
-    message: `${subject}: ${typeof message === 'string' ? message : reason}`,
+    ...(typeof message === 'string' && { message }),
     ...(hasDetails && { details: details as RefusalDetails }),
   })
   return asAnswer(refusal)

@@ -68,7 +68,7 @@ export function thriftFailure(subject: string, label: string, reply: Exceptions)
   const message = (failed ?? invalid)?.message ?? 'its reply does not report a success'
   return new HoldfastError('STEP_UNANSWERED', {
     subject,
-    reason: unavailable ? `${label} is unavailable` : `${label} failed${detail(message)}`,
+    reason: unavailable ? `${label} is unavailable` : `${label} answered with an error${detail(message)}`,
     isUnavailable: unavailable !== undefined,
     retryAfterMs: unavailable?.retryAfterMs,
   })

@@ -824,6 +824,11 @@ const workErrors = {
   },
 } as const satisfies Record<string, ErrorKind>
 
+interface OfStep {
+  /** Names the step and its saga. The message omits them, because a saga adds them when it reports the error. */
+  readonly subject: string
+}
+
 const participantErrors = {
   STEP_REFUSED: {
     outcome: 'not-applied',
@@ -842,21 +847,19 @@ const participantErrors = {
   },
   STEP_COMPENSATED: {
     outcome: 'not-applied',
-    message: (d: { readonly subject: string }) =>
-      `${d.subject}: the step was already compensated or cancelled`,
+    message: (_: OfStep) => 'the step was already compensated or cancelled',
     cause: 'A `do`, `try` or `confirm` arrived after the `compensate` or `cancel` of its step.',
     remedy: 'No action is needed. The call arrived too late and must not run.',
   },
   STEP_CONFIRMED: {
     outcome: 'not-applied',
-    message: (d: { readonly subject: string }) => `${d.subject}: the step was already confirmed`,
+    message: (_: OfStep) => 'the step was already confirmed',
     cause: 'A `cancel` arrived after the `confirm` of its step.',
     remedy: 'Send either `confirm` or `cancel`, never both.',
   },
   STEP_NOT_TRIED: {
     outcome: 'not-applied',
-    message: (d: { readonly subject: string }) =>
-      `${d.subject}: the participant has no record that the step succeeded`,
+    message: (_: OfStep) => 'the participant has no record that the step succeeded',
     cause:
       'A step was confirmed, or compensated after it had succeeded, but its record is missing. It never arrived, was refused, or has been pruned.',
     remedy:
@@ -874,22 +877,22 @@ const participantErrors = {
   },
   STEP_UNANSWERED: {
     outcome: 'unknown',
-    message: (d: {
-      readonly subject: string
-      readonly reason: string
-      /** True if the participant is down, overloaded or lacks the step. A saga does not count such an attempt. */
-      readonly isUnavailable: boolean
-      readonly status?: number
-      readonly retryAfterMs?: number | undefined
-    }) => `${d.subject}: ${d.reason}`,
+    message: (
+      d: OfStep & {
+        readonly reason: string
+        /** True if the participant is down, overloaded or lacks the step. A saga does not count such an attempt. */
+        readonly isUnavailable: boolean
+        readonly status?: number
+        readonly retryAfterMs?: number | undefined
+      },
+    ) => d.reason,
     cause:
       'The participant did not respond, or reported a failure such as a 5xx `status`. The outcome is `not-applied` if the request was never sent.',
     remedy: 'Wait for `retryAfterMs` if it is set. Then retry with the same saga, step and phase.',
   },
   STEP_ANSWER_INVALID: {
     outcome: 'applied',
-    message: (d: { readonly subject: string; readonly reason: string }) =>
-      `${d.subject}: the response is invalid: ${d.reason}`,
+    message: (d: OfStep & { readonly reason: string }) => `the response is invalid: ${d.reason}`,
     cause: 'The step ran, but its result cannot be read exactly or does not match `schema`.',
     remedy: 'Correct the participant or the schema.',
   },

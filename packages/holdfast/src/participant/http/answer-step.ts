@@ -1,5 +1,5 @@
 import { type Logger, toLog } from '../../core/diagnostics/log.ts'
-import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
+import { HoldfastError, isHoldfastError, type PayloadIssue } from '../../core/errors/errors.ts'
 import type { Stored } from '../../core/validation/codec.ts'
 import { encodeResult, TAGGED } from '../../core/validation/codec.ts'
 import { isUnread, readBody, sentEmpty } from '../../core/validation/read-body.ts'
@@ -166,8 +166,21 @@ async function checkInput({ schema }: HttpStep, phase: StepPhase, value: unknown
     return await checkSchema('input of the step', schema, value)
   } catch (error) {
     if (!isHoldfastError(error, 'PAYLOAD_INVALID')) throw error
-    throw invalidCall('the body does not match the schema', { issues: error.details.issues, cause: error })
+    const { issues } = error.details
+    throw invalidCall(`the input does not match the schema: ${describeIssues(issues)}`, {
+      issues,
+      cause: error,
+    })
   }
+}
+
+const SHOWN_ISSUES_MAX = 5
+
+/** The message of an issue describes the type of the value, and never quotes the value. */
+function describeIssues(issues: readonly PayloadIssue[]): string {
+  const shown = issues.slice(0, SHOWN_ISSUES_MAX).map(({ path, message }) => `${path}: ${message}`)
+  if (issues.length > shown.length) shown.push(`and ${issues.length - shown.length} more`)
+  return shown.join('; ')
 }
 
 /** A step commits once. If it ran with a part of its input, the complete retry would count as a duplicate. */

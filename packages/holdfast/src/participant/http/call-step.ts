@@ -68,7 +68,7 @@ export async function callStep<Result = unknown>(
 ): Promise<StepOutcome<Result>> {
   checkArguments('callStep', isUrl('url', url), isObject('options', options))
   const call = resolveOptions('callStep', Options, options)
-  const inputJson = encodeJson(`input of ${describeStepCall(call)}`, call.input, 100_000_000)
+  const inputJson = encodeJson('input of the step', call.input, 100_000_000)
   const answer = await sendDistinct('callStep', { url, call, inputJson }, () =>
     sendHttpStep(url, inputJson, call),
   )
@@ -108,17 +108,17 @@ export async function sendHttpStep(
 function errorOf(subject: string, shown: string, call: StepCall, response: HttpAnswer): Error {
   const { status } = response
   const error = errorIn(response)
-  if (status === 409 && error.code === 'STEP_REFUSED') return refusalFrom(subject, error)
+  if (status === 409 && error.code === 'STEP_REFUSED') return refusalFrom(error)
   if (status === 410 && isOutOfOrderCode(error.code))
     return new HoldfastError(error.code, { subject: subject })
   if (status === 412 && error.code === 'STALE_EPOCH') {
     const { currentEpoch } = error
     const current = /^\d{1,19}$/.test(String(currentEpoch)) ? BigInt(currentEpoch as string) : undefined
-    return new HoldfastError('STALE_EPOCH', { subject: subject, presented: call.epoch, current })
+    return new HoldfastError('STALE_EPOCH', { subject: shown, presented: call.epoch, current })
   }
   const isRejection = status >= 400 && status < 500 && ![404, 408, 429].includes(status)
   // Other 4xx responses can be retried, because they might come from a proxy during a deployment.
   if (isRejection && error.code === 'STEP_INVALID')
-    return invalidCall(`${subject}: ${error.message ?? `the participant answered ${status}`}`, { status })
+    return invalidCall(String(error.message ?? `${shown} answered ${status}`), { status })
   return httpFailure(subject, shown, response, 'the field "result"')
 }

@@ -152,7 +152,7 @@ function internalError(): { readonly status: number; readonly body: StepErrorBod
   return {
     status: 500,
     body: {
-      error: { code: 'STEP_FAILED', message: 'the step failed; the log of the participant has the cause' },
+      error: { code: 'STEP_FAILED', message: 'the log of the participant has the cause' },
     },
   }
 }

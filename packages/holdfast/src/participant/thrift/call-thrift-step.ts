@@ -59,7 +59,7 @@ export async function callThriftStep<Result = unknown>(
   options: CallThriftStepOptions<Result>,
 ): Promise<StepOutcome<Result>> {
   const resolved = resolveOptions('callThriftStep', Options, options)
-  const inputJson = encodeJson(`input of ${describeStepCall(resolved)}`, resolved.input, 100_000_000)
+  const inputJson = encodeJson('input of the step', resolved.input, 100_000_000)
   const answer = await sendDistinct('callThriftStep', { url, call: resolved, inputJson }, () =>
     sendThriftStep(url, inputJson, resolved),
   )
@@ -85,15 +85,14 @@ export async function sendThriftStep(
 
 function errorOf(subject: string, { label }: ParsedThriftTarget, epoch: bigint, reply: Exceptions): Error {
   const { refused, stale, conflict, invalid } = reply
-  if (refused)
-    return refusalFrom(subject, { ...refused, details: parseJsonOr(refused.detailsJson ?? '', null) })
+  if (refused) return refusalFrom({ ...refused, details: parseJsonOr(refused.detailsJson ?? '', null) })
   if (stale)
     return new HoldfastError('STALE_EPOCH', {
-      subject: subject,
+      subject: label,
       presented: epoch,
       current: stale.currentEpoch,
     })
   if (isOutOfOrderCode(conflict?.code)) return new HoldfastError(conflict.code, { subject: subject })
-  if (invalid) return invalidCall(`${subject}: ${invalid.message}`)
+  if (invalid) return invalidCall(invalid.message)
   return thriftFailure(subject, label, reply)
 }

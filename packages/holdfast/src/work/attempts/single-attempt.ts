@@ -215,7 +215,8 @@ export class SingleAttempt<T> {
       () =>
         this.abort(
           new HoldfastError('STEP_TIMEOUT', {
-            subject: run.describe(subject.phase, subject.step),
+            // A saga names the step when it reports this error.
+            subject: run.isJob ? run.describe(subject.phase, subject.step) : 'an attempt',
             timeoutMs,
           }),
         ),
