@@ -18,14 +18,7 @@ const GUIDES: readonly Guide[] = [
   { page: 'ids', packages: ['libsql'] },
   {
     page: 'tenants',
-    packages: [
-      'libsql',
-      'drizzle-orm',
-      '@electric-sql/pglite',
-      '@opentelemetry/api',
-      '@opentelemetry/core',
-      '@opentelemetry/context-async-hooks',
-    ],
+    packages: ['libsql', 'drizzle-orm', '@electric-sql/pglite'],
   },
   { page: 'test-your-code', packages: ['@electric-sql/pglite', 'libsql', 'pg', 'zod'] },
   { page: 'deploy-and-migrate', packages: ['pg'] },

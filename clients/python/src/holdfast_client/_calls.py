@@ -19,6 +19,7 @@ from ._coroutines import sleep
 from ._json import encode_payload, payload_invalid
 from ._start_ids import DECLARED
 from ._starts import INPUT_LIMIT_BYTES, Step, Tcc, declare, starts_work
+from ._tracing import trace_of_start
 from ._types import Payload
 from .errors import UnavailableError, WorkFailedError, WorkPendingError, WorkStuckError
 
@@ -156,8 +157,16 @@ class Calls:
             total_timeout_ms is None or is_count("total_timeout_ms", total_timeout_ms, 1, TEN_YEARS_MS),
         )
         text = encode_payload("input", input, INPUT_LIMIT_BYTES)
+        trace = trace_of_start(name)
         return str(
-            await self.call("startWork", name=name, id=id, inputJson=text, totalTimeoutMs=total_timeout_ms)
+            await self.call(
+                "startWork",
+                name=name,
+                id=id,
+                inputJson=text,
+                totalTimeoutMs=total_timeout_ms,
+                traceJson=trace,
+            )
         )
 
     async def read_work(self, id: str | UUID, *, wait_timeout_ms: int = 0) -> Work:

@@ -16,7 +16,8 @@ from ._database import DEFAULT_SCHEMA
 from ._inbox import Event
 from ._json import write_json
 from ._outcomes import Evidence
-from ._service import BaseService, Db, R, Token, invalid_call, read_call, read_json
+from ._service import BaseService, Db, R, Token, invalid_call, read_call, read_json, step_span
+from ._tracing import read_trace
 from .errors import HoldfastError, StepRefusedError, UnauthorizedError
 
 ROUTE = r"(?:steps/(?P<action>[\w-]+)|events)$"
@@ -89,7 +90,9 @@ class _HttpService(BaseService[Db, R]):
                 if route["action"] is None:
                     await self._handle_event(_event_of(value), evidence)
                     return _response(200, {"handled": True})
-                outcome = await self._run_step(route["action"], _call_of(header), value, evidence)
+                call = _call_of(header)
+                with step_span(route["action"], call, read_trace(header)):
+                    outcome = await self._run_step(route["action"], call, value, evidence)
             repeated = {} if outcome.kind == "done" else {"holdfast-repeated": "true"}
             return _response(200, {"result": outcome.result}, repeated)
         except Exception as error:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Callable, Mapping
+from contextlib import AbstractContextManager
 from copy import deepcopy
 from dataclasses import dataclass, field, replace
 from typing import Any
@@ -13,6 +14,7 @@ from ._commits import UNFINISHED, unfinished
 from ._database import DEFAULT_SCHEMA, Database
 from ._keys import key_of
 from ._migrate import begin_write, check_version
+from ._tracing import continue_trace, read_trace
 from .errors import InvalidEventError
 
 EVENT_RETENTION_MS = 7 * 86_400_000
@@ -74,6 +76,33 @@ async def handle(
     Acknowledge the message after you have committed. The event is remembered for `retention_ms`.
     """
     check("handle", isinstance(event, Event) or "event must be an Event")
+    with event_span(event, consumer):
+        return await handle_once(db, event, work, consumer=consumer, retention_ms=retention_ms, schema=schema)
+
+
+def event_span(event: Event, consumer: str) -> AbstractContextManager[None]:
+    attributes = {
+        "messaging.system": "holdfast",
+        "messaging.operation.name": "process",
+        "messaging.operation.type": "process",
+        "messaging.destination.name": event.topic,
+        "messaging.consumer.group.name": consumer,
+        "messaging.message.id": event.id,
+    }
+    trace = read_trace(event.headers.get) if isinstance(event.headers, Mapping) else {}
+    return continue_trace(trace, f"process {event.topic}", "CONSUMER", attributes)
+
+
+async def handle_once(
+    db: Database,
+    event: Event,
+    work: Callable[[Event], object],
+    *,
+    consumer: str,
+    retention_ms: int,
+    schema: str,
+) -> bool:
+    """Like `handle`, without a span. A `Service` opens the span itself, so that it includes the commit."""
     check("handle", is_name("id", event.id, 400), is_name("topic", event.topic, 160))
     check("handle", is_count("retention_ms", retention_ms, 1_000, TEN_YEARS_MS))
     record = (consumer_scope(consumer), event.id, event.topic)

@@ -6,6 +6,7 @@ import hashlib
 import struct
 import uuid
 from collections.abc import Mapping
+from contextlib import suppress
 from datetime import datetime
 from typing import Literal
 
@@ -14,7 +15,9 @@ from ._database import DEFAULT_SCHEMA, Database
 from ._json import encode_json, encode_payload, payload_invalid
 from ._migrate import begin_write
 from ._repeats import note_published
+from ._tracing import active_trace
 from ._types import Payload
+from .errors import InvalidArgumentError
 
 _OUTBOX = "default"
 _PARTITIONS = 16
@@ -94,6 +97,9 @@ def _headers(topic: str, headers: Mapping[str, str] | None, retention_ms: int | 
         raise payload_invalid(subject, "$", f"{' and '.join(_RESERVED_HEADERS)} are reserved")
     if retention_ms is not None:
         headers = {**headers, _RETENTION_HEADER: f"{retention_ms},"}
+    if "traceparent" not in headers and (trace := active_trace()):
+        with suppress(InvalidArgumentError):  # the trace must not make a valid event too large
+            return encode_json(subject, {**trace, **headers}, _HEADERS_LIMIT_BYTES)
     return encode_json(subject, dict(headers), _HEADERS_LIMIT_BYTES) if headers else None
 
 

@@ -31,11 +31,12 @@ from ._database import Database
 from ._django_requests import releasing_connections
 from ._driver_errors import code_of, is_retriable, store_error
 from ._error_text import log_failure
-from ._inbox import Event, handle, prune_handled
+from ._inbox import Event, event_span, handle_once, prune_handled
 from ._loan import Loan
 from ._migrate import begin_write
 from ._outcomes import Evidence, Outcomes
 from ._repeats import as_attempt
+from ._tracing import Trace, continue_trace
 from .errors import (
     HandlerMissingError,
     HoldfastError,
@@ -311,17 +312,18 @@ class BaseService(Generic[Db, R]):
         work = self._handlers[event.topic][event.type]
         if work is None:
             return False
-        is_new = await self._transaction(
-            lambda db, given: handle(
-                db,
-                event,
-                lambda received: work(given(), received),
-                consumer=self.name,
-                retention_ms=self._retention_ms,
-                schema=self._schema,
-            ),
-            evidence,
-        )
+        with event_span(event, self.name):
+            is_new = await self._transaction(
+                lambda db, given: handle_once(
+                    db,
+                    event,
+                    lambda received: work(given(), received),
+                    consumer=self.name,
+                    retention_ms=self._retention_ms,
+                    schema=self._schema,
+                ),
+                evidence,
+            )
         await self._prune_if_due()
         return is_new
 
@@ -428,6 +430,15 @@ def read_call(saga: Any, step: Any, phase: Any, epoch: Any, applied: bool) -> St
         return StepCall(saga, step, phase, epoch, applied=applied)
     except HoldfastError as error:
         raise invalid_call(error.message) from error
+
+
+def step_span(action: str, call: StepCall, trace: Trace) -> AbstractContextManager[None]:
+    attributes = {
+        "holdfast.work.caller": call.saga,
+        "holdfast.work.step": call.step,
+        "holdfast.work.phase": call.phase,
+    }
+    return continue_trace(trace, f"step {action} {call.phase}", "SERVER", attributes)
 
 
 def read_json(text: Any) -> Any:

@@ -28,6 +28,7 @@ from ._database import DEFAULT_SCHEMA, Database
 from ._json import encode_payload, payload_invalid
 from ._migrate import begin_write
 from ._start_ids import DECLARED, take_id
+from ._tracing import trace_of_start
 from ._types import Json, Payload
 
 P = ParamSpec("P")
@@ -146,6 +147,7 @@ async def start_work(
         total_timeout_ms is None or is_count("total_timeout_ms", total_timeout_ms, 1, TEN_YEARS_MS),
     )
     text = encode_payload(f'input of "{name}"', input, INPUT_LIMIT_BYTES)
+    trace = trace_of_start(name)
     request_id = str(uuid.uuid4())
     await begin_write(db, "start_work", schema)
     # A Session's pending changes must lock their rows before the request gets its place in the order.
@@ -158,9 +160,9 @@ async def start_work(
         delay, ms = "?", max(0, delay_ms or 0)
     await db.run(
         f"insert into {db.table(schema, 'work_request')}"
-        f" (request_id, name, id, input, priority, delay_ms, total_timeout_ms)"
-        f" values (?, ?, ?, ?, ?, {delay}, ?)",
-        *(request_id, name, id, text, priority, None if delay_ms is None else ms, total_timeout_ms),
+        f" (request_id, name, id, input, trace, priority, delay_ms, total_timeout_ms)"
+        f" values (?, ?, ?, ?, ?, ?, {delay}, ?)",
+        *(request_id, name, id, text, trace, priority, None if delay_ms is None else ms, total_timeout_ms),
     )
     return id or request_id
 

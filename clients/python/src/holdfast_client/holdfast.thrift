@@ -35,6 +35,8 @@ struct StepCall {
   6: required string inputJson
   /** In a compensation: the saga knows that the step succeeded. Without a record of it, throw STEP_NOT_TRIED. */
   7: optional bool applied
+  /** The headers of the saga's trace, such as {"traceparent": ...}. Not set without tracing. */
+  8: optional string traceJson
 }
 
 struct StepAnswer {
@@ -111,9 +113,10 @@ service Holdfast {
    * In place of "input", a step can have the text "inputJson", which reaches the service unchanged.
    * It can also have "retry": {"maxAttempts", "initialDelayMs", "maxDelayMs"}.
    * Returns the id of the work. Omit `id` if and only if the work has `debounce`.
+   * `traceJson` is optional, and has the same form as in `StepCall`.
    */
-  string startWork(1: string name, 2: string id, 3: string inputJson, 4: i64 totalTimeoutMs) throws (1: Unauthorized unauthorized, 2: Invalid invalid,
-    3: Unavailable unavailable, 4: Failed failed, 6: Conflict conflict)
+  string startWork(1: string name, 2: string id, 3: string inputJson, 4: i64 totalTimeoutMs, 5: string traceJson)
+    throws (1: Unauthorized unauthorized, 2: Invalid invalid, 3: Unavailable unavailable, 4: Failed failed, 6: Conflict conflict)
   /** Returns the state of a job or a saga. First waits up to `waitTimeoutMs` for it to end or become stuck. */
   Work readWork(1: string id, 2: i32 waitTimeoutMs) throws (1: Unauthorized unauthorized, 2: Invalid invalid,
     3: Unavailable unavailable, 4: Failed failed, 5: NotFound notFound)

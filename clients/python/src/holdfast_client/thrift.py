@@ -10,7 +10,8 @@ from ._coroutines import run_blocking
 from ._inbox import Event
 from ._json import write_json
 from ._outcomes import Evidence
-from ._service import BaseService, invalid_call, read_call, read_json
+from ._service import BaseService, invalid_call, read_call, read_json, step_span
+from ._tracing import decode_trace
 from ._wire import IDL, IDL_PATH
 from .errors import HoldfastError, StepOrderError, StepRefusedError, UnauthorizedError
 
@@ -54,7 +55,10 @@ class _Handler:
             if call is None:
                 raise invalid_call("the call is missing")
             named = read_call(call.saga, call.step, call.phase, call.epoch, bool(call.applied))
-            outcome = await self.__service._run_step(call.action, named, read_json(call.inputJson), evidence)
+            input = read_json(call.inputJson)
+            # A server may have been built from a copy of the IDL that lacks this optional field.
+            with step_span(call.action, named, decode_trace(getattr(call, "traceJson", None))):
+                outcome = await self.__service._run_step(call.action, named, input, evidence)
             return IDL.StepAnswer(write_json(outcome.result), outcome.kind != "done")
 
         return self.__answer(token, run, is_step=True)

@@ -196,7 +196,9 @@ export function createDefinition<Tx, Output, Signals extends SignalSchemas = Sig
         function* (open) {
           const schedule = resolveOptions(call, ScheduleSchema, given)
           checkArguments(call, mayBeScheduled(definition), isCron(schedule.cron, schedule.timezone))
-          yield* setSchedule(open, yield* wait(prepareStart(store, definition, input, {})), schedule)
+          // Each run starts its own trace.
+          const start = yield* wait(prepareStart(store, definition, input, { trace: null }))
+          yield* setSchedule(open, start, schedule)
         },
       )
     },

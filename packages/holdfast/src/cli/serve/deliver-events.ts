@@ -1,6 +1,7 @@
 /** Delivers the events of a topic to the HTTP or Thrift endpoint of a service. */
 
 import { type AnyHoldfast, INTERNALS, WORK, type WorkDefinition } from '../../api/internals.ts'
+import { foreignTrace } from '../../core/diagnostics/trace.ts'
 import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
 import { parseHttpAddress } from '../../core/text/secrets.ts'
 import { parseJsonOr } from '../../core/validation/json.ts'
@@ -82,6 +83,7 @@ async function post(
   const address = parseHttpAddress(urlOf('events'))
   const response = await postJson(address, {
     headers: access.headers,
+    trace: foreignTrace(headers),
     body: `${JSON.stringify({ id, topic, key, headers }).slice(0, -1)},"payload":${payload}}`,
     timeoutMs,
     maxAnswerBytes: MAX_PAYLOAD_BYTES,

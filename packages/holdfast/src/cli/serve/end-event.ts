@@ -1,5 +1,6 @@
 /** The event that a declared transaction with `publishTo` publishes, in the commit that ends it. */
 import { randomUUID } from 'node:crypto'
+import { decodeTrace } from '../../core/diagnostics/trace.ts'
 import { parseError } from '../../core/error-record.ts'
 import { isName } from '../../core/validation/arguments.ts'
 import { decodeResult } from '../../core/validation/codec.ts'
@@ -14,13 +15,16 @@ import { MESSAGE_HEADERS, replyKey } from '../../work/saga/message-step.ts'
 const MAX_RESULTS_BYTES = 900_000
 
 /** The event's type is the final state. Returns undefined if the transaction has not asked for an event. */
-export function endEventOf({ id, incarnation, input }: WorkRow, end: WorkEnd): OutboundMessage | undefined {
+export function endEventOf(
+  { id, incarnation, input, trace }: WorkRow,
+  end: WorkEnd,
+): OutboundMessage | undefined {
   const topic = topicOf(input)
   if (topic === undefined) return undefined
   const data = end.state === 'completed' ? successJson(id, end) : failureJson(id, end)
   const payload = new EncodedPayload(`{"type":"${end.state}","data":${data}}`, 'publish')
   // The event has a copy of the results. An erasure of the saga finds it by this header.
-  const headers = { [MESSAGE_HEADERS.saga]: workIdentity(id, incarnation) }
+  const headers = { ...decodeTrace(trace), [MESSAGE_HEADERS.saga]: workIdentity(id, incarnation) }
   // The journal may send its commit twice. Consumers then recognize the id.
   return { id: randomUUID(), topic, key: replyKey(id), payload, headers }
 }

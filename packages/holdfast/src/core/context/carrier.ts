@@ -1,6 +1,6 @@
 import { encodeJson } from '../validation/json.ts'
 
-/** Carries a tenant or a trace from the code that publishes a message or starts a work item to its callbacks. */
+/** Carries a value, such as a tenant, from the code that publishes a message or starts a work item to its callbacks. */
 export interface ContextCarrier<Value = unknown> {
   /**
    * Returns the value to store, as plain JSON of at most 4,096 bytes, or undefined for none. Runs in the

@@ -58,6 +58,14 @@ export interface ChannelCalls {
     readonly phase: 'do' | 'compensate' | 'try' | 'confirm' | 'cancel'
     readonly attempt: number
   }
+  'holdfast:participant': Call & {
+    /** The saga's id as participants know it, such as `order-7~k3f9`. */
+    readonly saga: string
+    readonly step: string
+    readonly phase: 'do' | 'compensate' | 'try' | 'confirm' | 'cancel'
+    /** Reads a header of the request. It is a function, so that logging the event reveals no credentials. */
+    readonly header: (name: string) => string | undefined
+  }
   'holdfast:lock': Call<{ readonly acquired: boolean }> & {
     readonly name: string
     readonly mode: 'exclusive' | 'shared' | 'semaphore'
@@ -79,6 +87,6 @@ export interface ChannelCalls {
 /** The event of `holdfast:context`. It tells tracers to detach the next work from the current request. */
 export interface ContextChange {
   readonly owner: 'holdfast' | 'application'
-  /** Set if a direct broker is about to pass this message to the application's handler. */
-  readonly message?: TracedMessage | undefined
+  /** The headers of the message, the job or the saga whose trace the application's code continues. */
+  readonly headers?: Readonly<Record<string, string>> | undefined
 }

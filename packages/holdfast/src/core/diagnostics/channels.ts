@@ -101,6 +101,7 @@ export const channels = {
   relay: new Tracing('holdfast:relay'),
   handle: new Tracing('holdfast:handle'),
   workAttempt: new Tracing('holdfast:work:attempt'),
+  participant: new Tracing('holdfast:participant'),
   lock: new Tracing('holdfast:lock'),
   twoPhase: new Tracing('holdfast:two-phase'),
   fence: new Tracing('holdfast:fence'),
@@ -122,10 +123,10 @@ export function asBackgroundWork<T>(run: () => T): T {
 }
 
 /** Runs an application callback in an empty async context, and turns tracing back on for the callback. */
-export function asApplicationWork<T>(run: () => T, message?: ContextChange['message']): T {
+export function asApplicationWork<T>(run: () => T, headers?: ContextChange['headers']): T {
   const code = new WorkerCode()
   return code.track(() =>
-    inEmptyContext(() => workerCode().run(code, changeContext, { owner: 'application', message }, run)),
+    inEmptyContext(() => workerCode().run(code, changeContext, { owner: 'application', headers }, run)),
   ) as T
 }
 

@@ -41,8 +41,10 @@ const Options = v.object({
 })
 
 /**
- * Reports spans and metrics to OpenTelemetry, propagates the trace context in messages, and hides Holdfast's
- * polling from traces. Call it once, after the SDK has started and before background parts start.
+ * Reports spans and metrics to OpenTelemetry, and hides Holdfast's polling from traces. The trace of a request
+ * continues in its events, jobs and sagas, and in the participants that they call.
+ *
+ * Call it once, after the SDK has started and before background parts start.
  * @throws CONFIG_INVALID
  * @example
  * ```ts

@@ -2,12 +2,14 @@
  * Turns calls into spans, and decides in which context each call runs.
  *
  * Internal work, such as polling, runs in an empty context that suppresses tracing. Handlers, jobs, steps and
- * callbacks leave that context. They continue the trace of their message, or start a new trace.
+ * callbacks leave that context. They continue the trace of their message or of their start, or else begin
+ * a new trace.
  */
 
 import type { Attributes, Context, Exception, Link, Span } from '@opentelemetry/api'
-import type { ChannelCalls, ContextChange, TracedMessage } from '../../core/diagnostics/channel-calls.ts'
+import type { ChannelCalls, ContextChange } from '../../core/diagnostics/channel-calls.ts'
 import { AROUND, CONTEXT_CHANNEL } from '../../core/diagnostics/channels.ts'
+import { TRACE_CHANNEL, type TraceRequest } from '../../core/diagnostics/trace.ts'
 import { errorText } from '../../core/errors/error-text.ts'
 import { isError, toInspectable } from '../../core/errors/thrown.ts'
 import { type Observers, observe, subscribeSafely } from '../observe.ts'
@@ -35,6 +37,7 @@ export function recordSpans(api: Api, onError: (error: unknown) => void): () => 
     'holdfast:publish': create,
     'holdfast:relay': send,
     'holdfast:handle': handle,
+    'holdfast:participant': answer,
     'holdfast:transaction'(call) {
       if (context.active().getValue(suppressed)) return undefined
       const span = enter(call, 'holdfast transaction', {
@@ -51,7 +54,8 @@ export function recordSpans(api: Api, onError: (error: unknown) => void): () => 
         'holdfast.work.phase': call.phase,
         'holdfast.attempt': call.attempt,
       }
-      const span = enter(call, `${call.type} ${call.name} ${call.phase}`, attributes)
+      const subject = call.type === 'saga' ? `${call.name} ${withoutCounters(call.step)}` : call.name
+      const span = enter(call, `${call.type} ${subject} ${call.phase}`, attributes)
       return () => end(span, call)
     },
     'holdfast:lock'(call) {
@@ -81,17 +85,46 @@ export function recordSpans(api: Api, onError: (error: unknown) => void): () => 
   const stopCalls = observe(observers, onError)
   const stopChanges = subscribeSafely<ContextChange>(
     CONTEXT_CHANNEL,
-    (change) => runIn(change, change.owner === 'holdfast' ? ownWork : contextOf(change.message)),
+    (change) => runIn(change, change.owner === 'holdfast' ? ownWork : contextOf(change)),
     onError,
   )
+  const stopRequests = subscribeSafely(TRACE_CHANNEL, inject, onError)
   return () => {
     stopCalls()
     stopChanges()
+    stopRequests()
+  }
+
+  function inject({ headers, rootName }: TraceRequest): void {
+    let active = context.active() === ownWork ? ROOT_CONTEXT : context.active()
+    if (rootName !== undefined && traceIdOf(active) === undefined) {
+      const root = tracer.startSpan(rootName, { kind: SpanKind.PRODUCER }, active)
+      root.end()
+      active = trace.setSpan(active, root)
+    }
+    propagation.inject(active, headers)
+  }
+
+  function answer(call: ChannelCalls['holdfast:participant']): () => void {
+    const active = context.active()
+    const headers = Object.fromEntries(propagation.fields().map((name) => [name, call.header(name)]))
+    const remote = propagation.extract(ROOT_CONTEXT, headers)
+    // If the web framework has already continued this trace, its span is the closer parent.
+    const parent = [undefined, traceIdOf(active)].includes(traceIdOf(remote)) ? active : remote
+    const attributes = {
+      'holdfast.work.caller': call.saga,
+      'holdfast.work.step': call.step,
+      'holdfast.work.phase': call.phase,
+    }
+    const name = `step ${withoutCounters(call.step)} ${call.phase}`
+    const span = tracer.startSpan(name, { kind: SpanKind.SERVER, attributes }, parent)
+    runIn(call, trace.setSpan(parent, span))
+    return () => end(span, call)
   }
 
   function create(call: ChannelCalls['holdfast:publish']): () => void {
-    // Internal work is not traced, but it can publish messages, as a saga does. Start a new trace for them.
-    const parent = context.active() === ownWork ? ROOT_CONTEXT : context.active()
+    // Internal work is not traced, but it publishes the messages of sagas, which carry their saga's trace.
+    const parent = context.active() === ownWork ? contextOf(call) : context.active()
     const links = linksTo(contextOf(call))
     const attributes = { ...messaging('create', call.topic), 'holdfast.outbox.name': call.outbox }
     const span = tracer.startSpan(
@@ -168,14 +201,23 @@ export function recordSpans(api: Api, onError: (error: unknown) => void): () => 
     Object.assign(event, { [AROUND]: <T>(run: () => T): T => context.with(active, run) })
   }
 
-  function contextOf(message: Pick<TracedMessage, 'headers'> | undefined, base = ROOT_CONTEXT): Context {
+  function contextOf(message: Pick<ContextChange, 'headers'> | undefined, base = ROOT_CONTEXT): Context {
     return propagation.extract(base, message?.headers ?? {})
+  }
+
+  function traceIdOf(other: Context): string | undefined {
+    return trace.getSpanContext(other)?.traceId
   }
 
   function linksTo(other: Context): Link[] {
     const found = trace.getSpanContext(other)
     return found === undefined ? [] : [{ context: found }]
   }
+}
+
+/** Turns `charge#2` into `charge`, because tracing systems group spans by name. */
+function withoutCounters(step: string): string {
+  return step.replaceAll(/#\d+/g, '')
 }
 
 /** The SDK takes the type of an exception from `code`, or else from `name`. */

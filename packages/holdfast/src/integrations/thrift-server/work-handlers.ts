@@ -1,4 +1,5 @@
 import { type FoundWork, findWork, sendSignal } from '../../admin/api/actions/named-work.ts'
+import { decodeTrace, foreignTrace } from '../../core/diagnostics/trace.ts'
 import { errorText } from '../../core/errors/error-text.ts'
 import { isHoldfastError } from '../../core/errors/errors.ts'
 import { anySignal } from '../../core/time/abort.ts'
@@ -69,7 +70,7 @@ export function workHandlers(store: Store, definitions: readonly ResolvedDefinit
   }
 
   return [
-    handler(startWork, async ({ name, id, inputJson, totalTimeoutMs: limit }) => {
+    handler(startWork, async ({ name, id, inputJson, totalTimeoutMs: limit, traceJson }) => {
       const definition = byName.get(name)
       checkArguments(
         'startWork',
@@ -84,7 +85,8 @@ export function workHandlers(store: Store, definitions: readonly ResolvedDefinit
         totalTimeoutMs === undefined || isCount('totalTimeoutMs', totalTimeoutMs, 1, TEN_YEARS_MS),
       )
       const input = parseOptionalJson('input', inputJson)
-      return (await startAlone(store, definition as ResolvedDefinition, input, { id, totalTimeoutMs })).id
+      const start = { id, totalTimeoutMs, trace: foreignTrace(decodeTrace(traceJson)) }
+      return (await startAlone(store, definition as ResolvedDefinition, input, start)).id
     }),
     handler(readWork, async ({ id, waitTimeoutMs = 0 }, signal) => {
       checkArguments('readWork', isCount('waitTimeoutMs', waitTimeoutMs, 0, DURATION_MAX_MS))

@@ -1,3 +1,4 @@
+import { channels } from '../../core/diagnostics/channels.ts'
 import { type Logger, toLog } from '../../core/diagnostics/log.ts'
 import { HoldfastError, isHoldfastError, type PayloadIssue } from '../../core/errors/errors.ts'
 import type { Stored } from '../../core/validation/codec.ts'
@@ -69,7 +70,9 @@ export function stepRoute<Input, Tx = BegunTransaction, Result = unknown>(
     let call: StepCall | undefined
     try {
       call = readCall(request)
-      const { kind, result = null } = await performCall(participant, step, call, request, evidence)
+      const { kind, result = null } = await traceCall(call, request, (traced) =>
+        performCall(participant, step, traced, request, evidence),
+      )
       const body = `{"result":${encodeResult('the result', result, Number.POSITIVE_INFINITY)}}`
       return respond(200, body, {
         [TAGGED.header]: TAGGED.value,
@@ -93,6 +96,12 @@ function respondWithError({ status, body, retryAfterS }: ReturnType<typeof answe
 function readCall(request: Request): StepCall {
   if (request.method !== 'POST') throw invalidCall('the method must be POST', { status: 405 })
   return readStepHeaders((name) => request.headers.get(name) ?? undefined)
+}
+
+function traceCall<T>(call: StepCall, request: Request, run: (call: StepCall) => T): T {
+  const { saga, step, phase } = call
+  const header = (name: string) => request.headers.get(name) ?? undefined
+  return channels.participant.trace({ saga, step, phase, header }, () => run(call))
 }
 
 async function performCall(

@@ -15,6 +15,7 @@ import type { StandardSchemaV1 } from '../../core/validation/standard-schema.ts'
 import { type HttpAnswer, type NoAnswerError, postJson } from '../../primitives/http/post-json.ts'
 import { remoteCallEntries } from '../call-options.ts'
 import { isOutOfOrderCode } from '../errors.ts'
+import { outgoingTrace } from '../outgoing-trace.ts'
 import type { StepOutcome } from '../participant.ts'
 import { sendDistinct } from '../repeated-calls.ts'
 import { describeStepCall, type StepCall } from '../step.ts'
@@ -31,7 +32,7 @@ export interface CallStepOptions<Result> extends StepCall {
   readonly signal?: AbortSignal
   /** The time limit for the whole call. Default 30,000. */
   readonly timeoutMs?: number
-  /** Additional request headers, for example for authorization or tracing. Default: none. */
+  /** Additional request headers, for example for authorization. Default: none. */
   readonly headers?: Readonly<Record<string, string>>
   /** Sends the request. Default: the global `fetch`. */
   readonly fetch?: typeof fetch
@@ -88,6 +89,7 @@ export async function sendHttpStep(
   const response = await postJson(address, {
     body,
     headers: { ...headers, ...stepHeaders(call) },
+    trace: outgoingTrace(),
     timeoutMs,
     maxAnswerBytes: maxPayloadBytes,
     signal,

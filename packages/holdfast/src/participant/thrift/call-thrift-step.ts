@@ -1,4 +1,5 @@
 import * as v from 'valibot'
+import { encodeTrace } from '../../core/diagnostics/trace.ts'
 import { HoldfastError } from '../../core/errors/errors.ts'
 import { encodeJson, parseJsonOr } from '../../core/validation/json.ts'
 import { type EntriesOf, resolveOptions, storedName } from '../../core/validation/option-schemas.ts'
@@ -9,6 +10,7 @@ import { remoteCallEntries } from '../call-options.ts'
 import { isOutOfOrderCode } from '../errors.ts'
 import type { CallStepOptions } from '../http/call-step.ts'
 import { invalidCall } from '../http/wire.ts'
+import { outgoingTrace } from '../outgoing-trace.ts'
 import type { StepOutcome } from '../participant.ts'
 import { sendDistinct } from '../repeated-calls.ts'
 import { describeStepCall } from '../step.ts'
@@ -76,7 +78,8 @@ export async function sendThriftStep(
   const subject = describeStepCall(resolved)
   const { saga, step, phase, epoch, token } = resolved
   const applied = resolved.applied || undefined
-  const call = { action: target.action, saga, step, phase, epoch, inputJson, applied }
+  const traceJson = encodeTrace(outgoingTrace()) ?? undefined
+  const call = { action: target.action, saga, step, phase, epoch, inputJson, applied, traceJson }
   const reply = await sendThriftCall(target, holdfastStep, { call, token }, { ...resolved, subject })
   if (reply.success === undefined || parseJsonOr(reply.success.resultJson, undefined) === undefined)
     throw errorOf(subject, target, resolved.epoch, reply)

@@ -6,6 +6,9 @@
  * - One time limit covers connecting, sending and reading.
  * - Its errors contain no header value, login or query, and it hides the token if a failure quotes it.
  */
+
+import { asOwnWork } from '../../core/diagnostics/channels.ts'
+import type { TraceHeaders } from '../../core/diagnostics/trace.ts'
 import { errorText } from '../../core/errors/error-text.ts'
 import { type HttpAddress, withoutToken } from '../../core/text/secrets.ts'
 import { anySignal } from '../../core/time/abort.ts'
@@ -15,6 +18,7 @@ interface PostOptions {
   /** JSON text. */
   readonly body: string
   readonly headers?: Readonly<Record<string, string>> | undefined
+  readonly trace?: TraceHeaders | undefined
   readonly timeoutMs: number
   readonly maxAnswerBytes: number
   readonly signal?: AbortSignal | undefined
@@ -34,16 +38,19 @@ export interface HttpAnswer {
  * @throws NoAnswerError if no complete answer arrives within the limits, or if `signal` aborts
  */
 export async function postJson(address: HttpAddress, options: PostOptions): Promise<HttpAnswer> {
-  const { body, timeoutMs, maxAnswerBytes, signal, fetch: send = globalThis.fetch } = options
+  const { body, trace, timeoutMs, maxAnswerBytes, signal, fetch: send = globalThis.fetch } = options
   try {
-    const headers = mergeHeaders(address.headers, options.headers ?? {}, JSON_HEADERS)
-    const response = await send(address.url, {
-      method: 'POST',
-      headers,
-      body,
-      redirect: 'manual',
-      signal: anySignal(signal, AbortSignal.timeout(timeoutMs)) as AbortSignal,
-    })
+    const headers = mergeHeaders(trace ?? {}, address.headers, options.headers ?? {}, JSON_HEADERS)
+    const post = () =>
+      send(address.url, {
+        method: 'POST',
+        headers,
+        body,
+        redirect: 'manual',
+        signal: anySignal(signal, AbortSignal.timeout(timeoutMs)) as AbortSignal,
+      })
+    // An instrumented `fetch` would append a second `traceparent`, and the receiver would then discard both.
+    const response = await (trace === undefined ? post() : asOwnWork(post))
     const bytes = await readBody(response, maxAnswerBytes)
     if (bytes === undefined && response.ok)
       throw new Error(`the response has more than ${maxAnswerBytes} bytes`)

@@ -52,7 +52,7 @@ const stepCall = struct(
     epoch: [5, i64],
     inputJson: [6, string],
   },
-  { applied: [7, bool] },
+  { applied: [7, bool], traceJson: [8, string] },
 )
 const stepAnswer = struct({ resultJson: [1, string], repeated: [2, bool] })
 export const holdfastStep = method(
@@ -96,7 +96,10 @@ export const authenticate = method('authenticate', struct({}, { token: [1, strin
 export const health = method('health', struct({}), bool)
 export const startWork = method(
   'startWork',
-  struct({ name: [1, string] }, { id: [2, string], inputJson: [3, string], totalTimeoutMs: [4, i64] }),
+  struct(
+    { name: [1, string] },
+    { id: [2, string], inputJson: [3, string], totalTimeoutMs: [4, i64], traceJson: [5, string] },
+  ),
   string,
 )
 export const readWork = method(

@@ -2,6 +2,7 @@ import type { AsyncVariable } from '../../core/diagnostics/async-variable.ts'
 import { channels } from '../../core/diagnostics/channels.ts'
 import { failpoint } from '../../core/diagnostics/failpoint.ts'
 import type { Log } from '../../core/diagnostics/log.ts'
+import { decodeTrace, type TraceHeaders } from '../../core/diagnostics/trace.ts'
 import { trackWorkerCode } from '../../core/diagnostics/worker-code.ts'
 import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
 import { copyData } from '../../core/validation/copy-data.ts'
@@ -107,6 +108,10 @@ export class RunningStep {
     return this.#subject.saga
   }
 
+  get trace(): TraceHeaders | undefined {
+    return decodeTrace(this.run.row.trace)
+  }
+
   get key(): string {
     return this.#subject.idempotencyKey
   }
@@ -133,6 +138,7 @@ interface AttemptLimits {
     /** Provides the async context of the attempt. */
     inContext<T>(run: () => Promise<T>): Promise<T>
     describe(phase: AttemptPhase, step: string): string
+    readonly row: { readonly trace: string | null }
     readonly retryMs: number
     readonly isJob: boolean
     readonly subject: { readonly type: 'job' | 'saga' | 'schedule' }

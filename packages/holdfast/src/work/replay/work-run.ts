@@ -28,6 +28,7 @@
 import { restoreContext } from '../../core/context/carrier.ts'
 import { asApplicationWork } from '../../core/diagnostics/channels.ts'
 import type { LogFields } from '../../core/diagnostics/log.ts'
+import { decodeTrace } from '../../core/diagnostics/trace.ts'
 import { parseError, recordError } from '../../core/error-record.ts'
 import { HoldfastError } from '../../core/errors/errors.ts'
 import { describePhase } from '../../participant/step.ts'
@@ -329,9 +330,10 @@ export class WorkRun {
     for (const signal of this.#replay?.unreadSignals ?? []) logUnread(this.env.log, this.row.name, signal)
   }
 
-  /** Runs application code with the context that the item was started in, and with no other context. */
+  /** Runs application code with the context and the trace of the item's start, and with no other context. */
   inContext<T>(run: () => Promise<T>): Promise<T> {
-    return asApplicationWork(() => restoreContext(this.env.store.context, this.row.context, run))
+    const { context, trace } = this.row
+    return asApplicationWork(() => restoreContext(this.env.store.context, context, run), decodeTrace(trace))
   }
 
   /**

@@ -57,6 +57,7 @@ function upsert(store: Store, items: readonly NewItem[]): Sql {
       input_hash = excluded.input_hash,
       input_check = excluded.input_check,
       context = excluded.context,
+      trace = excluded.trace,
       priority = excluded.priority,
       work_key = excluded.work_key,
       due_at_ms = ${due},

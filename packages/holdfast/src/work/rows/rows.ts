@@ -210,6 +210,7 @@ export interface WorkRow {
    */
   readonly retryId: number | null
   readonly context: string | null
+  readonly trace: string | null
 }
 
 export interface WorkEnd {
@@ -251,6 +252,7 @@ export interface NewItem {
   }
   readonly retryId: number | null
   readonly context: string | null
+  readonly trace: string | null
   /** Null for the default, which depends on the kind and on how the item ends. See `RETENTION`. */
   readonly retentionMs: number | null
   /** Null for the default: `retentionMs`, and at least 30 days. */

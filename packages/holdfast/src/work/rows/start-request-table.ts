@@ -29,6 +29,7 @@ const parameters = (input: string): string => `(
  * - `request_id`: random. It becomes the item's id if the caller has given no `id`.
  * - `number`: orders the requests of one name.
  * - `input`: plain JSON, which no schema has checked.
+ * - `trace`: the headers of the caller's trace, as JSON.
  *
  * The constraints refuse what no definition could accept. Their names say what is wrong, because the caller
  * sees them in the database's error. The function `start` sends no NOTIFY, which would serialize commits and
@@ -43,6 +44,7 @@ export const startRequestTable: Ddl = ({ table, index, nameOf }, { dialect, bigi
   id text constraint id_has_1_to_${WORK_ID_LENGTH_MAX}_characters
     check (length(id) between 1 and ${WORK_ID_LENGTH_MAX}),
   input text constraint input_has_at_most_1_mib check (${INPUT_BYTES[dialect]} <= ${MAX_INPUT_BYTES}),
+  trace text,
   priority integer constraint priority_is_0_to_1000 check (priority between 0 and 1000),
   delay_ms ${bigint} constraint delay_is_at_most_10_years check (delay_ms <= ${TEN_YEARS_MS}),
   total_timeout_ms ${bigint} constraint total_timeout_is_1_ms_to_10_years

@@ -11,7 +11,7 @@ import { wakeRunner } from './wake-runners.ts'
 /** These columns are stored as they are given. */
 const GIVEN = [
   'id incarnation name epoch holder held_epoch priority place parent_id parent_incarnation retry_id',
-  'input_hash input input_check context retention_ms failure_retention_ms kind work_key dedup_key dedup',
+  'input_hash input input_check context trace retention_ms failure_retention_ms kind work_key dedup_key dedup',
 ].join(' ')
 
 export const START = columns(`${GIVEN} started_at_ms after_ms not_before_ms total_timeout_ms`)
@@ -33,6 +33,7 @@ export function startValues(item: NewItem): SqlValue[] {
     item.input,
     item.inputCheck,
     item.context,
+    item.trace,
     item.retentionMs,
     item.failureRetentionMs,
     item.kind,

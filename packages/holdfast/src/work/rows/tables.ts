@@ -65,6 +65,7 @@ export function inIndex(name: keyof typeof INDEXED): Sql {
  * - `held_epoch`: the lease epoch of the runner that has the item in memory, or still runs an attempt after
  *   its end. Otherwise null.
  * - `context`: the value that the application's `context.capture` returned at the start, as JSON.
+ * - `trace`: the headers of the trace in which the item was started, as JSON. Null without tracing.
  * - `input_check`: see `INPUT_CHECK`. `input_hash` stays that of the start, even if a worker changes `input`.
  * - `is_erased`: 1 if the data of the item or of a descendant was erased, so that it cannot be replayed.
  * - `retention_ms`, `failure_retention_ms`: null for the default. See `RETENTION`.
@@ -119,6 +120,7 @@ export const workTables: Ddl = ({ table, index, nameOf }, { dialect, bigint, clu
   input_hash text,
   input text,
   context text,
+  trace text,
   dedup text,
   input_check smallint not null default 0,
   is_erased smallint not null default 0,

@@ -19,11 +19,12 @@ export interface StoredItem {
   readonly input_check: unknown
   readonly retry_id: unknown
   readonly context: string | null
+  readonly trace: string | null
 }
 
 export const WORK_COLUMNS = sql.raw(
   'id, incarnation, name, kind, epoch, crashes, interruptions, mismatched_at_ms, priority, started_at_ms, ' +
-    'deadline_at_ms, parent_id, input, input_check, retry_id, context',
+    'deadline_at_ms, parent_id, input, input_check, retry_id, context, trace',
 )
 
 export function toWorkRow(row: StoredItem): WorkRow {
@@ -44,5 +45,6 @@ export function toWorkRow(row: StoredItem): WorkRow {
     inputCheck: Number(row.input_check) as InputCheck,
     retryId: row.retry_id === null ? null : Number(row.retry_id),
     context: row.context,
+    trace: row.trace,
   }
 }

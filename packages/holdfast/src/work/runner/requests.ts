@@ -22,7 +22,10 @@ export async function runRefusedStart(
     throw new HoldfastError('WORK_ID_TAKEN', { ...run.subject, id: refused.takenId, reason })
   }
   const { store } = run.env
-  const { input, inputHash, inputCheck, key } = await checkRequest(store, definition, refused)
+  const { input, inputHash, inputCheck, key } = await checkRequest(store, definition, {
+    ...refused,
+    trace: null,
+  })
   if (run.over) return never()
   run.addStatement((tx) =>
     tx.execute(sql`

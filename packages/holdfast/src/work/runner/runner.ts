@@ -598,6 +598,7 @@ function rowOf(item: NewItem): WorkRow {
     isJob: item.kind === 'job',
     retryId: item.retryId,
     context: item.context,
+    trace: item.trace,
     startedAtMs,
     deadlineAtMs,
     ...fixed,

@@ -1,6 +1,7 @@
 import { createHash } from 'node:crypto'
 import * as v from 'valibot'
 import { CONTEXT_HEADER } from '../../core/context/carrier.ts'
+import { activeTrace, decodeTrace } from '../../core/diagnostics/trace.ts'
 import { HoldfastError } from '../../core/errors/errors.ts'
 import { checkArguments } from '../../core/validation/arguments.ts'
 import { encodeResult, reviveResult, TAGGED } from '../../core/validation/codec.ts'
@@ -43,6 +44,7 @@ export function stepMessage(
     ...message,
     id: shortened(`${caller}/${step}:${phase}`),
     headers: {
+      ...(activeTrace() ?? decodeTrace(run.row.trace)),
       ...message.headers,
       ...(run.row.context !== null && { [CONTEXT_HEADER]: run.row.context }),
       ...(replyTopic !== undefined && { [MESSAGE_HEADERS.replyTopic]: replyTopic }),

@@ -14,6 +14,8 @@
  * - The caller has committed, so a refusal cannot be thrown. It becomes an item that fails with that cause,
  *   without running its code. See `runRefusedStart` in runner/requests.ts.
  */
+
+import { decodeTrace, foreignTrace } from '../../core/diagnostics/trace.ts'
 import { isHoldfastError } from '../../core/errors/errors.ts'
 import { STORE_FAILURES } from '../../primitives/callback/blame.ts'
 import { parseOptionalJson } from '../../primitives/thrift/exact-json.ts'
@@ -23,7 +25,7 @@ import { runSteps } from '../../store/transaction/steps.ts'
 import type { ResolvedDefinition } from '../definition/definition.ts'
 import { encodeRefusedStart, type RefusedStart } from '../rows/refused-start.ts'
 import type { NewItem } from '../rows/rows.ts'
-import { newItem, prepareStart, startManySteps, startSteps } from './start.ts'
+import { newItem, prepareStart, type ResolvedStart, startManySteps, startSteps } from './start.ts'
 
 interface Route {
   /** The store that has the requests. */
@@ -37,6 +39,7 @@ interface StartRequest {
   readonly requestedAtMs: number
   readonly name: string
   readonly json: string | null
+  readonly trace: ResolvedStart['trace']
   readonly options: RefusedStart['options'] &
     Partial<Record<'priority' | 'totalTimeoutMs', number | undefined>>
 }
@@ -102,12 +105,12 @@ export async function startRequestedId(
 export async function checkRequest(
   store: Store,
   definition: ResolvedDefinition,
-  { json, options }: Pick<StartRequest, 'json' | 'options'>,
+  { json, options, trace }: Pick<StartRequest, 'json' | 'options' | 'trace'>,
 ): Promise<NewItem> {
   const input = parseOptionalJson(`input of ${definition.kind} "${definition.name}"`, json ?? undefined)
   // Capture no context. The async context here belongs to this worker, and not to the program that requested
   // the start.
-  return prepareStart(store, definition, input, { ...options, hasContext: false })
+  return prepareStart(store, definition, input, { ...options, trace, hasContext: false })
 }
 
 async function prepare(
@@ -129,10 +132,10 @@ function refusedRow(
   request: StartRequest,
   takenId?: string,
 ): NewItem {
-  const { json, options, requestedAtMs } = request
+  const { json, options, requestedAtMs, trace } = request
   const { priority, totalTimeoutMs, ...checked } = options
   const input = encodeRefusedStart({ json, options: checked, ...(takenId !== undefined && { takenId }) })
-  const row = newItem(definition, id, input, { priority, totalTimeoutMs, context: null })
+  const row = newItem(definition, id, input, { priority, totalTimeoutMs, trace, context: null })
   // The item only has to fail, so it gets no delay and waits for no limit. Its deadline stays where the delay
   // would have put it, in case an operator retries it.
   const limitMs = row.totalTimeoutMs === null ? null : row.totalTimeoutMs + (options.delayMs ?? 0)
@@ -255,12 +258,12 @@ async function deleteRequests(tx: Transaction, starts: readonly PreparedStart[])
 
 interface RequestRow
   extends Record<'request_id' | 'name', string>,
-    Record<'id' | 'input', string | null>,
+    Record<'id' | 'input' | 'trace', string | null>,
     Record<'requested_at_ms' | 'priority' | 'delay_ms' | 'total_timeout_ms', unknown> {}
 
 async function readRequests(store: Store, condition: Sql): Promise<StartRequest[]> {
   const rows = await store.read<RequestRow>(sql`
-    select request_id, requested_at_ms, name, id, input, priority, delay_ms, total_timeout_ms
+    select request_id, requested_at_ms, name, id, input, trace, priority, delay_ms, total_timeout_ms
     from ${store.table('work_request')}
     where ${condition}
     order by number
@@ -272,6 +275,7 @@ async function readRequests(store: Store, condition: Sql): Promise<StartRequest[
     requestedAtMs: Number(row.requested_at_ms),
     name: row.name,
     json: row.input,
+    trace: foreignTrace(decodeTrace(row.trace)),
     options: {
       id: row.id ?? undefined,
       delayMs: amount(row.delay_ms),

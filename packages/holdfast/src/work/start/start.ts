@@ -1,5 +1,6 @@
 import { randomUUID } from 'node:crypto'
 import { captureContext } from '../../core/context/carrier.ts'
+import { activeTrace, encodeTrace, type TraceHeaders } from '../../core/diagnostics/trace.ts'
 import { errorText } from '../../core/errors/error-text.ts'
 import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
 import { backoffMs } from '../../core/time/backoff.ts'
@@ -30,9 +31,11 @@ import { runnersOf } from './local-runners.ts'
 import { storedKindOf } from './stored-kind.ts'
 
 export interface ResolvedStart {
-  readonly parent?: Pick<WorkRow, 'id' | 'incarnation' | 'retryId' | 'context'>
+  readonly parent?: Pick<WorkRow, 'id' | 'incarnation' | 'retryId' | 'context' | 'trace'>
   /** If false, the application's current context is not captured. */
   readonly hasContext?: boolean
+  /** The trace that the item continues, or null for none. Default: that of its parent, or the active trace. */
+  readonly trace?: TraceHeaders | null | undefined
   readonly id?: string | undefined
   readonly priority?: number | undefined
   readonly delayMs?: number | Date | undefined
@@ -79,7 +82,14 @@ export function newItem(
     key: key ?? null,
     uniqueKey: null,
     context: about.context,
+    trace: traceOf(definition, about),
   }
+}
+
+/** If no trace is active, the item gets a new one, so that all its attempts and steps are found together. */
+function traceOf({ kind, name }: ResolvedDefinition, { parent, trace }: ResolvedStart): string | null {
+  if (parent !== undefined) return parent.trace
+  return trace === null ? null : encodeTrace(trace ?? activeTrace(`start ${kind} ${name}`))
 }
 
 /**

@@ -21,7 +21,6 @@ import { until } from '#support/wait'
 import { INTERNALS, type Internals } from '../../../src/api/internals.ts'
 import { aborted } from '../../../src/core/time/abort.ts'
 import { after } from '../../../src/core/time/timer.ts'
-import type { ContextCarrier } from '../../../src/index.ts'
 import { directBroker } from '../../../src/messaging/broker/direct/direct-broker.ts'
 import { backgroundGroup } from '../../../src/primitives/worker/group.ts'
 import type { Store } from '../../../src/store/store.ts'
@@ -133,13 +132,13 @@ it('traces application work but not polling, even if a request started the backg
   await inSpan('request', () => trip.run(store, undefined))
   expect(await pathTo('send t')).toBe(`${CREATED} > send t`)
   expect(await pathTo('select 1')).toBe(`${CREATED} > process t > holdfast transaction > select 1`)
-  expect(await pathTo('select 2')).toBe('saga trip do > holdfast transaction > select 2')
+  expect(await pathTo('select 2')).toBe('request > saga trip book do > holdfast transaction > select 2')
   expect(
     spans()
       .filter((span) => !span.parentSpanContext)
       .map(labelOf)
       .sort(),
-  ).toEqual(['request', 'request', 'saga trip do', 'starter'])
+  ).toEqual(['request', 'request', 'starter'])
   expect(all('process t')).toMatchObject([
     { status: { code: api.SpanStatusCode.ERROR }, attributes: { 'error.type': 'RangeError' } },
     {
@@ -238,20 +237,4 @@ it('does not fire a long alarm in the context of a request', async () => {
     return new Promise((resolve) => after(store.clock, 1_000, () => resolve(api.trace.getActiveSpan())))
   })
   expect(active).toBeUndefined()
-})
-
-it('continues the trace of a request in the steps of a saga, if the context carries it', async () => {
-  const context: ContextCarrier<object> = {
-    capture() {
-      const headers = {}
-      api.propagation.inject(api.context.active(), headers)
-      return headers
-    },
-    restore: (headers, run) => api.context.with(api.propagation.extract(api.ROOT_CONTEXT, headers), run),
-  }
-  const { hf } = await freshShop('sqlite', { context })
-  const trip = hf.saga('trip', (s) => s.step('book', () => {}))
-  await inSpan('request', () => trip.start(hf, undefined))
-  await hf.worker([trip]).drain()
-  expect(await pathTo('saga trip do')).toBe('request > saga trip do')
 })

@@ -205,6 +205,7 @@ export async function eraseWork(tx: Transaction, items: readonly Item[]): Promis
       set input = null,
         output = null,
         context = null,
+        trace = null,
         reason = ${ERASED_REASON},
         cause = null
       where ${among(tx, 'id', ids)}

@@ -73,7 +73,7 @@ export function directBroker(options: DirectBrokerOptions): Broker {
       return toRefusal(new HoldfastError('HANDLER_TIMEOUT', { timeoutMs }))
     const context = new CallContext(message, publishing)
     try {
-      const returned = asApplicationWork(() => handle(message, context), message)
+      const returned = asApplicationWork(() => handle(message, context), message.headers)
       if (!isPromiseLike(returned)) return STORED
       const ended = Promise.resolve(returned)
       return within(clock, timeoutMs, ended, () => {

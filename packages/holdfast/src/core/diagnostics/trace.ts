@@ -1,0 +1,52 @@
+/**
+ * Carries a distributed trace through stored work and remote calls. Only the tracer interprets the headers, so
+ * the engine does not depend on OpenTelemetry. See docs/design/traces.md.
+ */
+import { channel } from 'node:diagnostics_channel'
+import { parseJsonOr } from '../validation/json.ts'
+
+/** The headers that continue a trace, such as `traceparent`. */
+export type TraceHeaders = Readonly<Record<string, string>>
+
+/** Asks the tracer for the active trace. The tracer answers by filling `headers`. */
+export interface TraceRequest {
+  readonly headers: Record<string, string>
+  /** If set and no trace is active, the tracer starts one with a span of this name. */
+  readonly rootName: string | undefined
+}
+
+export const TRACE_CHANNEL = 'holdfast:trace'
+const traceChannel = channel(TRACE_CHANNEL)
+
+const W3C_HEADERS = ['traceparent', 'tracestate', 'baggage']
+/** Tracing must never fail a call, so a value is dropped if a server or a broker might reject it. */
+const SENDABLE = /^[\x20-\x7e]{1,4096}$/
+
+/** Returns the active trace, or undefined if there is none or this process has no tracer. */
+export function activeTrace(rootName?: string): TraceHeaders | undefined {
+  if (!traceChannel.hasSubscribers) return undefined
+  const request: TraceRequest = { headers: {}, rootName }
+  traceChannel.publish(request)
+  return keepSendable(Object.entries(request.headers))
+}
+
+/**
+ * Selects the trace from headers that another program has written. Accepts only the standard names, because
+ * the result is added to requests, in which other headers have a meaning.
+ */
+export function foreignTrace(headers: unknown): TraceHeaders | undefined {
+  return keepSendable(W3C_HEADERS.map((name) => [name, Object(headers)[name]]))
+}
+
+export function encodeTrace(trace: TraceHeaders | undefined): string | null {
+  return trace === undefined ? null : JSON.stringify(trace)
+}
+
+export function decodeTrace(json: string | null | undefined): TraceHeaders | undefined {
+  return json ? keepSendable(Object.entries(Object(parseJsonOr(json, undefined)))) : undefined
+}
+
+function keepSendable(entries: readonly [string, unknown][]): TraceHeaders | undefined {
+  const kept = entries.filter(([, value]) => typeof value === 'string' && SENDABLE.test(value))
+  return kept.length === 0 ? undefined : (Object.fromEntries(kept) as TraceHeaders)
+}

@@ -1,0 +1,10 @@
+import { activeTrace, type TraceHeaders } from '../core/diagnostics/trace.ts'
+import { runningAttempt } from './repeated-calls.ts'
+
+/**
+ * Returns the trace to send to a participant. A process without a tracer, such as `holdfast serve`, passes on
+ * the trace in which the running saga was started.
+ */
+export function outgoingTrace(): TraceHeaders | undefined {
+  return activeTrace() ?? runningAttempt.get()?.trace
+}
