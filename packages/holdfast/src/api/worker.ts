@@ -1,4 +1,4 @@
-import { asBackgroundWork } from '../core/diagnostics/channels.ts'
+import { asBackgroundWork, asOwnWork } from '../core/diagnostics/channels.ts'
 import { type Check, checkArguments, isList, show } from '../core/validation/arguments.ts'
 import { resolveOptions } from '../core/validation/option-schemas.ts'
 import { DEFINITIONS } from '../core/validation/private-keys.ts'
@@ -123,12 +123,13 @@ export function createWorker(
     stop,
     async drain(limits) {
       const resolved = resolveOptions('worker.drain', DrainOptions, limits)
+      const poll = (current: WorkerRun) => asOwnWork(() => current.drain(resolved))
       const drain = drained.then(async () => {
-        if (run !== undefined && run.stopped === undefined) return run.drain(resolved)
+        if (run !== undefined && run.stopped === undefined) return poll(run)
         const current = await begin(true)
         let isDrained = false
         try {
-          isDrained = await current.drain(resolved)
+          isDrained = await poll(current)
           return isDrained
         } finally {
           await stop(isDrained ? {} : { drainTimeoutMs: 1_000 })
