@@ -783,6 +783,7 @@ CREATE TABLE holdfast.holdfast_work (
     input_hash text,
     input text,
     context text,
+    trace text,
     dedup text,
     input_check smallint DEFAULT 0 NOT NULL,
     is_erased smallint DEFAULT 0 NOT NULL,
@@ -871,6 +872,7 @@ CREATE TABLE holdfast.holdfast_work_request (
     name text NOT NULL,
     id text,
     input text,
+    trace text,
     priority integer,
     delay_ms bigint,
     total_timeout_ms bigint,
@@ -925,223 +927,222 @@ INSERT INTO holdfast.holdfast_consumer VALUES
 	('tickets', 'kitchen', 'kitchen', 0, NULL, NULL, 0, NULL),
 	('replies', 'sagas', 'sagas', 0, NULL, NULL, 0, NULL);
 INSERT INTO holdfast.holdfast_dead_letter VALUES
-	('d1223f4a-6b24-4dc9-a033-b2793503eb19', 'inbox/billing', 7, 1, 0, NULL, 0, 1798702386089, 1798702381124, 'dead', 'orders', 'dead', '{"type":"placed","data":{"key":"dead","name":"dead"}}', '{"holdfast-retention":"315360000000,"}', 'no such customer', '924c9702de', '{"group":"924c9702de","headline":"no such customer","name":"HoldfastError","message":"no such customer","code":"MESSAGE_INVALID","outcome":"not-applied"}');
+	('aba8965a-dd9c-4ae0-8f3a-30e9190d2ac0', 'inbox/billing', 7, 1, 0, NULL, 0, 1798760600894, 1798760599377, 'dead', 'orders', 'dead', '{"type":"placed","data":{"key":"dead","name":"dead"}}', '{"holdfast-retention":"315360000000,"}', 'no such customer', '924c9702de', '{"group":"924c9702de","headline":"no such customer","name":"HoldfastError","message":"no such customer","code":"MESSAGE_INVALID","outcome":"not-applied"}');
 INSERT INTO holdfast.holdfast_fence VALUES
-	('import', 1798702388055000, 'host:15377:8:b77b6c9a-76e5/1');
+	('import', 1798760601511000, 'host:2749:8:cf01061e-3bbb/1');
 INSERT INTO holdfast.holdfast_heartbeat VALUES
-	('3a61d1e5-2f0b-4047-8fa6-a0ad7db2253d', 1, 1798702389378, 10000),
-	('9769b41a-4002-4cdb-8cf7-27a7bfee4a46', 5, 1798702394705, 10000),
-	('5f25d78a-a0d7-41e6-94d4-8df57ed28b68', 0, 1798702397115, 10000),
-	('d3a8238e-dee4-45a1-8532-a3df5f22dbb1', 4, 1798702398823, 10000);
+	('09bfe52f-1360-4da3-a1b2-9bb724d2bed8', 1, 1798760608782, 10000),
+	('85df19c1-87e2-4e1e-8c6e-13018999d6fc', 4, 1798760609830, 10000),
+	('d013bfc5-00a9-4872-9fd7-33f5544ee30b', 4, 1798760611751, 10000);
 INSERT INTO holdfast.holdfast_history VALUES
-	(1798702380000, '', 4, 3, 2, 4486, NULL, NULL),
-	(1798702380000, 'inbox/billing/orders', 1, 1, 1, 4486, NULL, NULL),
-	(1798702380000, 'inbox/kitchen/tickets', 2, 0, 0, 0, NULL, NULL),
-	(1798702380000, 'inbox/mail/orders', 0, 0, 0, 4486, NULL, NULL),
-	(1798702380000, 'work/checkout', 1, 2, 1, 0, NULL, NULL);
+	(1798760580000, '', 4, 3, 2, 1364, NULL, NULL),
+	(1798760580000, 'inbox/billing/orders', 1, 1, 1, 1364, NULL, NULL),
+	(1798760580000, 'inbox/kitchen/tickets', 2, 0, 0, 0, NULL, NULL),
+	(1798760580000, 'inbox/mail/orders', 0, 0, 0, 1364, NULL, NULL),
+	(1798760580000, 'work/checkout', 1, 2, 1, 0, NULL, NULL);
 INSERT INTO holdfast.holdfast_id_counter VALUES
 	('ids', 1, 4096);
 INSERT INTO holdfast.holdfast_idempotency_record VALUES
-	('once', 'k', 'ada', 0, 'dCNOmK_nSY-12vHzasLXiswzlGT5UHA7jAGYkvmCuQs {"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', 1798702380932, 315360000000),
-	('inbox/billing', 'handled', 'orders', 1, NULL, 1798702385592, 315360000000),
-	('inbox/kitchen', 'asking~2j46cuf2nt/cook:do', 'tickets', 1, NULL, 1798702385610, 604800000),
-	('inbox/kitchen', 'cancelled~fb0qiasud/cook:do', 'tickets', 1, NULL, 1798702385614, 604800000),
-	('participant/messages', 'asking~2j46cuf2nt', '', 0, NULL, 1798702385632, 315360000000),
-	('participant/messages', 'asking~2j46cuf2nt', 'cook/do', 0, NULL, 1798702385632, 315360000000),
-	('participant/messages', 'cancelled~fb0qiasud', '', 0, NULL, 1798702385752, 315360000000),
-	('participant/messages', 'cancelled~fb0qiasud', 'cook/do', 0, NULL, 1798702385752, 315360000000),
-	('inbox/billing', 'dead', 'orders', 1, NULL, 1798702385935, 315360000000);
+	('once', 'k', 'ada', 0, 'dCNOmK_nSY-12vHzasLXiswzlGT5UHA7jAGYkvmCuQs {"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', 1798760599347, 315360000000),
+	('inbox/kitchen', 'cancelled~17qgndtq1/cook:do', 'tickets', 1, NULL, 1798760600801, 604800000),
+	('inbox/kitchen', 'asking~2jr9uss79c/cook:do', 'tickets', 1, NULL, 1798760600801, 604800000),
+	('participant/messages', 'asking~2jr9uss79c', '', 0, NULL, 1798760600823, 315360000000),
+	('participant/messages', 'asking~2jr9uss79c', 'cook/do', 0, NULL, 1798760600823, 315360000000),
+	('participant/messages', 'cancelled~17qgndtq1', '', 0, NULL, 1798760600825, 315360000000),
+	('participant/messages', 'cancelled~17qgndtq1', 'cook/do', 0, NULL, 1798760600825, 315360000000),
+	('inbox/billing', 'handled', 'orders', 1, NULL, 1798760600838, 315360000000),
+	('inbox/billing', 'dead', 'orders', 1, NULL, 1798760600882, 315360000000);
 INSERT INTO holdfast.holdfast_inbox_parked VALUES
-	('inbox/billing', 'orders', 1, 'key parked', 1798702383849001, 2, 1798702381945, 1798776594660, '1798702381128', 'parked', 'parked', '{"holdfast-retention":"315360000000,"}', '{"type":"placed","data":{"key":"parked","name":"parked"}}', '{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}', 0, 0, NULL),
-	('inbox/billing', 'orders', 1, 'key parked', 1798702383849002, 1, 1798702381945, 1798702386224, '1798702381136', 'behind', 'parked', '{"holdfast-retention":"315360000000,"}', '{"type":"placed","data":{"key":"parked","name":"behind"}}', NULL, 0, 0, NULL);
+	('inbox/billing', 'orders', 1, 'key parked', 1798760600244001, 2, 1798760599706, 1798804036639, '1798760599380', 'parked', 'parked', '{"holdfast-retention":"315360000000,"}', '{"type":"placed","data":{"key":"parked","name":"parked"}}', '{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}', 0, 0, NULL),
+	('inbox/billing', 'orders', 1, 'key parked', 1798760600244002, 1, 1798760599706, 1798760600972, '1798760599388', 'behind', 'parked', '{"holdfast-retention":"315360000000,"}', '{"type":"placed","data":{"key":"parked","name":"behind"}}', NULL, 0, 0, NULL);
 INSERT INTO holdfast.holdfast_inbox_session VALUES
-	('inbox/billing/orders', 0, 'host:15377:11:b77b6c9a-76e5'),
-	('inbox/billing/orders', 1, 'host:15377:11:b77b6c9a-76e5'),
-	('inbox/billing/orders', 4, 'host:15377:11:b77b6c9a-76e5'),
-	('inbox/billing/orders', 3, 'host:15377:11:b77b6c9a-76e5'),
-	('inbox/billing/orders', 2, 'host:15377:11:b77b6c9a-76e5'),
-	('inbox/billing/orders', 6, 'host:15377:11:b77b6c9a-76e5'),
-	('inbox/billing/orders', 7, 'host:15377:11:b77b6c9a-76e5'),
-	('inbox/billing/orders', 5, 'host:15377:11:b77b6c9a-76e5'),
-	('inbox/sagas/replies', 0, 'host:15377:13:b77b6c9a-76e5'),
-	('inbox/sagas/replies', 1, 'host:15377:13:b77b6c9a-76e5'),
-	('inbox/sagas/replies', 2, 'host:15377:13:b77b6c9a-76e5'),
-	('inbox/sagas/replies', 3, 'host:15377:13:b77b6c9a-76e5'),
-	('inbox/sagas/replies', 4, 'host:15377:13:b77b6c9a-76e5'),
-	('inbox/sagas/replies', 5, 'host:15377:13:b77b6c9a-76e5'),
-	('inbox/sagas/replies', 6, 'host:15377:13:b77b6c9a-76e5'),
-	('inbox/sagas/replies', 7, 'host:15377:13:b77b6c9a-76e5'),
-	('inbox/kitchen/tickets', 1, 'host:15377:12:b77b6c9a-76e5'),
-	('inbox/kitchen/tickets', 0, 'host:15377:12:b77b6c9a-76e5'),
-	('inbox/kitchen/tickets', 2, 'host:15377:12:b77b6c9a-76e5'),
-	('inbox/kitchen/tickets', 4, 'host:15377:12:b77b6c9a-76e5'),
-	('inbox/kitchen/tickets', 3, 'host:15377:12:b77b6c9a-76e5'),
-	('inbox/kitchen/tickets', 6, 'host:15377:12:b77b6c9a-76e5'),
-	('inbox/kitchen/tickets', 5, 'host:15377:12:b77b6c9a-76e5'),
-	('inbox/kitchen/tickets', 7, 'host:15377:12:b77b6c9a-76e5');
+	('inbox/billing/orders', 1, 'host:2749:11:cf01061e-3bbb'),
+	('inbox/billing/orders', 2, 'host:2749:11:cf01061e-3bbb'),
+	('inbox/billing/orders', 0, 'host:2749:11:cf01061e-3bbb'),
+	('inbox/billing/orders', 3, 'host:2749:11:cf01061e-3bbb'),
+	('inbox/billing/orders', 6, 'host:2749:11:cf01061e-3bbb'),
+	('inbox/billing/orders', 4, 'host:2749:11:cf01061e-3bbb'),
+	('inbox/billing/orders', 7, 'host:2749:11:cf01061e-3bbb'),
+	('inbox/billing/orders', 5, 'host:2749:11:cf01061e-3bbb'),
+	('inbox/kitchen/tickets', 0, 'host:2749:12:cf01061e-3bbb'),
+	('inbox/kitchen/tickets', 1, 'host:2749:12:cf01061e-3bbb'),
+	('inbox/kitchen/tickets', 2, 'host:2749:12:cf01061e-3bbb'),
+	('inbox/kitchen/tickets', 3, 'host:2749:12:cf01061e-3bbb'),
+	('inbox/kitchen/tickets', 4, 'host:2749:12:cf01061e-3bbb'),
+	('inbox/kitchen/tickets', 5, 'host:2749:12:cf01061e-3bbb'),
+	('inbox/kitchen/tickets', 6, 'host:2749:12:cf01061e-3bbb'),
+	('inbox/kitchen/tickets', 7, 'host:2749:12:cf01061e-3bbb'),
+	('inbox/sagas/replies', 1, 'host:2749:13:cf01061e-3bbb'),
+	('inbox/sagas/replies', 2, 'host:2749:13:cf01061e-3bbb'),
+	('inbox/sagas/replies', 0, 'host:2749:13:cf01061e-3bbb'),
+	('inbox/sagas/replies', 3, 'host:2749:13:cf01061e-3bbb'),
+	('inbox/sagas/replies', 7, 'host:2749:13:cf01061e-3bbb'),
+	('inbox/sagas/replies', 5, 'host:2749:13:cf01061e-3bbb'),
+	('inbox/sagas/replies', 4, 'host:2749:13:cf01061e-3bbb'),
+	('inbox/sagas/replies', 6, 'host:2749:13:cf01061e-3bbb');
 INSERT INTO holdfast.holdfast_lease VALUES
-	('drained', 'inbox/mail/orders', 'drain', 1, 1798702380445, 600000, NULL),
-	('drained', 'outbox/default', 'drain', 1, 1798702380445, 600000, NULL),
-	('inbox/mail/orders', '0', 'host:15377:2:b77b6c9a-76e5', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '2', 'host:15377:2:b77b6c9a-76e5', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '1', 'host:15377:2:b77b6c9a-76e5', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '3', 'host:15377:2:b77b6c9a-76e5', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '4', 'host:15377:2:b77b6c9a-76e5', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '5', 'host:15377:2:b77b6c9a-76e5', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '6', 'host:15377:2:b77b6c9a-76e5', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '7', 'host:15377:2:b77b6c9a-76e5', 1, 0, 10000, NULL),
-	('inbox/billing/orders', '0', 'host:15377:11:b77b6c9a-76e5', 2, 1798702399064, 10000, NULL),
-	('inbox/billing/orders', '1', 'host:15377:11:b77b6c9a-76e5', 2, 1798702399064, 10000, NULL),
-	('inbox/billing/orders', '2', 'host:15377:11:b77b6c9a-76e5', 2, 1798702399064, 10000, NULL),
-	('inbox/billing/orders', '3', 'host:15377:11:b77b6c9a-76e5', 2, 1798702399064, 10000, NULL),
-	('inbox/billing/orders', '4', 'host:15377:11:b77b6c9a-76e5', 2, 1798702399064, 10000, NULL),
-	('inbox/billing/orders', '5', 'host:15377:11:b77b6c9a-76e5', 2, 1798702399064, 10000, NULL),
-	('inbox/billing/orders', '6', 'host:15377:11:b77b6c9a-76e5', 2, 1798702399064, 10000, NULL),
-	('inbox/billing/orders', '7', 'host:15377:11:b77b6c9a-76e5', 2, 1798702399064, 10000, NULL),
-	('inbox/sagas/replies', '0', 'host:15377:13:b77b6c9a-76e5', 2, 1798702399115, 10000, NULL),
-	('inbox/sagas/replies', '1', 'host:15377:13:b77b6c9a-76e5', 2, 1798702399115, 10000, NULL),
-	('inbox/sagas/replies', '2', 'host:15377:13:b77b6c9a-76e5', 2, 1798702399115, 10000, NULL),
-	('inbox/sagas/replies', '3', 'host:15377:13:b77b6c9a-76e5', 2, 1798702399115, 10000, NULL),
-	('inbox/sagas/replies', '4', 'host:15377:13:b77b6c9a-76e5', 2, 1798702399115, 10000, NULL),
-	('inbox/sagas/replies', '5', 'host:15377:13:b77b6c9a-76e5', 2, 1798702399115, 10000, NULL),
-	('inbox/sagas/replies', '6', 'host:15377:13:b77b6c9a-76e5', 2, 1798702399115, 10000, NULL),
-	('inbox/sagas/replies', '7', 'host:15377:13:b77b6c9a-76e5', 2, 1798702399115, 10000, NULL),
-	('inbox/kitchen/tickets', '0', 'host:15377:12:b77b6c9a-76e5', 2, 1798702399167, 10000, NULL),
-	('inbox/kitchen/tickets', '1', 'host:15377:12:b77b6c9a-76e5', 2, 1798702399167, 10000, NULL),
-	('inbox/kitchen/tickets', '2', 'host:15377:12:b77b6c9a-76e5', 2, 1798702399167, 10000, NULL),
-	('drained', 'inbox/billing/orders', 'drain', 1, 1798702386477, 600000, NULL),
-	('drained', 'inbox/kitchen/tickets', 'drain', 1, 1798702386477, 600000, NULL),
-	('drained', 'inbox/sagas/replies', 'drain', 1, 1798702386477, 600000, NULL),
-	('drained', 'schedule/report', 'drain', 1, 1798702386477, 600000, NULL),
-	('drained', 'work/checkout', 'drain', 1, 1798702386477, 600000, NULL),
-	('drained', 'work/child', 'drain', 1, 1798702386477, 600000, NULL),
-	('drained', 'work/index', 'drain', 1, 1798702386477, 600000, NULL),
-	('drained', 'work/report', 'drain', 1, 1798702386477, 600000, NULL),
-	('inbox/kitchen/tickets/members', 'host:15377:12:b77b6c9a-76e5', 'host:15377:12:b77b6c9a-76e5', 1, 1798702398946, 10000, NULL),
-	('inbox/kitchen/tickets', '3', 'host:15377:12:b77b6c9a-76e5', 2, 1798702399167, 10000, NULL),
-	('inbox/kitchen/tickets', '4', 'host:15377:12:b77b6c9a-76e5', 2, 1798702399167, 10000, NULL),
-	('inbox/kitchen/tickets', '5', 'host:15377:12:b77b6c9a-76e5', 2, 1798702399167, 10000, NULL),
-	('inbox/kitchen/tickets', '6', 'host:15377:12:b77b6c9a-76e5', 2, 1798702399167, 10000, NULL),
-	('inbox/kitchen/tickets', '7', 'host:15377:12:b77b6c9a-76e5', 2, 1798702399167, 10000, NULL),
-	('work-runners/members', 'host:15377:9:b77b6c9a-76e5', 'host:15377:9:b77b6c9a-76e5', 1, 1798702398824, 10000, 'd3a8238e-dee4-45a1-8532-a3df5f22dbb1'),
-	('outbox/default/members', 'host:15377:10:b77b6c9a-76e5', 'host:15377:10:b77b6c9a-76e5', 1, 1798702398748, 10000, NULL),
-	('outbox/default', 'mover', 'host:15377:10:b77b6c9a-76e5', 1, 1798702398989, 10000, NULL),
-	('inbox/billing/orders/members', 'host:15377:11:b77b6c9a-76e5', 'host:15377:11:b77b6c9a-76e5', 1, 1798702398860, 10000, NULL),
-	('inbox/sagas/replies/members', 'host:15377:13:b77b6c9a-76e5', 'host:15377:13:b77b6c9a-76e5', 1, 1798702398960, 10000, NULL);
+	('drained', 'inbox/mail/orders', 'drain', 1, 1798760599160, 600000, NULL),
+	('drained', 'outbox/default', 'drain', 1, 1798760599160, 600000, NULL),
+	('inbox/mail/orders', '0', 'host:2749:2:cf01061e-3bbb', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '2', 'host:2749:2:cf01061e-3bbb', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '1', 'host:2749:2:cf01061e-3bbb', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '5', 'host:2749:2:cf01061e-3bbb', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '6', 'host:2749:2:cf01061e-3bbb', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '3', 'host:2749:2:cf01061e-3bbb', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '4', 'host:2749:2:cf01061e-3bbb', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '7', 'host:2749:2:cf01061e-3bbb', 1, 0, 10000, NULL),
+	('outbox/default/members', 'host:2749:10:cf01061e-3bbb', 'host:2749:10:cf01061e-3bbb', 1, 1798760611678, 10000, NULL),
+	('work-runners/members', 'host:2749:9:cf01061e-3bbb', 'host:2749:9:cf01061e-3bbb', 1, 1798760611751, 10000, 'd013bfc5-00a9-4872-9fd7-33f5544ee30b'),
+	('outbox/default', 'mover', 'host:2749:10:cf01061e-3bbb', 1, 1798760611856, 10000, NULL),
+	('inbox/sagas/replies/members', 'host:2749:13:cf01061e-3bbb', 'host:2749:13:cf01061e-3bbb', 1, 1798760611871, 10000, NULL),
+	('inbox/billing/orders', '0', 'host:2749:11:cf01061e-3bbb', 2, 1798760611945, 10000, NULL),
+	('inbox/billing/orders', '1', 'host:2749:11:cf01061e-3bbb', 2, 1798760611945, 10000, NULL),
+	('inbox/billing/orders', '2', 'host:2749:11:cf01061e-3bbb', 2, 1798760611945, 10000, NULL),
+	('inbox/billing/orders', '3', 'host:2749:11:cf01061e-3bbb', 2, 1798760611945, 10000, NULL),
+	('inbox/billing/orders', '4', 'host:2749:11:cf01061e-3bbb', 2, 1798760611945, 10000, NULL),
+	('inbox/billing/orders', '5', 'host:2749:11:cf01061e-3bbb', 2, 1798760611945, 10000, NULL),
+	('inbox/billing/orders', '6', 'host:2749:11:cf01061e-3bbb', 2, 1798760611945, 10000, NULL),
+	('inbox/billing/orders', '7', 'host:2749:11:cf01061e-3bbb', 2, 1798760611945, 10000, NULL),
+	('inbox/kitchen/tickets', '0', 'host:2749:12:cf01061e-3bbb', 2, 1798760611959, 10000, NULL),
+	('inbox/kitchen/tickets', '1', 'host:2749:12:cf01061e-3bbb', 2, 1798760611959, 10000, NULL),
+	('inbox/kitchen/tickets', '2', 'host:2749:12:cf01061e-3bbb', 2, 1798760611960, 10000, NULL),
+	('inbox/kitchen/tickets', '3', 'host:2749:12:cf01061e-3bbb', 2, 1798760611960, 10000, NULL),
+	('inbox/kitchen/tickets', '4', 'host:2749:12:cf01061e-3bbb', 2, 1798760611960, 10000, NULL),
+	('inbox/kitchen/tickets', '5', 'host:2749:12:cf01061e-3bbb', 2, 1798760611960, 10000, NULL),
+	('inbox/kitchen/tickets', '6', 'host:2749:12:cf01061e-3bbb', 2, 1798760611960, 10000, NULL),
+	('inbox/kitchen/tickets', '7', 'host:2749:12:cf01061e-3bbb', 2, 1798760611960, 10000, NULL),
+	('inbox/sagas/replies', '0', 'host:2749:13:cf01061e-3bbb', 2, 1798760612051, 10000, NULL),
+	('inbox/sagas/replies', '1', 'host:2749:13:cf01061e-3bbb', 2, 1798760612051, 10000, NULL),
+	('inbox/sagas/replies', '2', 'host:2749:13:cf01061e-3bbb', 2, 1798760612051, 10000, NULL),
+	('inbox/sagas/replies', '3', 'host:2749:13:cf01061e-3bbb', 2, 1798760612051, 10000, NULL),
+	('inbox/sagas/replies', '4', 'host:2749:13:cf01061e-3bbb', 2, 1798760612051, 10000, NULL),
+	('inbox/sagas/replies', '5', 'host:2749:13:cf01061e-3bbb', 2, 1798760612051, 10000, NULL),
+	('inbox/sagas/replies', '6', 'host:2749:13:cf01061e-3bbb', 2, 1798760612051, 10000, NULL),
+	('inbox/sagas/replies', '7', 'host:2749:13:cf01061e-3bbb', 2, 1798760612051, 10000, NULL),
+	('drained', 'inbox/billing/orders', 'drain', 1, 1798760601077, 600000, NULL),
+	('drained', 'inbox/kitchen/tickets', 'drain', 1, 1798760601078, 600000, NULL),
+	('drained', 'inbox/sagas/replies', 'drain', 1, 1798760601078, 600000, NULL),
+	('drained', 'schedule/report', 'drain', 1, 1798760601078, 600000, NULL),
+	('drained', 'work/checkout', 'drain', 1, 1798760601078, 600000, NULL),
+	('drained', 'work/child', 'drain', 1, 1798760601078, 600000, NULL),
+	('drained', 'work/index', 'drain', 1, 1798760601078, 600000, NULL),
+	('drained', 'work/report', 'drain', 1, 1798760601078, 600000, NULL),
+	('inbox/billing/orders/members', 'host:2749:11:cf01061e-3bbb', 'host:2749:11:cf01061e-3bbb', 1, 1798760611833, 10000, NULL),
+	('inbox/kitchen/tickets/members', 'host:2749:12:cf01061e-3bbb', 'host:2749:12:cf01061e-3bbb', 1, 1798760611857, 10000, NULL);
 INSERT INTO holdfast.holdfast_lock VALUES
-	('import', 1798702389786000, '[{"mode": "exclusive", "ageMs": 1731, "limit": 1, "behind": 1731000, "holder": "host:15377:8:b77b6c9a-76e5/1", "leftMs": 5000}]', 1798702389786, 499640);
+	('import', 1798760601511000, '[{"mode": "exclusive", "ageMs": 0, "limit": 1, "behind": 0, "holder": "host:2749:8:cf01061e-3bbb/1", "leftMs": 5000}]', 1798760601511, 499656);
 INSERT INTO holdfast.holdfast_outbox VALUES
-	('replica', 6, 0, 7, 1798702389921, NULL, '28960fab-fdb6-46bf-a8c4-3ea1fda0fa89', 'replica.default', 'EtB9RYRIHuKtWhbV', '{"v":1,"kind":"change","from":"berlin","at":"01a2cb045a42-0000-berlin","collection":"cart","key":"ada","state":{"context":[["berlin~oZqX3wht",1798702389824001]],"alive":[["berlin~oZqX3wht",1798702389824001,{"at":"01a2cb045a42-0000-berlin","value":"soup"}]]}}', NULL),
-	('default', 9, 1, 8, 1798702389921, NULL, '4890f949-7873-46d5-b11e-64f8b052f054', 'orders', 'parked', '{"type":"placed","data":{"key":"parked","name":"unsent"}}', '{"holdfast-retention":"315360000000,"}');
+	('replica', 6, 0, 7, 1798760602445, NULL, '1d0281fa-3c2b-4065-8791-135d6293cb01', 'replica.default', 'EtB9RYRIHuKtWhbV', '{"v":1,"kind":"change","from":"berlin","at":"01a2ce7c9b28-0000-berlin","collection":"cart","key":"ada","state":{"context":[["berlin~eilnz3eq",1798760602409001]],"alive":[["berlin~eilnz3eq",1798760602409001,{"at":"01a2ce7c9b28-0000-berlin","value":"soup"}]]}}', NULL),
+	('default', 9, 1, 8, 1798760602446, NULL, '97d747b8-492e-464b-943f-cad527732469', 'orders', 'parked', '{"type":"placed","data":{"key":"parked","name":"unsent"}}', '{"holdfast-retention":"315360000000,"}');
 INSERT INTO holdfast.holdfast_outbox_floor VALUES
-	('default', 3, '1798702377.18374 base/5/16461', '{6,6,6,6,6,6,6,6,6,6,6,6,6,6,6,6}', 6, 6, '{}');
+	('default', 2, '1798760598.09336 base/5/16461', '{6,6,6,6,6,6,6,6,6,6,6,6,6,6,6,6}', 6, 6, '{}');
 INSERT INTO holdfast.holdfast_outbox_later VALUES
-	(1, 'default', 13, 1798788781165, 1798702381165, 'delayed', 'orders', 'delayed', '{"type":"placed","data":{"key":"delayed","name":"delayed"}}', '{"holdfast-retention":"315360000000,"}');
+	(1, 'default', 13, 1798846999402, 1798760599403, 'delayed', 'orders', 'delayed', '{"type":"placed","data":{"key":"delayed","name":"delayed"}}', '{"holdfast-retention":"315360000000,"}');
 INSERT INTO holdfast.holdfast_queue_group VALUES
-	(33545082721521, 'orders', 'mail', 8, NULL),
-	(25298186619173, 'orders', 'billing', 8, NULL),
-	(75923849311274, 'tickets', 'kitchen', 8, NULL),
-	(114874470565568, 'replies', 'sagas', 8, NULL);
+	(78190039027542, 'orders', 'mail', 8, NULL),
+	(89294598047838, 'tickets', 'kitchen', 8, NULL),
+	(80062496892677, 'orders', 'billing', 8, NULL),
+	(35103966183124, 'replies', 'sagas', 8, NULL);
 INSERT INTO holdfast.holdfast_queue_head VALUES
 	(1, 6, NULL);
 INSERT INTO holdfast.holdfast_queue_message VALUES
-	(0, 1798702381084, 1798702381945, 13, 0, 'orders', 'handled', 'handled', '{"type":"placed","data":{"key":"handled","name":"handled"}}', '{"holdfast-retention":"315360000000,"}'),
-	(1, 1798702381124, 1798702381945, 7, 0, 'orders', 'dead', 'dead', '{"type":"placed","data":{"key":"dead","name":"dead"}}', '{"holdfast-retention":"315360000000,"}'),
-	(2, 1798702381128, 1798702381945, 9, 0, 'orders', 'parked', 'parked', '{"type":"placed","data":{"key":"parked","name":"parked"}}', '{"holdfast-retention":"315360000000,"}'),
-	(3, 1798702381136, 1798702381945, 9, 0, 'orders', 'behind', 'parked', '{"type":"placed","data":{"key":"parked","name":"behind"}}', '{"holdfast-retention":"315360000000,"}'),
-	(4, 1798702383786, 1798702384211, 11, 0, 'tickets', 'asking~2j46cuf2nt/cook:do', 'asking', '{"type":"create","data":"asking"}', '{"holdfast-reply-topic":"replies","holdfast-saga":"asking~2j46cuf2nt","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}'),
-	(5, 1798702384112, 1798702384211, 15, 0, 'tickets', 'cancelled~fb0qiasud/cook:do', 'cancelled', '{"type":"create","data":"cancelled"}', '{"holdfast-reply-topic":"replies","holdfast-saga":"cancelled~fb0qiasud","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
+	(0, 1798760599373, 1798760599706, 13, 0, 'orders', 'handled', 'handled', '{"type":"placed","data":{"key":"handled","name":"handled"}}', '{"holdfast-retention":"315360000000,"}'),
+	(1, 1798760599377, 1798760599706, 7, 0, 'orders', 'dead', 'dead', '{"type":"placed","data":{"key":"dead","name":"dead"}}', '{"holdfast-retention":"315360000000,"}'),
+	(2, 1798760599380, 1798760599706, 9, 0, 'orders', 'parked', 'parked', '{"type":"placed","data":{"key":"parked","name":"parked"}}', '{"holdfast-retention":"315360000000,"}'),
+	(3, 1798760599388, 1798760599706, 9, 0, 'orders', 'behind', 'parked', '{"type":"placed","data":{"key":"parked","name":"behind"}}', '{"holdfast-retention":"315360000000,"}'),
+	(4, 1798760600500, 1798760600620, 11, 0, 'tickets', 'asking~2jr9uss79c/cook:do', 'asking', '{"type":"create","data":"asking"}', '{"holdfast-reply-topic":"replies","holdfast-saga":"asking~2jr9uss79c","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}'),
+	(5, 1798760600569, 1798760600620, 15, 0, 'tickets', 'cancelled~17qgndtq1/cook:do', 'cancelled', '{"type":"create","data":"cancelled"}', '{"holdfast-reply-topic":"replies","holdfast-saga":"cancelled~17qgndtq1","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
 INSERT INTO holdfast.holdfast_queue_pending VALUES
-	(33545082721521, 0, 1798702381945, 5),
-	(33545082721521, 1, 1798702381945, 7),
-	(33545082721521, 2, 1798702381945, 1),
-	(33545082721521, 3, 1798702381945, 1);
+	(78190039027542, 0, 1798760599706, 5),
+	(78190039027542, 1, 1798760599706, 7),
+	(78190039027542, 2, 1798760599706, 1),
+	(78190039027542, 3, 1798760599706, 1);
 INSERT INTO holdfast.holdfast_queue_topic VALUES
 	('orders', 0, 0),
 	('tickets', 0, 0),
 	('replies', 0, 0);
 INSERT INTO holdfast.holdfast_replica_change VALUES
-	(301, 1, 971736926540);
+	(301, 1, 404507373582);
 INSERT INTO holdfast.holdfast_replica_member VALUES
 	('berlin', 1, '{"set":"default","members":["berlin","paris"]}', NULL, NULL, 0, NULL, NULL, NULL, NULL);
 INSERT INTO holdfast.holdfast_replica_record VALUES
-	('cart', 'ada', '[["berlin~oZqX3wht",1798702389824001]]', '[["berlin~oZqX3wht",1798702389824001,{"at":"01a2cb045a42-0000-berlin","value":"soup"}]]', 0, 20686664205384, 262655504337228, 1798702389841, 0);
+	('cart', 'ada', '[["berlin~eilnz3eq",1798760602409001]]', '[["berlin~eilnz3eq",1798760602409001,{"at":"01a2ce7c9b28-0000-berlin","value":"soup"}]]', 0, 20686664205384, 155435646889998, 1798760602413, 0);
 INSERT INTO holdfast.holdfast_schema VALUES
-	(1, 1, 1, '1c4d296adff64807ad92c677dc6eb69b');
+	(1, 1, 1, '008b5fe3c0524bfbac4a49718a8c3e25');
 INSERT INTO holdfast.holdfast_two_phase VALUES
-	('e0f049c094b780ef1bbc243d', 'b7cddc50a7526548', 'commit', '{"bank":"7725367861508054720/5"}', '74a8f144-5938-4e95-a036-991b05ba7f41', 1798702387470, 1798702387544, 1798702387762, NULL, 968, 315360000000),
-	('28cc4ed8a56944c2e9e66faa', 'b7cddc50a7526548', 'commit', '{"bank":"7725367861508054720/5"}', '74a8f144-5938-4e95-a036-991b05ba7f41', 1798702387913, 1798702387943, NULL, NULL, 972, 315360000000);
+	('0206467d914aa453c807bdac', '6ac510a926dd4b5f', 'commit', '{"bank":"7725617933841288038/5"}', 'b0d5f477-b173-4871-ad50-d27e4b7970bd', 1798760601304, 1798760601328, 1798760601378, NULL, 963, 315360000000),
+	('70f34f49af9d6694302215c2', '6ac510a926dd4b5f', 'commit', '{"bank":"7725617933841288038/5"}', 'b0d5f477-b173-4871-ad50-d27e4b7970bd', 1798760601460, 1798760601469, NULL, NULL, 967, 315360000000);
 INSERT INTO holdfast.holdfast_two_phase_log VALUES
-	('default', 'b7cddc50a7526548', '{"shop":"7725367861508054720/5 57183741 7725367861508054720/5 57183741","bank":"7725367861508054720/5 57183741 7725367861508054720/5 57183741"}', 0);
+	('default', '6ac510a926dd4b5f', '{"shop":"7725617933841288038/5 18093358 7725617933841288038/5 18093358","bank":"7725617933841288038/5 18093358 7725617933841288038/5 18093358"}', 0);
 INSERT INTO holdfast.holdfast_two_phase_receipt VALUES
-	('b7cddc50a7526548', 'bank', 1798702387470, 'e0f049c094b780ef1bbc243d');
+	('6ac510a926dd4b5f', 'bank', 1798760601304, '0206467d914aa453c807bdac');
 INSERT INTO holdfast.holdfast_work VALUES
-	(209281071105399, 1798702381431, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'delayed', 'checkout', 'saga', NULL, NULL, NULL, 'JZxj9vS9O1HIWokS', '"delayed"', NULL, NULL, 1, 0, 0, 0, 0, 0, 0, 0, NULL, NULL, NULL, 1798788781431, NULL, NULL, 0, NULL, NULL, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(120471644241404, 1798702381443, NULL, NULL, NULL, NULL, NULL, 0, 0, 0, '012b62df-c9a5-443c-9587-386453c5fc54', 'index', 'saga', NULL, NULL, 'page', 'hBSe1SrjMv-5LVbU', '"last"', NULL, 'debounce', 1, 0, 0, 0, 0, 0, 0, 0, NULL, NULL, NULL, 1798788781478, NULL, NULL, 0, NULL, NULL, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(48595431030853, 1798702381224, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'sleeping', 'checkout', 'saga', NULL, NULL, NULL, 'vtU38ODCjkEJXXvN', '"sleeping"', NULL, NULL, 1, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798788783520, 1798702383700, 1798702382602, 1, 'host:15377:3:b77b6c9a-76e5', NULL, NULL, 'forward', 'timer', '[{"for":"timer","name":"wait"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(141973617180121, 1798702381259, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'waiting', 'checkout', 'saga', NULL, NULL, NULL, 'Wem_IMAoB8PLYXod', '"waiting"', NULL, NULL, 1, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798702383706, 1798702382602, 1, 'host:15377:3:b77b6c9a-76e5', NULL, NULL, 'forward', 'signal', '[{"for":"signal","name":"approved"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(161529960066862, 1798702381266, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'signalled', 'checkout', 'saga', NULL, NULL, NULL, 'MVHkhBTzvk0oRRp5', '"signalled"', NULL, NULL, 1, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798702383762, 1798702382602, 1, 'host:15377:3:b77b6c9a-76e5', NULL, NULL, 'forward', 'signal', '[{"for":"signal","name":"approved"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(257048295614777, 1798702381314, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'asking', 'checkout', 'saga', NULL, NULL, NULL, 'NSsBwZpdteKzNkN8', '"asking"', NULL, NULL, 1, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798702383762, 1798702382601, 1, 'host:15377:3:b77b6c9a-76e5', NULL, NULL, 'forward', 'reply', '[{"for":"reply","name":"cook"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(122287711274763, 1798702381246, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'parent', 'checkout', 'saga', NULL, NULL, NULL, 'Z9cwxzeiDFobfrmb', '"parent"', NULL, NULL, 1, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798702384068, 1798702382602, 1, 'host:15377:3:b77b6c9a-76e5', NULL, NULL, 'forward', 'child', '[{"for":"child","name":"parent/child"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(43180257274501, 1798702381359, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'cancelled', 'checkout', 'saga', NULL, NULL, NULL, 'Mv01wqzc6cDmFihD', '"cancelled"', NULL, NULL, 1, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798702384170, 1798702382602, 1, 'host:15377:3:b77b6c9a-76e5', NULL, NULL, 'forward', 'reply', '[{"for":"reply","name":"cook"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(119397466260770, 1798702381395, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'retrying', 'checkout', 'saga', NULL, NULL, NULL, 'h9hbsnjpM2VrNDb-', '"retrying"', NULL, NULL, 1, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798777970722, 1798702384478, 1798702382602, 1, 'host:15377:3:b77b6c9a-76e5', NULL, NULL, 'forward', 'retry', '[{"for":"retry","name":"charge"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(243030481990563, 1798702383734, NULL, 122287711274763, NULL, 315360000000, NULL, 0, 0, 0, 'parent/child', 'child', 'saga', 'parent', NULL, NULL, 'K-iMpCQsduglOsYk', 'null', NULL, NULL, 1, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798788784449, 1798702384612, 1798702384262, 1, 'host:15377:3:b77b6c9a-76e5', NULL, NULL, 'forward', 'timer', '[{"for":"timer","name":"wait"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(146822000037238, 1798702381204, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'completed', 'checkout', 'saga', NULL, NULL, NULL, 'jKfSbg1zaAx6lvfY', '"completed"', NULL, NULL, 1, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, 1798702382602, 1, 'host:15377:3:b77b6c9a-76e5', NULL, 1798702384720, 'completed', NULL, NULL, '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(63614146486409, 1798702381423, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'stuck', 'checkout', 'saga', NULL, NULL, NULL, '8GKjV9dYpOPYHu5z', '"stuck"', NULL, NULL, 1, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, 1798702382602, 1, 'host:15377:3:b77b6c9a-76e5', NULL, NULL, 'stuck', NULL, NULL, NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","position":"0","phase":"compensate"}', 'ad87ef1434', DEFAULT, DEFAULT, DEFAULT),
-	(224403107019293, 1798702381405, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'compensating', 'checkout', 'saga', NULL, NULL, NULL, 'vrutQc-XKEoNYDf3', '"compensating"', NULL, NULL, 1, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798762059610, 1798702384965, 1798702382602, 1, 'host:15377:3:b77b6c9a-76e5', NULL, NULL, 'compensating', 'retry', '[{"for":"retry","name":"reserve"}]', NULL, '{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}', NULL, DEFAULT, DEFAULT, DEFAULT),
-	(144502131740201, 1798702389667, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'crashed', 'checkout', 'saga', NULL, NULL, NULL, 'oWISMgFX5keyYUOa', '"crashed"', NULL, NULL, 1, 0, 0, 1, 1, 0, 0, 0, NULL, NULL, NULL, 1798702389667, NULL, 1798702389667, 1, 'host:15377:9:b77b6c9a-76e5', 1, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(223308292416830, 1798702389880, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'new', 'checkout', 'saga', NULL, NULL, NULL, 'CDgtwqxAhKDGwSZg', '"new"', NULL, NULL, 1, 0, 0, 1, 1, 0, 0, 0, NULL, NULL, NULL, 1798702389880, NULL, 1798702389880, 1, 'host:15377:9:b77b6c9a-76e5', 1, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT);
+	(26972916033261, 1798760599475, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'delayed', 'checkout', 'saga', NULL, NULL, NULL, 'JZxj9vS9O1HIWokS', '"delayed"', NULL, NULL, NULL, 1, 0, 0, 0, 0, 0, 0, 0, NULL, NULL, NULL, 1798846999475, NULL, NULL, 0, NULL, NULL, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(119498397668616, 1798760599488, NULL, NULL, NULL, NULL, NULL, 0, 0, 0, '20503cb2-34b5-45a5-be70-2003f3819245', 'index', 'saga', NULL, NULL, 'page', 'hBSe1SrjMv-5LVbU', '"last"', NULL, NULL, 'debounce', 1, 0, 0, 0, 0, 0, 0, 0, NULL, NULL, NULL, 1798846999500, NULL, NULL, 0, NULL, NULL, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(37191474076387, 1798760599443, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'signalled', 'checkout', 'saga', NULL, NULL, NULL, 'MVHkhBTzvk0oRRp5', '"signalled"', NULL, NULL, NULL, 1, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798760600423, 1798760600108, 1, 'host:2749:3:cf01061e-3bbb', NULL, NULL, 'forward', 'signal', '[{"for":"signal","name":"approved"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(226372190922280, 1798760599436, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'waiting', 'checkout', 'saga', NULL, NULL, NULL, 'Wem_IMAoB8PLYXod', '"waiting"', NULL, NULL, NULL, 1, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798760600442, 1798760600108, 1, 'host:2749:3:cf01061e-3bbb', NULL, NULL, 'forward', 'signal', '[{"for":"signal","name":"approved"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(110208181040735, 1798760599424, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'sleeping', 'checkout', 'saga', NULL, NULL, NULL, 'vtU38ODCjkEJXXvN', '"sleeping"', NULL, NULL, NULL, 1, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798847000415, 1798760600442, 1798760600108, 1, 'host:2749:3:cf01061e-3bbb', NULL, NULL, 'forward', 'timer', '[{"for":"timer","name":"wait"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(3677458019856, 1798760599432, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'parent', 'checkout', 'saga', NULL, NULL, NULL, 'Z9cwxzeiDFobfrmb', '"parent"', NULL, NULL, NULL, 1, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798760600491, 1798760600108, 1, 'host:2749:3:cf01061e-3bbb', NULL, NULL, 'forward', 'child', '[{"for":"child","name":"parent/child"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(258858287380416, 1798760599453, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'asking', 'checkout', 'saga', NULL, NULL, NULL, 'NSsBwZpdteKzNkN8', '"asking"', NULL, NULL, NULL, 1, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798760600491, 1798760600107, 1, 'host:2749:3:cf01061e-3bbb', NULL, NULL, 'forward', 'reply', '[{"for":"reply","name":"cook"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(213464266620620, 1798760600456, NULL, 3677458019856, NULL, 315360000000, NULL, 0, 0, 0, 'parent/child', 'child', 'saga', 'parent', NULL, NULL, 'K-iMpCQsduglOsYk', 'null', NULL, NULL, NULL, 1, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798847000509, 1798760600516, 1798760600495, 1, 'host:2749:3:cf01061e-3bbb', NULL, NULL, 'forward', 'timer', '[{"for":"timer","name":"wait"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(3427262131897, 1798760599456, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'cancelled', 'checkout', 'saga', NULL, NULL, NULL, 'Mv01wqzc6cDmFihD', '"cancelled"', NULL, NULL, NULL, 1, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798760600563, 1798760600108, 1, 'host:2749:3:cf01061e-3bbb', NULL, NULL, 'forward', 'reply', '[{"for":"reply","name":"cook"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(78908623781740, 1798760599458, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'retrying', 'checkout', 'saga', NULL, NULL, NULL, 'h9hbsnjpM2VrNDb-', '"retrying"', NULL, NULL, NULL, 1, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798817376649, 1798760600589, 1798760600108, 1, 'host:2749:3:cf01061e-3bbb', NULL, NULL, 'forward', 'retry', '[{"for":"retry","name":"charge"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(279711892149538, 1798760599412, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'completed', 'checkout', 'saga', NULL, NULL, NULL, 'jKfSbg1zaAx6lvfY', '"completed"', NULL, NULL, NULL, 1, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, 1798760600108, 1, 'host:2749:3:cf01061e-3bbb', NULL, 1798760600743, 'completed', NULL, NULL, '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(109322033900489, 1798760599470, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'compensating', 'checkout', 'saga', NULL, NULL, NULL, 'vrutQc-XKEoNYDf3', '"compensating"', NULL, NULL, NULL, 1, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798805011685, 1798760600775, 1798760600108, 1, 'host:2749:3:cf01061e-3bbb', NULL, NULL, 'compensating', 'retry', '[{"for":"retry","name":"reserve"}]', NULL, '{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}', NULL, DEFAULT, DEFAULT, DEFAULT),
+	(138531281634357, 1798760599473, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'stuck', 'checkout', 'saga', NULL, NULL, NULL, '8GKjV9dYpOPYHu5z', '"stuck"', NULL, NULL, NULL, 1, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, 1798760600108, 1, 'host:2749:3:cf01061e-3bbb', NULL, NULL, 'stuck', NULL, NULL, NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","position":"0","phase":"compensate"}', 'ad87ef1434', DEFAULT, DEFAULT, DEFAULT),
+	(224578374419767, 1798760602364, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'crashed', 'checkout', 'saga', NULL, NULL, NULL, 'oWISMgFX5keyYUOa', '"crashed"', NULL, NULL, NULL, 1, 0, 0, 1, 1, 0, 0, 0, NULL, NULL, NULL, 1798760602364, NULL, 1798760602364, 1, 'host:2749:9:cf01061e-3bbb', 1, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(20893200927294, 1798760602426, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'new', 'checkout', 'saga', NULL, NULL, NULL, 'CDgtwqxAhKDGwSZg', '"new"', NULL, NULL, NULL, 1, 0, 0, 1, 1, 0, 0, 0, NULL, NULL, NULL, 1798760602426, NULL, 1798760602426, 1, 'host:2749:9:cf01061e-3bbb', 1, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT);
 INSERT INTO holdfast.holdfast_work_call VALUES
-	(146822000037238, 1798702382787, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 0, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798702383015, NULL),
-	(48595431030853, 1798702382787, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 0, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798702383002, NULL),
-	(122287711274763, 1798702382787, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 0, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798702383034, NULL),
-	(141973617180121, 1798702382787, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 0, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798702383042, NULL),
-	(161529960066862, 1798702382787, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 0, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798702383102, NULL),
-	(257048295614777, 1798702382787, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 0, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798702383111, NULL),
-	(43180257274501, 1798702382787, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 0, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798702383617, NULL),
-	(48595431030853, 1798702383125, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 0, 'done', NULL, NULL, NULL, NULL, NULL, 1798702383484, NULL),
-	(146822000037238, 1798702383141, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 0, 'done', NULL, NULL, NULL, NULL, NULL, 1798702383484, NULL),
-	(122287711274763, 1798702383161, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 0, 'done', NULL, NULL, NULL, NULL, NULL, 1798702383484, NULL),
-	(141973617180121, 1798702383182, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 0, 'done', NULL, NULL, NULL, NULL, NULL, 1798702383484, NULL),
-	(48595431030853, 1798702383520, 3, 0, 3, '2', 'sleep', 'wait', NULL, NULL, 0, 0, 0, 1, 0, 'done', NULL, NULL, NULL, NULL, 1798788783520, 1798702383520, NULL),
-	(122287711274763, 1798702383542, 3, 0, 3, '2', 'child', 'child', NULL, 'K-iMpCQsduglOsYk', 0, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL),
-	(141973617180121, 1798702383521, 3, 0, 3, '2', 'receive', 'approved', NULL, NULL, 0, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL),
-	(161529960066862, 1798702383327, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 0, 'done', NULL, NULL, NULL, NULL, NULL, 1798702383647, NULL),
-	(257048295614777, 1798702383367, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 0, 'done', NULL, NULL, NULL, NULL, NULL, 1798702383647, NULL),
-	(161529960066862, 1798702383663, 3, 0, 3, '2', 'receive', 'approved', NULL, NULL, 0, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL),
-	(257048295614777, 1798702383665, 3, 0, 3, '2', 'message', 'cook', NULL, 'NSsBwZpdteKzNkN8', 0, 0, 0, 0, 0, NULL, '"asking"', NULL, NULL, NULL, NULL, NULL, NULL),
-	(119397466260770, 1798702382787, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 0, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798702383922, NULL),
-	(43180257274501, 1798702383719, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 0, 'done', NULL, NULL, NULL, NULL, NULL, 1798702383933, NULL),
-	(43180257274501, 1798702383951, 3, 0, 3, '2', 'message', 'cook', NULL, 'Mv01wqzc6cDmFihD', 0, 0, 0, 0, 0, NULL, '"cancelled"', NULL, NULL, NULL, NULL, NULL, NULL),
-	(243030481990563, 1798702384449, 1, 0, 0, '0', 'sleep', 'wait', NULL, NULL, 0, 0, 0, 1, 0, 'done', NULL, NULL, NULL, NULL, 1798788784449, 1798702384449, NULL),
-	(146822000037238, 1798702383542, 3, 0, 3, '2', 'transaction', 'ship', NULL, NULL, 0, 0, 5, 1, 0, 'done', '1', NULL, NULL, NULL, NULL, 1798702384676, NULL),
-	(224403107019293, 1798702382787, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 1, 1, 2, 1, 0, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798702384952}', '[{"phase":"compensate","beganAtMs":1798702384583,"retryAtMs":1798762059610,"endedAtMs":1798702384952,"worker":"host:15377:3:b77b6c9a-76e5","number":1,"error":{"name":"Error","headline":"the service fails"}}]', 1798762059610, 1798702383994, NULL),
-	(119397466260770, 1798702384094, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 1, 1, 0, 0, 0, 'failed', NULL, '{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}', '{"group":"ad87ef1434","headline":"step \"charge\" failed: the service fails","name":"Error","message":"the service fails","during":"step \"charge\"","phase":"do","sinceMs":1798702384345}', '[{"phase":"do","beganAtMs":1798702384287,"retryAtMs":1798777970722,"endedAtMs":1798702384309,"worker":"host:15377:3:b77b6c9a-76e5","number":1,"error":{"name":"Error","headline":"the service fails"}}]', 1798777970722, NULL, NULL),
-	(224403107019293, 1798702384141, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 0, 'done', NULL, NULL, NULL, NULL, NULL, 1798702384359, NULL),
-	(63614146486409, 1798702384157, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 0, 'done', NULL, NULL, NULL, NULL, NULL, 1798702384359, NULL),
-	(224403107019293, 1798702384370, 3, 0, 0, '#compensate', 'compensate', '', NULL, NULL, 0, 0, 0, 1, 0, 'done', '{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}', NULL, NULL, NULL, NULL, 1798702384370, NULL),
-	(63614146486409, 1798702384380, 3, 0, 0, '#compensate', 'compensate', '', NULL, NULL, 0, 0, 0, 1, 0, 'done', '{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}', NULL, NULL, NULL, NULL, 1798702384380, NULL),
-	(63614146486409, 1798702382788, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 1, 0, 2, 1, 0, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798702384955}', '[{"phase":"compensate","beganAtMs":1798702384583,"endedAtMs":1798702384955,"worker":"host:15377:3:b77b6c9a-76e5","number":1,"error":{"name":"Error","headline":"the service fails"}}]', NULL, 1798702384010, NULL),
-	(144502131740201, 1798702389668, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 0, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798702389699, NULL),
-	(144502131740201, 1798702389707, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL);
+	(37191474076387, 1798760600206, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 0, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798760600317, NULL),
+	(110208181040735, 1798760600206, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 0, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798760600323, NULL),
+	(226372190922280, 1798760600206, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 0, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798760600316, NULL),
+	(3677458019856, 1798760600206, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 0, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798760600310, NULL),
+	(258858287380416, 1798760600206, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 0, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798760600330, NULL),
+	(279711892149538, 1798760600206, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 0, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798760600320, NULL),
+	(37191474076387, 1798760600329, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 0, 'done', NULL, NULL, NULL, NULL, NULL, 1798760600360, NULL),
+	(37191474076387, 1798760600361, 3, 0, 3, '2', 'receive', 'approved', NULL, NULL, 0, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL),
+	(226372190922280, 1798760600358, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 0, 'done', NULL, NULL, NULL, NULL, NULL, 1798760600398, NULL),
+	(3677458019856, 1798760600367, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 0, 'done', NULL, NULL, NULL, NULL, NULL, 1798760600399, NULL),
+	(110208181040735, 1798760600346, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 0, 'done', NULL, NULL, NULL, NULL, NULL, 1798760600413, NULL),
+	(226372190922280, 1798760600400, 3, 0, 3, '2', 'receive', 'approved', NULL, NULL, 0, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL),
+	(3677458019856, 1798760600400, 3, 0, 3, '2', 'child', 'child', NULL, 'K-iMpCQsduglOsYk', 0, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL),
+	(110208181040735, 1798760600415, 3, 0, 3, '2', 'sleep', 'wait', NULL, NULL, 0, 0, 0, 1, 0, 'done', NULL, NULL, NULL, NULL, 1798847000415, 1798760600415, NULL),
+	(258858287380416, 1798760600411, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 0, 'done', NULL, NULL, NULL, NULL, NULL, 1798760600472, NULL),
+	(279711892149538, 1798760600417, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 0, 'done', NULL, NULL, NULL, NULL, NULL, 1798760600472, NULL),
+	(258858287380416, 1798760600481, 3, 0, 3, '2', 'message', 'cook', NULL, 'NSsBwZpdteKzNkN8', 0, 0, 0, 0, 0, NULL, '"asking"', NULL, NULL, NULL, NULL, NULL, NULL),
+	(213464266620620, 1798760600509, 1, 0, 0, '0', 'sleep', 'wait', NULL, NULL, 0, 0, 0, 1, 0, 'done', NULL, NULL, NULL, NULL, 1798847000509, 1798760600509, NULL),
+	(3427262131897, 1798760600206, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 0, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798760600512, NULL),
+	(78908623781740, 1798760600206, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 0, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798760600531, NULL),
+	(3427262131897, 1798760600523, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 0, 'done', NULL, NULL, NULL, NULL, NULL, 1798760600552, NULL),
+	(3427262131897, 1798760600554, 3, 0, 3, '2', 'message', 'cook', NULL, 'Mv01wqzc6cDmFihD', 0, 0, 0, 0, 0, NULL, '"cancelled"', NULL, NULL, NULL, NULL, NULL, NULL),
+	(78908623781740, 1798760600550, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 1, 1, 0, 0, 0, 'failed', NULL, '{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}', '{"group":"ad87ef1434","headline":"step \"charge\" failed: the service fails","name":"Error","message":"the service fails","during":"step \"charge\"","phase":"do","sinceMs":1798760600579}', '[{"phase":"do","beganAtMs":1798760600571,"retryAtMs":1798817376649,"endedAtMs":1798760600572,"worker":"host:2749:3:cf01061e-3bbb","number":1,"error":{"name":"Error","headline":"the service fails"}}]', 1798817376649, NULL, NULL),
+	(109322033900489, 1798760600615, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 0, 'done', NULL, NULL, NULL, NULL, NULL, 1798760600651, NULL),
+	(109322033900489, 1798760600655, 3, 0, 0, '#compensate', 'compensate', '', NULL, NULL, 0, 0, 0, 1, 0, 'done', '{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}', NULL, NULL, NULL, NULL, 1798760600655, NULL),
+	(138531281634357, 1798760600707, 3, 0, 0, '#compensate', 'compensate', '', NULL, NULL, 0, 0, 0, 1, 0, 'done', '{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}', NULL, NULL, NULL, NULL, 1798760600707, NULL),
+	(109322033900489, 1798760600206, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 1, 1, 2, 1, 0, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798760600758}', '[{"phase":"compensate","beganAtMs":1798760600704,"retryAtMs":1798805011685,"endedAtMs":1798760600758,"worker":"host:2749:3:cf01061e-3bbb","number":1,"error":{"name":"Error","headline":"the service fails"}}]', 1798805011685, 1798760600598, NULL),
+	(138531281634357, 1798760600206, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 1, 0, 2, 1, 0, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798760600766}', '[{"phase":"compensate","beganAtMs":1798760600722,"endedAtMs":1798760600766,"worker":"host:2749:3:cf01061e-3bbb","number":1,"error":{"name":"Error","headline":"the service fails"}}]', NULL, 1798760600609, NULL),
+	(138531281634357, 1798760600636, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 0, 'done', NULL, NULL, NULL, NULL, NULL, 1798760600707, NULL),
+	(279711892149538, 1798760600482, 3, 0, 3, '2', 'transaction', 'ship', NULL, NULL, 0, 0, 5, 1, 0, 'done', '1', NULL, NULL, NULL, NULL, 1798760600738, NULL),
+	(224578374419767, 1798760602369, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 0, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798760602375, NULL),
+	(224578374419767, 1798760602378, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL);
 INSERT INTO holdfast.holdfast_work_runner VALUES
 	('checkout', '', 'saga', '{"concurrencyPerWorker":100}'),
 	('child', '', 'saga', '{"concurrencyPerWorker":100}'),
 	('index', '', 'saga', '{"concurrencyPerWorker":100,"rate":{"limit":1,"perMs":1000}}'),
 	('report', '', 'schedule', '{"concurrencyPerWorker":100}'),
-	('checkout', 'host:15377:9:b77b6c9a-76e5', 'saga', '{"concurrencyPerWorker":100}'),
-	('child', 'host:15377:9:b77b6c9a-76e5', 'saga', '{"concurrencyPerWorker":100}'),
-	('index', 'host:15377:9:b77b6c9a-76e5', 'saga', '{"concurrencyPerWorker":100,"rate":{"limit":1,"perMs":1000}}'),
-	('report', 'host:15377:9:b77b6c9a-76e5', 'schedule', '{"concurrencyPerWorker":100}');
+	('checkout', 'host:2749:9:cf01061e-3bbb', 'saga', '{"concurrencyPerWorker":100}'),
+	('child', 'host:2749:9:cf01061e-3bbb', 'saga', '{"concurrencyPerWorker":100}'),
+	('index', 'host:2749:9:cf01061e-3bbb', 'saga', '{"concurrencyPerWorker":100,"rate":{"limit":1,"perMs":1000}}'),
+	('report', 'host:2749:9:cf01061e-3bbb', 'schedule', '{"concurrencyPerWorker":100}');
 INSERT INTO holdfast.holdfast_work_schedule VALUES
-	('report', 1798702382553, '0 3 * * *', 'UTC', 'report', '[{"cron":"0 3 * * *","timezone":"UTC","workName":"report","owner":"host:15377:9:b77b6c9a-76e5","isFunction":true}]', NULL, NULL, 1798772400000, NULL, 1, 0, NULL, NULL, NULL);
+	('report', 1798760600012, '0 3 * * *', 'UTC', 'report', '[{"cron":"0 3 * * *","timezone":"UTC","workName":"report","owner":"host:2749:9:cf01061e-3bbb","isFunction":true}]', NULL, NULL, 1798772400000, NULL, 1, 0, NULL, NULL, NULL);
 INSERT INTO holdfast.holdfast_work_signal VALUES
-	(1798702389894882, 'signalled', 161529960066862, 'checkout', 'approved', '8b5d150b-0615-4cc3-9c75-f96e65a3cac3', 'null', 1798702389895, NULL),
-	(1798702389911609, 'cancelled', 43180257274501, 'checkout', '/cancel', 'd0289923-f9a9-4644-92c2-e4a3ecbe4b6e', NULL, 1798702389912, NULL);
+	(1798760602433712, 'signalled', 37191474076387, 'checkout', 'approved', '9ed1c66b-1dfc-4d06-b3a0-61c4d70a8e73', 'null', 1798760602434, NULL),
+	(1798760602440135, 'cancelled', 3427262131897, 'checkout', '/cancel', '3283a7b4-950d-4069-91d9-f7fcd3db17e5', NULL, 1798760602440, NULL);
 INSERT INTO public.effect VALUES
 	('request', ''),
-	('sleeping reserve', ''),
 	('completed reserve', ''),
+	('sleeping reserve', ''),
 	('parent reserve', ''),
 	('waiting reserve', ''),
 	('signalled reserve', ''),
@@ -1151,15 +1152,15 @@ INSERT INTO public.effect VALUES
 	('compensating reserve', ''),
 	('stuck reserve', ''),
 	('completed ship', ''),
+	('asking cook', '["replies","asking~2jr9uss79c","cook"]'),
 	('billing handled', ''),
-	('asking cook', '["replies","asking~2j46cuf2nt","cook"]'),
-	('cancelled cook', '["replies","cancelled~fb0qiasud","cook"]'),
+	('cancelled cook', '["replies","cancelled~17qgndtq1","cook"]'),
 	('transfer finished credit', ''),
 	('transfer finished debit', ''),
 	('transfer decided credit', ''),
 	('crashed reserve', ''),
-	('given', '{"key":"a94611d2-bbc8-82f6-bc79-8d354cd7011a","context":"EtB9RYRIHuKtWhbV.W1siYmVybGlufm9acVgzd2h0IiwxNzk4NzAyMzg5ODI0MDAxXV0","id":"7825488622542424286","token":"1798702388055000"}');
-SELECT pg_catalog.setval('holdfast.holdfast_outbox_checked', 1798702377200167, true);
+	('given', '{"key":"e19e4b7d-1679-8dca-a253-4bf34c06462d","context":"EtB9RYRIHuKtWhbV.W1siYmVybGlufmVpbG56M2VxIiwxNzk4NzYwNjAyNDA5MDAxXV0","id":"7825488622542424286","token":"1798760601511000"}');
+SELECT pg_catalog.setval('holdfast.holdfast_outbox_checked', 1798760598109784, true);
 SELECT pg_catalog.setval('holdfast.holdfast_outbox_later_id_seq', 1, true);
 SELECT pg_catalog.setval('holdfast.holdfast_outbox_sequence_seq', 8, true);
 ALTER TABLE ONLY holdfast.holdfast_audit
@@ -1329,13 +1330,13 @@ CREATE INDEX holdfast_work_unready ON holdfast.holdfast_work USING btree (name, 
 CREATE INDEX holdfast_work_urgency ON holdfast.holdfast_work USING btree (name, urgency, poll_at_ms, place) WHERE ((poll_at_ms IS NOT NULL) AND (priority >= 0));
 CREATE TRIGGER holdfast_count AFTER INSERT OR DELETE OR UPDATE ON holdfast.holdfast_replica_record FOR EACH ROW EXECUTE FUNCTION holdfast.holdfast_replica_count();
 CREATE TRIGGER holdfast_count_all AFTER TRUNCATE ON holdfast.holdfast_replica_record FOR EACH STATEMENT EXECUTE FUNCTION holdfast.holdfast_replica_count();
-UPDATE holdfast.holdfast_two_phase SET participants = replace(participants, '7725367861508054720/5', (select (pg_control_system()).system_identifier || '/' || oid from pg_database where datname = current_database()));
+UPDATE holdfast.holdfast_two_phase SET participants = replace(participants, '7725617933841288038/5', (select (pg_control_system()).system_identifier || '/' || oid from pg_database where datname = current_database()));
 COMMIT;
 BEGIN;
 INSERT INTO public.effect SELECT ('("transfer decided debit","")'::public.effect).*;
-INSERT INTO holdfast.holdfast_two_phase_receipt SELECT ('(b7cddc50a7526548,bank,1798702387913,28cc4ed8a56944c2e9e66faa)'::holdfast.holdfast_two_phase_receipt).*;
-PREPARE TRANSACTION 'holdfast:b7cddc50a7526548:28cc4ed8a56944c2e9e66faa:bank';
+INSERT INTO holdfast.holdfast_two_phase_receipt SELECT ('(6ac510a926dd4b5f,bank,1798760601460,70f34f49af9d6694302215c2)'::holdfast.holdfast_two_phase_receipt).*;
+PREPARE TRANSACTION 'holdfast:6ac510a926dd4b5f:70f34f49af9d6694302215c2:bank';
 BEGIN;
 INSERT INTO public.effect SELECT ('("transfer undecided debit","")'::public.effect).*;
-INSERT INTO holdfast.holdfast_two_phase_receipt SELECT ('(b7cddc50a7526548,bank,1798702387940,53744a44a634b1d90947e015)'::holdfast.holdfast_two_phase_receipt).*;
-PREPARE TRANSACTION 'holdfast:b7cddc50a7526548:53744a44a634b1d90947e015:bank';
+INSERT INTO holdfast.holdfast_two_phase_receipt SELECT ('(6ac510a926dd4b5f,bank,1798760601469,f3594a7f9ac1ee7e4ac9dc35)'::holdfast.holdfast_two_phase_receipt).*;
+PREPARE TRANSACTION 'holdfast:6ac510a926dd4b5f:f3594a7f9ac1ee7e4ac9dc35:bank';

@@ -3,7 +3,7 @@ BEGIN TRANSACTION;
 CREATE TABLE IF NOT EXISTS "holdfast_schema" (id integer primary key,
     version integer not null, readable_from integer not null,
     store_id text not null default (lower(hex(randomblob(16)))));
-INSERT INTO holdfast_schema VALUES(1,1,1,'7ff7bd2c02d8069eecc8072146f0eb48');
+INSERT INTO holdfast_schema VALUES(1,1,1,'4f65590fdbf8f7553b9b23f91f5b208b');
 CREATE TABLE IF NOT EXISTS "holdfast_lease" (
   scope text not null,
   name text not null,
@@ -14,53 +14,53 @@ CREATE TABLE IF NOT EXISTS "holdfast_lease" (
   heartbeat text,
   primary key (scope, name)
 ) without rowid;
-INSERT INTO holdfast_lease VALUES('drained','inbox/billing/orders','drain',1,1798702398478,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','inbox/kitchen/tickets','drain',1,1798702398478,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','inbox/mail/orders','drain',1,1798702394039,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','inbox/sagas/replies','drain',1,1798702398478,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','outbox/default','drain',1,1798702394039,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','schedule/report','drain',1,1798702398478,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','work/checkout','drain',1,1798702398478,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','work/child','drain',1,1798702398478,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','work/index','drain',1,1798702398478,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','work/report','drain',1,1798702398478,600000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','0','host:15377:24:b77b6c9a-76e5',2,1798702409103,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','1','host:15377:24:b77b6c9a-76e5',2,1798702409103,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','2','host:15377:24:b77b6c9a-76e5',2,1798702409103,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','3','host:15377:24:b77b6c9a-76e5',2,1798702409103,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','4','host:15377:24:b77b6c9a-76e5',2,1798702409103,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','5','host:15377:24:b77b6c9a-76e5',2,1798702409103,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','6','host:15377:24:b77b6c9a-76e5',2,1798702409103,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','7','host:15377:24:b77b6c9a-76e5',2,1798702409103,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders/members','host:15377:24:b77b6c9a-76e5','host:15377:24:b77b6c9a-76e5',1,1798702409062,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','0','host:15377:25:b77b6c9a-76e5',2,1798702409113,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','1','host:15377:25:b77b6c9a-76e5',2,1798702409113,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','2','host:15377:25:b77b6c9a-76e5',2,1798702409113,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','3','host:15377:25:b77b6c9a-76e5',2,1798702409113,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','4','host:15377:25:b77b6c9a-76e5',2,1798702409113,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','5','host:15377:25:b77b6c9a-76e5',2,1798702409113,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','6','host:15377:25:b77b6c9a-76e5',2,1798702409113,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','7','host:15377:25:b77b6c9a-76e5',2,1798702409113,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets/members','host:15377:25:b77b6c9a-76e5','host:15377:25:b77b6c9a-76e5',1,1798702409064,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','0','host:15377:15:b77b6c9a-76e5',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','1','host:15377:15:b77b6c9a-76e5',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','2','host:15377:15:b77b6c9a-76e5',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','3','host:15377:15:b77b6c9a-76e5',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','4','host:15377:15:b77b6c9a-76e5',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','5','host:15377:15:b77b6c9a-76e5',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','6','host:15377:15:b77b6c9a-76e5',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','7','host:15377:15:b77b6c9a-76e5',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','0','host:15377:26:b77b6c9a-76e5',2,1798702409115,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','1','host:15377:26:b77b6c9a-76e5',2,1798702409115,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','2','host:15377:26:b77b6c9a-76e5',2,1798702409115,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','3','host:15377:26:b77b6c9a-76e5',2,1798702409115,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','4','host:15377:26:b77b6c9a-76e5',2,1798702409115,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','5','host:15377:26:b77b6c9a-76e5',2,1798702409115,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','6','host:15377:26:b77b6c9a-76e5',2,1798702409115,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','7','host:15377:26:b77b6c9a-76e5',2,1798702409115,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies/members','host:15377:26:b77b6c9a-76e5','host:15377:26:b77b6c9a-76e5',1,1798702409083,10000,NULL);
-INSERT INTO holdfast_lease VALUES('outbox/default/members','host:15377:23:b77b6c9a-76e5','host:15377:23:b77b6c9a-76e5',1,1798702409027,10000,'cbf50a1d-49c3-4ad9-9088-1bf706343ae5');
-INSERT INTO holdfast_lease VALUES('work-runners/members','host:15377:22:b77b6c9a-76e5','host:15377:22:b77b6c9a-76e5',1,1798702408987,10000,'cbf50a1d-49c3-4ad9-9088-1bf706343ae5');
+INSERT INTO holdfast_lease VALUES('drained','inbox/billing/orders','drain',1,1798760603684,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','inbox/kitchen/tickets','drain',1,1798760603684,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','inbox/mail/orders','drain',1,1798760603233,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','inbox/sagas/replies','drain',1,1798760603684,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','outbox/default','drain',1,1798760603233,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','schedule/report','drain',1,1798760603684,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','work/checkout','drain',1,1798760603684,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','work/child','drain',1,1798760603684,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','work/index','drain',1,1798760603684,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','work/report','drain',1,1798760603684,600000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','0','host:2749:24:cf01061e-3bbb',2,1798760613810,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','1','host:2749:24:cf01061e-3bbb',2,1798760613810,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','2','host:2749:24:cf01061e-3bbb',2,1798760613810,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','3','host:2749:24:cf01061e-3bbb',2,1798760613810,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','4','host:2749:24:cf01061e-3bbb',2,1798760613810,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','5','host:2749:24:cf01061e-3bbb',2,1798760613810,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','6','host:2749:24:cf01061e-3bbb',2,1798760613810,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','7','host:2749:24:cf01061e-3bbb',2,1798760613810,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders/members','host:2749:24:cf01061e-3bbb','host:2749:24:cf01061e-3bbb',1,1798760613806,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','0','host:2749:25:cf01061e-3bbb',2,1798760613813,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','1','host:2749:25:cf01061e-3bbb',2,1798760613813,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','2','host:2749:25:cf01061e-3bbb',2,1798760613813,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','3','host:2749:25:cf01061e-3bbb',2,1798760613813,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','4','host:2749:25:cf01061e-3bbb',2,1798760613813,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','5','host:2749:25:cf01061e-3bbb',2,1798760613813,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','6','host:2749:25:cf01061e-3bbb',2,1798760613813,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','7','host:2749:25:cf01061e-3bbb',2,1798760613813,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets/members','host:2749:25:cf01061e-3bbb','host:2749:25:cf01061e-3bbb',1,1798760613807,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','0','host:2749:15:cf01061e-3bbb',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','1','host:2749:15:cf01061e-3bbb',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','2','host:2749:15:cf01061e-3bbb',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','3','host:2749:15:cf01061e-3bbb',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','4','host:2749:15:cf01061e-3bbb',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','5','host:2749:15:cf01061e-3bbb',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','6','host:2749:15:cf01061e-3bbb',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','7','host:2749:15:cf01061e-3bbb',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','0','host:2749:26:cf01061e-3bbb',2,1798760613815,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','1','host:2749:26:cf01061e-3bbb',2,1798760613815,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','2','host:2749:26:cf01061e-3bbb',2,1798760613815,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','3','host:2749:26:cf01061e-3bbb',2,1798760613815,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','4','host:2749:26:cf01061e-3bbb',2,1798760613815,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','5','host:2749:26:cf01061e-3bbb',2,1798760613815,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','6','host:2749:26:cf01061e-3bbb',2,1798760613815,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','7','host:2749:26:cf01061e-3bbb',2,1798760613815,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies/members','host:2749:26:cf01061e-3bbb','host:2749:26:cf01061e-3bbb',1,1798760613809,10000,NULL);
+INSERT INTO holdfast_lease VALUES('outbox/default/members','host:2749:23:cf01061e-3bbb','host:2749:23:cf01061e-3bbb',1,1798760613799,10000,'16a7932f-f292-4cd6-bc0c-9548a6952566');
+INSERT INTO holdfast_lease VALUES('work-runners/members','host:2749:22:cf01061e-3bbb','host:2749:22:cf01061e-3bbb',1,1798760613795,10000,'16a7932f-f292-4cd6-bc0c-9548a6952566');
 CREATE TABLE IF NOT EXISTS "holdfast_heartbeat" (
   id text not null,
   beat integer not null,
@@ -68,9 +68,9 @@ CREATE TABLE IF NOT EXISTS "holdfast_heartbeat" (
   ttl_ms integer not null,
   primary key (id, beat)
 );
-INSERT INTO holdfast_heartbeat VALUES('c7003d35-09e3-4dfa-96c6-0460adcdbc52',1,1798702403746,10000);
-INSERT INTO holdfast_heartbeat VALUES('532e8913-1376-4530-bf9d-dfd150ee9e9c',5,1798702407324,10000);
-INSERT INTO holdfast_heartbeat VALUES('cbf50a1d-49c3-4ad9-9088-1bf706343ae5',4,1798702409027,10000);
+INSERT INTO holdfast_heartbeat VALUES('c6afa36f-748b-44fa-b2ca-da0fc641c030',1,1798760613199,10000);
+INSERT INTO holdfast_heartbeat VALUES('efb8adca-e139-48b8-9f13-d84f4016a269',4,1798760613344,10000);
+INSERT INTO holdfast_heartbeat VALUES('16a7932f-f292-4cd6-bc0c-9548a6952566',4,1798760613798,10000);
 CREATE TABLE IF NOT EXISTS "holdfast_idempotency_record" (
   scope text not null,
   id text not null,
@@ -81,21 +81,21 @@ CREATE TABLE IF NOT EXISTS "holdfast_idempotency_record" (
   retention_ms integer not null default 604800000,
   primary key (scope, id, phase)
 ) without rowid;
-INSERT INTO holdfast_idempotency_record VALUES('inbox/billing','dead','orders',1,NULL,1798702397801,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('inbox/billing','handled','orders',1,NULL,1798702397447,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('inbox/kitchen','asking~230a4xnzfo/cook:do','tickets',1,NULL,1798702398342,604800000);
-INSERT INTO holdfast_idempotency_record VALUES('inbox/kitchen','cancelled~proad094x/cook:do','tickets',1,NULL,1798702398371,604800000);
-INSERT INTO holdfast_idempotency_record VALUES('once','k','ada',0,'dCNOmK_nSY-12vHzasLXiswzlGT5UHA7jAGYkvmCuQs {"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',1798702394258,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('participant/messages','asking~230a4xnzfo','',0,NULL,1798702398346,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('participant/messages','asking~230a4xnzfo','cook/do',0,NULL,1798702398346,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('participant/messages','cancelled~proad094x','',0,NULL,1798702398372,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('participant/messages','cancelled~proad094x','cook/do',0,NULL,1798702398372,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('inbox/billing','dead','orders',1,NULL,1798760603539,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('inbox/billing','handled','orders',1,NULL,1798760603530,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('inbox/kitchen','asking~3l1slocuw/cook:do','tickets',1,NULL,1798760603661,604800000);
+INSERT INTO holdfast_idempotency_record VALUES('inbox/kitchen','cancelled~1z39ookccv/cook:do','tickets',1,NULL,1798760603663,604800000);
+INSERT INTO holdfast_idempotency_record VALUES('once','k','ada',0,'dCNOmK_nSY-12vHzasLXiswzlGT5UHA7jAGYkvmCuQs {"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',1798760603253,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('participant/messages','asking~3l1slocuw','',0,NULL,1798760603662,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('participant/messages','asking~3l1slocuw','cook/do',0,NULL,1798760603662,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('participant/messages','cancelled~1z39ookccv','',0,NULL,1798760603670,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('participant/messages','cancelled~1z39ookccv','cook/do',0,NULL,1798760603670,315360000000);
 CREATE TABLE IF NOT EXISTS "holdfast_fence" (
   resource text primary key,
   token integer not null,
   holder text not null
 ) without rowid;
-INSERT INTO holdfast_fence VALUES('import',1798702398799000,'host:15377:21:b77b6c9a-76e5/1');
+INSERT INTO holdfast_fence VALUES('import',1798760603748000,'host:2749:21:cf01061e-3bbb/1');
 CREATE TABLE IF NOT EXISTS "holdfast_outbox" (
   sequence integer primary key autoincrement,
   name text not null,
@@ -109,8 +109,8 @@ CREATE TABLE IF NOT EXISTS "holdfast_outbox" (
   payload text not null,
   headers text
 );
-INSERT INTO holdfast_outbox VALUES(7,'replica',6,0,1798702399657,NULL,'2e37699b-959a-4c25-a0fc-ec2d2c125ef1','replica.default','EtB9RYRIHuKtWhbV','{"v":1,"kind":"change","from":"berlin","at":"01a2cb048077-0000-berlin","collection":"cart","key":"ada","state":{"context":[["berlin~BEhc2a_E",1798702399605001]],"alive":[["berlin~BEhc2a_E",1798702399605001,{"at":"01a2cb048077-0000-berlin","value":"soup"}]]}}',NULL);
-INSERT INTO holdfast_outbox VALUES(8,'default',9,1,1798702399657,NULL,'bf8b8477-5571-442e-83de-e883e2f59408','orders','parked','{"type":"placed","data":{"key":"parked","name":"unsent"}}','{"holdfast-retention":"315360000000,"}');
+INSERT INTO holdfast_outbox VALUES(7,'replica',6,0,1798760603976,NULL,'967cba18-d260-48b7-9c11-8d1f232ac36d','replica.default','EtB9RYRIHuKtWhbV','{"v":1,"kind":"change","from":"berlin","at":"01a2ce7ca133-0000-berlin","collection":"cart","key":"ada","state":{"context":[["berlin~ev7TMmOl",1798760603954001]],"alive":[["berlin~ev7TMmOl",1798760603954001,{"at":"01a2ce7ca133-0000-berlin","value":"soup"}]]}}',NULL);
+INSERT INTO holdfast_outbox VALUES(8,'default',9,1,1798760603976,NULL,'5fa104eb-8a0c-4f5a-b93e-01f989a6a41c','orders','parked','{"type":"placed","data":{"key":"parked","name":"unsent"}}','{"holdfast-retention":"315360000000,"}');
 CREATE TABLE IF NOT EXISTS "holdfast_outbox_later" (
   id integer primary key autoincrement,
   name text not null,
@@ -123,7 +123,7 @@ CREATE TABLE IF NOT EXISTS "holdfast_outbox_later" (
   payload text not null,
   headers text
 );
-INSERT INTO holdfast_outbox_later VALUES(1,'default',13,1798788794341,1798702394341,'delayed','orders','delayed','{"type":"placed","data":{"key":"delayed","name":"delayed"}}','{"holdfast-retention":"315360000000,"}');
+INSERT INTO holdfast_outbox_later VALUES(1,'default',13,1798847003257,1798760603257,'delayed','orders','delayed','{"type":"placed","data":{"key":"delayed","name":"delayed"}}','{"holdfast-retention":"315360000000,"}');
 CREATE TABLE IF NOT EXISTS "holdfast_outbox_parked" (
   name text not null,
   partition_no integer not null,
@@ -165,7 +165,7 @@ CREATE TABLE IF NOT EXISTS "holdfast_dead_letter" (
   cause text not null default '',
   error text
 );
-INSERT INTO holdfast_dead_letter VALUES('a6e30056-81b4-49c9-9a74-607e9f4bfbbe','inbox/billing',7,1,0,NULL,0,1798702397802,1798702394302,'dead','orders','dead','{"type":"placed","data":{"key":"dead","name":"dead"}}','{"holdfast-retention":"315360000000,"}','no such customer','924c9702de','{"group":"924c9702de","headline":"no such customer","name":"HoldfastError","message":"no such customer","code":"MESSAGE_INVALID","outcome":"not-applied"}');
+INSERT INTO holdfast_dead_letter VALUES('c0cdcdff-845b-4c32-8627-d660aca2b2d0','inbox/billing',7,1,0,NULL,0,1798760603539,1798760603256,'dead','orders','dead','{"type":"placed","data":{"key":"dead","name":"dead"}}','{"holdfast-retention":"315360000000,"}','no such customer','924c9702de','{"group":"924c9702de","headline":"no such customer","name":"HoldfastError","message":"no such customer","code":"MESSAGE_INVALID","outcome":"not-applied"}');
 CREATE TABLE IF NOT EXISTS "holdfast_inbox_attempt" (
   scope text not null,
   id text not null,
@@ -180,30 +180,30 @@ CREATE TABLE IF NOT EXISTS "holdfast_inbox_session" (
   owner text not null,
   primary key (scope, partition_no)
 );
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',0,'host:15377:24:b77b6c9a-76e5');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',1,'host:15377:24:b77b6c9a-76e5');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',2,'host:15377:24:b77b6c9a-76e5');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',3,'host:15377:24:b77b6c9a-76e5');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',4,'host:15377:24:b77b6c9a-76e5');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',5,'host:15377:24:b77b6c9a-76e5');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',6,'host:15377:24:b77b6c9a-76e5');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',7,'host:15377:24:b77b6c9a-76e5');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',0,'host:15377:25:b77b6c9a-76e5');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',1,'host:15377:25:b77b6c9a-76e5');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',2,'host:15377:25:b77b6c9a-76e5');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',3,'host:15377:25:b77b6c9a-76e5');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',4,'host:15377:25:b77b6c9a-76e5');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',5,'host:15377:25:b77b6c9a-76e5');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',6,'host:15377:25:b77b6c9a-76e5');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',7,'host:15377:25:b77b6c9a-76e5');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',0,'host:15377:26:b77b6c9a-76e5');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',1,'host:15377:26:b77b6c9a-76e5');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',2,'host:15377:26:b77b6c9a-76e5');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',3,'host:15377:26:b77b6c9a-76e5');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',4,'host:15377:26:b77b6c9a-76e5');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',5,'host:15377:26:b77b6c9a-76e5');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',6,'host:15377:26:b77b6c9a-76e5');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',7,'host:15377:26:b77b6c9a-76e5');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',0,'host:2749:24:cf01061e-3bbb');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',1,'host:2749:24:cf01061e-3bbb');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',2,'host:2749:24:cf01061e-3bbb');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',3,'host:2749:24:cf01061e-3bbb');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',4,'host:2749:24:cf01061e-3bbb');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',5,'host:2749:24:cf01061e-3bbb');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',6,'host:2749:24:cf01061e-3bbb');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',7,'host:2749:24:cf01061e-3bbb');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',0,'host:2749:25:cf01061e-3bbb');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',1,'host:2749:25:cf01061e-3bbb');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',2,'host:2749:25:cf01061e-3bbb');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',3,'host:2749:25:cf01061e-3bbb');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',4,'host:2749:25:cf01061e-3bbb');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',5,'host:2749:25:cf01061e-3bbb');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',6,'host:2749:25:cf01061e-3bbb');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',7,'host:2749:25:cf01061e-3bbb');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',0,'host:2749:26:cf01061e-3bbb');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',1,'host:2749:26:cf01061e-3bbb');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',2,'host:2749:26:cf01061e-3bbb');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',3,'host:2749:26:cf01061e-3bbb');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',4,'host:2749:26:cf01061e-3bbb');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',5,'host:2749:26:cf01061e-3bbb');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',6,'host:2749:26:cf01061e-3bbb');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',7,'host:2749:26:cf01061e-3bbb');
 CREATE TABLE IF NOT EXISTS "holdfast_inbox_parked" (
   scope text not null,
   topic text not null,
@@ -224,8 +224,8 @@ CREATE TABLE IF NOT EXISTS "holdfast_inbox_parked" (
   request text,
   primary key (message_id, scope, topic)
 );
-INSERT INTO holdfast_inbox_parked VALUES('inbox/billing','orders',1,'key parked',1798702395618001,2,1798702395440,1798757030359,'1798702394305','parked','parked','{"holdfast-retention":"315360000000,"}','{"type":"placed","data":{"key":"parked","name":"parked"}}','{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}',0,0,NULL);
-INSERT INTO holdfast_inbox_parked VALUES('inbox/billing','orders',1,'key parked',1798702395618002,1,1798702395440,1798702397422,'1798702394322','behind','parked','{"holdfast-retention":"315360000000,"}','{"type":"placed","data":{"key":"parked","name":"behind"}}',NULL,0,0,NULL);
+INSERT INTO holdfast_inbox_parked VALUES('inbox/billing','orders',1,'key parked',1798760603399001,2,1798760603394,1798826607842,'1798760603256','parked','parked','{"holdfast-retention":"315360000000,"}','{"type":"placed","data":{"key":"parked","name":"parked"}}','{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}',0,0,NULL);
+INSERT INTO holdfast_inbox_parked VALUES('inbox/billing','orders',1,'key parked',1798760603399002,1,1798760603394,1798760603531,'1798760603256','behind','parked','{"holdfast-retention":"315360000000,"}','{"type":"placed","data":{"key":"parked","name":"behind"}}',NULL,0,0,NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_queue_head" (
   id integer primary key,
   next_offset integer not null default 0,
@@ -248,10 +248,10 @@ CREATE TABLE IF NOT EXISTS "holdfast_queue_group" (
   store_mark text,
   unique (topic, group_name)
 );
-INSERT INTO holdfast_queue_group VALUES(4167701638097,'replies','sagas',8,NULL);
-INSERT INTO holdfast_queue_group VALUES(29962882700703,'tickets','kitchen',8,NULL);
-INSERT INTO holdfast_queue_group VALUES(34425684985376,'orders','mail',8,NULL);
-INSERT INTO holdfast_queue_group VALUES(82680179072881,'orders','billing',8,NULL);
+INSERT INTO holdfast_queue_group VALUES(25654522206485,'orders','billing',8,NULL);
+INSERT INTO holdfast_queue_group VALUES(32330830594115,'tickets','kitchen',8,NULL);
+INSERT INTO holdfast_queue_group VALUES(32370250475019,'replies','sagas',8,NULL);
+INSERT INTO holdfast_queue_group VALUES(124562462792991,'orders','mail',8,NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_consumer" (
   topic text not null,
   name text not null,
@@ -280,12 +280,12 @@ CREATE TABLE IF NOT EXISTS "holdfast_queue_message" (
   headers text,
   primary key (topic, log_offset)
 ) without rowid;
-INSERT INTO holdfast_queue_message VALUES(0,1798702394287,1798702395440,13,0,'orders','handled','handled','{"type":"placed","data":{"key":"handled","name":"handled"}}','{"holdfast-retention":"315360000000,"}');
-INSERT INTO holdfast_queue_message VALUES(1,1798702394302,1798702395440,7,0,'orders','dead','dead','{"type":"placed","data":{"key":"dead","name":"dead"}}','{"holdfast-retention":"315360000000,"}');
-INSERT INTO holdfast_queue_message VALUES(2,1798702394305,1798702395440,9,0,'orders','parked','parked','{"type":"placed","data":{"key":"parked","name":"parked"}}','{"holdfast-retention":"315360000000,"}');
-INSERT INTO holdfast_queue_message VALUES(3,1798702394322,1798702395440,9,0,'orders','behind','parked','{"type":"placed","data":{"key":"parked","name":"behind"}}','{"holdfast-retention":"315360000000,"}');
-INSERT INTO holdfast_queue_message VALUES(4,1798702397914,1798702398227,11,0,'tickets','asking~230a4xnzfo/cook:do','asking','{"type":"create","data":"asking"}','{"holdfast-reply-topic":"replies","holdfast-saga":"asking~230a4xnzfo","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
-INSERT INTO holdfast_queue_message VALUES(5,1798702398167,1798702398227,15,0,'tickets','cancelled~proad094x/cook:do','cancelled','{"type":"create","data":"cancelled"}','{"holdfast-reply-topic":"replies","holdfast-saga":"cancelled~proad094x","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
+INSERT INTO holdfast_queue_message VALUES(0,1798760603255,1798760603394,13,0,'orders','handled','handled','{"type":"placed","data":{"key":"handled","name":"handled"}}','{"holdfast-retention":"315360000000,"}');
+INSERT INTO holdfast_queue_message VALUES(1,1798760603256,1798760603394,7,0,'orders','dead','dead','{"type":"placed","data":{"key":"dead","name":"dead"}}','{"holdfast-retention":"315360000000,"}');
+INSERT INTO holdfast_queue_message VALUES(2,1798760603256,1798760603394,9,0,'orders','parked','parked','{"type":"placed","data":{"key":"parked","name":"parked"}}','{"holdfast-retention":"315360000000,"}');
+INSERT INTO holdfast_queue_message VALUES(3,1798760603256,1798760603394,9,0,'orders','behind','parked','{"type":"placed","data":{"key":"parked","name":"behind"}}','{"holdfast-retention":"315360000000,"}');
+INSERT INTO holdfast_queue_message VALUES(4,1798760603587,1798760603651,11,0,'tickets','asking~3l1slocuw/cook:do','asking','{"type":"create","data":"asking"}','{"holdfast-reply-topic":"replies","holdfast-saga":"asking~3l1slocuw","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
+INSERT INTO holdfast_queue_message VALUES(5,1798760603587,1798760603651,15,0,'tickets','cancelled~1z39ookccv/cook:do','cancelled','{"type":"create","data":"cancelled"}','{"holdfast-reply-topic":"replies","holdfast-saga":"cancelled~1z39ookccv","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
 CREATE TABLE IF NOT EXISTS "holdfast_queue_pending" (
   group_id integer not null,
   log_offset integer not null,
@@ -293,10 +293,10 @@ CREATE TABLE IF NOT EXISTS "holdfast_queue_pending" (
   partition_no integer not null,
   primary key (group_id, partition_no, log_offset)
 ) without rowid;
-INSERT INTO holdfast_queue_pending VALUES(34425684985376,2,1798702395440,1);
-INSERT INTO holdfast_queue_pending VALUES(34425684985376,3,1798702395440,1);
-INSERT INTO holdfast_queue_pending VALUES(34425684985376,0,1798702395440,5);
-INSERT INTO holdfast_queue_pending VALUES(34425684985376,1,1798702395440,7);
+INSERT INTO holdfast_queue_pending VALUES(124562462792991,2,1798760603394,1);
+INSERT INTO holdfast_queue_pending VALUES(124562462792991,3,1798760603394,1);
+INSERT INTO holdfast_queue_pending VALUES(124562462792991,0,1798760603394,5);
+INSERT INTO holdfast_queue_pending VALUES(124562462792991,1,1798760603394,7);
 CREATE TABLE IF NOT EXISTS "holdfast_two_phase_log" (
   name text primary key,
   id text not null,
@@ -336,7 +336,7 @@ CREATE TABLE IF NOT EXISTS "holdfast_lock" (
   changed_ms integer not null,
   listed_hour integer not null default 0
 ) without rowid;
-INSERT INTO holdfast_lock VALUES('import',1798702398799000,'[{"holder":"host:15377:21:b77b6c9a-76e5/1","mode":"exclusive","limit":1,"leftMs":5000,"ageMs":0,"behind":0}]',1798702398799,499640);
+INSERT INTO holdfast_lock VALUES('import',1798760603748000,'[{"holder":"host:2749:21:cf01061e-3bbb/1","mode":"exclusive","limit":1,"leftMs":5000,"ageMs":0,"behind":0}]',1798760603748,499656);
 CREATE TABLE IF NOT EXISTS "holdfast_id_counter" (
   name text not null,
   instance integer not null,
@@ -364,6 +364,7 @@ CREATE TABLE IF NOT EXISTS "holdfast_work" (
   input_hash text,
   input text,
   context text,
+  trace text,
   dedup text,
   input_check smallint not null default 0,
   is_erased smallint not null default 0,
@@ -406,21 +407,21 @@ CREATE TABLE IF NOT EXISTS "holdfast_work" (
     when begun = 0 and due_at_ms > started_at_ms then 'scheduled'
     else 'queued' end) stored
 );
-INSERT INTO holdfast_work VALUES(222505823981187,1798702394342,NULL,NULL,NULL,315360000000,NULL,0,0,0,'completed','checkout','saga',NULL,NULL,NULL,'jKfSbg1zaAx6lvfY','"completed"',NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,NULL,1798702395030,1,'host:15377:16:b77b6c9a-76e5',NULL,1798702398288,'completed',NULL,NULL,'{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL);
-INSERT INTO holdfast_work VALUES(233426170411758,1798702394370,NULL,NULL,NULL,315360000000,NULL,0,0,0,'sleeping','checkout','saga',NULL,NULL,NULL,'vtU38ODCjkEJXXvN','"sleeping"',NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,1798788796665,1798702396693,1798702395030,1,'host:15377:16:b77b6c9a-76e5',NULL,NULL,'forward','timer','[{"for":"timer","name":"wait"}]',NULL,NULL,NULL);
-INSERT INTO holdfast_work VALUES(191750796947700,1798702394392,NULL,NULL,NULL,315360000000,NULL,0,0,0,'parent','checkout','saga',NULL,NULL,NULL,'Z9cwxzeiDFobfrmb','"parent"',NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798702397632,1798702395030,1,'host:15377:16:b77b6c9a-76e5',NULL,NULL,'forward','child','[{"for":"child","name":"parent/child"}]',NULL,NULL,NULL);
-INSERT INTO holdfast_work VALUES(239970223494688,1798702394395,NULL,NULL,NULL,315360000000,NULL,0,0,0,'waiting','checkout','saga',NULL,NULL,NULL,'Wem_IMAoB8PLYXod','"waiting"',NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798702397633,1798702395030,1,'host:15377:16:b77b6c9a-76e5',NULL,NULL,'forward','signal','[{"for":"signal","name":"approved"}]',NULL,NULL,NULL);
-INSERT INTO holdfast_work VALUES(71485738422233,1798702394421,NULL,NULL,NULL,315360000000,NULL,0,0,0,'signalled','checkout','saga',NULL,NULL,NULL,'MVHkhBTzvk0oRRp5','"signalled"',NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798702397633,1798702395030,1,'host:15377:16:b77b6c9a-76e5',NULL,NULL,'forward','signal','[{"for":"signal","name":"approved"}]',NULL,NULL,NULL);
-INSERT INTO holdfast_work VALUES(211605309293604,1798702394431,NULL,NULL,NULL,315360000000,NULL,0,0,0,'asking','checkout','saga',NULL,NULL,NULL,'NSsBwZpdteKzNkN8','"asking"',NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798702397801,1798702395030,1,'host:15377:16:b77b6c9a-76e5',NULL,NULL,'forward','reply','[{"for":"reply","name":"cook"}]',NULL,NULL,NULL);
-INSERT INTO holdfast_work VALUES(72696449401665,1798702394443,NULL,NULL,NULL,315360000000,NULL,0,0,0,'cancelled','checkout','saga',NULL,NULL,NULL,'Mv01wqzc6cDmFihD','"cancelled"',NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798702397976,1798702395030,1,'host:15377:16:b77b6c9a-76e5',NULL,NULL,'forward','reply','[{"for":"reply","name":"cook"}]',NULL,NULL,NULL);
-INSERT INTO holdfast_work VALUES(177325114199568,1798702394453,NULL,NULL,NULL,315360000000,NULL,0,0,0,'retrying','checkout','saga',NULL,NULL,NULL,'h9hbsnjpM2VrNDb-','"retrying"',NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,1798770125943,1798702398225,1798702395030,1,'host:15377:16:b77b6c9a-76e5',NULL,NULL,'forward','retry','[{"for":"retry","name":"charge"}]',NULL,NULL,NULL);
-INSERT INTO holdfast_work VALUES(265913616491984,1798702394454,NULL,NULL,NULL,315360000000,NULL,0,0,0,'compensating','checkout','saga',NULL,NULL,NULL,'vrutQc-XKEoNYDf3','"compensating"',NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,1798763893870,1798702398383,1798702395030,1,'host:15377:16:b77b6c9a-76e5',NULL,NULL,'compensating','retry','[{"for":"retry","name":"reserve"}]',NULL,'{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}',NULL);
-INSERT INTO holdfast_work VALUES(93473414468308,1798702394505,NULL,NULL,NULL,315360000000,NULL,0,0,0,'stuck','checkout','saga',NULL,NULL,NULL,'8GKjV9dYpOPYHu5z','"stuck"',NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,NULL,1798702395030,1,'host:15377:16:b77b6c9a-76e5',NULL,NULL,'stuck',NULL,NULL,NULL,'{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","position":"0","phase":"compensate"}','ad87ef1434');
-INSERT INTO holdfast_work VALUES(167524913613666,1798702394507,NULL,NULL,NULL,315360000000,NULL,0,0,0,'delayed','checkout','saga',NULL,NULL,NULL,'JZxj9vS9O1HIWokS','"delayed"',NULL,NULL,1,0,0,0,0,0,0,0,NULL,NULL,NULL,1798788794507,NULL,NULL,0,NULL,NULL,NULL,'forward',NULL,NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_work VALUES(269524599271697,1798702394551,NULL,NULL,NULL,NULL,NULL,0,0,0,'bd0da05a-b6ad-48fe-8544-8abece8935b5','index','saga',NULL,NULL,'page','hBSe1SrjMv-5LVbU','"last"',NULL,'debounce',1,0,0,0,0,0,0,0,NULL,NULL,NULL,1798788794554,NULL,NULL,0,NULL,NULL,NULL,'forward',NULL,NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_work VALUES(170674032307754,1798702397571,NULL,191750796947700,NULL,315360000000,NULL,0,0,0,'parent/child','child','saga','parent',NULL,NULL,'K-iMpCQsduglOsYk','null',NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,1798788797715,1798702397801,1798702397713,1,'host:15377:16:b77b6c9a-76e5',NULL,NULL,'forward','timer','[{"for":"timer","name":"wait"}]',NULL,NULL,NULL);
-INSERT INTO holdfast_work VALUES(20491504042705,1798702399483,NULL,NULL,NULL,315360000000,NULL,0,0,0,'crashed','checkout','saga',NULL,NULL,NULL,'oWISMgFX5keyYUOa','"crashed"',NULL,NULL,1,0,0,1,1,0,0,0,NULL,NULL,NULL,1798702399483,NULL,1798702399483,1,'host:15377:22:b77b6c9a-76e5',1,NULL,'forward',NULL,NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_work VALUES(89404850443985,1798702399637,NULL,NULL,NULL,315360000000,NULL,0,0,0,'new','checkout','saga',NULL,NULL,NULL,'CDgtwqxAhKDGwSZg','"new"',NULL,NULL,1,0,0,1,1,0,0,0,NULL,NULL,NULL,1798702399637,NULL,1798702399637,1,'host:15377:22:b77b6c9a-76e5',1,NULL,'forward',NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_work VALUES(105094368387701,1798760603262,NULL,NULL,NULL,315360000000,NULL,0,0,0,'completed','checkout','saga',NULL,NULL,NULL,'jKfSbg1zaAx6lvfY','"completed"',NULL,NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,NULL,1798760603362,1,'host:2749:16:cf01061e-3bbb',NULL,1798760603575,'completed',NULL,NULL,'{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL);
+INSERT INTO holdfast_work VALUES(163049819242093,1798760603262,NULL,NULL,NULL,315360000000,NULL,0,0,0,'sleeping','checkout','saga',NULL,NULL,NULL,'vtU38ODCjkEJXXvN','"sleeping"',NULL,NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,1798847003508,1798760603521,1798760603362,1,'host:2749:16:cf01061e-3bbb',NULL,NULL,'forward','timer','[{"for":"timer","name":"wait"}]',NULL,NULL,NULL);
+INSERT INTO holdfast_work VALUES(45657070964037,1798760603271,NULL,NULL,NULL,315360000000,NULL,0,0,0,'parent','checkout','saga',NULL,NULL,NULL,'Z9cwxzeiDFobfrmb','"parent"',NULL,NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798760603617,1798760603362,1,'host:2749:16:cf01061e-3bbb',NULL,NULL,'forward','child','[{"for":"child","name":"parent/child"}]',NULL,NULL,NULL);
+INSERT INTO holdfast_work VALUES(55873832180177,1798760603272,NULL,NULL,NULL,315360000000,NULL,0,0,0,'waiting','checkout','saga',NULL,NULL,NULL,'Wem_IMAoB8PLYXod','"waiting"',NULL,NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798760603578,1798760603362,1,'host:2749:16:cf01061e-3bbb',NULL,NULL,'forward','signal','[{"for":"signal","name":"approved"}]',NULL,NULL,NULL);
+INSERT INTO holdfast_work VALUES(192226600558462,1798760603276,NULL,NULL,NULL,315360000000,NULL,0,0,0,'signalled','checkout','saga',NULL,NULL,NULL,'MVHkhBTzvk0oRRp5','"signalled"',NULL,NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798760603578,1798760603362,1,'host:2749:16:cf01061e-3bbb',NULL,NULL,'forward','signal','[{"for":"signal","name":"approved"}]',NULL,NULL,NULL);
+INSERT INTO holdfast_work VALUES(10112883411992,1798760603276,NULL,NULL,NULL,315360000000,NULL,0,0,0,'asking','checkout','saga',NULL,NULL,NULL,'NSsBwZpdteKzNkN8','"asking"',NULL,NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798760603578,1798760603362,1,'host:2749:16:cf01061e-3bbb',NULL,NULL,'forward','reply','[{"for":"reply","name":"cook"}]',NULL,NULL,NULL);
+INSERT INTO holdfast_work VALUES(200554979410831,1798760603276,NULL,NULL,NULL,315360000000,NULL,0,0,0,'cancelled','checkout','saga',NULL,NULL,NULL,'Mv01wqzc6cDmFihD','"cancelled"',NULL,NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798760603578,1798760603362,1,'host:2749:16:cf01061e-3bbb',NULL,NULL,'forward','reply','[{"for":"reply","name":"cook"}]',NULL,NULL,NULL);
+INSERT INTO holdfast_work VALUES(73451464822390,1798760603277,NULL,NULL,NULL,315360000000,NULL,0,0,0,'retrying','checkout','saga',NULL,NULL,NULL,'h9hbsnjpM2VrNDb-','"retrying"',NULL,NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,1798840183785,1798760603578,1798760603362,1,'host:2749:16:cf01061e-3bbb',NULL,NULL,'forward','retry','[{"for":"retry","name":"charge"}]',NULL,NULL,NULL);
+INSERT INTO holdfast_work VALUES(227010943163658,1798760603277,NULL,NULL,NULL,315360000000,NULL,0,0,0,'compensating','checkout','saga',NULL,NULL,NULL,'vrutQc-XKEoNYDf3','"compensating"',NULL,NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,1798840576346,1798760603617,1798760603362,1,'host:2749:16:cf01061e-3bbb',NULL,NULL,'compensating','retry','[{"for":"retry","name":"reserve"}]',NULL,'{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}',NULL);
+INSERT INTO holdfast_work VALUES(188137757630583,1798760603278,NULL,NULL,NULL,315360000000,NULL,0,0,0,'stuck','checkout','saga',NULL,NULL,NULL,'8GKjV9dYpOPYHu5z','"stuck"',NULL,NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,NULL,1798760603362,1,'host:2749:16:cf01061e-3bbb',NULL,NULL,'stuck',NULL,NULL,NULL,'{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","position":"0","phase":"compensate"}','ad87ef1434');
+INSERT INTO holdfast_work VALUES(125133905577754,1798760603284,NULL,NULL,NULL,315360000000,NULL,0,0,0,'delayed','checkout','saga',NULL,NULL,NULL,'JZxj9vS9O1HIWokS','"delayed"',NULL,NULL,NULL,1,0,0,0,0,0,0,0,NULL,NULL,NULL,1798847003284,NULL,NULL,0,NULL,NULL,NULL,'forward',NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_work VALUES(214080182207348,1798760603286,NULL,NULL,NULL,NULL,NULL,0,0,0,'6d00dd36-6e28-4a34-8118-2eb322b64960','index','saga',NULL,NULL,'page','hBSe1SrjMv-5LVbU','"last"',NULL,NULL,'debounce',1,0,0,0,0,0,0,0,NULL,NULL,NULL,1798847003288,NULL,NULL,0,NULL,NULL,NULL,'forward',NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_work VALUES(19059557446766,1798760603586,NULL,45657070964037,NULL,315360000000,NULL,0,0,0,'parent/child','child','saga','parent',NULL,NULL,'K-iMpCQsduglOsYk','null',NULL,NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,1798847003615,1798760603621,1798760603613,1,'host:2749:16:cf01061e-3bbb',NULL,NULL,'forward','timer','[{"for":"timer","name":"wait"}]',NULL,NULL,NULL);
+INSERT INTO holdfast_work VALUES(15498221699961,1798760603899,NULL,NULL,NULL,315360000000,NULL,0,0,0,'crashed','checkout','saga',NULL,NULL,NULL,'oWISMgFX5keyYUOa','"crashed"',NULL,NULL,NULL,1,0,0,1,1,0,0,0,NULL,NULL,NULL,1798760603899,NULL,1798760603899,1,'host:2749:22:cf01061e-3bbb',1,NULL,'forward',NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_work VALUES(218447972784660,1798760603962,NULL,NULL,NULL,315360000000,NULL,0,0,0,'new','checkout','saga',NULL,NULL,NULL,'CDgtwqxAhKDGwSZg','"new"',NULL,NULL,NULL,1,0,0,1,1,0,0,0,NULL,NULL,NULL,1798760603962,NULL,1798760603962,1,'host:2749:22:cf01061e-3bbb',1,NULL,'forward',NULL,NULL,NULL,NULL,NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_work_call" (
   incarnation integer not null,
   began_at_ms integer not null,
@@ -447,38 +448,38 @@ CREATE TABLE IF NOT EXISTS "holdfast_work_call" (
   finished_at_ms integer,
   primary key (incarnation, position)
 ) without rowid;
-INSERT INTO holdfast_work_call VALUES(20491504042705,1798702399484,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,0,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798702399523,NULL);
-INSERT INTO holdfast_work_call VALUES(20491504042705,1798702399539,2,0,2,'1','step','charge',NULL,NULL,0,0,0,0,0,NULL,NULL,NULL,NULL,NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_work_call VALUES(71485738422233,1798702395111,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,0,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798702397502,NULL);
-INSERT INTO holdfast_work_call VALUES(71485738422233,1798702397510,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,0,'done',NULL,NULL,NULL,NULL,NULL,1798702397597,NULL);
-INSERT INTO holdfast_work_call VALUES(71485738422233,1798702397598,3,0,3,'2','receive','approved',NULL,NULL,0,0,0,0,0,NULL,NULL,NULL,NULL,NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_work_call VALUES(72696449401665,1798702395111,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,0,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798702397833,NULL);
-INSERT INTO holdfast_work_call VALUES(72696449401665,1798702397849,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,0,'done',NULL,NULL,NULL,NULL,NULL,1798702397945,NULL);
-INSERT INTO holdfast_work_call VALUES(72696449401665,1798702397946,3,0,3,'2','message','cook',NULL,'Mv01wqzc6cDmFihD',0,0,0,0,0,NULL,'"cancelled"',NULL,NULL,NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_work_call VALUES(93473414468308,1798702398338,3,0,0,'#compensate','compensate','',NULL,NULL,0,0,0,1,0,'done','{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}',NULL,NULL,NULL,NULL,1798702398338,NULL);
-INSERT INTO holdfast_work_call VALUES(93473414468308,1798702395111,1,0,0,'0','transaction','reserve',NULL,NULL,1,0,2,1,0,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,'{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798702398428}','[{"phase":"compensate","beganAtMs":1798702398423,"endedAtMs":1798702398428,"worker":"host:15377:16:b77b6c9a-76e5","number":1,"error":{"name":"Error","headline":"the service fails"}}]',NULL,1798702398114,NULL);
-INSERT INTO holdfast_work_call VALUES(93473414468308,1798702398129,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,0,'done',NULL,NULL,NULL,NULL,NULL,1798702398338,NULL);
-INSERT INTO holdfast_work_call VALUES(170674032307754,1798702397715,1,0,0,'0','sleep','wait',NULL,NULL,0,0,0,1,0,'done',NULL,NULL,NULL,NULL,1798788797715,1798702397715,NULL);
-INSERT INTO holdfast_work_call VALUES(177325114199568,1798702395111,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,0,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798702397869,NULL);
-INSERT INTO holdfast_work_call VALUES(177325114199568,1798702397888,2,0,2,'1','step','charge',NULL,NULL,1,1,0,0,0,'failed',NULL,'{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}','{"group":"ad87ef1434","headline":"step \"charge\" failed: the service fails","name":"Error","message":"the service fails","during":"step \"charge\"","phase":"do","sinceMs":1798702398176}','[{"phase":"do","beganAtMs":1798702398175,"retryAtMs":1798770125943,"endedAtMs":1798702398175,"worker":"host:15377:16:b77b6c9a-76e5","number":1,"error":{"name":"Error","headline":"the service fails"}}]',1798770125943,NULL,NULL);
-INSERT INTO holdfast_work_call VALUES(191750796947700,1798702395111,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,0,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798702397224,NULL);
-INSERT INTO holdfast_work_call VALUES(191750796947700,1798702397250,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,0,'done',NULL,NULL,NULL,NULL,NULL,1798702397403,NULL);
-INSERT INTO holdfast_work_call VALUES(191750796947700,1798702397417,3,0,3,'2','child','child',NULL,'K-iMpCQsduglOsYk',0,0,0,0,0,NULL,NULL,NULL,NULL,NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_work_call VALUES(211605309293604,1798702395111,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,0,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798702397634,NULL);
-INSERT INTO holdfast_work_call VALUES(211605309293604,1798702397668,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,0,'done',NULL,NULL,NULL,NULL,NULL,1798702397736,NULL);
-INSERT INTO holdfast_work_call VALUES(211605309293604,1798702397765,3,0,3,'2','message','cook',NULL,'NSsBwZpdteKzNkN8',0,0,0,0,0,NULL,'"asking"',NULL,NULL,NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_work_call VALUES(222505823981187,1798702395111,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,0,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798702395470,NULL);
-INSERT INTO holdfast_work_call VALUES(222505823981187,1798702395518,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,0,'done',NULL,NULL,NULL,NULL,NULL,1798702395680,NULL);
-INSERT INTO holdfast_work_call VALUES(222505823981187,1798702395680,3,0,3,'2','transaction','ship',NULL,NULL,0,0,5,1,0,'done','1',NULL,NULL,NULL,NULL,1798702398252,NULL);
-INSERT INTO holdfast_work_call VALUES(233426170411758,1798702395111,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,0,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798702396486,NULL);
-INSERT INTO holdfast_work_call VALUES(233426170411758,1798702396510,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,0,'done',NULL,NULL,NULL,NULL,NULL,1798702396665,NULL);
-INSERT INTO holdfast_work_call VALUES(233426170411758,1798702396665,3,0,3,'2','sleep','wait',NULL,NULL,0,0,0,1,0,'done',NULL,NULL,NULL,NULL,1798788796665,1798702396665,NULL);
-INSERT INTO holdfast_work_call VALUES(239970223494688,1798702395111,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,0,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798702397377,NULL);
-INSERT INTO holdfast_work_call VALUES(239970223494688,1798702397379,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,0,'done',NULL,NULL,NULL,NULL,NULL,1798702397597,NULL);
-INSERT INTO holdfast_work_call VALUES(239970223494688,1798702397598,3,0,3,'2','receive','approved',NULL,NULL,0,0,0,0,0,NULL,NULL,NULL,NULL,NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_work_call VALUES(265913616491984,1798702398186,3,0,0,'#compensate','compensate','',NULL,NULL,0,0,0,1,0,'done','{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}',NULL,NULL,NULL,NULL,1798702398186,NULL);
-INSERT INTO holdfast_work_call VALUES(265913616491984,1798702395111,1,0,0,'0','transaction','reserve',NULL,NULL,1,1,2,1,0,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,'{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798702398352}','[{"phase":"compensate","beganAtMs":1798702398337,"retryAtMs":1798763893870,"endedAtMs":1798702398351,"worker":"host:15377:16:b77b6c9a-76e5","number":1,"error":{"name":"Error","headline":"the service fails"}}]',1798763893870,1798702398016,NULL);
-INSERT INTO holdfast_work_call VALUES(265913616491984,1798702398028,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,0,'done',NULL,NULL,NULL,NULL,NULL,1798702398185,NULL);
+INSERT INTO holdfast_work_call VALUES(10112883411992,1798760603371,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,0,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798760603534,NULL);
+INSERT INTO holdfast_work_call VALUES(10112883411992,1798760603538,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,0,'done',NULL,NULL,NULL,NULL,NULL,1798760603569,NULL);
+INSERT INTO holdfast_work_call VALUES(10112883411992,1798760603571,3,0,3,'2','message','cook',NULL,'NSsBwZpdteKzNkN8',0,0,0,0,0,NULL,'"asking"',NULL,NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_work_call VALUES(15498221699961,1798760603900,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,0,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798760603934,NULL);
+INSERT INTO holdfast_work_call VALUES(15498221699961,1798760603936,2,0,2,'1','step','charge',NULL,NULL,0,0,0,0,0,NULL,NULL,NULL,NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_work_call VALUES(19059557446766,1798760603615,1,0,0,'0','sleep','wait',NULL,NULL,0,0,0,1,0,'done',NULL,NULL,NULL,NULL,1798847003615,1798760603615,NULL);
+INSERT INTO holdfast_work_call VALUES(45657070964037,1798760603371,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,0,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798760603511,NULL);
+INSERT INTO holdfast_work_call VALUES(45657070964037,1798760603513,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,0,'done',NULL,NULL,NULL,NULL,NULL,1798760603569,NULL);
+INSERT INTO holdfast_work_call VALUES(45657070964037,1798760603571,3,0,3,'2','child','child',NULL,'K-iMpCQsduglOsYk',0,0,0,0,0,NULL,NULL,NULL,NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_work_call VALUES(55873832180177,1798760603371,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,0,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798760603519,NULL);
+INSERT INTO holdfast_work_call VALUES(55873832180177,1798760603521,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,0,'done',NULL,NULL,NULL,NULL,NULL,1798760603569,NULL);
+INSERT INTO holdfast_work_call VALUES(55873832180177,1798760603570,3,0,3,'2','receive','approved',NULL,NULL,0,0,0,0,0,NULL,NULL,NULL,NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_work_call VALUES(73451464822390,1798760603371,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,0,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798760603545,NULL);
+INSERT INTO holdfast_work_call VALUES(73451464822390,1798760603547,2,0,2,'1','step','charge',NULL,NULL,1,1,0,0,0,'failed',NULL,'{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}','{"group":"ad87ef1434","headline":"step \"charge\" failed: the service fails","name":"Error","message":"the service fails","during":"step \"charge\"","phase":"do","sinceMs":1798760603568}','[{"phase":"do","beganAtMs":1798760603567,"retryAtMs":1798840183785,"endedAtMs":1798760603568,"worker":"host:2749:16:cf01061e-3bbb","number":1,"error":{"name":"Error","headline":"the service fails"}}]',1798840183785,NULL,NULL);
+INSERT INTO holdfast_work_call VALUES(105094368387701,1798760603371,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,0,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798760603395,NULL);
+INSERT INTO holdfast_work_call VALUES(105094368387701,1798760603397,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,0,'done',NULL,NULL,NULL,NULL,NULL,1798760603507,NULL);
+INSERT INTO holdfast_work_call VALUES(105094368387701,1798760603508,3,0,3,'2','transaction','ship',NULL,NULL,0,0,5,1,0,'done','1',NULL,NULL,NULL,NULL,1798760603574,NULL);
+INSERT INTO holdfast_work_call VALUES(163049819242093,1798760603371,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,0,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798760603457,NULL);
+INSERT INTO holdfast_work_call VALUES(163049819242093,1798760603459,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,0,'done',NULL,NULL,NULL,NULL,NULL,1798760603507,NULL);
+INSERT INTO holdfast_work_call VALUES(163049819242093,1798760603508,3,0,3,'2','sleep','wait',NULL,NULL,0,0,0,1,0,'done',NULL,NULL,NULL,NULL,1798847003508,1798760603508,NULL);
+INSERT INTO holdfast_work_call VALUES(188137757630583,1798760603571,3,0,0,'#compensate','compensate','',NULL,NULL,0,0,0,1,0,'done','{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}',NULL,NULL,NULL,NULL,1798760603571,NULL);
+INSERT INTO holdfast_work_call VALUES(188137757630583,1798760603371,1,0,0,'0','transaction','reserve',NULL,NULL,1,0,2,1,0,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,'{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798760603602}','[{"phase":"compensate","beganAtMs":1798760603600,"endedAtMs":1798760603602,"worker":"host:2749:16:cf01061e-3bbb","number":1,"error":{"name":"Error","headline":"the service fails"}}]',NULL,1798760603555,NULL);
+INSERT INTO holdfast_work_call VALUES(188137757630583,1798760603556,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,0,'done',NULL,NULL,NULL,NULL,NULL,1798760603569,NULL);
+INSERT INTO holdfast_work_call VALUES(192226600558462,1798760603371,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,0,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798760603531,NULL);
+INSERT INTO holdfast_work_call VALUES(192226600558462,1798760603533,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,0,'done',NULL,NULL,NULL,NULL,NULL,1798760603569,NULL);
+INSERT INTO holdfast_work_call VALUES(192226600558462,1798760603570,3,0,3,'2','receive','approved',NULL,NULL,0,0,0,0,0,NULL,NULL,NULL,NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_work_call VALUES(200554979410831,1798760603371,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,0,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798760603542,NULL);
+INSERT INTO holdfast_work_call VALUES(200554979410831,1798760603544,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,0,'done',NULL,NULL,NULL,NULL,NULL,1798760603569,NULL);
+INSERT INTO holdfast_work_call VALUES(200554979410831,1798760603571,3,0,3,'2','message','cook',NULL,'Mv01wqzc6cDmFihD',0,0,0,0,0,NULL,'"cancelled"',NULL,NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_work_call VALUES(227010943163658,1798760603570,3,0,0,'#compensate','compensate','',NULL,NULL,0,0,0,1,0,'done','{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}',NULL,NULL,NULL,NULL,1798760603570,NULL);
+INSERT INTO holdfast_work_call VALUES(227010943163658,1798760603371,1,0,0,'0','transaction','reserve',NULL,NULL,1,1,2,1,0,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,'{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798760603601}','[{"phase":"compensate","beganAtMs":1798760603600,"retryAtMs":1798840576346,"endedAtMs":1798760603601,"worker":"host:2749:16:cf01061e-3bbb","number":1,"error":{"name":"Error","headline":"the service fails"}}]',1798840576346,1798760603553,NULL);
+INSERT INTO holdfast_work_call VALUES(227010943163658,1798760603554,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,0,'done',NULL,NULL,NULL,NULL,NULL,1798760603569,NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_work_signal" (
   number integer primary key,
   work_id text not null,
@@ -491,8 +492,8 @@ CREATE TABLE IF NOT EXISTS "holdfast_work_signal" (
   refusal text,
   unique (incarnation, name, id)
 );
-INSERT INTO holdfast_work_signal VALUES(1,'signalled',71485738422233,'checkout','approved','ef9c405b-1a5b-43c9-bfce-073c1cfeee24','null',1798702399637,NULL);
-INSERT INTO holdfast_work_signal VALUES(2,'cancelled',72696449401665,'checkout','/cancel','a5ce0882-7a25-4387-9c1b-68ce9024d885',NULL,1798702399638,NULL);
+INSERT INTO holdfast_work_signal VALUES(1,'signalled',192226600558462,'checkout','approved','9f7a19dc-45f5-4ea0-8fb6-469e74545e88','null',1798760603964,NULL);
+INSERT INTO holdfast_work_signal VALUES(2,'cancelled',200554979410831,'checkout','/cancel','67e50e3a-db2a-41e4-9dfc-6844fc2a1e52',NULL,1798760603971,NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_work_schedule" (
   name text primary key,
   last_tick_ms integer not null,
@@ -510,7 +511,7 @@ CREATE TABLE IF NOT EXISTS "holdfast_work_schedule" (
   input text,
   context text
 );
-INSERT INTO holdfast_work_schedule VALUES('report',1798702395004,'0 3 * * *','UTC','report','[{"cron":"0 3 * * *","timezone":"UTC","workName":"report","owner":"host:15377:22:b77b6c9a-76e5","isFunction":true}]',NULL,NULL,1798772400000,NULL,1,0,NULL,NULL,NULL);
+INSERT INTO holdfast_work_schedule VALUES('report',1798760603353,'0 3 * * *','UTC','report','[{"cron":"0 3 * * *","timezone":"UTC","workName":"report","owner":"host:2749:22:cf01061e-3bbb","isFunction":true}]',NULL,NULL,1798772400000,NULL,1,0,NULL,NULL,NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_work_runner" (
   name text not null,
   owner text not null,
@@ -519,13 +520,13 @@ CREATE TABLE IF NOT EXISTS "holdfast_work_runner" (
   primary key (name, owner)
 ) without rowid;
 INSERT INTO holdfast_work_runner VALUES('checkout','','saga','{"concurrencyPerWorker":100}');
-INSERT INTO holdfast_work_runner VALUES('checkout','host:15377:22:b77b6c9a-76e5','saga','{"concurrencyPerWorker":100}');
+INSERT INTO holdfast_work_runner VALUES('checkout','host:2749:22:cf01061e-3bbb','saga','{"concurrencyPerWorker":100}');
 INSERT INTO holdfast_work_runner VALUES('child','','saga','{"concurrencyPerWorker":100}');
-INSERT INTO holdfast_work_runner VALUES('child','host:15377:22:b77b6c9a-76e5','saga','{"concurrencyPerWorker":100}');
+INSERT INTO holdfast_work_runner VALUES('child','host:2749:22:cf01061e-3bbb','saga','{"concurrencyPerWorker":100}');
 INSERT INTO holdfast_work_runner VALUES('index','','saga','{"concurrencyPerWorker":100,"rate":{"limit":1,"perMs":1000}}');
-INSERT INTO holdfast_work_runner VALUES('index','host:15377:22:b77b6c9a-76e5','saga','{"concurrencyPerWorker":100,"rate":{"limit":1,"perMs":1000}}');
+INSERT INTO holdfast_work_runner VALUES('index','host:2749:22:cf01061e-3bbb','saga','{"concurrencyPerWorker":100,"rate":{"limit":1,"perMs":1000}}');
 INSERT INTO holdfast_work_runner VALUES('report','','schedule','{"concurrencyPerWorker":100}');
-INSERT INTO holdfast_work_runner VALUES('report','host:15377:22:b77b6c9a-76e5','schedule','{"concurrencyPerWorker":100}');
+INSERT INTO holdfast_work_runner VALUES('report','host:2749:22:cf01061e-3bbb','schedule','{"concurrencyPerWorker":100}');
 CREATE TABLE IF NOT EXISTS "holdfast_work_rate_window" (
   rate_key text primary key,
   window_at_ms integer not null,
@@ -540,6 +541,7 @@ CREATE TABLE IF NOT EXISTS "holdfast_work_request" (
   id text constraint id_has_1_to_380_characters
     check (length(id) between 1 and 380),
   input text constraint input_has_at_most_1_mib check (length(cast(input as blob)) <= 1048576),
+  trace text,
   priority integer constraint priority_is_0_to_1000 check (priority between 0 and 1000),
   delay_ms integer constraint delay_is_at_most_10_years check (delay_ms <= 315576000000),
   total_timeout_ms integer constraint total_timeout_is_1_ms_to_10_years
@@ -557,7 +559,7 @@ CREATE TABLE IF NOT EXISTS "holdfast_replica_record" (
   retention_ms integer not null default 0,
   primary key (collection, record_key)
 );
-INSERT INTO holdfast_replica_record VALUES('cart','ada','[["berlin~BEhc2a_E",1798702399605001]]','[["berlin~BEhc2a_E",1798702399605001,{"at":"01a2cb048077-0000-berlin","value":"soup"}]]',0,20686664205384,165850763026781,1798702399608,0);
+INSERT INTO holdfast_replica_record VALUES('cart','ada','[["berlin~ev7TMmOl",1798760603954001]]','[["berlin~ev7TMmOl",1798760603954001,{"at":"01a2ce7ca133-0000-berlin","value":"soup"}]]',0,20686664205384,112200753594289,1798760603954,0);
 CREATE TABLE IF NOT EXISTS "holdfast_replica_member" (
   replica text primary key,
   is_self integer not null default 0,
@@ -588,7 +590,7 @@ CREATE TABLE IF NOT EXISTS "holdfast_replica_ack" (
   primary key (change_id, replica)
 ) without rowid;
 CREATE TABLE IF NOT EXISTS "holdfast_replica_epoch" (id text primary key, changes integer not null);
-INSERT INTO holdfast_replica_epoch VALUES('66630022-fbdc-473a-b12e-21a6e1bf048f',1);
+INSERT INTO holdfast_replica_epoch VALUES('2db16317-6c77-48fa-80dc-26ee00474630',1);
 CREATE TABLE IF NOT EXISTS "holdfast_replica_sum" (
   bucket integer primary key,
   records integer not null,
@@ -599,7 +601,7 @@ CREATE TABLE IF NOT EXISTS "holdfast_replica_change" (
   records integer not null,
   digest integer not null
 );
-INSERT INTO holdfast_replica_change VALUES(301,1,924018860381);
+INSERT INTO holdfast_replica_change VALUES(301,1,50567561137);
 CREATE TABLE IF NOT EXISTS "holdfast_audit" (
   id text primary key,
   at_ms integer not null,
@@ -624,11 +626,11 @@ CREATE TABLE IF NOT EXISTS "holdfast_history" (
   counted_by text,
   primary key (scope, at_ms)
 );
-INSERT INTO holdfast_history VALUES(1798702380000,'',4,3,2,3030,NULL,NULL);
-INSERT INTO holdfast_history VALUES(1798702380000,'inbox/billing/orders',1,1,1,3030,NULL,NULL);
-INSERT INTO holdfast_history VALUES(1798702380000,'inbox/kitchen/tickets',2,0,0,0,NULL,NULL);
-INSERT INTO holdfast_history VALUES(1798702380000,'inbox/mail/orders',0,0,0,3030,NULL,NULL);
-INSERT INTO holdfast_history VALUES(1798702380000,'work/checkout',1,2,1,0,NULL,NULL);
+INSERT INTO holdfast_history VALUES(1798760580000,'',4,3,2,285,NULL,NULL);
+INSERT INTO holdfast_history VALUES(1798760580000,'inbox/billing/orders',1,1,1,285,NULL,NULL);
+INSERT INTO holdfast_history VALUES(1798760580000,'inbox/kitchen/tickets',2,0,0,0,NULL,NULL);
+INSERT INTO holdfast_history VALUES(1798760580000,'inbox/mail/orders',0,0,0,285,NULL,NULL);
+INSERT INTO holdfast_history VALUES(1798760580000,'work/checkout',1,2,1,0,NULL,NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_placement" (subject text primary key, value text not null) without rowid;
 CREATE TABLE effect (what text, detail text);
 INSERT INTO effect VALUES('request','');
@@ -644,10 +646,10 @@ INSERT INTO effect VALUES('retrying reserve','');
 INSERT INTO effect VALUES('compensating reserve','');
 INSERT INTO effect VALUES('stuck reserve','');
 INSERT INTO effect VALUES('completed ship','');
-INSERT INTO effect VALUES('asking cook','["replies","asking~230a4xnzfo","cook"]');
-INSERT INTO effect VALUES('cancelled cook','["replies","cancelled~proad094x","cook"]');
+INSERT INTO effect VALUES('asking cook','["replies","asking~3l1slocuw","cook"]');
+INSERT INTO effect VALUES('cancelled cook','["replies","cancelled~1z39ookccv","cook"]');
 INSERT INTO effect VALUES('crashed reserve','');
-INSERT INTO effect VALUES('given','{"key":"3f7a9d36-3927-8160-afa6-34944abbf052","context":"EtB9RYRIHuKtWhbV.W1siYmVybGlufkJFaGMyYV9FIiwxNzk4NzAyMzk5NjA1MDAxXV0","id":"7825488622542424286","token":"1798702398799000"}');
+INSERT INTO effect VALUES('given','{"key":"9708180f-7bfa-8959-a4e7-4e7f75a6b1bd","context":"EtB9RYRIHuKtWhbV.W1siYmVybGlufmV2N1RNbU9sIiwxNzk4NzYwNjAzOTU0MDAxXV0","id":"7825488622542424286","token":"1798760603748000"}');
 DELETE FROM sqlite_sequence;
 INSERT INTO sqlite_sequence VALUES('holdfast_outbox',8);
 INSERT INTO sqlite_sequence VALUES('holdfast_outbox_later',1);

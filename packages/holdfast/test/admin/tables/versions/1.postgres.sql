@@ -667,6 +667,7 @@ create table "holdfast_work" (
   input_hash text,
   input text,
   context text,
+  trace text,
   dedup text,
   input_check smallint not null default 0,
   is_erased smallint not null default 0,
@@ -875,6 +876,7 @@ create table "holdfast_work_request" (
   id text constraint id_has_1_to_380_characters
     check (length(id) between 1 and 380),
   input text constraint input_has_at_most_1_mib check (octet_length(input) <= 1048576),
+  trace text,
   priority integer constraint priority_is_0_to_1000 check (priority between 0 and 1000),
   delay_ms bigint constraint delay_is_at_most_10_years check (delay_ms <= 315576000000),
   total_timeout_ms bigint constraint total_timeout_is_1_ms_to_10_years
