@@ -1,4 +1,4 @@
-import { activeTrace, type TraceHeaders } from '../core/diagnostics/trace.ts'
+import { activeTrace, type TraceHeaders } from '../core/context/trace.ts'
 import { runningAttempt } from './repeated-calls.ts'
 
 /**

@@ -1,5 +1,5 @@
+import type { TraceHeaders } from '../core/context/trace.ts'
 import { AsyncVariable } from '../core/diagnostics/async-variable.ts'
-import type { TraceHeaders } from '../core/diagnostics/trace.ts'
 import { checkArguments } from '../core/validation/arguments.ts'
 import { sharedByCopies } from '../store/engine/shared-by-copies.ts'
 import type { StepCall } from './step.ts'

@@ -1,7 +1,7 @@
 /** Delivers the events of a topic to the HTTP or Thrift endpoint of a service. */
 
 import { type AnyHoldfast, INTERNALS, WORK, type WorkDefinition } from '../../api/internals.ts'
-import { foreignTrace } from '../../core/diagnostics/trace.ts'
+import { foreignTrace } from '../../core/context/trace.ts'
 import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
 import { parseHttpAddress } from '../../core/text/secrets.ts'
 import { parseJsonOr } from '../../core/validation/json.ts'

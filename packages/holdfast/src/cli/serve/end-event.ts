@@ -1,6 +1,6 @@
 /** The event that a declared transaction with `publishTo` publishes, in the commit that ends it. */
 import { randomUUID } from 'node:crypto'
-import { decodeTrace } from '../../core/diagnostics/trace.ts'
+import { decodeTrace } from '../../core/context/trace.ts'
 import { parseError } from '../../core/error-record.ts'
 import { isName } from '../../core/validation/arguments.ts'
 import { decodeResult } from '../../core/validation/codec.ts'

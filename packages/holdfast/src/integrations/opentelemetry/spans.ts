@@ -7,9 +7,9 @@
  */
 
 import type { Attributes, Context, Exception, Link, Span } from '@opentelemetry/api'
+import { TRACE_CHANNEL, type TraceRequest } from '../../core/context/trace.ts'
 import type { ChannelCalls, ContextChange } from '../../core/diagnostics/channel-calls.ts'
 import { AROUND, CONTEXT_CHANNEL } from '../../core/diagnostics/channels.ts'
-import { TRACE_CHANNEL, type TraceRequest } from '../../core/diagnostics/trace.ts'
 import { errorText } from '../../core/errors/error-text.ts'
 import { isError, toInspectable } from '../../core/errors/thrown.ts'
 import { type Observers, observe, subscribeSafely } from '../observe.ts'

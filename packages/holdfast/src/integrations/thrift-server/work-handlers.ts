@@ -1,5 +1,5 @@
 import { type FoundWork, findWork, sendSignal } from '../../admin/api/actions/named-work.ts'
-import { decodeTrace, foreignTrace } from '../../core/diagnostics/trace.ts'
+import { decodeTrace, foreignTrace } from '../../core/context/trace.ts'
 import { errorText } from '../../core/errors/error-text.ts'
 import { isHoldfastError } from '../../core/errors/errors.ts'
 import { anySignal } from '../../core/time/abort.ts'

@@ -1,5 +1,5 @@
 import * as v from 'valibot'
-import { encodeTrace } from '../../core/diagnostics/trace.ts'
+import { encodeTrace } from '../../core/context/trace.ts'
 import { HoldfastError } from '../../core/errors/errors.ts'
 import { encodeJson, parseJsonOr } from '../../core/validation/json.ts'
 import { type EntriesOf, resolveOptions, storedName } from '../../core/validation/option-schemas.ts'

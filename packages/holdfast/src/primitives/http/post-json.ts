@@ -7,8 +7,8 @@
  * - Its errors contain no header value, login or query, and it hides the token if a failure quotes it.
  */
 
+import type { TraceHeaders } from '../../core/context/trace.ts'
 import { asOwnWork } from '../../core/diagnostics/channels.ts'
-import type { TraceHeaders } from '../../core/diagnostics/trace.ts'
 import { errorText } from '../../core/errors/error-text.ts'
 import { type HttpAddress, withoutToken } from '../../core/text/secrets.ts'
 import { anySignal } from '../../core/time/abort.ts'

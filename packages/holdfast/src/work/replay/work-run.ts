@@ -26,9 +26,9 @@
  */
 
 import { restoreContext } from '../../core/context/carrier.ts'
+import { decodeTrace } from '../../core/context/trace.ts'
 import { asApplicationWork } from '../../core/diagnostics/channels.ts'
 import type { LogFields } from '../../core/diagnostics/log.ts'
-import { decodeTrace } from '../../core/diagnostics/trace.ts'
 import { parseError, recordError } from '../../core/error-record.ts'
 import { HoldfastError } from '../../core/errors/errors.ts'
 import { describePhase } from '../../participant/step.ts'

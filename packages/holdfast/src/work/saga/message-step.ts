@@ -1,7 +1,7 @@
 import { createHash } from 'node:crypto'
 import * as v from 'valibot'
 import { CONTEXT_HEADER } from '../../core/context/carrier.ts'
-import { activeTrace, decodeTrace } from '../../core/diagnostics/trace.ts'
+import { activeTrace, decodeTrace } from '../../core/context/trace.ts'
 import { HoldfastError } from '../../core/errors/errors.ts'
 import { checkArguments } from '../../core/validation/arguments.ts'
 import { encodeResult, reviveResult, TAGGED } from '../../core/validation/codec.ts'

@@ -15,7 +15,7 @@
  *   without running its code. See `runRefusedStart` in runner/requests.ts.
  */
 
-import { decodeTrace, foreignTrace } from '../../core/diagnostics/trace.ts'
+import { decodeTrace, foreignTrace } from '../../core/context/trace.ts'
 import { isHoldfastError } from '../../core/errors/errors.ts'
 import { STORE_FAILURES } from '../../primitives/callback/blame.ts'
 import { parseOptionalJson } from '../../primitives/thrift/exact-json.ts'

@@ -1,6 +1,6 @@
 import { randomUUID } from 'node:crypto'
 import { captureContext } from '../../core/context/carrier.ts'
-import { activeTrace, encodeTrace, type TraceHeaders } from '../../core/diagnostics/trace.ts'
+import { activeTrace, encodeTrace, type TraceHeaders } from '../../core/context/trace.ts'
 import { errorText } from '../../core/errors/error-text.ts'
 import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
 import { backoffMs } from '../../core/time/backoff.ts'
