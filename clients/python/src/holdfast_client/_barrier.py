@@ -200,20 +200,18 @@ def _decide(call: StepCall, is_first: bool, found: Mapping[str, str | None]) -> 
         raise error_of("DATA_ERASED", f"{_name_of(call)}: the step has run, and its result was erased")
     if phase in ("do", "try", "confirm"):
         if forward == _COMPENSATED or ("compensate" if phase == "do" else "cancel") in found:
-            raise error_of(
-                "STEP_COMPENSATED", f"{_name_of(call)}: the step was already compensated or cancelled"
-            )
+            raise error_of("STEP_COMPENSATED", "the step was already compensated or cancelled")
     if phase in ("do", "try") and forward.startswith(_REFUSED):
         raise StepRefusedError(**json.loads(forward.removeprefix(_REFUSED)), repeated=True)
     if not is_first:
         return StepOutcome("repeated", json.loads(found[phase] or "null"))
     has_effect = _FORWARD[phase] in found and not forward.startswith("!")
     if not has_effect and (phase == "confirm" or (call.applied and phase in ("compensate", "cancel"))):
-        message = f"{_name_of(call)}: the participant has no record that the step succeeded"
+        message = "the participant has no record that the step succeeded"
         raise error_of("STEP_NOT_TRIED", message)
     if phase in ("compensate", "cancel"):
         if forward != _COMPENSATED and "confirm" in found:
-            raise error_of("STEP_CONFIRMED", f"{_name_of(call)}: the step was already confirmed")
+            raise error_of("STEP_CONFIRMED", "the step was already confirmed")
         if not has_effect:
             return StepOutcome("nothing")
     return StepContext(call.saga, call.step, phase, call.epoch, json.loads(forward))
