@@ -18,6 +18,8 @@ export function writeConfig(config: object | string) {
   return folder
 }
 
+const READY = /listening for Thrift|running without a Thrift port/
+
 /** Runs `holdfast serve` until the test ends. */
 export async function serve(config: object) {
   const folder = writeConfig(config)
@@ -26,8 +28,8 @@ export async function serve(config: object) {
   onTestFinished(() => void child.kill('SIGKILL'))
   let log = ''
   child.stderr.on('data', (data) => (log += String(data)))
-  await until(() => child.exitCode !== null || log.includes('listening'))
-  expect(log).toContain('listening')
+  await until(() => child.exitCode !== null || READY.test(log))
+  expect(log).toMatch(READY)
   const port = Number(/listening for Thrift on 127.0.0.1:(\d+)/.exec(log)?.[1])
   async function stop(): Promise<void> {
     child.kill()

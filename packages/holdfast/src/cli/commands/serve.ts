@@ -40,12 +40,12 @@ export const serveCommand: Command = {
         { migrate: hasFlag(invocation, 'migrate') },
         closers,
       )
-      const { host, port } = server
+      const { host, port } = server ?? {}
       for (const name of SIGNALS) process.on(name, onSignal)
       // Exit after an error that a retry cannot fix, so that the supervisor notices.
       const watch = setInterval(() => {
         const failed = [server, ...workers]
-          .map((part) => part.health())
+          .flatMap((part) => part?.health() ?? [])
           .find(({ state }) => state === 'failed')
         if (failed !== undefined) ended.resolve(`failed: ${failed.lastError}`)
       }, HEALTH_POLL_MS)
@@ -53,7 +53,8 @@ export const serveCommand: Command = {
       for (const worker of workers) worker.start().catch(ended.reject)
       if (monitor !== undefined)
         io.err(terminalText([`serving /health and /metrics on ${monitor.host}:${monitor.port}`], io))
-      io.err(terminalText([`listening for Thrift on ${host}:${port}`], io))
+      const ready = server ? `listening for Thrift on ${host}:${port}` : 'running without a Thrift port'
+      io.err(terminalText([ready], io))
       const failure = await ended.promise
       const exitCode = failure === undefined ? EXIT.ok : EXIT.problem
       return { exitCode, text: [failure ?? 'stopped'], data: { host, port, failure } }

@@ -20,7 +20,8 @@ import { usageError } from '../cli-error.ts'
 /** The message does not show the value, which may contain a password. */
 const address = (form: RegExp, wanted: string) =>
   v.custom<string>((value) => typeof value === 'string' && form.test(value), `must be ${wanted}`)
-const database = address(/^(postgres(ql)?:\/\/|sqlite:.)/, 'postgres://… or sqlite:FILE')
+export const DATABASE_ADDRESS = /^(postgres(ql)?:\/\/|sqlite:.)/
+const database = address(DATABASE_ADDRESS, 'postgres://… or sqlite:FILE')
 const anyObject = valueThat<Record<string, unknown>>('an object', (value) => isObject('', value) === true)
 const file = storedName(4_096)
 
@@ -55,6 +56,7 @@ const Config = v.object({
   databases: v.optional(v.array(database, 'must be an array of addresses'), []),
   schema: v.optional(storedName(63)),
   services: v.optional(anyObject, {}),
+  /** The Thrift port, for clients that submit transactions or use locks and ids. */
   listen: v.optional(
     v.object({
       port: v.optional(count(0, 65_535), 9090),
@@ -65,14 +67,16 @@ const Config = v.object({
       maxConnections: v.optional(count(1, 100_000)),
       maxPayloadBytes: v.optional(count(4_096, 100_000_000)),
     }),
-    { token: undefined },
   ),
   /** The HTTP port for `/health` and `/metrics`. */
   monitor: v.optional(v.object({ port: count(0, 65_535), host: v.optional(storedName(253), '127.0.0.1') })),
   locks: v.optional(address(/^(rediss?|etcd|zookeeper):\/\//, 'redis://…, etcd://… or zookeeper://…')),
   broker: v.optional(
     v.object({
-      url: address(/^(kafka|amqps?|nats):\/\/./, 'kafka://HOST:PORT,…, amqp(s)://… or nats://HOST:PORT,…'),
+      url: address(
+        /^((kafka|amqps?|nats|postgres(ql)?):\/\/|sqlite:)./,
+        'kafka://HOST:PORT,…, amqp(s)://…, nats://HOST:PORT,…, postgres://… or sqlite:FILE',
+      ),
       /** The options of the broker's adapter. */
       options: v.optional(anyObject, {}),
     }),
@@ -115,6 +119,7 @@ export function readServeConfig(
   checkArguments(
     path,
     !env.HOLDFAST_LOCKS ||
+      config.listen === undefined ||
       env.HOLDFAST_LOCKS === config.locks ||
       'locks must be the same as HOLDFAST_LOCKS, if that variable is set',
   )

@@ -31,7 +31,7 @@ export interface Monitor {
  */
 export async function startMonitor(
   { host, port }: NonNullable<ServeConfig['monitor']>,
-  thrift: { health(): Health },
+  probe: { health(): Health },
   databases: readonly MonitoredDatabase[],
 ): Promise<Monitor> {
   const stores = new Map(databases.map(({ name, hf }) => [name, hf[INTERNALS].store]))
@@ -40,7 +40,7 @@ export async function startMonitor(
   async function answer(path: string | undefined): Promise<[status: number, type: string, body: string]> {
     if (path === '/metrics') return [200, metrics.contentType, await metrics()]
     if (path !== '/health') return [404, 'text/plain', 'this port serves /health and /metrics\n']
-    const { state } = thrift.health()
+    const { state } = probe.health()
     const workers = Object.fromEntries(databases.map(({ name, worker }) => [name, worker.health().state]))
     return [state === 'working' ? 200 : 503, 'application/json', JSON.stringify({ state, workers })]
   }

@@ -1,3 +1,7 @@
+import { createHash } from 'node:crypto'
+import { databaseBroker } from '../../api/database-broker.ts'
+import type { AnyHoldfast } from '../../api/internals.ts'
+import { withoutLogins } from '../../core/text/secrets.ts'
 import type { Broker } from '../../messaging/broker/broker.ts'
 import { kafkaBroker } from '../../messaging/broker/kafka/index.ts'
 import { natsBroker } from '../../messaging/broker/nats/index.ts'
@@ -40,4 +44,15 @@ export async function brokerFactory(
   }
   const { Connection } = await loadDriver<Driver>('rabbitmq-client', 'RabbitMQ')
   return async () => rabbitmqBroker(() => new Connection({ url, heartbeat: 10 }), options)
+}
+
+/**
+ * Returns the queue in `shared` as a broker. The queue compares the epochs of all relays with the same `source`,
+ * so two databases with one `source` would fence each other out. The store therefore keeps the configured
+ * name, and each other database adds a hash of its address, which is `otherUrl`.
+ */
+export function sharedQueueBroker(shared: AnyHoldfast, { options }: BrokerConfig, otherUrl?: string): Broker {
+  if (otherUrl === undefined || typeof options.source !== 'string') return databaseBroker(shared, options)
+  const hash = createHash('sha256').update(withoutLogins(otherUrl)).digest('hex').slice(0, 16)
+  return databaseBroker(shared, { ...options, source: `${options.source.slice(0, 80)}-${hash}` })
 }

@@ -1,27 +1,31 @@
 /** Builds everything that `holdfast serve` runs from its configuration. */
 
+import { findWork } from '../../admin/api/actions/named-work.ts'
+import type { HoldfastOptions } from '../../api/holdfast.ts'
 import { createIdGenerator } from '../../api/ids.ts'
 import { type AnyHoldfast, INTERNALS, stopWorkers, WORK, type WorkDefinition } from '../../api/internals.ts'
 import { holdfast } from '../../api/open-url.ts'
 import type { Worker } from '../../api/worker.ts'
 import { feistel } from '../../id/feistel.ts'
 import { serveThrift, type ThriftServer } from '../../integrations/thrift-server/index.ts'
-import { background } from '../../primitives/worker/background.ts'
+import { keepProbing } from '../../integrations/thrift-server/serve-thrift.ts'
+import { type Background, background } from '../../primitives/worker/background.ts'
 import { every } from '../../primitives/worker/every.ts'
 import type { ResolvedDefinition } from '../../work/definition/definition.ts'
 import { startRequested } from '../../work/start/start-requests.ts'
 import { parseLocksAddress } from '../locks/locks-address.ts'
 import { openLockEngine } from '../locks/open-locks.ts'
-import { readText, type ServeConfig } from './config.ts'
+import { DATABASE_ADDRESS, readText, type ServeConfig } from './config.ts'
 import { defineDeclaredTransaction } from './declared-transaction.ts'
 import { defineDelivery } from './deliver-events.ts'
 import { endpointOf } from './endpoint.ts'
 import { type Monitor, startMonitor } from './monitor.ts'
-import { brokerFactory } from './open-broker.ts'
+import { brokerFactory, sharedQueueBroker } from './open-broker.ts'
 import { serveLog } from './turned-away.ts'
 
 interface Serving {
-  readonly server: ThriftServer
+  /** Undefined without `listen`. */
+  readonly server: ThriftServer | undefined
   readonly monitor: Monitor | undefined
   /** One for each database. They have not started yet. */
   readonly workers: readonly Worker[]
@@ -38,29 +42,13 @@ export async function startServing(
   { migrate }: { readonly migrate: boolean },
   closers: (() => unknown)[],
 ): Promise<Serving> {
-  const { services, listen, ttlMs } = config
+  const { services, listen, broker, ttlMs } = config
   const endpoints = services.map((service) => [service, endpointOf(service)] as const)
-  const connections: (() => unknown)[] = []
-  closers.push(() => Promise.all(connections.map((close) => close())))
-  const broker = config.broker && (await brokerFactory(config.broker, connections))
   const locks =
-    config.locks === undefined ? undefined : await openLockEngine(parseLocksAddress(config.locks, 'locks'))
+    listen && config.locks ? await openLockEngine(parseLocksAddress(config.locks, 'locks')) : undefined
   if (locks !== undefined) closers.push(locks.close, () => locks.engine.close())
-
-  const open = (url: string) => {
-    const opened = holdfast(url, {
-      broker,
-      log: serveLog,
-      schema: url.startsWith('sqlite:') ? undefined : config.schema,
-    })
-    closers.push(() => opened.close())
-    return opened
-  }
-  const others = [...new Set(config.databases)]
-    .filter((url) => url !== config.store)
-    .map((url) => ({ name: `databases[${config.databases.indexOf(url)}]`, hf: open(url) }))
-  const hf = open(config.store)
-  if (migrate) for (const one of [{ hf }, ...others]) await one.hf.migrate()
+  const { hf, others, all } = await openDatabases(config, closers)
+  if (migrate) for (const one of all) await one.migrate()
 
   const deliveriesFrom = (source: typeof hf) =>
     endpoints.flatMap(([service, endpoint]) =>
@@ -83,20 +71,58 @@ export async function startServing(
   ]
 
   const ids =
-    config.ids && createIdGenerator(hf, { permutation: feistel({ key: BigInt(`0x${config.ids.key}`) }) })
+    listen &&
+    config.ids &&
+    createIdGenerator(hf, { permutation: feistel({ key: BigInt(`0x${config.ids.key}`) }) })
   if (ids !== undefined) closers.push(() => ids.close())
-  const tls = listen.tls && { cert: readText(listen.tls.certFile), key: readText(listen.tls.keyFile) }
-  const server = await serveThrift(hf, {
-    ...listen,
-    tls,
-    work: [transaction],
-    lockEngine: locks?.engine,
-    ids,
-  })
+  const tls = listen?.tls && { cert: readText(listen.tls.certFile), key: readText(listen.tls.keyFile) }
+  const server =
+    listen &&
+    (await serveThrift(hf, {
+      ...listen,
+      tls,
+      work: [transaction],
+      lockEngine: locks?.engine,
+      ids,
+    }))
   closers.push(() => Promise.all(databases.map((one) => stopWorkers(one.hf[INTERNALS]))))
-  const monitor = config.monitor && (await startMonitor(config.monitor, server, databases))
+  const monitor = config.monitor && (await startMonitor(config.monitor, server ?? watchStore(hf), databases))
   if (monitor !== undefined) closers.push(monitor.close)
   return { server, monitor, workers: databases.map(({ worker }) => worker) }
+}
+
+/** Opens the store, the other databases, and the database that serves as their broker, if there is one. */
+async function openDatabases({ store, databases, schema, broker }: ServeConfig, closers: (() => unknown)[]) {
+  const connections: (() => unknown)[] = []
+  closers.push(() => Promise.all(connections.map((close) => close())))
+  const all: ReturnType<typeof holdfast>[] = []
+  function open(url: string, openBroker?: HoldfastOptions['broker']) {
+    const opened = holdfast(url, {
+      broker: openBroker,
+      log: serveLog,
+      schema: url.startsWith('sqlite:') ? undefined : schema,
+    })
+    closers.push(() => opened.close())
+    all.push(opened)
+    return opened
+  }
+  const shared = broker && DATABASE_ADDRESS.test(broker.url) ? open(broker.url) : undefined
+  const external = broker && !shared ? await brokerFactory(broker, connections) : undefined
+  const brokerOf = (otherUrl?: string) =>
+    broker && shared ? () => sharedQueueBroker(shared, broker, otherUrl) : external
+  const others = [...new Set(databases)]
+    .filter((url) => url !== store)
+    .map((url) => ({ name: `databases[${databases.indexOf(url)}]`, hf: open(url, brokerOf(url)) }))
+  return { hf: open(store, brokerOf()), others, all }
+}
+
+/** Probes the store for `/health`, as the Thrift server does if there is one. */
+function watchStore({ [INTERNALS]: { store, log, workers } }: AnyHoldfast): Background {
+  const part = background({ name: 'health check', clock: store.clock, log, drainTimeoutMs: 0 }, (life) =>
+    keepProbing(life, 'use the store', () => findWork(store, [])),
+  )
+  workers.add((limits) => part.stop(limits))
+  return part
 }
 
 /** Starts the transactions that were submitted in a further database. They run in the store, like all others. */

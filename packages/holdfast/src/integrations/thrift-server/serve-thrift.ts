@@ -16,7 +16,7 @@ import {
   releaseLock,
   renewLock,
 } from '../../primitives/thrift/idl.ts'
-import { type Background, background } from '../../primitives/worker/background.ts'
+import { type Background, background, type Life } from '../../primitives/worker/background.ts'
 import { every } from '../../primitives/worker/every.ts'
 import { handler } from './handler.ts'
 import { listenOnSocket } from './listener.ts'
@@ -86,10 +86,7 @@ export async function serveThrift(hf: AnyHoldfast, options: ServeThriftOptions):
     async (life) => {
       try {
         await Promise.all([
-          every(life, { name: 'use the store and the lock engine', intervalMs: 1_000 }, async (signal) => {
-            await orAbort(within(life.clock, PROBE_LIMIT_MS, probe()), signal)
-            life.started()
-          }),
+          keepProbing(life, 'use the store and the lock engine', probe),
           every(life, { name: 'release expired locks', intervalMs: 250 }, (signal) =>
             orAbort(locks.sweep(signal), signal),
           ),
@@ -103,4 +100,12 @@ export async function serveThrift(hf: AnyHoldfast, options: ServeThriftOptions):
   )
   internals.workers.add((limits) => part.stop(limits))
   return Object.assign(part, { host, port: listener.port })
+}
+
+/** Calls `probe` every second, so that the health of `life` shows whether it succeeds in time. */
+export function keepProbing(life: Life, name: string, probe: () => Promise<unknown>): Promise<void> {
+  return every(life, { name, intervalMs: 1_000 }, async (signal) => {
+    await orAbort(within(life.clock, PROBE_LIMIT_MS, probe()), signal)
+    life.started()
+  })
 }
