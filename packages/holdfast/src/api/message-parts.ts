@@ -9,6 +9,7 @@ import { orAbort } from '../core/time/abort.ts'
 import type { Broker } from '../messaging/broker/broker.ts'
 import { consumerScope, escapePart } from '../messaging/consumer-id.ts'
 import { type Consumer, createConsumer } from '../messaging/inbox/consumer.ts'
+import { recordTransport } from '../messaging/inbox/consumer-life-cycle.ts'
 import { repartition } from '../messaging/inbox/parked-rows.ts'
 import { createRelay } from '../messaging/outbox/relay/relay.ts'
 import type { ResolvedRelayOptions } from '../messaging/outbox/relay/relay-options.ts'
@@ -146,6 +147,7 @@ export class MessageParts {
     return this.#use(life, partNameOf(consumer), via, async (broker) => {
       const hasMoved = broker === queue || (await hasUsedQueue(store, consumer))
       await orAbort(repartition(store, consumer, { broker, hasMoved }), life.stopping)
+      await orAbort(recordTransport(store, consumer, broker !== queue), life.stopping)
       // A group that continues on the broker must not skip what was relayed while it finished the queue.
       const from = hasMoved && broker !== queue ? 'earliest' : consumer.from
       return createConsumer(store, {

@@ -9,7 +9,6 @@ export const EXIT = {
   unreachable: 2,
   /** The arguments are invalid, and nothing was changed. EX_USAGE in sysexits.h. */
   usage: 64,
-  /** An input file is malformed. EX_DATAERR in sysexits.h. */
 } as const
 
 export interface OptionSpec {

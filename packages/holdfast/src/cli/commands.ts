@@ -3,6 +3,7 @@ import { deadLetterCommands } from './commands/dead-letters.ts'
 import { doctorCommand } from './commands/doctor.ts'
 import { eraseCommand } from './commands/erase.ts'
 import { fenceCommands } from './commands/fences.ts'
+import { findCommand } from './commands/find.ts'
 import { idCommands } from './commands/id.ts'
 import { jobCommands } from './commands/jobs.ts'
 import { lockCommands } from './commands/locks.ts'
@@ -43,6 +44,7 @@ export const commandSections: CommandSections = {
     workerCommand,
     studioCommand,
     ...workCommands,
+    findCommand,
     ...messageCommands,
     ...deadLetterCommands,
     ...jobCommands,

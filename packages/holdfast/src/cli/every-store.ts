@@ -1,5 +1,5 @@
 import { withoutLogins } from '../core/text/secrets.ts'
-import { EXIT, type Invocation, type Report } from './command.ts'
+import { EXIT, type Invocation, listValue, type Report } from './command.ts'
 import { selectedStores, withConfig } from './config.ts'
 import { describeCommandError } from './describe-error.ts'
 import {
@@ -7,7 +7,10 @@ import {
   configFile,
   describeDatabase,
   type OpenedStore,
+  printAddress,
+  STORE_OPTIONS,
   type StoreUse,
+  storeAddress,
   withStore,
 } from './open-store.ts'
 
@@ -35,19 +38,54 @@ export async function withEveryStore(
     }
     await Promise.all(Array.from({ length: CONCURRENCY }, examine))
     if (config.shards === undefined) return reports[0] as Report
-    const failed = stores.filter((_, i) => reports[i]?.exitCode !== EXIT.ok).map(({ shard }) => shard?.name)
-    return {
-      exitCode: Math.max(...reports.map(({ exitCode }) => exitCode)),
-      text: [
-        ...reports.flatMap(({ text }) => [...text, '']),
-        `stores: ${stores.length}${failed.length > 0 ? `, with problems in ${failed.join(', ')}` : ''}`,
-      ],
-      data: {
-        ok: failed.length === 0,
-        stores: Object.fromEntries(stores.map(({ shard }, i) => [shard?.name, reports[i]?.data])),
-      },
-    }
+    return combine(
+      stores.map(({ shard }) => String(shard?.name)),
+      reports,
+    )
   })
+}
+
+/** The options of a command that calls `forEachGivenStore`. */
+export const SEVERAL_STORES_OPTIONS: typeof STORE_OPTIONS = {
+  ...STORE_OPTIONS,
+  store: {
+    type: 'list',
+    value: 'URL',
+    summary: `${STORE_OPTIONS.store?.summary}; repeat it for several stores`,
+  },
+}
+
+/** Calls `run` for each --store, as if it were the only one. A store that fails does not hide the others. */
+export async function forEachGivenStore(
+  invocation: Invocation,
+  run: (invocation: Invocation, isOneOfSeveral: boolean) => Promise<Report>,
+): Promise<Report> {
+  const each = [...new Set(listValue(invocation, 'store'))].map((store) => ({
+    ...invocation,
+    values: { ...invocation.values, store },
+  }))
+  if (each.length <= 1) return run(each[0] ?? invocation, false)
+  // Two addresses may differ only in a part that is not printed.
+  const names = each
+    .map((one) => printAddress(storeAddress(one)))
+    .map((name, i, all) => (all.indexOf(name) === i ? name : `${name} (${i + 1})`))
+  const reports = each.map((one, i) => run(one, true).catch((error) => failureOf(names[i] as string, error)))
+  return combine(names, await Promise.all(reports))
+}
+
+function combine(names: readonly string[], reports: readonly Report[]): Report {
+  const failed = names.filter((_, i) => reports[i]?.exitCode !== EXIT.ok)
+  return {
+    exitCode: Math.max(...reports.map(({ exitCode }) => exitCode)),
+    text: [
+      ...reports.flatMap(({ text }) => [...text, '']),
+      `stores: ${names.length}${failed.length > 0 ? `, with problems in ${failed.join(', ')}` : ''}`,
+    ],
+    data: {
+      ok: failed.length === 0,
+      stores: Object.fromEntries(names.map((name, i) => [name, reports[i]?.data])),
+    },
+  }
 }
 
 function failureOf(name: string, thrown: unknown): Report {

@@ -297,6 +297,10 @@ function refuseSchema(invocation: Invocation): void {
   if (textValue(invocation, 'schema') !== undefined) throw usageError('--schema is for PostgreSQL')
 }
 
+export function printAddress(address: StoreAddress): string {
+  return address.kind === 'sqlite' ? `sqlite:${address.path}` : withoutPassword(address.url)
+}
+
 function withoutPassword(url: string): string {
   try {
     const parsed = new URL(url)

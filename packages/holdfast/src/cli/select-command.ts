@@ -51,11 +51,12 @@ export async function selectCommand(
         // Commander accepts any word as a value, so `purge --topic --dry-run` would not be a dry run.
         if (value !== undefined && /^-./.test(value) && !argv.includes(`--${name}=${value}`))
           parser.error(`--${name} needs a value; write a value that begins with "-" as --${name}=-1`)
-        // With two filters, the last one would win unnoticed. A store may override the one in a script.
+        // With two filters, the last one would win unnoticed. --schema, --config and --shard may override those of a script.
         if (spec.type === 'string' && name in values && !(name in STORE_OPTIONS))
           parser.error(`--${name} can be given only once`)
-        values[name] =
-          spec.type === 'list' ? [...((values[name] ?? []) as string[]), String(value)] : (value ?? true)
+        // --store may come before the command, which decides whether it takes several.
+        const isList = spec.type === 'list' || name === 'store'
+        values[name] = isList ? [...((values[name] ?? []) as string[]), String(value)] : (value ?? true)
       })
     }
   }
@@ -84,6 +85,10 @@ export async function selectCommand(
     parser.action(() => {
       const foreign = Object.keys(values).find((name) => !(name in command.options || name in COMMON_OPTIONS))
       if (foreign !== undefined) parser.error(`unknown option '--${foreign}'`)
+      if (Array.isArray(values.store) && command.options.store?.type !== 'list') {
+        if (values.store.length > 1) parser.error('--store can be given only once, except to find and status')
+        values.store = values.store[0] as string
+      }
       selected = { command, values, positionals: parser.args }
     })
   }

@@ -14,7 +14,11 @@ export function withAdmin<T>(
   invocation: Invocation,
   use: (admin: Admin, store: Store) => Promise<T>,
 ): Promise<T> {
-  return withStore(invocation, ({ store }) => use(adminOf(store, { statementTimeoutMs: 30_000 }), store))
+  return withStore(invocation, ({ store }) => use(commandAdmin(store), store))
+}
+
+export function commandAdmin(store: Store): Admin {
+  return adminOf(store, { statementTimeoutMs: 30_000 })
 }
 
 export function runAs(invocation: Invocation, admin: Admin, request: ActionRequest): Promise<ActionReport> {

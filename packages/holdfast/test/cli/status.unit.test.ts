@@ -26,6 +26,7 @@ const quiet: Status = {
 }
 const kind = {
   formerNames: [],
+  usesBroker: false,
   topic: null,
   group: null,
   processes: 1,
@@ -199,7 +200,7 @@ outbox/default  host-1  4 leases  1 to 4  3.0 s`)
   })
 
   it('shows an idle store', () => {
-    expect(printStatus(quiet)).toEqual(['OK: nothing gave up', '', 'outbox: empty'])
+    expect(printStatus(quiet)).toEqual(['OK: no failures', '', 'outbox: empty'])
   })
 
   it.each([

@@ -24,8 +24,6 @@ import type { ResolvedAdmin } from './options.ts'
 import { type BoundedReader, createContext } from './paging/reader.ts'
 import { listBlockers, readDatabase } from './queries/database.ts'
 import { listDeadLetters, showDeadLetter } from './queries/dead-letters.ts'
-import { findEvents } from './queries/events.ts'
-import { find } from './queries/find.ts'
 import { readGaveUp } from './queries/gave-up.ts'
 import { readKinds } from './queries/kinds.ts'
 import { readLocksAndLeases } from './queries/locks.ts'
@@ -38,6 +36,8 @@ import { groupWork } from './queries/work-counts.ts'
 import { readWorkDetails } from './queries/work-details.ts'
 import { readWorkPage } from './queries/work-list.ts'
 import { readWorkers } from './queries/workers.ts'
+import { findEvents } from './search/events.ts'
+import { find } from './search/find.ts'
 
 /** Returns the queries and actions for operators. The object has no state and does not need to be closed. */
 export function adminOf(store: Store, options: ResolvedAdmin): Admin {

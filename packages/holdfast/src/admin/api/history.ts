@@ -10,7 +10,9 @@
 
 import { randomUUID } from 'node:crypto'
 import { isHoldfastError } from '../../core/errors/errors.ts'
+import { consumerScope } from '../../messaging/consumer-id.ts'
 import { consumerIdSql } from '../../messaging/consumer-id-sql.ts'
+import { readBrokerConsumers } from '../../messaging/inbox/consumer-life-cycle.ts'
 import { partitionNumbers } from '../../messaging/queue/retention.ts'
 import type { Expiry } from '../../primitives/worker/expiry.ts'
 import { replanned } from '../../store/sql/planner.ts'
@@ -278,10 +280,15 @@ export async function readHistory(reader: BoundedReader, { id = ALL }: HistoryQu
     new Map(rows.filter((row) => row.scope === scope).map((row) => [Number(row.at_ms), row]))
   const [recorded, own] = [byTime(ALL), byTime(id)]
   const lastMs = Math.max(nowMs - MINUTE_MS, ...recorded.keys())
+  // Events may have waited in a broker even though nothing waited in the store.
+  const isPartial = (await readBrokerConsumers(reader.store)).some(
+    (one) => id === ALL || id === consumerScope(one),
+  )
   const minutes: History['minutes'][number][] = []
   for (let atMs = Math.min(...recorded.keys()); atMs <= lastMs; atMs += MINUTE_MS) {
     const { handled = 0, retried = 0, failed = 0, longest_wait = 0 } = own.get(atMs) ?? {}
-    const lagMs = recorded.has(atMs) ? Number(longest_wait) : null
+    const isMeasured = recorded.has(atMs) && (!isPartial || Number(longest_wait) > 0)
+    const lagMs = isMeasured ? Number(longest_wait) : null
     const backlog = backlogIn(recorded.get(atMs), own.get(atMs))
     minutes.push({
       atMs,

@@ -1,5 +1,4 @@
 import type { MessageState, WaitingMessage } from '../../admin/api/model/messages.ts'
-import type { RetainedEvent } from '../../admin/api/model/work.ts'
 import { printAge } from '../../core/text/print-age.ts'
 import { usageError } from '../cli-error.ts'
 import { type Command, EXIT, hasFlag, type Invocation, type OptionSpec, textValue } from '../command.ts'
@@ -27,7 +26,7 @@ function readFilter(invocation: Invocation): Partial<Record<'source' | 'topic' |
   )
 }
 
-function printMessage(
+export function printMessage(
   { state, source, topic, key, messageId, sinceMs, why }: WaitingMessage,
   nowMs: number,
 ): string[] {
@@ -103,50 +102,7 @@ function acting(verb: 'retry' | 'give-up', summary: string, done: string): Comma
   }
 }
 
-const findCommand: Command = {
-  name: 'find',
-  summary: 'find jobs, sagas, messages, handled events and locks by id, key or error',
-  positionals: ['TEXT'],
-  options: STORE_OPTIONS,
-  examples: [{ line: 'holdfast find order-17', does: 'follow one order' }],
-  run: (invocation) =>
-    withAdmin(invocation, async (admin) => {
-      const key = invocation.positionals[0] as string
-      const found = await admin.find(key)
-      const events: RetainedEvent[] = []
-      for (let page = await admin.events({ key }); page !== null; ) {
-        events.push(...page.items)
-        page =
-          page.next === null || events.length >= 50 ? null : await admin.events({ key, after: page.next })
-      }
-      const text = [
-        ...found.work.flatMap(({ id, type, name, state, why }) => [
-          `${type} ${name}  ${id}  ${state}`,
-          `  ${why}`,
-        ]),
-        ...found.deadLetters.flatMap(({ id, topic, reason }) => [
-          `dead letter of ${topic}  ${id}`,
-          `  ${reason}`,
-        ]),
-        ...found.messages.flatMap((message) => printMessage(message, found.nowMs)),
-        ...events.flatMap(({ topic, publishedAtMs, consumers }) => [
-          `event of ${topic}  ${new Date(publishedAtMs).toISOString()}`,
-          `  ${consumers.map(({ group, state }) => `${group}: ${state}`).join(', ') || 'no consumer'}`,
-        ]),
-        ...found.locks.map(
-          ({ name, holders }) => `lock ${name}  held by ${holders.map(({ holder }) => holder).join(', ')}`,
-        ),
-      ]
-      return {
-        exitCode: EXIT.ok,
-        text: [...(text.length === 0 ? ['nothing found'] : text), ...found.notes],
-        data: { ...found, events },
-      }
-    }),
-}
-
 export const messageCommands: readonly Command[] = [
-  findCommand,
   listCommand,
   acting('retry', 'end the pause before the next attempt of failing messages', 'requested an attempt of'),
   acting(

@@ -4,9 +4,9 @@ import { readSeal } from '../../store/migrations/seal.ts'
 import { parseAge } from '../age.ts'
 import { usageError } from '../cli-error.ts'
 import { type Command, EXIT, hasFlag, type Invocation, textValue } from '../command.ts'
-import { withEveryStore } from '../every-store.ts'
+import { forEachGivenStore, SEVERAL_STORES_OPTIONS, withEveryStore } from '../every-store.ts'
 import { findDroppedTables } from '../missing-tables.ts'
-import { STORE_OPTIONS } from '../open-store.ts'
+import type { OpenedStore } from '../open-store.ts'
 import { measureRates } from '../status/measure-rates.ts'
 import { printStatus } from '../status/print-status.ts'
 import { wholeNumber } from '../whole-number.ts'
@@ -21,7 +21,7 @@ export const statusCommand: Command = {
     'exceeded.',
   ].join('\n'),
   options: {
-    ...STORE_OPTIONS,
+    ...SEVERAL_STORES_OPTIONS,
     leases: { type: 'boolean', summary: 'also show which process holds which leases' },
     rates: {
       type: 'string',
@@ -63,33 +63,30 @@ export const statusCommand: Command = {
     if (overMs !== undefined && (overMs < 100 || overMs > 600_000)) {
       throw usageError('--rates must be from 100ms to 10m')
     }
-    return withEveryStore(
-      invocation,
-      async ({ store, label, shard }) => {
-        const rates = overMs === undefined ? undefined : await measureRates(store, overMs)
-        const found = await readStatus(store)
-        // Report dropped tables, so that the operator does not mistake them for an unused feature.
-        const dropped = await findDroppedTables(store)
-        const sealed = (await readSeal(store)) ? ['the store is sealed for a move, and refuses all work'] : []
-        const problems = [...sealed, ...dropped, ...exceededLimits(found, bounds)]
-        return {
-          exitCode: problems.length > 0 ? EXIT.problem : EXIT.ok,
-          text: [
-            label,
-            '',
-            ...printStatus(found, {
-              rates,
-              problems,
-              maxLagMs: bounds.maxLagMs,
-              shard: shard?.name,
-              withLeases: hasFlag(invocation, 'leases'),
-            }),
-          ],
-          data: { store: label, ...found, ...(rates && { rates }), ok: problems.length === 0, problems },
-        }
-      },
-      { isNamed: true },
-    )
+    const examine = async ({ store, label, shard }: OpenedStore) => {
+      const rates = overMs === undefined ? undefined : await measureRates(store, overMs)
+      const found = await readStatus(store)
+      // Report dropped tables, so that the operator does not mistake them for an unused feature.
+      const dropped = await findDroppedTables(store)
+      const sealed = (await readSeal(store)) ? ['the store is sealed for a move, and refuses all work'] : []
+      const problems = [...sealed, ...dropped, ...exceededLimits(found, bounds)]
+      return {
+        exitCode: problems.length > 0 ? EXIT.problem : EXIT.ok,
+        text: [
+          label,
+          '',
+          ...printStatus(found, {
+            rates,
+            problems,
+            maxLagMs: bounds.maxLagMs,
+            shard: shard?.name,
+            withLeases: hasFlag(invocation, 'leases'),
+          }),
+        ],
+        data: { store: label, ...found, ...(rates && { rates }), ok: problems.length === 0, problems },
+      }
+    }
+    return forEachGivenStore(invocation, (one) => withEveryStore(one, examine, { isNamed: true }))
   },
 }
 

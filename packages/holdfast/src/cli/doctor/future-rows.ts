@@ -21,7 +21,7 @@ interface StoredTimes {
 }
 
 export const STORED_TIMES: Readonly<Record<string, StoredTimes>> = {
-  lease: { key: ['scope', 'name'], near: ['until_ms'], ttl: 'ttl_ms' },
+  lease: { key: ['scope', 'name'], past: ['vacated_at_ms'], near: ['until_ms'], ttl: 'ttl_ms' },
   heartbeat: { key: ['id'], near: ['until_ms'], ttl: 'ttl_ms' },
   lock: { key: ['name'], past: ['changed_ms'] },
   idempotency_record: { key: ['scope', 'id'], past: ['recorded_at_ms'] },
@@ -32,7 +32,7 @@ export const STORED_TIMES: Readonly<Record<string, StoredTimes>> = {
   dead_letter: { key: ['id'], past: ['failed_at_ms'] },
   inbox_attempt: { key: ['scope', 'id'], past: ['started_at_ms'] },
   inbox_parked: { key: ['message_id'], past: ['parked_at_ms'] },
-  consumer: { key: ['topic', 'name'], past: ['deployed_at_ms'] },
+  consumer: { key: ['topic', 'name'], past: ['deployed_at_ms', 'rejected_at_ms'] },
   queue_message: { key: ['message_id'], past: ['appended_at_ms'] },
   queue_pending: { key: ['group_id', 'log_offset'], past: ['appended_at_ms'] },
   two_phase: { key: ['id'], past: ['begun_at_ms', 'decided_at_ms', 'finished_at_ms'] },

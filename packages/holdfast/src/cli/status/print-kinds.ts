@@ -21,7 +21,7 @@ export function printKinds(kinds: readonly KindView[], lags: readonly Lag[]): st
     (state): Column => ({ title: state, cell: (kind) => printCount(kind.counts[state]) }),
   )
   const others: Column[] = [
-    { title: 'lag', cell: (kind) => lagsOf(kind, lags).map(({ lagMs }) => printAge(lagMs))[0] ?? NOTHING },
+    { title: 'lag', cell: (kind) => printLag(kind, lags) },
     { title: 'workers', cell: ({ processes, pausedBy }) => (pausedBy === null ? `${processes}` : 'paused') },
     { title: 'backlog', isText: true, cell: printBacklog },
     { title: 'last 30 min', isText: true, cell: printRecent },
@@ -48,6 +48,12 @@ function printTable(kinds: readonly KindView[], columns: readonly Column[]): str
     ],
     columns.flatMap(({ isText }, i) => (isText ? [] : i + 1)),
   )
+}
+
+function printLag(kind: KindView, lags: readonly Lag[]): string {
+  const [longest] = lagsOf(kind, lags)
+  if (longest !== undefined) return printAge(longest.lagMs)
+  return kind.usesBroker ? 'unknown' : NOTHING
 }
 
 function printBacklog({ backlog }: KindView): string {

@@ -28,12 +28,14 @@ export function printStatus(
   const { kinds, outboxes, retried, leases, twoPhase, prepared } = status
   const store = shard === undefined ? '' : ` --shard ${shard}`
   const lags = status.lags.filter((lag) => isNoteworthy(lag) || lag.lagMs > maxLagMs)
+  const warnings = warningsOf(status)
+  const isHealthy = [problems, status.gaveUp, lags, warnings].every(({ length }) => length === 0)
   const sections = [
     problems.map((text) => `PROBLEM: ${text}`),
-    problems.length + status.gaveUp.length + lags.length === 0 ? ['OK: nothing gave up'] : [],
+    isHealthy ? ['OK: no failures'] : [],
     printGaveUp(status.gaveUp, store),
     lags.flatMap((lag) => printLag(lag, kinds, store)),
-    warningsOf(status).map((text) => `WARNING: ${text}`),
+    warnings.map((text) => `WARNING: ${text}`),
     printKinds(kinds, status.lags),
     section(
       status.usesMessages ? 'outbox: empty' : '',

@@ -24,6 +24,10 @@ export class SeriesSet<Value> {
     return series
   }
 
+  delete(labels: Labels): void {
+    this.#series.delete(JSON.stringify(labels))
+  }
+
   all(): { readonly labels: Labels; value: Value }[] {
     return [...this.#series.values()]
   }

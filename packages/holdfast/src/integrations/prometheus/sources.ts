@@ -9,6 +9,7 @@ import { readLags } from '../../admin/api/queries/lag.ts'
 import { readWatchedSchedules } from '../../admin/api/queries/schedules.ts'
 import { groupWork, UNFINISHED } from '../../admin/api/queries/work-counts.ts'
 import { groupOfSource } from '../../messaging/consumer-id.ts'
+import { readBrokerConsumers } from '../../messaging/inbox/consumer-life-cycle.ts'
 import { readGroupStats } from '../../messaging/queue/stats.ts'
 import { selectNames } from '../../store/select-names.ts'
 import { sql } from '../../store/sql/sql.ts'
@@ -74,7 +75,12 @@ export interface Source {
   readonly count?: Gauge
   readonly age?: Gauge
   /** Counts at most `reader.maxCount` rows per group, and takes no row locks. */
-  read(reader: BoundedReader): Promise<{ readonly amounts: readonly Amount[]; readonly hasMore?: boolean }>
+  read(reader: BoundedReader): Promise<{
+    readonly amounts: readonly Amount[]
+    readonly hasMore?: boolean
+    /** The series whose age is unknown, and not 0, unless `amounts` has one. */
+    readonly unmeasured?: readonly Labels[]
+  }>
 }
 
 function counting<Column extends string>(
@@ -104,6 +110,11 @@ export const SOURCES: readonly Source[] = [
     name: 'lag',
     age: GAUGES.lag,
     read: async (reader) => ({
+      unmeasured: (await readBrokerConsumers(reader.store)).map(({ group, topic }) => ({
+        kind: 'consumer',
+        name: group,
+        topic,
+      })),
       amounts: (await readLags((work) => work(reader))).map(({ kind, name, topic, lagMs }) => ({
         labels: { kind, name, topic: topic ?? '' },
         count: { value: 1, isCapped: false },

@@ -143,6 +143,8 @@ class StoreGauges {
         unknown.add(source.count).add(source.age)
         continue
       }
+      for (const labels of counted.unmeasured ?? [])
+        if (source.age) this.#series.get(source.age)?.delete(labels)
       for (const amount of counted.amounts) this.#add(source, amount)
       const isTruncated = counted.hasMore || counted.amounts.some(({ count }) => count.isCapped)
       samples.push({ gauge: GAUGES.truncated, labels: { query: source.name }, value: Number(isTruncated) })

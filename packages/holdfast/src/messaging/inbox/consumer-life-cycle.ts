@@ -135,6 +135,33 @@ async function insertName(store: Store, { topic, name, group }: ConsumerName): P
   return row?.group_name as string
 }
 
+/** Records whether a consumer now reads from a broker, or from the queue in its own database. */
+export async function recordTransport(
+  store: Store,
+  { topic, group }: GroupName,
+  isBroker: boolean,
+): Promise<void> {
+  const update = sql`
+    update ${store.table('consumer')}
+    set uses_broker = ${Number(isBroker)}
+    where topic = ${topic}
+      and group_name = ${group}
+      and uses_broker <> ${Number(isBroker)}`
+  await store.transaction((tx) => tx.execute(update), { isolation: 'read-committed' })
+}
+
+/** A condition on a row of `consumer`. The route may have moved to a broker since the consumer last ran. */
+export function usesBroker({ table }: Store): Sql {
+  return sql`(uses_broker = 1 or exists (select 1 from ${table('queue_head')} where broker is not null))`
+}
+
+/** Returns the consumers that read from a broker. */
+export function readBrokerConsumers(store: Store): Promise<GroupName[]> {
+  return store.read(
+    sql`select topic, group_name as "group" from ${store.table('consumer')} where ${usesBroker(store)}`,
+  )
+}
+
 /** Returns false if another consumer of the topic has the name `to`, or has had it. */
 export async function renameConsumer(
   store: Store,
@@ -144,11 +171,12 @@ export async function renameConsumer(
   const table = store.table('consumer')
   const changed = await store.execute(sql`
     insert into ${table} as c (
-      topic, name, group_name, renames, removed_at_offset, takeovers, other_store_mark
+      topic, name, group_name, renames, removed_at_offset, takeovers, other_store_mark, rejected_at_ms,
+      uses_broker
     )
     select
       ${topic}, ${to}, ${group}, max(renames) + 1, max(removed_at_offset), coalesce(max(takeovers), 0),
-      max(other_store_mark)
+      max(other_store_mark), max(rejected_at_ms), coalesce(max(uses_broker), 0)
     from ${table}
     where topic = ${topic}
       and group_name = ${group}
@@ -215,7 +243,7 @@ export function removeConsumer(store: Store, consumer: GroupName): Promise<boole
     for (const rows of Object.values(others)) await tx.execute(sql`delete from ${rows}`)
     await tx.execute(sql`
       update ${store.table('consumer')}
-      set other_store_mark = null
+      set other_store_mark = null, rejected_at_ms = null
       where topic = ${consumer.topic}
         and group_name = ${consumer.group}`)
     await deleteGroup(tx, consumer)

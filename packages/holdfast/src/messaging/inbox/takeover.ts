@@ -1,9 +1,10 @@
 /**
- * The store's side of broker/store-mark.ts. All rows of a group in the table `consumer` have the same two values:
+ * The store's side of broker/store-mark.ts. All rows of a group in the table `consumer` have the same three values:
  *
  * - `takeovers` is the number in the mark with which this store subscribes.
  * - `other_store_mark` is the mark for which the broker has last rejected this store. Operators have no connection to the broker,
  *   so `status` and `consumers take-over` read it here.
+ * - `rejected_at_ms` is the time since which the broker has rejected this store.
  */
 import { type Sql, sql } from '../../store/sql/sql.ts'
 import type { Store, Transaction } from '../../store/store.ts'
@@ -43,9 +44,10 @@ export async function noteOtherStore(
   mark: string | null,
 ): Promise<void> {
   if (mark === own.otherStoreMark) return
+  const sinceMs = mark === null ? sql`null` : sql`coalesce(rejected_at_ms, ${store.dialect.nowMs})`
   const update = sql`
     update ${store.table('consumer')}
-    set other_store_mark = ${mark}
+    set other_store_mark = ${mark}, rejected_at_ms = ${sinceMs}
     where ${isOfGroup(consumer)}
       and takeovers = ${parseMark(own.storeMark).takeovers}`
   await store.transaction((tx) => tx.execute(update), { isolation: 'read-committed' })
@@ -67,7 +69,7 @@ export async function takeOver(
 ): Promise<boolean> {
   const changed = await store.execute(sql`
     update ${store.table('consumer')}
-    set takeovers = ${parseMark(mark).takeovers + 1}, other_store_mark = null
+    set takeovers = ${parseMark(mark).takeovers + 1}, other_store_mark = null, rejected_at_ms = null
     where ${isOfGroup({ topic, group })}
       and other_store_mark = ${mark}`)
   return changed > 0

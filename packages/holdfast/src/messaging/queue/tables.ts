@@ -23,7 +23,7 @@ export const LATEST_END = {
  * - `queue_group` has one row per consumer group and topic. The ids are random, because a counter would reuse
  *   ids after a restore or failover. In a shared queue, `store_mark` says whose position this is (broker/store-mark.ts).
  * - `consumer` has one row for each name that a consumer has had (inbox/consumer-life-cycle.ts). inbox/takeover.ts
- *   explains `takeovers` and `other_store_mark`.
+ *   explains `takeovers`, `other_store_mark` and `rejected_at_ms`.
  * - `queue_pending` has one row per group and message that the group has not finished. Offsets are reused
  *   after a restore, so `appended_at_ms` is needed to identify the message.
  * - `queue_head` has one row. Whoever appends or adds a group changes it, and so locks it until COMMIT.
@@ -64,6 +64,8 @@ export const queueTables: Ddl = (names, syntax) => {
   removed_at_offset ${bigint},
   takeovers integer not null default 0,
   other_store_mark text,
+  rejected_at_ms ${bigint},
+  uses_broker smallint not null default 0,
   primary key (topic, name)
 )`,
     `create table ${table('queue_message')} (

@@ -8,11 +8,14 @@ export const RECORD_RETENTION_MS = 7 * 86_400_000
 const WORK_BARRIER = 'participant/work/'
 const EXPIRES = 'recorded_at_ms + retention_ms'
 
-/** One row per idempotency record. Its writer sets `retention_ms`. */
-export const idempotencyTables: Ddl = ({ table, index }, { bigint, clustered }) => [
+/**
+ * One row per idempotency record. Its writer sets `retention_ms`. `holdfast find` reads ranges of the primary
+ * key, and only in byte order are all keys with the same prefix adjacent.
+ */
+export const idempotencyTables: Ddl = ({ table, index }, { bigint, bytewiseText, clustered }) => [
   `create table ${table('idempotency_record')} (
-  scope text not null,
-  id text not null,
+  scope ${bytewiseText} not null,
+  id ${bytewiseText} not null,
   phase text not null,
   epoch ${bigint} not null,
   result text,

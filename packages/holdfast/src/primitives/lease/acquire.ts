@@ -1,7 +1,7 @@
 import { durationMs } from '../../core/validation/option-schemas.ts'
 import { type Sql, sql } from '../../store/sql/sql.ts'
 import type { Store, Transaction } from '../../store/store.ts'
-import { fromHeartbeat, isLeased, unlockedHeartbeats } from './heartbeat.ts'
+import { deleteExpiredHeartbeats, fromHeartbeat, isLeased } from './heartbeat.ts'
 import { type GrantedRow, type Lease, toLease } from './lease.ts'
 import { TTL_MIN_MS } from './lease-deadline.ts'
 import { limitDeadlines } from './limit-deadlines.ts'
@@ -64,8 +64,7 @@ export async function acquireAll(store: Store, options: AcquireAllOptions): Prom
   // All processes lock the names in the same order, so that they cannot deadlock.
   const names = [...options.names].sort()
   const limits = { timeoutMs, urgent: true, ...(signal && { signal }) }
-  const expired = unlockedHeartbeats(store, sql`until_ms <= ${store.dialect.nowMs}`)
-  await store.autocommitExecute(sql`delete from ${store.table('heartbeat')} where ${expired}`, limits)
+  await deleteExpiredHeartbeats(store, limits)
   return store.transaction(
     async (tx) => {
       const sentAtMs = store.clock.monotonic()

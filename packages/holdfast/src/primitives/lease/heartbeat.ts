@@ -9,7 +9,7 @@
  * - A process takes a new id when one of its keepers ends. Leases that were not released then expire.
  */
 import { type Sql, sql } from '../../store/sql/sql.ts'
-import type { Store } from '../../store/store.ts'
+import type { Store, TransactionOptions } from '../../store/store.ts'
 
 /** The clauses that find a heartbeat. Each renewal raises `beat`, so the index has the live row at its end. */
 export function fromHeartbeat({ table }: Store, id: Sql): Sql {
@@ -43,4 +43,34 @@ export function unlockedHeartbeats({ table, dialect }: Store, where: Sql): Sql {
     where ${where}
     ${dialect.forUpdate({ skipLocked: dialect.skipLocked })}
   )`
+}
+
+type Limits = Pick<TransactionOptions, 'timeoutMs' | 'urgent' | 'signal'>
+
+/** Deletes the heartbeats that have expired, which frees their leases for a takeover. */
+export async function deleteExpiredHeartbeats(store: Store, limits: Limits): Promise<void> {
+  const expired = unlockedHeartbeats(store, sql`until_ms <= ${store.dialect.nowMs}`)
+  const deleted = await store.autocommit<{ id: string; until_ms: unknown }>(
+    sql`delete from ${store.table('heartbeat')} where ${expired} returning id, until_ms`,
+    limits,
+  )
+  for (const { id, until_ms } of deleted) await recordEnd(store, id, Number(until_ms), limits)
+}
+
+/** Without this, the leases of a crashed process would seem to have ended at their first renewal. */
+function recordEnd(store: Store, heartbeat: string, atMs: number, limits: Limits): Promise<number> {
+  const { table, dialect } = store
+  return store.autocommitExecute(
+    sql`
+      update ${table('lease')}
+      set vacated_at_ms = ${atMs}
+      where (scope, name) in (
+        select scope, name
+        from ${table('lease')}
+        where heartbeat = ${heartbeat}
+          and until_ms > 0
+        ${dialect.forUpdate({ skipLocked: dialect.skipLocked })}
+      )`,
+    limits,
+  )
 }

@@ -29,7 +29,7 @@ export async function releaseLeases(
         // Store 0 instead of the current time, so that setting the clock back cannot revive the lease.
         replanned(sql`
           update ${store.table('lease')}
-          set until_ms = 0
+          set until_ms = 0, vacated_at_ms = ${store.dialect.nowMs}
           where (scope, name, owner, epoch) in (
             select *
             from ${store.dialect.rowsAs('given', LEASE, rows)}
@@ -48,7 +48,7 @@ export function releaseOwned(
   const { store } = tx
   return tx.execute(sql`
     update ${store.table('lease')}
-    set until_ms = 0
+    set until_ms = 0, vacated_at_ms = ${store.dialect.nowMs}
     where ${store.dialect.isOneOf(sql.ident('scope'), 'text', scopes)}
       and owner = ${owner}
       and until_ms > 0`)

@@ -9,6 +9,8 @@ import { leaseEnd } from './heartbeat.ts'
  *   renewals cheaper on PostgreSQL.
  * - `ttl_ms` is the duration of the last grant or renewal. It limits the remaining time.
  * - `heartbeat` extends the lease beyond `until_ms`, so read its expiry through heartbeat.ts.
+ * - `vacated_at_ms` is the time at which the lease was last released, or ended with its heartbeat. Only
+ *   diagnostics read it.
  */
 export const leaseTables: Ddl = ({ table, index }, { bigint, updated }) => [
   `create table ${table('lease')} (
@@ -19,6 +21,7 @@ export const leaseTables: Ddl = ({ table, index }, { bigint, updated }) => [
   until_ms ${bigint} not null,
   ttl_ms ${bigint} not null default 10000,
   heartbeat text,
+  vacated_at_ms ${bigint},
   primary key (scope, name)
 )${updated}`,
   `create index ${index('lease_member')} on ${table('lease')} (name) where name = owner`,

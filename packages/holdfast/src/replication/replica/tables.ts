@@ -26,10 +26,10 @@ export const CONFLICT_RETENTION_MS = 30 * 86_400_000
  *
  * `replica_ack` holds the members' acknowledgements of writes with `confirm: true`.
  */
-export const replicaTables: Ddl = ({ table, index }, { dialect, bigint, clustered }) => [
+export const replicaTables: Ddl = ({ table, index }, { dialect, bigint, bytewiseText, clustered }) => [
   `create table ${table('replica_record')} (
   collection text not null,
-  record_key text${dialect === 'postgres' ? ' collate "C"' : ''} not null,
+  record_key ${bytewiseText} not null,
   vector text not null,
   siblings text not null,
   dead integer not null,

@@ -20,6 +20,8 @@ interface TableSyntax {
   readonly dialect: 'postgres' | 'sqlite'
   /** The type of a 64-bit integer. */
   readonly bigint: string
+  /** The type of a text that is sorted by its bytes, whatever the database's language is. */
+  readonly bytewiseText: string
   /** Append this to CREATE TABLE to store the rows in primary key order. Empty on PostgreSQL. */
   readonly clustered: string
   /**
@@ -30,10 +32,17 @@ interface TableSyntax {
 }
 
 const SYNTAX: Readonly<Record<TableSyntax['dialect'], TableSyntax>> = {
-  postgres: { dialect: 'postgres', bigint: 'bigint', clustered: '', updated: ' with (fillfactor = 50)' },
+  postgres: {
+    dialect: 'postgres',
+    bigint: 'bigint',
+    bytewiseText: 'text collate "C"',
+    clustered: '',
+    updated: ' with (fillfactor = 50)',
+  },
   sqlite: {
     dialect: 'sqlite',
     bigint: 'integer',
+    bytewiseText: 'text',
     clustered: ' without rowid',
     updated: ' without rowid',
   },

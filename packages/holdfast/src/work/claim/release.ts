@@ -1,5 +1,5 @@
 /** Finds and releases items that are marked as held, although no runner has them in memory. */
-import { fromHeartbeat, isLeased, unlockedHeartbeats } from '../../primitives/lease/heartbeat.ts'
+import { deleteExpiredHeartbeats, fromHeartbeat, isLeased } from '../../primitives/lease/heartbeat.ts'
 import { unindexed } from '../../store/sql/planner.ts'
 import { type Sql, sql } from '../../store/sql/sql.ts'
 import type { Store } from '../../store/store.ts'
@@ -79,7 +79,6 @@ function readHeld(store: Store, { owner, leaseEpoch }: Holder) {
  */
 async function revoke(store: Store, owners: readonly string[]): Promise<void> {
   const { dialect, table } = store
-  const expired = unlockedHeartbeats(store, sql`until_ms <= ${dialect.nowMs}`)
   // A released lease has `until_ms = 0`. Any other lease has ended once its heartbeat is deleted.
   const hasEnded = sql`case
     when until_ms = 0 then ${dialect.isOneOf(sql`name`, 'text', owners)}
@@ -93,7 +92,6 @@ async function revoke(store: Store, owners: readonly string[]): Promise<void> {
       and ${hasEnded}
     ${dialect.forUpdate({ skipLocked: dialect.skipLocked })}`
   const hasLease = sql`exists (select 1 from ${leaseOf(store, sql`r.owner`)} and until_ms > 0)`
-  const deleteHeartbeats = sql`delete from ${table('heartbeat')} where ${expired}`
   const raiseEpochs = sql`
     update ${table('lease')}
     set epoch = epoch + 1, until_ms = 0, heartbeat = null
@@ -103,7 +101,8 @@ async function revoke(store: Store, owners: readonly string[]): Promise<void> {
     delete from ${table('work_runner')} as r
     where r.owner > ''
       and not ${hasLease}`
-  for (const statement of [deleteHeartbeats, raiseEpochs, forgetEndedRunners])
+  await deleteExpiredHeartbeats(store, { urgent: true })
+  for (const statement of [raiseEpochs, forgetEndedRunners])
     await store.autocommitExecute(statement, { urgent: true })
 }
 

@@ -187,3 +187,17 @@ it.each([
   const { code, out, err } = await holdfast([...argv, '--json', '--verbose'])
   expect([code, (out + err).includes('hunter2')]).toEqual([64, false])
 })
+
+it.each(storeKinds)('counts a compensation that keeps failing as retrying, on %s', async (kind) => {
+  const { hf } = await freshShop(kind)
+  const retry = { initialDelayMs: 3_600_000, maxDelayMs: 3_600_000 }
+  const checkout = hf.saga('checkout', async (s) => {
+    await s.step('charge', () => {}, { compensate: () => Promise.reject(new Error('503')), retry })
+    throw new Error('sold out')
+  })
+  await checkout.start(hf, undefined)
+  await hf.worker([checkout]).start()
+  await expect
+    .poll(async () => (await createAdmin(hf).now()).failing)
+    .toMatchObject({ retrying: { value: 1 }, compensating: { value: 1 }, stuck: { value: 0 } })
+})

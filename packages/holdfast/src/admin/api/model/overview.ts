@@ -12,10 +12,15 @@ export interface Now extends DeliveryOverview {
   readonly gaveUp: Groups<FailureGroup> | null
   /** All work that is ready and makes no progress, longest lag first. */
   readonly lags: readonly Lag[]
+  /** Whether a consumer reads from a broker. `lags` does not cover the events that wait there while it runs. */
+  readonly hasBrokerConsumers: boolean
   readonly blockers: readonly BlockingSession[]
   readonly paused: readonly WorkerView[]
-  /** The numbers of jobs and sagas in these two states. `Admin.kinds` has all states. */
-  readonly failing: Readonly<Record<'retrying' | 'stuck', Count>> | null
+  /**
+   * The numbers of jobs and sagas that are being retried or are stuck. `compensating` is the part of `retrying`
+   * whose failed call is a compensation. `Admin.kinds` has all states.
+   */
+  readonly failing: Readonly<Record<'retrying' | 'compensating' | 'stuck', Count>> | null
   /** The five locks that have been held longest. */
   readonly locks: readonly HeldLockView[] | null
   /** A notice for the operator if only some locks were searched, otherwise null. */
@@ -48,6 +53,7 @@ export interface Warning {
   readonly kind:
     | 'outbox'
     | 'group'
+    | 'consumer'
     | 'group-taken'
     | 'parked'
     | 'topic'
@@ -74,10 +80,27 @@ export interface Warning {
 /** Search results, at most 20 of each kind. Exact matches come before substring matches. */
 export interface FoundItems {
   readonly work: readonly ListedWork[]
+  /** The calls that the saga with this id, or a child of it, has made to this database. Oldest first, and not limited to 20. */
+  readonly steps: readonly RecordedStep[]
   readonly deadLetters: readonly DeadLetterSummary[]
   readonly messages: readonly WaitingMessage[]
   readonly locks: readonly HeldLockView[]
   /** Messages for the operator that explain why the results may be incomplete. */
   readonly notes: readonly string[]
   readonly nowMs: number
+}
+
+/** A call of a saga, as the service that received it has recorded it. */
+export interface RecordedStep {
+  /** The id as participants and logs know it, such as `order-7~k3f9`. */
+  readonly sagaId: string
+  /** `http` for `sagaStep`, `messages` for `sagaHandler`, `work/NAME` for `s.transaction`, or a Python service. */
+  readonly participant: string
+  readonly step: string
+  readonly phase: 'do' | 'compensate' | 'try' | 'confirm' | 'cancel'
+  /** A step is `skipped` if its compensation arrived first, and a compensation if there was nothing to undo. */
+  readonly outcome: 'done' | 'refused' | 'skipped'
+  /** The reason of a refusal, unless `redact` hides it. */
+  readonly reason: string | null
+  readonly atMs: number
 }

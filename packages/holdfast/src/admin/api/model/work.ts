@@ -43,6 +43,8 @@ export interface WorkerView {
   /** The name under which brokers, metrics and dead letters know a consumer. Null for a kind of work. */
   readonly group: string | null
   readonly topic: string | null
+  /** True for a consumer that reads from a broker. Holdfast cannot measure the backlog that waits there. */
+  readonly usesBroker: boolean
   /** The number of processes that have it in their list now. */
   readonly processes: number
   /** The operator who has paused it, or null. */

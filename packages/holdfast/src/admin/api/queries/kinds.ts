@@ -12,7 +12,7 @@ import { groupWork } from './work-counts.ts'
 import { readTypes } from './work-types.ts'
 import { readWorkers } from './workers.ts'
 
-const WITHOUT_WORKER = { formerNames: [], processes: 0, pausedBy: null, limits: {} }
+const WITHOUT_WORKER = { formerNames: [], usesBroker: false, processes: 0, pausedBy: null, limits: {} }
 
 /** Returns the kinds, ordered by name. */
 export async function readKinds(reader: BoundedReader): Promise<KindView[]> {

@@ -6,6 +6,7 @@
  *   child has a lag of its own.
  * - A step that a live worker runs makes progress, unless it has failed before. Retries are no progress.
  * - Every other wait is lag, also a pause and a concurrency limit.
+ * - The backlog on a broker is unknown, so its consumer lags for as long as nothing reads for it.
  * - Work that gave up has no lag. gave-up.ts counts it.
  *
  * Each outbox, consumer and kind of work is read on its own, so that one backlog hides no other.
@@ -23,6 +24,7 @@ import type { Lag, WorkState } from '../model.ts'
 import { toReason } from '../paging/content.ts'
 import { countGroups, findKeys, keyRows, mergeGroups } from '../paging/groups.ts'
 import type { BoundedReader } from '../paging/reader.ts'
+import { readAbsentConsumers } from './absent-consumers.ts'
 import { BLOCKED, DELAYED, PARKED, READY } from './delivery.ts'
 import { START_REQUESTS } from './missing-code.ts'
 import { readWatchedSchedules } from './schedules.ts'
@@ -36,7 +38,7 @@ import { readPausedScopes } from './workers.ts'
 /** Each read, with the part of Holdfast whose tables it needs. */
 const PARTS = {
   outbox: ofOutboxes,
-  queue: ofQueue,
+  queue: async (reader: BoundedReader) => [...(await ofQueue(reader)), ...(await ofAbsentConsumers(reader))],
   inbox: ofParked,
   'dead-letter': ofRequestedRetries,
   work: async (reader: BoundedReader) => [
@@ -144,6 +146,16 @@ async function ofQueue(reader: BoundedReader): Promise<Lag[]> {
       lagOf('topic', topic, Number(oldest), 'No consumer reads the topic'),
     ),
   ]
+}
+
+async function ofAbsentConsumers(reader: BoundedReader): Promise<Lag[]> {
+  return (await readAbsentConsumers(reader)).map(({ group, topic, stoppedMs, rejectedMs }) => {
+    const why =
+      rejectedMs > stoppedMs
+        ? 'The broker rejects the consumer, because another store has its position'
+        : 'No process runs the consumer, so any new events wait in the broker'
+    return lagOf('consumer', group, Math.max(stoppedMs, rejectedMs), why, { topic })
+  })
 }
 
 async function ofParked(reader: BoundedReader): Promise<Lag[]> {

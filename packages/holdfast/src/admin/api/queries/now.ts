@@ -101,11 +101,13 @@ async function findUnattended(read: ReadPart): Promise<Warning[]> {
 }
 
 async function readFigures(read: ReadPart) {
+  const workers = (await read(readWorkers, 'lease')) ?? []
   return {
     logs: await read(({ store }) => readTwoPhase(store), 'two-phase'),
     ...(await readBacklogs(read)),
     blockers: (await read(listBlockers, 'sessions')) ?? [],
-    paused: (await read(readWorkers, 'lease'))?.filter(({ pausedBy }) => pausedBy !== null) ?? [],
+    paused: workers.filter(({ pausedBy }) => pausedBy !== null),
+    hasBrokerConsumers: workers.some(({ usesBroker }) => usesBroker),
     failing: await read(countFailing, 'work'),
     lags: await readLags(read),
     gaveUp: await readGaveUp(read),

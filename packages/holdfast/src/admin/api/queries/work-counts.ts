@@ -55,17 +55,46 @@ export async function groupWork(
 /** An item that spends a short delay in memory is stored as running. */
 const MAY_BE_FAILING: Grouping<GroupColumn> = {
   ...BY_STORED_STATE,
-  includes: (state) => ['running', 'retrying', 'stuck'].includes(state),
+  includes: (state) => ['running', 'retrying', 'compensating', 'stuck'].includes(state),
 }
 
 export async function countFailing(reader: BoundedReader): Promise<Now['failing']> {
   const { groups } = await groupWork(reader, MAY_BE_FAILING)
-  const countOf = (wanted: WorkState) =>
-    totalOf(
-      reader,
-      groups.filter(({ state }) => state === wanted),
-    )
-  return { retrying: countOf('retrying'), stuck: countOf('stuck') }
+  const inState = (wanted: WorkState) => groups.filter(({ state }) => state === wanted)
+  const compensating = await countFailedCompensations(reader, inState('compensating'))
+  return {
+    retrying: totalOf(reader, [...inState('retrying'), ...compensating]),
+    compensating: totalOf(reader, compensating),
+    stuck: totalOf(reader, inState('stuck')),
+  }
+}
+
+/** An item stays `compensating` while its compensation is retried, so only its calls show the failure. */
+async function countFailedCompensations(reader: BoundedReader, groups: readonly WorkGroup[]) {
+  if (groups.length === 0) return []
+  const { table } = reader.store
+  const limit = itemsChecked(reader)
+  const oldest = sql`
+    select incarnation
+    from ${table('work')} as s
+    where s.state = g.state
+      and s.name = g.name
+      and ${inIndex('state')}
+    order by s.started_at_ms
+    limit ${limit}`
+  const failedCall = sql`
+    select 1
+    from ${table('work_call')} as c
+    where c.incarnation = oldest.incarnation
+      and c.attempts > 0
+      and c.failure is not null
+    limit 1`
+  const rows = await reader.store.read<{ place: number; n: unknown }>(sql`
+    select place, (select count((${failedCall})) from (${oldest}) as oldest) as n
+    from ${keyRows(reader, ['state', 'name'], groups)}`)
+  return rows.map(({ place, n }) => ({
+    count: { value: Number(n), isCapped: Number(groups[Number(place)]?.count.value) > limit },
+  }))
 }
 
 /** Counts the items of these groups again, by their current state. */

@@ -3,7 +3,7 @@ import { sql } from '../../../store/sql/sql.ts'
 import { decide, failingCalls, SKIPPED } from '../../../work/operator/operator-actions.ts'
 import { type JournalTree, readTrees } from '../../../work/replay/restart/journal-tree.ts'
 import type { FailedAttempt } from '../../../work/rows/failed-attempts.ts'
-import { callerOf, JOB_CALL, STAGE } from '../../../work/rows/rows.ts'
+import { callerOf, JOB_CALL, parseIdentity, STAGE } from '../../../work/rows/rows.ts'
 import { IS_APPLICATION_SIGNAL, isPastNoReturn, readReceived } from '../../../work/rows/signals.ts'
 import { isForward } from '../../../work/rows/states.ts'
 import type { AttemptView, ContentOrigin, WorkAction, WorkDetailsView, WorkSummary } from '../model.ts'
@@ -25,7 +25,16 @@ interface DetailsRow extends Record<'input' | 'output' | 'reason' | 'waits' | 'h
   readonly is_past_no_return: unknown
 }
 
-export async function readWorkDetails(reader: BoundedReader, id: string): Promise<WorkDetailsView | null> {
+/** Logs and participants print an id with a suffix, as in `order-7~k3f9`. Removes it, unless an item has that very id. */
+export async function resolveWorkId({ store }: BoundedReader, given: string): Promise<string> {
+  const withoutSuffix = parseIdentity(given)?.id
+  if (!withoutSuffix) return given
+  const exact = await store.read(sql`select 1 as found from ${store.table('work')} where id = ${given}`)
+  return exact.length > 0 ? given : withoutSuffix
+}
+
+export async function readWorkDetails(reader: BoundedReader, given: string): Promise<WorkDetailsView | null> {
+  const id = await resolveWorkId(reader, given)
   const [summary] = await summarizeWork(reader, [id])
   const [row] = await readDetailsRows(reader, id)
   if (summary === undefined || row === undefined) return null

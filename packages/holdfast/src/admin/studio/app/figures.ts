@@ -24,3 +24,8 @@ export function statsOf({ lags, failing, outboxes, queueGroups, parked, gaveUp, 
     conflicts,
   }
 }
+
+/** Nothing waits in the store, but events may be waiting in a broker. */
+export function isLagUnknown({ lags, hasBrokerConsumers }: Now): boolean {
+  return hasBrokerConsumers && lags.length === 0
+}

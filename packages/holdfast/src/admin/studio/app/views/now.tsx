@@ -1,7 +1,7 @@
 import { isNoteworthy, type Lag, USUAL_LAG_MS } from '../../../api/model/lag.ts'
 import type { BlockingSession, Now, Warning } from '../../../api/model.ts'
 import { ActionButton } from '../actions/actions.tsx'
-import { type Figures, statsOf } from '../figures.ts'
+import { type Figures, isLagUnknown, statsOf } from '../figures.ts'
 import { amount, capitalized, duration, formatCounted } from '../format.ts'
 import { Heading, Panel, type Tone } from '../parts/basics.tsx'
 import { Loaded } from '../parts/states.tsx'
@@ -38,15 +38,14 @@ const TILES: readonly {
   },
   {
     figure: 'work',
-    title: 'Stuck or failed',
-    meaning: 'Work that gave up',
+    title: 'Needs attention',
+    meaning: 'Stuck or failed work, except refusals',
     tone: 'bad',
   },
   {
     figure: 'retrying',
     title: 'Retrying',
     meaning: 'Work whose last attempt failed',
-    link: href('work', { state: 'retrying' }),
     tone: 'warn',
   },
   {
@@ -194,9 +193,12 @@ function Blocker({ session }: { session: BlockingSession }) {
 function Tiles({ now }: { now: Now }) {
   const figures = statsOf(now)
   const isStuck = Boolean(now.failing?.stuck.value)
+  const compensations = now.failing?.compensating.value ?? 0
+  const onlyCompensations = compensations > 0 && compensations === now.failing?.retrying.value
   const links: Partial<Record<keyof Figures, string>> = {
     lagMs: now.lags[0] ? hrefOfLag(now.lags[0]) : href(now.usesMessages ? 'outbox' : 'work'),
     work: href('work', { state: isStuck ? 'stuck' : 'failed' }),
+    retrying: href('work', { state: onlyCompensations ? 'compensating' : 'retrying' }),
   }
   // The overview covers only this database. `twoPhase` also finds undecided transactions in other databases.
   const twoPhase = useRead('twoPhase').value
@@ -215,7 +217,11 @@ function Tiles({ now }: { now: Now }) {
     <div class="tiles">
       {TILES.filter(({ figure }) => !isUnused[figure]).map(
         ({ figure, title, meaning, link, tone, maxUsual = 0 }) => {
-          const count = { ...figures, inDoubt }[figure]
+          const isUnknown = figure === 'lagMs' && isLagUnknown(now)
+          const count = isUnknown ? null : { ...figures, inDoubt }[figure]
+          const whyMissing = isUnknown
+            ? 'None here; the broker is not measured'
+            : 'Not available in this store'
           const text = count && (figure === 'lagMs' ? duration(count.value) : amount(count))
           return (
             <a
@@ -225,7 +231,7 @@ function Tiles({ now }: { now: Now }) {
             >
               <h2>{title}</h2>
               <b>{text ?? '–'}</b>
-              <p>{count ? meaning : 'Not available in this store'}</p>
+              <p>{count ? meaning : whyMissing}</p>
             </a>
           )
         },

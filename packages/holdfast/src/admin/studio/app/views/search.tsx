@@ -1,5 +1,5 @@
 import { useEffect, useState } from 'preact/hooks'
-import type { RetainedEvent, RetainedEvents } from '../../../api/model.ts'
+import type { RecordedStep, RetainedEvent, RetainedEvents } from '../../../api/model.ts'
 import { call } from '../api.ts'
 import { Heading, Panel, Time } from '../parts/basics.tsx'
 import { Empty, Loaded } from '../parts/states.tsx'
@@ -31,8 +31,9 @@ export function SearchScreen({ text }: { text: string }) {
         </Panel>
       )}
       <Loaded read={read}>
-        {({ work: items, deadLetters, messages, locks, notes }) => (
+        {({ work: items, steps, deadLetters, messages, locks, notes }) => (
           <>
+            {steps.length > 0 && <RecordedSteps steps={steps} />}
             {deadLetters.length > 0 && (
               <Panel title="Dead letters" tools={all('dead-letters')}>
                 <DeadLetterTable deadLetters={deadLetters} />
@@ -72,13 +73,14 @@ export function SearchScreen({ text }: { text: string }) {
                 <LockSummary locks={locks} />
               </Panel>
             )}
-            {!events.status && [items, deadLetters, messages, locks, events.items].flat().length === 0 && (
-              <Empty title="Nothing found">
-                The search covers {coverage()}.{' '}
-                {isUsed('outbox') &&
-                  'Handled events are found by their exact key, while the queue in the database retains them.'}
-              </Empty>
-            )}
+            {!events.status &&
+              [items, steps, deadLetters, messages, locks, events.items].flat().length === 0 && (
+                <Empty title="Nothing found">
+                  The search covers {coverage()}.{' '}
+                  {isUsed('outbox') &&
+                    'Handled events are found by their exact key, while the queue in the database retains them.'}
+                </Empty>
+              )}
             {notes.map((note) => (
               <p key={note} class="muted">
                 {note}
@@ -93,6 +95,25 @@ export function SearchScreen({ text }: { text: string }) {
         )}
       </Loaded>
     </>
+  )
+}
+
+function RecordedSteps({ steps }: { steps: readonly RecordedStep[] }) {
+  return (
+    <Panel title="Saga steps" hint="The calls that this service has received, oldest first">
+      <Table
+        rows={steps}
+        idOf={({ participant, sagaId, step, phase }) => JSON.stringify([participant, sagaId, step, phase])}
+        empty="No steps"
+        columns={[
+          { title: 'Saga', kind: 'id', cell: ({ sagaId }) => sagaId },
+          { title: 'Step', kind: 'text', cell: ({ step }) => step },
+          { title: 'Phase', cell: ({ phase }) => phase },
+          { title: 'Outcome', cell: ({ outcome, reason }) => (reason ? `${outcome}: ${reason}` : outcome) },
+          { title: 'Recorded', kind: 'number', cell: ({ atMs }) => <Time atMs={atMs} /> },
+        ]}
+      />
+    </Panel>
   )
 }
 

@@ -1,6 +1,6 @@
 /** The parts that show all stores of `createShards`. Every other view shows the store that the URL names. */
 import type { FoundItems, Now } from '../../../api/model.ts'
-import { statsOf } from '../figures.ts'
+import { isLagUnknown, statsOf } from '../figures.ts'
 import { amount, duration } from '../format.ts'
 import { Panel } from '../parts/basics.tsx'
 import { Table } from '../parts/table.tsx'
@@ -38,12 +38,14 @@ function describeState(now: Now): string {
   const { lagMs } = statsOf(now)
   if (lagMs === null || now.gaveUp === null) return 'Its tables cannot be read'
   const warnings = now.warnings.filter(({ level }) => level === 'warning').length
-  return `Gave up: ${amount(now.gaveUp.total)} · Lag: ${duration(lagMs.value)} · Warnings: ${warnings}`
+  const lag = isLagUnknown(now) ? 'unknown' : duration(lagMs.value)
+  return `Gave up: ${amount(now.gaveUp.total)} · Lag: ${lag} · Warnings: ${warnings}`
 }
 
-function describeMatches({ work, deadLetters, messages, locks }: FoundItems): string {
+function describeMatches({ work, steps, deadLetters, messages, locks }: FoundItems): string {
   const counts = Object.entries({
     Work: work,
+    Steps: steps,
     'Dead letters': deadLetters,
     'Waiting messages': messages,
     Locks: locks,

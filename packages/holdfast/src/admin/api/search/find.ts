@@ -3,10 +3,12 @@ import { isHoldfastError } from '../../../core/errors/errors.ts'
 import { ENDED_STATES, isInFlight, WORK_STATES } from '../../../work/rows/states.ts'
 import type { FoundItems, Page, WaitingMessage } from '../model.ts'
 import { type BoundedReader, type Context, exactReader } from '../paging/reader.ts'
-import { listDeadLetters } from './dead-letters.ts'
-import { listLocks } from './locks.ts'
-import { listMessages } from './messages.ts'
-import { findWorkIds, listWorkById, searchNewest, TROUBLED } from './work-list.ts'
+import { listDeadLetters } from '../queries/dead-letters.ts'
+import { listLocks } from '../queries/locks.ts'
+import { listMessages } from '../queries/messages.ts'
+import { resolveWorkId } from '../queries/work-details.ts'
+import { findWorkIds, listWorkById, searchNewest, TROUBLED } from '../queries/work-list.ts'
+import { findRecordedSteps } from './recorded-steps.ts'
 
 const PAGE = { limit: 20 }
 /** The row limit of a text search, except for work in trouble. It is low because `find` runs many searches in one request. */
@@ -39,7 +41,7 @@ export async function find(context: Context, search: string): Promise<FoundItems
   async function findWork() {
     // A search of the inputs that fails must not lose the exact matches.
     const exact = await collect('jobs', async (reader) => [
-      await findWorkIds(reader, { ids: [search] }, PAGE),
+      await findWorkIds(reader, { ids: [await resolveWorkId(reader, search)] }, PAGE),
       await findWorkIds(few(reader), { key: search }, PAGE),
     ])
     const near = await collect(
@@ -76,12 +78,17 @@ export async function find(context: Context, search: string): Promise<FoundItems
   }
 
   const [listed, { deadLetters, messages }] = await Promise.all([findWork(), findMessages()])
+  const recorded = await context
+    .read((reader) => findRecordedSteps(reader, search))
+    .catch(unreadable('steps'))
+  if (recorded?.hasMore) notes.add('Only some of the steps of this saga are shown.')
   const held = await listLocks(context, search).catch(unreadable('locks'))
   if (held?.note) notes.add(held.note)
   const locks = matchingLocks(held?.locks ?? [], search)
   const { nowMs } = await exactReader(context.store)
   return {
     work: listed ?? [],
+    steps: recorded?.steps ?? [],
     deadLetters,
     messages: messages.slice(0, PAGE.limit),
     locks,
