@@ -12,8 +12,8 @@ const records = (scope: string): string =>
 it('the cleanup passes the dead rows of an old snapshot only now and then, and misses no row', async () => {
   await using db = await freshHoldfast('postgres')
   await db.query(records('first'))
-  await db.query(`insert into holdfast.holdfast_queue_message (log_offset, published_at_ms, appended_at_ms, partition_no, topic, message_id, payload, headers)
-    select i, 1, 1, 0, 'topic ' || i % 2, i, '1', case when i < 3000 then '{"holdfast-retention":"0,0"}' end ${SERIES}`)
+  await db.query(`insert into holdfast.holdfast_queue_message (log_offset, published_at_ms, appended_at_ms, partition_no, topic, message_id, payload, headers, expires_at_ms)
+    select i, 1, 1, 0, 'topic ' || i % 2, i, '1', case when i < 3000 then '{"holdfast-retention":"0,0"}' end, case when i < 3000 then 1 end ${SERIES}`)
   const backup = new pg.Client(db.url)
   await backup.connect()
   const pool = new pg.Pool({ connectionString: db.url, max: 1, idleTimeoutMillis: 0 }).on('error', () => {})

@@ -18,7 +18,7 @@ import {
 import { checkSize, toCheckedJson } from '../messaging/checked-json.ts'
 import type { ReceivedMessage } from '../messaging/inbox/received-message.ts'
 import { EncodedPayload, type OutboundMessage } from '../messaging/outbox/message.ts'
-import { type EventRetention, retentionHeader } from '../messaging/queue/retention.ts'
+import { type EventRetention, retentionHeader } from '../messaging/queue/retention-header.ts'
 import { stripFields } from '../messaging/strip-fields.ts'
 import { type Steps, wait } from '../store/transaction/steps.ts'
 

@@ -30,7 +30,7 @@ import {
 } from '../messaging/inbox/consumer-options.ts'
 import { idempotencyRecordOf } from '../messaging/inbox/handle.ts'
 import { type ReceivedMessage, storableName } from '../messaging/inbox/received-message.ts'
-import { EVENT_RETENTION_MS } from '../messaging/queue/retention.ts'
+import { EVENT_RETENTION_MS } from '../messaging/queue/retention-header.ts'
 import { writeIdempotencyRecord } from '../primitives/idempotency/record.ts'
 import { IDEMPOTENCY_RECORD_KEY_MAX } from '../primitives/idempotency/record-key.ts'
 import { applicationTx, checkHasRun } from '../store/orm/application-tx.ts'

@@ -51,7 +51,7 @@ interface Exact {
   headers?: [name: string, value: string | null][]
 }
 
-/** The lifetime of an event in the queue (queue/retention.ts). Other brokers do not receive it. */
+/** The lifetime of an event in the queue (queue/retention-header.ts). Other brokers do not receive it. */
 export const RETENTION_HEADER = 'holdfast-retention'
 
 /** The id that a record had on the broker, as JSON, if its message has another (envelope.ts). */

@@ -10,9 +10,11 @@
  * Each change raises `version`, so that the index has the live row at its end.
  * See docs/design/flat-cost.md.
  */
+
 import { type Ddl, quoteBody } from '../../store/migrations/ddl.ts'
 import { literal, type Sql, sql } from '../../store/sql/sql.ts'
 import type { Store, Transaction } from '../../store/store.ts'
+import { ALL_PARTITIONS, OUTBOX_PARTITIONS } from './tables.ts'
 
 /** A read from the very beginning finds rows that were put back by hand. It runs at the start, and this often. */
 export const FULL_CHECK_MS = 600_000
@@ -33,7 +35,7 @@ export const floorTables: Ddl = ({ table, nameOf }, { dialect }) => {
   const [drawn, era, zeros] = [
     `${nameOf('outbox_drawn')}()`,
     eraOf(sequence),
-    'array_fill(0::bigint, array[16])',
+    `array_fill(0::bigint, array[${OUTBOX_PARTITIONS}])`,
   ]
   const latest = `select * from ${floor} where name = outbox_name order by version desc limit 1`
   const lastDrawn = `begin
@@ -98,7 +100,7 @@ begin
         and sequence > case when is_full then 0 else old.floors[p + 1] end
       order by sequence limit 1
     ))
-    from generate_series(0, 15) as p order by p
+    from ${ALL_PARTITIONS.postgres} as p order by p
   );
   if new is distinct from old then
     update ${floor}

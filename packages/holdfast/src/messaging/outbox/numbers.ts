@@ -8,9 +8,11 @@
  * `outbox_checked` says for which server and table that was done. It is a sequence too, so that it is copied and
  * lost with the other two, and so that no rollback or snapshot hides it.
  */
+
 import { type Ddl, quoteBody } from '../../store/migrations/ddl.ts'
 import { literal } from '../../store/sql/sql.ts'
 import { INDEX_SCANS_ONLY } from './floor.ts'
+import { ALL_PARTITIONS } from './tables.ts'
 
 export const outboxNumbers: Ddl = ({ table, nameOf, isQualified }, { dialect }) => {
   if (dialect !== 'postgres') return []
@@ -45,7 +47,7 @@ begin
     select sequence from ends
     union all
     select (select max(sequence) from ${table('outbox_parked')} where partition_no = p)
-    from generate_series(0, 15) as p
+    from ${ALL_PARTITIONS.postgres} as p
   ) as stored;
   ${raise(ofOutbox)};
   select max(id) into highest from ${later};

@@ -15,6 +15,12 @@ import { MESSAGE, NOW } from '../message-columns.ts'
  */
 export const OUTBOX_PARTITIONS = 16
 
+/** A table function that returns the number of each partition. */
+export const ALL_PARTITIONS = {
+  postgres: `generate_series(0, ${OUTBOX_PARTITIONS - 1})`,
+  sqlite: `json_each('[${Array.from({ length: OUTBOX_PARTITIONS }, (_, i) => i)}]')`,
+}
+
 /**
  * - `outbox` holds the messages that are ready. The relay deletes a row when the broker has stored the
  *   message. `has_random_id` is 1 if the message cannot have a duplicate (queue/claim.ts).

@@ -4,10 +4,13 @@
  * A function saves round trips, and keeps its plans also behind a proxy. It can also forbid table scans: these
  * tables are usually empty, and a plan for an empty table would read every row for each message of a burst.
  */
+
 import { AHEAD_MS } from '../../primitives/worker/due-floor.ts'
 import { type MigrationNames, quoteBody } from '../../store/migrations/ddl.ts'
 import { CHANNEL, NOTICE_BYTES_MAX } from '../../store/notifications.ts'
 import { eraOf, INDEX_SCANS_ONLY } from '../outbox/floor.ts'
+import { ALL_PARTITIONS } from '../outbox/tables.ts'
+import { MAX_RETENTION_SQL } from './retention-header.ts'
 
 /** One move takes this many messages from each partition of the outbox, and stops early after these bytes. */
 export const MOVE_MAX = { messages: 64, bytes: 1_048_576 }
@@ -83,7 +86,7 @@ function moveOutbox(names: MigrationNames): string {
     floors := ${floors};
   end if;
   if outbox_name is not null and exists (
-    select from generate_series(0, 15) as p, lateral (
+    select from ${ALL_PARTITIONS.postgres} as p, lateral (
       select from ${nameOf('outbox')}
       where name = outbox_name and partition_no = p and sequence > floors[p + 1]
       order by sequence limit 1
@@ -117,7 +120,7 @@ function moveRows({ table, nameOf }: MigrationNames): string {
   const copied = 'partition_no, has_random_id, topic, message_id, message_key, payload, headers'
   return `with taken as (
         delete from ${outbox} where ctid = any(array(
-          select place from generate_series(0, 15) as p, lateral (
+          select place from ${ALL_PARTITIONS.postgres} as p, lateral (
             select ctid as place,
               sum(octet_length(payload)) over (order by sequence rows unbounded preceding)
                 - octet_length(payload) as bytes_before
@@ -130,9 +133,10 @@ function moveRows({ table, nameOf }: MigrationNames): string {
         returning sequence, published_at_ms,
           ${copied}
       ), logged as (
-        insert into ${table('queue_message')} (log_offset, published_at_ms, appended_at_ms,
+        insert into ${table('queue_message')} (log_offset, published_at_ms, appended_at_ms, expires_at_ms,
           ${copied})
         select first_offset + row_number() over (order by sequence) - 1, published_at_ms, now_ms,
+          now_ms + ${MAX_RETENTION_SQL.postgres},
           ${copied}
         from taken
         returning log_offset, partition_no, topic, octet_length(payload) as bytes
@@ -152,7 +156,7 @@ function moveRows({ table, nameOf }: MigrationNames): string {
 function findNextDelayed({ nameOf }: MigrationNames): string {
   return `if is_check and outbox_name is not null then
     select min(due_at_ms) - now_ms into due_ms
-    from generate_series(0, 15) as p, lateral (
+    from ${ALL_PARTITIONS.postgres} as p, lateral (
       select due_at_ms from ${nameOf('outbox_later')}
       where partition_no = p and name = outbox_name
         and due_at_ms between coalesce(due_floor, -${NEVER})

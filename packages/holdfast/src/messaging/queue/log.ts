@@ -1,4 +1,5 @@
 /** Changes the log and the groups. tables.ts explains the locks. */
+
 import { randomInt } from 'node:crypto'
 import { failpoint } from '../../core/diagnostics/failpoint.ts'
 import { HoldfastError } from '../../core/errors/errors.ts'
@@ -10,6 +11,7 @@ import type { Message } from '../broker/broker.ts'
 import { partitionOfMessage } from '../broker/partition.ts'
 import { OUTBOX_PARTITIONS } from '../outbox/tables.ts'
 import { serverChanged } from './origin-verifier.ts'
+import { retentionOf } from './retention-header.ts'
 
 /** Locks the head until COMMIT, and reserves `count` offsets. Returns the first of them. */
 export async function reserveOffsets(tx: Transaction, count: number) {
@@ -48,6 +50,7 @@ const COLUMNS: readonly InsertColumn[] = [
   { name: 'message_key', type: 'text' },
   { name: 'payload', type: 'text' },
   { name: 'headers', type: 'text' },
+  { name: 'expires_at_ms', type: 'bigint' },
 ]
 
 /**
@@ -65,6 +68,7 @@ export async function append(
   const rows = messages.map((message, i) => {
     const { topic, id, key, payload, headers, publishedAtMs } = message
     const partition = partitionOfMessage(message, OUTBOX_PARTITIONS)
+    const { maxRetentionMs } = retentionOf(headers)
     return [
       first + BigInt(i),
       partition,
@@ -75,6 +79,7 @@ export async function append(
       key,
       payload,
       JSON.stringify(headers),
+      maxRetentionMs === undefined ? null : nowMs + BigInt(maxRetentionMs),
     ]
   })
   await tx.execute(store.dialect.insertRows(store.table('queue_message'), COLUMNS, rows))

@@ -7,22 +7,7 @@ import type { Store, Transaction } from '../../store/store.ts'
 import { RETENTION_HEADER } from '../broker/record.ts'
 import { OUTBOX_PARTITIONS } from '../outbox/tables.ts'
 import { lockTopic } from './log.ts'
-import { LATEST_END } from './tables.ts'
-
-export interface EventRetention {
-  /** The age at which a message is deleted if all registered groups have finished it. */
-  readonly retentionMs: number
-  /** How long messages are kept if a group has not finished them. Default: forever. */
-  readonly maxRetentionMs?: number | undefined
-}
-
-export const EVENT_RETENTION_MS = 3_600_000
-
-/** A header stays with its event in every table and in `databaseBroker`. The defaults need none. */
-export function retentionHeader({ retentionMs, maxRetentionMs }: EventRetention) {
-  if (retentionMs === EVENT_RETENTION_MS && maxRetentionMs === undefined) return undefined
-  return { [RETENTION_HEADER]: `${retentionMs},${maxRetentionMs ?? ''}` }
-}
+import { retentionOf } from './retention-header.ts'
 
 const HEADERS = sql.raw(`case when headers like '%"${RETENTION_HEADER}"%' then headers end as headers`)
 
@@ -32,9 +17,8 @@ interface AgedRow {
 }
 
 function hasExpired({ age_ms, headers }: AgedRow, isFinished: boolean): boolean {
-  const header = Object(parseJsonOr(headers ?? '{}', {}))[RETENTION_HEADER]
-  const [, finishedMs = EVENT_RETENTION_MS, maxMs = Infinity] = /^(\d+),(\d+)?$/.exec(header) ?? []
-  return Number(age_ms) >= Number(isFinished ? finishedMs : maxMs)
+  const { retentionMs, maxRetentionMs = Infinity } = retentionOf(Object(parseJsonOr(headers ?? '{}', {})))
+  return Number(age_ms) >= (isFinished ? retentionMs : maxRetentionMs)
 }
 
 /**
@@ -199,16 +183,14 @@ async function removeOld(tx: Transaction, topic: string): Promise<number> {
 
 /**
  * The messages that have reached their `maxRetentionMs`. All end after the topic's first message was appended,
- * so `afterMs` can skip older dead rows of the index. `+ 0` lets SQLite use the index of an expression.
+ * so `afterMs` can skip older dead rows of the index.
  */
 function endedMessages({ table, dialect }: Store, topic: Sql, afterMs: Sql): Sql {
-  const end = sql.raw(LATEST_END[dialect.name])
   return sql`
     ${table('queue_message')}
     where topic = ${topic}
-      and ${end} is not null
-      and ${end} between ${afterMs} + 1 and (select ${dialect.nowMs} + 0)
-    order by ${end}`
+      and expires_at_ms between ${afterMs} + 1 and (select ${dialect.nowMs})
+    order by expires_at_ms`
 }
 
 /** Deletes the messages that have reached their `maxRetentionMs` behind a message that is kept longer. */

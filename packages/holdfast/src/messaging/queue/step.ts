@@ -17,8 +17,10 @@ import { type Sql, type SqlValue, sql } from '../../store/sql/sql.ts'
 import type { Store, Transaction } from '../../store/store.ts'
 import { limitReply } from '../../store/transaction/idle-limit.ts'
 import { isAboveFloor } from '../outbox/floor.ts'
+import { ALL_PARTITIONS, OUTBOX_PARTITIONS } from '../outbox/tables.ts'
 import { MOVE_MAX, READ_BYTES_MAX } from './functions.ts'
 import { addPending, reserveOffsets } from './log.ts'
+import { MAX_RETENTION_SQL } from './retention-header.ts'
 
 export interface ReadPosition {
   readonly groupId: bigint
@@ -153,7 +155,7 @@ export function needsStep(
     ${hasGrown}
     or exists (
       select
-      from generate_series(0, 15) as p
+      from ${sql.raw(ALL_PARTITIONS.postgres)} as p
       where ${hasReady}
         or ${nextDueMs} <= ${dialect.nowMs} + ${WATCH_MS}
     )`
@@ -186,7 +188,7 @@ async function stepOnSqlite(
               and name = ${outbox}
           )
         )
-        from json_each('[0,1,2,3,4,5,6,7,8,9,10,11,12,13,14,15]')
+        from ${sql.raw(ALL_PARTITIONS.sqlite)}
       ) - ${dialect.nowMs} as due_ms`)
   const move = Number(waiting?.is_ready)
     ? await store.transaction((tx) => moveOnSqlite(tx, outbox), limits)
@@ -277,20 +279,26 @@ async function moveOnSqlite(tx: Transaction, outbox: string | null) {
         from ${table('outbox')}
         where name = ${outbox}
         order by sequence
-        limit ${16 * MOVE_MAX.messages}
+        limit ${OUTBOX_PARTITIONS * MOVE_MAX.messages}
       )
     )
-    where bytes_before < ${16 * MOVE_MAX.bytes}`)
+    where bytes_before < ${OUTBOX_PARTITIONS * MOVE_MAX.bytes}`)
   const moved = Number(batch?.count)
   const { first, nowMs } = await reserveOffsets(tx, moved)
   const rows = sql`from ${table('outbox')} where name = ${outbox} and sequence <= ${batch?.last ?? null}`
+  const expiresAtMs = sql`${nowMs} + ${sql.raw(MAX_RETENTION_SQL.sqlite)}`
   const columns = sql`
     published_at_ms, partition_no, has_random_id, topic, message_id, message_key, payload, headers`
   await tx.execute(sql`
-    insert into ${table('queue_message')} (log_offset, appended_at_ms, ${columns})
-    select ${first} + row_number() over (order by sequence) - 1, ${nowMs}, ${columns} ${rows}`)
+    insert into ${table('queue_message')} (log_offset, appended_at_ms, expires_at_ms, ${columns})
+    select ${first} + row_number() over (order by sequence) - 1, ${nowMs}, ${expiresAtMs}, ${columns}
+    ${rows}`)
   await tx.execute(addPending(tx.store, sql`m.log_offset >= ${first}`))
   await failpoint('queue.move.copied')
   await tx.execute(sql`delete ${rows}`)
-  return { moved, is_more: moved === 16 * MOVE_MAX.messages || moved < Number(batch?.seen), route: null }
+  return {
+    moved,
+    is_more: moved === OUTBOX_PARTITIONS * MOVE_MAX.messages || moved < Number(batch?.seen),
+    route: null,
+  }
 }

@@ -1,25 +1,13 @@
 import type { Ddl } from '../../store/migrations/ddl.ts'
-import { RETENTION_HEADER } from '../broker/record.ts'
 import { floorTables } from '../outbox/floor.ts'
 import { QUEUE_SETTINGS } from '../outbox/tables.ts'
 import { queueFunctions } from './functions.ts'
 
-const SQLITE_HEADER = `(case when json_valid(headers) then headers ->> '$."${RETENTION_HEADER}"' end)`
-
-/**
- * The time at which a row of `queue_message` reaches its `maxRetentionMs` (see `retentionHeader`). It is null for
- * most messages, which the index `queue_message_end` therefore does not contain.
- */
-export const LATEST_END = {
-  postgres: `appended_at_ms + substring(headers from '[{,] *"${RETENTION_HEADER}": *"[0-9]+,([0-9]{1,18})"')::bigint`,
-  sqlite: `appended_at_ms + case when ${SQLITE_HEADER} glob '[0-9]*,[0-9]*'
-    then cast(substr(${SQLITE_HEADER}, instr(${SQLITE_HEADER}, ',') + 1) as integer) end`,
-}
-
 /**
  * The tables of the queue. See docs/design/default-message-path.md.
  *
- * - `queue_message` is the log. Offsets are unique across all topics.
+ * - `queue_message` is the log. Offsets are unique across all topics. `expires_at_ms` is the end of the
+ *   event's `maxRetentionMs`, which most events do not have.
  * - `queue_group` has one row per consumer group and topic. The ids are random, because a counter would reuse
  *   ids after a restore or failover. In a shared queue, `store_mark` says whose position this is (broker/store-mark.ts).
  * - `consumer` has one row for each name that a consumer has had (inbox/consumer-life-cycle.ts). inbox/takeover.ts
@@ -79,10 +67,11 @@ export const queueTables: Ddl = (names, syntax) => {
   message_key text,
   payload text not null,
   headers text,
+  expires_at_ms ${bigint},
   primary key (topic, log_offset)
 )${clustered}`,
-    `create index ${index('queue_message_end')} on ${table('queue_message')} (topic, (${LATEST_END[dialect]}))
-  where ${LATEST_END[dialect]} is not null`,
+    `create index ${index('queue_message_end')} on ${table('queue_message')} (topic, expires_at_ms)
+  where expires_at_ms is not null`,
     `create table ${table('queue_pending')} (
   group_id ${bigint} not null,
   log_offset ${bigint} not null,

@@ -241,7 +241,7 @@ describe.each(Object.entries(queueDatabases))('store queue on %s', (kind, make) 
 
   async function age(ms: number): Promise<void> {
     await store.execute(
-      sql`update ${store.table('queue_message')} set appended_at_ms = appended_at_ms - ${ms}`,
+      sql`update ${store.table('queue_message')} set appended_at_ms = appended_at_ms - ${ms}, expires_at_ms = expires_at_ms - ${ms}`,
     )
   }
 })

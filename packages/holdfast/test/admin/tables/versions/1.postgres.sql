@@ -40,6 +40,7 @@ create table "holdfast_lease" (
   until_ms bigint not null,
   ttl_ms bigint not null default 10000,
   heartbeat text,
+  vacated_at_ms bigint,
   primary key (scope, name)
 ) with (fillfactor = 50);
 create index "holdfast_lease_member" on "holdfast_lease" (name) where name = owner;
@@ -51,8 +52,8 @@ create table "holdfast_heartbeat" (
   primary key (id, beat)
 );
 create table "holdfast_idempotency_record" (
-  scope text not null,
-  id text not null,
+  scope text collate "C" not null,
+  id text collate "C" not null,
   phase text not null,
   epoch bigint not null,
   result text,
@@ -272,6 +273,8 @@ create table "holdfast_consumer" (
   removed_at_offset bigint,
   takeovers integer not null default 0,
   other_store_mark text,
+  rejected_at_ms bigint,
+  uses_broker smallint not null default 0,
   primary key (topic, name)
 );
 create table "holdfast_queue_message" (
@@ -285,10 +288,11 @@ create table "holdfast_queue_message" (
   message_key text,
   payload text not null,
   headers text,
+  expires_at_ms bigint,
   primary key (topic, log_offset)
 );
-create index "holdfast_queue_message_end" on "holdfast_queue_message" (topic, (appended_at_ms + substring(headers from '[{,] *"holdfast-retention": *"[0-9]+,([0-9]{1,18})"')::bigint))
-  where appended_at_ms + substring(headers from '[{,] *"holdfast-retention": *"[0-9]+,([0-9]{1,18})"')::bigint is not null;
+create index "holdfast_queue_message_end" on "holdfast_queue_message" (topic, expires_at_ms)
+  where expires_at_ms is not null;
 create table "holdfast_queue_pending" (
   group_id bigint not null,
   log_offset bigint not null,
@@ -457,9 +461,10 @@ begin
         returning sequence, published_at_ms,
           partition_no, has_random_id, topic, message_id, message_key, payload, headers
       ), logged as (
-        insert into "holdfast_queue_message" (log_offset, published_at_ms, appended_at_ms,
+        insert into "holdfast_queue_message" (log_offset, published_at_ms, appended_at_ms, expires_at_ms,
           partition_no, has_random_id, topic, message_id, message_key, payload, headers)
         select first_offset + row_number() over (order by sequence) - 1, published_at_ms, now_ms,
+          now_ms + substring(headers from '[{,] *"holdfast-retention": *"[0-9]+,([0-9]{1,18})"')::bigint,
           partition_no, has_random_id, topic, message_id, message_key, payload, headers
         from taken
         returning log_offset, partition_no, topic, octet_length(payload) as bytes

@@ -10,6 +10,7 @@ create table if not exists "holdfast_lease" (
   until_ms integer not null,
   ttl_ms integer not null default 10000,
   heartbeat text,
+  vacated_at_ms integer,
   primary key (scope, name)
 ) without rowid;
 --> statement-breakpoint
@@ -220,6 +221,8 @@ create table if not exists "holdfast_consumer" (
   removed_at_offset integer,
   takeovers integer not null default 0,
   other_store_mark text,
+  rejected_at_ms integer,
+  uses_broker smallint not null default 0,
   primary key (topic, name)
 );
 --> statement-breakpoint
@@ -234,13 +237,12 @@ create table if not exists "holdfast_queue_message" (
   message_key text,
   payload text not null,
   headers text,
+  expires_at_ms integer,
   primary key (topic, log_offset)
 ) without rowid;
 --> statement-breakpoint
-create index if not exists "holdfast_queue_message_end" on "holdfast_queue_message" (topic, (appended_at_ms + case when (case when json_valid(headers) then headers ->> '$."holdfast-retention"' end) glob '[0-9]*,[0-9]*'
-    then cast(substr((case when json_valid(headers) then headers ->> '$."holdfast-retention"' end), instr((case when json_valid(headers) then headers ->> '$."holdfast-retention"' end), ',') + 1) as integer) end))
-  where appended_at_ms + case when (case when json_valid(headers) then headers ->> '$."holdfast-retention"' end) glob '[0-9]*,[0-9]*'
-    then cast(substr((case when json_valid(headers) then headers ->> '$."holdfast-retention"' end), instr((case when json_valid(headers) then headers ->> '$."holdfast-retention"' end), ',') + 1) as integer) end is not null;
+create index if not exists "holdfast_queue_message_end" on "holdfast_queue_message" (topic, expires_at_ms)
+  where expires_at_ms is not null;
 --> statement-breakpoint
 create table if not exists "holdfast_queue_pending" (
   group_id integer not null,
