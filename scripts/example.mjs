@@ -8,6 +8,10 @@ const EXAMPLES = {
     'dist/examples/food-delivery/main.js',
     'four services that are killed as they take orders',
   ],
+  microservices: [
+    'dist/examples/microservices/main.js',
+    'an order, a refund and an outage in three small services',
+  ],
   bank: ['dist/examples/bank/main.js', 'lost updates on a busy account, and their remedies'],
   locks: ['dist/examples/locks/main.js', 'a paused holder or leader, without and with fencing tokens'],
   ids: ['dist/examples/ids/main.js', 'ids that do not reveal how many orders you have'],

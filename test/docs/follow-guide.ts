@@ -68,7 +68,7 @@ export async function followGuide({ page, section = 'how-to', packages, env }: G
   }
 }
 
-function expectedLine(line: string): unknown {
+export function expectedLine(line: string): unknown {
   if (!line.includes('…')) return line
   return expect.stringMatching(
     new RegExp(`^${line.replace(/[$()*+.?[\\\]^{|}]/g, '\\$&').replaceAll('…', '.*')}$`),

@@ -56,3 +56,16 @@ it('shards: bills each customer once, in their own store', async () => {
   expect(stdout).toContain('invoices in eu: eu-ada, eu-edsger\ninvoices in us: us-grace\n')
   expectToReadNext(stdout, 'examples/shards/main.ts')
 })
+
+it('microservices: ships one order, refunds one, and completes one after an outage', async () => {
+  const { code, stdout, stderr } = await runExample(['microservices'])
+  expect([code, stderr]).toEqual([0, ''])
+  expect(stdout.match(/order-\d is (shipped|rejected)|order-3 +retrying|the compensation .*/g)).toEqual([
+    'order-1 is shipped',
+    'order-2 is rejected',
+    'the compensation of step "charge": done',
+    'order-3  retrying',
+    'order-3 is shipped',
+  ])
+  expectToReadNext(stdout, 'docs/tutorial/microservices.md')
+})

@@ -1,0 +1,32 @@
+import os
+import sqlite3
+from contextlib import closing
+
+from holdfast_client import Service, StepRefusedError, publish
+from holdfast_client.thrift import extend
+from thriftpy2.rpc import make_server
+
+service = Service("stock", lambda: closing(sqlite3.connect("stock.db")), token=os.environ["SERVICE_TOKEN"])
+
+
+@service.step("reserve")
+def reserve(db, order, context):
+    changed = db.execute("update item set units = units - 1 where name = :item and units > 0", order)
+    if changed.rowcount == 0:
+        raise StepRefusedError("sold_out")
+
+
+@reserve.compensate
+def release(db, order, context):
+    db.execute("update item set units = units + 1 where name = :item", order)
+
+
+@service.on("orders", "confirmed")
+def ship(db, event):
+    db.execute("insert into parcel values (:id)", event.data)
+    publish(db, "shipments", "shipped", event.data, key=event.key)
+
+
+server = make_server(*extend(service), "127.0.0.1", int(os.environ["STOCK_PORT"]))
+print("stock is ready", flush=True)
+server.serve()
