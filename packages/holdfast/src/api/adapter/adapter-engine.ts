@@ -29,7 +29,7 @@ import { PrioritySemaphore } from '../../store/priority-semaphore.ts'
 import { SqliteEngine } from '../../store/sqlite/sqlite-engine.ts'
 import type { OwnScope } from '../../store/transaction/own-scope.ts'
 import type { AdapterOptions, BuiltInAdapter } from './adapter.ts'
-import { carryOnPool } from './idle-limit-carrier.ts'
+import { extendBeginOnPool } from './begin-settings.ts'
 import { LibrarySession } from './library-session.ts'
 import { ServerLink } from './server-link.ts'
 
@@ -154,7 +154,7 @@ export class AdapterEngine<Tx> implements Engine {
     if (this.dialect.singleWriter) await ownCallback()
     if (this.#onlyConnection !== undefined && !options.deadline.fired) options.writeLock.take()
     const open = (options.application && this.#options.transaction) || this.#adapter.transaction
-    if (direct?.pool !== undefined) carryOnPool(direct.pool)
+    if (direct?.pool !== undefined) extendBeginOnPool(direct.pool)
     return LibrarySession.begin(
       { adapter: this.#adapter, engine: this, server: direct?.server, open, leave },
       options,

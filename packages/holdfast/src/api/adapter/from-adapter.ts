@@ -15,7 +15,7 @@ import {
 } from '../holdfast.ts'
 import type { Adapter, AdapterOptions, BuiltInAdapter } from './adapter.ts'
 import { AdapterEngine } from './adapter-engine.ts'
-import { sendThrough } from './library-session.ts'
+import { sendThrough } from './send-through.ts'
 
 /** Holdfast cannot see the COMMIT of an unknown library, so it wakes its workers after this delay. */
 const WAKE_DELAY_MS = 20

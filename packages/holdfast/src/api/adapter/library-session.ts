@@ -1,20 +1,24 @@
 /**
- * A transaction that the application's library opens, as a session of the store. Retries, time limits, the
- * work journal and the inbox therefore work on it unchanged.
+ * Makes a transaction of the application's database library look like one of the store's own sessions, so that retries,
+ * timeouts, the journal and the inbox work on it unchanged. session-states.ts has its states.
  *
- * Libraries take a callback, but a session has `commit` and `rollback`. So the library's callback stays open
- * until the store has decided: it resolves for COMMIT, and rejects for ROLLBACK. session-states.ts has the states and
- * their transitions.
+ * The hard part is that the application holds the library's `tx`, and can use it behind Holdfast's back. Four things can
+ * go wrong, and this class connects the defense against each:
+ *
+ * - The callback commits or rolls back by itself, which separates its writes from Holdfast's. refuse-ends.ts rejects
+ *   the attempts that Holdfast can see, and end-marker.ts detects the others afterwards.
+ * - Code that the callback did not await uses `tx` after the transaction has ended. Its statement would commit by
+ *   itself, or join the next transaction on that connection. So `tx` is revoked, both in the adapter and in the
+ *   `CommitGate` through which the library's statements pass.
+ * - Such code fails, or rolls back to a savepoint, after Holdfast has written its records but before the COMMIT.
+ *   `LateUndo` notices that, and the whole transaction fails.
+ * - The process freezes while it holds locks. PostgreSQL's idle timeout then ends the transaction; see idle-limit.ts.
  */
 
-import { AsyncLocalStorage } from 'node:async_hooks'
 import { HoldfastError, isHoldfastError, isRetriable } from '../../core/errors/errors.ts'
-import { deferred } from '../../core/time/deferred.ts'
 import { checkArguments } from '../../core/validation/arguments.ts'
-import { addressIn } from '../../store/engine/address-in.ts'
 import type {
   BeginOptions,
-  Engine,
   RowLockRequest,
   SendToDriver,
   Session,
@@ -31,18 +35,19 @@ import { unsupported } from '../../store/orm/members.ts'
 import type { PgClientLike } from '../../store/postgres/postgres-client.ts'
 import { translatePostgresError } from '../../store/postgres/postgres-errors.ts'
 import { endPrepared } from '../../store/postgres/postgres-prepared.ts'
-import { returnsRows } from '../../store/sql/control.ts'
 import { translateSqliteError } from '../../store/sqlite/sqlite-errors.ts'
 import type { PreparedEnd, Row } from '../../store/store.ts'
-import { runAsCallbackOf } from '../../store/transaction/enclosing-scope.ts'
 import { idleLimitColumn, setIdleLimit } from '../../store/transaction/idle-limit.ts'
 import { labelColumn } from '../../store/transaction/label.ts'
 import { LateUndo, lateUndoError } from '../../store/transaction/late-undo.ts'
 import type { OwnScope } from '../../store/transaction/own-scope.ts'
-import type { Adapter, BuiltInAdapter, OpenTransaction } from './adapter.ts'
-import { carryOnClient, isCarrier, type Opening, runAsOpening } from './idle-limit-carrier.ts'
+import type { BuiltInAdapter } from './adapter.ts'
+import { extendBeginOnClient, extendsBegin } from './begin-settings.ts'
+import { hasEndedOnPostgres, hasEndedOnSqlite, SET_SQLITE_MARKER } from './end-marker.ts'
+import { beginFailed, type Opened, type Opener, openTransaction } from './open-transaction.ts'
 import { refuseEnds } from './refuse-ends.ts'
-import { type Identified, MARK, READ_MARK, type ServerLink } from './server-link.ts'
+import { sendThrough } from './send-through.ts'
+import { type Identified, MARK, type ServerLink } from './server-link.ts'
 import {
   hasEntered,
   isCallbackRunning,
@@ -52,51 +57,27 @@ import {
   type SessionState,
 } from './session-states.ts'
 
-interface Opener<Tx> {
-  readonly adapter: BuiltInAdapter<Tx>
-  readonly engine: Engine
-  readonly server: ServerLink | undefined
-  readonly open: OpenTransaction<Tx> | undefined
-  /** Releases the permit of this transaction. */
-  readonly leave: (() => void) | undefined
-}
-
-interface Opened<Tx> {
-  readonly tx: Tx
-  /** Runs a function in the asynchronous context of the library's callback. */
-  readonly inContext: <T>(run: () => T) => T
-  /** Ends the library's callback. */
-  readonly decision: { resolve(): void; reject(reason: unknown): void }
-  /** Settles after the library's COMMIT or ROLLBACK. */
-  readonly ended: Promise<unknown>
-  readonly opening: Opening
-}
-
-/** How the transaction was opened. */
-interface Setup {
-  /** True if the application's option has opened the transaction, and may have joined an enclosing one. */
-  readonly mayBeJoined: boolean
-  /** True if SQLite's connection refuses writes until the transaction ends. */
-  readonly isQueryOnly: boolean
-}
-
 const ROLLED_BACK = 'Holdfast has rolled the transaction back'
-const FAIL = `do $$ begin raise '${ROLLED_BACK}'; end $$`
+const FAIL_TRANSACTION = `do $$ begin raise '${ROLLED_BACK}'; end $$`
 
 export class LibrarySession<Tx> implements Session {
-  lentFailure: unknown
+  libraryError: unknown
   endedByCallback: Error | undefined
   readonly #adapter: BuiltInAdapter<Tx>
   readonly #opened: Opened<Tx>
   readonly #send: SendToDriver
   readonly #statements: Statements
-  #identified: Identified | undefined
-  readonly #setup: Setup
+  /** True if the application's option `transaction` has opened this one, and may have joined an enclosing one. */
+  readonly #mayBeJoined: boolean
+  /** True if SQLite's connection refuses writes until the transaction ends. */
+  readonly #isQueryOnly: boolean
+  /** The PostgreSQL session that runs the transaction, if Holdfast has its own connection to that server. */
+  #backend: Identified | undefined
   #state: SessionState = 'begun'
-  /** Ends with the transaction, and so shows whether the callback has ended it. On SQLite, reading it removes it. */
-  #mark: 'none' | 'savepoint' | 'setting' = 'none'
+  #hasEndMarker = false
   #gate: CommitGate | undefined
   #lateUndo: LateUndo | undefined
+  /** Lets COMMIT and ROLLBACK through again, which are rejected while the callback runs. */
   #allowEnds: (() => void) | undefined
 
   static async begin<Tx>(opener: Opener<Tx>, options: BeginOptions): Promise<Session> {
@@ -120,10 +101,8 @@ export class LibrarySession<Tx> implements Session {
     { readOnly, application }: BeginOptions,
     opened: Opened<Tx>,
   ) {
-    this.#setup = {
-      mayBeJoined: open !== adapter.transaction,
-      isQueryOnly: adapter.database === 'sqlite' && readOnly && application,
-    }
+    this.#mayBeJoined = open !== adapter.transaction
+    this.#isQueryOnly = adapter.database === 'sqlite' && readOnly && application
     this.#adapter = adapter
     this.#opened = opened
     this.#send = sendThrough(adapter as Required<BuiltInAdapter<Tx>>, opened.tx)
@@ -137,7 +116,7 @@ export class LibrarySession<Tx> implements Session {
   async #setUp({ adapter, server }: Opener<Tx>, options: BeginOptions) {
     const { isolation, readOnly, application } = options
     const { tx, inContext } = this.#opened
-    if (this.#setup.mayBeJoined) {
+    if (this.#mayBeJoined) {
       checkArguments(
         'the option transaction',
         (Object(tx) === tx && inContext(() => adapter.find(tx as object)) !== undefined) ||
@@ -145,42 +124,47 @@ export class LibrarySession<Tx> implements Session {
         owners.get(tx as object)?.hasEnded !== false || 'open a new transaction for each call',
       )
     }
-    if (application && (server !== undefined || adapter.hidesSql))
-      this.#mark = adapter.database === 'sqlite' ? 'savepoint' : 'setting'
+    this.#hasEndMarker = application && (server !== undefined || adapter.hidesSql === true)
     if (adapter.database === 'sqlite') {
-      if (this.#mark === 'savepoint') await this.#run('savepoint holdfast_mark')
-      if (this.#setup.isQueryOnly) await this.#run('pragma query_only = on')
+      if (this.#hasEndMarker) await this.#run(SET_SQLITE_MARKER)
+      if (this.#isQueryOnly) await this.#run('pragma query_only = on')
       return
     }
     const level = isolation === undefined ? '' : ` isolation level ${isolation.replace('-', ' ')}`
     if (level || readOnly) await this.#run(`set transaction${level}${readOnly ? ' read only' : ''}`)
-    await this.#identifyAndLimit(server, options)
+    await this.#setUpPostgres(server, options)
   }
 
-  /** Sends at most one statement, and usually none on a client of `pg`. */
-  async #identifyAndLimit(server: ServerLink | undefined, options: BeginOptions): Promise<void> {
+  /**
+   * Identifies the PostgreSQL session, and sets the end marker, the idle timeout and the label. This takes at most one
+   * statement. On a client of `pg` it usually takes none, because the settings were sent together with BEGIN.
+   */
+  async #setUpPostgres(server: ServerLink | undefined, options: BeginOptions): Promise<void> {
     const { tx, inContext } = this.#opened
     const client = (await inContext(() => this.#adapter.clientOf?.(tx))) as PgClientLike | undefined
-    const limit = this.#lacksIdleLimit(client, options) ? options.idleLimit : undefined
-    carryOnClient(client)
+    const limit = this.#needsIdleLimit(client, options) ? options.idleLimit : undefined
+    extendBeginOnClient(client)
     const columns = limit === undefined ? [] : [idleLimitColumn(limit)]
     if (limit !== undefined && options.label !== undefined) columns.push(labelColumn(options.label))
     const settings = [MARK, ...columns].join(', ')
-    this.#identified = server?.recognize(client)
-    if (server !== undefined && this.#identified === undefined)
-      this.#identified = await server.identify(this, client, settings)
-    else if (server === undefined && this.#mark === 'setting') await this.#run(`select ${settings}`)
+    this.#backend = server?.recognize(client)
+    if (server !== undefined && this.#backend === undefined)
+      this.#backend = await server.identify(this, client, settings)
+    else if (server === undefined && this.#hasEndMarker) await this.#run(`select ${settings}`)
     else if (limit !== undefined && options.isSupervised) await this.#run(`select ${columns.join(', ')}`)
-    // A SELECT would take the snapshot of a request, and one SET has room only for the first setting.
+    // In a request, a SELECT would take the snapshot too early. A SET does not, but can change only one setting.
     else if (limit !== undefined) await this.#run(setIdleLimit(limit)[0] as string)
   }
 
-  /** True if the transaction is Holdfast's own, and its BEGIN has not carried the limit. */
-  #lacksIdleLimit(client: unknown, { isSupervised }: BeginOptions): boolean {
-    if (this.#adapter.database !== 'postgres' || this.#opened.opening.limited.has(client)) return false
-    // The option may have joined a transaction of the application. On a carrier it has, because there was no BEGIN.
-    // Otherwise that is unknown, and only a request can have an enclosing transaction.
-    return !this.#setup.mayBeJoined || (isSupervised && !isCarrier(client))
+  /** The idle timeout must not be set twice, and never on a transaction that the application has begun. */
+  #needsIdleLimit(client: unknown, { isSupervised }: BeginOptions): boolean {
+    const wasSetWithBegin = this.#opened.opening.limited.has(client)
+    if (this.#adapter.database !== 'postgres' || wasSetWithBegin) return false
+    if (!this.#mayBeJoined) return true
+    // Holdfast sees every BEGIN on such a client. It has seen none, so the option has joined an open transaction.
+    if (extendsBegin(client)) return false
+    // On other clients it cannot tell. But only a request can have an enclosing transaction, and a worker cannot.
+    return isSupervised
   }
 
   run(statement: Statement): Promise<StatementResult> {
@@ -196,7 +180,7 @@ export class LibrarySession<Tx> implements Session {
     const { tx, inContext } = this.#opened
 
     owners.set(tx as object, scope)
-    this.#move('enter')
+    this.#transition('enter')
     try {
       const link = await inContext(() => this.#adapter.find(tx as object)?.link?.())
       scope.assertOpen()
@@ -205,18 +189,7 @@ export class LibrarySession<Tx> implements Session {
           this.#adapter.name,
           'its adapter does not recognize the transaction that it has opened',
         )
-      const { gate } = link
-      this.#gate = gate
-      this.#allowEnds = refuseEnds(scope, gate, this.#adapter.handleOf?.(tx))
-      this.#watchLateUndo(scope, gate)
-      const endsBefore = gate.ends
-      const ends = {
-        callback: () => isDecided(this.#state),
-        // The gate counts PREPARE as an end, but COMMIT PREPARED must still pass.
-        transaction: () => gate.ends !== endsBefore && (isDecided(this.#state) || !gate.isEndingBranch),
-      }
-      scope.handle = this.#adapter.guard?.(tx, ends) ?? tx
-      owners.set(scope.handle as object, scope)
+      this.#guardTransaction(scope, link.gate)
       const result = await inContext(work)
       scope.assertOpen()
       this.#lateUndo?.allowSavepoints()
@@ -224,21 +197,42 @@ export class LibrarySession<Tx> implements Session {
       if (this.#state !== 'verified') await this.verify(true)
       return result
     } catch (error) {
-      this.lentFailure = this.#translate(error, 'statement')
-      if (isRetriable(this.lentFailure) && !this.#adapter.hidesSql) throw error
-      // The error may come from another connection, so ask this one whether it is lost.
-      const lost = await this.#check().catch((reason: unknown) => reason)
-      if (!isRetriable(this.lentFailure)) this.lentFailure = lost
+      await this.#recordFailure(error)
       throw error
     } finally {
-      this.#move('return')
+      this.#transition('return')
     }
+  }
+
+  /** Sets `scope.handle` to the `tx` that the callback receives, which cannot end or outlive the transaction. */
+  #guardTransaction(scope: OwnScope, gate: CommitGate): void {
+    const { tx } = this.#opened
+    this.#gate = gate
+    this.#allowEnds = refuseEnds(scope, gate, this.#adapter.handleOf?.(tx))
+    this.#watchLateUndo(scope, gate)
+    const endsBefore = gate.ends
+    const ends = {
+      callback: () => isDecided(this.#state),
+      // The gate counts PREPARE as an end, but COMMIT PREPARED must still pass.
+      transaction: () => gate.ends !== endsBefore && (isDecided(this.#state) || !gate.isEndingBranch),
+    }
+    scope.handle = this.#adapter.guard?.(tx, ends) ?? tx
+    owners.set(scope.handle as object, scope)
+  }
+
+  /** Finds out whether the database has caused the callback's error, in which case the store may retry. */
+  async #recordFailure(error: unknown): Promise<void> {
+    this.libraryError = this.#translate(error, 'statement')
+    if (isRetriable(this.libraryError) && !this.#adapter.hidesSql) return
+    // The error may come from another connection, so ask this one whether it is lost.
+    const lost = await this.#checkStillOpen().catch((reason: unknown) => reason)
+    if (!isRetriable(this.libraryError)) this.libraryError = lost
   }
 
   #watchLateUndo(scope: OwnScope, gate: CommitGate): void {
     // After the decision, the code of the option `transaction` may catch its own errors.
     const lateUndo = new LateUndo(
-      () => scope.hasCallbackReturned && !(isDecided(this.#state) && this.#setup.mayBeJoined),
+      () => scope.hasCallbackReturned && !(isDecided(this.#state) && this.#mayBeJoined),
     )
     const stop = (): void => {
       if (gate.lateUndo === lateUndo) gate.lateUndo = undefined
@@ -249,33 +243,27 @@ export class LibrarySession<Tx> implements Session {
 
   async verify(mustCommit: boolean): Promise<void> {
     // If the callback has caught an SQL error, PostgreSQL would silently turn COMMIT into ROLLBACK.
-    if (mustCommit && !this.#identified?.watched?.canCommit()) await this.#check()
-    this.#move(mustCommit ? 'verify' : 'doubt')
+    if (mustCommit && !this.#backend?.watched?.canCommit()) await this.#checkStillOpen()
+    this.#transition(mustCommit ? 'verify' : 'doubt')
     if (this.endedByCallback !== undefined) throw this.endedByCallback
   }
 
   /** Finds out if the callback has ended the transaction. Rejects if it has failed or its connection is lost. */
-  async #check(): Promise<void> {
-    let isGone = false
+  async #checkStillOpen(): Promise<void> {
+    const run = (text: string) => this.#run(text)
+    let hasEnded = false
     if (this.#adapter.database !== 'sqlite') {
-      const { rows } = await this.#run(READ_MARK)
-      const watched = this.#identified?.watched
-      isGone = this.#mark === 'setting' && (watched ? watched.end !== undefined : rows[0]?.mark !== 'open')
-    } else if (this.#mark === 'savepoint' && !isDecided(this.#state)) {
-      this.#mark = 'none'
-      isGone = await this.#run('release holdfast_mark').then(
-        () => false,
-        () => true,
-      )
-      // SQLite would reject the library's ROLLBACK, after which Prisma 6 never frees its connection.
-      if (isGone) await this.#run('begin').catch(() => {})
+      hasEnded = (await hasEndedOnPostgres(run, this.#backend?.watched)) && this.#hasEndMarker
+    } else if (this.#hasEndMarker && !isDecided(this.#state)) {
+      this.#hasEndMarker = false
+      hasEnded = await hasEndedOnSqlite(run)
     }
-    if (isGone && !isDecided(this.#state))
+    if (hasEnded && !isDecided(this.#state))
       this.endedByCallback ??= new HoldfastError('TRANSACTION_ENDED', undefined)
   }
 
   async ping(): Promise<void> {
-    if (this.#adapter.database === 'postgres') await this.#check()
+    if (this.#adapter.database === 'postgres') await this.#checkStillOpen()
   }
 
   async commit(): Promise<void> {
@@ -284,14 +272,13 @@ export class LibrarySession<Tx> implements Session {
       await this.rollback()
       throw undone
     }
-    if (this.#setup.isQueryOnly) await this.#run('pragma query_only = off')
+    if (this.#isQueryOnly) await this.#run('pragma query_only = off')
     this.#decide()
     this.#revokeAtCommit()
     this.#opened.decision.resolve()
     await this.#opened.ended.catch((error: unknown) => Promise.reject(this.#translate(error, 'commit')))
     // A statement that the callback did not await may have failed after `verify`.
-    if (this.#identified?.watched?.end === 'ROLLBACK')
-      throw new HoldfastError('TRANSACTION_ABORTED', undefined)
+    if (this.#backend?.watched?.end === 'ROLLBACK') throw new HoldfastError('TRANSACTION_ABORTED', undefined)
   }
 
   /** A statement that the callback did not await would otherwise follow the COMMIT, outside the transaction. */
@@ -304,16 +291,17 @@ export class LibrarySession<Tx> implements Session {
     const revokeIfEnded = (): void => {
       if (find(tx as object) === undefined) revoke(tx)
     }
-    if (this.#setup.mayBeJoined) ended.then(revokeIfEnded, revokeIfEnded)
+    if (this.#mayBeJoined) ended.then(revokeIfEnded, revokeIfEnded)
     else revoke(tx)
   }
 
   async rollback(): Promise<void> {
-    if (this.#setup.isQueryOnly) await this.#run('pragma query_only = off')
+    if (this.#isQueryOnly) await this.#run('pragma query_only = off')
     if (isCallbackRunning(this.#state)) await this.cancel()
-    if (isCallbackRunning(this.#state) && this.#adapter.hidesSql) await this.#check().catch(() => {})
+    if (isCallbackRunning(this.#state) && this.#adapter.hidesSql) await this.#checkStillOpen().catch(() => {})
     // If the enclosing code catches the error, it must not commit half of the callback's writes.
-    if (this.#setup.mayBeJoined && this.#adapter.database !== 'sqlite') await this.#run(FAIL).catch(() => {})
+    if (this.#mayBeJoined && this.#adapter.database !== 'sqlite')
+      await this.#run(FAIL_TRANSACTION).catch(() => {})
     this.release()
     await this.#opened.ended.catch(() => {}) // rejects with the reason that `release` has passed
   }
@@ -337,7 +325,7 @@ export class LibrarySession<Tx> implements Session {
 
   /** PREPARE TRANSACTION reports no error if a statement that Holdfast cannot see has ended the transaction. */
   async #isPrepared(gid: string): Promise<boolean> {
-    if (this.#identified?.watched?.end === 'PREPARE TRANSACTION') return true
+    if (this.#backend?.watched?.end === 'PREPARE TRANSACTION') return true
     const text = markAsBranchEnd(`select gid from pg_prepared_xacts where gid = '${gid}'`)
     return (await this.#run(text)).rows.length > 0
   }
@@ -352,7 +340,7 @@ export class LibrarySession<Tx> implements Session {
   }
 
   async cancel(): Promise<void> {
-    await this.#identified?.cancel()
+    await this.#backend?.cancel()
   }
 
   release(): void {
@@ -366,12 +354,12 @@ export class LibrarySession<Tx> implements Session {
     this.#opened.decision.reject(new Error(ROLLED_BACK))
   }
 
-  #move(event: SessionEvent): void {
+  #transition(event: SessionEvent): void {
     this.#state = nextSessionState(this.#state, event)
   }
 
   #decide(): void {
-    this.#move('decide')
+    this.#transition('decide')
     this.#allowEnds?.()
     if (hasEntered(this.#state)) this.#adapter.abandonNested?.(this.#opened.tx)
   }
@@ -386,60 +374,5 @@ export class LibrarySession<Tx> implements Session {
     return this.#adapter.database === 'sqlite'
       ? translateSqliteError(original)
       : translatePostgresError(original, phase)
-  }
-}
-
-function openTransaction<Tx>(
-  { adapter, open, leave }: Opener<Tx>,
-  { timeoutMs, isolation, idleLimit, label }: BeginOptions,
-): Promise<Opened<Tx>> {
-  const decided = deferred<void>()
-  const opened = deferred<Opened<Tx>>()
-  const opening: Opening = { idleLimit, label, limited: new Set(), isOver: false }
-  let isSettled = false
-  const settled = () => {
-    isSettled = true
-  }
-  decided.promise.then(settled, settled)
-  const work = async (tx: Tx): Promise<void> => {
-    opening.isOver = true
-    const inContext = AsyncLocalStorage.snapshot()
-    await undefined // `ended` is not assigned yet if the library calls back synchronously
-    opened.resolve({ tx, inContext, decision: decided, ended, opening })
-    return decided.promise
-  }
-  const ended: Promise<unknown> = runAsCallbackOf(undefined, async () => {
-    await runAsOpening(opening, async () => open?.(work, { timeoutMs, isolation }))
-    checkArguments(
-      `the function that opens ${adapter.name} transactions`,
-      isSettled || 'call work in a new transaction, await it, and return the promise of that transaction',
-    )
-  })
-  ended.then(leave, (cause: unknown) => {
-    opening.isOver = true
-    leave?.()
-    opened.reject(isHoldfastError(cause) ? cause : beginFailed(adapter, cause))
-  })
-  return opened.promise
-}
-
-function beginFailed({ name }: { name: string }, cause: unknown): Error {
-  const server = addressIn(cause)
-  return new HoldfastError(
-    'STORE_UNAVAILABLE',
-    { reason: `${name} could not begin a transaction${server === undefined ? '' : ` at ${server}`}` },
-    { cause },
-  )
-}
-
-/** Returns a function that runs statements in `tx` and rejects with the driver's errors. */
-export function sendThrough<Tx>(adapter: Pick<Adapter<Tx>, 'query' | 'database'>, tx: Tx): SendToDriver {
-  const dialect = adapter.database === 'sqlite' ? 'sqlite' : 'postgres'
-  return async ({ text, values }) => {
-    try {
-      return await adapter.query(tx, { text, values: [...values], returnsRows: returnsRows(text, dialect) })
-    } catch (error) {
-      throw driverErrorOf(error)
-    }
   }
 }

@@ -1,6 +1,6 @@
 import type { AdapterOptions, BuiltInAdapter, Ends } from '../../api/adapter/adapter.ts'
 import { connect, isPool } from '../../api/adapter/from-adapter.ts'
-import { sendThrough } from '../../api/adapter/library-session.ts'
+import { sendThrough } from '../../api/adapter/send-through.ts'
 import type { Holdfast } from '../../api/holdfast.ts'
 import { checkArguments } from '../../core/validation/arguments.ts'
 import { borrowedClients } from '../../store/engine/borrowed-client.ts'

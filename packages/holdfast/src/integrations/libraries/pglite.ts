@@ -1,6 +1,6 @@
 import type { AdapterOptions } from '../../api/adapter/adapter.ts'
 import { connect } from '../../api/adapter/from-adapter.ts'
-import { sendThrough } from '../../api/adapter/library-session.ts'
+import { sendThrough } from '../../api/adapter/send-through.ts'
 import type { Holdfast } from '../../api/holdfast.ts'
 import { checkArguments, hasMethods } from '../../core/validation/arguments.ts'
 import { requireTested } from '../../store/orm/members.ts'

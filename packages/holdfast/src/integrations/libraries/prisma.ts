@@ -1,6 +1,6 @@
 import type { AdapterOptions, BuiltInAdapter } from '../../api/adapter/adapter.ts'
+import { isOpening } from '../../api/adapter/begin-settings.ts'
 import { connect, poolWithSize } from '../../api/adapter/from-adapter.ts'
-import { isOpening } from '../../api/adapter/idle-limit-carrier.ts'
 import type { Holdfast } from '../../api/holdfast.ts'
 import { HoldfastError } from '../../core/errors/errors.ts'
 import { checkArguments } from '../../core/validation/arguments.ts'

@@ -178,7 +178,7 @@ export interface Session extends Statements {
   /** Returns a guarded view of the connection, for a database library. */
   lend?(borrowed: BorrowedClient): object
   /** If the last statement of a database library failed, this is its error as a HoldfastError. */
-  readonly lentFailure?: unknown
+  readonly libraryError?: unknown
   /**
    * Runs `last`, and prepares the transaction for two-phase commit. Does neither and returns undefined if the
    * transaction is empty. The name `gid` is already validated, so it needs no escaping.

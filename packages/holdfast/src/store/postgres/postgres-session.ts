@@ -35,7 +35,7 @@ export class PostgresSession extends PostgresStatements implements Session {
   readonly #leave: () => void
   #stale = false
   #mayHaveCommitted = false
-  lentFailure: unknown
+  libraryError: unknown
 
   /** `leave` releases this transaction's permit to use the pool. */
   constructor(
@@ -69,10 +69,10 @@ export class PostgresSession extends PostgresStatements implements Session {
         const result = await this.enqueue<PgResultLike>(() =>
           this.#begin.isSent ? this.#client.query(config, values) : this.#sendFirstLent(config, values),
         )
-        if ([result].flat()[0]?.command !== 'ROLLBACK') this.lentFailure = undefined
+        if ([result].flat()[0]?.command !== 'ROLLBACK') this.libraryError = undefined
         return result
       } catch (error) {
-        this.lentFailure ??= this.translate(error, 'statement')
+        this.libraryError ??= this.translate(error, 'statement')
         throw error
       }
     })

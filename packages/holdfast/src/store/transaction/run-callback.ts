@@ -81,9 +81,9 @@ export async function runCallback<T>(
     return { session, scope, result }
   } catch (thrown) {
     // Libraries wrap the driver's errors. Use the original error, so that a retriable failure is recognized.
-    const { lentFailure } = session
-    const isStoreFailure = isRetriable(lentFailure) || isHoldfastError(lentFailure, 'STORE_UNAVAILABLE')
-    const error = isStoreFailure && !deadline.fired ? lentFailure : withOutsideWrite(thrown, scope, deadline)
+    const { libraryError } = session
+    const isStoreFailure = isRetriable(libraryError) || isHoldfastError(libraryError, 'STORE_UNAVAILABLE')
+    const error = isStoreFailure && !deadline.fired ? libraryError : withOutsideWrite(thrown, scope, deadline)
     scope.end()
     await rollBackAndRelease(session, scope, error)
     throw session.endedByCallback ?? error

@@ -25,7 +25,7 @@ export interface Opening {
 const BEGIN = /^(?:begin|start transaction)\b[\w ,]*;?$/i
 
 const openings = sharedByCopies('idleLimit.openings', () => new AsyncVariable<Opening>())
-const carriers = sharedByCopies('idleLimit.carriers', () => new WeakSet<object>())
+const extended = sharedByCopies('idleLimit.extended', () => new WeakSet<object>())
 
 export function runAsOpening<T>(opening: Opening, open: () => T): T {
   return openings.run(opening, open)
@@ -36,23 +36,23 @@ export function isOpening(): boolean {
   return openings.get()?.isOver === false
 }
 
-export function isCarrier(client: unknown): boolean {
-  return carriers.has(client as object)
+export function extendsBegin(client: unknown): boolean {
+  return extended.has(client as object)
 }
 
 /** Covers the libraries that share this pool and hide their client. */
-export function carryOnPool(pool: object): void {
-  if (carriers.has(pool)) return
-  carriers.add(pool)
-  ;(pool as Partial<EventEmitter>).on?.('acquire', carryOnClient)
+export function extendBeginOnPool(pool: object): void {
+  if (extended.has(pool)) return
+  extended.add(pool)
+  ;(pool as Partial<EventEmitter>).on?.('acquire', extendBeginOnClient)
 }
 
 /** Takes effect from the client's next BEGIN. Does nothing unless `given` is a client of `pg`. */
-export function carryOnClient(given: unknown): void {
+export function extendBeginOnClient(given: unknown): void {
   const client: { query: unknown; escapeIdentifier?: unknown } = Object(given)
-  if (carriers.has(client) || typeof client.query !== 'function' || client.escapeIdentifier === undefined)
+  if (extended.has(client) || typeof client.query !== 'function' || client.escapeIdentifier === undefined)
     return
-  carriers.add(client)
+  extended.add(client)
   const original = originalOf(client, 'query')
   client.query = (...given: unknown[]) => {
     const opening = openings.get()

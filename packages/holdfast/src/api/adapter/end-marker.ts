@@ -1,0 +1,36 @@
+/**
+ * The application's callback may send COMMIT or ROLLBACK in a way that Holdfast cannot intercept. Holdfast would
+ * then write its own records outside the transaction. To notice this, it creates something that disappears when the
+ * transaction ends, and looks for it after the callback: a local setting on PostgreSQL, or a savepoint on SQLite.
+ */
+import type { StatementResult } from '../../store/engine/engine.ts'
+import type { WatchedTransaction } from './reply-watch.ts'
+import { READ_MARK } from './server-link.ts'
+
+type Run = (text: string) => Promise<StatementResult>
+
+/**
+ * If Holdfast watches the connection's replies, they show the end of the transaction instead of the setting. The
+ * statement is sent either way, so that this rejects if the transaction has failed or its connection is lost.
+ */
+export async function hasEndedOnPostgres(
+  run: Run,
+  watched: WatchedTransaction | undefined,
+): Promise<boolean> {
+  const { rows } = await run(READ_MARK)
+  return watched ? watched.end !== undefined : rows[0]?.mark !== 'open'
+}
+
+export const SET_SQLITE_MARKER = 'savepoint holdfast_mark'
+
+/** This works only once per transaction, because SQLite can only look for a savepoint by releasing it. */
+export async function hasEndedOnSqlite(run: Run): Promise<boolean> {
+  try {
+    await run('release holdfast_mark')
+    return false
+  } catch {
+    // Without a transaction, SQLite would reject the library's ROLLBACK, and Prisma 6 would never free its connection.
+    await run('begin').catch(() => {})
+    return true
+  }
+}

@@ -1,0 +1,80 @@
+/**
+ * Libraries run a transaction around a callback, but the store expects to call `commit` or `rollback` itself. This
+ * file bridges the two: it passes the library a callback that stays pending until the store has decided. The callback
+ * then resolves, so that the library commits, or rejects, so that it rolls back.
+ */
+import { AsyncLocalStorage } from 'node:async_hooks'
+import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
+import { deferred } from '../../core/time/deferred.ts'
+import { checkArguments } from '../../core/validation/arguments.ts'
+import { addressIn } from '../../store/engine/address-in.ts'
+import type { BeginOptions, Engine } from '../../store/engine/engine.ts'
+import { runAsCallbackOf } from '../../store/transaction/enclosing-scope.ts'
+import type { BuiltInAdapter, OpenTransaction } from './adapter.ts'
+import { type Opening, runAsOpening } from './begin-settings.ts'
+import type { ServerLink } from './server-link.ts'
+
+export interface Opener<Tx> {
+  readonly adapter: BuiltInAdapter<Tx>
+  readonly engine: Engine
+  readonly server: ServerLink | undefined
+  /** The adapter's own way to open a transaction, or the application's option `transaction`. */
+  readonly open: OpenTransaction<Tx> | undefined
+  /** Releases the permit of this transaction. */
+  readonly leave: (() => void) | undefined
+}
+
+export interface Opened<Tx> {
+  readonly tx: Tx
+  /** Runs a function in the asynchronous context of the library's callback. */
+  readonly inContext: <T>(run: () => T) => T
+  /** Ends the library's callback. */
+  readonly decision: { resolve(): void; reject(reason: unknown): void }
+  /** Settles after the library's COMMIT or ROLLBACK. */
+  readonly ended: Promise<unknown>
+  readonly opening: Opening
+}
+
+/** Resolves as soon as the library has begun the transaction. */
+export function openTransaction<Tx>(
+  { adapter, open, leave }: Opener<Tx>,
+  { timeoutMs, isolation, idleLimit, label }: BeginOptions,
+): Promise<Opened<Tx>> {
+  const decided = deferred<void>()
+  const opened = deferred<Opened<Tx>>()
+  const opening: Opening = { idleLimit, label, limited: new Set(), isOver: false }
+  let isSettled = false
+  const settled = () => {
+    isSettled = true
+  }
+  decided.promise.then(settled, settled)
+  const work = async (tx: Tx): Promise<void> => {
+    opening.isOver = true
+    const inContext = AsyncLocalStorage.snapshot()
+    await undefined // `ended` is not assigned yet if the library calls back synchronously
+    opened.resolve({ tx, inContext, decision: decided, ended, opening })
+    return decided.promise
+  }
+  const ended: Promise<unknown> = runAsCallbackOf(undefined, async () => {
+    await runAsOpening(opening, async () => open?.(work, { timeoutMs, isolation }))
+    checkArguments(
+      `the function that opens ${adapter.name} transactions`,
+      isSettled || 'call work in a new transaction, await it, and return the promise of that transaction',
+    )
+  })
+  ended.then(leave, (cause: unknown) => {
+    opening.isOver = true
+    leave?.()
+    opened.reject(isHoldfastError(cause) ? cause : beginFailed(adapter, cause))
+  })
+  return opened.promise
+}
+
+export function beginFailed({ name }: { name: string }, cause: unknown): Error {
+  const server = addressIn(cause)
+  return new HoldfastError(
+    'STORE_UNAVAILABLE',
+    { reason: `${name} could not begin a transaction${server === undefined ? '' : ` at ${server}`}` },
+    { cause },
+  )
+}
