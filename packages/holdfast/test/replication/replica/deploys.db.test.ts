@@ -87,6 +87,21 @@ it('keeps unknown fields with their items if the schema sorts a list', async () 
   expect(await update(visit)).toEqual({ ...ada, visits: 1, ordered: [tea, soup] })
 })
 
+it('keeps them with their items if the schema both normalizes and sorts a list', async () => {
+  const ordered = z
+    .array(Dish.extend({ name: z.string().toUpperCase() }))
+    .transform((dishes) => dishes.toSorted((a, b) => b.name.localeCompare(a.name)))
+  const { update } = await openBoth(Guest.extend({ ordered }))
+  expect(await update(visit)).toEqual({
+    ...ada,
+    visits: 1,
+    ordered: [
+      { ...tea, name: 'TEA' },
+      { ...soup, name: 'SOUP' },
+    ],
+  })
+})
+
 it('warns if an update overwrites an unknown field of a list item', async () => {
   const { shop, update } = await openBoth()
   const updated = await update((guest) => ({ ...guest, ordered: [{ ...guest.ordered[0], note: 'cold' }] }))

@@ -38,15 +38,32 @@ export function fillMissing(target: unknown, source: unknown, choose: (field: Fi
 
 /**
  * Returns the item of `sources` from which each item was parsed. Positions alone would give an item the fields of
- * another if the schema sorts or filters the list. Items whose values the schema has changed are paired in order.
+ * another if the schema sorts or filters the list. If the schema has also changed an item's values, its source is the
+ * first of the most similar ones that are left.
  */
 function originsOf(items: readonly unknown[], sources: readonly unknown[]): unknown[] {
+  // Plain values have no fields to restore.
+  if (items.every((item) => Object(item) !== item)) return [...items]
   const unused = [...sources]
   const matches = items.map((item) => {
     const index = unused.findIndex((source) => agrees(item, source))
     return index < 0 ? undefined : unused.splice(index, 1)[0]
   })
-  return matches.map((match) => (match === undefined ? unused.shift() : match))
+  return matches.map((match, i) => {
+    if (match !== undefined) return match
+    const scores = unused.map((source) => countCommonValues(items[i], source))
+    return unused.splice(scores.indexOf(Math.max(...scores)), 1)[0]
+  })
+}
+
+/** Ignores case and spaces, which schemas often normalize. */
+function countCommonValues(parsed: unknown, source: unknown): number {
+  const normalize = (value: unknown) => (typeof value === 'string' ? value.trim().toLowerCase() : value)
+  if (!isPlain(parsed)) return Number(agrees(normalize(parsed), normalize(source)))
+  return Object.entries(parsed).reduce(
+    (sum, [name, value]) => sum + countCommonValues(value, Object(source)[name]),
+    0,
+  )
 }
 
 /** True if the values that both sides have are equal, apart from coercions. */
