@@ -65,6 +65,23 @@ describe.each(inThisRun(stores))('on $name', ({ open }) => {
     expect(starts).toBe(0)
   })
 
+  it('refuses to skip the compensation of an applied step whose record is gone', async () => {
+    const p = createParticipant(opened.store, 'payment')
+    await expect(step(p, call('compensate', { applied: true }))).rejects.toMatchObject({
+      code: 'STEP_NOT_TRIED',
+    })
+    expect(await rows(opened.store)).toEqual([])
+  })
+
+  it('keeps the record of work that has ended its own transaction', async () => {
+    const p = createParticipant(opened.store, 'payment')
+    const ended = new HoldfastError('TRANSACTION_ENDED', undefined)
+    await opened.store.transaction((tx) =>
+      expect(p.run(tx, call('do'), () => Promise.reject(ended))).rejects.toBe(ended),
+    )
+    expect(await step(p, call('do'))).toMatchObject({ kind: 'repeated' })
+  })
+
   it('rejects a step whose compensation arrived first (null compensation)', async () => {
     const { store } = opened
     const p = createParticipant(store, 'default')

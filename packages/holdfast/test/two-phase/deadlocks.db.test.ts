@@ -2,9 +2,10 @@
 import { randomBytes } from 'node:crypto'
 import { holdfast, type OwnTransaction, silentLog } from 'holdfast'
 import { createTwoPhase } from 'holdfast/two-phase'
-import { expect, it, onTestFinished } from 'vitest'
+import { expect, it, onTestFinished, vi } from 'vitest'
 import { tcpProxy } from '#support/tcp-proxy'
 import { deferred } from '../../src/core/time/deferred.ts'
+import { WaitMonitor } from '../../src/two-phase/wait-monitor.ts'
 import { add, type Bank, balances, meeting, openBank } from './banks.ts'
 
 function connect(url: string) {
@@ -180,4 +181,21 @@ it("keeps the team's application_name in front of the label, and takes no snapsh
   ])
   expect(await named.eu.transaction(nameIn)).toBe('billing')
   expect(await named.us.transaction(nameIn)).toMatch(/^ada's-x+$/)
+})
+
+it('commits nothing of a victim whose callback returns before the cancellation is confirmed', async () => {
+  const eu = await openBank()
+  const us = await openBank()
+  // A real cycle cannot force this order, so the test takes the monitor's part.
+  const watch = vi.spyOn(WaitMonitor.prototype, 'watch')
+  onTestFinished(() => watch.mockRestore())
+  const transfer = createTwoPhase(eu.hf, { eu: eu.hf, us: us.hf }).transaction(
+    async (tx) => {
+      await add(tx.eu, -10)
+      void watch.mock.lastCall?.[0].failAsVictim(() => new Promise(() => {}))
+    },
+    { retry: { maxAttempts: 1 } },
+  )
+  await expect(transfer).rejects.toMatchObject({ code: 'DEADLOCK' })
+  expect(await balances(eu, us)).toEqual([100, 100])
 })
