@@ -326,7 +326,11 @@ class TwoPhaseAttempt implements WatchedAttempt {
       throw await this.#translateDecisionError(error)
     }
     // The log cannot show the outcome, because a decision is written only if a branch has prepared.
-    if (this.#databases.size === 0) throw error
+    if (this.#databases.size === 0) {
+      // These branches are empty, but still hold their connections.
+      await this.#rollBackBranches(branches)
+      throw error
+    }
     let decision: Decision
     try {
       decision = await this.#resolveDecision()

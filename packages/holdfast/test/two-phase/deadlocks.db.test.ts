@@ -4,6 +4,7 @@ import { holdfast, type OwnTransaction, silentLog } from 'holdfast'
 import { createTwoPhase } from 'holdfast/two-phase'
 import { expect, it, onTestFinished, vi } from 'vitest'
 import { tcpProxy } from '#support/tcp-proxy'
+import { failpoints } from '../../src/api/testing/index.ts'
 import { deferred } from '../../src/core/time/deferred.ts'
 import { WaitMonitor } from '../../src/two-phase/wait-monitor.ts'
 import { add, type Bank, balances, meeting, openBank } from './banks.ts'
@@ -198,4 +199,21 @@ it('commits nothing of a victim whose callback returns before the cancellation i
   )
   await expect(transfer).rejects.toMatchObject({ code: 'DEADLOCK' })
   expect(await balances(eu, us)).toEqual([100, 100])
+})
+
+it('does not retry a victim whose commit may have succeeded', async () => {
+  const eu = await openBank()
+  const us = await openBank()
+  const watch = vi.spyOn(WaitMonitor.prototype, 'watch')
+  onTestFinished(() => watch.mockRestore())
+  async function loseReply() {
+    await watch.mock.lastCall?.[0].failAsVictim(async () => {})
+    throw new Error('connection reset')
+  }
+  const deposit = createTwoPhase(eu.hf, { eu: eu.hf, us: us.hf }).transaction(async (tx) => {
+    await add(tx.eu, 10)
+    failpoints.arm('store.commit.after', loseReply, { times: 1 })
+  })
+  await expect(deposit).rejects.toMatchObject({ outcome: 'unknown' })
+  expect(await balances(eu)).toEqual([110])
 })
