@@ -256,9 +256,10 @@ begin
         returning sequence, published_at_ms,
           partition_no, has_random_id, topic, message_id, message_key, payload, headers
       ), logged as (
-        insert into "holdfast"."holdfast_queue_message" (log_offset, published_at_ms, appended_at_ms,
+        insert into "holdfast"."holdfast_queue_message" (log_offset, published_at_ms, appended_at_ms, expires_at_ms,
           partition_no, has_random_id, topic, message_id, message_key, payload, headers)
         select first_offset + row_number() over (order by sequence) - 1, published_at_ms, now_ms,
+          now_ms + substring(headers from '[{,] *"holdfast-retention": *"[0-9]+,([0-9]{1,18})"')::bigint,
           partition_no, has_random_id, topic, message_id, message_key, payload, headers
         from taken
         returning log_offset, partition_no, topic, octet_length(payload) as bytes
@@ -451,7 +452,9 @@ CREATE TABLE holdfast.holdfast_consumer (
     deployed_at_ms bigint,
     removed_at_offset bigint,
     takeovers integer DEFAULT 0 NOT NULL,
-    other_store_mark text
+    other_store_mark text,
+    rejected_at_ms bigint,
+    uses_broker smallint DEFAULT 0 NOT NULL
 );
 CREATE TABLE holdfast.holdfast_dead_letter (
     id text NOT NULL,
@@ -501,8 +504,8 @@ CREATE TABLE holdfast.holdfast_id_counter (
 )
 WITH (fillfactor='50');
 CREATE TABLE holdfast.holdfast_idempotency_record (
-    scope text NOT NULL,
-    id text NOT NULL,
+    scope text NOT NULL COLLATE pg_catalog."C",
+    id text NOT NULL COLLATE pg_catalog."C",
     phase text NOT NULL,
     epoch bigint NOT NULL,
     result text,
@@ -547,7 +550,8 @@ CREATE TABLE holdfast.holdfast_lease (
     epoch bigint NOT NULL,
     until_ms bigint NOT NULL,
     ttl_ms bigint DEFAULT 10000 NOT NULL,
-    heartbeat text
+    heartbeat text,
+    vacated_at_ms bigint
 )
 WITH (fillfactor='50');
 CREATE TABLE holdfast.holdfast_lock (
@@ -663,7 +667,8 @@ CREATE TABLE holdfast.holdfast_queue_message (
     message_id text NOT NULL,
     message_key text,
     payload text NOT NULL,
-    headers text
+    headers text,
+    expires_at_ms bigint
 );
 CREATE TABLE holdfast.holdfast_queue_pending (
     group_id bigint NOT NULL,
@@ -922,229 +927,229 @@ CREATE TABLE public.effect (
     detail text
 );
 INSERT INTO holdfast.holdfast_consumer VALUES
-	('orders', 'mail', 'mail', 0, NULL, NULL, 0, NULL),
-	('orders', 'billing', 'billing', 0, NULL, NULL, 0, NULL),
-	('tickets', 'kitchen', 'kitchen', 0, NULL, NULL, 0, NULL),
-	('replies', 'sagas', 'sagas', 0, NULL, NULL, 0, NULL);
+	('orders', 'mail', 'mail', 0, NULL, NULL, 0, NULL, NULL, 0),
+	('orders', 'billing', 'billing', 0, NULL, NULL, 0, NULL, NULL, 0),
+	('tickets', 'kitchen', 'kitchen', 0, NULL, NULL, 0, NULL, NULL, 0),
+	('replies', 'sagas', 'sagas', 0, NULL, NULL, 0, NULL, NULL, 0);
 INSERT INTO holdfast.holdfast_dead_letter VALUES
-	('aba8965a-dd9c-4ae0-8f3a-30e9190d2ac0', 'inbox/billing', 7, 1, 0, NULL, 0, 1798760600894, 1798760599377, 'dead', 'orders', 'dead', '{"type":"placed","data":{"key":"dead","name":"dead"}}', '{"holdfast-retention":"315360000000,"}', 'no such customer', '924c9702de', '{"group":"924c9702de","headline":"no such customer","name":"HoldfastError","message":"no such customer","code":"MESSAGE_INVALID","outcome":"not-applied"}');
+	('24456b3b-04e9-4b16-b1b4-e8b35cbe4fa0', 'inbox/billing', 7, 1, 0, NULL, 0, 1798762410073, 1798762407971, 'dead', 'orders', 'dead', '{"type":"placed","data":{"key":"dead","name":"dead"}}', '{"holdfast-retention":"315360000000,"}', 'no such customer', '924c9702de', '{"group":"924c9702de","headline":"no such customer","name":"HoldfastError","message":"no such customer","code":"MESSAGE_INVALID","outcome":"not-applied"}');
 INSERT INTO holdfast.holdfast_fence VALUES
-	('import', 1798760601511000, 'host:2749:8:cf01061e-3bbb/1');
+	('import', 1798762410940000, 'host:5145:8:bc98db4b-7dcd/1');
 INSERT INTO holdfast.holdfast_heartbeat VALUES
-	('09bfe52f-1360-4da3-a1b2-9bb724d2bed8', 1, 1798760608782, 10000),
-	('85df19c1-87e2-4e1e-8c6e-13018999d6fc', 4, 1798760609830, 10000),
-	('d013bfc5-00a9-4872-9fd7-33f5544ee30b', 4, 1798760611751, 10000);
+	('8481979e-20d1-4cbd-837a-b28b55e12d81', 1, 1798762417119, 10000),
+	('50e4f594-55ef-418a-967b-4f3a36922e2a', 4, 1798762418603, 10000),
+	('2d7af001-c969-46f7-a27b-210a6339e8e2', 4, 1798762421192, 10000);
 INSERT INTO holdfast.holdfast_history VALUES
-	(1798760580000, '', 4, 3, 2, 1364, NULL, NULL),
-	(1798760580000, 'inbox/billing/orders', 1, 1, 1, 1364, NULL, NULL),
-	(1798760580000, 'inbox/kitchen/tickets', 2, 0, 0, 0, NULL, NULL),
-	(1798760580000, 'inbox/mail/orders', 0, 0, 0, 1364, NULL, NULL),
-	(1798760580000, 'work/checkout', 1, 2, 1, 0, NULL, NULL);
+	(1798762380000, '', 4, 3, 2, 1930, NULL, NULL),
+	(1798762380000, 'inbox/billing/orders', 1, 1, 1, 1930, NULL, NULL),
+	(1798762380000, 'inbox/kitchen/tickets', 2, 0, 0, 0, NULL, NULL),
+	(1798762380000, 'inbox/mail/orders', 0, 0, 0, 1930, NULL, NULL),
+	(1798762380000, 'work/checkout', 1, 2, 1, 0, NULL, NULL);
 INSERT INTO holdfast.holdfast_id_counter VALUES
 	('ids', 1, 4096);
 INSERT INTO holdfast.holdfast_idempotency_record VALUES
-	('once', 'k', 'ada', 0, 'dCNOmK_nSY-12vHzasLXiswzlGT5UHA7jAGYkvmCuQs {"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', 1798760599347, 315360000000),
-	('inbox/kitchen', 'cancelled~17qgndtq1/cook:do', 'tickets', 1, NULL, 1798760600801, 604800000),
-	('inbox/kitchen', 'asking~2jr9uss79c/cook:do', 'tickets', 1, NULL, 1798760600801, 604800000),
-	('participant/messages', 'asking~2jr9uss79c', '', 0, NULL, 1798760600823, 315360000000),
-	('participant/messages', 'asking~2jr9uss79c', 'cook/do', 0, NULL, 1798760600823, 315360000000),
-	('participant/messages', 'cancelled~17qgndtq1', '', 0, NULL, 1798760600825, 315360000000),
-	('participant/messages', 'cancelled~17qgndtq1', 'cook/do', 0, NULL, 1798760600825, 315360000000),
-	('inbox/billing', 'handled', 'orders', 1, NULL, 1798760600838, 315360000000),
-	('inbox/billing', 'dead', 'orders', 1, NULL, 1798760600882, 315360000000);
+	('once', 'k', 'ada', 0, 'dCNOmK_nSY-12vHzasLXiswzlGT5UHA7jAGYkvmCuQs {"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', 1798762407928, 315360000000),
+	('inbox/billing', 'handled', 'orders', 1, NULL, 1798762410009, 315360000000),
+	('inbox/kitchen', 'asking~o40xn98mm/cook:do', 'tickets', 1, NULL, 1798762410030, 604800000),
+	('inbox/kitchen', 'cancelled~21rehi9oak/cook:do', 'tickets', 1, NULL, 1798762410035, 604800000),
+	('participant/messages', 'asking~o40xn98mm', '', 0, NULL, 1798762410043, 315360000000),
+	('participant/messages', 'asking~o40xn98mm', 'cook/do', 0, NULL, 1798762410043, 315360000000),
+	('inbox/billing', 'dead', 'orders', 1, NULL, 1798762410055, 315360000000),
+	('participant/messages', 'cancelled~21rehi9oak', '', 0, NULL, 1798762410057, 315360000000),
+	('participant/messages', 'cancelled~21rehi9oak', 'cook/do', 0, NULL, 1798762410057, 315360000000);
 INSERT INTO holdfast.holdfast_inbox_parked VALUES
-	('inbox/billing', 'orders', 1, 'key parked', 1798760600244001, 2, 1798760599706, 1798804036639, '1798760599380', 'parked', 'parked', '{"holdfast-retention":"315360000000,"}', '{"type":"placed","data":{"key":"parked","name":"parked"}}', '{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}', 0, 0, NULL),
-	('inbox/billing', 'orders', 1, 'key parked', 1798760600244002, 1, 1798760599706, 1798760600972, '1798760599388', 'behind', 'parked', '{"holdfast-retention":"315360000000,"}', '{"type":"placed","data":{"key":"parked","name":"behind"}}', NULL, 0, 0, NULL);
+	('inbox/billing', 'orders', 1, 'key parked', 1798762409317001, 2, 1798762408389, 1798841635651, '1798762407976', 'parked', 'parked', '{"holdfast-retention":"315360000000,"}', '{"type":"placed","data":{"key":"parked","name":"parked"}}', '{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}', 0, 0, NULL),
+	('inbox/billing', 'orders', 1, 'key parked', 1798762409317002, 1, 1798762408389, 1798762410153, '1798762407980', 'behind', 'parked', '{"holdfast-retention":"315360000000,"}', '{"type":"placed","data":{"key":"parked","name":"behind"}}', NULL, 0, 0, NULL);
 INSERT INTO holdfast.holdfast_inbox_session VALUES
-	('inbox/billing/orders', 1, 'host:2749:11:cf01061e-3bbb'),
-	('inbox/billing/orders', 2, 'host:2749:11:cf01061e-3bbb'),
-	('inbox/billing/orders', 0, 'host:2749:11:cf01061e-3bbb'),
-	('inbox/billing/orders', 3, 'host:2749:11:cf01061e-3bbb'),
-	('inbox/billing/orders', 6, 'host:2749:11:cf01061e-3bbb'),
-	('inbox/billing/orders', 4, 'host:2749:11:cf01061e-3bbb'),
-	('inbox/billing/orders', 7, 'host:2749:11:cf01061e-3bbb'),
-	('inbox/billing/orders', 5, 'host:2749:11:cf01061e-3bbb'),
-	('inbox/kitchen/tickets', 0, 'host:2749:12:cf01061e-3bbb'),
-	('inbox/kitchen/tickets', 1, 'host:2749:12:cf01061e-3bbb'),
-	('inbox/kitchen/tickets', 2, 'host:2749:12:cf01061e-3bbb'),
-	('inbox/kitchen/tickets', 3, 'host:2749:12:cf01061e-3bbb'),
-	('inbox/kitchen/tickets', 4, 'host:2749:12:cf01061e-3bbb'),
-	('inbox/kitchen/tickets', 5, 'host:2749:12:cf01061e-3bbb'),
-	('inbox/kitchen/tickets', 6, 'host:2749:12:cf01061e-3bbb'),
-	('inbox/kitchen/tickets', 7, 'host:2749:12:cf01061e-3bbb'),
-	('inbox/sagas/replies', 1, 'host:2749:13:cf01061e-3bbb'),
-	('inbox/sagas/replies', 2, 'host:2749:13:cf01061e-3bbb'),
-	('inbox/sagas/replies', 0, 'host:2749:13:cf01061e-3bbb'),
-	('inbox/sagas/replies', 3, 'host:2749:13:cf01061e-3bbb'),
-	('inbox/sagas/replies', 7, 'host:2749:13:cf01061e-3bbb'),
-	('inbox/sagas/replies', 5, 'host:2749:13:cf01061e-3bbb'),
-	('inbox/sagas/replies', 4, 'host:2749:13:cf01061e-3bbb'),
-	('inbox/sagas/replies', 6, 'host:2749:13:cf01061e-3bbb');
+	('inbox/billing/orders', 0, 'host:5145:11:bc98db4b-7dcd'),
+	('inbox/billing/orders', 7, 'host:5145:11:bc98db4b-7dcd'),
+	('inbox/billing/orders', 6, 'host:5145:11:bc98db4b-7dcd'),
+	('inbox/billing/orders', 1, 'host:5145:11:bc98db4b-7dcd'),
+	('inbox/billing/orders', 3, 'host:5145:11:bc98db4b-7dcd'),
+	('inbox/billing/orders', 4, 'host:5145:11:bc98db4b-7dcd'),
+	('inbox/billing/orders', 2, 'host:5145:11:bc98db4b-7dcd'),
+	('inbox/billing/orders', 5, 'host:5145:11:bc98db4b-7dcd'),
+	('inbox/sagas/replies', 5, 'host:5145:13:bc98db4b-7dcd'),
+	('inbox/sagas/replies', 6, 'host:5145:13:bc98db4b-7dcd'),
+	('inbox/sagas/replies', 0, 'host:5145:13:bc98db4b-7dcd'),
+	('inbox/kitchen/tickets', 0, 'host:5145:12:bc98db4b-7dcd'),
+	('inbox/sagas/replies', 2, 'host:5145:13:bc98db4b-7dcd'),
+	('inbox/sagas/replies', 3, 'host:5145:13:bc98db4b-7dcd'),
+	('inbox/sagas/replies', 4, 'host:5145:13:bc98db4b-7dcd'),
+	('inbox/sagas/replies', 7, 'host:5145:13:bc98db4b-7dcd'),
+	('inbox/sagas/replies', 1, 'host:5145:13:bc98db4b-7dcd'),
+	('inbox/kitchen/tickets', 1, 'host:5145:12:bc98db4b-7dcd'),
+	('inbox/kitchen/tickets', 2, 'host:5145:12:bc98db4b-7dcd'),
+	('inbox/kitchen/tickets', 3, 'host:5145:12:bc98db4b-7dcd'),
+	('inbox/kitchen/tickets', 4, 'host:5145:12:bc98db4b-7dcd'),
+	('inbox/kitchen/tickets', 6, 'host:5145:12:bc98db4b-7dcd'),
+	('inbox/kitchen/tickets', 7, 'host:5145:12:bc98db4b-7dcd'),
+	('inbox/kitchen/tickets', 5, 'host:5145:12:bc98db4b-7dcd');
 INSERT INTO holdfast.holdfast_lease VALUES
-	('drained', 'inbox/mail/orders', 'drain', 1, 1798760599160, 600000, NULL),
-	('drained', 'outbox/default', 'drain', 1, 1798760599160, 600000, NULL),
-	('inbox/mail/orders', '0', 'host:2749:2:cf01061e-3bbb', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '2', 'host:2749:2:cf01061e-3bbb', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '1', 'host:2749:2:cf01061e-3bbb', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '5', 'host:2749:2:cf01061e-3bbb', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '6', 'host:2749:2:cf01061e-3bbb', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '3', 'host:2749:2:cf01061e-3bbb', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '4', 'host:2749:2:cf01061e-3bbb', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '7', 'host:2749:2:cf01061e-3bbb', 1, 0, 10000, NULL),
-	('outbox/default/members', 'host:2749:10:cf01061e-3bbb', 'host:2749:10:cf01061e-3bbb', 1, 1798760611678, 10000, NULL),
-	('work-runners/members', 'host:2749:9:cf01061e-3bbb', 'host:2749:9:cf01061e-3bbb', 1, 1798760611751, 10000, 'd013bfc5-00a9-4872-9fd7-33f5544ee30b'),
-	('outbox/default', 'mover', 'host:2749:10:cf01061e-3bbb', 1, 1798760611856, 10000, NULL),
-	('inbox/sagas/replies/members', 'host:2749:13:cf01061e-3bbb', 'host:2749:13:cf01061e-3bbb', 1, 1798760611871, 10000, NULL),
-	('inbox/billing/orders', '0', 'host:2749:11:cf01061e-3bbb', 2, 1798760611945, 10000, NULL),
-	('inbox/billing/orders', '1', 'host:2749:11:cf01061e-3bbb', 2, 1798760611945, 10000, NULL),
-	('inbox/billing/orders', '2', 'host:2749:11:cf01061e-3bbb', 2, 1798760611945, 10000, NULL),
-	('inbox/billing/orders', '3', 'host:2749:11:cf01061e-3bbb', 2, 1798760611945, 10000, NULL),
-	('inbox/billing/orders', '4', 'host:2749:11:cf01061e-3bbb', 2, 1798760611945, 10000, NULL),
-	('inbox/billing/orders', '5', 'host:2749:11:cf01061e-3bbb', 2, 1798760611945, 10000, NULL),
-	('inbox/billing/orders', '6', 'host:2749:11:cf01061e-3bbb', 2, 1798760611945, 10000, NULL),
-	('inbox/billing/orders', '7', 'host:2749:11:cf01061e-3bbb', 2, 1798760611945, 10000, NULL),
-	('inbox/kitchen/tickets', '0', 'host:2749:12:cf01061e-3bbb', 2, 1798760611959, 10000, NULL),
-	('inbox/kitchen/tickets', '1', 'host:2749:12:cf01061e-3bbb', 2, 1798760611959, 10000, NULL),
-	('inbox/kitchen/tickets', '2', 'host:2749:12:cf01061e-3bbb', 2, 1798760611960, 10000, NULL),
-	('inbox/kitchen/tickets', '3', 'host:2749:12:cf01061e-3bbb', 2, 1798760611960, 10000, NULL),
-	('inbox/kitchen/tickets', '4', 'host:2749:12:cf01061e-3bbb', 2, 1798760611960, 10000, NULL),
-	('inbox/kitchen/tickets', '5', 'host:2749:12:cf01061e-3bbb', 2, 1798760611960, 10000, NULL),
-	('inbox/kitchen/tickets', '6', 'host:2749:12:cf01061e-3bbb', 2, 1798760611960, 10000, NULL),
-	('inbox/kitchen/tickets', '7', 'host:2749:12:cf01061e-3bbb', 2, 1798760611960, 10000, NULL),
-	('inbox/sagas/replies', '0', 'host:2749:13:cf01061e-3bbb', 2, 1798760612051, 10000, NULL),
-	('inbox/sagas/replies', '1', 'host:2749:13:cf01061e-3bbb', 2, 1798760612051, 10000, NULL),
-	('inbox/sagas/replies', '2', 'host:2749:13:cf01061e-3bbb', 2, 1798760612051, 10000, NULL),
-	('inbox/sagas/replies', '3', 'host:2749:13:cf01061e-3bbb', 2, 1798760612051, 10000, NULL),
-	('inbox/sagas/replies', '4', 'host:2749:13:cf01061e-3bbb', 2, 1798760612051, 10000, NULL),
-	('inbox/sagas/replies', '5', 'host:2749:13:cf01061e-3bbb', 2, 1798760612051, 10000, NULL),
-	('inbox/sagas/replies', '6', 'host:2749:13:cf01061e-3bbb', 2, 1798760612051, 10000, NULL),
-	('inbox/sagas/replies', '7', 'host:2749:13:cf01061e-3bbb', 2, 1798760612051, 10000, NULL),
-	('drained', 'inbox/billing/orders', 'drain', 1, 1798760601077, 600000, NULL),
-	('drained', 'inbox/kitchen/tickets', 'drain', 1, 1798760601078, 600000, NULL),
-	('drained', 'inbox/sagas/replies', 'drain', 1, 1798760601078, 600000, NULL),
-	('drained', 'schedule/report', 'drain', 1, 1798760601078, 600000, NULL),
-	('drained', 'work/checkout', 'drain', 1, 1798760601078, 600000, NULL),
-	('drained', 'work/child', 'drain', 1, 1798760601078, 600000, NULL),
-	('drained', 'work/index', 'drain', 1, 1798760601078, 600000, NULL),
-	('drained', 'work/report', 'drain', 1, 1798760601078, 600000, NULL),
-	('inbox/billing/orders/members', 'host:2749:11:cf01061e-3bbb', 'host:2749:11:cf01061e-3bbb', 1, 1798760611833, 10000, NULL),
-	('inbox/kitchen/tickets/members', 'host:2749:12:cf01061e-3bbb', 'host:2749:12:cf01061e-3bbb', 1, 1798760611857, 10000, NULL);
+	('drained', 'inbox/mail/orders', 'drain', 1, 1798762407803, 600000, NULL, NULL),
+	('drained', 'outbox/default', 'drain', 1, 1798762407803, 600000, NULL, NULL),
+	('inbox/mail/orders', '0', 'host:5145:2:bc98db4b-7dcd', 1, 0, 10000, NULL, 1798762407846),
+	('inbox/mail/orders', '2', 'host:5145:2:bc98db4b-7dcd', 1, 0, 10000, NULL, 1798762407847),
+	('inbox/mail/orders', '1', 'host:5145:2:bc98db4b-7dcd', 1, 0, 10000, NULL, 1798762407859),
+	('inbox/mail/orders', '3', 'host:5145:2:bc98db4b-7dcd', 1, 0, 10000, NULL, 1798762407862),
+	('inbox/mail/orders', '6', 'host:5145:2:bc98db4b-7dcd', 1, 0, 10000, NULL, 1798762407875),
+	('inbox/mail/orders', '4', 'host:5145:2:bc98db4b-7dcd', 1, 0, 10000, NULL, 1798762407877),
+	('inbox/mail/orders', '5', 'host:5145:2:bc98db4b-7dcd', 1, 0, 10000, NULL, 1798762407879),
+	('inbox/mail/orders', '7', 'host:5145:2:bc98db4b-7dcd', 1, 0, 10000, NULL, 1798762407888),
+	('inbox/sagas/replies/members', 'host:5145:13:bc98db4b-7dcd', 'host:5145:13:bc98db4b-7dcd', 1, 1798762421350, 10000, NULL, NULL),
+	('inbox/billing/orders', '0', 'host:5145:11:bc98db4b-7dcd', 2, 1798762421255, 10000, NULL, 1798762410468),
+	('inbox/billing/orders', '1', 'host:5145:11:bc98db4b-7dcd', 2, 1798762421255, 10000, NULL, 1798762410453),
+	('inbox/billing/orders', '2', 'host:5145:11:bc98db4b-7dcd', 2, 1798762421255, 10000, NULL, 1798762410462),
+	('inbox/billing/orders', '3', 'host:5145:11:bc98db4b-7dcd', 2, 1798762421255, 10000, NULL, 1798762410463),
+	('inbox/billing/orders', '4', 'host:5145:11:bc98db4b-7dcd', 2, 1798762421255, 10000, NULL, 1798762410457),
+	('inbox/billing/orders', '5', 'host:5145:11:bc98db4b-7dcd', 2, 1798762421255, 10000, NULL, 1798762410483),
+	('inbox/billing/orders', '6', 'host:5145:11:bc98db4b-7dcd', 2, 1798762421255, 10000, NULL, 1798762410458),
+	('inbox/billing/orders', '7', 'host:5145:11:bc98db4b-7dcd', 2, 1798762421255, 10000, NULL, 1798762410460),
+	('inbox/billing/orders/members', 'host:5145:11:bc98db4b-7dcd', 'host:5145:11:bc98db4b-7dcd', 1, 1798762421148, 10000, NULL, NULL),
+	('drained', 'inbox/billing/orders', 'drain', 1, 1798762410331, 600000, NULL, NULL),
+	('drained', 'inbox/kitchen/tickets', 'drain', 1, 1798762410331, 600000, NULL, NULL),
+	('drained', 'inbox/sagas/replies', 'drain', 1, 1798762410331, 600000, NULL, NULL),
+	('drained', 'schedule/report', 'drain', 1, 1798762410331, 600000, NULL, NULL),
+	('drained', 'work/checkout', 'drain', 1, 1798762410331, 600000, NULL, NULL),
+	('drained', 'work/child', 'drain', 1, 1798762410331, 600000, NULL, NULL),
+	('drained', 'work/index', 'drain', 1, 1798762410331, 600000, NULL, NULL),
+	('drained', 'work/report', 'drain', 1, 1798762410331, 600000, NULL, NULL),
+	('inbox/kitchen/tickets', '0', 'host:5145:12:bc98db4b-7dcd', 2, 1798762421476, 10000, NULL, 1798762410466),
+	('inbox/kitchen/tickets', '1', 'host:5145:12:bc98db4b-7dcd', 2, 1798762421476, 10000, NULL, 1798762410474),
+	('inbox/kitchen/tickets', '2', 'host:5145:12:bc98db4b-7dcd', 2, 1798762421476, 10000, NULL, 1798762410478),
+	('inbox/kitchen/tickets', '3', 'host:5145:12:bc98db4b-7dcd', 2, 1798762421476, 10000, NULL, 1798762410480),
+	('inbox/kitchen/tickets', '4', 'host:5145:12:bc98db4b-7dcd', 2, 1798762421476, 10000, NULL, 1798762410506),
+	('inbox/kitchen/tickets', '5', 'host:5145:12:bc98db4b-7dcd', 2, 1798762421476, 10000, NULL, 1798762410486),
+	('inbox/kitchen/tickets', '6', 'host:5145:12:bc98db4b-7dcd', 2, 1798762421476, 10000, NULL, 1798762410488),
+	('inbox/kitchen/tickets', '7', 'host:5145:12:bc98db4b-7dcd', 2, 1798762421476, 10000, NULL, 1798762410500),
+	('inbox/sagas/replies', '0', 'host:5145:13:bc98db4b-7dcd', 2, 1798762421488, 10000, NULL, 1798762410543),
+	('inbox/sagas/replies', '1', 'host:5145:13:bc98db4b-7dcd', 2, 1798762421488, 10000, NULL, 1798762410507),
+	('inbox/sagas/replies', '2', 'host:5145:13:bc98db4b-7dcd', 2, 1798762421488, 10000, NULL, 1798762410508),
+	('inbox/sagas/replies', '3', 'host:5145:13:bc98db4b-7dcd', 2, 1798762421488, 10000, NULL, 1798762410519),
+	('inbox/sagas/replies', '4', 'host:5145:13:bc98db4b-7dcd', 2, 1798762421488, 10000, NULL, 1798762410519),
+	('inbox/sagas/replies', '5', 'host:5145:13:bc98db4b-7dcd', 2, 1798762421488, 10000, NULL, 1798762410524),
+	('inbox/sagas/replies', '6', 'host:5145:13:bc98db4b-7dcd', 2, 1798762421488, 10000, NULL, 1798762410524),
+	('inbox/sagas/replies', '7', 'host:5145:13:bc98db4b-7dcd', 2, 1798762421488, 10000, NULL, 1798762410530),
+	('work-runners/members', 'host:5145:9:bc98db4b-7dcd', 'host:5145:9:bc98db4b-7dcd', 1, 1798762421155, 10000, '2d7af001-c969-46f7-a27b-210a6339e8e2', NULL),
+	('outbox/default/members', 'host:5145:10:bc98db4b-7dcd', 'host:5145:10:bc98db4b-7dcd', 1, 1798762421106, 10000, NULL, NULL),
+	('outbox/default', 'mover', 'host:5145:10:bc98db4b-7dcd', 1, 1798762421186, 10000, NULL, NULL),
+	('inbox/kitchen/tickets/members', 'host:5145:12:bc98db4b-7dcd', 'host:5145:12:bc98db4b-7dcd', 1, 1798762421263, 10000, NULL, NULL);
 INSERT INTO holdfast.holdfast_lock VALUES
-	('import', 1798760601511000, '[{"mode": "exclusive", "ageMs": 0, "limit": 1, "behind": 0, "holder": "host:2749:8:cf01061e-3bbb/1", "leftMs": 5000}]', 1798760601511, 499656);
+	('import', 1798762410940000, '[{"mode": "exclusive", "ageMs": 0, "limit": 1, "behind": 0, "holder": "host:5145:8:bc98db4b-7dcd/1", "leftMs": 5000}]', 1798762410940, 499657);
 INSERT INTO holdfast.holdfast_outbox VALUES
-	('replica', 6, 0, 7, 1798760602445, NULL, '1d0281fa-3c2b-4065-8791-135d6293cb01', 'replica.default', 'EtB9RYRIHuKtWhbV', '{"v":1,"kind":"change","from":"berlin","at":"01a2ce7c9b28-0000-berlin","collection":"cart","key":"ada","state":{"context":[["berlin~eilnz3eq",1798760602409001]],"alive":[["berlin~eilnz3eq",1798760602409001,{"at":"01a2ce7c9b28-0000-berlin","value":"soup"}]]}}', NULL),
-	('default', 9, 1, 8, 1798760602446, NULL, '97d747b8-492e-464b-943f-cad527732469', 'orders', 'parked', '{"type":"placed","data":{"key":"parked","name":"unsent"}}', '{"holdfast-retention":"315360000000,"}');
+	('replica', 6, 0, 7, 1798762411977, NULL, 'c93d5728-9866-41c7-90fe-5e98bf29dbf4', 'replica.default', 'EtB9RYRIHuKtWhbV', '{"v":1,"kind":"change","from":"berlin","at":"01a2ce983792-0000-berlin","collection":"cart","key":"ada","state":{"context":[["berlin~WxQjFjg3",1798762411920001]],"alive":[["berlin~WxQjFjg3",1798762411920001,{"at":"01a2ce983792-0000-berlin","value":"soup"}]]}}', NULL),
+	('default', 9, 1, 8, 1798762411977, NULL, 'd1fc3ff9-e383-41b0-bba7-edcd5e68d0d1', 'orders', 'parked', '{"type":"placed","data":{"key":"parked","name":"unsent"}}', '{"holdfast-retention":"315360000000,"}');
 INSERT INTO holdfast.holdfast_outbox_floor VALUES
-	('default', 2, '1798760598.09336 base/5/16461', '{6,6,6,6,6,6,6,6,6,6,6,6,6,6,6,6}', 6, 6, '{}');
+	('default', 3, '1798762405.80995 base/5/16461', '{6,6,6,6,6,6,6,6,6,6,6,6,6,6,6,6}', 6, 6, '{}');
 INSERT INTO holdfast.holdfast_outbox_later VALUES
-	(1, 'default', 13, 1798846999402, 1798760599403, 'delayed', 'orders', 'delayed', '{"type":"placed","data":{"key":"delayed","name":"delayed"}}', '{"holdfast-retention":"315360000000,"}');
+	(1, 'default', 13, 1798848807983, 1798762407983, 'delayed', 'orders', 'delayed', '{"type":"placed","data":{"key":"delayed","name":"delayed"}}', '{"holdfast-retention":"315360000000,"}');
 INSERT INTO holdfast.holdfast_queue_group VALUES
-	(78190039027542, 'orders', 'mail', 8, NULL),
-	(89294598047838, 'tickets', 'kitchen', 8, NULL),
-	(80062496892677, 'orders', 'billing', 8, NULL),
-	(35103966183124, 'replies', 'sagas', 8, NULL);
+	(126687674908800, 'orders', 'mail', 8, NULL),
+	(117833667875250, 'orders', 'billing', 8, NULL),
+	(106355939900665, 'tickets', 'kitchen', 8, NULL),
+	(30528955176679, 'replies', 'sagas', 8, NULL);
 INSERT INTO holdfast.holdfast_queue_head VALUES
 	(1, 6, NULL);
 INSERT INTO holdfast.holdfast_queue_message VALUES
-	(0, 1798760599373, 1798760599706, 13, 0, 'orders', 'handled', 'handled', '{"type":"placed","data":{"key":"handled","name":"handled"}}', '{"holdfast-retention":"315360000000,"}'),
-	(1, 1798760599377, 1798760599706, 7, 0, 'orders', 'dead', 'dead', '{"type":"placed","data":{"key":"dead","name":"dead"}}', '{"holdfast-retention":"315360000000,"}'),
-	(2, 1798760599380, 1798760599706, 9, 0, 'orders', 'parked', 'parked', '{"type":"placed","data":{"key":"parked","name":"parked"}}', '{"holdfast-retention":"315360000000,"}'),
-	(3, 1798760599388, 1798760599706, 9, 0, 'orders', 'behind', 'parked', '{"type":"placed","data":{"key":"parked","name":"behind"}}', '{"holdfast-retention":"315360000000,"}'),
-	(4, 1798760600500, 1798760600620, 11, 0, 'tickets', 'asking~2jr9uss79c/cook:do', 'asking', '{"type":"create","data":"asking"}', '{"holdfast-reply-topic":"replies","holdfast-saga":"asking~2jr9uss79c","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}'),
-	(5, 1798760600569, 1798760600620, 15, 0, 'tickets', 'cancelled~17qgndtq1/cook:do', 'cancelled', '{"type":"create","data":"cancelled"}', '{"holdfast-reply-topic":"replies","holdfast-saga":"cancelled~17qgndtq1","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
+	(0, 1798762407965, 1798762408389, 13, 0, 'orders', 'handled', 'handled', '{"type":"placed","data":{"key":"handled","name":"handled"}}', '{"holdfast-retention":"315360000000,"}', NULL),
+	(1, 1798762407971, 1798762408389, 7, 0, 'orders', 'dead', 'dead', '{"type":"placed","data":{"key":"dead","name":"dead"}}', '{"holdfast-retention":"315360000000,"}', NULL),
+	(2, 1798762407976, 1798762408389, 9, 0, 'orders', 'parked', 'parked', '{"type":"placed","data":{"key":"parked","name":"parked"}}', '{"holdfast-retention":"315360000000,"}', NULL),
+	(3, 1798762407980, 1798762408389, 9, 0, 'orders', 'behind', 'parked', '{"type":"placed","data":{"key":"parked","name":"behind"}}', '{"holdfast-retention":"315360000000,"}', NULL),
+	(4, 1798762409378, 1798762409638, 11, 0, 'tickets', 'asking~o40xn98mm/cook:do', 'asking', '{"type":"create","data":"asking"}', '{"holdfast-reply-topic":"replies","holdfast-saga":"asking~o40xn98mm","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}', NULL),
+	(5, 1798762409516, 1798762409638, 15, 0, 'tickets', 'cancelled~21rehi9oak/cook:do', 'cancelled', '{"type":"create","data":"cancelled"}', '{"holdfast-reply-topic":"replies","holdfast-saga":"cancelled~21rehi9oak","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}', NULL);
 INSERT INTO holdfast.holdfast_queue_pending VALUES
-	(78190039027542, 0, 1798760599706, 5),
-	(78190039027542, 1, 1798760599706, 7),
-	(78190039027542, 2, 1798760599706, 1),
-	(78190039027542, 3, 1798760599706, 1);
+	(126687674908800, 0, 1798762408389, 5),
+	(126687674908800, 1, 1798762408389, 7),
+	(126687674908800, 2, 1798762408389, 1),
+	(126687674908800, 3, 1798762408389, 1);
 INSERT INTO holdfast.holdfast_queue_topic VALUES
 	('orders', 0, 0),
 	('tickets', 0, 0),
 	('replies', 0, 0);
 INSERT INTO holdfast.holdfast_replica_change VALUES
-	(301, 1, 404507373582);
+	(301, 1, 804820144571);
 INSERT INTO holdfast.holdfast_replica_member VALUES
 	('berlin', 1, '{"set":"default","members":["berlin","paris"]}', NULL, NULL, 0, NULL, NULL, NULL, NULL);
 INSERT INTO holdfast.holdfast_replica_record VALUES
-	('cart', 'ada', '[["berlin~eilnz3eq",1798760602409001]]', '[["berlin~eilnz3eq",1798760602409001,{"at":"01a2ce7c9b28-0000-berlin","value":"soup"}]]', 0, 20686664205384, 155435646889998, 1798760602413, 0);
+	('cart', 'ada', '[["berlin~WxQjFjg3",1798762411920001]]', '[["berlin~WxQjFjg3",1798762411920001,{"at":"01a2ce983792-0000-berlin","value":"soup"}]]', 0, 20686664205384, 61277959672251, 1798762411931, 0);
 INSERT INTO holdfast.holdfast_schema VALUES
-	(1, 1, 1, '008b5fe3c0524bfbac4a49718a8c3e25');
+	(1, 1, 1, '69e2758913e24c8b99a312a3d1aa6acc');
 INSERT INTO holdfast.holdfast_two_phase VALUES
-	('0206467d914aa453c807bdac', '6ac510a926dd4b5f', 'commit', '{"bank":"7725617933841288038/5"}', 'b0d5f477-b173-4871-ad50-d27e4b7970bd', 1798760601304, 1798760601328, 1798760601378, NULL, 963, 315360000000),
-	('70f34f49af9d6694302215c2', '6ac510a926dd4b5f', 'commit', '{"bank":"7725617933841288038/5"}', 'b0d5f477-b173-4871-ad50-d27e4b7970bd', 1798760601460, 1798760601469, NULL, NULL, 967, 315360000000);
+	('acbb43db87f6c1ca86cd0de4', '6a1c2c8f86e39cac', 'commit', '{"bank":"7725625696007533976/5"}', 'eb8e61b7-03e6-4073-b5d9-52b3bc20633d', 1798762410686, 1798762410712, 1798762410806, NULL, 961, 315360000000),
+	('917740d994b65285091a2f04', '6a1c2c8f86e39cac', 'commit', '{"bank":"7725625696007533976/5"}', 'eb8e61b7-03e6-4073-b5d9-52b3bc20633d', 1798762410880, 1798762410896, NULL, NULL, 965, 315360000000);
 INSERT INTO holdfast.holdfast_two_phase_log VALUES
-	('default', '6ac510a926dd4b5f', '{"shop":"7725617933841288038/5 18093358 7725617933841288038/5 18093358","bank":"7725617933841288038/5 18093358 7725617933841288038/5 18093358"}', 0);
+	('default', '6a1c2c8f86e39cac', '{"shop":"7725625696007533976/5 25809952 7725625696007533976/5 25809952","bank":"7725625696007533976/5 25809952 7725625696007533976/5 25809952"}', 0);
 INSERT INTO holdfast.holdfast_two_phase_receipt VALUES
-	('6ac510a926dd4b5f', 'bank', 1798760601304, '0206467d914aa453c807bdac');
+	('6a1c2c8f86e39cac', 'bank', 1798762410686, 'acbb43db87f6c1ca86cd0de4');
 INSERT INTO holdfast.holdfast_work VALUES
-	(26972916033261, 1798760599475, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'delayed', 'checkout', 'saga', NULL, NULL, NULL, 'JZxj9vS9O1HIWokS', '"delayed"', NULL, NULL, NULL, 1, 0, 0, 0, 0, 0, 0, 0, NULL, NULL, NULL, 1798846999475, NULL, NULL, 0, NULL, NULL, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(119498397668616, 1798760599488, NULL, NULL, NULL, NULL, NULL, 0, 0, 0, '20503cb2-34b5-45a5-be70-2003f3819245', 'index', 'saga', NULL, NULL, 'page', 'hBSe1SrjMv-5LVbU', '"last"', NULL, NULL, 'debounce', 1, 0, 0, 0, 0, 0, 0, 0, NULL, NULL, NULL, 1798846999500, NULL, NULL, 0, NULL, NULL, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(37191474076387, 1798760599443, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'signalled', 'checkout', 'saga', NULL, NULL, NULL, 'MVHkhBTzvk0oRRp5', '"signalled"', NULL, NULL, NULL, 1, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798760600423, 1798760600108, 1, 'host:2749:3:cf01061e-3bbb', NULL, NULL, 'forward', 'signal', '[{"for":"signal","name":"approved"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(226372190922280, 1798760599436, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'waiting', 'checkout', 'saga', NULL, NULL, NULL, 'Wem_IMAoB8PLYXod', '"waiting"', NULL, NULL, NULL, 1, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798760600442, 1798760600108, 1, 'host:2749:3:cf01061e-3bbb', NULL, NULL, 'forward', 'signal', '[{"for":"signal","name":"approved"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(110208181040735, 1798760599424, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'sleeping', 'checkout', 'saga', NULL, NULL, NULL, 'vtU38ODCjkEJXXvN', '"sleeping"', NULL, NULL, NULL, 1, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798847000415, 1798760600442, 1798760600108, 1, 'host:2749:3:cf01061e-3bbb', NULL, NULL, 'forward', 'timer', '[{"for":"timer","name":"wait"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(3677458019856, 1798760599432, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'parent', 'checkout', 'saga', NULL, NULL, NULL, 'Z9cwxzeiDFobfrmb', '"parent"', NULL, NULL, NULL, 1, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798760600491, 1798760600108, 1, 'host:2749:3:cf01061e-3bbb', NULL, NULL, 'forward', 'child', '[{"for":"child","name":"parent/child"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(258858287380416, 1798760599453, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'asking', 'checkout', 'saga', NULL, NULL, NULL, 'NSsBwZpdteKzNkN8', '"asking"', NULL, NULL, NULL, 1, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798760600491, 1798760600107, 1, 'host:2749:3:cf01061e-3bbb', NULL, NULL, 'forward', 'reply', '[{"for":"reply","name":"cook"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(213464266620620, 1798760600456, NULL, 3677458019856, NULL, 315360000000, NULL, 0, 0, 0, 'parent/child', 'child', 'saga', 'parent', NULL, NULL, 'K-iMpCQsduglOsYk', 'null', NULL, NULL, NULL, 1, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798847000509, 1798760600516, 1798760600495, 1, 'host:2749:3:cf01061e-3bbb', NULL, NULL, 'forward', 'timer', '[{"for":"timer","name":"wait"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(3427262131897, 1798760599456, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'cancelled', 'checkout', 'saga', NULL, NULL, NULL, 'Mv01wqzc6cDmFihD', '"cancelled"', NULL, NULL, NULL, 1, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798760600563, 1798760600108, 1, 'host:2749:3:cf01061e-3bbb', NULL, NULL, 'forward', 'reply', '[{"for":"reply","name":"cook"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(78908623781740, 1798760599458, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'retrying', 'checkout', 'saga', NULL, NULL, NULL, 'h9hbsnjpM2VrNDb-', '"retrying"', NULL, NULL, NULL, 1, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798817376649, 1798760600589, 1798760600108, 1, 'host:2749:3:cf01061e-3bbb', NULL, NULL, 'forward', 'retry', '[{"for":"retry","name":"charge"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(279711892149538, 1798760599412, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'completed', 'checkout', 'saga', NULL, NULL, NULL, 'jKfSbg1zaAx6lvfY', '"completed"', NULL, NULL, NULL, 1, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, 1798760600108, 1, 'host:2749:3:cf01061e-3bbb', NULL, 1798760600743, 'completed', NULL, NULL, '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(109322033900489, 1798760599470, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'compensating', 'checkout', 'saga', NULL, NULL, NULL, 'vrutQc-XKEoNYDf3', '"compensating"', NULL, NULL, NULL, 1, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798805011685, 1798760600775, 1798760600108, 1, 'host:2749:3:cf01061e-3bbb', NULL, NULL, 'compensating', 'retry', '[{"for":"retry","name":"reserve"}]', NULL, '{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}', NULL, DEFAULT, DEFAULT, DEFAULT),
-	(138531281634357, 1798760599473, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'stuck', 'checkout', 'saga', NULL, NULL, NULL, '8GKjV9dYpOPYHu5z', '"stuck"', NULL, NULL, NULL, 1, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, 1798760600108, 1, 'host:2749:3:cf01061e-3bbb', NULL, NULL, 'stuck', NULL, NULL, NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","position":"0","phase":"compensate"}', 'ad87ef1434', DEFAULT, DEFAULT, DEFAULT),
-	(224578374419767, 1798760602364, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'crashed', 'checkout', 'saga', NULL, NULL, NULL, 'oWISMgFX5keyYUOa', '"crashed"', NULL, NULL, NULL, 1, 0, 0, 1, 1, 0, 0, 0, NULL, NULL, NULL, 1798760602364, NULL, 1798760602364, 1, 'host:2749:9:cf01061e-3bbb', 1, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(20893200927294, 1798760602426, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'new', 'checkout', 'saga', NULL, NULL, NULL, 'CDgtwqxAhKDGwSZg', '"new"', NULL, NULL, NULL, 1, 0, 0, 1, 1, 0, 0, 0, NULL, NULL, NULL, 1798760602426, NULL, 1798760602426, 1, 'host:2749:9:cf01061e-3bbb', 1, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT);
+	(48926945316823, 1798762408104, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'delayed', 'checkout', 'saga', NULL, NULL, NULL, 'JZxj9vS9O1HIWokS', '"delayed"', NULL, NULL, NULL, 1, 0, 0, 0, 0, 0, 0, 0, NULL, NULL, NULL, 1798848808104, NULL, NULL, 0, NULL, NULL, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(143989100512125, 1798762408130, NULL, NULL, NULL, NULL, NULL, 0, 0, 0, '9f7fbea9-57ae-4cdc-b6c7-c8a8848e911d', 'index', 'saga', NULL, NULL, 'page', 'hBSe1SrjMv-5LVbU', '"last"', NULL, NULL, 'debounce', 1, 0, 0, 0, 0, 0, 0, 0, NULL, NULL, NULL, 1798848808141, NULL, NULL, 0, NULL, NULL, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(235732720907923, 1798762408037, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'waiting', 'checkout', 'saga', NULL, NULL, NULL, 'Wem_IMAoB8PLYXod', '"waiting"', NULL, NULL, NULL, 1, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798762409240, 1798762408698, 1, 'host:5145:3:bc98db4b-7dcd', NULL, NULL, 'forward', 'signal', '[{"for":"signal","name":"approved"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(71392748770197, 1798762408044, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'signalled', 'checkout', 'saga', NULL, NULL, NULL, 'MVHkhBTzvk0oRRp5', '"signalled"', NULL, NULL, NULL, 1, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798762409295, 1798762408698, 1, 'host:5145:3:bc98db4b-7dcd', NULL, NULL, 'forward', 'signal', '[{"for":"signal","name":"approved"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(68022128881390, 1798762408052, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'asking', 'checkout', 'saga', NULL, NULL, NULL, 'NSsBwZpdteKzNkN8', '"asking"', NULL, NULL, NULL, 1, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798762409296, 1798762408697, 1, 'host:5145:3:bc98db4b-7dcd', NULL, NULL, 'forward', 'reply', '[{"for":"reply","name":"cook"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(208824642053317, 1798762408021, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'sleeping', 'checkout', 'saga', NULL, NULL, NULL, 'vtU38ODCjkEJXXvN', '"sleeping"', NULL, NULL, NULL, 1, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798848809271, 1798762409296, 1798762408698, 1, 'host:5145:3:bc98db4b-7dcd', NULL, NULL, 'forward', 'timer', '[{"for":"timer","name":"wait"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(158972688733106, 1798762408031, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'parent', 'checkout', 'saga', NULL, NULL, NULL, 'Z9cwxzeiDFobfrmb', '"parent"', NULL, NULL, NULL, 1, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798762409485, 1798762408697, 1, 'host:5145:3:bc98db4b-7dcd', NULL, NULL, 'forward', 'child', '[{"for":"child","name":"parent/child"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(97499928321218, 1798762407990, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'completed', 'checkout', 'saga', NULL, NULL, NULL, 'jKfSbg1zaAx6lvfY', '"completed"', NULL, NULL, NULL, 1, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, 1798762408697, 1, 'host:5145:3:bc98db4b-7dcd', NULL, 1798762409490, 'completed', NULL, NULL, '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(146619222886737, 1798762408064, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'retrying', 'checkout', 'saga', NULL, NULL, NULL, 'h9hbsnjpM2VrNDb-', '"retrying"', NULL, NULL, NULL, 1, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798826410476, 1798762409485, 1798762408697, 1, 'host:5145:3:bc98db4b-7dcd', NULL, NULL, 'forward', 'retry', '[{"for":"retry","name":"charge"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(208088389237052, 1798762408058, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'cancelled', 'checkout', 'saga', NULL, NULL, NULL, 'Mv01wqzc6cDmFihD', '"cancelled"', NULL, NULL, NULL, 1, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798762409485, 1798762408697, 1, 'host:5145:3:bc98db4b-7dcd', NULL, NULL, 'forward', 'reply', '[{"for":"reply","name":"cook"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(75399737449102, 1798762409332, NULL, 158972688733106, NULL, 315360000000, NULL, 0, 0, 0, 'parent/child', 'child', 'saga', 'parent', NULL, NULL, 'K-iMpCQsduglOsYk', 'null', NULL, NULL, NULL, 1, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798848809611, 1798762409613, 1798762409580, 1, 'host:5145:3:bc98db4b-7dcd', NULL, NULL, 'forward', 'timer', '[{"for":"timer","name":"wait"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(101982444201858, 1798762408097, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'stuck', 'checkout', 'saga', NULL, NULL, NULL, '8GKjV9dYpOPYHu5z', '"stuck"', NULL, NULL, NULL, 1, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, 1798762408698, 1, 'host:5145:3:bc98db4b-7dcd', NULL, NULL, 'stuck', NULL, NULL, NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","position":"0","phase":"compensate"}', 'ad87ef1434', DEFAULT, DEFAULT, DEFAULT),
+	(264283618989842, 1798762408071, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'compensating', 'checkout', 'saga', NULL, NULL, NULL, 'vrutQc-XKEoNYDf3', '"compensating"', NULL, NULL, NULL, 1, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798806953029, 1798762409801, 1798762408697, 1, 'host:5145:3:bc98db4b-7dcd', NULL, NULL, 'compensating', 'retry', '[{"for":"retry","name":"reserve"}]', NULL, '{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}', NULL, DEFAULT, DEFAULT, DEFAULT),
+	(105794373499138, 1798762411796, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'crashed', 'checkout', 'saga', NULL, NULL, NULL, 'oWISMgFX5keyYUOa', '"crashed"', NULL, NULL, NULL, 1, 0, 0, 1, 1, 0, 0, 0, NULL, NULL, NULL, 1798762411796, NULL, 1798762411796, 1, 'host:5145:9:bc98db4b-7dcd', 1, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(158393496680469, 1798762411945, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'new', 'checkout', 'saga', NULL, NULL, NULL, 'CDgtwqxAhKDGwSZg', '"new"', NULL, NULL, NULL, 1, 0, 0, 1, 1, 0, 0, 0, NULL, NULL, NULL, 1798762411945, NULL, 1798762411945, 1, 'host:5145:9:bc98db4b-7dcd', 1, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT);
 INSERT INTO holdfast.holdfast_work_call VALUES
-	(37191474076387, 1798760600206, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 0, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798760600317, NULL),
-	(110208181040735, 1798760600206, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 0, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798760600323, NULL),
-	(226372190922280, 1798760600206, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 0, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798760600316, NULL),
-	(3677458019856, 1798760600206, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 0, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798760600310, NULL),
-	(258858287380416, 1798760600206, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 0, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798760600330, NULL),
-	(279711892149538, 1798760600206, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 0, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798760600320, NULL),
-	(37191474076387, 1798760600329, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 0, 'done', NULL, NULL, NULL, NULL, NULL, 1798760600360, NULL),
-	(37191474076387, 1798760600361, 3, 0, 3, '2', 'receive', 'approved', NULL, NULL, 0, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL),
-	(226372190922280, 1798760600358, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 0, 'done', NULL, NULL, NULL, NULL, NULL, 1798760600398, NULL),
-	(3677458019856, 1798760600367, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 0, 'done', NULL, NULL, NULL, NULL, NULL, 1798760600399, NULL),
-	(110208181040735, 1798760600346, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 0, 'done', NULL, NULL, NULL, NULL, NULL, 1798760600413, NULL),
-	(226372190922280, 1798760600400, 3, 0, 3, '2', 'receive', 'approved', NULL, NULL, 0, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL),
-	(3677458019856, 1798760600400, 3, 0, 3, '2', 'child', 'child', NULL, 'K-iMpCQsduglOsYk', 0, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL),
-	(110208181040735, 1798760600415, 3, 0, 3, '2', 'sleep', 'wait', NULL, NULL, 0, 0, 0, 1, 0, 'done', NULL, NULL, NULL, NULL, 1798847000415, 1798760600415, NULL),
-	(258858287380416, 1798760600411, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 0, 'done', NULL, NULL, NULL, NULL, NULL, 1798760600472, NULL),
-	(279711892149538, 1798760600417, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 0, 'done', NULL, NULL, NULL, NULL, NULL, 1798760600472, NULL),
-	(258858287380416, 1798760600481, 3, 0, 3, '2', 'message', 'cook', NULL, 'NSsBwZpdteKzNkN8', 0, 0, 0, 0, 0, NULL, '"asking"', NULL, NULL, NULL, NULL, NULL, NULL),
-	(213464266620620, 1798760600509, 1, 0, 0, '0', 'sleep', 'wait', NULL, NULL, 0, 0, 0, 1, 0, 'done', NULL, NULL, NULL, NULL, 1798847000509, 1798760600509, NULL),
-	(3427262131897, 1798760600206, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 0, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798760600512, NULL),
-	(78908623781740, 1798760600206, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 0, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798760600531, NULL),
-	(3427262131897, 1798760600523, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 0, 'done', NULL, NULL, NULL, NULL, NULL, 1798760600552, NULL),
-	(3427262131897, 1798760600554, 3, 0, 3, '2', 'message', 'cook', NULL, 'Mv01wqzc6cDmFihD', 0, 0, 0, 0, 0, NULL, '"cancelled"', NULL, NULL, NULL, NULL, NULL, NULL),
-	(78908623781740, 1798760600550, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 1, 1, 0, 0, 0, 'failed', NULL, '{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}', '{"group":"ad87ef1434","headline":"step \"charge\" failed: the service fails","name":"Error","message":"the service fails","during":"step \"charge\"","phase":"do","sinceMs":1798760600579}', '[{"phase":"do","beganAtMs":1798760600571,"retryAtMs":1798817376649,"endedAtMs":1798760600572,"worker":"host:2749:3:cf01061e-3bbb","number":1,"error":{"name":"Error","headline":"the service fails"}}]', 1798817376649, NULL, NULL),
-	(109322033900489, 1798760600615, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 0, 'done', NULL, NULL, NULL, NULL, NULL, 1798760600651, NULL),
-	(109322033900489, 1798760600655, 3, 0, 0, '#compensate', 'compensate', '', NULL, NULL, 0, 0, 0, 1, 0, 'done', '{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}', NULL, NULL, NULL, NULL, 1798760600655, NULL),
-	(138531281634357, 1798760600707, 3, 0, 0, '#compensate', 'compensate', '', NULL, NULL, 0, 0, 0, 1, 0, 'done', '{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}', NULL, NULL, NULL, NULL, 1798760600707, NULL),
-	(109322033900489, 1798760600206, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 1, 1, 2, 1, 0, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798760600758}', '[{"phase":"compensate","beganAtMs":1798760600704,"retryAtMs":1798805011685,"endedAtMs":1798760600758,"worker":"host:2749:3:cf01061e-3bbb","number":1,"error":{"name":"Error","headline":"the service fails"}}]', 1798805011685, 1798760600598, NULL),
-	(138531281634357, 1798760600206, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 1, 0, 2, 1, 0, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798760600766}', '[{"phase":"compensate","beganAtMs":1798760600722,"endedAtMs":1798760600766,"worker":"host:2749:3:cf01061e-3bbb","number":1,"error":{"name":"Error","headline":"the service fails"}}]', NULL, 1798760600609, NULL),
-	(138531281634357, 1798760600636, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 0, 'done', NULL, NULL, NULL, NULL, NULL, 1798760600707, NULL),
-	(279711892149538, 1798760600482, 3, 0, 3, '2', 'transaction', 'ship', NULL, NULL, 0, 0, 5, 1, 0, 'done', '1', NULL, NULL, NULL, NULL, 1798760600738, NULL),
-	(224578374419767, 1798760602369, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 0, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798760602375, NULL),
-	(224578374419767, 1798760602378, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL);
+	(97499928321218, 1798762408764, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 0, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798762408847, NULL),
+	(235732720907923, 1798762408764, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 0, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798762408873, NULL),
+	(208824642053317, 1798762408764, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 0, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798762408869, NULL),
+	(158972688733106, 1798762408764, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 0, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798762408879, NULL),
+	(71392748770197, 1798762408764, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 0, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798762408897, NULL),
+	(68022128881390, 1798762408764, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 0, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798762408903, NULL),
+	(208088389237052, 1798762408764, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 0, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798762409231, NULL),
+	(97499928321218, 1798762408944, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 0, 'done', NULL, NULL, NULL, NULL, NULL, 1798762409111, NULL),
+	(235732720907923, 1798762408970, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 0, 'done', NULL, NULL, NULL, NULL, NULL, 1798762409111, NULL),
+	(235732720907923, 1798762409126, 3, 0, 3, '2', 'receive', 'approved', NULL, NULL, 0, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL),
+	(71392748770197, 1798762409012, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 0, 'done', NULL, NULL, NULL, NULL, NULL, 1798762409260, NULL),
+	(68022128881390, 1798762409045, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 0, 'done', NULL, NULL, NULL, NULL, NULL, 1798762409260, NULL),
+	(208824642053317, 1798762409065, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 0, 'done', NULL, NULL, NULL, NULL, NULL, 1798762409260, NULL),
+	(158972688733106, 1798762409076, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 0, 'done', NULL, NULL, NULL, NULL, NULL, 1798762409260, NULL),
+	(71392748770197, 1798762409271, 3, 0, 3, '2', 'receive', 'approved', NULL, NULL, 0, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL),
+	(208088389237052, 1798762409247, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 0, 'done', NULL, NULL, NULL, NULL, NULL, 1798762409468, NULL),
+	(68022128881390, 1798762409271, 3, 0, 3, '2', 'message', 'cook', NULL, 'NSsBwZpdteKzNkN8', 0, 0, 0, 0, 0, NULL, '"asking"', NULL, NULL, NULL, NULL, NULL, NULL),
+	(208824642053317, 1798762409271, 3, 0, 3, '2', 'sleep', 'wait', NULL, NULL, 0, 0, 0, 1, 0, 'done', NULL, NULL, NULL, NULL, 1798848809271, 1798762409271, NULL),
+	(158972688733106, 1798762409272, 3, 0, 3, '2', 'child', 'child', NULL, 'K-iMpCQsduglOsYk', 0, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL),
+	(146619222886737, 1798762408764, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 0, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798762409301, NULL),
+	(97499928321218, 1798762409127, 3, 0, 3, '2', 'transaction', 'ship', NULL, NULL, 0, 0, 5, 1, 0, 'done', '1', NULL, NULL, NULL, NULL, 1798762409482, NULL),
+	(101982444201858, 1798762408764, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 1, 0, 2, 1, 0, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798762409747}', '[{"phase":"compensate","beganAtMs":1798762409595,"endedAtMs":1798762409744,"worker":"host:5145:3:bc98db4b-7dcd","number":1,"error":{"name":"Error","headline":"the service fails"}}]', NULL, 1798762409392, NULL),
+	(146619222886737, 1798762409347, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 1, 1, 0, 0, 0, 'failed', NULL, '{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}', '{"group":"ad87ef1434","headline":"step \"charge\" failed: the service fails","name":"Error","message":"the service fails","during":"step \"charge\"","phase":"do","sinceMs":1798762409445}', '[{"phase":"do","beganAtMs":1798762409429,"retryAtMs":1798826410476,"endedAtMs":1798762409433,"worker":"host:5145:3:bc98db4b-7dcd","number":1,"error":{"name":"Error","headline":"the service fails"}}]', 1798826410476, NULL, NULL),
+	(208088389237052, 1798762409469, 3, 0, 3, '2', 'message', 'cook', NULL, 'Mv01wqzc6cDmFihD', 0, 0, 0, 0, 0, NULL, '"cancelled"', NULL, NULL, NULL, NULL, NULL, NULL),
+	(264283618989842, 1798762409428, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 0, 'done', NULL, NULL, NULL, NULL, NULL, 1798762409529, NULL),
+	(101982444201858, 1798762409455, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 0, 'done', NULL, NULL, NULL, NULL, NULL, 1798762409529, NULL),
+	(264283618989842, 1798762409530, 3, 0, 0, '#compensate', 'compensate', '', NULL, NULL, 0, 0, 0, 1, 0, 'done', '{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}', NULL, NULL, NULL, NULL, 1798762409530, NULL),
+	(101982444201858, 1798762409534, 3, 0, 0, '#compensate', 'compensate', '', NULL, NULL, 0, 0, 0, 1, 0, 'done', '{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}', NULL, NULL, NULL, NULL, 1798762409534, NULL),
+	(75399737449102, 1798762409611, 1, 0, 0, '0', 'sleep', 'wait', NULL, NULL, 0, 0, 0, 1, 0, 'done', NULL, NULL, NULL, NULL, 1798848809611, 1798762409611, NULL),
+	(264283618989842, 1798762408764, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 1, 1, 2, 1, 0, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798762409740}', '[{"phase":"compensate","beganAtMs":1798762409595,"retryAtMs":1798806953029,"endedAtMs":1798762409739,"worker":"host:5145:3:bc98db4b-7dcd","number":1,"error":{"name":"Error","headline":"the service fails"}}]', 1798806953029, 1798762409371, NULL),
+	(105794373499138, 1798762411797, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 0, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798762411840, NULL),
+	(105794373499138, 1798762411860, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL);
 INSERT INTO holdfast.holdfast_work_runner VALUES
 	('checkout', '', 'saga', '{"concurrencyPerWorker":100}'),
 	('child', '', 'saga', '{"concurrencyPerWorker":100}'),
 	('index', '', 'saga', '{"concurrencyPerWorker":100,"rate":{"limit":1,"perMs":1000}}'),
 	('report', '', 'schedule', '{"concurrencyPerWorker":100}'),
-	('checkout', 'host:2749:9:cf01061e-3bbb', 'saga', '{"concurrencyPerWorker":100}'),
-	('child', 'host:2749:9:cf01061e-3bbb', 'saga', '{"concurrencyPerWorker":100}'),
-	('index', 'host:2749:9:cf01061e-3bbb', 'saga', '{"concurrencyPerWorker":100,"rate":{"limit":1,"perMs":1000}}'),
-	('report', 'host:2749:9:cf01061e-3bbb', 'schedule', '{"concurrencyPerWorker":100}');
+	('checkout', 'host:5145:9:bc98db4b-7dcd', 'saga', '{"concurrencyPerWorker":100}'),
+	('child', 'host:5145:9:bc98db4b-7dcd', 'saga', '{"concurrencyPerWorker":100}'),
+	('index', 'host:5145:9:bc98db4b-7dcd', 'saga', '{"concurrencyPerWorker":100,"rate":{"limit":1,"perMs":1000}}'),
+	('report', 'host:5145:9:bc98db4b-7dcd', 'schedule', '{"concurrencyPerWorker":100}');
 INSERT INTO holdfast.holdfast_work_schedule VALUES
-	('report', 1798760600012, '0 3 * * *', 'UTC', 'report', '[{"cron":"0 3 * * *","timezone":"UTC","workName":"report","owner":"host:2749:9:cf01061e-3bbb","isFunction":true}]', NULL, NULL, 1798772400000, NULL, 1, 0, NULL, NULL, NULL);
+	('report', 1798762408617, '0 3 * * *', 'UTC', 'report', '[{"cron":"0 3 * * *","timezone":"UTC","workName":"report","owner":"host:5145:9:bc98db4b-7dcd","isFunction":true}]', NULL, NULL, 1798772400000, NULL, 1, 0, NULL, NULL, NULL);
 INSERT INTO holdfast.holdfast_work_signal VALUES
-	(1798760602433712, 'signalled', 37191474076387, 'checkout', 'approved', '9ed1c66b-1dfc-4d06-b3a0-61c4d70a8e73', 'null', 1798760602434, NULL),
-	(1798760602440135, 'cancelled', 3427262131897, 'checkout', '/cancel', '3283a7b4-950d-4069-91d9-f7fcd3db17e5', NULL, 1798760602440, NULL);
+	(1798762411950124, 'signalled', 71392748770197, 'checkout', 'approved', '19cf0a52-6488-4f80-a63c-9290a112dbdb', 'null', 1798762411950, NULL),
+	(1798762411966282, 'cancelled', 208088389237052, 'checkout', '/cancel', 'd8e3bda6-233b-4e45-a28e-20a0840faae9', NULL, 1798762411966, NULL);
 INSERT INTO public.effect VALUES
 	('request', ''),
 	('completed reserve', ''),
 	('sleeping reserve', ''),
-	('parent reserve', ''),
 	('waiting reserve', ''),
+	('parent reserve', ''),
 	('signalled reserve', ''),
 	('asking reserve', ''),
 	('cancelled reserve', ''),
@@ -1152,15 +1157,15 @@ INSERT INTO public.effect VALUES
 	('compensating reserve', ''),
 	('stuck reserve', ''),
 	('completed ship', ''),
-	('asking cook', '["replies","asking~2jr9uss79c","cook"]'),
 	('billing handled', ''),
-	('cancelled cook', '["replies","cancelled~17qgndtq1","cook"]'),
+	('asking cook', '["replies","asking~o40xn98mm","cook"]'),
+	('cancelled cook', '["replies","cancelled~21rehi9oak","cook"]'),
 	('transfer finished credit', ''),
 	('transfer finished debit', ''),
 	('transfer decided credit', ''),
 	('crashed reserve', ''),
-	('given', '{"key":"e19e4b7d-1679-8dca-a253-4bf34c06462d","context":"EtB9RYRIHuKtWhbV.W1siYmVybGlufmVpbG56M2VxIiwxNzk4NzYwNjAyNDA5MDAxXV0","id":"7825488622542424286","token":"1798760601511000"}');
-SELECT pg_catalog.setval('holdfast.holdfast_outbox_checked', 1798760598109784, true);
+	('given', '{"key":"e60effdf-4956-8b9a-bc41-00eb5caf39d6","context":"EtB9RYRIHuKtWhbV.W1siYmVybGlufld4UWpGamczIiwxNzk4NzYyNDExOTIwMDAxXV0","id":"7825488622542424286","token":"1798762410940000"}');
+SELECT pg_catalog.setval('holdfast.holdfast_outbox_checked', 1798762405826378, true);
 SELECT pg_catalog.setval('holdfast.holdfast_outbox_later_id_seq', 1, true);
 SELECT pg_catalog.setval('holdfast.holdfast_outbox_sequence_seq', 8, true);
 ALTER TABLE ONLY holdfast.holdfast_audit
@@ -1266,7 +1271,7 @@ CREATE INDEX holdfast_outbox_key_queue_due ON holdfast.holdfast_outbox_key_queue
 CREATE INDEX holdfast_outbox_later_due ON holdfast.holdfast_outbox_later USING btree (partition_no, name, due_at_ms, id);
 CREATE INDEX holdfast_outbox_later_message ON holdfast.holdfast_outbox_later USING btree (message_id);
 CREATE INDEX holdfast_outbox_parked_key_queue ON holdfast.holdfast_outbox_parked USING btree (key_queue, name, sequence);
-CREATE INDEX holdfast_queue_message_end ON holdfast.holdfast_queue_message USING btree (topic, ((appended_at_ms + ("substring"(headers, '[{,] *"holdfast-retention": *"[0-9]+,([0-9]{1,18})"'::text))::bigint))) WHERE ((appended_at_ms + ("substring"(headers, '[{,] *"holdfast-retention": *"[0-9]+,([0-9]{1,18})"'::text))::bigint) IS NOT NULL);
+CREATE INDEX holdfast_queue_message_end ON holdfast.holdfast_queue_message USING btree (topic, expires_at_ms) WHERE (expires_at_ms IS NOT NULL);
 CREATE INDEX holdfast_queue_topic_swept ON holdfast.holdfast_queue_topic USING btree (topic) WHERE (first_offset > 0);
 CREATE INDEX holdfast_replica_ack_at ON holdfast.holdfast_replica_ack USING btree (at_ms);
 CREATE INDEX holdfast_replica_conflict_at ON holdfast.holdfast_replica_conflict USING btree (at_ms, id);
@@ -1330,13 +1335,13 @@ CREATE INDEX holdfast_work_unready ON holdfast.holdfast_work USING btree (name, 
 CREATE INDEX holdfast_work_urgency ON holdfast.holdfast_work USING btree (name, urgency, poll_at_ms, place) WHERE ((poll_at_ms IS NOT NULL) AND (priority >= 0));
 CREATE TRIGGER holdfast_count AFTER INSERT OR DELETE OR UPDATE ON holdfast.holdfast_replica_record FOR EACH ROW EXECUTE FUNCTION holdfast.holdfast_replica_count();
 CREATE TRIGGER holdfast_count_all AFTER TRUNCATE ON holdfast.holdfast_replica_record FOR EACH STATEMENT EXECUTE FUNCTION holdfast.holdfast_replica_count();
-UPDATE holdfast.holdfast_two_phase SET participants = replace(participants, '7725617933841288038/5', (select (pg_control_system()).system_identifier || '/' || oid from pg_database where datname = current_database()));
+UPDATE holdfast.holdfast_two_phase SET participants = replace(participants, '7725625696007533976/5', (select (pg_control_system()).system_identifier || '/' || oid from pg_database where datname = current_database()));
 COMMIT;
 BEGIN;
 INSERT INTO public.effect SELECT ('("transfer decided debit","")'::public.effect).*;
-INSERT INTO holdfast.holdfast_two_phase_receipt SELECT ('(6ac510a926dd4b5f,bank,1798760601460,70f34f49af9d6694302215c2)'::holdfast.holdfast_two_phase_receipt).*;
-PREPARE TRANSACTION 'holdfast:6ac510a926dd4b5f:70f34f49af9d6694302215c2:bank';
+INSERT INTO holdfast.holdfast_two_phase_receipt SELECT ('(6a1c2c8f86e39cac,bank,1798762410880,917740d994b65285091a2f04)'::holdfast.holdfast_two_phase_receipt).*;
+PREPARE TRANSACTION 'holdfast:6a1c2c8f86e39cac:917740d994b65285091a2f04:bank';
 BEGIN;
 INSERT INTO public.effect SELECT ('("transfer undecided debit","")'::public.effect).*;
-INSERT INTO holdfast.holdfast_two_phase_receipt SELECT ('(6ac510a926dd4b5f,bank,1798760601469,f3594a7f9ac1ee7e4ac9dc35)'::holdfast.holdfast_two_phase_receipt).*;
-PREPARE TRANSACTION 'holdfast:6ac510a926dd4b5f:f3594a7f9ac1ee7e4ac9dc35:bank';
+INSERT INTO holdfast.holdfast_two_phase_receipt SELECT ('(6a1c2c8f86e39cac,bank,1798762410896,369c4b56a851dc462c4f6924)'::holdfast.holdfast_two_phase_receipt).*;
+PREPARE TRANSACTION 'holdfast:6a1c2c8f86e39cac:369c4b56a851dc462c4f6924:bank';

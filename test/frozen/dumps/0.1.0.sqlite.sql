@@ -3,7 +3,7 @@ BEGIN TRANSACTION;
 CREATE TABLE IF NOT EXISTS "holdfast_schema" (id integer primary key,
     version integer not null, readable_from integer not null,
     store_id text not null default (lower(hex(randomblob(16)))));
-INSERT INTO holdfast_schema VALUES(1,1,1,'4f65590fdbf8f7553b9b23f91f5b208b');
+INSERT INTO holdfast_schema VALUES(1,1,1,'55fe28f0f44423ba2bcea9c9cb0b4b04');
 CREATE TABLE IF NOT EXISTS "holdfast_lease" (
   scope text not null,
   name text not null,
@@ -12,55 +12,56 @@ CREATE TABLE IF NOT EXISTS "holdfast_lease" (
   until_ms integer not null,
   ttl_ms integer not null default 10000,
   heartbeat text,
+  vacated_at_ms integer,
   primary key (scope, name)
 ) without rowid;
-INSERT INTO holdfast_lease VALUES('drained','inbox/billing/orders','drain',1,1798760603684,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','inbox/kitchen/tickets','drain',1,1798760603684,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','inbox/mail/orders','drain',1,1798760603233,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','inbox/sagas/replies','drain',1,1798760603684,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','outbox/default','drain',1,1798760603233,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','schedule/report','drain',1,1798760603684,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','work/checkout','drain',1,1798760603684,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','work/child','drain',1,1798760603684,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','work/index','drain',1,1798760603684,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','work/report','drain',1,1798760603684,600000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','0','host:2749:24:cf01061e-3bbb',2,1798760613810,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','1','host:2749:24:cf01061e-3bbb',2,1798760613810,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','2','host:2749:24:cf01061e-3bbb',2,1798760613810,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','3','host:2749:24:cf01061e-3bbb',2,1798760613810,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','4','host:2749:24:cf01061e-3bbb',2,1798760613810,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','5','host:2749:24:cf01061e-3bbb',2,1798760613810,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','6','host:2749:24:cf01061e-3bbb',2,1798760613810,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','7','host:2749:24:cf01061e-3bbb',2,1798760613810,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders/members','host:2749:24:cf01061e-3bbb','host:2749:24:cf01061e-3bbb',1,1798760613806,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','0','host:2749:25:cf01061e-3bbb',2,1798760613813,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','1','host:2749:25:cf01061e-3bbb',2,1798760613813,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','2','host:2749:25:cf01061e-3bbb',2,1798760613813,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','3','host:2749:25:cf01061e-3bbb',2,1798760613813,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','4','host:2749:25:cf01061e-3bbb',2,1798760613813,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','5','host:2749:25:cf01061e-3bbb',2,1798760613813,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','6','host:2749:25:cf01061e-3bbb',2,1798760613813,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','7','host:2749:25:cf01061e-3bbb',2,1798760613813,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets/members','host:2749:25:cf01061e-3bbb','host:2749:25:cf01061e-3bbb',1,1798760613807,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','0','host:2749:15:cf01061e-3bbb',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','1','host:2749:15:cf01061e-3bbb',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','2','host:2749:15:cf01061e-3bbb',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','3','host:2749:15:cf01061e-3bbb',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','4','host:2749:15:cf01061e-3bbb',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','5','host:2749:15:cf01061e-3bbb',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','6','host:2749:15:cf01061e-3bbb',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','7','host:2749:15:cf01061e-3bbb',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','0','host:2749:26:cf01061e-3bbb',2,1798760613815,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','1','host:2749:26:cf01061e-3bbb',2,1798760613815,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','2','host:2749:26:cf01061e-3bbb',2,1798760613815,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','3','host:2749:26:cf01061e-3bbb',2,1798760613815,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','4','host:2749:26:cf01061e-3bbb',2,1798760613815,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','5','host:2749:26:cf01061e-3bbb',2,1798760613815,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','6','host:2749:26:cf01061e-3bbb',2,1798760613815,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','7','host:2749:26:cf01061e-3bbb',2,1798760613815,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies/members','host:2749:26:cf01061e-3bbb','host:2749:26:cf01061e-3bbb',1,1798760613809,10000,NULL);
-INSERT INTO holdfast_lease VALUES('outbox/default/members','host:2749:23:cf01061e-3bbb','host:2749:23:cf01061e-3bbb',1,1798760613799,10000,'16a7932f-f292-4cd6-bc0c-9548a6952566');
-INSERT INTO holdfast_lease VALUES('work-runners/members','host:2749:22:cf01061e-3bbb','host:2749:22:cf01061e-3bbb',1,1798760613795,10000,'16a7932f-f292-4cd6-bc0c-9548a6952566');
+INSERT INTO holdfast_lease VALUES('drained','inbox/billing/orders','drain',1,1798762414561,600000,NULL,NULL);
+INSERT INTO holdfast_lease VALUES('drained','inbox/kitchen/tickets','drain',1,1798762414561,600000,NULL,NULL);
+INSERT INTO holdfast_lease VALUES('drained','inbox/mail/orders','drain',1,1798762413465,600000,NULL,NULL);
+INSERT INTO holdfast_lease VALUES('drained','inbox/sagas/replies','drain',1,1798762414561,600000,NULL,NULL);
+INSERT INTO holdfast_lease VALUES('drained','outbox/default','drain',1,1798762413465,600000,NULL,NULL);
+INSERT INTO holdfast_lease VALUES('drained','schedule/report','drain',1,1798762414561,600000,NULL,NULL);
+INSERT INTO holdfast_lease VALUES('drained','work/checkout','drain',1,1798762414561,600000,NULL,NULL);
+INSERT INTO holdfast_lease VALUES('drained','work/child','drain',1,1798762414561,600000,NULL,NULL);
+INSERT INTO holdfast_lease VALUES('drained','work/index','drain',1,1798762414561,600000,NULL,NULL);
+INSERT INTO holdfast_lease VALUES('drained','work/report','drain',1,1798762414561,600000,NULL,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','0','host:5145:24:bc98db4b-7dcd',2,1798762424822,10000,'e8117163-1bf5-4700-ac74-8ca215834404',1798762414672);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','1','host:5145:24:bc98db4b-7dcd',2,1798762424822,10000,'e8117163-1bf5-4700-ac74-8ca215834404',1798762414672);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','2','host:5145:24:bc98db4b-7dcd',2,1798762424822,10000,'e8117163-1bf5-4700-ac74-8ca215834404',1798762414673);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','3','host:5145:24:bc98db4b-7dcd',2,1798762424822,10000,'e8117163-1bf5-4700-ac74-8ca215834404',1798762414673);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','4','host:5145:24:bc98db4b-7dcd',2,1798762424822,10000,'e8117163-1bf5-4700-ac74-8ca215834404',1798762414673);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','5','host:5145:24:bc98db4b-7dcd',2,1798762424822,10000,'e8117163-1bf5-4700-ac74-8ca215834404',1798762414673);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','6','host:5145:24:bc98db4b-7dcd',2,1798762424822,10000,'e8117163-1bf5-4700-ac74-8ca215834404',1798762414673);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','7','host:5145:24:bc98db4b-7dcd',2,1798762424822,10000,'e8117163-1bf5-4700-ac74-8ca215834404',1798762414673);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders/members','host:5145:24:bc98db4b-7dcd','host:5145:24:bc98db4b-7dcd',1,1798762424822,10000,'e8117163-1bf5-4700-ac74-8ca215834404',NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','0','host:5145:25:bc98db4b-7dcd',2,1798762424831,10000,NULL,1798762414694);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','1','host:5145:25:bc98db4b-7dcd',2,1798762424831,10000,NULL,1798762414696);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','2','host:5145:25:bc98db4b-7dcd',2,1798762424831,10000,NULL,1798762414699);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','3','host:5145:25:bc98db4b-7dcd',2,1798762424831,10000,NULL,1798762414699);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','4','host:5145:25:bc98db4b-7dcd',2,1798762424831,10000,NULL,1798762414700);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','5','host:5145:25:bc98db4b-7dcd',2,1798762424831,10000,NULL,1798762414700);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','6','host:5145:25:bc98db4b-7dcd',2,1798762424831,10000,NULL,1798762414700);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','7','host:5145:25:bc98db4b-7dcd',2,1798762424831,10000,NULL,1798762414700);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets/members','host:5145:25:bc98db4b-7dcd','host:5145:25:bc98db4b-7dcd',1,1798762424821,10000,NULL,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','0','host:5145:15:bc98db4b-7dcd',1,0,10000,NULL,1798762413495);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','1','host:5145:15:bc98db4b-7dcd',1,0,10000,NULL,1798762413495);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','2','host:5145:15:bc98db4b-7dcd',1,0,10000,NULL,1798762413497);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','3','host:5145:15:bc98db4b-7dcd',1,0,10000,NULL,1798762413497);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','4','host:5145:15:bc98db4b-7dcd',1,0,10000,NULL,1798762413498);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','5','host:5145:15:bc98db4b-7dcd',1,0,10000,NULL,1798762413498);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','6','host:5145:15:bc98db4b-7dcd',1,0,10000,NULL,1798762413498);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','7','host:5145:15:bc98db4b-7dcd',1,0,10000,NULL,1798762413498);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','0','host:5145:26:bc98db4b-7dcd',2,1798762424864,10000,NULL,1798762414701);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','1','host:5145:26:bc98db4b-7dcd',2,1798762424864,10000,NULL,1798762414701);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','2','host:5145:26:bc98db4b-7dcd',2,1798762424864,10000,NULL,1798762414730);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','3','host:5145:26:bc98db4b-7dcd',2,1798762424864,10000,NULL,1798762414730);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','4','host:5145:26:bc98db4b-7dcd',2,1798762424864,10000,NULL,1798762414731);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','5','host:5145:26:bc98db4b-7dcd',2,1798762424864,10000,NULL,1798762414731);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','6','host:5145:26:bc98db4b-7dcd',2,1798762424864,10000,NULL,1798762414732);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','7','host:5145:26:bc98db4b-7dcd',2,1798762424864,10000,NULL,1798762414737);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies/members','host:5145:26:bc98db4b-7dcd','host:5145:26:bc98db4b-7dcd',1,1798762424850,10000,NULL,NULL);
+INSERT INTO holdfast_lease VALUES('outbox/default/members','host:5145:23:bc98db4b-7dcd','host:5145:23:bc98db4b-7dcd',1,1798762424774,10000,'e8117163-1bf5-4700-ac74-8ca215834404',NULL);
+INSERT INTO holdfast_lease VALUES('work-runners/members','host:5145:22:bc98db4b-7dcd','host:5145:22:bc98db4b-7dcd',1,1798762424774,10000,'e8117163-1bf5-4700-ac74-8ca215834404',NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_heartbeat" (
   id text not null,
   beat integer not null,
@@ -68,9 +69,9 @@ CREATE TABLE IF NOT EXISTS "holdfast_heartbeat" (
   ttl_ms integer not null,
   primary key (id, beat)
 );
-INSERT INTO holdfast_heartbeat VALUES('c6afa36f-748b-44fa-b2ca-da0fc641c030',1,1798760613199,10000);
-INSERT INTO holdfast_heartbeat VALUES('efb8adca-e139-48b8-9f13-d84f4016a269',4,1798760613344,10000);
-INSERT INTO holdfast_heartbeat VALUES('16a7932f-f292-4cd6-bc0c-9548a6952566',4,1798760613798,10000);
+INSERT INTO holdfast_heartbeat VALUES('aceda17f-f3c4-4b36-87c2-d0d15812ce78',1,1798762423352,10000);
+INSERT INTO holdfast_heartbeat VALUES('dec4ead2-8d56-4d46-8787-000686ccee75',4,1798762423764,10000);
+INSERT INTO holdfast_heartbeat VALUES('e8117163-1bf5-4700-ac74-8ca215834404',4,1798762424821,10000);
 CREATE TABLE IF NOT EXISTS "holdfast_idempotency_record" (
   scope text not null,
   id text not null,
@@ -81,21 +82,21 @@ CREATE TABLE IF NOT EXISTS "holdfast_idempotency_record" (
   retention_ms integer not null default 604800000,
   primary key (scope, id, phase)
 ) without rowid;
-INSERT INTO holdfast_idempotency_record VALUES('inbox/billing','dead','orders',1,NULL,1798760603539,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('inbox/billing','handled','orders',1,NULL,1798760603530,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('inbox/kitchen','asking~3l1slocuw/cook:do','tickets',1,NULL,1798760603661,604800000);
-INSERT INTO holdfast_idempotency_record VALUES('inbox/kitchen','cancelled~1z39ookccv/cook:do','tickets',1,NULL,1798760603663,604800000);
-INSERT INTO holdfast_idempotency_record VALUES('once','k','ada',0,'dCNOmK_nSY-12vHzasLXiswzlGT5UHA7jAGYkvmCuQs {"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',1798760603253,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('participant/messages','asking~3l1slocuw','',0,NULL,1798760603662,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('participant/messages','asking~3l1slocuw','cook/do',0,NULL,1798760603662,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('participant/messages','cancelled~1z39ookccv','',0,NULL,1798760603670,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('participant/messages','cancelled~1z39ookccv','cook/do',0,NULL,1798760603670,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('inbox/billing','dead','orders',1,NULL,1798762414283,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('inbox/billing','handled','orders',1,NULL,1798762414201,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('inbox/kitchen','asking~2b3tibyvxq/cook:do','tickets',1,NULL,1798762414494,604800000);
+INSERT INTO holdfast_idempotency_record VALUES('inbox/kitchen','cancelled~c86hapy6p/cook:do','tickets',1,NULL,1798762414516,604800000);
+INSERT INTO holdfast_idempotency_record VALUES('once','k','ada',0,'dCNOmK_nSY-12vHzasLXiswzlGT5UHA7jAGYkvmCuQs {"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',1798762413503,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('participant/messages','asking~2b3tibyvxq','',0,NULL,1798762414497,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('participant/messages','asking~2b3tibyvxq','cook/do',0,NULL,1798762414497,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('participant/messages','cancelled~c86hapy6p','',0,NULL,1798762414517,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('participant/messages','cancelled~c86hapy6p','cook/do',0,NULL,1798762414517,315360000000);
 CREATE TABLE IF NOT EXISTS "holdfast_fence" (
   resource text primary key,
   token integer not null,
   holder text not null
 ) without rowid;
-INSERT INTO holdfast_fence VALUES('import',1798760603748000,'host:2749:21:cf01061e-3bbb/1');
+INSERT INTO holdfast_fence VALUES('import',1798762414741000,'host:5145:21:bc98db4b-7dcd/1');
 CREATE TABLE IF NOT EXISTS "holdfast_outbox" (
   sequence integer primary key autoincrement,
   name text not null,
@@ -109,8 +110,8 @@ CREATE TABLE IF NOT EXISTS "holdfast_outbox" (
   payload text not null,
   headers text
 );
-INSERT INTO holdfast_outbox VALUES(7,'replica',6,0,1798760603976,NULL,'967cba18-d260-48b7-9c11-8d1f232ac36d','replica.default','EtB9RYRIHuKtWhbV','{"v":1,"kind":"change","from":"berlin","at":"01a2ce7ca133-0000-berlin","collection":"cart","key":"ada","state":{"context":[["berlin~ev7TMmOl",1798760603954001]],"alive":[["berlin~ev7TMmOl",1798760603954001,{"at":"01a2ce7ca133-0000-berlin","value":"soup"}]]}}',NULL);
-INSERT INTO holdfast_outbox VALUES(8,'default',9,1,1798760603976,NULL,'5fa104eb-8a0c-4f5a-b93e-01f989a6a41c','orders','parked','{"type":"placed","data":{"key":"parked","name":"unsent"}}','{"holdfast-retention":"315360000000,"}');
+INSERT INTO holdfast_outbox VALUES(7,'replica',6,0,1798762415373,NULL,'125920eb-77c7-4509-b4b8-126b6014cd20','replica.default','EtB9RYRIHuKtWhbV','{"v":1,"kind":"change","from":"berlin","at":"01a2ce9844e2-0000-berlin","collection":"cart","key":"ada","state":{"context":[["berlin~65C5S8_v",1798762415329001]],"alive":[["berlin~65C5S8_v",1798762415329001,{"at":"01a2ce9844e2-0000-berlin","value":"soup"}]]}}',NULL);
+INSERT INTO holdfast_outbox VALUES(8,'default',9,1,1798762415374,NULL,'0d76c670-adca-4b0f-b41b-b12af6da1054','orders','parked','{"type":"placed","data":{"key":"parked","name":"unsent"}}','{"holdfast-retention":"315360000000,"}');
 CREATE TABLE IF NOT EXISTS "holdfast_outbox_later" (
   id integer primary key autoincrement,
   name text not null,
@@ -123,7 +124,7 @@ CREATE TABLE IF NOT EXISTS "holdfast_outbox_later" (
   payload text not null,
   headers text
 );
-INSERT INTO holdfast_outbox_later VALUES(1,'default',13,1798847003257,1798760603257,'delayed','orders','delayed','{"type":"placed","data":{"key":"delayed","name":"delayed"}}','{"holdfast-retention":"315360000000,"}');
+INSERT INTO holdfast_outbox_later VALUES(1,'default',13,1798848813518,1798762413518,'delayed','orders','delayed','{"type":"placed","data":{"key":"delayed","name":"delayed"}}','{"holdfast-retention":"315360000000,"}');
 CREATE TABLE IF NOT EXISTS "holdfast_outbox_parked" (
   name text not null,
   partition_no integer not null,
@@ -165,7 +166,7 @@ CREATE TABLE IF NOT EXISTS "holdfast_dead_letter" (
   cause text not null default '',
   error text
 );
-INSERT INTO holdfast_dead_letter VALUES('c0cdcdff-845b-4c32-8627-d660aca2b2d0','inbox/billing',7,1,0,NULL,0,1798760603539,1798760603256,'dead','orders','dead','{"type":"placed","data":{"key":"dead","name":"dead"}}','{"holdfast-retention":"315360000000,"}','no such customer','924c9702de','{"group":"924c9702de","headline":"no such customer","name":"HoldfastError","message":"no such customer","code":"MESSAGE_INVALID","outcome":"not-applied"}');
+INSERT INTO holdfast_dead_letter VALUES('bc627373-f486-4701-907d-40ebf68c8207','inbox/billing',7,1,0,NULL,0,1798762414291,1798762413513,'dead','orders','dead','{"type":"placed","data":{"key":"dead","name":"dead"}}','{"holdfast-retention":"315360000000,"}','no such customer','924c9702de','{"group":"924c9702de","headline":"no such customer","name":"HoldfastError","message":"no such customer","code":"MESSAGE_INVALID","outcome":"not-applied"}');
 CREATE TABLE IF NOT EXISTS "holdfast_inbox_attempt" (
   scope text not null,
   id text not null,
@@ -180,30 +181,30 @@ CREATE TABLE IF NOT EXISTS "holdfast_inbox_session" (
   owner text not null,
   primary key (scope, partition_no)
 );
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',0,'host:2749:24:cf01061e-3bbb');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',1,'host:2749:24:cf01061e-3bbb');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',2,'host:2749:24:cf01061e-3bbb');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',3,'host:2749:24:cf01061e-3bbb');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',4,'host:2749:24:cf01061e-3bbb');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',5,'host:2749:24:cf01061e-3bbb');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',6,'host:2749:24:cf01061e-3bbb');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',7,'host:2749:24:cf01061e-3bbb');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',0,'host:2749:25:cf01061e-3bbb');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',1,'host:2749:25:cf01061e-3bbb');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',2,'host:2749:25:cf01061e-3bbb');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',3,'host:2749:25:cf01061e-3bbb');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',4,'host:2749:25:cf01061e-3bbb');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',5,'host:2749:25:cf01061e-3bbb');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',6,'host:2749:25:cf01061e-3bbb');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',7,'host:2749:25:cf01061e-3bbb');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',0,'host:2749:26:cf01061e-3bbb');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',1,'host:2749:26:cf01061e-3bbb');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',2,'host:2749:26:cf01061e-3bbb');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',3,'host:2749:26:cf01061e-3bbb');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',4,'host:2749:26:cf01061e-3bbb');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',5,'host:2749:26:cf01061e-3bbb');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',6,'host:2749:26:cf01061e-3bbb');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',7,'host:2749:26:cf01061e-3bbb');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',0,'host:5145:24:bc98db4b-7dcd');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',1,'host:5145:24:bc98db4b-7dcd');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',2,'host:5145:24:bc98db4b-7dcd');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',3,'host:5145:24:bc98db4b-7dcd');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',4,'host:5145:24:bc98db4b-7dcd');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',5,'host:5145:24:bc98db4b-7dcd');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',6,'host:5145:24:bc98db4b-7dcd');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',7,'host:5145:24:bc98db4b-7dcd');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',0,'host:5145:25:bc98db4b-7dcd');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',1,'host:5145:25:bc98db4b-7dcd');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',2,'host:5145:25:bc98db4b-7dcd');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',3,'host:5145:25:bc98db4b-7dcd');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',4,'host:5145:25:bc98db4b-7dcd');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',5,'host:5145:25:bc98db4b-7dcd');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',6,'host:5145:25:bc98db4b-7dcd');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',7,'host:5145:25:bc98db4b-7dcd');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',0,'host:5145:26:bc98db4b-7dcd');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',1,'host:5145:26:bc98db4b-7dcd');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',2,'host:5145:26:bc98db4b-7dcd');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',3,'host:5145:26:bc98db4b-7dcd');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',4,'host:5145:26:bc98db4b-7dcd');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',5,'host:5145:26:bc98db4b-7dcd');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',6,'host:5145:26:bc98db4b-7dcd');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',7,'host:5145:26:bc98db4b-7dcd');
 CREATE TABLE IF NOT EXISTS "holdfast_inbox_parked" (
   scope text not null,
   topic text not null,
@@ -224,8 +225,8 @@ CREATE TABLE IF NOT EXISTS "holdfast_inbox_parked" (
   request text,
   primary key (message_id, scope, topic)
 );
-INSERT INTO holdfast_inbox_parked VALUES('inbox/billing','orders',1,'key parked',1798760603399001,2,1798760603394,1798826607842,'1798760603256','parked','parked','{"holdfast-retention":"315360000000,"}','{"type":"placed","data":{"key":"parked","name":"parked"}}','{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}',0,0,NULL);
-INSERT INTO holdfast_inbox_parked VALUES('inbox/billing','orders',1,'key parked',1798760603399002,1,1798760603394,1798760603531,'1798760603256','behind','parked','{"holdfast-retention":"315360000000,"}','{"type":"placed","data":{"key":"parked","name":"behind"}}',NULL,0,0,NULL);
+INSERT INTO holdfast_inbox_parked VALUES('inbox/billing','orders',1,'key parked',1798762413775001,2,1798762413621,1798843367953,'1798762413517','parked','parked','{"holdfast-retention":"315360000000,"}','{"type":"placed","data":{"key":"parked","name":"parked"}}','{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}',0,0,NULL);
+INSERT INTO holdfast_inbox_parked VALUES('inbox/billing','orders',1,'key parked',1798762413775002,1,1798762413621,1798762414207,'1798762413518','behind','parked','{"holdfast-retention":"315360000000,"}','{"type":"placed","data":{"key":"parked","name":"behind"}}',NULL,0,0,NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_queue_head" (
   id integer primary key,
   next_offset integer not null default 0,
@@ -248,10 +249,10 @@ CREATE TABLE IF NOT EXISTS "holdfast_queue_group" (
   store_mark text,
   unique (topic, group_name)
 );
-INSERT INTO holdfast_queue_group VALUES(25654522206485,'orders','billing',8,NULL);
-INSERT INTO holdfast_queue_group VALUES(32330830594115,'tickets','kitchen',8,NULL);
-INSERT INTO holdfast_queue_group VALUES(32370250475019,'replies','sagas',8,NULL);
-INSERT INTO holdfast_queue_group VALUES(124562462792991,'orders','mail',8,NULL);
+INSERT INTO holdfast_queue_group VALUES(45465850650604,'replies','sagas',8,NULL);
+INSERT INTO holdfast_queue_group VALUES(60670467364439,'orders','billing',8,NULL);
+INSERT INTO holdfast_queue_group VALUES(64932179353696,'tickets','kitchen',8,NULL);
+INSERT INTO holdfast_queue_group VALUES(111789034323222,'orders','mail',8,NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_consumer" (
   topic text not null,
   name text not null,
@@ -261,12 +262,14 @@ CREATE TABLE IF NOT EXISTS "holdfast_consumer" (
   removed_at_offset integer,
   takeovers integer not null default 0,
   other_store_mark text,
+  rejected_at_ms integer,
+  uses_broker smallint not null default 0,
   primary key (topic, name)
 );
-INSERT INTO holdfast_consumer VALUES('orders','mail','mail',0,NULL,NULL,0,NULL);
-INSERT INTO holdfast_consumer VALUES('orders','billing','billing',0,NULL,NULL,0,NULL);
-INSERT INTO holdfast_consumer VALUES('tickets','kitchen','kitchen',0,NULL,NULL,0,NULL);
-INSERT INTO holdfast_consumer VALUES('replies','sagas','sagas',0,NULL,NULL,0,NULL);
+INSERT INTO holdfast_consumer VALUES('orders','mail','mail',0,NULL,NULL,0,NULL,NULL,0);
+INSERT INTO holdfast_consumer VALUES('orders','billing','billing',0,NULL,NULL,0,NULL,NULL,0);
+INSERT INTO holdfast_consumer VALUES('tickets','kitchen','kitchen',0,NULL,NULL,0,NULL,NULL,0);
+INSERT INTO holdfast_consumer VALUES('replies','sagas','sagas',0,NULL,NULL,0,NULL,NULL,0);
 CREATE TABLE IF NOT EXISTS "holdfast_queue_message" (
   log_offset integer not null,
   published_at_ms integer not null,
@@ -278,14 +281,15 @@ CREATE TABLE IF NOT EXISTS "holdfast_queue_message" (
   message_key text,
   payload text not null,
   headers text,
+  expires_at_ms integer,
   primary key (topic, log_offset)
 ) without rowid;
-INSERT INTO holdfast_queue_message VALUES(0,1798760603255,1798760603394,13,0,'orders','handled','handled','{"type":"placed","data":{"key":"handled","name":"handled"}}','{"holdfast-retention":"315360000000,"}');
-INSERT INTO holdfast_queue_message VALUES(1,1798760603256,1798760603394,7,0,'orders','dead','dead','{"type":"placed","data":{"key":"dead","name":"dead"}}','{"holdfast-retention":"315360000000,"}');
-INSERT INTO holdfast_queue_message VALUES(2,1798760603256,1798760603394,9,0,'orders','parked','parked','{"type":"placed","data":{"key":"parked","name":"parked"}}','{"holdfast-retention":"315360000000,"}');
-INSERT INTO holdfast_queue_message VALUES(3,1798760603256,1798760603394,9,0,'orders','behind','parked','{"type":"placed","data":{"key":"parked","name":"behind"}}','{"holdfast-retention":"315360000000,"}');
-INSERT INTO holdfast_queue_message VALUES(4,1798760603587,1798760603651,11,0,'tickets','asking~3l1slocuw/cook:do','asking','{"type":"create","data":"asking"}','{"holdfast-reply-topic":"replies","holdfast-saga":"asking~3l1slocuw","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
-INSERT INTO holdfast_queue_message VALUES(5,1798760603587,1798760603651,15,0,'tickets','cancelled~1z39ookccv/cook:do','cancelled','{"type":"create","data":"cancelled"}','{"holdfast-reply-topic":"replies","holdfast-saga":"cancelled~1z39ookccv","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
+INSERT INTO holdfast_queue_message VALUES(0,1798762413510,1798762413621,13,0,'orders','handled','handled','{"type":"placed","data":{"key":"handled","name":"handled"}}','{"holdfast-retention":"315360000000,"}',NULL);
+INSERT INTO holdfast_queue_message VALUES(1,1798762413513,1798762413621,7,0,'orders','dead','dead','{"type":"placed","data":{"key":"dead","name":"dead"}}','{"holdfast-retention":"315360000000,"}',NULL);
+INSERT INTO holdfast_queue_message VALUES(2,1798762413517,1798762413621,9,0,'orders','parked','parked','{"type":"placed","data":{"key":"parked","name":"parked"}}','{"holdfast-retention":"315360000000,"}',NULL);
+INSERT INTO holdfast_queue_message VALUES(3,1798762413518,1798762413621,9,0,'orders','behind','parked','{"type":"placed","data":{"key":"parked","name":"behind"}}','{"holdfast-retention":"315360000000,"}',NULL);
+INSERT INTO holdfast_queue_message VALUES(4,1798762414429,1798762414459,11,0,'tickets','asking~2b3tibyvxq/cook:do','asking','{"type":"create","data":"asking"}','{"holdfast-reply-topic":"replies","holdfast-saga":"asking~2b3tibyvxq","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}',NULL);
+INSERT INTO holdfast_queue_message VALUES(5,1798762414429,1798762414459,15,0,'tickets','cancelled~c86hapy6p/cook:do','cancelled','{"type":"create","data":"cancelled"}','{"holdfast-reply-topic":"replies","holdfast-saga":"cancelled~c86hapy6p","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}',NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_queue_pending" (
   group_id integer not null,
   log_offset integer not null,
@@ -293,10 +297,10 @@ CREATE TABLE IF NOT EXISTS "holdfast_queue_pending" (
   partition_no integer not null,
   primary key (group_id, partition_no, log_offset)
 ) without rowid;
-INSERT INTO holdfast_queue_pending VALUES(124562462792991,2,1798760603394,1);
-INSERT INTO holdfast_queue_pending VALUES(124562462792991,3,1798760603394,1);
-INSERT INTO holdfast_queue_pending VALUES(124562462792991,0,1798760603394,5);
-INSERT INTO holdfast_queue_pending VALUES(124562462792991,1,1798760603394,7);
+INSERT INTO holdfast_queue_pending VALUES(111789034323222,2,1798762413621,1);
+INSERT INTO holdfast_queue_pending VALUES(111789034323222,3,1798762413621,1);
+INSERT INTO holdfast_queue_pending VALUES(111789034323222,0,1798762413621,5);
+INSERT INTO holdfast_queue_pending VALUES(111789034323222,1,1798762413621,7);
 CREATE TABLE IF NOT EXISTS "holdfast_two_phase_log" (
   name text primary key,
   id text not null,
@@ -336,7 +340,7 @@ CREATE TABLE IF NOT EXISTS "holdfast_lock" (
   changed_ms integer not null,
   listed_hour integer not null default 0
 ) without rowid;
-INSERT INTO holdfast_lock VALUES('import',1798760603748000,'[{"holder":"host:2749:21:cf01061e-3bbb/1","mode":"exclusive","limit":1,"leftMs":5000,"ageMs":0,"behind":0}]',1798760603748,499656);
+INSERT INTO holdfast_lock VALUES('import',1798762414741000,'[{"holder":"host:5145:21:bc98db4b-7dcd/1","mode":"exclusive","limit":1,"leftMs":5000,"ageMs":0,"behind":0}]',1798762414741,499657);
 CREATE TABLE IF NOT EXISTS "holdfast_id_counter" (
   name text not null,
   instance integer not null,
@@ -407,21 +411,21 @@ CREATE TABLE IF NOT EXISTS "holdfast_work" (
     when begun = 0 and due_at_ms > started_at_ms then 'scheduled'
     else 'queued' end) stored
 );
-INSERT INTO holdfast_work VALUES(105094368387701,1798760603262,NULL,NULL,NULL,315360000000,NULL,0,0,0,'completed','checkout','saga',NULL,NULL,NULL,'jKfSbg1zaAx6lvfY','"completed"',NULL,NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,NULL,1798760603362,1,'host:2749:16:cf01061e-3bbb',NULL,1798760603575,'completed',NULL,NULL,'{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL);
-INSERT INTO holdfast_work VALUES(163049819242093,1798760603262,NULL,NULL,NULL,315360000000,NULL,0,0,0,'sleeping','checkout','saga',NULL,NULL,NULL,'vtU38ODCjkEJXXvN','"sleeping"',NULL,NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,1798847003508,1798760603521,1798760603362,1,'host:2749:16:cf01061e-3bbb',NULL,NULL,'forward','timer','[{"for":"timer","name":"wait"}]',NULL,NULL,NULL);
-INSERT INTO holdfast_work VALUES(45657070964037,1798760603271,NULL,NULL,NULL,315360000000,NULL,0,0,0,'parent','checkout','saga',NULL,NULL,NULL,'Z9cwxzeiDFobfrmb','"parent"',NULL,NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798760603617,1798760603362,1,'host:2749:16:cf01061e-3bbb',NULL,NULL,'forward','child','[{"for":"child","name":"parent/child"}]',NULL,NULL,NULL);
-INSERT INTO holdfast_work VALUES(55873832180177,1798760603272,NULL,NULL,NULL,315360000000,NULL,0,0,0,'waiting','checkout','saga',NULL,NULL,NULL,'Wem_IMAoB8PLYXod','"waiting"',NULL,NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798760603578,1798760603362,1,'host:2749:16:cf01061e-3bbb',NULL,NULL,'forward','signal','[{"for":"signal","name":"approved"}]',NULL,NULL,NULL);
-INSERT INTO holdfast_work VALUES(192226600558462,1798760603276,NULL,NULL,NULL,315360000000,NULL,0,0,0,'signalled','checkout','saga',NULL,NULL,NULL,'MVHkhBTzvk0oRRp5','"signalled"',NULL,NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798760603578,1798760603362,1,'host:2749:16:cf01061e-3bbb',NULL,NULL,'forward','signal','[{"for":"signal","name":"approved"}]',NULL,NULL,NULL);
-INSERT INTO holdfast_work VALUES(10112883411992,1798760603276,NULL,NULL,NULL,315360000000,NULL,0,0,0,'asking','checkout','saga',NULL,NULL,NULL,'NSsBwZpdteKzNkN8','"asking"',NULL,NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798760603578,1798760603362,1,'host:2749:16:cf01061e-3bbb',NULL,NULL,'forward','reply','[{"for":"reply","name":"cook"}]',NULL,NULL,NULL);
-INSERT INTO holdfast_work VALUES(200554979410831,1798760603276,NULL,NULL,NULL,315360000000,NULL,0,0,0,'cancelled','checkout','saga',NULL,NULL,NULL,'Mv01wqzc6cDmFihD','"cancelled"',NULL,NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798760603578,1798760603362,1,'host:2749:16:cf01061e-3bbb',NULL,NULL,'forward','reply','[{"for":"reply","name":"cook"}]',NULL,NULL,NULL);
-INSERT INTO holdfast_work VALUES(73451464822390,1798760603277,NULL,NULL,NULL,315360000000,NULL,0,0,0,'retrying','checkout','saga',NULL,NULL,NULL,'h9hbsnjpM2VrNDb-','"retrying"',NULL,NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,1798840183785,1798760603578,1798760603362,1,'host:2749:16:cf01061e-3bbb',NULL,NULL,'forward','retry','[{"for":"retry","name":"charge"}]',NULL,NULL,NULL);
-INSERT INTO holdfast_work VALUES(227010943163658,1798760603277,NULL,NULL,NULL,315360000000,NULL,0,0,0,'compensating','checkout','saga',NULL,NULL,NULL,'vrutQc-XKEoNYDf3','"compensating"',NULL,NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,1798840576346,1798760603617,1798760603362,1,'host:2749:16:cf01061e-3bbb',NULL,NULL,'compensating','retry','[{"for":"retry","name":"reserve"}]',NULL,'{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}',NULL);
-INSERT INTO holdfast_work VALUES(188137757630583,1798760603278,NULL,NULL,NULL,315360000000,NULL,0,0,0,'stuck','checkout','saga',NULL,NULL,NULL,'8GKjV9dYpOPYHu5z','"stuck"',NULL,NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,NULL,1798760603362,1,'host:2749:16:cf01061e-3bbb',NULL,NULL,'stuck',NULL,NULL,NULL,'{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","position":"0","phase":"compensate"}','ad87ef1434');
-INSERT INTO holdfast_work VALUES(125133905577754,1798760603284,NULL,NULL,NULL,315360000000,NULL,0,0,0,'delayed','checkout','saga',NULL,NULL,NULL,'JZxj9vS9O1HIWokS','"delayed"',NULL,NULL,NULL,1,0,0,0,0,0,0,0,NULL,NULL,NULL,1798847003284,NULL,NULL,0,NULL,NULL,NULL,'forward',NULL,NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_work VALUES(214080182207348,1798760603286,NULL,NULL,NULL,NULL,NULL,0,0,0,'6d00dd36-6e28-4a34-8118-2eb322b64960','index','saga',NULL,NULL,'page','hBSe1SrjMv-5LVbU','"last"',NULL,NULL,'debounce',1,0,0,0,0,0,0,0,NULL,NULL,NULL,1798847003288,NULL,NULL,0,NULL,NULL,NULL,'forward',NULL,NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_work VALUES(19059557446766,1798760603586,NULL,45657070964037,NULL,315360000000,NULL,0,0,0,'parent/child','child','saga','parent',NULL,NULL,'K-iMpCQsduglOsYk','null',NULL,NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,1798847003615,1798760603621,1798760603613,1,'host:2749:16:cf01061e-3bbb',NULL,NULL,'forward','timer','[{"for":"timer","name":"wait"}]',NULL,NULL,NULL);
-INSERT INTO holdfast_work VALUES(15498221699961,1798760603899,NULL,NULL,NULL,315360000000,NULL,0,0,0,'crashed','checkout','saga',NULL,NULL,NULL,'oWISMgFX5keyYUOa','"crashed"',NULL,NULL,NULL,1,0,0,1,1,0,0,0,NULL,NULL,NULL,1798760603899,NULL,1798760603899,1,'host:2749:22:cf01061e-3bbb',1,NULL,'forward',NULL,NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_work VALUES(218447972784660,1798760603962,NULL,NULL,NULL,315360000000,NULL,0,0,0,'new','checkout','saga',NULL,NULL,NULL,'CDgtwqxAhKDGwSZg','"new"',NULL,NULL,NULL,1,0,0,1,1,0,0,0,NULL,NULL,NULL,1798760603962,NULL,1798760603962,1,'host:2749:22:cf01061e-3bbb',1,NULL,'forward',NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_work VALUES(55700108340903,1798762413525,NULL,NULL,NULL,315360000000,NULL,0,0,0,'completed','checkout','saga',NULL,NULL,NULL,'jKfSbg1zaAx6lvfY','"completed"',NULL,NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,NULL,1798762413677,1,'host:5145:16:bc98db4b-7dcd',NULL,1798762414361,'completed',NULL,NULL,'{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL);
+INSERT INTO holdfast_work VALUES(166624555313302,1798762413526,NULL,NULL,NULL,315360000000,NULL,0,0,0,'sleeping','checkout','saga',NULL,NULL,NULL,'vtU38ODCjkEJXXvN','"sleeping"',NULL,NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,1798848813889,1798762413903,1798762413677,1,'host:5145:16:bc98db4b-7dcd',NULL,NULL,'forward','timer','[{"for":"timer","name":"wait"}]',NULL,NULL,NULL);
+INSERT INTO holdfast_work VALUES(123552492819618,1798762413527,NULL,NULL,NULL,315360000000,NULL,0,0,0,'parent','checkout','saga',NULL,NULL,NULL,'Z9cwxzeiDFobfrmb','"parent"',NULL,NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798762414292,1798762413677,1,'host:5145:16:bc98db4b-7dcd',NULL,NULL,'forward','child','[{"for":"child","name":"parent/child"}]',NULL,NULL,NULL);
+INSERT INTO holdfast_work VALUES(272058018188503,1798762413532,NULL,NULL,NULL,315360000000,NULL,0,0,0,'waiting','checkout','saga',NULL,NULL,NULL,'Wem_IMAoB8PLYXod','"waiting"',NULL,NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798762414292,1798762413677,1,'host:5145:16:bc98db4b-7dcd',NULL,NULL,'forward','signal','[{"for":"signal","name":"approved"}]',NULL,NULL,NULL);
+INSERT INTO holdfast_work VALUES(25017923691341,1798762413533,NULL,NULL,NULL,315360000000,NULL,0,0,0,'signalled','checkout','saga',NULL,NULL,NULL,'MVHkhBTzvk0oRRp5','"signalled"',NULL,NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798762414292,1798762413677,1,'host:5145:16:bc98db4b-7dcd',NULL,NULL,'forward','signal','[{"for":"signal","name":"approved"}]',NULL,NULL,NULL);
+INSERT INTO holdfast_work VALUES(234451449993518,1798762413533,NULL,NULL,NULL,315360000000,NULL,0,0,0,'asking','checkout','saga',NULL,NULL,NULL,'NSsBwZpdteKzNkN8','"asking"',NULL,NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798762414416,1798762413677,1,'host:5145:16:bc98db4b-7dcd',NULL,NULL,'forward','reply','[{"for":"reply","name":"cook"}]',NULL,NULL,NULL);
+INSERT INTO holdfast_work VALUES(34494338828113,1798762413536,NULL,NULL,NULL,315360000000,NULL,0,0,0,'cancelled','checkout','saga',NULL,NULL,NULL,'Mv01wqzc6cDmFihD','"cancelled"',NULL,NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798762414416,1798762413677,1,'host:5145:16:bc98db4b-7dcd',NULL,NULL,'forward','reply','[{"for":"reply","name":"cook"}]',NULL,NULL,NULL);
+INSERT INTO holdfast_work VALUES(228034222414385,1798762413540,NULL,NULL,NULL,315360000000,NULL,0,0,0,'retrying','checkout','saga',NULL,NULL,NULL,'h9hbsnjpM2VrNDb-','"retrying"',NULL,NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,1798809409308,1798762414416,1798762413677,1,'host:5145:16:bc98db4b-7dcd',NULL,NULL,'forward','retry','[{"for":"retry","name":"charge"}]',NULL,NULL,NULL);
+INSERT INTO holdfast_work VALUES(166550106688670,1798762413541,NULL,NULL,NULL,315360000000,NULL,0,0,0,'compensating','checkout','saga',NULL,NULL,NULL,'vrutQc-XKEoNYDf3','"compensating"',NULL,NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,1798809835107,1798762414458,1798762413677,1,'host:5145:16:bc98db4b-7dcd',NULL,NULL,'compensating','retry','[{"for":"retry","name":"reserve"}]',NULL,'{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}',NULL);
+INSERT INTO holdfast_work VALUES(52557263576097,1798762413543,NULL,NULL,NULL,315360000000,NULL,0,0,0,'stuck','checkout','saga',NULL,NULL,NULL,'8GKjV9dYpOPYHu5z','"stuck"',NULL,NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,NULL,1798762413677,1,'host:5145:16:bc98db4b-7dcd',NULL,NULL,'stuck',NULL,NULL,NULL,'{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","position":"0","phase":"compensate"}','ad87ef1434');
+INSERT INTO holdfast_work VALUES(193943095707618,1798762413544,NULL,NULL,NULL,315360000000,NULL,0,0,0,'delayed','checkout','saga',NULL,NULL,NULL,'JZxj9vS9O1HIWokS','"delayed"',NULL,NULL,NULL,1,0,0,0,0,0,0,0,NULL,NULL,NULL,1798848813544,NULL,NULL,0,NULL,NULL,NULL,'forward',NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_work VALUES(33289989382010,1798762413546,NULL,NULL,NULL,NULL,NULL,0,0,0,'fe4660fc-81e9-415a-b74e-1cfef1b05b01','index','saga',NULL,NULL,'page','hBSe1SrjMv-5LVbU','"last"',NULL,NULL,'debounce',1,0,0,0,0,0,0,0,NULL,NULL,NULL,1798848813547,NULL,NULL,0,NULL,NULL,NULL,'forward',NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_work VALUES(203492978511417,1798762414270,NULL,123552492819618,NULL,315360000000,NULL,0,0,0,'parent/child','child','saga','parent',NULL,NULL,'K-iMpCQsduglOsYk','null',NULL,NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,1798848814301,1798762414322,1798762414300,1,'host:5145:16:bc98db4b-7dcd',NULL,NULL,'forward','timer','[{"for":"timer","name":"wait"}]',NULL,NULL,NULL);
+INSERT INTO holdfast_work VALUES(40653888737312,1798762415260,NULL,NULL,NULL,315360000000,NULL,0,0,0,'crashed','checkout','saga',NULL,NULL,NULL,'oWISMgFX5keyYUOa','"crashed"',NULL,NULL,NULL,1,0,0,1,1,0,0,0,NULL,NULL,NULL,1798762415260,NULL,1798762415260,1,'host:5145:22:bc98db4b-7dcd',1,NULL,'forward',NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_work VALUES(228199837768172,1798762415347,NULL,NULL,NULL,315360000000,NULL,0,0,0,'new','checkout','saga',NULL,NULL,NULL,'CDgtwqxAhKDGwSZg','"new"',NULL,NULL,NULL,1,0,0,1,1,0,0,0,NULL,NULL,NULL,1798762415347,NULL,1798762415347,1,'host:5145:22:bc98db4b-7dcd',1,NULL,'forward',NULL,NULL,NULL,NULL,NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_work_call" (
   incarnation integer not null,
   began_at_ms integer not null,
@@ -448,38 +452,38 @@ CREATE TABLE IF NOT EXISTS "holdfast_work_call" (
   finished_at_ms integer,
   primary key (incarnation, position)
 ) without rowid;
-INSERT INTO holdfast_work_call VALUES(10112883411992,1798760603371,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,0,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798760603534,NULL);
-INSERT INTO holdfast_work_call VALUES(10112883411992,1798760603538,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,0,'done',NULL,NULL,NULL,NULL,NULL,1798760603569,NULL);
-INSERT INTO holdfast_work_call VALUES(10112883411992,1798760603571,3,0,3,'2','message','cook',NULL,'NSsBwZpdteKzNkN8',0,0,0,0,0,NULL,'"asking"',NULL,NULL,NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_work_call VALUES(15498221699961,1798760603900,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,0,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798760603934,NULL);
-INSERT INTO holdfast_work_call VALUES(15498221699961,1798760603936,2,0,2,'1','step','charge',NULL,NULL,0,0,0,0,0,NULL,NULL,NULL,NULL,NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_work_call VALUES(19059557446766,1798760603615,1,0,0,'0','sleep','wait',NULL,NULL,0,0,0,1,0,'done',NULL,NULL,NULL,NULL,1798847003615,1798760603615,NULL);
-INSERT INTO holdfast_work_call VALUES(45657070964037,1798760603371,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,0,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798760603511,NULL);
-INSERT INTO holdfast_work_call VALUES(45657070964037,1798760603513,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,0,'done',NULL,NULL,NULL,NULL,NULL,1798760603569,NULL);
-INSERT INTO holdfast_work_call VALUES(45657070964037,1798760603571,3,0,3,'2','child','child',NULL,'K-iMpCQsduglOsYk',0,0,0,0,0,NULL,NULL,NULL,NULL,NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_work_call VALUES(55873832180177,1798760603371,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,0,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798760603519,NULL);
-INSERT INTO holdfast_work_call VALUES(55873832180177,1798760603521,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,0,'done',NULL,NULL,NULL,NULL,NULL,1798760603569,NULL);
-INSERT INTO holdfast_work_call VALUES(55873832180177,1798760603570,3,0,3,'2','receive','approved',NULL,NULL,0,0,0,0,0,NULL,NULL,NULL,NULL,NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_work_call VALUES(73451464822390,1798760603371,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,0,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798760603545,NULL);
-INSERT INTO holdfast_work_call VALUES(73451464822390,1798760603547,2,0,2,'1','step','charge',NULL,NULL,1,1,0,0,0,'failed',NULL,'{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}','{"group":"ad87ef1434","headline":"step \"charge\" failed: the service fails","name":"Error","message":"the service fails","during":"step \"charge\"","phase":"do","sinceMs":1798760603568}','[{"phase":"do","beganAtMs":1798760603567,"retryAtMs":1798840183785,"endedAtMs":1798760603568,"worker":"host:2749:16:cf01061e-3bbb","number":1,"error":{"name":"Error","headline":"the service fails"}}]',1798840183785,NULL,NULL);
-INSERT INTO holdfast_work_call VALUES(105094368387701,1798760603371,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,0,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798760603395,NULL);
-INSERT INTO holdfast_work_call VALUES(105094368387701,1798760603397,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,0,'done',NULL,NULL,NULL,NULL,NULL,1798760603507,NULL);
-INSERT INTO holdfast_work_call VALUES(105094368387701,1798760603508,3,0,3,'2','transaction','ship',NULL,NULL,0,0,5,1,0,'done','1',NULL,NULL,NULL,NULL,1798760603574,NULL);
-INSERT INTO holdfast_work_call VALUES(163049819242093,1798760603371,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,0,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798760603457,NULL);
-INSERT INTO holdfast_work_call VALUES(163049819242093,1798760603459,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,0,'done',NULL,NULL,NULL,NULL,NULL,1798760603507,NULL);
-INSERT INTO holdfast_work_call VALUES(163049819242093,1798760603508,3,0,3,'2','sleep','wait',NULL,NULL,0,0,0,1,0,'done',NULL,NULL,NULL,NULL,1798847003508,1798760603508,NULL);
-INSERT INTO holdfast_work_call VALUES(188137757630583,1798760603571,3,0,0,'#compensate','compensate','',NULL,NULL,0,0,0,1,0,'done','{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}',NULL,NULL,NULL,NULL,1798760603571,NULL);
-INSERT INTO holdfast_work_call VALUES(188137757630583,1798760603371,1,0,0,'0','transaction','reserve',NULL,NULL,1,0,2,1,0,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,'{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798760603602}','[{"phase":"compensate","beganAtMs":1798760603600,"endedAtMs":1798760603602,"worker":"host:2749:16:cf01061e-3bbb","number":1,"error":{"name":"Error","headline":"the service fails"}}]',NULL,1798760603555,NULL);
-INSERT INTO holdfast_work_call VALUES(188137757630583,1798760603556,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,0,'done',NULL,NULL,NULL,NULL,NULL,1798760603569,NULL);
-INSERT INTO holdfast_work_call VALUES(192226600558462,1798760603371,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,0,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798760603531,NULL);
-INSERT INTO holdfast_work_call VALUES(192226600558462,1798760603533,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,0,'done',NULL,NULL,NULL,NULL,NULL,1798760603569,NULL);
-INSERT INTO holdfast_work_call VALUES(192226600558462,1798760603570,3,0,3,'2','receive','approved',NULL,NULL,0,0,0,0,0,NULL,NULL,NULL,NULL,NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_work_call VALUES(200554979410831,1798760603371,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,0,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798760603542,NULL);
-INSERT INTO holdfast_work_call VALUES(200554979410831,1798760603544,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,0,'done',NULL,NULL,NULL,NULL,NULL,1798760603569,NULL);
-INSERT INTO holdfast_work_call VALUES(200554979410831,1798760603571,3,0,3,'2','message','cook',NULL,'Mv01wqzc6cDmFihD',0,0,0,0,0,NULL,'"cancelled"',NULL,NULL,NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_work_call VALUES(227010943163658,1798760603570,3,0,0,'#compensate','compensate','',NULL,NULL,0,0,0,1,0,'done','{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}',NULL,NULL,NULL,NULL,1798760603570,NULL);
-INSERT INTO holdfast_work_call VALUES(227010943163658,1798760603371,1,0,0,'0','transaction','reserve',NULL,NULL,1,1,2,1,0,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,'{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798760603601}','[{"phase":"compensate","beganAtMs":1798760603600,"retryAtMs":1798840576346,"endedAtMs":1798760603601,"worker":"host:2749:16:cf01061e-3bbb","number":1,"error":{"name":"Error","headline":"the service fails"}}]',1798840576346,1798760603553,NULL);
-INSERT INTO holdfast_work_call VALUES(227010943163658,1798760603554,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,0,'done',NULL,NULL,NULL,NULL,NULL,1798760603569,NULL);
+INSERT INTO holdfast_work_call VALUES(25017923691341,1798762413708,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,0,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798762414216,NULL);
+INSERT INTO holdfast_work_call VALUES(25017923691341,1798762414217,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,0,'done',NULL,NULL,NULL,NULL,NULL,1798762414279,NULL);
+INSERT INTO holdfast_work_call VALUES(25017923691341,1798762414280,3,0,3,'2','receive','approved',NULL,NULL,0,0,0,0,0,NULL,NULL,NULL,NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_work_call VALUES(34494338828113,1798762413708,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,0,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798762414307,NULL);
+INSERT INTO holdfast_work_call VALUES(34494338828113,1798762414309,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,0,'done',NULL,NULL,NULL,NULL,NULL,1798762414395,NULL);
+INSERT INTO holdfast_work_call VALUES(34494338828113,1798762414397,3,0,3,'2','message','cook',NULL,'Mv01wqzc6cDmFihD',0,0,0,0,0,NULL,'"cancelled"',NULL,NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_work_call VALUES(40653888737312,1798762415261,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,0,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798762415278,NULL);
+INSERT INTO holdfast_work_call VALUES(40653888737312,1798762415280,2,0,2,'1','step','charge',NULL,NULL,0,0,0,0,0,NULL,NULL,NULL,NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_work_call VALUES(52557263576097,1798762414397,3,0,0,'#compensate','compensate','',NULL,NULL,0,0,0,1,0,'done','{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}',NULL,NULL,NULL,NULL,1798762414397,NULL);
+INSERT INTO holdfast_work_call VALUES(52557263576097,1798762413708,1,0,0,'0','transaction','reserve',NULL,NULL,1,0,2,1,0,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,'{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798762414438}','[{"phase":"compensate","beganAtMs":1798762414430,"endedAtMs":1798762414437,"worker":"host:5145:16:bc98db4b-7dcd","number":1,"error":{"name":"Error","headline":"the service fails"}}]',NULL,1798762414346,NULL);
+INSERT INTO holdfast_work_call VALUES(52557263576097,1798762414349,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,0,'done',NULL,NULL,NULL,NULL,NULL,1798762414395,NULL);
+INSERT INTO holdfast_work_call VALUES(55700108340903,1798762413708,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,0,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798762413757,NULL);
+INSERT INTO holdfast_work_call VALUES(55700108340903,1798762413761,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,0,'done',NULL,NULL,NULL,NULL,NULL,1798762413888,NULL);
+INSERT INTO holdfast_work_call VALUES(55700108340903,1798762413889,3,0,3,'2','transaction','ship',NULL,NULL,0,0,5,1,0,'done','1',NULL,NULL,NULL,NULL,1798762414350,NULL);
+INSERT INTO holdfast_work_call VALUES(123552492819618,1798762413708,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,0,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798762414061,NULL);
+INSERT INTO holdfast_work_call VALUES(123552492819618,1798762414062,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,0,'done',NULL,NULL,NULL,NULL,NULL,1798762414127,NULL);
+INSERT INTO holdfast_work_call VALUES(123552492819618,1798762414131,3,0,3,'2','child','child',NULL,'K-iMpCQsduglOsYk',0,0,0,0,0,NULL,NULL,NULL,NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_work_call VALUES(166550106688670,1798762414396,3,0,0,'#compensate','compensate','',NULL,NULL,0,0,0,1,0,'done','{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}',NULL,NULL,NULL,NULL,1798762414396,NULL);
+INSERT INTO holdfast_work_call VALUES(166550106688670,1798762413708,1,0,0,'0','transaction','reserve',NULL,NULL,1,1,2,1,0,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,'{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798762414434}','[{"phase":"compensate","beganAtMs":1798762414430,"retryAtMs":1798809835107,"endedAtMs":1798762414434,"worker":"host:5145:16:bc98db4b-7dcd","number":1,"error":{"name":"Error","headline":"the service fails"}}]',1798809835107,1798762414331,NULL);
+INSERT INTO holdfast_work_call VALUES(166550106688670,1798762414333,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,0,'done',NULL,NULL,NULL,NULL,NULL,1798762414395,NULL);
+INSERT INTO holdfast_work_call VALUES(166624555313302,1798762413708,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,0,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798762413828,NULL);
+INSERT INTO holdfast_work_call VALUES(166624555313302,1798762413830,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,0,'done',NULL,NULL,NULL,NULL,NULL,1798762413888,NULL);
+INSERT INTO holdfast_work_call VALUES(166624555313302,1798762413889,3,0,3,'2','sleep','wait',NULL,NULL,0,0,0,1,0,'done',NULL,NULL,NULL,NULL,1798848813889,1798762413889,NULL);
+INSERT INTO holdfast_work_call VALUES(203492978511417,1798762414301,1,0,0,'0','sleep','wait',NULL,NULL,0,0,0,1,0,'done',NULL,NULL,NULL,NULL,1798848814301,1798762414301,NULL);
+INSERT INTO holdfast_work_call VALUES(228034222414385,1798762413708,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,0,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798762414311,NULL);
+INSERT INTO holdfast_work_call VALUES(228034222414385,1798762414322,2,0,2,'1','step','charge',NULL,NULL,1,1,0,0,0,'failed',NULL,'{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}','{"group":"ad87ef1434","headline":"step \"charge\" failed: the service fails","name":"Error","message":"the service fails","during":"step \"charge\"","phase":"do","sinceMs":1798762414394}','[{"phase":"do","beganAtMs":1798762414378,"retryAtMs":1798809409308,"endedAtMs":1798762414379,"worker":"host:5145:16:bc98db4b-7dcd","number":1,"error":{"name":"Error","headline":"the service fails"}}]',1798809409308,NULL,NULL);
+INSERT INTO holdfast_work_call VALUES(234451449993518,1798762413708,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,0,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798762414240,NULL);
+INSERT INTO holdfast_work_call VALUES(234451449993518,1798762414242,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,0,'done',NULL,NULL,NULL,NULL,NULL,1798762414395,NULL);
+INSERT INTO holdfast_work_call VALUES(234451449993518,1798762414397,3,0,3,'2','message','cook',NULL,'NSsBwZpdteKzNkN8',0,0,0,0,0,NULL,'"asking"',NULL,NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_work_call VALUES(272058018188503,1798762413708,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,0,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798762414155,NULL);
+INSERT INTO holdfast_work_call VALUES(272058018188503,1798762414158,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,0,'done',NULL,NULL,NULL,NULL,NULL,1798762414279,NULL);
+INSERT INTO holdfast_work_call VALUES(272058018188503,1798762414280,3,0,3,'2','receive','approved',NULL,NULL,0,0,0,0,0,NULL,NULL,NULL,NULL,NULL,NULL,NULL,NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_work_signal" (
   number integer primary key,
   work_id text not null,
@@ -492,8 +496,8 @@ CREATE TABLE IF NOT EXISTS "holdfast_work_signal" (
   refusal text,
   unique (incarnation, name, id)
 );
-INSERT INTO holdfast_work_signal VALUES(1,'signalled',192226600558462,'checkout','approved','9f7a19dc-45f5-4ea0-8fb6-469e74545e88','null',1798760603964,NULL);
-INSERT INTO holdfast_work_signal VALUES(2,'cancelled',200554979410831,'checkout','/cancel','67e50e3a-db2a-41e4-9dfc-6844fc2a1e52',NULL,1798760603971,NULL);
+INSERT INTO holdfast_work_signal VALUES(1,'signalled',25017923691341,'checkout','approved','ea428d98-4d1b-4839-8d04-4b1650a3c0ee','null',1798762415347,NULL);
+INSERT INTO holdfast_work_signal VALUES(2,'cancelled',34494338828113,'checkout','/cancel','831364ea-5600-4970-b711-04ba4f9fe0e2',NULL,1798762415373,NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_work_schedule" (
   name text primary key,
   last_tick_ms integer not null,
@@ -511,7 +515,7 @@ CREATE TABLE IF NOT EXISTS "holdfast_work_schedule" (
   input text,
   context text
 );
-INSERT INTO holdfast_work_schedule VALUES('report',1798760603353,'0 3 * * *','UTC','report','[{"cron":"0 3 * * *","timezone":"UTC","workName":"report","owner":"host:2749:22:cf01061e-3bbb","isFunction":true}]',NULL,NULL,1798772400000,NULL,1,0,NULL,NULL,NULL);
+INSERT INTO holdfast_work_schedule VALUES('report',1798762413662,'0 3 * * *','UTC','report','[{"cron":"0 3 * * *","timezone":"UTC","workName":"report","owner":"host:5145:22:bc98db4b-7dcd","isFunction":true}]',NULL,NULL,1798772400000,NULL,1,0,NULL,NULL,NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_work_runner" (
   name text not null,
   owner text not null,
@@ -520,13 +524,13 @@ CREATE TABLE IF NOT EXISTS "holdfast_work_runner" (
   primary key (name, owner)
 ) without rowid;
 INSERT INTO holdfast_work_runner VALUES('checkout','','saga','{"concurrencyPerWorker":100}');
-INSERT INTO holdfast_work_runner VALUES('checkout','host:2749:22:cf01061e-3bbb','saga','{"concurrencyPerWorker":100}');
+INSERT INTO holdfast_work_runner VALUES('checkout','host:5145:22:bc98db4b-7dcd','saga','{"concurrencyPerWorker":100}');
 INSERT INTO holdfast_work_runner VALUES('child','','saga','{"concurrencyPerWorker":100}');
-INSERT INTO holdfast_work_runner VALUES('child','host:2749:22:cf01061e-3bbb','saga','{"concurrencyPerWorker":100}');
+INSERT INTO holdfast_work_runner VALUES('child','host:5145:22:bc98db4b-7dcd','saga','{"concurrencyPerWorker":100}');
 INSERT INTO holdfast_work_runner VALUES('index','','saga','{"concurrencyPerWorker":100,"rate":{"limit":1,"perMs":1000}}');
-INSERT INTO holdfast_work_runner VALUES('index','host:2749:22:cf01061e-3bbb','saga','{"concurrencyPerWorker":100,"rate":{"limit":1,"perMs":1000}}');
+INSERT INTO holdfast_work_runner VALUES('index','host:5145:22:bc98db4b-7dcd','saga','{"concurrencyPerWorker":100,"rate":{"limit":1,"perMs":1000}}');
 INSERT INTO holdfast_work_runner VALUES('report','','schedule','{"concurrencyPerWorker":100}');
-INSERT INTO holdfast_work_runner VALUES('report','host:2749:22:cf01061e-3bbb','schedule','{"concurrencyPerWorker":100}');
+INSERT INTO holdfast_work_runner VALUES('report','host:5145:22:bc98db4b-7dcd','schedule','{"concurrencyPerWorker":100}');
 CREATE TABLE IF NOT EXISTS "holdfast_work_rate_window" (
   rate_key text primary key,
   window_at_ms integer not null,
@@ -559,7 +563,7 @@ CREATE TABLE IF NOT EXISTS "holdfast_replica_record" (
   retention_ms integer not null default 0,
   primary key (collection, record_key)
 );
-INSERT INTO holdfast_replica_record VALUES('cart','ada','[["berlin~ev7TMmOl",1798760603954001]]','[["berlin~ev7TMmOl",1798760603954001,{"at":"01a2ce7ca133-0000-berlin","value":"soup"}]]',0,20686664205384,112200753594289,1798760603954,0);
+INSERT INTO holdfast_replica_record VALUES('cart','ada','[["berlin~65C5S8_v",1798762415329001]]','[["berlin~65C5S8_v",1798762415329001,{"at":"01a2ce9844e2-0000-berlin","value":"soup"}]]',0,20686664205384,40283623742886,1798762415331,0);
 CREATE TABLE IF NOT EXISTS "holdfast_replica_member" (
   replica text primary key,
   is_self integer not null default 0,
@@ -590,7 +594,7 @@ CREATE TABLE IF NOT EXISTS "holdfast_replica_ack" (
   primary key (change_id, replica)
 ) without rowid;
 CREATE TABLE IF NOT EXISTS "holdfast_replica_epoch" (id text primary key, changes integer not null);
-INSERT INTO holdfast_replica_epoch VALUES('2db16317-6c77-48fa-80dc-26ee00474630',1);
+INSERT INTO holdfast_replica_epoch VALUES('3937a24f-9fdc-4405-9b7d-0cf11052ada0',1);
 CREATE TABLE IF NOT EXISTS "holdfast_replica_sum" (
   bucket integer primary key,
   records integer not null,
@@ -601,7 +605,7 @@ CREATE TABLE IF NOT EXISTS "holdfast_replica_change" (
   records integer not null,
   digest integer not null
 );
-INSERT INTO holdfast_replica_change VALUES(301,1,50567561137);
+INSERT INTO holdfast_replica_change VALUES(301,1,701205142950);
 CREATE TABLE IF NOT EXISTS "holdfast_audit" (
   id text primary key,
   at_ms integer not null,
@@ -626,11 +630,11 @@ CREATE TABLE IF NOT EXISTS "holdfast_history" (
   counted_by text,
   primary key (scope, at_ms)
 );
-INSERT INTO holdfast_history VALUES(1798760580000,'',4,3,2,285,NULL,NULL);
-INSERT INTO holdfast_history VALUES(1798760580000,'inbox/billing/orders',1,1,1,285,NULL,NULL);
-INSERT INTO holdfast_history VALUES(1798760580000,'inbox/kitchen/tickets',2,0,0,0,NULL,NULL);
-INSERT INTO holdfast_history VALUES(1798760580000,'inbox/mail/orders',0,0,0,285,NULL,NULL);
-INSERT INTO holdfast_history VALUES(1798760580000,'work/checkout',1,2,1,0,NULL,NULL);
+INSERT INTO holdfast_history VALUES(1798762380000,'',4,3,2,939,NULL,NULL);
+INSERT INTO holdfast_history VALUES(1798762380000,'inbox/billing/orders',1,1,1,939,NULL,NULL);
+INSERT INTO holdfast_history VALUES(1798762380000,'inbox/kitchen/tickets',2,0,0,0,NULL,NULL);
+INSERT INTO holdfast_history VALUES(1798762380000,'inbox/mail/orders',0,0,0,939,NULL,NULL);
+INSERT INTO holdfast_history VALUES(1798762380000,'work/checkout',1,2,1,0,NULL,NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_placement" (subject text primary key, value text not null) without rowid;
 CREATE TABLE effect (what text, detail text);
 INSERT INTO effect VALUES('request','');
@@ -646,10 +650,10 @@ INSERT INTO effect VALUES('retrying reserve','');
 INSERT INTO effect VALUES('compensating reserve','');
 INSERT INTO effect VALUES('stuck reserve','');
 INSERT INTO effect VALUES('completed ship','');
-INSERT INTO effect VALUES('asking cook','["replies","asking~3l1slocuw","cook"]');
-INSERT INTO effect VALUES('cancelled cook','["replies","cancelled~1z39ookccv","cook"]');
+INSERT INTO effect VALUES('asking cook','["replies","asking~2b3tibyvxq","cook"]');
+INSERT INTO effect VALUES('cancelled cook','["replies","cancelled~c86hapy6p","cook"]');
 INSERT INTO effect VALUES('crashed reserve','');
-INSERT INTO effect VALUES('given','{"key":"9708180f-7bfa-8959-a4e7-4e7f75a6b1bd","context":"EtB9RYRIHuKtWhbV.W1siYmVybGlufmV2N1RNbU9sIiwxNzk4NzYwNjAzOTU0MDAxXV0","id":"7825488622542424286","token":"1798760603748000"}');
+INSERT INTO effect VALUES('given','{"key":"567c00a9-2a9a-89ab-8f76-42d0ae0385ff","context":"EtB9RYRIHuKtWhbV.W1siYmVybGlufjY1QzVTOF92IiwxNzk4NzYyNDE1MzI5MDAxXV0","id":"7825488622542424286","token":"1798762414741000"}');
 DELETE FROM sqlite_sequence;
 INSERT INTO sqlite_sequence VALUES('holdfast_outbox',8);
 INSERT INTO sqlite_sequence VALUES('holdfast_outbox_later',1);
@@ -679,10 +683,8 @@ CREATE INDEX "holdfast_inbox_parked_key_queue"
   on "holdfast_inbox_parked" (partition_no, scope, topic, key_queue, sequence);
 CREATE INDEX "holdfast_inbox_parked_request" on "holdfast_inbox_parked" (scope) where request is not null;
 CREATE INDEX "holdfast_queue_topic_swept" on "holdfast_queue_topic" (topic) where first_offset > 0;
-CREATE INDEX "holdfast_queue_message_end" on "holdfast_queue_message" (topic, (appended_at_ms + case when (case when json_valid(headers) then headers ->> '$."holdfast-retention"' end) glob '[0-9]*,[0-9]*'
-    then cast(substr((case when json_valid(headers) then headers ->> '$."holdfast-retention"' end), instr((case when json_valid(headers) then headers ->> '$."holdfast-retention"' end), ',') + 1) as integer) end))
-  where appended_at_ms + case when (case when json_valid(headers) then headers ->> '$."holdfast-retention"' end) glob '[0-9]*,[0-9]*'
-    then cast(substr((case when json_valid(headers) then headers ->> '$."holdfast-retention"' end), instr((case when json_valid(headers) then headers ->> '$."holdfast-retention"' end), ',') + 1) as integer) end is not null;
+CREATE INDEX "holdfast_queue_message_end" on "holdfast_queue_message" (topic, expires_at_ms)
+  where expires_at_ms is not null;
 CREATE INDEX "holdfast_two_phase_open" on "holdfast_two_phase" (log, begun_at_ms, id)
   where finished_at_ms is null;
 CREATE INDEX "holdfast_two_phase_finished" on "holdfast_two_phase" (log, decision, begun_at_ms, id)
