@@ -31,7 +31,7 @@ it.each([
   [{ services: { a: { url: 'http://a', token: 'hunter2hunter2\nhunter2' } } }, /token must be/],
   [{ listen: { token: ['a token for the tests', 'hunter2'] } }, /token must be/],
   [{ listen: { token: [] } }, /token must be/],
-  [{ listen: undefined }, /listen.token is missing.*"unauthenticated"/s],
+  [{ listen: {} }, /listen.token is missing.*"unauthenticated"/s],
   [{ listen: { port: 0 } }, /listen.token is missing/],
   [{ listen: { host: '0.0.0.0', token: 'unauthenticated' } }, /needs a token/],
 ])('refuses the configuration %j without showing secrets', async (config, message) => {

@@ -31,6 +31,7 @@ export async function serve(config: object) {
   await until(() => child.exitCode !== null || READY.test(log))
   expect(log).toMatch(READY)
   const port = Number(/listening for Thrift on 127.0.0.1:(\d+)/.exec(log)?.[1])
+  let client: ClientConnection | undefined
   async function stop(): Promise<void> {
     child.kill()
     expect((await closed)[0], log).toBe(0)
@@ -40,6 +41,9 @@ export async function serve(config: object) {
     port,
     stop,
     log: () => log,
-    client: new ClientConnection({ host: '127.0.0.1', port, transport: 'buffered' }),
+    get client() {
+      client ??= new ClientConnection({ host: '127.0.0.1', port, transport: 'buffered' })
+      return client
+    },
   }
 }
