@@ -119,16 +119,20 @@ const quick = {
 }
 
 /** In watch mode and for coverage, Vite must see the sources itself. */
-const plugins =
-  process.argv.includes('run') && !process.env.HOLDFAST_TEST_COVERAGE ? [compiledSources(paths)] : []
+const precompiled = (folder: string) =>
+  process.argv.includes('run') && !process.env.HOLDFAST_TEST_COVERAGE ? [compiledSources(paths, folder)] : []
 
 /**
  * `npm test` runs `quick`, and `npm run test:long` runs `long`. The files of `quick` share processes and loaded
  * modules. Loading them again for each file took a third of the processor time.
  */
 const usual = [
-  { ...system('quick', `${TESTS}/*.{unit,db}.test.ts`, quick), plugins },
-  system('long', `${TESTS}/*.{fault,e2e}.test.ts`, { ...offline, exclude }),
+  { ...system('quick', `${TESTS}/*.{unit,db}.test.ts`, quick), plugins: precompiled('packages') },
+  // `race` and `hunt` recognize their own stack frames by their paths, so their files stay in place.
+  {
+    ...system('long', `${TESTS}/*.{fault,e2e}.test.ts`, { ...offline, exclude }),
+    plugins: precompiled('packages/holdfast'),
+  },
 ]
 
 /** The two halves of `quick`. Each runs only by name, and `unit` needs no server. */

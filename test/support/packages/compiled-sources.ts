@@ -16,14 +16,21 @@ const FOLDERS = ['holdfast', 'devtools'].map((name) => join(root, 'packages', na
 /** Maps each entry point, such as `holdfast/lock`, to its source file, as in tsconfig.json. */
 type EntryPoints = Readonly<Record<string, [string]>>
 
-export function compiledSources(entryPoints: EntryPoints): Plugin {
+let compiled: Promise<void> | undefined
+
+/** Redirects the imports of the source files under `folder`, such as `packages/holdfast`. */
+export function compiledSources(entryPoints: EntryPoints, folder: string): Plugin {
   return {
     name: 'compiled sources',
     enforce: 'pre',
-    config: () => compileChangedFiles(entryPoints),
+    config() {
+      compiled ??= compileChangedFiles(entryPoints)
+      return compiled
+    },
     resolveId(id, importer) {
       const file = resolve(dirname(importer ?? root), id)
-      return isSource(file) ? compiledPath(file).replaceAll('\\', '/') : undefined
+      const isRedirected = file.startsWith(join(root, folder)) && isSource(file)
+      return isRedirected ? compiledPath(file).replaceAll('\\', '/') : undefined
     },
   }
 }
