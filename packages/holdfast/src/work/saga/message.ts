@@ -1,5 +1,6 @@
 import type { HoldfastError } from '../../core/errors/errors.ts'
 import { checkArguments } from '../../core/validation/arguments.ts'
+import { copyData } from '../../core/validation/copy-data.ts'
 import { resolveOptions } from '../../core/validation/option-schemas.ts'
 import { INTERNALS } from '../../core/validation/private-keys.ts'
 import type { Transaction } from '../../store/store.ts'
@@ -30,7 +31,11 @@ export function callMessage(
   return branch.begin('message', name, async (call) => {
     checkNames(`message "${name}"`, options, ['reply', 'compensate'])
     const { reply, compensate } = options
-    const reversal = compensate && { ...compensate, topic: compensate.topic ?? topic }
+    const reversal = compensate && {
+      ...compensate,
+      topic: compensate.topic ?? topic,
+      data: copyData(compensate.data),
+    }
     checkArguments(
       `message "${name}"`,
       [topic, reversal?.topic ?? topic].every((one) => one?.[INTERNALS]?.toMessage) ||
@@ -40,7 +45,11 @@ export function callMessage(
         'reply.on must be a result of defineSagaReplies',
     )
     resolveOptions(`message "${name}"`, ReplyWait, { timeoutMs: reply?.timeoutMs })
-    return publishAndWait(branch, call, name, { command: { topic, type, data }, reversal, reply })
+    return publishAndWait(branch, call, name, {
+      command: { topic, type, data: copyData(data) },
+      reversal,
+      reply,
+    })
   })
 }
 

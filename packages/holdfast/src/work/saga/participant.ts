@@ -1,4 +1,5 @@
 import { checkArguments } from '../../core/validation/arguments.ts'
+import { copyData } from '../../core/validation/copy-data.ts'
 import { resolveOptions } from '../../core/validation/option-schemas.ts'
 import { callStep } from '../../participant/http/call-step.ts'
 import type { StepCall } from '../../participant/step.ts'
@@ -44,12 +45,14 @@ function callParticipant<Options extends HttpCall<unknown> | ThriftCall<unknown>
         'compensate is required; pass true to undo the step if the saga fails, or false to keep its effect',
       )
     if ('tls' in options) resolveOptions(`step "${name}"`, TlsOption, { tls: options.tls })
+    // The saga may change its objects before a retry or the compensation is sent.
+    const request = { ...options, input: copyData(options.input) }
     return perform(branch, call, {
       ...common,
-      attempt: (context) => send(options, { phase: 'do' }, context),
+      attempt: (context) => send(request, { phase: 'do' }, context),
       compensate: options.compensate
         ? async (context, _result, { outcome }) => {
-            await send(options, { phase: 'compensate', applied: outcome === 'done' }, context)
+            await send(request, { phase: 'compensate', applied: outcome === 'done' }, context)
             return undefined
           }
         : undefined,

@@ -16,7 +16,7 @@ export function callPlainStep(
   ...rest: readonly unknown[]
 ): Promise<unknown> {
   const declared = typeof rest[0] !== 'function'
-  const [input, work, options = {}] = (declared ? rest : [undefined, ...rest]) as [
+  const [given, work, options = {}] = (declared ? rest : [undefined, ...rest]) as [
     unknown,
     StepFunction,
     StepOptions<unknown, unknown>?,
@@ -27,6 +27,8 @@ export function callPlainStep(
         subject: `step "${name}"`,
         problems: ['the work must be a function'],
       })
+    // The saga may change its object before a retry or the compensation runs.
+    const input = copyData(given)
     return perform(branch, call, {
       ...commonSpec(
         call.kind,

@@ -152,3 +152,23 @@ describe('a remote failure names the step once, and the cause', () => {
     )
   })
 })
+
+it('compensates with the input of the call, even if the saga has changed that object since', async () => {
+  const { run, payments, call } = await openServices()
+  const refunds: unknown[] = []
+  const route = sagaStep(payments.hf, { do() {}, compensate: (_tx, input) => void refunds.push(input) })
+  const failed = run(async (s) => {
+    const input = { cents: 30 }
+    await s.http('charge', {
+      ...call,
+      input,
+      fetch: (url, init) => route(new Request(url, init)),
+      compensate: true,
+    })
+    await s.step('tip', input, () => {}, { compensate: (context) => void refunds.push(context.input) })
+    input.cents = 0
+    refuse()
+  })
+  await expect(failed).rejects.toThrow('sold_out')
+  expect(refunds).toEqual([{ cents: 30 }, { cents: 30 }])
+})
