@@ -18,7 +18,7 @@ export function writeConfig(config: object | string) {
   return folder
 }
 
-const READY = /listening for Thrift|running without a Thrift port/
+const READY = /listening for Thrift|holdfast serve is ready/
 
 /** Runs `holdfast serve` until the test ends. */
 export async function serve(config: object) {

@@ -200,7 +200,7 @@ outbox/default  host-1  4 leases  1 to 4  3.0 s`)
   })
 
   it('shows an idle store', () => {
-    expect(printStatus(quiet)).toEqual(['OK: no failures', '', 'outbox: empty'])
+    expect(printStatus(quiet)).toEqual(['OK: nothing needs attention', '', 'outbox: empty'])
   })
 
   it.each([

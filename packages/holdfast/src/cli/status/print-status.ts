@@ -32,7 +32,7 @@ export function printStatus(
   const isHealthy = [problems, status.gaveUp, lags, warnings].every(({ length }) => length === 0)
   const sections = [
     problems.map((text) => `PROBLEM: ${text}`),
-    isHealthy ? ['OK: no failures'] : [],
+    isHealthy ? ['OK: nothing needs attention'] : [],
     printGaveUp(status.gaveUp, store),
     lags.flatMap((lag) => printLag(lag, kinds, store)),
     warnings.map((text) => `WARNING: ${text}`),

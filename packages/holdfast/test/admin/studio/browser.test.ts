@@ -104,7 +104,7 @@ describe('views', () => {
   it.each([
     ['Lag', 'analytics', 'order-10', '"orderId"'],
     ['Dead letters', 'there are no couriers', 'order-', 'Why the message is invalid'],
-    ['Stuck or failed', 'All 6 that match', 'order-1016', 'Timeline'],
+    ['Needs repair', 'All 6 that match', 'order-1016', 'Timeline'],
     ['Retrying', 'All 2 that match', 'order-1022', '503'],
     ['In doubt', 'Recover all', '', ''],
     ['Conflicts', 'last-writer-wins', 'ada', 'mochi'],

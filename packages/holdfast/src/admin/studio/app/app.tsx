@@ -132,7 +132,7 @@ function Navigation({ current, now }: { current: string; now: Now | undefined })
   const figures = now && statsOf(now)
   const alerts: Record<string, [Count | null | undefined, string]> = {
     'dead-letters': [figures?.deadLetters, 'Dead letters'],
-    work: [figures?.work, 'Stuck or failed'],
+    work: [figures?.work, 'Needs repair'],
   }
   return (
     <nav aria-label="Views">

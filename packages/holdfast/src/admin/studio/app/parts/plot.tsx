@@ -76,7 +76,8 @@ export function Plot({ title, history: { minutes }, read, tone, scale, format }:
 
   const max = Math.max(0, ...values.map(Number))
   const [minute, value = null] = pointed === null ? [] : [minutes[pointed], values[pointed]]
-  const peak = max === 0 ? 'none' : `up to ${format(max)}`
+  const nothing = values.every((one) => one === null) ? 'not measured' : 'none'
+  const peak = max === 0 ? nothing : `up to ${format(max)}`
   return (
     <figure class={`plot ${tone}`}>
       <figcaption>

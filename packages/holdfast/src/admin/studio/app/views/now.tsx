@@ -38,7 +38,7 @@ const TILES: readonly {
   },
   {
     figure: 'work',
-    title: 'Needs attention',
+    title: 'Needs repair',
     meaning: 'Stuck or failed work, except refusals',
     tone: 'bad',
   },
