@@ -4,7 +4,7 @@ import { HistoryWriter, type WorkTotals } from '../admin/api/history.ts'
 import { createCleanup } from '../admin/tables/cleanup.ts'
 import { withInfoAsDebug } from '../core/diagnostics/log.ts'
 import { isHoldfastError, isPermanent } from '../core/errors/errors.ts'
-import { aborted, anySignal, orAbort, throwIfAborted } from '../core/time/abort.ts'
+import { aborted, linkSignals, orAbort, throwIfAborted } from '../core/time/abort.ts'
 import { deferred } from '../core/time/deferred.ts'
 import { resolveGroups } from '../messaging/inbox/consumer-life-cycle.ts'
 import { CONSUMER_TTL_MS } from '../messaging/inbox/consumer-options.ts'
@@ -164,7 +164,7 @@ export class WorkerRun {
     const { clock } = this.#owner.store
     const startMs = clock.monotonic()
     const timeout = AbortSignal.timeout(Math.ceil(timeoutMs))
-    const late = anySignal(timeout, signal) ?? timeout
+    const late = linkSignals(timeout, signal).signal // the timeout ends the link
     const cleanUpFor = async (ms: number): Promise<boolean> => {
       const cleanUp = this.#createCleanup()
       while ((await cleanUp(late).finally(this.#firstBatch.resolve)) === 'more')
@@ -216,11 +216,13 @@ export class WorkerRun {
         if (part.health().state === 'failed') await part.done
       const leftMs = endMs - clock.monotonic()
       if (leftMs <= 0) break
-      const late = anySignal(AbortSignal.timeout(Math.ceil(leftMs)), signal)
-      const progress = await orAbort(this.#progressIfIdle(), late).catch((error: unknown) => {
-        if (isPermanent(error) || isHoldfastError(error, 'SCHEMA_VERSION_MISMATCH')) throw error
-        return undefined // the parts log that the database is unavailable
-      })
+      const late = linkSignals(AbortSignal.timeout(Math.ceil(leftMs)), signal)
+      const progress = await orAbort(this.#progressIfIdle(), late.signal)
+        .finally(late.unlink)
+        .catch((error: unknown) => {
+          if (isPermanent(error) || isHoldfastError(error, 'SCHEMA_VERSION_MISMATCH')) throw error
+          return undefined // the parts log that the database is unavailable
+        })
       if (progress === undefined) quiet = undefined
       else if (quiet?.progress !== progress) quiet = { sinceMs: clock.monotonic(), progress }
       if (quiet !== undefined && clock.monotonic() - quiet.sinceMs >= quietMs) return true

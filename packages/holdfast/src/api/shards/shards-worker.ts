@@ -7,7 +7,7 @@
  */
 import { consoleLog } from '../../core/diagnostics/log.ts'
 import { isHoldfastError, isPermanent } from '../../core/errors/errors.ts'
-import { aborted, anySignal, orAbort } from '../../core/time/abort.ts'
+import { aborted, linkSignals, orAbort } from '../../core/time/abort.ts'
 import { systemClock } from '../../core/time/clock.ts'
 import { resolveOptions } from '../../core/validation/option-schemas.ts'
 import { type INTERNALS, SHARDS } from '../../core/validation/private-keys.ts'
@@ -151,7 +151,8 @@ export function createShardsWorker(set: StoreSet, options: WorkerOptions | undef
     stop,
     async drain(limits) {
       const { timeoutMs, signal } = resolveOptions('worker.drain', DrainOptions, limits)
-      const late = anySignal(AbortSignal.timeout(Math.ceil(timeoutMs)), signal)
+      // The timeout ends the link.
+      const late = linkSignals(AbortSignal.timeout(Math.ceil(timeoutMs)), signal).signal
       await orAbort(set.open(), late)
       const failures: unknown[] = []
       const drains = set.inOrder().map((member) =>

@@ -14,7 +14,7 @@
  *
  * @see Nygard, "Release It!" (2007), the pattern Bulkheads
  */
-import { anySignal } from '../../core/time/abort.ts'
+import { linkSignals } from '../../core/time/abort.ts'
 import { systemClock } from '../../core/time/clock.ts'
 import { after } from '../../core/time/timer.ts'
 import { Deadline, expiryOf } from '../../store/engine/deadline.ts'
@@ -61,15 +61,16 @@ export class Bulkhead {
   }
 
   async #wait(signal: AbortSignal): Promise<(() => void) | undefined> {
-    const [silent, before] = [new AbortController(), this.#successes]
+    const [silent, before] = [linkSignals(signal), this.#successes]
     const alarm = after(systemClock, SILENCE_MS, () => {
       if (this.#successes === before) silent.abort()
     })
     const late = () => new Error('no permit has become free')
-    const deadline = new Deadline(PERMIT_WAIT_MS, late, anySignal(signal, silent.signal))
+    const deadline = new Deadline(PERMIT_WAIT_MS, late, silent.signal)
     const leave = await this.#permits.enter(deadline).catch(() => undefined)
     alarm.cancel()
     deadline.clear()
+    silent.unlink()
     return leave
   }
 }

@@ -7,7 +7,7 @@
  * attempt, so a call's time limit starts again whenever the service answers a call that was sent before it.
  * Fewer than `limit` calls are ahead, so no call lasts longer than `limit` times `timeoutMs`.
  */
-import { anySignal } from '../../core/time/abort.ts'
+import { linkSignals } from '../../core/time/abort.ts'
 import { systemClock } from '../../core/time/clock.ts'
 import { after } from '../../core/time/timer.ts'
 import { TIMER_MAX_MS } from '../../core/validation/option-schemas.ts'
@@ -56,8 +56,9 @@ export class OpenCalls {
       alarm = start()
     }
     this.#restarts.push(restart)
+    const call = linkSignals(signal, late.signal)
     const limits = {
-      signal: anySignal(signal, late.signal) as AbortSignal,
+      signal: call.signal,
       timeoutMs: Math.min((this.#limit + 1) * this.#timeoutMs, TIMER_MAX_MS),
     }
     try {
@@ -68,6 +69,7 @@ export class OpenCalls {
       throw notCalled(subject, `could not connect within ${this.#timeoutMs} ms`)
     } finally {
       alarm.cancel()
+      call.unlink()
       const index = this.#restarts.indexOf(restart)
       this.#restarts.splice(index, 1)
       if (!limits.signal.aborted) for (const later of this.#restarts.slice(index)) later()

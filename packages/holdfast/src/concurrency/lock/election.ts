@@ -14,7 +14,7 @@
 
 import { asApplicationWork, asOwnWork } from '../../core/diagnostics/channels.ts'
 import { isHoldfastError, isPermanent } from '../../core/errors/errors.ts'
-import { aborted } from '../../core/time/abort.ts'
+import { aborted, linkSignals } from '../../core/time/abort.ts'
 import { INTERNALS } from '../../core/validation/private-keys.ts'
 import type { FencedLock } from '../../primitives/fence/fence.ts'
 import { BackgroundPart, type Life } from '../../primitives/worker/background.ts'
@@ -150,7 +150,7 @@ export class Candidate extends BackgroundPart {
    */
   async #lead(lock: ExclusiveLock, life: Life): Promise<void> {
     const resigned = new AbortController()
-    const signal = AbortSignal.any([lock.signal, resigned.signal, life.stopping])
+    const { signal } = linkSignals(lock.signal, resigned.signal, life.stopping)
     const term: Term = {
       mode: 'exclusive',
       name: lock.name,

@@ -1,7 +1,8 @@
+import { linkSignals } from '../../core/time/abort.ts'
 import type { ExclusiveLock, LockSet } from './held-lock.ts'
 
 export function toLockSet(locks: readonly ExclusiveLock[]): LockSet {
-  const signal = AbortSignal.any(locks.map((lock) => lock.signal))
+  const { signal } = linkSignals(...locks.map((lock) => lock.signal))
   return {
     locks,
     signal,

@@ -19,6 +19,7 @@ import { setMaxListeners } from 'node:events'
 import { AsyncVariable } from '../../core/diagnostics/async-variable.ts'
 import { WorkerCode, workerCode } from '../../core/diagnostics/worker-code.ts'
 import { HoldfastError } from '../../core/errors/errors.ts'
+import { whenAborted } from '../../core/time/abort.ts'
 import { type Deferred, deferred } from '../../core/time/deferred.ts'
 import { after } from '../../core/time/timer.ts'
 import type { KeptLock, LockKeeper } from './renewal.ts'
@@ -139,10 +140,9 @@ export class OpenCalls {
     next: 'holding' | 'running',
   ): Promise<KeptLock | undefined> {
     const refusal = call.refusal.signal
-    // `AbortSignal.any` would leave a reference in a long-lived signal for each call.
     const forward = () => call.refusal.abort(signal?.reason)
     if (signal?.aborted) forward()
-    signal?.addEventListener('abort', forward)
+    const unlink = signal && whenAborted(signal, forward)
     try {
       const lock = await request(refusal)
       if (lock === undefined) return undefined
@@ -156,7 +156,7 @@ export class OpenCalls {
       if (next === 'holding' && !lock.isHeld()) this.#end(call)
       return lock
     } finally {
-      signal?.removeEventListener('abort', forward)
+      unlink?.()
       if (call.lock === undefined) this.#end(call)
     }
   }

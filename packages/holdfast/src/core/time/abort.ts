@@ -3,26 +3,77 @@ export function throwIfAborted(signal: AbortSignal | undefined): void {
   if (signal?.aborted) throw signal.reason
 }
 
-/** Returns a signal that aborts as soon as any of `signals` aborts. Ignores undefined entries. */
-export function anySignal(...signals: readonly (AbortSignal | undefined)[]): AbortSignal | undefined {
-  const present = signals.filter((s) => s !== undefined)
-  if (present.length <= 1) return present[0]
-  const combined = AbortSignal.any(present)
-  sources.set(combined, present)
-  return combined
+export interface LinkedSignal {
+  readonly signal: AbortSignal
+  /** Aborts `signal`, but not its sources. */
+  abort(reason?: unknown): void
+  /** Stops following the sources. An abort does this too. */
+  unlink(): void
 }
 
 /**
- * Keeps the sources of each combined signal alive. `AbortSignal.any` holds them only weakly, so an
- * `AbortSignal.timeout` could be garbage-collected before it fires.
+ * Creates a signal that aborts as soon as one of `sources` does. The sources keep it in memory, so call `unlink`
+ * or `abort` when the work has ended, unless the sources end with that work.
+ *
+ * Use this instead of `AbortSignal.any`, which cannot be undone. On Node 20, each of its calls leaves a reference
+ * in every source, and its result is never collected while it has a listener.
  */
-const sources = new WeakMap<AbortSignal, readonly AbortSignal[]>()
+export function linkSignals(...sources: readonly (AbortSignal | undefined)[]): LinkedSignal {
+  const controller = new AbortController()
+  const links: (() => void)[] = []
+  const unlink = (): void => {
+    for (const remove of links.splice(0)) remove()
+  }
+  const abort = (reason?: unknown): void => {
+    unlink()
+    controller.abort(reason)
+  }
+  const first = sources.find((source) => source?.aborted)
+  if (first !== undefined) abort(first.reason)
+  else for (const source of sources) if (source) links.push(whenAborted(source, () => abort(source.reason)))
+  return { signal: controller.signal, abort, unlink }
+}
+
+/**
+ * Calls `act` when `signal` aborts, and returns a function that cancels this. Has no effect on an aborted signal.
+ *
+ * All callers share one listener. Applications often have one signal for the whole process, and Node warns of a
+ * leak if a signal has more than ten listeners.
+ */
+export function whenAborted(signal: AbortSignal, act: () => void): () => void {
+  const waiters = waitersBySignal.get(signal) ?? createWaiters(signal)
+  if (waiters.acts.size === 0) signal.addEventListener('abort', waiters.listener, { once: true })
+  waiters.acts.add(act)
+  return () => {
+    waiters.acts.delete(act)
+    if (waiters.acts.size === 0) signal.removeEventListener('abort', waiters.listener)
+  }
+}
+
+interface Waiters {
+  readonly acts: Set<() => void>
+  readonly listener: () => void
+}
+
+const waitersBySignal = new WeakMap<AbortSignal, Waiters>()
+
+function createWaiters(signal: AbortSignal): Waiters {
+  const acts = new Set<() => void>()
+  const listener = (): void => {
+    for (const act of acts) act()
+  }
+  const waiters = { acts, listener }
+  waitersBySignal.set(signal, waiters)
+  return waiters
+}
 
 /** Resolves when `signal` aborts. If `done` aborts first, removes the listener and never settles. */
 export function aborted(signal: AbortSignal, done?: AbortSignal): Promise<void> {
   if (signal.aborted) return Promise.resolve()
   return new Promise((resolve) => {
-    signal.addEventListener('abort', () => resolve(), { once: true, ...(done && { signal: done }) })
+    if (done?.aborted) return
+    const cancel = whenAborted(signal, resolve)
+    if (done) whenAborted(done, cancel)
   })
 }
 

@@ -2,7 +2,7 @@ import { type FoundWork, findWork, sendSignal } from '../../admin/api/actions/na
 import { decodeTrace, foreignTrace } from '../../core/context/trace.ts'
 import { errorText } from '../../core/errors/error-text.ts'
 import { isHoldfastError } from '../../core/errors/errors.ts'
-import { anySignal } from '../../core/time/abort.ts'
+import { linkSignals } from '../../core/time/abort.ts'
 import { after } from '../../core/time/timer.ts'
 import { checkArguments, isCount, isName, show } from '../../core/validation/arguments.ts'
 import { encodeForeign } from '../../core/validation/codec.ts'
@@ -92,14 +92,15 @@ export function workHandlers(store: Store, definitions: readonly ResolvedDefinit
       checkArguments('readWork', isCount('waitTimeoutMs', waitTimeoutMs, 0, DURATION_MAX_MS))
       let info = await find(id)
       if (!isOver(info) && waitTimeoutMs > 0) {
-        const late = new AbortController()
+        const late = linkSignals(signal)
         const alarm = after(store.clock, waitTimeoutMs, () => late.abort())
         try {
-          return await describeEnd(info, anySignal(signal, late.signal) as AbortSignal)
+          return await describeEnd(info, late.signal)
         } catch (error) {
-          if (error !== late.signal.reason) throw error
+          if (signal.aborted || error !== late.signal.reason) throw error
         } finally {
           alarm.cancel()
+          late.unlink()
         }
         info = await find(id)
       }

@@ -1,5 +1,7 @@
 import { setMaxListeners } from 'node:events'
+import { linkSignals } from '../../core/time/abort.ts'
 import type { Clock } from '../../core/time/clock.ts'
+import { after } from '../../core/time/timer.ts'
 import { brokerUnavailable } from './unavailable.ts'
 
 /**
@@ -11,16 +13,10 @@ export async function publishWithTimeout<T>(
   signals: readonly AbortSignal[],
   publish: (signal: AbortSignal) => Promise<T>,
 ): Promise<T> {
-  const timeout = new AbortController()
-  const finished = new AbortController()
-  clock.sleep(timeoutMs, finished.signal).then(
-    () => {
-      const cause = new Error(`no reply within ${timeoutMs} ms`)
-      timeout.abort(brokerUnavailable(label, cause))
-    },
-    () => {},
+  const { signal, abort, unlink } = linkSignals(...signals)
+  const alarm = after(clock, timeoutMs, () =>
+    abort(brokerUnavailable(label, new Error(`no reply within ${timeoutMs} ms`))),
   )
-  const signal = AbortSignal.any([...signals, timeout.signal])
   setMaxListeners(0, signal) // one listener for each message in flight
   try {
     return await publish(signal)
@@ -28,6 +24,7 @@ export async function publishWithTimeout<T>(
     if (signal.aborted && error === signal.reason) throw error
     throw brokerUnavailable(label, error)
   } finally {
-    finished.abort()
+    alarm.cancel()
+    unlink()
   }
 }

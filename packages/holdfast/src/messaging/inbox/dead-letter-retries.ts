@@ -17,7 +17,7 @@
  * the relay publishes it like a new message (messaging/dead-letters/dead-letters.ts).
  */
 
-import { orAbort } from '../../core/time/abort.ts'
+import { linkSignals, orAbort } from '../../core/time/abort.ts'
 import type { Life } from '../../primitives/worker/background.ts'
 import { every } from '../../primitives/worker/every.ts'
 import type { Store } from '../../store/store.ts'
@@ -98,9 +98,10 @@ export async function retryDeadLetters(
     if (isAll || accepted.length === 0) return
     // Wait for these dead letters before reading the next page. The wait is limited to one poll interval,
     // because other messages with the same key can block a dead letter.
-    const ended = new AbortController()
+    const ended = linkSignals(signal)
     void Promise.all(accepted).then(() => ended.abort())
-    await life.clock.sleep(intervalMs, AbortSignal.any([signal, ended.signal])).catch(() => {})
+    await life.clock.sleep(intervalMs, ended.signal).catch(() => {})
+    ended.unlink()
     return 'more'
   })
 }

@@ -1,7 +1,7 @@
 import { setMaxListeners } from 'node:events'
 import { asOwnWork } from '../../core/diagnostics/channels.ts'
 import { HoldfastError, isHoldfastError, isPermanent } from '../../core/errors/errors.ts'
-import { orAbort } from '../../core/time/abort.ts'
+import { linkSignals, orAbort } from '../../core/time/abort.ts'
 import { deferred } from '../../core/time/deferred.ts'
 import type { HeldLease } from '../../primitives/lease/held-lease.ts'
 import type { LeasedPart } from '../../primitives/lease/run-partitions.ts'
@@ -86,7 +86,7 @@ export class ConsumerPartition implements LeasedPart {
 
   async #run(): Promise<void> {
     const { life, onFailed } = this.#context
-    const stop = AbortSignal.any([this.#draining.signal, this.#lease.signal, life.stopping])
+    const stop = linkSignals(this.#draining.signal, this.#lease.signal, life.stopping).signal
     const reading = life.activity('read messages from the broker')
     while (!stop.aborted) {
       try {
@@ -151,7 +151,7 @@ export class ConsumerPartition implements LeasedPart {
     )
     const lost = deferred<never>()
     const closed = new AbortController()
-    const signal = AbortSignal.any([this.#lease.signal, life.aborting])
+    const { signal, unlink } = linkSignals(this.#lease.signal, life.aborting)
     setMaxListeners(0, signal) // one listener for each message that waits for a retry
     const suspects = hasCrashed ? prefetch : 0
     const parking = new Parking({
@@ -198,7 +198,7 @@ export class ConsumerPartition implements LeasedPart {
       this.#source = undefined
       // Running handlers may still commit. Keep the subscription open until they have acknowledged their
       // messages.
-      await Promise.all([scheduler.drop(source), parking.close()])
+      await Promise.all([scheduler.drop(source), parking.close()]).finally(unlink)
       this.#hasParked = parking.wasUsed
       await subscription?.close().catch((error: unknown) => {
         life.log.warn('could not close a subscription', { topic, partition, error })

@@ -11,7 +11,7 @@ import type { TraceHeaders } from '../../core/context/trace.ts'
 import { asOwnWork } from '../../core/diagnostics/channels.ts'
 import { errorText } from '../../core/errors/error-text.ts'
 import { type HttpAddress, withoutToken } from '../../core/text/secrets.ts'
-import { anySignal } from '../../core/time/abort.ts'
+import { linkSignals } from '../../core/time/abort.ts'
 import { readBody } from '../../core/validation/read-body.ts'
 
 interface PostOptions {
@@ -39,6 +39,7 @@ export interface HttpAnswer {
  */
 export async function postJson(address: HttpAddress, options: PostOptions): Promise<HttpAnswer> {
   const { body, trace, timeoutMs, maxAnswerBytes, signal, fetch: send = globalThis.fetch } = options
+  const call = linkSignals(signal, AbortSignal.timeout(timeoutMs))
   try {
     const headers = mergeHeaders(trace ?? {}, address.headers, options.headers ?? {}, JSON_HEADERS)
     const post = () =>
@@ -47,7 +48,7 @@ export async function postJson(address: HttpAddress, options: PostOptions): Prom
         headers,
         body,
         redirect: 'manual',
-        signal: anySignal(signal, AbortSignal.timeout(timeoutMs)) as AbortSignal,
+        signal: call.signal,
       })
     // An instrumented `fetch` would append a second `traceparent`, and the receiver would then discard both.
     const response = await (trace === undefined ? post() : asOwnWork(post))
@@ -59,6 +60,8 @@ export async function postJson(address: HttpAddress, options: PostOptions): Prom
     return { status: response.status, headers: response.headers, text }
   } catch (cause) {
     throw new NoAnswerError(address, cause)
+  } finally {
+    call.unlink()
   }
 }
 

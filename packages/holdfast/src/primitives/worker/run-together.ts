@@ -1,4 +1,5 @@
 import { setMaxListeners } from 'node:events'
+import { linkSignals } from '../../core/time/abort.ts'
 import type { Life } from './background.ts'
 
 /**
@@ -14,8 +15,8 @@ export async function runTogether(
   let failure: { readonly error: unknown } | undefined
   const inner: Life = {
     ...life,
-    stopping: AbortSignal.any([life.stopping, failed.signal]),
-    aborting: AbortSignal.any([life.aborting, failed.signal]),
+    stopping: linkSignals(life.stopping, failed.signal).signal,
+    aborting: linkSignals(life.aborting, failed.signal).signal,
   }
   setMaxListeners(0, inner.stopping, inner.aborting)
   const run = async (task: (life: Life) => Promise<void>): Promise<void> => {

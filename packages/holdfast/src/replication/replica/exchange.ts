@@ -26,6 +26,7 @@
  * @see Meyer, "Range-based set reconciliation" (2023)
  */
 
+import { linkSignals } from '../../core/time/abort.ts'
 import { after } from '../../core/time/timer.ts'
 import type { Store } from '../../store/store.ts'
 import type { ReplicaId } from '../crdt/index.ts'
@@ -259,14 +260,15 @@ class Exchange {
 
   async #ask<Question extends PeerRequestBody>(question: Question): Promise<PeerAnswer<Question['ask']>> {
     const { store, timeoutMs, signal } = this.#settings
-    const timeout = new AbortController()
+    const call = linkSignals(signal)
     const timer = after(store.clock, timeoutMs, () =>
-      timeout.abort(new DOMException(`the peer did not answer within ${timeoutMs} ms`, 'TimeoutError')),
+      call.abort(new DOMException(`the peer did not answer within ${timeoutMs} ms`, 'TimeoutError')),
     )
     try {
-      return await askPeer({ ...this.#settings, signal: AbortSignal.any([signal, timeout.signal]) }, question)
+      return await askPeer({ ...this.#settings, signal: call.signal }, question)
     } finally {
       timer.cancel()
+      call.unlink()
     }
   }
 }

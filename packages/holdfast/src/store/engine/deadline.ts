@@ -1,3 +1,4 @@
+import { whenAborted } from '../../core/time/abort.ts'
 import { armLazily, cancelLazyArming } from '../../core/time/lazy-timers.ts'
 
 /** An event that ends a wait: a deadline or an abort signal. */
@@ -40,21 +41,16 @@ export class Deadline implements Expiry {
   readonly #makeReason: () => unknown
   #timer: NodeJS.Timeout | undefined
   #cleared = false
-  readonly #caller: AbortSignal | undefined
-  #onCaller: (() => void) | undefined
+  readonly #unlink: (() => void) | undefined
 
   constructor(ms: number, makeReason: () => unknown, caller: AbortSignal | undefined) {
     this.ms = ms
     this.#makeReason = makeReason
-    this.#caller = caller
     if (caller?.aborted) {
       this.fire(caller.reason)
       return
     }
-    if (caller) {
-      this.#onCaller = () => this.fire(caller.reason)
-      waitersOf(caller).add(this.#onCaller)
-    }
+    if (caller) this.#unlink = whenAborted(caller, () => this.fire(caller.reason))
     if (!armLazily(this, ms)) this.arm()
   }
 
@@ -107,7 +103,7 @@ export class Deadline implements Expiry {
     this.#cleared = true
     if (this.#timer !== undefined) clearTimeout(this.#timer)
     else cancelLazyArming(this)
-    if (this.#caller && this.#onCaller) waitersOf(this.#caller).delete(this.#onCaller)
+    this.#unlink?.()
   }
 
   /** Ends the transaction now. Has no effect if the deadline has already fired. */
@@ -119,27 +115,4 @@ export class Deadline implements Expiry {
     this.#stop?.(reason)
     for (const listener of this.#listeners ?? []) listener()
   }
-}
-
-const waiting = new WeakMap<AbortSignal, Set<() => void>>()
-
-/**
- * All transactions that use a signal share one listener. Applications often have one signal for the whole
- * process, and Node warns of a leak if a signal has more than ten listeners.
- */
-function waitersOf(signal: AbortSignal): Set<() => void> {
-  let waiters = waiting.get(signal)
-  if (waiters === undefined) {
-    const made = new Set<() => void>()
-    signal.addEventListener(
-      'abort',
-      () => {
-        for (const fire of [...made]) fire()
-      },
-      { once: true },
-    )
-    waiting.set(signal, made)
-    waiters = made
-  }
-  return waiters
 }

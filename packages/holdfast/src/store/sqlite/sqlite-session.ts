@@ -1,4 +1,6 @@
 import { HoldfastError } from '../../core/errors/errors.ts'
+import { linkSignals } from '../../core/time/abort.ts'
+import { after } from '../../core/time/timer.ts'
 import type { BorrowedClient } from '../engine/borrowed-client.ts'
 import { expiryOf } from '../engine/deadline.ts'
 import type { BeginOptions, RowLockRequest, Session, Statement, StatementResult } from '../engine/engine.ts'
@@ -250,17 +252,13 @@ export class SqliteSession implements Session {
     if (waitTimeoutMs === undefined) return writers.enter(deadline, { urgent })
     const busy = new HoldfastError('STORE_BUSY', { heldBy: 'another transaction', waitTimeoutMs })
     if (waitTimeoutMs === 0) throw busy
-    const timeout = new AbortController()
-    const entered = new AbortController()
-    clock.sleep(waitTimeoutMs, entered.signal).then(
-      () => timeout.abort(busy),
-      () => {},
-    )
+    const waiting = linkSignals(deadline.signal)
+    const alarm = after(clock, waitTimeoutMs, () => waiting.abort(busy))
     try {
-      const either = expiryOf(AbortSignal.any([deadline.signal, timeout.signal]))
-      return await writers.enter(either, { urgent })
+      return await writers.enter(expiryOf(waiting.signal), { urgent })
     } finally {
-      entered.abort()
+      alarm.cancel()
+      waiting.unlink()
     }
   }
 }

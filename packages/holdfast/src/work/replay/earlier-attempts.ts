@@ -3,7 +3,7 @@
  * wait for them ended. The next attempt waits for them, and is not needed if one of them succeeds. See
  * late-attempts.ts.
  */
-import { anySignal } from '../../core/time/abort.ts'
+import { linkSignals } from '../../core/time/abort.ts'
 import { type Attempt, forgetAttempt, lateAttempts } from '../attempts/late-attempts.ts'
 import { type CallRow, STAGE } from '../rows/rows.ts'
 import { never } from './active-calls.ts'
@@ -60,7 +60,9 @@ export class EarlierAttempts {
       const settled = new AbortController()
       const onSettled = (): void => settled.abort()
       running.then(onSettled, onSettled)
-      await store.clock.sleep(leftMs, anySignal(settled.signal, signal)).catch(() => {})
+      const waiting = linkSignals(settled.signal, signal)
+      await store.clock.sleep(leftMs, waiting.signal).catch(() => {})
+      waiting.unlink()
       if (this.#run.over) return never()
       await store.clock.sleep(abandonTimeoutMs, settled.signal).catch(() => {})
       if (this.#run.over) return never()

@@ -5,7 +5,7 @@
 
 import { setMaxListeners } from 'node:events'
 import { HoldfastError } from '../../core/errors/errors.ts'
-import { anySignal } from '../../core/time/abort.ts'
+import { linkSignals } from '../../core/time/abort.ts'
 import { deferred } from '../../core/time/deferred.ts'
 import { never } from '../replay/active-calls.ts'
 import {
@@ -88,9 +88,9 @@ async function runBranches(
   const row = call.row ?? run.put(branch.newRow(call, { inputHash }))
   let decider = row.result === null ? undefined : (JSON.parse(row.result) as string)
   const parts = Object.entries(branches).map(([key, code]) => {
-    const controller = new AbortController()
+    const controller = linkSignals(branch.signal)
     const path = `${call.step}/${key}/`
-    const signal = anySignal(branch.signal, controller.signal) as AbortSignal
+    const { signal } = controller
     setMaxListeners(0, signal)
     const { forward, lastMs } = branch
     return { key, code, controller, path, nested: new BranchPosition(run, { path, signal, forward, lastMs }) }

@@ -1,7 +1,7 @@
 import * as v from 'valibot'
 import { asApplicationWork } from '../../../core/diagnostics/channels.ts'
 import { HoldfastError, isHoldfastError } from '../../../core/errors/errors.ts'
-import { orAbort } from '../../../core/time/abort.ts'
+import { type LinkedSignal, linkSignals, orAbort } from '../../../core/time/abort.ts'
 import { type Clock, systemClock } from '../../../core/time/clock.ts'
 import { within } from '../../../core/time/timer.ts'
 import {
@@ -74,7 +74,7 @@ export function directBroker(options: DirectBrokerOptions): Broker {
     const context = new CallContext(message, publishing)
     try {
       const returned = asApplicationWork(() => handle(message, context), message.headers)
-      if (!isPromiseLike(returned)) return STORED
+      if (!isPromiseLike(returned)) return context.end(STORED)
       const ended = Promise.resolve(returned)
       return within(clock, timeoutMs, ended, () => {
         const error = new HoldfastError('HANDLER_TIMEOUT', { timeoutMs })
@@ -83,9 +83,12 @@ export function directBroker(options: DirectBrokerOptions): Broker {
         ended.then(forget, forget)
         context.abort(error)
         return error
-      }).then(() => STORED, toRefusal)
+      }).then(
+        () => context.end(STORED),
+        (error) => context.end(toRefusal(error)),
+      )
     } catch (error) {
-      return toRefusal(error)
+      return context.end(toRefusal(error))
     }
   }
 
@@ -124,7 +127,8 @@ class CallContext {
   readonly #message: Message
   readonly #publishing: AbortSignal
   readonly #timedOut = new AbortController()
-  #signal: AbortSignal | undefined
+  #link: LinkedSignal | undefined
+  #hasEnded = false
 
   constructor(message: Message, publishing: AbortSignal) {
     this.#message = message
@@ -136,8 +140,16 @@ class CallContext {
   }
 
   get signal(): AbortSignal {
-    this.#signal ??= AbortSignal.any([this.#publishing, this.#timedOut.signal])
-    return this.#signal
+    this.#link ??= linkSignals(this.#publishing, this.#timedOut.signal)
+    if (this.#hasEnded) this.#link.unlink()
+    return this.#link.signal
+  }
+
+  /** Detaches the call from the relay's signal, and returns `result`. */
+  end(result: PublishResult): PublishResult {
+    this.#hasEnded = true
+    this.#link?.unlink()
+    return result
   }
 
   abort(error: unknown): void {

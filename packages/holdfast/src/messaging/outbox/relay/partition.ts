@@ -1,3 +1,4 @@
+import { linkSignals } from '../../../core/time/abort.ts'
 import { deferred } from '../../../core/time/deferred.ts'
 import type { HeldLease } from '../../../primitives/lease/held-lease.ts'
 import type { LeasedPart } from '../../../primitives/lease/run-partitions.ts'
@@ -52,7 +53,7 @@ export class RelayPartition implements LeasedPart {
   constructor(lease: HeldLease, life: Life) {
     this.id = Number(lease.name)
     this.lease = lease
-    this.signal = AbortSignal.any([lease.signal, life.aborting])
+    this.signal = linkSignals(lease.signal, life.aborting).signal
     this.ready = createRoute(life)
     this.parked = createRoute(life)
     this.signal.addEventListener('abort', () => this.#settle(), { once: true })
