@@ -1,6 +1,6 @@
 /**
  * Reports code outside the command line that writes to the console, reads the environment or exits the
- * process, and production code that sets its own timers.
+ * process, and production code that sets its own timers or calls `AbortSignal.any`.
  */
 import { locate, sourceOf } from './sources.mjs'
 import { filesUnder, PACKAGES } from './tool.mjs'
@@ -74,6 +74,11 @@ const RULES = [
     pattern: /\b(?:setTimeout|setInterval|backoffMs)\b|\bnode:timers\b/g,
     reason: 'timers and back-off belong to primitives/worker',
     isExempt: (path) => !path.startsWith(PRODUCTION) || mayTime(path.slice(PRODUCTION.length)),
+  },
+  {
+    pattern: /\bAbortSignal\s*\.\s*any\(/g,
+    reason: 'AbortSignal.any leaks on Node 20; use linkSignals',
+    isExempt: (path) => !path.startsWith(PRODUCTION),
   },
 ]
 

@@ -13,6 +13,7 @@ const DEVTOOLS = 'packages/devtools/test'
 const RELATED_TESTS = [
   [/^packages\/holdfast\/src\/(core|store|primitives|api)\//, HOLDFAST, 'test/idle', 'test/shards'],
   [/^packages\/holdfast\/src\/(messaging|work|admin|migrations)\//, 'test/idle'],
+  [/^packages\/holdfast\/src\/(core\/time|primitives|messaging|work|cli\/serve)\//, 'test/leaks'],
   [/^packages\/holdfast\/src\/migrations\//, `${HOLDFAST}/store`],
   [/^packages\/holdfast\/src\/admin\//, `${HOLDFAST}/studio`, 'test/docs/troubleshooting'],
   [/^packages\/holdfast\/src\/shards\//, 'test/shards'],

@@ -68,6 +68,10 @@ async function soak(): Promise<void> {
 
   const { kills, refused, failed, ended } = services.counts
   console.log(`${kills} kills, ${refused} refusals, ${failed} failed handlers`)
+  for (const [role, sizes] of services.heaps) {
+    const [first, last] = [sizes[0], sizes.at(-1)].map((bytes = 0) => (bytes / 2 ** 20).toFixed(1))
+    console.log(`heap of the longest-lived ${role}: ${first} to ${last} MiB in ${sizes.length} samples`)
+  }
   assert(await checkHistories(places, RESULTS), 'a history is not valid')
   assert(ended === 0, `${ended} processes exited unexpectedly`)
   assert(

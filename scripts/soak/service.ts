@@ -3,6 +3,8 @@
 import { randomInt, randomUUID } from 'node:crypto'
 import { appendFileSync } from 'node:fs'
 import { setTimeout as sleep } from 'node:timers/promises'
+import { setFlagsFromString } from 'node:v8'
+import { runInNewContext } from 'node:vm'
 import { jetstream } from '@nats-io/jetstream'
 import { connect, headers } from '@nats-io/transport-node'
 import { holdfast } from 'holdfast'
@@ -25,13 +27,25 @@ const RETRY = { initialDelayMs: 200, maxDelayMs: 1_000, maxAttempts: 1_000 }
 const POLL = { minPollIntervalMs: 150, maxPollIntervalMs: 500 }
 /** The lease duration. Leases stay valid during a fast failover, but expire during a slow failover. */
 const TTL_MS = 10_000
+const HEAP_REPORT_MS = 5_000
 
 const places = JSON.parse(process.argv[3] as string) as Places
 const stores = { cluster: openStoreAt(places.cluster).store, file: openStoreAt(places.file).store }
 const outboxes = BROKERS.map((name) => ({ name, outbox: createOutbox(stores.cluster, { name }) }))
 const defaultOutbox = createOutbox(stores.cluster)
 const roles = { publisher, relay, consumer }
+reportHeap()
 await roles[process.argv[2] as keyof typeof roles]()
+
+/** Regularly prints the bytes that survive a full garbage collection. */
+function reportHeap(): void {
+  setFlagsFromString('--expose-gc')
+  const collect: () => void = runInNewContext('gc')
+  setInterval(() => {
+    collect()
+    console.log(JSON.stringify(process.memoryUsage().heapUsed))
+  }, HEAP_REPORT_MS).unref()
+}
 
 async function publisher(): Promise<void> {
   const record = (line: JournalLine): void => appendFileSync(places.journal, `${JSON.stringify(line)}\n`)

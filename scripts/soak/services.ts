@@ -13,9 +13,11 @@ export class Services {
    * after it has exited. `ended` counts the processes that exited unexpectedly.
    */
   readonly counts = { kills: 0, refused: 0, failed: 0, ended: 0 }
+  /** For each role, the heap sizes in bytes that its longest-lived process has reported. */
+  readonly heaps = new Map<string, readonly number[]>()
   readonly #places: Places
   readonly #logFile: string
-  readonly #running = new Map<number, Fixture<'refused' | 'failed'>>()
+  readonly #running = new Map<number, Fixture<'refused' | 'failed' | number>>()
 
   constructor(places: Places, logFile: string) {
     this.#places = places
@@ -49,8 +51,11 @@ export class Services {
     this.#running.delete(index)
     const { signal, code } = await service.kill()
     if (signal !== 'SIGKILL') this.counts.ended++
-    for (const line of service.lines) this.counts[line]++
-    const title = `${ROLES[index]} ${service.pid}, until ${new Date().toISOString()}, ended by ${signal ?? code}`
-    appendFileSync(this.#logFile, `=== ${title}\n${service.stderr()}`)
+    for (const line of service.lines) if (typeof line === 'string') this.counts[line]++
+    const role = ROLES[index] as string
+    const heap = service.lines.filter((line) => typeof line === 'number')
+    if (heap.length > (this.heaps.get(role)?.length ?? 0)) this.heaps.set(role, heap)
+    const title = `${role} ${service.pid}, until ${new Date().toISOString()}, ended by ${signal ?? code}`
+    appendFileSync(this.#logFile, `=== ${title}\nheap sizes in bytes: ${heap.join(' ')}\n${service.stderr()}`)
   }
 }
