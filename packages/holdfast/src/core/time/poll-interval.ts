@@ -4,6 +4,15 @@ export const LINGER_MS = 200
 /** An idle poller waits for its idle time divided by this number, such as 1 s after 5 s without work. */
 export const IDLE_DIVISOR = 5
 
+/** How long relays and the store queue collect messages between two reads. */
+export const PACE_MS = 10
+const BUSY_FROM_MESSAGES = 4
+
+/** Returns the pause after a read. It is twice as long under load, because reads then compete with the application. */
+export function collectingMs(messagesFound: number, paceMs = PACE_MS): number {
+  return messagesFound < BUSY_FROM_MESSAGES ? paceMs : 2 * paceMs
+}
+
 export interface PollBounds {
   readonly minMs: number
   readonly maxMs: number

@@ -14,13 +14,10 @@
  */
 import { backoffMs } from '../../core/time/backoff.ts'
 import type { Clock } from '../../core/time/clock.ts'
-import { type PollBounds, PollInterval } from '../../core/time/poll-interval.ts'
+import { collectingMs, type PollBounds, PollInterval } from '../../core/time/poll-interval.ts'
 import { RETRY_BACKOFF } from '../../primitives/worker/background.ts'
 import { FULL_CHECK_MS } from '../outbox/floor.ts'
 
-const PACE_MS = 10
-/** After a step with this many messages, the pause is twice as long. Steps then compete with handlers. */
-const BUSY_FROM = 4
 /** The interval between checks. It is shorter than the idle poll, so that each of those is a check. */
 const CHECK_MS = 900
 /** A check raises the floors of the outbox, so it also follows after this many moved messages. */
@@ -172,7 +169,7 @@ export class StepPlanner {
     if (wasFull) this.#fullCheckAtMs = startMs + FULL_CHECK_MS
     if (dueInMs !== null) this.#delayedAtMs = nowMs + dueInMs
     const found = Math.max(read, moved ?? 0)
-    this.#pausedUntilMs = startMs + Math.min(found < BUSY_FROM ? PACE_MS : 2 * PACE_MS, maxMs)
+    this.#pausedUntilMs = startMs + Math.min(collectingMs(found), maxMs)
     // A poll can be just ahead of a notification. That is no reason to poll faster.
     const isAnnounced = role.isNotified && (this.#isRequested || startMs - this.#requestedAtMs < maxMs)
     this.#planPoll(isPoll && found > 0 && !isAnnounced, nowMs, role)

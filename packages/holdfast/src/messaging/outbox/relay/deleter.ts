@@ -20,7 +20,7 @@ const DELETE_MAX = 5_000
  * The minimum interval between two deletes, unless a full batch is waiting. It lets many messages share one
  * COMMIT. If the process crashes before a delete, the messages are published again.
  */
-const DELETE_EVERY_MS = 10
+const DELETE_EVERY_MS = 50
 
 /** If another transaction has locked some rows, their deletion is retried after this pause. */
 const DELETE_AGAIN_MS = 1_000
@@ -117,7 +117,9 @@ export class Deleter {
     const { life, options, store } = this.#context
     const waitMs = this.#nextAtMs - life.clock.monotonic()
     if (waitMs > 0 && this.#waiting < options.batchSize) await this.#batchFull.wait(waitMs, life.stopping)
-    this.#nextAtMs = life.clock.monotonic() + Math.max(DELETE_EVERY_MS, batchPauseMs(store.dialect))
+    // With only one batch in flight, the next read waits for this delete, so no further rows can arrive.
+    const intervalMs = options.inFlight === 1 ? 0 : DELETE_EVERY_MS
+    this.#nextAtMs = life.clock.monotonic() + Math.max(intervalMs, batchPauseMs(store.dialect))
     this.#waiting = 0
   }
 

@@ -296,9 +296,7 @@ export class RelayLoop implements LocalRelay {
     const startedMs = clock.monotonic()
     const chunks = await this.#reader.read()
     const rowsFound = chunks.reduce((sum, { rows }) => sum + rows.length, 0)
-    const { batchSize } = this.#context.options
-    const minMs = batchPauseMs(dialect)
-    this.#nextReadAtMs = startedMs + readIntervalMs({ rowsFound, batchSize, minMs })
+    this.#nextReadAtMs = startedMs + readIntervalMs(rowsFound, this.#context.options, batchPauseMs(dialect))
     this.#isAboveFloors ||= rowsFound > 0
     for (const chunk of chunks) void this.#publisher.send(chunk)
     return chunks

@@ -12,7 +12,7 @@ export interface RelayState {
   readonly readable: number
   /** After a store failure, the relay pauses until this time. */
   readonly resumeAtMs: number
-  /** The earliest time for the next read. polling.ts explains the intervals between reads and polls. */
+  /** The earliest time for the next read or poll. polling.ts explains the intervals. */
   readonly nextReadAtMs: number
   readonly nextPollAtMs: number
   /** The time of the next check for delayed and parked messages. */
@@ -41,14 +41,15 @@ export function nextRelayStep(state: RelayState, nowMs: number): RelayStep {
   if (nowMs < state.resumeAtMs) return { kind: 'wait', untilMs: state.resumeAtMs }
   if (nowMs >= state.nextDueAtMs) return { kind: 'start-due' }
   const hasRoom = state.inFlight <= state.maxInFlight && state.largeBytes <= state.maxLargeBytes
-  if (hasRoom && nowMs >= state.nextPollAtMs) return { kind: 'poll' }
+  const nextPollAtMs = Math.max(state.nextPollAtMs, state.nextReadAtMs)
+  if (hasRoom && nowMs >= nextPollAtMs) return { kind: 'poll' }
   if (hasRoom && state.readable > 0 && nowMs >= state.nextReadAtMs) return { kind: 'read' }
   // If too many messages are in flight, do not set a timer for the next read. The loop wakes up anyway when a
   // batch has been published or deleted.
   const untilMs = Math.min(
     state.nextResumeAtMs,
     state.nextDueAtMs,
-    hasRoom ? state.nextPollAtMs : Number.POSITIVE_INFINITY,
+    hasRoom ? nextPollAtMs : Number.POSITIVE_INFINITY,
     hasRoom && state.readable > 0 ? state.nextReadAtMs : Number.POSITIVE_INFINITY,
   )
   return { kind: 'wait', untilMs }
