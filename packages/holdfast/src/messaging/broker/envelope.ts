@@ -1,5 +1,5 @@
 /** The headers that Holdfast adds to a record, which are the same on all brokers. */
-import { createHash, randomUUID } from 'node:crypto'
+import { hash, randomUUID } from 'node:crypto'
 import type { Message, SubscribeOptions } from './broker.ts'
 import {
   type Bytes,
@@ -25,6 +25,9 @@ const CHECKSUM = 'holdfast-checksum'
 /** These two are added only if the record itself cannot express them. */
 const KEY = 'holdfast-key'
 const TOMBSTONE = 'holdfast-tombstone'
+
+/** The headers that every record has. */
+export const ENVELOPE_HEADERS = [ID_HEADER, PUBLISHED_AT, CHECKSUM]
 
 export function toWire(message: Message, { hasKeys }: { readonly hasKeys: boolean }): RawRecord {
   const record = rawRecordOf(message)
@@ -109,8 +112,5 @@ function matches(
 
 /** The first 72 bits of SHA-256. Null counts as empty, because not every broker and client tells them apart. */
 function checksumOf(bytes: Bytes | null): string {
-  return createHash('sha256')
-    .update(bytes ?? '')
-    .digest('base64url')
-    .slice(0, 12)
+  return hash('sha256', bytes ?? '', 'base64url').slice(0, 12)
 }

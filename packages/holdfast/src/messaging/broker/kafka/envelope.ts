@@ -1,11 +1,12 @@
 import type { Message } from '../broker.ts'
-import { fromWire, type Reader, toWire } from '../envelope.ts'
+import { ENVELOPE_HEADERS, fromWire, type Reader, toWire } from '../envelope.ts'
 import { partitionOf } from '../partition.ts'
-import { toBuffer } from '../record.ts'
+import { type RawHeader, toBuffer } from '../record.ts'
 import type { NewRecord, RecordBatch, StoredRecord } from './kafka-client.ts'
 import { javaPartitionOf } from './murmur2.ts'
 
 const HAS_APPEND_TIME = 1 << 3
+const ENCODED_NAMES = new Map(ENVELOPE_HEADERS.map((name) => [name, Buffer.from(name)]))
 
 export function toKafka(message: Message, topic: string, partitions: number): NewRecord {
   const record = toWire(message, { hasKeys: true })
@@ -16,8 +17,18 @@ export function toKafka(message: Message, topic: string, partitions: number): Ne
       key === null ? partitionOf(message.key ?? message.id, partitions) : javaPartitionOf(key, partitions),
     key,
     value: toBuffer(record.value),
-    headers: new Map(record.headers.map(([name, value]) => [Buffer.from(name), toBuffer(value)])),
+    headers: encodeHeaders(record.headers),
   }
+}
+
+function encodeHeaders(headers: readonly RawHeader[]): NewRecord['headers'] {
+  const encoded = new Map<Buffer, Buffer | null>()
+  for (const [name, value] of headers) {
+    // A name can occur twice, and then needs a second buffer as its key.
+    const shared = ENCODED_NAMES.get(name)
+    encoded.set(shared === undefined || encoded.has(shared) ? Buffer.from(name) : shared, toBuffer(value))
+  }
+  return encoded
 }
 
 export function fromKafka(
