@@ -1,4 +1,5 @@
 import { randomUUID } from 'node:crypto'
+import { setImmediate as nextTurn } from 'node:timers/promises'
 import { expect, it } from 'vitest'
 import type { Broker, Message } from '../../../packages/holdfast/src/messaging/broker/broker.ts'
 import { applicationHeaders } from '../../../packages/holdfast/src/messaging/broker/record.ts'
@@ -100,7 +101,10 @@ export function describeDelivery(fixture: BrokerFixture): void {
     const topic = randomTopic()
     const reader = await readAll(broker, topic, 'g')
     const batch = messages(topic, 40, 40)
-    await Promise.all(batch.map((one) => publishAll(broker, [one])))
+    // Calls of the same tick may share a request, so they start in pairs.
+    const calls: Promise<unknown>[] = []
+    for (const one of batch) if (calls.push(publishAll(broker, [one])) % 2 === 0) await nextTurn()
+    await Promise.all(calls)
     await reader.untilAll(batch)
   })
 

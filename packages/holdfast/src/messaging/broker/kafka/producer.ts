@@ -4,7 +4,7 @@
  * Each batch carries the producer's identity: a producer id, an epoch and sequence numbers. If the server has
  * already seen these numbers, it confirms the batch without storing it. This makes retries safe, but it loses
  * messages if the numbers are ever reused for different records. Three rules prevent such reuse:
- * - Only one call of `send` uses an identity at a time.
+ * - Only one call of `#deliver` uses an identity at a time.
  * - After a batch is refused or abandoned, the identity gets a new epoch, whose sequence numbers start at 0
  *   (KIP-360).
  * - An identity is discarded when its original connection closes, because the cluster may have been restored
@@ -16,7 +16,7 @@
 
 import { randomInt } from 'node:crypto'
 import { errorText } from '../../../core/errors/error-text.ts'
-import { HoldfastError, isHoldfastError, isPermanent } from '../../../core/errors/errors.ts'
+import { isHoldfastError, isPermanent } from '../../../core/errors/errors.ts'
 import { orAbort } from '../../../core/time/abort.ts'
 import type { PublishResult } from '../broker.ts'
 import { refused, refusedPermanently } from '../refused.ts'
@@ -24,9 +24,10 @@ import { SLOW_MS } from '../suspended.ts'
 import { destinationUnavailable } from '../unavailable.ts'
 import type { Cluster } from './cluster.ts'
 import { type CodeName, explainKafkaError, nameOfCode, replyIn } from './errors.ts'
+import { JointSends, joinableBatches, type OnRound } from './joint-sends.ts'
 import type { Replies } from './kafka-client.ts'
-import type { NodeConnection } from './node-connection.ts'
-import { type ProduceBatch, type RoundEntry, Rounds } from './rounds.ts'
+import { formatAddress, type NodeConnection } from './node-connection.ts'
+import { type ProduceBatch, type RoundEntry, Rounds, resultsOf } from './rounds.ts'
 import type { KafkaTopics } from './topics.ts'
 
 const ACKS_ALL = -1
@@ -51,6 +52,7 @@ interface BatchOutcome {
 export class Producer {
   readonly #cluster: Cluster
   readonly #topics: KafkaTopics
+  readonly #joint = new JointSends((...given) => this.#deliver(...given))
   #idle: Identity[] = []
 
   constructor(cluster: Cluster, topics: KafkaTopics) {
@@ -60,9 +62,35 @@ export class Producer {
 
   /**
    * Retries until the entries are stored or refused, or until `signal` is aborted. Abandons a partition that
-   * keeps failing for `SLOW_MS`. Never rejects.
+   * keeps failing for `SLOW_MS`. Small concurrent calls share their requests (joint-sends.ts). Never rejects.
    */
   async send(entries: readonly RoundEntry[], signal: AbortSignal): Promise<PublishResult[]> {
+    const batches = joinableBatches(entries)
+    if (batches === undefined) return resultsOf(entries, await this.#deliver(entries, signal))
+    try {
+      const parts = await orAbort(this.#groupByLeader(batches), signal)
+      await Promise.all([...parts].map(([node, part]) => this.#joint.send(node, part, signal)))
+      return resultsOf(entries)
+    } catch (error) {
+      return resultsOf(entries, error)
+    }
+  }
+
+  /** A partition without a known leader forms a group of its own. */
+  async #groupByLeader(batches: readonly ProduceBatch[]): Promise<Map<string, RoundEntry[]>> {
+    const parts = new Map<string, RoundEntry[]>()
+    await Promise.all(
+      batches.map(async ({ topic, partition, slot, entries }) => {
+        const leader = await this.#topics.leader(topic, partition).catch(() => undefined)
+        const node = leader === undefined ? slot : formatAddress(leader.address)
+        parts.set(node, [...(parts.get(node) ?? []), ...entries])
+      }),
+    )
+    return parts
+  }
+
+  /** Sends rounds under one identity. See `Deliver`. */
+  async #deliver(entries: readonly RoundEntry[], signal: AbortSignal, onRound?: OnRound): Promise<unknown> {
     const rounds = new Rounds(entries)
     this.#idle = this.#idle.filter(({ issuedOver }) => !issuedOver.isClosed)
     let identity = this.#idle.pop()
@@ -80,6 +108,7 @@ export class Producer {
         const open = outcomes.filter((outcome) => !recordBatchOutcome(rounds, outcome))
         this.#noteFailures(open, unanswered)
         failure = open[0]?.error
+        onRound?.(failure && this.#cluster.unavailable(failure))
         if (open.length < batches.length) continue
         if (isHoldfastError(failure, 'BROKER_UNAVAILABLE') || isPermanent(failure)) throw failure
         abandonAtMs ??= clock.monotonic() + SLOW_MS
@@ -95,11 +124,7 @@ export class Producer {
       error = failure === undefined ? thrown : this.#cluster.unavailable(failure)
     }
     if (identity !== undefined) this.#idle.push(identity)
-    return entries.map(({ result }) => {
-      if (result !== undefined) return result
-      error ??= new HoldfastError('MESSAGE_NOT_SENT', undefined)
-      return { kind: 'unknown', error }
-    })
+    return error
   }
 
   #noteFailures(open: readonly BatchOutcome[], unanswered: Set<ProduceBatch>): void {

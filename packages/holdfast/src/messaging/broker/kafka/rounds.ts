@@ -10,6 +10,7 @@
  * A batch is open until it is stored, refused or split. Each round resends the open batches unchanged,
  * because the server recognizes a duplicate only by its first and last sequence number.
  */
+import { HoldfastError } from '../../../core/errors/errors.ts'
 import type { PublishResult } from '../broker.ts'
 import { recordBytes } from './envelope.ts'
 import type { NewRecord } from './kafka-client.ts'
@@ -109,4 +110,14 @@ export class Rounds {
     this.#open.set(slot, batch)
     return true
   }
+}
+
+/** Returns the result of each entry. An entry without a result counts as `unknown`, because of `cause`. */
+export function resultsOf(entries: readonly RoundEntry[], cause?: unknown): PublishResult[] {
+  let error = cause
+  return entries.map(({ result }) => {
+    if (result !== undefined) return result
+    error ??= new HoldfastError('MESSAGE_NOT_SENT', undefined)
+    return { kind: 'unknown', error }
+  })
 }
