@@ -62,6 +62,11 @@ await build({
   sourcemap: true,
   plugins: [embedStudio, joinMainEntry],
 })
+// Node 22 and 24 parse the nearest package.json again for each import of a dependency, and ours is large.
+writeFileSync(
+  join(root, PACKAGE, 'dist', CHUNKS, 'package.json'),
+  '{ "type": "module", "sideEffects": false }\n',
+)
 removeBareImports()
 deleteUnusedDeclarations()
 

@@ -65,6 +65,13 @@ it("loads few modules for import 'holdfast'", async () => {
   expect(count).toBeLessThanOrEqual(80)
 })
 
+it("does not load Node's HTTP modules for import 'holdfast'", async () => {
+  const program = `await import('holdfast'); console.log(JSON.stringify(process.moduleLoadList))`
+  const loaded: string[] = await run('--input-type=module', '--eval', program)
+  expect(loaded).toContain('NativeModule crypto')
+  expect(loaded.filter((name) => /^NativeModule (http|.*undici)/.test(name))).toEqual([])
+})
+
 it.each([
   ['installed', '--enable-source-maps'],
   ['installed', '--no-enable-source-maps'],

@@ -4,7 +4,6 @@
  */
 
 import { createHash } from 'node:crypto'
-import { STATUS_CODES } from 'node:http'
 import type { ErrorCause, ErrorRecord, Outcome } from './errors/error-table.ts'
 import { errorText } from './errors/error-text.ts'
 import { isHoldfastError } from './errors/errors.ts'
@@ -191,9 +190,14 @@ function statusOf(error: Thrown, message: string): string | undefined {
     Number.isInteger,
   )
   const named = [...message.matchAll(/(?<!:)\b([45]\d\d) (?=([A-Z]\w+))/g)].find(
-    ([, number = '', word = '']) => STATUS_CODES[number]?.startsWith(word),
+    ([, number = '', word = '']) => reasonPhraseOf(number)?.startsWith(word),
   )
   return field?.toString() ?? named?.[1] ?? STATUS_IN_TEXT.exec(message)?.[1]
+}
+
+/** Loads `node:http` only when it is needed. Since Node 22, importing that module also loads undici and HTTP/2. */
+function reasonPhraseOf(status: string): string | undefined {
+  return globalThis.process?.getBuiltinModule?.('node:http')?.STATUS_CODES?.[status]
 }
 
 /** Skips the message, which can quote anything. */
