@@ -23,13 +23,18 @@ async function survivorsPerCall(path: PathName, address = 'sqlite::memory:'): Pr
 it.each<PathName>([
   'a direct broker',
   'a consumer of the default queue',
-  'HTTP and Thrift steps in branches',
   'locks',
   'jobs',
   'replica exchanges',
   'transactions',
 ])('keeps nothing in memory for %s', async (path) => {
   expect(await survivorsPerCall(path)).toBeLessThan(SURVIVORS_PER_CALL_MAX)
+})
+
+// Through its async context, a pooled connection keeps the saga that opened it, which is about 200 objects. The
+// number of connections is limited, but varies, so this path needs a wider margin.
+it('keeps no finished sagas in memory for HTTP and Thrift steps', async () => {
+  expect(await survivorsPerCall('HTTP and Thrift steps in branches')).toBeLessThan(10)
 })
 
 it('keeps nothing in memory for transactions on PostgreSQL', async () => {

@@ -12,6 +12,8 @@ import { asOwnWork } from '../../core/diagnostics/channels.ts'
 import { errorText } from '../../core/errors/error-text.ts'
 import { type HttpAddress, withoutToken } from '../../core/text/secrets.ts'
 import { linkSignals } from '../../core/time/abort.ts'
+import { systemClock } from '../../core/time/clock.ts'
+import { after } from '../../core/time/timer.ts'
 import { readBody } from '../../core/validation/read-body.ts'
 
 interface PostOptions {
@@ -39,7 +41,11 @@ export interface HttpAnswer {
  */
 export async function postJson(address: HttpAddress, options: PostOptions): Promise<HttpAnswer> {
   const { body, trace, timeoutMs, maxAnswerBytes, signal, fetch: send = globalThis.fetch } = options
-  const call = linkSignals(signal, AbortSignal.timeout(timeoutMs))
+  const call = linkSignals(signal)
+  // The timer of `AbortSignal.timeout` cannot be cancelled, and would keep the caller's async context in memory.
+  const alarm = after(systemClock, timeoutMs, () =>
+    call.abort(new DOMException('The operation was aborted due to timeout', 'TimeoutError')),
+  )
   try {
     const headers = mergeHeaders(trace ?? {}, address.headers, options.headers ?? {}, JSON_HEADERS)
     const post = () =>
@@ -61,6 +67,7 @@ export async function postJson(address: HttpAddress, options: PostOptions): Prom
   } catch (cause) {
     throw new NoAnswerError(address, cause)
   } finally {
+    alarm.cancel()
     call.unlink()
   }
 }
