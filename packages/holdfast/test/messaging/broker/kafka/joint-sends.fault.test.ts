@@ -9,7 +9,7 @@ import { deferred } from '../../../../src/core/time/deferred.ts'
 import type { Message } from '../../../../src/messaging/broker/broker.ts'
 import { kafkaBroker } from '../../../../src/messaging/broker/kafka/index.ts'
 import { freshShop, Order } from '../../../api/messages/shop.ts'
-import { createTopic, describeKafka, hostOf } from './cluster.ts'
+import { createTopic, describeKafka, hostOf, open } from './cluster.ts'
 
 const NOT_ENOUGH_REPLICAS = 19
 const send = driver.produceV9.api.async
@@ -33,9 +33,9 @@ await describeKafka('calls that share a request', {}, ({ url }) => {
     onTestFinished(() => broker.close())
     const publish = async (batch: Message[], { signal } = new AbortController()) =>
       (await broker.publish(batch, { signal })).map(({ kind }) => kind)
-    const reader = await readAll(broker, topic, 'g')
-    await broker.declare({ topic: other })
-    produce.mockClear()
+    const reader = await readAll(open(url), topic, 'g')
+    // A call that must first load its topic's metadata would miss the tick of the others.
+    for (const name of [topic, other]) await broker.declare({ topic: name })
     return { broker, topic, other, produce, publish, reader }
   }
 
