@@ -6,6 +6,7 @@ import { startServer } from './lib/server.ts'
 
 const BENCHES: Readonly<Record<string, () => Promise<{ bench: Bench }>>> = {
   messages: () => import('./messages/bench.ts'),
+  relay: () => import('./relay/bench.ts'),
   growth: () => import('./growth/bench.ts'),
   locks: () => import('./locks/bench.ts'),
   saga: () => import('./saga/bench.ts'),
@@ -21,7 +22,7 @@ const BENCHES: Readonly<Record<string, () => Promise<{ bench: Bench }>>> = {
 }
 
 /** The benchmarks of the performance page. */
-const PUBLISHED = ['messages', 'saga', 'jobs', 'locks', 'two-phase', 'replicas']
+const PUBLISHED = ['messages', 'relay', 'saga', 'jobs', 'locks', 'two-phase', 'replicas']
 
 const USAGE = `Usage: npm run bench [-- NAME] [--json] [--save] [--rounds N] [--scale X] [--only METRIC]
 NAME is one of: ${Object.keys(BENCHES).join(', ')}

@@ -68,6 +68,8 @@ const LABELS = {
   dbos: 'DBOS',
   control: 'bare SQL',
   'by hand': 'bare SQL',
+  'by hand, log in a participant': 'bare SQL',
+  'by hand, log apart': 'bare SQL, log apart',
   'two UPDATEs by hand': 'bare SQL',
   'SET NX, Lua release': 'bare SET NX',
   'node-redlock': 'redlock',

@@ -1,4 +1,4 @@
-import { readFileSync } from 'node:fs'
+import { readdirSync, readFileSync } from 'node:fs'
 import type pg from 'pg'
 
 const US_PER_TICK = 10_000
@@ -13,6 +13,15 @@ export async function cpuOfServer(pool: pg.Pool): Promise<() => number> {
     const children = fieldsOf(`${server}/task/${server}/children`)
     return children.reduce((sum, pid) => sum + Number(fieldsOf(`${pid}/schedstat`)[0] ?? 0) / 1_000, endedUs)
   }
+}
+
+/** Like `cpuOfServer`, for the processes that are now in a process group. The resolution is 10 ms. */
+export function cpuOfGroup(group: string): () => number {
+  const pids = readdirSync('/proc').filter((pid) => /^\d+$/.test(pid) && fieldsOf(`${pid}/stat`)[4] === group)
+  return () =>
+    pids
+      .flatMap((pid) => fieldsOf(`${pid}/stat`).slice(13, 15))
+      .reduce((sum, ticks) => sum + Number(ticks) * US_PER_TICK, 0)
 }
 
 function fieldsOf(path: string): string[] {

@@ -67,6 +67,7 @@ async function measureSystems(
       kind,
       mode: 'measure',
       concurrency,
+      warmUpMs: 5_000 * scale,
       durationMs: (kind === 'waiting' ? 5_000 : 2_000) * scale,
       count: 0,
     }
@@ -95,9 +96,7 @@ async function measure(
     await new Promise((resolve) => setTimeout(resolve, 600)) // PostgreSQL updates its statistics with a delay
     const after = await commitsOf(pool)
     await pool.end()
-    // The commit count includes the warm-up, so scale the number of sagas to match.
-    const warmUpFactor = 1 + Math.min(1_000, job.durationMs / 3) / job.durationMs
-    return { answer, commits: (after - before) / (answer.done * warmUpFactor) }
+    return { answer, commits: (after - before) / answer.done }
   })
 }
 
@@ -121,6 +120,7 @@ async function recover(serverUrl: string, system: Job['system']): Promise<number
       kind: 'trivial',
       mode: 'hang',
       concurrency: 1,
+      warmUpMs: 0,
       durationMs: 0,
       count: 50,
     }

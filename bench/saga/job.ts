@@ -8,6 +8,8 @@ export interface Job {
   /** `measure`: runs sagas for a while. `hang`: leaves `count` sagas half done. `recover`: finishes them. */
   readonly mode: 'measure' | 'hang' | 'recover'
   readonly concurrency: number
+  /** Sagas run for this long before the measurement, while Node compiles the code and the pools fill. */
+  readonly warmUpMs: number
   readonly durationMs: number
   readonly count: number
 }
@@ -17,6 +19,7 @@ export const WAIT_MS = 100
 export interface Answer {
   readonly perSecond: number
   readonly p50Ms: number
+  /** The number of finished sagas, including those of the warm-up. */
   readonly done: number
 }
 

@@ -11,8 +11,9 @@ const system = await (await systems[job.system]()).open(job)
 const report = (answer: object): void => void process.stdout.write(`@${JSON.stringify(answer)}\n`)
 
 if (job.mode === 'measure') {
-  await measure(Math.min(1_000, job.durationMs / 3))
-  report(await measure(job.durationMs))
+  const warmUp = await measure(job.warmUpMs)
+  const answer = await measure(job.durationMs)
+  report({ ...answer, done: warmUp.done + answer.done })
   await system.stop()
   process.exit(0)
 }

@@ -10,9 +10,8 @@ import { measureTransfers, transferTargets } from './transfers.ts'
 const MOVED = 'insert into moved (id, v) values ($1, $2)'
 
 /**
- * Measures a two-phase commit that inserts one row into each of two databases on one server. Holdfast runs
- * with its log in a third database, and with its log in the first participant. The handwritten baseline
- * commits each decision separately and deletes decisions in batches of 100.
+ * Measures a two-phase commit that inserts one row into each of two databases on one server. Holdfast and a
+ * hand-written coordinator each run with the log in a third database, and with the log in the first participant.
  */
 export const bench: Bench = {
   async run(options) {
@@ -33,7 +32,8 @@ export const bench: Bench = {
       await log.migrate()
       await orders.migrate()
       await payments.migrate()
-      await pools[2].query('create table decision (id text primary key, decision text not null)')
+      for (const pool of [pools[0], pools[2]])
+        await pool.query('create table decision (id text primary key, decision text not null)')
       const apart = createTwoPhase(log, { orders, payments })
       const inside = createTwoPhase(orders, { orders, payments })
       let n = 0
@@ -45,7 +45,8 @@ export const bench: Bench = {
         )
       }
       const ways: Record<string, () => Promise<unknown>> = {
-        'by hand': byHand(pools, () => `${round}-${n++}`),
+        'by hand, log apart': byHand([pools[0], pools[1]], pools[2], () => `${round}-${n++}`),
+        'by hand, log in a participant': byHand([pools[0], pools[1]], pools[0], () => `${round}-${n++}`),
         'holdfast, log apart': holdfast(apart),
         'holdfast, log in a participant': holdfast(inside),
       }
@@ -59,7 +60,7 @@ export const bench: Bench = {
     }
 
     const ratio = (system: string, clients: number): number =>
-      pairedRatio(samples, `two-phase, ${clients} at a time`, system, 'by hand')
+      pairedRatio(samples, `two-phase, ${clients} at a time`, system, 'by hand, log in a participant')
     return {
       bench: 'two-phase',
       rows: toRows(samples),
@@ -72,15 +73,17 @@ export const bench: Bench = {
   },
 }
 
-/** The baseline: prepares both branches concurrently, stores the decision, and commits both concurrently. */
-function byHand(
-  [orders, payments, log]: [pg.Pool, pg.Pool, pg.Pool],
-  newId: () => string,
-): () => Promise<void> {
+/**
+ * The baseline: prepares the branches concurrently, stores the decision, and commits them concurrently. If a
+ * participant has the log, its branch is not prepared, but commits with the decision. Decisions are deleted in
+ * batches of 100.
+ */
+function byHand(participants: readonly pg.Pool[], log: pg.Pool, newId: () => string): () => Promise<void> {
   const done: string[] = []
   return async () => {
     const id = newId()
-    const clients = await Promise.all([orders.connect(), payments.connect()])
+    const clients = await Promise.all(participants.map((pool) => pool.connect()))
+    const decider = clients[participants.indexOf(log)]
     await Promise.all(
       clients.map(async (client, i) => {
         await client.query('begin')
@@ -89,15 +92,18 @@ function byHand(
           text: MOVED,
           values: [id, 'x'],
         })
-        await client.query(`prepare transaction 'hand:${id}:${i}'`)
+        if (client !== decider) await client.query(`prepare transaction 'hand:${id}:${i}'`)
       }),
     )
-    await log.query({
+    await (decider ?? log).query({
       name: 'decide',
       text: "insert into decision (id, decision) values ($1, 'commit')",
       values: [id],
     })
-    await Promise.all(clients.map((client, i) => client.query(`commit prepared 'hand:${id}:${i}'`)))
+    await decider?.query('commit')
+    await Promise.all(
+      clients.map((client, i) => client !== decider && client.query(`commit prepared 'hand:${id}:${i}'`)),
+    )
     for (const client of clients) client.release()
     done.push(id)
     if (done.length >= 100) await log.query('delete from decision where id = any($1)', [done.splice(0)])
