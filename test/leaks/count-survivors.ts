@@ -1,6 +1,7 @@
 /** Runs one of `PATHS`, and prints how many objects each call has left in memory. */
+import { text } from 'node:stream/consumers'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { queryObjects, setFlagsFromString } from 'node:v8'
+import { getHeapSnapshot, setFlagsFromString } from 'node:v8'
 import { runInNewContext } from 'node:vm'
 import { PATHS, type PathName } from './paths.ts'
 
@@ -22,10 +23,20 @@ async function run(calls: number): Promise<void> {
     await Promise.all(Array.from({ length: CONCURRENCY }, () => call(next++)))
 }
 
-/** Collects garbage twice, because the finalizers of the first collection release further objects. */
+/** Reads a heap snapshot, because `v8.queryObjects` misses Node's internal objects, which do not inherit from `Object`. */
 async function countObjects(): Promise<number> {
+  // The snapshot collects garbage too, but the finalizers of this first collection release further objects.
   setFlagsFromString('--expose-gc')
   runInNewContext('gc')()
   await sleep(100)
-  return queryObjects(Object, { format: 'count' })
+  const { snapshot, nodes } = JSON.parse(await text(getHeapSnapshot()))
+  // Each node is a fixed number of integers, of which the first is its type.
+  const {
+    node_fields: fields,
+    node_types: [types],
+  } = snapshot.meta
+  let count = 0
+  for (let at = 0; at < nodes.length; at += fields.length)
+    if (types[nodes[at]] === 'object' || types[nodes[at]] === 'closure') count++
+  return count
 }

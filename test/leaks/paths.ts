@@ -29,7 +29,7 @@ type Call = (n: number) => Promise<unknown>
 /** Like the signal with which an application shuts down, it lives as long as the process. */
 const { signal } = new AbortController()
 /** Emits the key of each event that has reached its destination. */
-const arrivals = new EventEmitter()
+const arrivals = new EventEmitter().setMaxListeners(0)
 const TOPIC = `leaks-${randomUUID()}`
 /** Counting blocks the event loop, which must not end a lease. */
 const ttlMs = 600_000
@@ -69,8 +69,9 @@ export const PATHS = {
     ])
     const saga = hf.saga('remote', (s) =>
       s.all('both', {
-        http: (branch) => branch.http('call', { url: http, input: 1 }),
-        thrift: (branch) => branch.thrift('call', { url: `thrift://127.0.0.1:${port}/step`, input: 1 }),
+        http: (branch) => branch.http('call', { url: http, input: 1, compensate: false }),
+        thrift: (branch) =>
+          branch.thrift('call', { url: `thrift://127.0.0.1:${port}/step`, input: 1, compensate: false }),
       }),
     )
     await hf.worker([saga], { ttlMs }).start()
