@@ -90,6 +90,7 @@ export const PATHS = {
     )
     const { deliver } = eventsOf(await open(store))
     const { server, workers } = await startServing(readServeConfig(file, {}), { migrate: false }, [])
+    assert(server)
     for (const worker of workers) await worker.start()
     return async (n) => {
       const connection = takeConnection(server)

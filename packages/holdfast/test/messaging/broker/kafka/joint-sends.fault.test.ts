@@ -1,6 +1,6 @@
 /** @module-tag slow */
 import * as driver from '@platformatic/kafka'
-import { expect, it, onTestFinished, vi } from 'vitest'
+import { assert, expect, it, onTestFinished, vi } from 'vitest'
 import { LONG_WAIT_MS } from '#support/time/limits'
 import { until } from '#support/wait'
 import { message, randomTopic, range } from '../../../../../../test/contracts/broker/messages.ts'
@@ -81,6 +81,7 @@ await describeKafka('calls that share a request', {}, ({ url }) => {
     produce.mockImplementation((...args) => recovered.promise.then(() => send(...args)))
     produce.mockImplementationOnce(async (...args) => {
       const reply = await send(...args)
+      assert(typeof reply === 'object')
       for (const partition of reply.responses.find(({ name }) => name === other)?.partitionResponses ?? [])
         partition.errorCode = NOT_ENOUGH_REPLICAS
       return reply
