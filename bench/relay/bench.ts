@@ -9,6 +9,7 @@
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
+import { deferred } from '../../packages/holdfast/src/core/time/deferred.ts'
 import { openRunFolder } from '../../test/support/run-folder.ts'
 import type { Bench, BenchOptions } from '../lib/bench.ts'
 import { Ledger } from '../lib/clients.ts'
@@ -100,7 +101,7 @@ async function measure(
   const ledger = new Ledger()
   const startedAtMs: number[] = []
   const latencies: number[] = []
-  const confirmed = Promise.withResolvers<void>()
+  const confirmed = deferred<void>()
   const startRelay = () =>
     outbox.relay((payload) => {
       const n = readValue(payload) as number
