@@ -8,6 +8,8 @@ import { PATHS, type PathName } from './paths.ts'
 const WARM_UP_CALLS = 400
 const CALLS = 1_600
 const CONCURRENCY = 16
+/** Workers delete and acknowledge the last events after the calls have returned. */
+const SETTLE_MS = 1_000
 
 const call = await PATHS[process.argv[2] as PathName](process.argv[3] as string)
 let next = 0
@@ -25,6 +27,7 @@ async function run(calls: number): Promise<void> {
 
 /** Reads a heap snapshot, because `v8.queryObjects` misses Node's internal objects, which do not inherit from `Object`. */
 async function countObjects(): Promise<number> {
+  await sleep(SETTLE_MS)
   // The snapshot collects garbage too, but the finalizers of this first collection release further objects.
   setFlagsFromString('--expose-gc')
   runInNewContext('gc')()
