@@ -130,7 +130,7 @@ export class Session implements DriverClient {
    * True if the proxy has begun a transaction in place of the test's. The fork's code may never commit it, so the
    * search ends it after the response.
    */
-  isStandIn = false
+  hasProxyTransaction = false
   readonly #client: Socket
   #upstream: Upstream
   readonly #queue: Buffer[] = []
@@ -251,7 +251,7 @@ export class Session implements DriverClient {
     if (!isInTransaction) return
     this.ownSavepoints = new Set()
     if (isHeldByTest && beginsItself) return
-    this.isStandIn = isHeldByTest === true
+    this.hasProxyTransaction = isHeldByTest === true
     await this.query('begin')
   }
 

@@ -1,15 +1,18 @@
 /**
  * Handles the SQL of one *copy*, a running instance of the application, during a search.
  *
- * A *schedule* is one run of two requests, in which a scheduler decides the order of their statements. Each statement
- * that it orders is a *step*. The other request runs in a second copy, the *rival*.
+ * A search sends two requests, each to its own copy, and a scheduler decides the order of their statements. One such run
+ * is a *schedule*, and each statement in it is a *step*.
  *
- * A copy serves one request at a time, so each statement that reaches its proxy belongs to that request or to
- * background work, such as a *poller* that queries on a timer. Background work is *parked*: it waits before its first
- * statement, where it holds no lock, and runs between schedules.
+ * A copy serves one request at a time, so each transaction that reaches its proxy has one of three senders:
+ * - A scheduled request (`run`). Each of its statements waits until the scheduler chooses it.
+ * - A request that runs alone (`runAlone`), as in a check for crashes. Its statements go through the caller's `Relay`.
+ * - Background work. It is paused until the schedule has ended. See `pollers.ts`.
+ *
+ * A request does not end with its response, because the application may send more statements afterwards.
+ * `request-timing.ts` decides how long to wait for them.
  */
 
-import { setTimeout as delay } from 'node:timers/promises'
 import { ENDS_TRANSACTION, type Interception } from '../../race/postgres/enqueue-query.ts'
 import { sortUnordered } from '../../race/postgres/unordered-rows.ts'
 import { hasSqlState } from '../../race/refusal.ts'
@@ -19,19 +22,23 @@ import { analyze, type StatementKind } from '../../sql/analyze.ts'
 import { EMPTY_CATALOG } from '../../sql/catalog.ts'
 import { isChatter } from '../../sql/chatter.ts'
 import { shapeOf } from '../../sql/format.ts'
-import { type Action, digest, TRAIL_MS } from '../model.ts'
+import type { Action } from '../model.ts'
 import type { ProxyHandler } from '../proxy/proxy.ts'
 import type { WireResult } from '../proxy/results.ts'
 import type { Group, Note, Session } from '../proxy/session.ts'
 import { statementOf, type WireStatement } from '../proxy/statements.ts'
 import { WriteLog } from '../record/write-log.ts'
-import { Treatment, withoutTestSavepoint } from './treatment.ts'
+import { Activity } from './activity.ts'
+import { Pollers } from './pollers.ts'
+import { RequestTiming } from './request-timing.ts'
+import { RequestTrial, withoutTestSavepoint } from './request-trial.ts'
 
 /** The state of one request while it runs in one schedule. */
-interface Turn {
+interface ScheduledRequest {
   readonly task: Task
   readonly interception: Interception
-  readonly treatment: Treatment
+  /** Applies the remedy that is being tried, if there is one. */
+  readonly trial: RequestTrial
   readonly done: Promise<void>
   isAnswered: boolean
   /** When the application last got a reply or sent its response. */
@@ -49,55 +56,42 @@ export type Relay = (
 ) => Promise<WireResult>
 
 /** The current transaction of a session, or its single statement outside a transaction. */
-interface Unit {
+interface Transaction {
   /**
    * The statements that have opened the transaction, such as BEGIN. They run at once and are not steps, because they
    * affect no other session, and do not show yet whether a request or a poller has sent them.
    */
   before: string[]
-  sender?: Turn | 'alone' | 'background'
+  sender?: ScheduledRequest | 'alone' | 'background'
   /** True if a write outside a transaction has run, and the client's next Sync message will commit it. */
-  owesCommit?: boolean
+  commitsAtSync?: boolean
 }
 
 type Sent = Pick<WireStatement, 'text'> & Partial<WireStatement> & Pick<Step, 'with' | 'autocommit'>
 
 /** How long a request that has answered may keep a transaction open without using it. */
-const LEFT_OPEN_MS = 1_000
-/** How long to watch an idle server, so that each poller with an interval of up to a second sends a statement. */
-export const POLLER_MS = 1_100
-/** If this many pollers are parked, they may hold all connections of the application's pool. */
-const PILE = 3
-const STUCK_MS = 100
-/**
- * A request that sends nothing for a while is assumed to wait for a lock in another server, such as Redis. These are
- * the bounds of that time. See `#waitsOutside`.
- */
-const OUTSIDE_LOCK_MS = { min: 400, max: 5_000 }
-/** After an uncaught error, a request that sends no SQL for this long is assumed never to answer. */
-const SILENT_MS = 500
-const BACKLOG_MS = 20
-const DRAIN_MS = 5_000
-const OPENS: readonly StatementKind[] = ['begin', 'set transaction', 'savepoint', 'commit', 'rollback']
+const IDLE_TRANSACTION_TIMEOUT_MS = 1_000
+const DRAIN_TIMEOUT_MS = 5_000
+const TRANSACTION_CONTROL: readonly StatementKind[] = [
+  'begin',
+  'set transaction',
+  'savepoint',
+  'commit',
+  'rollback',
+]
 
 export class Copy implements ProxyHandler {
   /** The connection to the scheduler. Set while a search runs. */
   interception: Interception | undefined
   /**
-   * Says how statements are treated:
+   * Says how statements are handled:
    * - `starting` and `login`: all statements run at once.
    * - `learning`: no request is running, so each statement is remembered as background work, and runs at once.
-   * - `frozen`: the search is running. A request's statements become steps, and background work is parked.
+   * - `searching`: the search is running. A request's statements become steps, and background work is paused.
    */
-  phase: 'starting' | 'learning' | 'frozen' | 'login' = 'starting'
-  /** When the last statement arrived. */
-  lastMs = 0
+  phase: 'starting' | 'learning' | 'searching' | 'login' = 'starting'
   /** The other copy. Set only if a request can wait for it outside PostgreSQL: in another server, or in one process. */
-  rival: Copy | undefined
-  /** For each kind of request, whether it sends statements after its response. Both copies share this. */
-  lingers = new Map<string, boolean>()
-  /** True if each request runs in a forked process that ends with the response, so that no statement can follow. */
-  isFork = false
+  otherCopy: Copy | undefined
   /** The writes of the latest request. */
   writes = new WriteLog()
   /**
@@ -105,53 +99,35 @@ export class Copy implements ProxyHandler {
    * name of its cache.
    */
   readonly cacheKeys = new Map<string, string>()
-  /** For each kind of request, the longest time without a statement while the rival had no request running. */
-  readonly #silencesMs = new Map<string, number>()
-  #turn: Turn | undefined
+  readonly activity = new Activity()
+  readonly pollers = new Pollers(this.activity)
+  readonly timing = new RequestTiming()
+  #request: ScheduledRequest | undefined
   #relay: Relay | undefined
-  readonly #units = new Map<Session, Unit>()
-  /**
-   * For the first statement of a transaction, how often it has arrived without a request. A high count marks a poller.
-   */
-  readonly #idleStarts = new Map<string, number>()
-  /** The statements with which requests have begun their transactions. */
-  readonly #ownStarts = new Set<string>()
-  #kind = ''
-  readonly #parked: (() => void)[] = []
-  /** The number of messages that are being handled, except for the parked ones. */
-  #busy = 0
-  /** When the last message was answered. */
-  #repliedMs = 0
-  readonly #wakers: (() => void)[] = []
+  readonly #transactions = new Map<Session, Transaction>()
 
   get isServing(): boolean {
-    return (this.#turn ?? this.#relay) !== undefined
-  }
-
-  get hasPollers(): boolean {
-    return this.#idleStarts.size > 0
+    return (this.#request ?? this.#relay) !== undefined
   }
 
   async handle(session: Session, group: Group): Promise<void> {
-    this.#busy += 1
+    this.activity.beginMessage()
     try {
       await this.#handle(session, group)
     } finally {
-      this.#busy -= 1
-      this.#repliedMs = performance.now()
-      if (session.getTransactionStatus() === 'I') this.#units.delete(session)
-      this.#wake()
+      if (session.getTransactionStatus() === 'I') this.#transactions.delete(session)
+      this.activity.endMessage()
     }
   }
 
   async closing(session: Session): Promise<void> {
-    const turn = this.#turn
-    if (turn?.treatment.session === session) await turn.treatment.close().then(() => this.#wake())
-    if (turn?.treatment.session === session || session.isStandIn) await turn?.done
+    const request = this.#request
+    if (request?.trial.session === session) await request.trial.close().then(() => this.activity.notify())
+    if (request?.trial.session === session || session.hasProxyTransaction) await request?.done
     // Roll back before the session closes, so that its locks are free before the scheduler runs the next step.
     if (session.getTransactionStatus() !== 'I') await session.query('rollback').catch(() => {})
-    this.#units.delete(session)
-    this.#wake()
+    this.#transactions.delete(session)
+    this.activity.notify()
   }
 
   /**
@@ -159,42 +135,48 @@ export class Copy implements ProxyHandler {
    * includes any statements that follow the response.
    */
   async run<T>(action: Action, send: () => Promise<T>, statusOf: (response: T) => number): Promise<T> {
-    const kind = kindOf(action)
-    const [task, interception] = [currentTask.getStore() as Task, this.interception as Interception]
+    const task = currentTask.getStore() as Task
+    const interception = this.interception as Interception
     let finish = (): void => {}
     const done = new Promise<void>((resolve) => {
       finish = resolve
     })
-    const treatment = new Treatment(task, interception.trial)
-    const turn: Turn = { task, interception, treatment, done, isAnswered: false, activeMs: performance.now() }
+    const trial = new RequestTrial(task, interception.trial)
+    const request: ScheduledRequest = {
+      task,
+      interception,
+      trial,
+      done,
+      isAnswered: false,
+      activeMs: performance.now(),
+    }
     const began = new Error('the application sent neither a statement nor a response')
     const exchange = {
       began,
-      isInTransit: () => !hasAsked(task) && !this.#waitsOutside(turn),
-      changed: () => this.#changed(100),
+      isInTransit: () => !hasStatementInProgress(task) && !this.#waitsForOutsideLock(request),
+      changed: () => this.activity.changed(),
     }
-    this.#turn = turn
+    this.#request = request
     this.writes = new WriteLog()
-    this.#kind = kind
+    this.timing.begin(action)
     task.exchanges.add(exchange)
     try {
-      const response = await this.#withFreePool(send)
-      Object.assign(turn, { isAnswered: true, activeMs: performance.now() })
-      await this.#endStandIns(turn, statusOf(response) < 400)
-      await this.#untilFinished(turn, this.#trailMs(kind))
-      // No statement has followed the response, so later runs need not wait for one. Conclude that only if the status
-      // is the recorded one, because a declined request may skip the work that a successful one does.
-      if (!this.lingers.has(kind) && statusOf(response) === action.status) this.lingers.set(kind, false)
-      const { session, ending: text } = treatment
-      if (session !== undefined) await this.#step(turn, session, { text }, () => session.query(text))
+      const response = await this.pollers.withFreePool(send)
+      Object.assign(request, { isAnswered: true, activeMs: performance.now() })
+      await this.#endProxyTransactions(request, statusOf(response) < 400)
+      await this.#untilFinished(request, this.timing.lateStatementTimeoutMs(action))
+      this.timing.end(action, statusOf(response))
+      const { session, ending: text } = trial
+      if (session !== undefined) await this.#step(request, session, { text }, () => session.query(text))
       return response
     } finally {
-      if (treatment.session?.status !== 'I') await treatment.session?.query('rollback').catch(() => {})
-      for (const [session, { sender }] of this.#units) if (sender === turn) this.#units.delete(session)
-      this.#turn = undefined
+      if (trial.session?.status !== 'I') await trial.session?.query('rollback').catch(() => {})
+      for (const [session, { sender }] of this.#transactions)
+        if (sender === request) this.#transactions.delete(session)
+      this.#request = undefined
       task.exchanges.delete(exchange)
       finish()
-      this.#wake()
+      this.activity.notify()
     }
   }
 
@@ -204,27 +186,29 @@ export class Copy implements ProxyHandler {
     send: () => Promise<T>,
     relay: Relay,
   ): Promise<T> {
-    const kind = kindOf(action)
-    let [isAnswered, activeMs] = [false, 0]
-    this.#kind = kind
+    let isAnswered = false
+    let activeMs = 0
+    this.timing.begin(action)
     this.#relay = async (...given) => {
-      if (isAnswered) this.lingers.set(kind, true)
+      if (isAnswered) this.timing.noteLateStatement()
       return relay(...given).finally(() => {
         activeMs = performance.now()
       })
     }
     const open = () =>
-      [...this.#units].flatMap(([session, { sender }]) => (sender === 'alone' ? session : []))
+      [...this.#transactions].flatMap(([session, { sender }]) => (sender === 'alone' ? session : []))
     try {
-      const response = await this.#withFreePool(send)
-      ;[isAnswered, activeMs] = [true, performance.now()]
+      const response = await this.pollers.withFreePool(send)
+      isAnswered = true
+      activeMs = performance.now()
       for (;;) {
-        const quietMs = open().length > 0 ? LEFT_OPEN_MS : this.#trailMs(kind)
+        const quietMs =
+          open().length > 0 ? IDLE_TRANSACTION_TIMEOUT_MS : this.timing.lateStatementTimeoutMs(action)
         const leftMs = activeMs + quietMs - performance.now()
-        if (this.#busy === 0 && leftMs <= 0) break
-        await this.#changed(this.#busy > 0 ? 100 : leftMs)
+        if (!this.activity.isBusy && leftMs <= 0) break
+        await this.activity.changed(this.activity.isBusy ? undefined : leftMs)
       }
-      if (!this.lingers.has(kind) && response.status === action.status) this.lingers.set(kind, false)
+      this.timing.end(action, response.status)
       return response
     } finally {
       this.#relay = undefined
@@ -232,86 +216,56 @@ export class Copy implements ProxyHandler {
     }
   }
 
-  /** Resolves when the application has neither sent a statement nor waited for one for `SILENT_MS`. */
-  async untilSilent(): Promise<void> {
-    const beganMs = performance.now()
-    while (this.#busy > 0 || performance.now() - Math.max(beganMs, this.#repliedMs) < SILENT_MS)
-      await delay(50)
-  }
-
   /** Call this after the hunt has itself committed or closed the application's open transactions. */
   forgetTransactions(): void {
-    this.#units.clear()
+    this.#transactions.clear()
   }
 
-  /** Lets the parked background work, and any request of an aborted schedule, run to their ends. */
+  /** Lets the paused background work, and any request of an aborted schedule, run to their ends. */
   async drain(): Promise<void> {
-    // Resume in rounds. More pollers may be queued for the connections of the parked ones, and would otherwise take
-    // those connections before the next request gets one.
-    for (const endMs = performance.now() + POLLER_MS; ; await delay(BACKLOG_MS)) {
-      const count = this.#resume()
-      if (count < PILE || performance.now() > endMs) break
-    }
+    await this.pollers.resumeAll()
     const isActive = (): boolean =>
-      this.#busy > 0 || this.isServing || [...this.#units.values()].some(({ sender }) => sender !== undefined)
-    for (const endMs = performance.now() + DRAIN_MS; isActive() && performance.now() < endMs; )
-      await this.#changed(100)
+      this.activity.isBusy ||
+      this.isServing ||
+      [...this.#transactions.values()].some(({ sender }) => sender !== undefined)
+    for (const endMs = performance.now() + DRAIN_TIMEOUT_MS; isActive() && performance.now() < endMs; )
+      await this.activity.changed()
   }
 
   /**
-   * True if the request seems to wait for a lock that its rival holds in another server, such as Redis. The scheduler
-   * then lets the rival take a step. That step may release the lock, so the silence is measured again from then on.
+   * True if the request seems to wait for a lock that the other request holds in another server, such as Redis. The
+   * scheduler then gives the other request a step. That step may release the lock, so the silence is measured again.
    */
-  #waitsOutside({ activeMs, isAnswered }: Turn): boolean {
-    if (this.rival === undefined || isAnswered) return false
-    const other = this.rival.#turn
-    const silentMs = performance.now() - Math.max(activeMs, this.rival.lastMs, other?.activeMs ?? 0)
-    const usualMs = this.#silencesMs.get(this.#kind) ?? 0
-    if (other === undefined) this.#silencesMs.set(this.#kind, Math.max(usualMs, silentMs))
-    const { min, max } = OUTSIDE_LOCK_MS
-    return other !== undefined && other.task.pending.length > 0 && silentMs > Math.min(max, min + 2 * usualMs)
-  }
-
-  /** How long to wait for statements that follow the response. */
-  #trailMs(kind: string): number {
-    return this.isFork || this.lingers.get(kind) === false ? 0 : TRAIL_MS
-  }
-
-  #resume(): number {
-    return this.#parked.splice(0).map((resume) => resume()).length
-  }
-
-  /**
-   * Calls `send`. Parked pollers may hold all connections of the pool, so that the request cannot get one. They are
-   * therefore resumed if `PILE` of them are parked and no statement has arrived for `STUCK_MS`.
-   */
-  async #withFreePool<T>(send: () => Promise<T>): Promise<T> {
-    const timer = setInterval(() => {
-      const isIdle = this.#busy === 0 && performance.now() - this.lastMs > STUCK_MS
-      if (isIdle && this.#parked.length >= PILE) this.#resume()
-    }, STUCK_MS)
-    return send().finally(() => clearInterval(timer))
+  #waitsForOutsideLock({ activeMs, isAnswered }: ScheduledRequest): boolean {
+    if (this.otherCopy === undefined || isAnswered) return false
+    const other = this.otherCopy.#request
+    const silentMs =
+      performance.now() - Math.max(activeMs, this.otherCopy.activity.lastStatementMs, other?.activeMs ?? 0)
+    if (other === undefined) this.timing.noteUsualSilence(silentMs)
+    return other !== undefined && other.task.pending.length > 0 && silentMs > this.timing.maxSilenceMs
   }
 
   /**
    * A test's fixture may replace the code that commits after a request, so that the request's transaction stays open.
    * Ends each such transaction as production would: with a commit after a success, and otherwise with a rollback.
    */
-  async #endStandIns(turn: Turn, hasSucceeded: boolean): Promise<void> {
+  async #endProxyTransactions(request: ScheduledRequest, hasSucceeded: boolean): Promise<void> {
     const text = hasSucceeded ? 'commit' : 'rollback'
-    for (const [session, { sender }] of this.#units)
-      if (sender === turn && session.isStandIn && session !== turn.treatment.session)
-        await this.#step(turn, session, { text }, () => session.query(text))
+    for (const [session, { sender }] of this.#transactions)
+      if (sender === request && session.hasProxyTransaction && session !== request.trial.session)
+        await this.#step(request, session, { text }, () => session.query(text))
   }
 
-  async #untilFinished(turn: Turn, quietMs: number): Promise<void> {
-    const { task, treatment } = turn
+  /** Waits until the request has sent nothing for `quietMs`, or for longer if it has left a transaction open. */
+  async #untilFinished(request: ScheduledRequest, quietMs: number): Promise<void> {
+    const { task, trial } = request
     while (!task.closed) {
       const [open] =
-        [...this.#units].find(([one, { sender }]) => sender === turn && treatment.isOpen(one)) ?? []
-      const leftMs = turn.activeMs + (open === undefined ? quietMs : LEFT_OPEN_MS) - performance.now()
-      if (hasAsked(task) || this.#busy > 0) await this.#changed(100)
-      else if (leftMs > 0) await this.#changed(leftMs)
+        [...this.#transactions].find(([one, { sender }]) => sender === request && trial.isOpen(one)) ?? []
+      const leftMs =
+        request.activeMs + (open === undefined ? quietMs : IDLE_TRANSACTION_TIMEOUT_MS) - performance.now()
+      if (hasStatementInProgress(task) || this.activity.isBusy) await this.activity.changed()
+      else if (leftMs > 0) await this.activity.changed(leftMs)
       else {
         if (open !== undefined) task.leftOpen ??= open.status === 'E' ? 'E' : 'T'
         return
@@ -320,81 +274,79 @@ export class Copy implements ProxyHandler {
   }
 
   async #handle(session: Session, group: Group): Promise<void> {
-    const unit = this.#units.get(session) ?? { before: [] }
-    this.#units.set(session, unit)
-    if (group.sql === undefined) return this.#handleWithoutSql(session, group, unit)
-    this.lastMs = performance.now()
+    const transaction = this.#transactions.get(session) ?? { before: [] }
+    this.#transactions.set(session, transaction)
+    if (group.sql === undefined) return this.#handleWithoutSql(session, group, transaction)
+    this.activity.lastStatementMs = performance.now()
     const given = statementOf(group)
-    const text = this.phase === 'frozen' ? withoutTestSavepoint(session, given.text) : given.text
+    const text = this.phase === 'searching' ? withoutTestSavepoint(session, given.text) : given.text
     const statement = { ...given, text }
     const isNeutral = isChatter(text, this.interception?.catalog() ?? EMPTY_CATALOG)
-    const opens = unit.sender === undefined && analyze(text).every(({ kind }) => OPENS.includes(kind))
-    if (!isNeutral && !opens) unit.sender ??= await this.#senderOf(shapeOf(text), group.note)
-    const turn = typeof unit.sender === 'string' ? undefined : (unit.sender ?? this.#turn)
-    const treated = isNeutral ? text : ((await turn?.treatment.apply(session, statement)) ?? text)
-    const sql = treated === given.text ? undefined : treated
-    if (turn !== undefined && !isNeutral && !opens)
-      return this.#schedule(turn, session, unit, { ...statement, text: treated }, group, sql)
-    if (!isNeutral && opens) unit.before.push(treated)
+    const opens =
+      transaction.sender === undefined &&
+      analyze(text).every(({ kind }) => TRANSACTION_CONTROL.includes(kind))
+    if (!isNeutral && !opens) transaction.sender ??= await this.#senderOf(shapeOf(text), group.note)
+    const request = typeof transaction.sender === 'string' ? undefined : (transaction.sender ?? this.#request)
+    const rewritten = isNeutral ? text : ((await request?.trial.apply(session, statement)) ?? text)
+    const sql = rewritten === given.text ? undefined : rewritten
+    if (request !== undefined && !isNeutral && !opens)
+      return this.#schedule(request, session, transaction, { ...statement, text: rewritten }, group, sql)
+    if (!isNeutral && opens) transaction.before.push(rewritten)
     const run = () => group.run({ sql })
-    const relay = unit.sender === 'background' || isNeutral ? undefined : this.#relay
-    session.reply(await (relay?.(session, statement, run) ?? run()), this.#turn?.treatment.statusOf(session))
+    const relay = transaction.sender === 'background' || isNeutral ? undefined : this.#relay
+    session.reply(await (relay?.(session, statement, run) ?? run()), this.#request?.trial.statusOf(session))
   }
 
-  async #handleWithoutSql(session: Session, group: Group, unit: Unit): Promise<void> {
-    const commits = group.type === 'S' && unit.owesCommit && typeof unit.sender === 'object'
+  async #handleWithoutSql(session: Session, group: Group, transaction: Transaction): Promise<void> {
+    const commits = group.type === 'S' && transaction.commitsAtSync && typeof transaction.sender === 'object'
     const result = await (commits
-      ? this.#step(unit.sender as Turn, session, { text: 'commit', autocommit: true }, group.run)
-      : ((unit.sender === 'alone' ? this.#relay?.(session, undefined, group.run) : undefined) ?? group.run()))
-    session.reply(result, this.#turn?.treatment.statusOf(session))
+      ? this.#step(
+          transaction.sender as ScheduledRequest,
+          session,
+          { text: 'commit', autocommit: true },
+          group.run,
+        )
+      : ((transaction.sender === 'alone' ? this.#relay?.(session, undefined, group.run) : undefined) ??
+        group.run()))
+    session.reply(result, this.#request?.trial.statusOf(session))
   }
 
-  /**
-   * Decides whether a request or background work has begun a transaction, and parks background work. Timing alone
-   * cannot tell, because a request may send statements after its response. So a statement counts as a poller's only
-   * once it has repeatedly arrived without a request.
-   */
-  async #senderOf(shape: string, { isInRequest }: Note): Promise<Turn | 'alone' | 'background'> {
+  /** Decides whether a request or background work has begun a transaction, and pauses background work. */
+  async #senderOf(shape: string, { isInRequest }: Note): Promise<ScheduledRequest | 'alone' | 'background'> {
     if (this.phase === 'starting' || this.phase === 'login') return 'background'
-    const starts = this.#idleStarts.get(shape) ?? 0
-    const isOwn = this.#ownStarts.has(shape)
-    if (this.isServing && (isInRequest || starts < (isOwn ? 5 : 2))) {
-      if (starts < 2) this.#ownStarts.add(shape)
-      return this.#turn ?? 'alone'
+    if (this.isServing && (isInRequest || !this.pollers.isSentByPoller(shape))) {
+      this.pollers.noteRequest(shape)
+      return this.#request ?? 'alone'
     }
-    if (isOwn) this.lingers.set(this.#kind, true)
-    this.#idleStarts.set(shape, starts + (this.phase === 'learning' ? 2 : 1))
-    if (this.phase === 'learning') return 'background'
-    this.#busy -= 1
-    this.#wake()
-    await new Promise<void>((resolve) =>
-      this.#parked.push(() => {
-        this.#busy += 1
-        resolve()
-      }),
-    )
+    if (this.pollers.isSentByRequest(shape)) this.timing.noteLateStatement()
+    if (this.phase === 'learning') this.pollers.notePoller(shape)
+    else await this.pollers.pause(shape)
     return 'background'
   }
 
+  /**
+   * Runs a statement as a step. A write outside a transaction gets its commit as a second step, so that the other request
+   * can run between the two. A simple query (`Q`) commits here, and an extended one at its Sync message.
+   */
   async #schedule(
-    turn: Turn,
+    request: ScheduledRequest,
     session: Session,
-    unit: Unit,
+    transaction: Transaction,
     statement: WireStatement,
     group: Group,
     sql: string | undefined,
   ): Promise<void> {
-    const { interception, treatment } = turn
-    const before = unit.before.splice(0).join('; ')
-    const writes = unit.owesCommit || commitsItself(statement.text, interception.catalog())
+    const { interception, trial } = request
+    const before = transaction.before.splice(0).join('; ')
+    const writes = transaction.commitsAtSync || commitsItself(statement.text, interception.catalog())
     const holdsCommit = session.status === 'I' && writes
-    if (turn.isAnswered) this.lingers.set(this.#kind, true)
+    if (request.isAnswered) this.timing.noteLateStatement()
     const sent = {
       ...statement,
       autocommit: holdsCommit,
       ...(before && { with: { before, after: undefined } }),
     }
-    let result = await this.#step(turn, session, sent, async () => {
+    let result = await this.#step(request, session, sent, async () => {
       const first = await group.run({ sql, holdsCommit })
       if (first.error !== undefined && holdsCommit && group.type === 'Q') await session.query('rollback')
       const ran =
@@ -402,19 +354,24 @@ export class Copy implements ProxyHandler {
       sortUnordered(statement.text, ran, interception)
       return ran
     })
-    unit.owesCommit = holdsCommit && session.isImplicit && result.error === undefined
-    if (!holdsCommit || group.type !== 'Q') return session.reply(result, treatment.statusOf(session))
+    transaction.commitsAtSync = holdsCommit && session.isImplicit && result.error === undefined
+    if (!holdsCommit || group.type !== 'Q') return session.reply(result, trial.statusOf(session))
     if (session.status === 'T') {
       const commit = { text: 'commit', autocommit: true }
-      const { error } = await this.#step(turn, session, commit, () => session.query('commit'))
+      const { error } = await this.#step(request, session, commit, () => session.query('commit'))
       if (error !== undefined) result = { ...result, error }
     }
     session.reply(result, 'I')
   }
 
   /** Lets the scheduler decide when `run` is called, and when its result is returned. */
-  async #step(turn: Turn, session: Session, sent: Sent, run: () => Promise<WireResult>): Promise<WireResult> {
-    const { task, interception } = turn
+  async #step(
+    request: ScheduledRequest,
+    session: Session,
+    sent: Sent,
+    run: () => Promise<WireResult>,
+  ): Promise<WireResult> {
+    const { task, interception } = request
     const { text, values = [], frames: callStack, autocommit } = sent
     let running: Promise<WireResult> | undefined
     const send = async (step: Step): Promise<WireResult> => {
@@ -431,7 +388,7 @@ export class Copy implements ProxyHandler {
     if (task.closed) return run()
     const op = { text, values, callStack, client: session, own: true, ...(sent.with && { with: sent.with }) }
     const answer = task.enqueue({ ...op, kind: 'statement', enabled: () => true, send })
-    this.#wake()
+    this.activity.notify()
     try {
       return (await answer) as WireResult
     } catch (error) {
@@ -440,27 +397,11 @@ export class Copy implements ProxyHandler {
       const result = await running?.catch(() => undefined)
       return { messages: [], rows: [], rowCount: null, ...result, error: error as Error }
     } finally {
-      turn.activeMs = performance.now()
+      request.activeMs = performance.now()
     }
   }
-
-  #wake(): void {
-    for (const wake of this.#wakers.splice(0)) wake()
-  }
-
-  /** Resolves when the application has done something, or after `ms`. */
-  #changed(ms: number): Promise<void> {
-    return new Promise((resolve) => {
-      const timer = setTimeout(resolve, ms)
-      this.#wakers.push(() => resolve(clearTimeout(timer)))
-    })
-  }
 }
 
-function kindOf({ name, status, writes }: Action): string {
-  return digest([name, status, writes])
-}
-
-function hasAsked({ pending, sent }: Task): boolean {
+function hasStatementInProgress({ pending, sent }: Task): boolean {
   return pending.length + sent.length > 0
 }

@@ -13,7 +13,8 @@ import type { Session } from '../proxy/session.ts'
 import { writtenTables } from '../record/calls.ts'
 import { orUndefinedAfter } from '../record/launch.ts'
 import type { RowReader } from '../record/recorded-rows.ts'
-import { type Copy, POLLER_MS, type Relay } from './copy.ts'
+import type { Copy, Relay } from './copy.ts'
+import { POLLER_MS } from './pollers.ts'
 import { STALL_MS } from './runs.ts'
 
 export interface Commit {
@@ -119,7 +120,7 @@ export class Replayer {
    */
   async afterBackgroundWork(rows: DatabaseState): Promise<DatabaseState | undefined> {
     const { copy } = this.#options
-    if (!copy.hasPollers) return undefined
+    if (!copy.pollers.hasSeenAny) return undefined
     await this.load(rows)
     await delay(POLLER_MS)
     await copy.drain()

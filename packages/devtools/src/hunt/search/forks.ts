@@ -214,8 +214,8 @@ export class ForkedTests {
       const proxy = new PgProxy(copy, clones, this.#project.progress, this.#sessions)
       this.#proxies.push(proxy)
       const port = await proxy.route(database)
-      copy.phase = 'frozen'
-      copy.isFork = true
+      copy.phase = 'searching'
+      copy.timing.endsWithResponse = true
       this.#copyAtPort.set(port, copy)
       return {
         copy,
@@ -312,7 +312,9 @@ export class ForkedTests {
     image.orders.push({ id, ...order })
     image.wake?.()
     const leftMs = () =>
-      Math.max(beganMs, ...this.#copies.map(({ lastMs }) => lastMs)) + SILENT_MS - performance.now()
+      Math.max(beganMs, ...this.#copies.map(({ activity }) => activity.lastStatementMs)) +
+      SILENT_MS -
+      performance.now()
     let outcome: Outcome | undefined
     while (outcome === undefined && leftMs() > 0) outcome = await orUndefinedAfter(leftMs(), finished)
     const { pid, thread } = this.#runs.get(id) as Run

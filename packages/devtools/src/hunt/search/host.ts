@@ -45,11 +45,11 @@ import {
 } from '../record/launch.ts'
 import { RowReader } from '../record/recorded-rows.ts'
 import { type Secrets, secretsIn, secretsInFiles } from '../record/secrets.ts'
-import { POLLER_MS } from './copy.ts'
 import type { CrashCheckOptions, CrashVerdict } from './crash-check.ts'
 import { ForkedTests } from './forks.ts'
 import { Lanes } from './lanes.ts'
 import type { Observe } from './minimize.ts'
+import { POLLER_MS } from './pollers.ts'
 import type { Search } from './search.ts'
 import { Searcher } from './searcher.ts'
 import type { Server } from './server.ts'
@@ -275,7 +275,7 @@ class RunningCopy implements Server {
         request: async (request: HttpRequest) => {
           this.pausedCall ??= { request, atMs: Date.now(), state: await this.#rowsOf(channel()) }
         },
-        silence: () => this.copy.untilSilent(),
+        silence: () => this.copy.activity.untilSilent(),
         claim: ({ key, cache }: Record<'key' | 'cache', string>) => void this.copy.cacheKeys.set(key, cache),
         outside: (target: string) => {
           if (this.copy.isServing || this.guest.copy.isServing) this.#blocked.add(target)
@@ -317,7 +317,11 @@ class RunningCopy implements Server {
     this.#isProbing = true
     if (request !== undefined && (serve !== undefined || proxy.logins.size === 0))
       await send(this.port, request).catch(() => {})
-    for (let polls = 0; polls < 200 && performance.now() - this.copy.lastMs < QUIET_MS; polls += 1)
+    for (
+      let polls = 0;
+      polls < 200 && performance.now() - this.copy.activity.lastStatementMs < QUIET_MS;
+      polls += 1
+    )
       await delay(10)
     const login = await this.#findDatabase(this.#paused)
     ;[this.#login, this.database] = [login, login.target]
@@ -329,7 +333,7 @@ class RunningCopy implements Server {
     }
     this.copy.phase = 'learning'
     if (serve !== undefined) await delay(POLLER_MS)
-    this.copy.phase = 'frozen'
+    this.copy.phase = 'searching'
     this.copy.forgetTransactions()
   }
 

@@ -20,7 +20,7 @@ export class Lanes implements ProxyHandler {
   readonly #lanes = new WeakMap<Session, Lane>()
 
   constructor() {
-    this.guest.phase = 'frozen'
+    this.guest.phase = 'searching'
   }
 
   async handle(session: Session, group: Group): Promise<void> {

@@ -92,7 +92,7 @@ export class Preparer {
     this.#application = application
     this.#store = storeOf(application.database)
     const [{ copy: a }, { copy: b }] = application.servers
-    b.lingers = a.lingers
+    b.timing.shareLateStatementsWith(a.timing)
   }
 
   /**
@@ -168,8 +168,8 @@ export class Preparer {
     const servers = [this.#application.servers[0], other ?? (await this.secondServer(scenario))] as const
     const [a, b] = servers
     const mayWait = this.#application.hasOutside || b === a.guest
-    a.copy.rival = mayWait ? b.copy : undefined
-    b.copy.rival = mayWait ? a.copy : undefined
+    a.copy.otherCopy = mayWait ? b.copy : undefined
+    b.copy.otherCopy = mayWait ? a.copy : undefined
     const { actions: recorded } = scenario
     const [first, second] = recorded
     const unstable = this.unstableOf(scenario)
@@ -295,7 +295,7 @@ export class Preparer {
       const issued = issuedBy(response?.headers ?? {}, response?.body ?? '')
       return { ...action, request: withRenewedCredentials(request, login.issued, issued) }
     } finally {
-      copy.phase = 'frozen'
+      copy.phase = 'searching'
     }
   }
 

@@ -12,7 +12,7 @@ import { NO_OPERATION } from '../proxy/clones.ts'
 import type { Session } from '../proxy/session.ts'
 import type { WireStatement } from '../proxy/statements.ts'
 
-export class Treatment {
+export class RequestTrial {
   /** The session that has the transaction around the whole request, if the trial needs one. */
   session: Session | undefined
   readonly #task: Task
@@ -85,7 +85,7 @@ export function withoutTestSavepoint(session: Session, text: string): string {
   const [statement, other] = analyze(text)
   if (statement?.kind === 'commit' || statement?.kind === 'rollback') {
     session.ownSavepoints = undefined
-    session.isStandIn = false
+    session.hasProxyTransaction = false
   }
   if (statement?.savepoint === undefined || other !== undefined) return text
   const { kind, savepoint } = statement

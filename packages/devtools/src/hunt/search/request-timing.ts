@@ -1,0 +1,59 @@
+import { type Action, digest, TRAIL_MS } from '../model.ts'
+
+/** The bounds of `RequestTiming.maxSilenceMs`. */
+const SILENCE_MS = { min: 400, max: 5_000 }
+
+/**
+ * Learns how long to wait for a request that sends nothing. Requests are of one kind if they have the same route, status
+ * and writes. A method without an action refers to the request that has begun last.
+ */
+export class RequestTiming {
+  /** True if each request runs in a forked process that ends with the response, so that no statement can follow. */
+  endsWithResponse = false
+  #kind = ''
+  /** For each kind, whether it sends statements after its response. */
+  #sendsLateStatements = new Map<string, boolean>()
+  /** For each kind, the longest time without a statement while no other request was running. */
+  readonly #usualSilenceMs = new Map<string, number>()
+
+  /** How long to wait for statements that follow the response. */
+  lateStatementTimeoutMs(action: Action): number {
+    return this.endsWithResponse || this.#sendsLateStatements.get(kindOf(action)) === false ? 0 : TRAIL_MS
+  }
+
+  /** A request that is silent for longer is assumed to wait for a lock in another server, such as Redis. */
+  get maxSilenceMs(): number {
+    return Math.min(SILENCE_MS.max, SILENCE_MS.min + 2 * (this.#usualSilenceMs.get(this.#kind) ?? 0))
+  }
+
+  /** Both copies run the same code, so a late statement in one copy is also expected in the other. */
+  shareLateStatementsWith(other: RequestTiming): void {
+    this.#sendsLateStatements = other.#sendsLateStatements
+  }
+
+  begin(action: Action): void {
+    this.#kind = kindOf(action)
+  }
+
+  noteUsualSilence(silentMs: number): void {
+    this.#usualSilenceMs.set(this.#kind, Math.max(this.#usualSilenceMs.get(this.#kind) ?? 0, silentMs))
+  }
+
+  noteLateStatement(): void {
+    this.#sendsLateStatements.set(this.#kind, true)
+  }
+
+  /**
+   * If no statement has followed the response, later runs need not wait for one. That holds only if `status` is the
+   * recorded one, because a declined request may skip the work that a successful one does.
+   */
+  end(action: Action, status: number): void {
+    const kind = kindOf(action)
+    if (!this.#sendsLateStatements.has(kind) && status === action.status)
+      this.#sendsLateStatements.set(kind, false)
+  }
+}
+
+function kindOf({ name, status, writes }: Action): string {
+  return digest([name, status, writes])
+}
