@@ -14,6 +14,7 @@
 import { createHash } from 'node:crypto'
 import type { RaceFinding, RaceReport } from '../race/index.ts'
 import type { Frame, StepStatement } from '../race/scheduler/task.ts'
+import type { SqlCatalog } from '../sql/catalog.ts'
 import type { DatabaseState } from './database-state.ts'
 
 /** The environment variable that holds the `AdapterSettings`. */
@@ -247,6 +248,8 @@ export type PairVerdict =
       readonly calls: readonly Pick<Action, 'name' | 'request'>[]
       /** The result of exploring the suspicious schedules. Undefined if each split has ended like a serial order. */
       readonly report: RaceReport | undefined
+      /** The schema's keys and views, by which the statements in `report` are interpreted. */
+      readonly catalog: SqlCatalog
       /**
        * One sentence for each expected write that did not happen or was not committed. If there is one, a search
        * without a finding does not count as passed.

@@ -21,7 +21,13 @@ export interface SqlCatalog {
   readonly ruled: readonly string[]
   /** Partitions and inheriting tables. */
   readonly children: readonly { readonly name: string; readonly parent: string }[]
-  readonly foreignKeys: readonly { readonly table: string; readonly parent: string }[]
+  /** One entry for each column of each foreign key. */
+  readonly foreignKeys: readonly {
+    readonly table: string
+    readonly column: string
+    readonly parent: string
+    readonly parentColumn: string
+  }[]
   /** The primary keys that have one column. */
   readonly primaryKeys: readonly { readonly table: string; readonly column: string }[]
 }
@@ -84,10 +90,13 @@ const CATALOG = `select json_build_object(
     join pg_catalog.pg_class p on p.oid = inhparent
     where c.relkind in ('r', 'p')`)},
   'foreignKeys', ${list(`
-    select distinct c.relname as table, p.relname as parent
+    select distinct c.relname as table, ca.attname as column, p.relname as parent, pa.attname as "parentColumn"
     from pg_catalog.pg_constraint
     join pg_catalog.pg_class c on c.oid = conrelid
     join pg_catalog.pg_class p on p.oid = confrelid
+    cross join unnest(conkey, confkey) as k (own, referenced)
+    join pg_catalog.pg_attribute ca on ca.attrelid = conrelid and ca.attnum = k.own
+    join pg_catalog.pg_attribute pa on pa.attrelid = confrelid and pa.attnum = k.referenced
     where contype = 'f'`)},
   'primaryKeys', ${list(`
     select relname as table, attname as column

@@ -80,14 +80,14 @@ export async function searchRecorded(
 
 /** Turns the findings that do not fail a hunt into notes. */
 function withRacesOnly(
-  { scenario, calls, ...verdict }: Searched,
+  { scenario, calls, catalog, ...verdict }: Searched,
   root: string,
   accepted: Accepted,
 ): RaceReport {
   const report = verdict.report as RaceReport
   const all = identify(findingsIn(report), originOf(scenario, calls, root))
   const entries = entriesOf(
-    all.map((one) => huntFindingOf(one, scenario, calls, root)),
+    all.map((one) => huntFindingOf(one, scenario, calls, catalog, root)),
     accepted,
   )
   const notes = entries
@@ -101,7 +101,7 @@ function withRacesOnly(
     .filter(({ id, rank }) => failing.includes(id) && !isNote(rank))
     .map((one) => ({
       ...one.finding,
-      remedy: remedyOf(one, calls[0]?.name !== calls[1]?.name, one.finding.remedies),
+      remedy: remedyOf(one, calls[0]?.name !== calls[1]?.name, catalog, one.finding.remedies),
     }))
   const ok = finding === undefined && report.untested.length === 0
   return { ...report, finding, others, ok, notes: [...report.notes, ...notes] }

@@ -8,6 +8,7 @@
  */
 import { existsSync, rmSync } from 'node:fs'
 import type { RaceFinding } from '../../race/index.ts'
+import type { SqlCatalog } from '../../sql/catalog.ts'
 import type { Action, HuntScenario, StopCondition } from '../model.ts'
 import type { ConflictNames } from '../plan/names.ts'
 import type { Project } from '../record/launch.ts'
@@ -37,6 +38,7 @@ export interface RacesOptions {
 interface Sighting {
   readonly finding: RaceFinding
   readonly calls: Calls
+  readonly catalog: SqlCatalog
 }
 
 export class Races {
@@ -109,6 +111,7 @@ export class Races {
     const remedy = remedyOf(
       ranked(sighting.finding, sighting.calls),
       shown.pair[0] !== shown.pair[1],
+      sighting.catalog,
       results,
     )
     this.#first.set(id, { ...shown, remedy: withoutSecrets(remedy, host.secrets) })
@@ -131,16 +134,24 @@ export class Races {
     candidate: Candidate,
     verdict: Searched,
   ): Promise<ConflictResult> {
-    const [{ report, scenario, calls }, { secrets }, { root }] = [verdict, host, this.#project]
+    const { report, scenario, calls, catalog } = verdict
+    const { secrets } = host
+    const { root } = this.#project
     const sightings = this.#sightings.get(host) ?? new Map<string, Sighting>()
     this.#sightings.set(host, sightings)
     const findings: HuntFinding[] = []
     for (const identified of identify(report ? findingsIn(report) : [], originOf(scenario, calls, root))) {
       const { id, explored: finding } = identified
       const hidden = withoutSecrets({ finding: identified.finding, calls }, secrets)
-      const shown = huntFindingOf({ ...identified, finding: hidden.finding }, scenario, hidden.calls, root)
+      const shown = huntFindingOf(
+        { ...identified, finding: hidden.finding },
+        scenario,
+        hidden.calls,
+        catalog,
+        root,
+      )
       const isNew = !this.#first.has(id)
-      if (!sightings.has(id)) sightings.set(id, { finding, calls })
+      if (!sightings.has(id)) sightings.set(id, { finding, calls, catalog })
       this.#gather(shown, finding)
       // Compare the finding only with those of the same code. A worse finding of other code may share its entry now,
       // but the entry is split if a later search shows that other routes run that code too. Both then need a file.

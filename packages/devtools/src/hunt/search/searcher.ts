@@ -19,6 +19,7 @@ import type { RaceFinding } from '../../race/report/report.ts'
 import { realNow } from '../../race/scheduler/real-time.ts'
 import type { Exploration } from '../../race/search/explorer.ts'
 import { accessesOf } from '../../sql/accesses.ts'
+import { EMPTY_CATALOG } from '../../sql/catalog.ts'
 import {
   type CrashScenario,
   digest,
@@ -212,6 +213,7 @@ export class Searcher {
       calls: this.#preparer.callsOf(scenario),
       ...facts,
       report,
+      catalog: explored?.found.catalog ?? EMPTY_CATALOG,
       isComplete: facts.isComplete && (explored?.isComplete ?? true),
       untested: [...untested, ...(report?.untested ?? [])],
       hasNotes: notes.length > 0,

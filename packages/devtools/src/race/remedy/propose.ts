@@ -17,6 +17,7 @@ import {
 } from '../report/row-access.ts'
 import { placeText } from '../report/source-location.ts'
 import type { Step } from '../scheduler/task.ts'
+import { selectsByKeyOf } from './parent-row.ts'
 import { CheckedVersions, LockedReads, SerializableTransactions } from './statement-rewriters.ts'
 import { type TransactionUsage, transactionUsageOf } from './transaction-usage.ts'
 
@@ -70,7 +71,7 @@ export function propose(finding: FindingToRemedy, tasks: readonly string[], cata
   const all = rowAccessesOf(finding.steps, catalog)
   const accesses = { all, responsible: all.filter(({ step }) => finding.responsible.includes(step.number)) }
   return [
-    rowLock(accesses, facts),
+    rowLock(accesses, facts, catalog),
     versionCheck(all, facts),
     uniqueConstraint(accesses, facts),
     serializableTasks(facts, finding.deadlock === undefined && tablesToOrder(all).length > 0),
@@ -79,15 +80,25 @@ export function propose(finding: FindingToRemedy, tasks: readonly string[], cata
   ]
 }
 
-function rowLock({ all, responsible }: Accesses, facts: readonly TransactionUsage[]): Proposal {
+function rowLock(
+  { all, responsible }: Accesses,
+  facts: readonly TransactionUsage[],
+  catalog: SqlCatalog,
+): Proposal {
   const remedy = 'row lock'
   const reads = all.filter((access) => !isWrite(access))
   const writing = reads.filter((read) =>
     all.some((own) => own.task === read.task && own.at > read.at && isWrite(own)),
   )
   const tables = new Set(responsible.filter(isWrite).map(({ table }) => table))
+  const stale = responsible.filter((access) => !isWrite(access))
   const near = reads.filter(
-    (read) => responsible.includes(read) || (writing.includes(read) && tables.has(read.table)),
+    (read) => stale.includes(read) || (writing.includes(read) && takesPart(read, responsible)),
+  )
+  const withParents = reads.filter(
+    (read) =>
+      near.includes(read) ||
+      (writing.includes(read) && stale.some((one) => selectsByKeyOf(one, read, catalog))),
   )
   const isLockable = ({ step }: RowAccess): boolean => whyNotLockable(step.text) === undefined
   const joined = near.find(
@@ -96,19 +107,33 @@ function rowLock({ all, responsible }: Accesses, facts: readonly TransactionUsag
   const partly = joined && {
     incomplete: `a row lock cannot be added to the outer join at step ${joined.step.number}`,
   }
-  // First try to lock only the reads involved in the race. Then try to lock every read before a write,
-  // because the fix may be a lock on a parent row.
-  const trials = [near, writing].flatMap((some) => {
+  // First try to lock only the reads involved in the race. Then also lock their parent rows.
+  const trials = [near, withParents].flatMap((some) => {
     const locked = some.filter(isLockable)
     return locked.some(hasFoundRow) ? [{ ...lockTrial(locked, all, facts), ...partly }] : []
   })
   if (trials.length > 0)
     return { remedy, trials: trials.filter(({ how }, at) => at === 0 || how !== trials[0]?.how) }
   if (partly !== undefined) return { remedy, reason: partly.incomplete }
-  const [first] = stepsOf(near.length > 0 ? near : writing)
-  if (first === undefined) return { remedy, reason: 'no task reads before it writes' }
+  const [first] = stepsOf(near)
+  if (first === undefined)
+    return {
+      remedy,
+      reason: writing.length === 0 ? 'no task reads before it writes' : 'no read takes part in the race',
+    }
   const why = whyNotLockable(first.text) ?? 'it has found no row'
   return { remedy, reason: `a row lock cannot be added to step ${first.number}: ${why}` }
+}
+
+/**
+ * True if `read` repeats the stale read, or reads a table whose existing rows the tasks compete for. A race about a count
+ * or a missing row has no such table: locking the caller's row in `users` does not keep a name in `users` free.
+ */
+function takesPart(read: RowAccess, responsible: readonly RowAccess[]): boolean {
+  const stale = responsible.filter((access) => !isWrite(access))
+  const writes = responsible.filter((access) => isWrite(access) && access.table === read.table)
+  if (writes.length > 0 && stale.some(({ step }) => step.text === read.step.text)) return true
+  return stale.every(hasFoundRow) && writes.some(({ kind }) => kind !== 'insert')
 }
 
 /** False if the read has returned no row, or only a count. Locking it would lock nothing. */

@@ -16,6 +16,7 @@ import type {
 import { changeText, headline, sortedChanges } from '../../../race/report/difference-text.ts'
 import { answerText, waitText } from '../../../race/report/report-text.ts'
 import { placeText } from '../../../race/report/source-location.ts'
+import type { SqlCatalog } from '../../../sql/catalog.ts'
 import { digest, type HuntScenario } from '../../model.ts'
 import { userOf } from '../../record/credentials.ts'
 import type { Cause, Identified } from './identity.ts'
@@ -89,6 +90,7 @@ export function huntFindingOf(
   identified: Identified,
   scenario: HuntScenario,
   calls: Calls,
+  catalog: SqlCatalog,
   root: string,
 ): HuntFinding {
   const { id, cause, rank, finding } = identified
@@ -110,7 +112,7 @@ export function huntFindingOf(
     difference: headline(finding, ['A', 'B']),
     changes: [...new Set(sortedChanges(finding).map(changeText))].slice(0, MAX_CHANGES),
     steps: foldedSteps(finding, root),
-    remedy: `${remedyOf(identified, a.name !== b.name)} (not tried)`,
+    remedy: `${remedyOf(identified, a.name !== b.name, catalog)} (not tried)`,
   }
 }
 

@@ -1,10 +1,11 @@
 /** Writes the headline of a race and its *remedy*, the suggested fix, for the people who own the application. Pure. */
 import { extname } from 'node:path'
 import type { RaceFinding } from '../../../race/index.ts'
+import { selectsByKeyOf } from '../../../race/remedy/parent-row.ts'
 import { hasFoundRow, rowLockText } from '../../../race/remedy/propose.ts'
 import { type Advice, type RemedyResult, recommended } from '../../../race/report/remedy-result.ts'
 import { rowAccessesOf } from '../../../race/report/row-access.ts'
-import { EMPTY_CATALOG } from '../../../sql/catalog.ts'
+import type { SqlCatalog } from '../../../sql/catalog.ts'
 import { whyNotLockable } from '../../../sql/rewrite.ts'
 import { classOf, type Rank, type Ranked, secondCallOf } from './rank.ts'
 
@@ -49,10 +50,11 @@ export function headlineOf({ rank, finding }: Ranked): string | undefined {
 export function remedyOf(
   { rank, finding }: Ranked,
   isOfTwoRoutes: boolean,
+  catalog: SqlCatalog,
   results: readonly RemedyResult[] = [],
 ): string {
   const advice = finding.advice.flatMap((one): Advice | Advice[] => {
-    if (one.remedy === 'row lock') return lockAdviceOf(finding, one)
+    if (one.remedy === 'row lock') return lockAdviceOf(finding, one, catalog)
     if (finding.anomaly !== 'lost update' || !one.isAlternative) return one
     // The standard alternative to a lock is an UPDATE that computes its value in SQL. That does not help if both calls
     // pass a check, or if one writes back the other route's columns. So these cases get other advice.
@@ -67,21 +69,25 @@ export function remedyOf(
 
 /**
  * Says which read to lock. That is the *stale read*, whose result the other call has changed. If the stale read has
- * found no row or counts rows, names the last row that the call has read before it. Returns nothing if the call has not
- * read any row, because there is nothing to lock then.
+ * found no row or counts rows, names the parent row by whose key it selects. Returns nothing if there is no row to lock.
  */
-function lockAdviceOf({ steps, responsible }: RaceFinding, advice: Advice): Advice[] {
-  const all = rowAccessesOf(steps, EMPTY_CATALOG)
+function lockAdviceOf({ steps, responsible }: RaceFinding, advice: Advice, catalog: SqlCatalog): Advice[] {
+  const all = rowAccessesOf(steps, catalog)
   const reads = all.filter(({ kind }) => kind === 'read')
   const stale = reads.find(({ step }) => step.number === responsible[0])
   if (stale === undefined) return reads.some(hasFoundRow) ? [advice] : []
   const found = reads.filter(
     (read) => read.task === stale.task && read.step.number <= stale.step.number && hasFoundRow(read),
   )
-  const lockable = found.findLast(({ step }) => whyNotLockable(step.text) === undefined)
-  if (lockable === undefined) return found.length > 0 ? [advice] : []
+  const staleReads = reads.filter(({ step }) => step === stale.step)
+  const protecting = found.filter(
+    (read) => staleReads.includes(read) || staleReads.some((one) => selectsByKeyOf(one, read, catalog)),
+  )
+  const lockable = protecting.findLast(({ step }) => whyNotLockable(step.text) === undefined)
+  // The general advice names no table. For a count, it is to lock the row that defines the limit.
+  if (lockable === undefined) return (stale.counts ? found : protecting).length > 0 ? [advice] : []
   const text = rowLockText(
-    found.filter(({ step }) => step === lockable.step),
+    protecting.filter(({ step }) => step === lockable.step),
     all,
   )
   return [{ ...advice, text }]

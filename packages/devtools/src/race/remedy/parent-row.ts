@@ -1,0 +1,48 @@
+import type { SqlCatalog } from '../../sql/catalog.ts'
+import { keyText } from '../../sql/conditions.ts'
+import type { RowAccess } from '../report/row-access.ts'
+
+/**
+ * True if `read` selects its rows by the key of a row that `parent` has read, as a count of one member's drafts does.
+ * Everyone who competes for those rows has the same parent, so a lock on it keeps them apart. A lock on any other row,
+ * such as the caller's session, only works while both tasks come from one user.
+ *
+ * An equal value is not enough, because all ids in a test may be 1. The column must also refer to the parent's table.
+ */
+export function selectsByKeyOf(read: RowAccess, parent: RowAccess, catalog: SqlCatalog): boolean {
+  return [...read.keys].some(([column, value]) => {
+    const parentColumn = referencedColumn(read.table, column, parent.table, catalog)
+    return parentColumn !== undefined && hasValue(parent, parentColumn, value)
+  })
+}
+
+/** Returns the column of `parent` to which a column of `table` refers. Without a foreign key, its name decides. */
+function referencedColumn(
+  table: string,
+  column: string,
+  parent: string,
+  catalog: SqlCatalog,
+): string | undefined {
+  const primaryKey = catalog.primaryKeys.find((key) => key.table === parent)?.column ?? 'id'
+  // A read can also select by the parent's own key, through a join.
+  if (table === parent && column === primaryKey) return primaryKey
+  const declared = catalog.foreignKeys.filter((key) => key.table === table && key.column === column)
+  if (declared.length > 0) return declared.find((key) => key.parent === parent)?.parentColumn
+  // A natural key, such as a coupon's `code`, usually has the same name in both tables.
+  if (column === primaryKey && column !== 'id') return primaryKey
+  return isNamedAfter(column, parent) ? primaryKey : undefined
+}
+
+/** True for columns such as `user`, `user_id` and `userId`, and tables such as `users` and `auth_user`. */
+function isNamedAfter(column: string, table: string): boolean {
+  const noun = column.replace(/(_id|Id)$/, '').toLowerCase()
+  const spellings = [noun, `${noun}s`, `${noun}es`, noun.replace(/y$/, 'ies')]
+  return spellings.some((spelling) => `_${table.toLowerCase()}`.endsWith(`_${spelling}`))
+}
+
+function hasValue({ keys, step }: RowAccess, column: string, value: string): boolean {
+  if (keys.has(column)) return keys.get(column) === value
+  // ORMs rename the columns of a result, so the key may be in any of them.
+  const rows = (step.result?.rows ?? []) as Record<string, unknown>[]
+  return rows.some((row) => Object.values(row).some((cell) => keyText(cell) === value))
+}
