@@ -171,3 +171,21 @@ it('finds the only common row of two routes in the last of many calls', () => {
   const writes = Array.from({ length: 300 }, (_, row) => call('/a', [WRITE], { row }))
   expect(predict([reader, ...writes])[0]?.examples[0]).toContain(writes.at(-1))
 })
+
+const LOCK = 'select from owner where id = $1 for update'
+
+it.each([
+  ['takes no lock', ['begin', LOCK], ['begin']],
+  ['takes no advisory lock', ['begin', 'select pg_advisory_xact_lock($1)'], ['begin']],
+  ['locks outside its transaction', ['begin', LOCK], [LOCK, 'begin']],
+  ['takes no lock after a middleware with the same read', [READ, 'begin', LOCK], [READ, 'begin']],
+])('gives a caller of a helper its own conflicts if it %s', (_, usual, faulty) => {
+  const calls = [usual, usual, usual, usual, faulty].map((before, at) =>
+    call(`/route${at}`, [...before, READ, WRITE, 'commit', `select from table${at}`]),
+  )
+  const own = byDefault([...calls, call('/me', [], { cookie: 'bob' })]).filter(
+    ({ routes, split }) =>
+      String(routes) === 'POST /route4' && split?.first.table === 't' && split.next.writes,
+  )
+  expect(own.map(({ relation }) => relation)).toEqual(expect.arrayContaining(['twice', 'other user']))
+})

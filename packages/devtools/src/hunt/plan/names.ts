@@ -6,10 +6,13 @@
  * Different code can send the same SQL, so equal statements of different routes normally get different ids. There are
  * two exceptions. Call stacks can show that two routes run the same code. Without stacks, a statement that many routes
  * send is assumed to come from one middleware.
+ *
+ * Both exceptions need the routes to have sent the same SQL earlier. A middleware begins each route alike, but the callers
+ * of a helper differ, and one of them may have forgotten the lock that the others take.
  */
 import type { Frame } from '../../race/scheduler/task.ts'
 import { digest, type RecordedCall } from '../model.ts'
-import { grouped, kindOf } from '../record/calls.ts'
+import { grouped, kindOf, shapesOf } from '../record/calls.ts'
 import type { Split } from './splits.ts'
 import { type Use, usesOf } from './uses.ts'
 
@@ -41,6 +44,8 @@ export class ConflictNames {
    */
   readonly #senders = new Map<string, Map<string, Map<string, readonly string[]>>>()
   readonly #codes = new Map<string, string | undefined>()
+  /** For a route and a statement, a hash of the SQL before that statement on each of the route's paths. */
+  readonly #earlierSql = new Map<string, Set<string>>()
 
   constructor(calls: readonly RecordedCall[]) {
     const routes = [...grouped(calls, ({ name }) => name).values()]
@@ -58,6 +63,8 @@ export class ConflictNames {
         if (stack.length > 0) stacks.set(String(stack), stack)
         this.#senders.set(statement, senders.set(call.name, stacks))
       }
+    for (const [call] of routes.flatMap((all) => [...grouped(all, kindOf).values()]))
+      this.#noteEarlierSql(call as RecordedCall)
   }
 
   isShared({ statement }: Use): boolean {
@@ -69,7 +76,7 @@ export class ConflictNames {
     // Both calls conflict in a middleware that almost all routes run. The rest of each route does not matter then, so
     // the id names only the middleware's statements.
     if (this.#isEverywhere(first) && this.#isEverywhere(rival) && first.table !== next.table)
-      return [relation, first.statement, rival.statement].join(' ')
+      return [relation, this.#sqlBefore(own, first), first.statement, rival.statement].join(' ')
     const isShared = this.isShared(first) && this.isShared(next)
     // If a route races with itself, equal call stacks do not merge it with other routes, because each route may pass
     // other values to the shared code. Statements that many routes send are the exception.
@@ -77,16 +84,36 @@ export class ConflictNames {
     const callers = this.#stacksOf(other, rival)[0]?.slice(0, RIVAL_CALLERS)
     const rivalCode = this.isShared(rival) ? '' : (callers ?? other)
     const code = known ?? (isShared ? '' : own)
-    return [relation, code, first.statement, next.statement, rivalCode, rival.statement].join(' ')
+    const earlier = this.#sqlBefore(own, first, next)
+    return [relation, earlier, code, first.statement, next.statement, rivalCode, rival.statement].join(' ')
   }
 
-  /** Returns the routes that send these two statements of `route` from the same code. */
+  /** Returns the routes that are not searched separately for a race between these two statements of `route`. */
   routesSharing(route: string, first: Use, next: Use): string[] {
+    if (!this.isShared(first) || !this.isShared(next)) return []
     const code = this.#codeOf(route, first, next)
-    if (code === undefined && !(this.isShared(first) && this.isShared(next))) return []
+    const earlier = this.#sqlBefore(route, first, next)
     return [...(this.#senders.get(next.statement)?.keys() ?? [])].filter(
-      (other) => this.#senders.get(first.statement)?.has(other) && this.#codeOf(other, first, next) === code,
+      (other) => this.#sqlBefore(other, first, next) === earlier && this.#codeOf(other, first, next) === code,
     )
+  }
+
+  #noteEarlierSql(call: RecordedCall): void {
+    const uses = usesOf(call)
+    for (const [statement, [use]] of grouped(uses, (one) => one.statement)) {
+      const { step, unit } = use as Use
+      const shapes = shapesOf({ statements: call.statements.slice(0, step) })
+      // A lock ends with its transaction, so it also matters which of the statements are in the current one.
+      const inTransaction = uses.filter((one) => one.step < step && one.unit === unit)
+      const hash = digest([shapes, [...new Set(inTransaction.map((one) => one.statement))]])
+      const key = call.name + statement
+      this.#earlierSql.set(key, (this.#earlierSql.get(key) ?? new Set<string>()).add(hash))
+    }
+  }
+
+  /** Returns a text that is equal for routes that send the same SQL before each of these statements. */
+  #sqlBefore(route: string, ...uses: Use[]): string {
+    return uses.map(({ statement }) => [...(this.#earlierSql.get(route + statement) ?? [])].sort()).join('/')
   }
 
   /**
