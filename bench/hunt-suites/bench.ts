@@ -59,6 +59,7 @@ interface Hunted {
   readonly races: readonly { readonly pair: readonly string[] }[]
   readonly halfDone: readonly { readonly request: string }[]
   readonly unfinished: readonly { readonly route: string; readonly conflicts: number }[]
+  readonly sharingRoutes: readonly string[]
   /** The report for the terminal, and the lines of progress. */
   readonly log: string
   readonly searchSeconds: number
@@ -69,15 +70,13 @@ function measure(suite: Suite, hunted: Hunted): [metric: string, unit: string, v
   const found = suite.racy.filter((route) => races.some(({ pair }) => pair.includes(route)))
   const planted = halfDone.filter(({ request }) => request === suite.halfDone)
   const wrong = races.filter(({ pair }) => !pair.some((route) => suite.racy.includes(route)))
-  const verdict = log.trim().split('\n').at(-1) ?? ''
-  const undecided = [
-    ...verdict.matchAll(/(\d+)(?: routes?)? (?:not finished|without a verdict|behind a lock)/g),
-  ]
+  const undecided = [...log.matchAll(/^ {2}(\d+) routes? (?:not finished|without a verdict|behind a lock)/gm)]
   return [
     ['routes', 'routes', calls.length],
     ['conflicts', 'conflicts', conflicts],
     ['conflicts left', 'conflicts', unfinished.reduce((sum, one) => sum + one.conflicts, 0)],
     ['routes without a verdict', 'routes', undecided.reduce((sum, [, count]) => sum + Number(count), 0)],
+    ['routes that only share a conflict', 'routes', hunted.sharingRoutes.length],
     ['races found', '%', (100 * found.length) / suite.racy.length],
     ['half-done requests found', 'requests', planted.length],
     ['false alarms', 'findings', wrong.length + halfDone.length - planted.length],

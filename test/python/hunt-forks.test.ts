@@ -2,6 +2,7 @@
 import { execFileSync } from 'node:child_process'
 import { expect, it } from 'vitest'
 import type { HuntFinding } from '../../packages/devtools/src/hunt/search/findings/finding.ts'
+import { unwrapped } from '../../packages/devtools/test/cli/hunt/project.ts'
 import { expectFourRaces, QUICK, shop } from '../../packages/devtools/test/cli/hunt/shops.ts'
 import { python } from './python.ts'
 
@@ -20,7 +21,7 @@ it('keeps the login and the host of a test, sees any client and jobs, and repeat
     'POST /reserve',
     'POST /withdraw',
   ])
-  expect(err).toMatch(/NO VERDICT: .*test_thread#1 hands work to another thread.*--serve/)
+  expect(unwrapped(err)).toMatch(/NO VERDICT: .*test_thread#1 hands work to another thread.*--serve/)
   // The test itself has made that call as recorded, so the other tests would not help.
   expect(err).not.toContain('running the tests again')
   const repeat = `race ${races[0]?.file} --no-remedies --schedules 10 --store ${url}`

@@ -6,6 +6,7 @@ import { mkdirSync, writeFileSync } from 'node:fs'
 import { dirname } from 'node:path'
 import { expect, it } from 'vitest'
 import type { HuntFinding } from '../../packages/devtools/src/hunt/search/findings/finding.ts'
+import { unwrapped } from '../../packages/devtools/test/cli/hunt/project.ts'
 import { paymentStub, QUICK, shop } from '../../packages/devtools/test/cli/hunt/shops.ts'
 import { python } from './python.ts'
 
@@ -151,15 +152,15 @@ it.each([
   const program = application(`${setup}\ntime.sleep(0.1)`, 'tasks.put(withdraw); tasks.join()')
   const { code, all } = await hunted(program, { 'site-packages/worker.py': WORKER })
   expect(code, all).toBe(2)
-  expect(all).toMatch(/hands work to another thread.*Threads do not survive a fork/)
+  expect(unwrapped(all)).toMatch(/hands work to another thread.*Threads do not survive a fork/)
 })
 
 it('names the thread of the application that never ends', async () => {
   const start = 'threading.Thread(target=lambda: time.sleep(3600), name="poller", daemon=True).start()'
   const { code, all } = await hunted(application('', `withdraw(); ${start}`))
   expect(code, all).toBe(2)
-  expect(all).toContain('the thread "poller"')
-  expect(all).not.toContain('survive a fork')
+  expect(unwrapped(all)).toContain('the thread "poller"')
+  expect(unwrapped(all)).not.toContain('survive a fork')
 })
 
 it("names the library if a fork cannot leave the test's transaction, and has no verdict", async () => {
@@ -167,8 +168,8 @@ it("names the library if a fork cannot leave the test's transaction, and has no 
     application('import sqlalchemy.orm\ndel sqlalchemy.orm.session._sessions'),
   )
   expect(code, all).toBe(2)
-  expect(all).toMatch(/NO VERDICT: cannot adapt to sqlalchemy \d+\.\d+.*ImportError.*_sessions/)
-  expect(all).not.toMatch(/does not answer|survive a fork/)
+  expect(unwrapped(all)).toMatch(/NO VERDICT: cannot adapt to sqlalchemy \d+\.\d+.*ImportError.*_sessions/)
+  expect(unwrapped(all)).not.toMatch(/does not answer|survive a fork/)
 })
 
 it('goes on without the clock and without a library that it cannot adapt', async () => {

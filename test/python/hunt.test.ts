@@ -5,7 +5,7 @@
 import { writeFileSync } from 'node:fs'
 import { delimiter, dirname } from 'node:path'
 import { expect, it } from 'vitest'
-import { project } from '../../packages/devtools/test/cli/hunt/project.ts'
+import { project, unwrapped } from '../../packages/devtools/test/cli/hunt/project.ts'
 import { expectFourRaces, paymentStub, QUICK, shop } from '../../packages/devtools/test/cli/hunt/shops.ts'
 
 const env = { PATH: `${dirname(process.env.HOLDFAST_TEST_PYTHON ?? '')}${delimiter}${process.env.PATH}` }
@@ -146,7 +146,7 @@ def test_seen():
     env,
   )
   expect(code, all).toBe(2)
-  expect(all).toContain('GET /seen did not commit its write to account')
+  expect(unwrapped(all)).toContain('GET /seen did not commit its write to account')
 })
 
 it('tries a remedy although a fork ends within a transaction that only reads', async () => {

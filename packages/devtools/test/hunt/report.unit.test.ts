@@ -1,4 +1,5 @@
 import { expect, it } from 'vitest'
+import { CRASH } from '../../src/hunt/plan/crash-suspects.ts'
 import { huntHtml } from '../../src/hunt/report/html.ts'
 import { junitOf } from '../../src/hunt/report/junit.ts'
 import { isComplete, type ReportedResult } from '../../src/hunt/report/report.ts'
@@ -47,4 +48,40 @@ it('lists the conflicts that the time limit has left, says which limit would do,
   ])
     expect(text).toContain('a × b: 1 of 2 conflicts')
   expect(isComplete(report)).toBe(false)
+})
+
+it('counts a route that has not run apart in each format, and still passes', () => {
+  const shared = {
+    kind: 'clean',
+    findings: [],
+    routes: ['a', 'b'],
+    searchedRoutes: ['b'],
+    isRemembered: false,
+  } as const
+  const results: ReportedResult[] = [
+    { ...shared, pair: ['a', 'a'] },
+    { ...shared, pair: ['b', CRASH] },
+  ]
+  const calls = ['a', 'b'].map((name, searched) => ({ name, recorded: 1, searched, leftOut: {} }))
+  const report = { requests: 2, calls, results, problems: [], accepted: new Map(), acceptedFile: '' }
+  const html = huntHtml(report)
+  for (const text of [summaryLines(report, 80).join(), html, junitOf(report), sarifOf(report, '')]) {
+    expect(text).toContain('1 route searched without a finding')
+    expect(text).toContain('1 route sharing a conflict that was searched on another route')
+    expect(text).toContain('1 of 2 routes checked for crashes')
+    expect(text.includes('a: 1 recorded')).toBe(text === html)
+  }
+  expect(junitOf(report)).toContain('name="a"><skipped')
+  expect(junitOf(report)).not.toContain('a × a')
+  expect(isComplete(report)).toBe(true)
+})
+
+it('wraps long reasons, problems and routes', () => {
+  const route = 'POST /organizations/:organization/members/:member'
+  const reason = 'a long reason '.repeat(12)
+  const results: ReportedResult[] = [
+    { kind: 'unknown', reason, findings: [], pair: [route, route], routes: [route], isRemembered: false },
+  ]
+  const report = { requests: 1, results, problems: [reason], accepted: new Map(), acceptedFile: '' }
+  expect(summaryLines(report, 80).filter((line) => line.length > 80)).toEqual([])
 })

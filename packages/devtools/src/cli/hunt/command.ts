@@ -17,6 +17,8 @@ import {
   isComplete,
   pairText,
   remarksOf,
+  sharingRoutesOf,
+  unconfirmedRoutesOf,
   unsearchedOf,
 } from '../../hunt/report/report.ts'
 import { findingLines, summaryLines } from '../../hunt/report/terminal.ts'
@@ -31,7 +33,7 @@ import { writeReports } from './write-reports.ts'
 
 const MIN_WIDTH = 60
 /** The width of the report if the output is not a terminal. */
-const DEFAULT_WIDTH = 100
+const DEFAULT_WIDTH = 80
 
 export const huntCommand: Command = {
   name: 'hunt',
@@ -152,7 +154,7 @@ export const huntCommand: Command = {
     const report: HuntReport = { ...base, ...hunted }
     writeReports(invocation, report)
     const summary = summaryLines(report, width)
-    if (hasFlag(invocation, 'json')) for (const line of summary) progress.say(line)
+    if (hasFlag(invocation, 'json')) io.err(`${summary.join('\n')}\n`)
     return {
       exitCode:
         failuresOf(report).length > 0 ? EXIT.problem : isComplete(report) ? EXIT.ok : EXIT.unreachable,
@@ -162,6 +164,7 @@ export const huntCommand: Command = {
         calls: report.calls,
         outsideWrites: report.outsideWrites,
         notSearched: unsearchedOf(report),
+        sharingRoutes: sharingRoutesOf(report),
         gaps: gaps.map((gap) => ({ ...gap, accepted: report.accepted.get(gap.id) })),
         conflicts: conflictResultsOf(report).length,
         pairsLeftOut: report.pairsLeftOut,
@@ -184,8 +187,9 @@ export const huntCommand: Command = {
 }
 
 /** The cause only serves to group findings. */
-function dataOf({ cause: _, alike, ...finding }: HuntFinding): object {
-  return { ...finding, alike: alike?.map(dataOf) }
+function dataOf(finding: HuntFinding): object {
+  const { cause: _, alike, ...shown } = finding
+  return { ...shown, unconfirmedRoutes: unconfirmedRoutesOf(finding), alike: alike?.map(dataOf) }
 }
 
 async function acceptLastGaps(out: string, reason: string): ReturnType<Command['run']> {
@@ -278,6 +282,9 @@ async function runHunt(
       ...result,
       pair: conflict.pair,
       routes: conflict.routes,
+      searchedRoutes: (result.searched ?? [])
+        .flatMap((at) => conflict.examples[at] ?? [])
+        .map(({ name }) => name),
       isRemembered: remembered.has(conflict),
     })),
   }

@@ -19,10 +19,14 @@ import {
   leftOutTexts,
   openGapsOf,
   otherRouteTexts,
+  outsideWriteTexts,
   type PairGroup,
   pairText,
   reasonsOf,
   remarksOf,
+  SHARES_A_CONFLICT,
+  sharingRoutesOf,
+  unconfirmedRoutesOf,
   unfinishedTexts,
   unsearchedOf,
   verdictOf,
@@ -49,6 +53,9 @@ export function huntHtml(report: HuntReport): string {
   const left = report.unfinished?.length
     ? [{ text: 'left to search, by route', pairs: unfinishedTexts(report) }]
     : []
+  const routes = sharingRoutesOf(report)
+  const sharing = routes.length === 0 ? [] : [{ text: SHARES_A_CONFLICT, pairs: routes }]
+  const calls = [...coverageTexts(report), ...outsideWriteTexts(report)]
   return `<!doctype html>
 <html lang="en">
 <meta charset="utf-8">
@@ -61,7 +68,7 @@ ${all.length < 2 ? '' : `<nav class="panel">${all.map(link).join('\n')}</nav>`}
 ${all.map((entry, at) => card(entry, at, report)).join('\n')}
 ${groups('Gaps', gaps)}${gaps.length === 0 ? '' : `<p>To accept these gaps, run <code>${escaped(acceptGapsCommand(report))}</code>.</p>`}
 ${groups('Accepted gaps', acceptedGapsOf(report))}${groups('No verdict', [...problems, ...reasonsOf(report), ...allow])}${groups('Other notes', remarksOf(report))}
-${groups('Calls', [{ text: `${report.requests} recorded`, pairs: coverageTexts(report) }])}${groups('Not searched', [...left, ...unsearchedOf(report)])}
+${groups('Calls', [{ text: `${report.requests} recorded`, pairs: calls }])}${groups('Not searched', [...left, ...unsearchedOf(report), ...sharing])}
 </html>
 `
 }
@@ -97,6 +104,12 @@ function card(entry: Entry, at: number, { accepted, acceptedFile }: HuntReport):
   const facts = [
     ['Differences', changes.length > 1 && !isCrash ? changes.map(escaped).join('<br>') : ''],
     ['Also in', otherRouteTexts(finding).map(escaped).join('<br>')],
+    [
+      'Same code',
+      unconfirmedRoutesOf(finding)
+        .map((route) => `${escaped(route)} (not confirmed)`)
+        .join('<br>'),
+    ],
     ['Accepted', escaped(accepted.get(id) ?? '')],
     ['Remedy', fails(entry) ? escaped(remedy) : ''],
     [

@@ -1,5 +1,6 @@
 import { oneLine } from 'holdfast/internal'
 import { escapeText } from '../../race/report/escape-text.ts'
+import { CRASH } from '../plan/crash-suspects.ts'
 import { fails } from '../search/findings/entries.ts'
 import { summaryOf } from '../search/findings/finding.ts'
 import {
@@ -10,7 +11,9 @@ import {
   isAllApart,
   pairText,
   type ReportedResult,
+  SHARES_A_CONFLICT,
   separateEntriesIn,
+  sharingRoutesOf,
 } from './report.ts'
 import { raceLines } from './terminal.ts'
 
@@ -28,7 +31,7 @@ function worstOf(all: readonly ReportedResult[]): ReportedResult {
 
 /**
  * Returns JUnit XML with one test case for the recording, and one for each race, each gap in the tests, and each pair
- * of routes without a race.
+ * of routes without a race. A route in whose place another was searched is a skipped test case.
  */
 export function junitOf(report: HuntReport): string {
   const { results, problems, accepted, gaps = [] } = report
@@ -44,6 +47,11 @@ export function junitOf(report: HuntReport): string {
   }
   const failures = separateEntriesIn(report).filter(fails)
   const failing = failures.flatMap(({ ids }) => ids)
+  const sharing = sharingRoutesOf(report)
+  const ownResults = results.filter(
+    ({ kind, pair }) =>
+      kind !== 'clean' || pair[1] === CRASH || !pair.some((route) => sharing.includes(route)),
+  )
   const cases = [
     { name: 'recording', body: problems.length === 0 ? '' : element('error', problems.join('; ')) },
     ...failures.map(({ finding: race }) => ({
@@ -54,7 +62,8 @@ export function junitOf(report: HuntReport): string {
       name: gap.id,
       body: element(accepted.has(gap.id) ? 'skipped' : 'error', gapText(gap)),
     })),
-    ...[...byPair(results)]
+    ...sharing.map((name) => ({ name, body: element('skipped', SHARES_A_CONFLICT) })),
+    ...[...byPair(ownResults)]
       .filter(([, all]) => !all.some(({ findings }) => findings.some(({ id }) => failing.includes(id))))
       .map(([name, all]) => ({ name, body: bodyOf(worstOf(all)) })),
   ]

@@ -26,6 +26,8 @@ export type ReportedResult = ConflictResult & {
   readonly pair: readonly [string, string]
   /** Every route that takes part in the conflict or the check. */
   readonly routes: readonly string[]
+  /** The routes whose own calls were run. The other routes only share the conflict or the check. */
+  readonly searchedRoutes?: readonly string[]
   readonly isRemembered: boolean
 }
 
@@ -52,7 +54,7 @@ export interface HuntReport {
 }
 
 /**
- * Returns the entries for a human reader, the most harmful first. Errors on duplicate keys are merged into one entry.
+ * Returns the entries for a human reader, the most harmful first. Entries with the same unhandled error are merged.
  */
 export function entriesIn(report: HuntReport): Entry[] {
   return withAlikeJoined(separateEntriesIn(report))
@@ -129,6 +131,8 @@ export function verdictOf(report: HuntReport): string {
   return report.results.length === 0 ? 'nothing to search' : 'no race found in the searched conflicts'
 }
 
+export const SHARES_A_CONFLICT = 'sharing a conflict that was searched on another route'
+
 /** The labels by which the summary counts routes. A route gets the first label that applies. */
 const LABELS = {
   race: 'with a race',
@@ -137,39 +141,69 @@ const LABELS = {
   doubtful: 'behind a lock in memory',
   noted: 'with a note or an accepted finding',
   clean: 'searched without a finding',
+  sharing: SHARES_A_CONFLICT,
   apart: 'with incompatible rows',
   none: 'without a conflict',
 } as const
 
-/** Returns texts like `3 with a race`. Each route is counted once. */
-export function countTexts(report: HuntReport): string[] {
-  const { requests, results, calls = [] } = report
+/** Maps each route to its key in `LABELS`. A route counts as racing or as searched only if it has run itself. */
+function routeVerdictsOf(report: HuntReport): Map<string, string> {
+  const { calls = [] } = report
   const routesWith = (...standings: Standing[]) =>
     standings
       .flatMap((one) => findingsOf(report, one))
       .flatMap(({ pair, otherRoutes }) => [...pair, ...otherRoutes])
+  const searched = searchedRoutesOf(conflictResultsOf(report))
+  // The search of a route skips the conflicts that another route has decided, so it says nothing about a race in them.
+  for (const route of findingsOf(report, 'race').flatMap(unconfirmedRoutesOf)) searched.delete(route)
   const states = new Set([
     ...routesWith('race').map((route) => `${route} race`),
     ...routesWith('note', 'accepted').map((route) => `${route} noted`),
-    ...conflictResultsOf(report).flatMap(({ routes, kind }) => routes.map((route) => `${route} ${kind}`)),
+    ...conflictResultsOf(report).flatMap(({ routes, kind }) =>
+      routes.map((route) => `${route} ${kind === 'clean' && !searched.has(route) ? 'sharing' : kind}`),
+    ),
   ])
-  const kinds = calls.map(
-    ({ name }) => Object.keys(LABELS).find((kind) => states.has(`${name} ${kind}`)) ?? 'none',
+  return new Map(
+    calls.map(({ name }) => [
+      name,
+      Object.keys(LABELS).find((kind) => states.has(`${name} ${kind}`)) ?? 'none',
+    ]),
   )
+}
+
+function searchedRoutesOf(results: readonly ReportedResult[]): Set<string> {
+  return new Set(results.flatMap(({ searchedRoutes = [] }) => searchedRoutes))
+}
+
+/** Returns the routes that have no verdict of their own, because another route was searched in their place. */
+export function sharingRoutesOf(report: HuntReport): string[] {
+  return [...routeVerdictsOf(report)].flatMap(([route, kind]) => (kind === 'sharing' ? route : []))
+}
+
+/** Returns the routes that run the racing code of a finding, but have not shown the race themselves. */
+export function unconfirmedRoutesOf(finding: HuntFinding): string[] {
+  const { pair, otherRoutes, alike = [] } = finding
+  const routes = new Set([finding, ...alike].flatMap(({ cause }) => cause.routes))
+  return [...routes].filter((route) => !pair.includes(route) && !otherRoutes.includes(route))
+}
+
+/** Returns texts like `3 routes with a race`. Each route is counted once. */
+export function countTexts(report: HuntReport): string[] {
+  const { requests, results, calls = [] } = report
+  const kinds = [...routeVerdictsOf(report).values()]
   const crashes = results.filter(({ pair }) => pair[1] === CRASH)
-  const routesOf = (some: readonly ReportedResult[]) => new Set(some.flatMap(({ routes }) => routes)).size
-  const checked = routesOf(crashes) - routesOf(crashes.filter(({ kind }) => kind !== 'clean'))
+  const routesOf = (some: readonly ReportedResult[]) => new Set(some.flatMap(({ routes }) => routes))
+  const undecided = routesOf(crashes.filter(({ kind }) => kind !== 'clean'))
+  const checked = [...searchedRoutesOf(crashes)].filter((route) => !undecided.has(route)).length
   return [
     `${plural(requests, 'request')} to ${plural(calls.length, 'route')} recorded`,
-    ...Object.entries(LABELS)
-      .flatMap(([kind, label]) => {
-        const { length } = kinds.filter((one) => one === kind)
-        return length === 0 ? [] : `${plural(length, 'route')} ${label}`
-      })
-      .map((text, at) => (at === 0 ? text : text.replace(/ routes?/, ''))),
+    ...Object.entries(LABELS).flatMap(([kind, label]) => {
+      const { length } = kinds.filter((one) => one === kind)
+      return length === 0 ? [] : `${plural(length, 'route')} ${label}`
+    }),
     ...(crashes.length === 0
       ? []
-      : [`${checked} of ${plural(routesOf(crashes), 'route')} checked for crashes`]),
+      : [`${checked} of ${plural(routesOf(crashes).size, 'route')} checked for crashes`]),
   ]
 }
 
@@ -193,8 +227,8 @@ export function unfinishedTexts({ unfinished = [] }: HuntReport): string[] {
   })
 }
 
-/** Returns a line for each route with SQL, one for all other routes, and one for the writes outside calls. */
-export function coverageTexts({ calls = [], outsideWrites = [] }: HuntReport): string[] {
+/** Returns a line for each route with SQL, and one for all other routes. */
+export function coverageTexts({ calls = [] }: HuntReport): string[] {
   const withoutSql = calls.filter(({ recorded, leftOut }) => leftOut[NO_SQL] === recorded)
   const lines = calls
     .filter((one) => !withoutSql.includes(one))
@@ -206,19 +240,24 @@ export function coverageTexts({ calls = [], outsideWrites = [] }: HuntReport): s
     )
   const count = withoutSql.reduce((sum, { recorded }) => sum + recorded, 0)
   if (count > 0) lines.push(`${plural(count, 'call')} to ${plural(withoutSql.length, 'route')} sent no SQL`)
+  return lines
+}
+
+/** Returns the line that names the tables which were written outside any call, or nothing. */
+export function outsideWriteTexts({ outsideWrites = [] }: HuntReport): string[] {
   return outsideWrites.length === 0
-    ? lines
+    ? []
     : [
-        ...lines,
         `Code outside any request, such as a fixture or a job, wrote to ${outsideWrites.join(', ')}. ` +
           'Only requests and operations are searched.',
       ]
 }
 
-/** Returns the coverage and the conflicts that were not searched, for formats without sections. */
+/** Returns the counts of routes and the conflicts that were not searched, for formats without sections. */
 export function coverageNotes(report: HuntReport): string[] {
   return [
-    ...coverageTexts(report),
+    ...countTexts(report),
+    ...outsideWriteTexts(report),
     ...leftOutTexts(report),
     ...unfinishedTexts(report).map((text) => `left to search: ${text}`),
     ...unsearchedOf(report).flatMap(({ text, pairs }) =>

@@ -12,7 +12,6 @@ import {
   allowTexts,
   conflictResultsOf,
   countTexts,
-  coverageTexts,
   explanationOf,
   failuresOf,
   findingsOf,
@@ -20,10 +19,12 @@ import {
   leftOutTexts,
   openGapsOf,
   otherRouteTexts,
+  outsideWriteTexts,
   type PairGroup,
   pairText,
   reasonsOf,
   remarksOf,
+  unconfirmedRoutesOf,
   unfinishedTexts,
   unsearchedOf,
   verdictOf,
@@ -31,7 +32,7 @@ import {
 
 /** The most pairs of routes that are listed below one reason. */
 const MAX_PAIRS = 3
-/** How many unfinished routes are listed. */
+/** How many unfinished or unconfirmed routes are listed. */
 const MAX_ROUTES = 10
 
 /** Returns the lines for each race in full, followed by a short form of each accepted finding and each harmless one. */
@@ -39,7 +40,7 @@ export function findingLines(report: HuntReport, width: number): string[] {
   const isRemembered = (finding: HuntFinding): boolean =>
     report.results.some((one) => one.isRemembered && one.findings.some(({ id }) => id === finding.id))
   const brief = (label: string, finding: HuntFinding, text: string): string[] => [
-    `${label}  ${pairText(finding)}`,
+    ...fitted(`${label}  ${pairText(finding)}`, width),
     ...wrapped(text, width, '  '),
   ]
   const lesser = [
@@ -54,9 +55,11 @@ export function findingLines(report: HuntReport, width: number): string[] {
   const failures = failuresOf(report)
   return [
     ...failures.flatMap((finding) => [
-      `${titleOf(finding)}${isRemembered(finding) ? ' (remembered)' : ''}`,
+      ...fitted(`${titleOf(finding)}${isRemembered(finding) ? ' (remembered)' : ''}`, width),
       ...raceLines(finding, width),
-      ...otherRouteLines(finding),
+      ...[...otherRouteLines(finding), ...unconfirmedRouteLines(finding)].flatMap((line) =>
+        fitted(line, width),
+      ),
       '',
     ]),
     ...lesser,
@@ -71,12 +74,23 @@ export function titleOf(finding: HuntFinding): string {
 }
 
 function otherRouteLines(finding: HuntFinding): string[] {
-  const { otherRoutes, alike } = finding
+  const { otherRoutes, alike, cause } = finding
   if (otherRoutes.length === 0 && alike === undefined) return []
   // A further route may only be the victim, whose write is lost.
-  const what = alike === undefined ? 'cause affects' : 'error on a duplicate key is in'
+  const what = alike === undefined ? 'cause affects' : `unhandled ${cause.unhandledError} is in`
   const where = otherRoutes.length > 0 ? plural(otherRoutes.length, 'more route') : 'other code of this route'
   return [`  the same ${what} ${where}:`, ...otherRouteTexts(finding).map((text) => `    ${text}`)]
+}
+
+function unconfirmedRouteLines(finding: HuntFinding): string[] {
+  const routes = unconfirmedRoutesOf(finding)
+  const rest = routes.length - MAX_ROUTES
+  if (routes.length === 0) return []
+  return [
+    `  not confirmed in ${plural(routes.length, 'route')} with the same code:`,
+    ...routes.slice(0, MAX_ROUTES).map((route) => `    ${oneLine(route)}`),
+    ...(rest > 0 ? [`    and ${plural(rest, 'more route')}`] : []),
+  ]
 }
 
 export function raceLines(finding: HuntFinding, width: number): string[] {
@@ -113,7 +127,7 @@ function stepLines({ steps }: HuntFinding, width: number): string[] {
       ...(answer === undefined ? [] : [`-> ${answer}`]),
     ]
     const texts = INDENT.length + both.length <= width ? [both] : long
-    return [`    ${request}  ${oneLine(action + place)}`, ...source, ...texts.map(detail)]
+    return [...wrapped(action + place, width, `    ${request}  `), ...source, ...texts.map(detail)]
   })
 }
 
@@ -124,18 +138,16 @@ export function summaryLines(report: HuntReport, width: number): string[] {
   const gaps = openGapsOf(report)
   const remembered = results.filter(({ isRemembered }) => isRemembered).length
   const [allowSentence, allowCommand] = allowTexts(report)
-  const calls = coverageTexts(report).flatMap((text) =>
-    wrapped(text, width - 4, '').map((line, at) => (at === 0 ? '  ' : '    ') + line),
-  )
+  const [recorded, ...counts] = countTexts(report)
+  const fit = (line: string): string[] => fitted(line, width)
   return [
-    ...(calls.length > 0 ? ['CALLS', ...calls, ''] : []),
     ...unsearchedOf(report).flatMap((group) => groupLines('NOT SEARCHED: ', group, width)),
     ...unfinishedLines(report, width),
     ...reasonsOf(report).flatMap((group) => groupLines('NO VERDICT: ', group, width)),
     ...(allowSentence === undefined ? [] : [...wrapped(allowSentence, width, ''), `  ${allowCommand}`]),
     ...acceptedGapsOf(report).flatMap((group) => groupLines('ACCEPTED GAPS: ', group, width)),
     ...gaps.flatMap((gap) => [
-      `GAP  ${pairText(gap)}`,
+      ...fit(`GAP  ${pairText(gap)}`),
       ...wrapped(gap.reason, width, '  '),
       ...wrapped(gap.remedy, width, '  remedy: '),
     ]),
@@ -145,11 +157,11 @@ export function summaryLines(report: HuntReport, width: number): string[] {
           `The hunt is incomplete until you close or accept ${plural(gaps.length, 'gap')}:`,
           `  ${acceptGapsCommand(report)}`,
         ]),
-    ...problems.map((problem) => `PROBLEM ${problem}`),
+    ...problems.flatMap((problem) => fit(`PROBLEM ${problem}`)),
     ...(race === undefined
       ? []
       : [
-          `To accept a finding, add the name of its file and a reason to ${acceptedFile}:`,
+          ...fit(`To accept a finding, add its id and a reason to ${acceptedFile}:`),
           ...[race, ...(race.alike ?? [])].map(
             ({ id }, at, all) =>
               `  ${at === 0 ? '{' : ' '} "${id}": "…"${at === all.length - 1 ? ' }' : ','}`,
@@ -171,8 +183,10 @@ export function summaryLines(report: HuntReport, width: number): string[] {
     )
       ? ['A and B ran in two processes, so locks in memory did not protect them.']
       : []),
-    ...leftOutTexts(report),
-    `${verdictOf(report)}: ${countTexts(report).join(', ')}`,
+    ...outsideWriteTexts(report).flatMap(fit),
+    ...leftOutTexts(report).flatMap(fit),
+    ...fit(`${verdictOf(report)}: ${recorded}`),
+    ...counts.flatMap((text) => fit(`  ${text}`)),
   ]
 }
 
@@ -193,7 +207,15 @@ function groupLines(label: string, { text, pairs }: PairGroup, width: number): s
     `${label}${cut(text, 6 * width)}`,
     ...pairs.slice(0, MAX_PAIRS).map((pair) => `  ${pair}`),
     ...(rest > 0 ? [`  and ${plural(rest, 'more pair')}`] : []),
-  ]
+  ].flatMap((line) => fitted(line, width))
+}
+
+/** Breaks a line that is too long at spaces. Its further lines are indented by four more columns than the first. */
+function fitted(line: string, width: number): string[] {
+  const indent = line.search(/\S/)
+  const end = line.lastIndexOf(' ', width)
+  if (line.length <= width || end < indent) return [line]
+  return [line.slice(0, end), ...wrapped(line.slice(end + 1), width, ' '.repeat(indent + 4))]
 }
 
 /** Breaks text at spaces. The first line starts with `prefix`, and the others with as many spaces. */

@@ -251,7 +251,7 @@ export class Agenda {
     return {
       ...result,
       findings,
-      searched: candidates.flatMap((one, at) => (one.seen && isFinished(one) ? at : [])),
+      searched: candidates.flatMap((one, at) => (wasSearched(one) ? at : [])),
       hasRun: result.kind === 'clean' && this.#searchedBy.has(conflict.id),
       met: [...new Set(all.flatMap(({ seen }) => seen?.met ?? []))],
       remarks: isHalfDone ? [] : [...new Set(results.flatMap(({ remarks = [] }) => remarks))],
@@ -338,6 +338,11 @@ export class Agenda {
 /** True if the calls have worked, and all their interleavings have run. */
 function isFinished({ result, pausedFor }: Candidate): boolean {
   return result?.kind === 'clean' && pausedFor === undefined
+}
+
+/** True if the first pass or the deeper search has run these very calls. */
+function wasSearched(candidate: Candidate): boolean {
+  return isFinished(candidate) || candidate.deeper.some(({ kind }) => kind === 'clean')
 }
 
 function decides(candidate: Candidate, { relation, split }: Conflict): boolean {

@@ -190,14 +190,15 @@ export class Races {
   }
 
   /**
-   * Stores the finding if its id is new. Adds its routes, and the routes that share its code, to the stored finding.
+   * Stores the finding if its id is new. Adds its routes to the stored finding. Routes that only share its code are added
+   * to the cause alone, because they have not shown the race.
    */
   #gather(shown: HuntFinding, finding: RaceFinding): void {
     const first = this.#first.get(shown.id) ?? shown
     const { task, uses } = racingUsesOf(finding)
     const [read, write] = [uses[0], uses.at(-1)]
     const sharing = read && write ? this.#names.routesSharing(shown.pair[task] as string, read, write) : []
-    const routes = new Set([...first.otherRoutes, ...shown.pair, ...sharing])
+    const routes = new Set([...first.otherRoutes, ...shown.pair])
     this.#first.set(shown.id, {
       ...first,
       cause: {

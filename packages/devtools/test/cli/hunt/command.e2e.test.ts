@@ -33,6 +33,7 @@ it('finds the races of the example shop, remembers them, and finds none after th
     searchSeconds: expect.any(Number),
     suspects: expect.any(Array),
     notSearched: [],
+    sharingRoutes: [],
     unfinished: [],
     gaps: [],
     calls: expect.arrayContaining([{ name: buy, recorded: 1, searched: 1, leftOut: {} }]),

@@ -5,33 +5,13 @@
 import { readFileSync, writeFileSync } from 'node:fs'
 import { expect, it } from 'vitest'
 import type { HuntFinding } from '../../../src/hunt/search/findings/finding.ts'
-import { application } from './project.ts'
+import { application, TRANSACTION } from './project.ts'
 
 async function hunted(schema: string, routes: Record<string, string>, client: string, options = '') {
   const { hunt } = await application(schema, { routes, client })
   const { out, ...result } = await hunt(`--json${options}`)
   return { ...result, races: JSON.parse(out).races as HuntFinding[] }
 }
-
-/** Runs `work` in a transaction, and again after an error with one of the codes. */
-const TRANSACTION = `async function transaction(begin, codes, work) {
-  const client = await pool.connect()
-  try {
-    for (;;) {
-      try {
-        await client.query(begin)
-        const result = await work(async (sql, values) => (await client.query(sql, values)).rows)
-        await client.query('commit')
-        return result
-      } catch (error) {
-        await client.query('rollback')
-        if (!codes.includes(error.code)) throw error
-      }
-    }
-  } finally {
-    client.release()
-  }
-}`
 
 it('proposes no lock on a row that does not exist, and the next hunt passes with its remedy', async () => {
   const schema = 'create table post (id int primary key, seen int); create table vote (post int, voter text)'
@@ -128,10 +108,10 @@ it('shows one server error on a duplicate key once, and accepts it only for the 
   expect(code, all).toBe(1)
   expect(out.match(/^RACE /gm), all).toHaveLength(1)
   expect(out).toMatch(
-    /the same error on a duplicate key is in 1 more route:\n {4}POST \/team at app\.mjs:\d+\n/,
+    /the same unhandled duplicate key is in 1 more route:\n {4}POST \/team at app\.mjs:\d+\n/,
   )
   expect(out).toContain('1 race confirmed')
-  expect(out).toContain('  2 calls to 2 routes sent no SQL\n')
+  expect(readFileSync(folder.file('h.html'), 'utf8')).toContain('2 calls to 2 routes sent no SQL')
   expect(out).not.toContain('/health')
   expect(readFileSync(folder.file('h.html'), 'utf8').match(/<details/g)).toHaveLength(1)
   // Code scanning marks lines, so each route keeps its alert.

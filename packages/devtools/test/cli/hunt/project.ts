@@ -10,6 +10,29 @@ import { freshDatabase } from '#support/postgres'
 
 export const BANK = `create table account as select 100 as balance; create table poll as select 0 as count`
 
+/** Runs `work` in a transaction, and again after an error with one of the codes. */
+export const TRANSACTION = `async function transaction(begin, codes, work) {
+  const client = await pool.connect()
+  try {
+    for (;;) {
+      try {
+        await client.query(begin)
+        const result = await work(async (sql, values) => (await client.query(sql, values)).rows)
+        await client.query('commit')
+        return result
+      } catch (error) {
+        await client.query('rollback')
+        if (!codes.includes(error.code)) throw error
+      }
+    }
+  } finally {
+    client.release()
+  }
+}`
+
+/** Joins the lines of a reason or a problem that the report has wrapped. */
+export const unwrapped = (report: string): string => report.replaceAll('\n    ', ' ')
+
 /** A user's project with its own database. */
 export async function project(sources = 'packages/devtools/test/cli/hunt/fixtures') {
   const { url, drop } = await freshDatabase()

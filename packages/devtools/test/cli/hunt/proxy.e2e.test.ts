@@ -60,7 +60,7 @@ it('reports no race for random values, and repeats a payment only with consent',
   }
   expect(await hunt()).toEqual({
     routes: ['POST /racy_memory_session'],
-    err: expect.stringContaining('3 searched without a finding'),
+    err: expect.stringContaining('3 routes searched without a finding'),
   })
   expect(stub.calls).toBe(1)
   expect((await hunt('racy_payment', '--allow', stub.host)).routes).toEqual(['POST /racy_payment'])

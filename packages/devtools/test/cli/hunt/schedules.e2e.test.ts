@@ -23,6 +23,7 @@ const eachOnNewPost = `for (const route of Object.keys(routes)) {
 interface Report {
   readonly races: readonly HuntFinding[]
   readonly notes: readonly HuntFinding[]
+  readonly sharingRoutes: readonly string[]
   readonly runs: RunCounts
   readonly suspects: readonly unknown[]
   readonly notSearched: readonly unknown[]
@@ -157,7 +158,7 @@ it('interrupts both calls to reach a race in the fallback after a failed insert'
 
 it('searches and reports a middleware once, after naming its lines as a suspect', async () => {
   const tables = ['a', 'b', 'c', 'd', 'e', 'f']
-  const { races, runs, suspects, err, all } = await hunted(
+  const { races, sharingRoutes, runs, suspects, err, all } = await hunted(
     `${BANK}; ${tables.map((table) => `create table ${table} ()`).join(';')}; alter table account add id int default 1`,
     Object.fromEntries(
       tables.map((table) => [`GET /${table}`, `await middleware(); await q('select from ${table}')`]),
@@ -170,7 +171,8 @@ it('searches and reports a middleware once, after naming its lines as a suspect'
     for (const route of Object.keys(routes)) await send(route)`,
   )
   expect(races, all).toMatchObject([{ id: expect.stringMatching(/^charge-/) }])
-  expect(new Set(races.flatMap(({ pair, otherRoutes }) => [...pair, ...otherRoutes])).size).toBe(6)
+  const confirmed = new Set(races.flatMap(({ pair, otherRoutes }) => [...pair, ...otherRoutes]))
+  expect([...confirmed, ...sharingRoutes].sort()).toEqual(tables.map((table) => `GET /${table}`))
   expect(runs.firstPass).toBeLessThan(50)
   expect(suspects).toHaveLength(1)
   expect(err).toMatch(

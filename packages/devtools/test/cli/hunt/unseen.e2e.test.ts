@@ -6,7 +6,7 @@ import { once } from 'node:events'
 import { createServer } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { expect, it, onTestFinished } from 'vitest'
-import { application, BANK } from './project.ts'
+import { application, BANK, unwrapped } from './project.ts'
 
 const QUICK = '--no-remedies'
 const WITHDRAW = `const [{ balance }] = await q('select balance from account')
@@ -73,9 +73,14 @@ it('pairs a refusal with its cause, and tells the actions of one path by their S
         for (const id of [1, 2]) await send('POST /demote', { id })`,
     },
   )
-  const { out, err, all } = await hunt('--no-remedies')
+  const { out, err, all } = await hunt('--json --no-remedies')
   expect(err, all).toMatch(/a race of POST \/demote.*a race of POST \/rpc/s)
-  expect(out).toContain('POST /rpc: 13 recorded, 1 searched, 12 left out (no conflict suspected)')
+  expect(JSON.parse(out).calls).toContainEqual({
+    name: 'POST /rpc',
+    recorded: 13,
+    searched: 1,
+    leftOut: { 'no conflict suspected': 12 },
+  })
 })
 
 it('names the writes outside any call, and does not pass without a search', async () => {
@@ -156,5 +161,5 @@ it.each<{ what: string; routes: Record<string, string>; code: number; text: stri
   })
   const result = await hunt(QUICK)
   expect(result.code, result.all).toBe(code)
-  expect(result.out).toContain(text)
+  expect(unwrapped(result.out)).toContain(text)
 })

@@ -34,27 +34,36 @@ export function entriesOf(findings: readonly HuntFinding[], accepted: Accepted):
   })
   return [...byOwner.values()]
     .flatMap((owned) => byFix(owned.flat()))
-    .map((same) => entryOf(same, accepted))
+    .map((same) => entryOf(same, findings, accepted))
     .sort((a, b) => bySeverity(a.finding, b.finding))
 }
 
 /**
- * Merges, for display, all failing entries in which a duplicate key ends in a server error. The finding of the merged
+ * Merges, for display, the failing entries that leave the same database error unhandled. The finding of the merged
  * entry lists the others in `alike`. Each keeps its id and its race file, so accepting them does not accept the same
  * fault in a route that is added later.
  */
 export function withAlikeJoined(entries: readonly Entry[]): Entry[] {
-  const [first, ...others] = entries.filter((one) => fails(one) && one.finding.cause.isDuplicateKey)
-  if (first === undefined || others.length === 0) return [...entries]
+  return entries.flatMap((entry) => {
+    const { unhandledError } = entry.finding.cause
+    if (!fails(entry) || unhandledError === undefined) return entry
+    const [first, ...others] = entries.filter(
+      (one) => fails(one) && one.finding.cause.unhandledError === unhandledError,
+    )
+    return entry === first ? joined(first, others) : []
+  })
+}
+
+function joined(first: Entry, others: readonly Entry[]): Entry {
+  if (others.length === 0) return first
   const alike = others.map(({ finding }) => finding)
   const routes = [first.finding, ...alike].flatMap(({ pair, otherRoutes }) => [...pair, ...otherRoutes])
   const otherRoutes = [...new Set(routes)].filter((route) => !first.finding.pair.includes(route))
-  const joined: Entry = {
+  return {
     standing: first.standing,
     finding: { ...first.finding, otherRoutes, alike },
     ids: [first, ...others].flatMap(({ ids }) => ids),
   }
-  return entries.filter((one) => !others.includes(one)).map((one) => (one === first ? joined : one))
 }
 
 /** Groups the findings that one fix would remove: those with a table or key in common in `cause.targets`. */
@@ -68,7 +77,7 @@ function byFix(findings: readonly HuntFinding[]): HuntFinding[][] {
   return groups
 }
 
-function entryOf(same: readonly HuntFinding[], accepted: Accepted): Entry {
+function entryOf(same: readonly HuntFinding[], all: readonly HuntFinding[], accepted: Accepted): Entry {
   const [worst] = same.toSorted(
     (a, b) =>
       bySeverity(a, b) ||
@@ -77,9 +86,19 @@ function entryOf(same: readonly HuntFinding[], accepted: Accepted): Entry {
       Number(b.file !== undefined) - Number(a.file !== undefined),
   ) as [HuntFinding]
   const routes = new Set(same.flatMap(({ pair, otherRoutes }) => [...pair, ...otherRoutes]))
+  // Anonymous shared code gets an entry for each route that has shown the race. Those routes are not listed again here.
+  const shownElsewhere = all
+    .filter((one) => !same.includes(one) && one.rank === worst.rank)
+    .filter((one) => one.cause.targets.some((target) => worst.cause.targets.includes(target)))
+    .flatMap(({ pair, otherRoutes }) => [...pair, ...otherRoutes])
+  const sharing = [...new Set(same.flatMap((one) => one.cause.routes))]
+  const cause = {
+    ...worst.cause,
+    routes: sharing.filter((one) => routes.has(one) || !shownElsewhere.includes(one)),
+  }
   return {
     standing: standingOf(worst, accepted),
-    finding: { ...worst, otherRoutes: [...routes].filter((route) => !worst.pair.includes(route)) },
+    finding: { ...worst, cause, otherRoutes: [...routes].filter((route) => !worst.pair.includes(route)) },
     ids: [...new Set(same.map(({ id }) => id))],
   }
 }

@@ -35,7 +35,7 @@ export interface HuntFinding {
   readonly pair: readonly [string, string]
   /** The bodies of these requests, without the fields that look secret. */
   readonly bodies: readonly string[]
-  /** The further routes that have shown this race, or that share its statements. */
+  /** The further routes that have shown this race. */
   readonly otherRoutes: readonly string[]
   /** Findings of the same kind in other code, which the report lists under this one. Each needs its own fix. */
   readonly alike?: readonly HuntFinding[]

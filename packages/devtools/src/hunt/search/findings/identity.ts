@@ -43,9 +43,11 @@ export interface Cause {
   readonly targets: readonly string[]
   /** The number of tables and columns that end up wrong. */
   readonly extent: number
-  /** True if the rows are right, and a request ends in a server error because it has violated a unique constraint. */
-  readonly isDuplicateKey?: boolean
+  /** Set if the rows are right, and a request ends in a server error because it does not handle this database error. */
+  readonly unhandledError?: UnhandledError | undefined
 }
+
+type UnhandledError = 'duplicate key' | 'serialization failure'
 
 export interface Identified extends Ranked {
   readonly id: string
@@ -74,7 +76,7 @@ export function identify(findings: readonly RaceFinding[], origin: Origin): Iden
         routes: [route],
         targets: targetsOf(finding),
         extent: wrong.length,
-        isDuplicateKey: isDuplicateKey(one),
+        unhandledError: unhandledErrorOf(one),
       }
       const identified = { ...one, id: idOf(label, [rank, wrong, code]), cause }
       const staleRead = digest([code, racingSteps(finding)[0]?.reads])
@@ -112,15 +114,18 @@ export function racingUsesOf(finding: RaceFinding): { readonly task: number; rea
   return { task: 'AB'.indexOf(task), uses: usesOf({ statements, state: undefined }) }
 }
 
-const UNIQUE_VIOLATION = '23505'
+const ERRORS_BY_SQLSTATE: Readonly<Record<string, UnhandledError>> = {
+  23505: 'duplicate key',
+  40001: 'serialization failure',
+}
 
-function isDuplicateKey({ rank, finding }: Ranked): boolean {
+function unhandledErrorOf({ rank, finding }: Ranked): UnhandledError | undefined {
+  if (rank !== 'wrong status' || finding.deadlock !== undefined) return undefined
   const failed = failedTasksOf(finding)
-  return (
-    rank === 'wrong status' &&
-    finding.deadlock === undefined &&
-    finding.steps.some(({ task, error }) => failed.includes(task) && error?.startsWith(UNIQUE_VIOLATION))
-  )
+  return finding.steps
+    .filter(({ task }) => failed.includes(task))
+    .flatMap(({ error = '' }) => ERRORS_BY_SQLSTATE[error.slice(0, 5)] ?? [])
+    .at(-1)
 }
 
 /** Gives the finding the id of the rival's delete, so that all routes which that delete breaks share one note. */
