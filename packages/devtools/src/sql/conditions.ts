@@ -50,7 +50,8 @@ export function equalitiesOf(condition: SqlNode | undefined): [ColumnName, Opera
   return conjunctsOf(condition)
     .flatMap(sidesOf)
     .flatMap(([left, right]): [ColumnName, Operand][] => {
-      const [column, operand] = [columnOf(left), operandOf(right)]
+      const column = columnOf(left)
+      const operand = operandOf(right)
       return column && operand ? [[column, operand]] : []
     })
 }

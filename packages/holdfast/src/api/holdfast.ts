@@ -303,7 +303,8 @@ export function resolveHoldfastOptions<Schema extends v.ObjectSchema<v.ObjectEnt
   refusals: Readonly<Record<string, string | false>> = {},
 ): v.InferOutput<Schema> {
   checkArguments(subject, isObject('options', given))
-  const [usable, entries] = [{ ...(given as Record<string, unknown>) }, { ...schema.entries }]
+  const usable = { ...(given as Record<string, unknown>) }
+  const entries = { ...schema.entries }
   for (const [name, reason] of Object.entries(refusals)) {
     if (reason === false) continue
     checkArguments(subject, usable[name] === undefined || reason)

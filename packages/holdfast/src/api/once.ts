@@ -161,7 +161,8 @@ function noteCall(
   attempt.onceCalls ??= new Map()
   const calls = attempt.onceCalls.get(store) ?? new Map<string, string>()
   attempt.onceCalls.set(store, calls)
-  const [name, code] = [`${scope}\0${idempotencyKey}`, String(work)]
+  const name = `${scope}\0${idempotencyKey}`
+  const code = String(work)
   if (!calls.has(name)) {
     calls.set(name, code)
     return () => calls.delete(name)

@@ -21,7 +21,8 @@ function payloadsOf(tx: Transaction, id: string): Map<string, unknown> {
 
 /** @throws CONFIG_INVALID if the same work has published other data under this id */
 export function notePublished(tx: Transaction, id: string, { topic, payload }: OutboundMessage): void {
-  const [payloads, name] = [payloadsOf(tx, id), `${topic}\0${id}`]
+  const payloads = payloadsOf(tx, id)
+  const name = `${topic}\0${id}`
   checkArguments(
     'topic.publish',
     !payloads.has(name) ||

@@ -59,11 +59,9 @@ export function sagaHandler<Tx, Data>(
   checkArguments('sagaHandler', isFunction('the handler', handler))
   return async (tx, data, context) => {
     const { headers } = context
-    const [saga, step, phase] = [
-      headers[MESSAGE_HEADERS.saga],
-      headers[MESSAGE_HEADERS.step],
-      headers[MESSAGE_HEADERS.phase],
-    ]
+    const saga = headers[MESSAGE_HEADERS.saga]
+    const step = headers[MESSAGE_HEADERS.step]
+    const phase = headers[MESSAGE_HEADERS.phase]
     checkArguments(
       'sagaHandler',
       (saga ?? step ?? phase) !== undefined || 'the event was not sent by s.message',

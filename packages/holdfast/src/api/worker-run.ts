@@ -270,10 +270,8 @@ export class WorkerRun {
 
   #createCleanup(): (signal: AbortSignal) => Promise<'more' | undefined> {
     const { store } = this.#owner
-    const [own, barriers] = [
-      createCleanup(store),
-      createBarrierCleanup(store, this.#options.runner.definitions),
-    ]
+    const own = createCleanup(store)
+    const barriers = createBarrierCleanup(store, this.#options.runner.definitions)
     // The database of a barrier may be down or closed, which says nothing about this worker.
     return async (signal) =>
       (await own.run(signal)) || (await this.#tolerate(barriers.run(signal), signal)) ? 'more' : undefined

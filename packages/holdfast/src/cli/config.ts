@@ -71,7 +71,8 @@ export async function withConfig<T>(file: string, use: (config: Config) => Promi
   // TypeScript that runs as CommonJS has its default export one level deeper.
   const worker = ((exported as { default?: unknown } | undefined)?.default ?? exported) as Worker &
     ShardsWorker
-  const [internals, shards] = [worker?.[INTERNALS], worker?.[SHARDS]]
+  const internals = worker?.[INTERNALS]
+  const shards = worker?.[SHARDS]
   if ((internals ?? shards) === undefined || typeof worker.drain !== 'function')
     throw usageError(`${file} must end with: export default hf.worker([…])`)
   try {

@@ -122,7 +122,8 @@ export async function checkStore(
 
 /** Returns the config file that selects the store. --store and HOLDFAST_STORE win, and load no code. */
 export function configFile(invocation: Invocation): string | undefined {
-  const [store, config] = [textValue(invocation, 'store'), textValue(invocation, 'config')]
+  const store = textValue(invocation, 'store')
+  const config = textValue(invocation, 'config')
   if (store !== undefined && config !== undefined)
     throw usageError('--store and --config cannot be used together')
   if (config === undefined && (store !== undefined || invocation.io.env.HOLDFAST_STORE)) return undefined

@@ -26,7 +26,8 @@ export async function sendDistinct<T>(
   const attempt = runningAttempt.get()
   if (attempt === undefined || !URL.canParse(String(url))) return send()
   const { host, pathname } = new URL(url)
-  const [name, content] = [[host, call.saga, call.step, call.phase].join('\0'), `${pathname} ${inputJson}`]
+  const name = [host, call.saga, call.step, call.phase].join('\0')
+  const content = `${pathname} ${inputJson}`
   const sent = sentBy.get(attempt) ?? new Map<string, string>()
   sentBy.set(attempt, sent)
   checkArguments(

@@ -36,7 +36,8 @@ export class DecisionFinisher {
   flush(): Promise<void> {
     this.#alarm?.cancel()
     this.#alarm = undefined
-    const [logId, ids] = [this.#logId, this.#ids.splice(0)]
+    const logId = this.#logId
+    const ids = this.#ids.splice(0)
     if (ids.length > 0) {
       this.#flushing = this.#flushing.then(() =>
         asOwnWork(() => markFinished(this.#store, logId, ids, 'keep')).then(

@@ -113,7 +113,8 @@ export const raceCommand: Command = {
 
 /** Writes the files for --html and --junit, and returns their paths. */
 function writeOutputs(invocation: Invocation, searched: readonly RaceFileResult[]): string[] {
-  const [html, xml] = [textValue(invocation, 'html'), textValue(invocation, 'junit')]
+  const html = textValue(invocation, 'html')
+  const xml = textValue(invocation, 'junit')
   const reports = searched.flatMap((one) => ('report' in one ? one.report : []))
   const title = invocation.positionals.map((path) => basename(path)).join(', ')
   if (html !== undefined) writePage(html, raceHtml(reports, { title }))
@@ -157,7 +158,8 @@ function raceOptionsFromFlags(invocation: Invocation): RaceOptions {
 async function searchAll(files: readonly string[], invocation: Invocation): ReturnType<typeof searchFiles> {
   const recorded = files.filter(isRecordedRace)
   if (recorded.length === 0) return searchFiles(files, invocation)
-  const [options, only] = [raceOptionsFromFlags(invocation), textValue(invocation, 'only')]
+  const options = raceOptionsFromFlags(invocation)
+  const only = textValue(invocation, 'only')
   const searched: RaceFileResult[] = []
   const databases: string[] = []
   for (const file of recorded) {
@@ -239,7 +241,8 @@ function chooseRaces(
   failures: readonly SearchFailure[],
   invocation: Invocation,
 ): readonly LoadedRace[] {
-  const [only, replay] = [textValue(invocation, 'only'), textValue(invocation, 'replay')]
+  const only = textValue(invocation, 'only')
+  const replay = textValue(invocation, 'replay')
   const named = loaded.filter(({ race }) => only === undefined || race.name === only)
   if (only !== undefined && named.length === 0) {
     if (failures.length > 0) throw failures[0]?.cause

@@ -94,7 +94,8 @@ export function conflictsOf(
     usesIn: (call: RecordedCall) => readonly Use[] = usesOf,
   ): Sighting[] => {
     if (isSerializable(a) && isSerializable(b)) return []
-    const [own, pair] = [usesIn(a), [a.name, b.name] as const]
+    const own = usesIn(a)
+    const pair = [a.name, b.name] as const
     return splitsOf(own, usesIn(b)).map((split) => {
       const id = names.idOf(relation, pair, split)
       return { id, relation, suspicion: suspicionOf(split, own), pair, examples, split }
@@ -156,7 +157,8 @@ export function pairsLeftOut(calls: readonly RecordedCall[], searched: readonly 
  * and the order of the statements.
  */
 function mayOverwrite(call: RecordedCall, rival: RecordedCall): boolean {
-  const [own, theirs] = [usesOf(call), usesOf(rival).filter(({ writes }) => writes)]
+  const own = usesOf(call)
+  const theirs = usesOf(rival).filter(({ writes }) => writes)
   return own.some(
     (write) => write.writes && theirs.some((one) => own.some((read) => overwrites(read, write, one))),
   )

@@ -68,7 +68,8 @@ function sessionTablesOf(calls: readonly RecordedCall[]): string[] {
   const isSent = (value: string | null): boolean =>
     value !== null && value.length >= MIN_TOKEN_LENGTH && sent.includes(value)
   const tables = calls.flatMap((call) => {
-    const [before, after] = [call.state, followersOf(call, calls)[0]?.state]
+    const before = call.state
+    const after = followersOf(call, calls)[0]?.state
     if (before === undefined || after === undefined || call.commits === 0) return []
     return Object.keys(after.tables).filter((name) => rowsOnlyIn(after, before, name).flat().some(isSent))
   })

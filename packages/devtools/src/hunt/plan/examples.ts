@@ -106,7 +106,8 @@ export function meetingsOf(ones: Branch, others: Branch, calls: readonly Recorde
   const moves = isFixed
     ? []
     : [movedInto(ones, others, calls), ones === others ? [] : movedInto(others, ones, calls)]
-  const [first, second] = [moves.flatMap((all) => all.slice(0, 1)), moves.flatMap((all) => all.slice(1))]
+  const first = moves.flatMap((all) => all.slice(0, 1))
+  const second = moves.flatMap((all) => all.slice(1))
   return [...inBothOrders(near), ...first, ...inBothOrders(far), ...second]
 }
 
@@ -197,7 +198,8 @@ export function refusalsOf(calls: readonly RecordedCall[]): Example[] {
 export function mayPassLimit([cause, refused]: Example, calls: readonly RecordedCall[]): boolean {
   if (cause.name === refused.name) return true
   const successes = calls.filter(({ name, status }) => name === refused.name && status < 400)
-  const [own, sent] = [usesOf(refused), new Set(usesOf(refused).map(({ statement }) => statement))]
+  const own = usesOf(refused)
+  const sent = new Set(usesOf(refused).map(({ statement }) => statement))
   // A statement that the refused call has sent too, such as the update of a session, belongs to a middleware.
   const writesOf = (call: RecordedCall) =>
     usesOf(call).filter((use) => use.writes && !sent.has(use.statement))
@@ -219,7 +221,8 @@ export function contestedTables([a, b]: Example): string[][] {
     own
       .filter((use) => use.writes && other.some((read) => !read.writes && conflicts(use, read)))
       .map(({ table }) => table)
-  const [first, second] = [usesOf(a), usesOf(b)]
+  const first = usesOf(a)
+  const second = usesOf(b)
   return [
     tablesOf(first, second),
     ...(a.id !== b.id && !b.isMoved && startAlike(a, b) ? [tablesOf(second, first)] : []),

@@ -59,7 +59,8 @@ export function entriesOf(example: Example, { calls, exitCode }: HuntRecording):
  * to exclude the earlier requests of other routes.
  */
 function patternOf({ id, script, name, request }: RecordedCall, calls: readonly RecordedCall[]): string {
-  const [segments, fixed] = [segmentsOf(`${request?.method} ${request?.url}`), name.split('/')]
+  const segments = segmentsOf(`${request?.method} ${request?.url}`)
+  const fixed = name.split('/')
   const patterns = segments.map((_, last) =>
     segments.map((one, at) => (at <= Math.max(1, last) && fixed.includes(one) ? one : '*')).join('/'),
   )

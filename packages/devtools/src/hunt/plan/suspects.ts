@@ -22,7 +22,8 @@ export interface Suspect {
 export function suspectsOf(calls: readonly RecordedCall[], root: string): Suspect[] {
   const all = branchesOf(calls).flatMap((branch) => {
     const call = branch.find(({ statements }) => statements.some(({ frames }) => frames)) ?? branch[0]
-    const [uses, places] = [usesOf(call), placesOf(call, root)]
+    const uses = usesOf(call)
+    const places = placesOf(call, root)
     return uses.flatMap((write) => {
       const before = uses.filter((use) => use.step < write.step && mayTouchSameRow(use, write))
       const isLocked = before.some((use) => use.locks && use.unit === write.unit)

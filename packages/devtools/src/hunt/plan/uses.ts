@@ -180,7 +180,8 @@ function nameOf({ kind, table, keys, sets, columns, locks, computes, yields, cou
  * savepoints by BEGIN and COMMIT, as production would send them.
  */
 function withTestTransactionsAsReal(statements: readonly StepStatement[]): StepStatement[] {
-  let [isOpen, outermost] = [false, undefined as string | undefined]
+  let isOpen = false
+  let outermost = undefined as string | undefined
   return statements.map((one) => {
     const { kind, savepoint } = analyze(one.text)[0] ?? {}
     if (kind === 'begin' || kind === 'commit' || kind === 'rollback') isOpen = kind === 'begin'

@@ -36,6 +36,7 @@ export function segmentsOf(url: string): string[] {
 
 /** True if a request fits a pattern such as `POST /orders/*`. */
 export function fits({ method, url = '' }: Pick<IncomingMessage, 'method' | 'url'>, pattern = ''): boolean {
-  const [own, wanted] = [segmentsOf(`${method} ${url}`), pattern.split('/')]
+  const own = segmentsOf(`${method} ${url}`)
+  const wanted = pattern.split('/')
   return own.length === wanted.length && wanted.every((one, at) => one === '*' || one === own[at])
 }

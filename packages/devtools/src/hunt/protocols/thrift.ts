@@ -13,7 +13,8 @@ export interface ThriftMessage {
 }
 
 const VERSION = 0x80
-const [EXCEPTION, ONE_WAY] = [3, 4]
+const EXCEPTION = 3
+const ONE_WAY = 4
 const MAX_BYTES = 16_000_000
 const INCOMPLETE = Symbol('incomplete')
 
@@ -31,7 +32,8 @@ export function readThrift(bytes: Buffer): ThriftMessage | undefined {
     at += count
     return bytes.subarray(at - count, at)
   }
-  const [byte, int32] = [() => take(1).readUInt8(), () => take(4).readInt32BE()]
+  const byte = () => take(1).readUInt8()
+  const int32 = () => take(4).readInt32BE()
   const items = (item: () => unknown): unknown[] => {
     const all: unknown[] = []
     for (let left = int32(); left > 0; left -= 1) all.push(item())

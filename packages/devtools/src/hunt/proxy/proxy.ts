@@ -29,7 +29,9 @@ interface Clones {
   confine(sql: string, from: DatabaseAddress): Promise<string | undefined>
 }
 
-const [CANCEL, SSL, GSS] = [80_877_102, 80_877_103, 80_877_104]
+const CANCEL = 80_877_102
+const SSL = 80_877_103
+const GSS = 80_877_104
 /** Holdfast's own code for a startup message. A fork sends it in place of a login, to continue a saved session. */
 const RESUME = 80_877_200
 const CLEARTEXT_PASSWORD = 3

@@ -19,7 +19,9 @@ export interface WireResult {
   error?: Error & { readonly code?: string }
 }
 
-const [BOOLEAN, UUID, JSONB] = [16, 2950, 3802]
+const BOOLEAN = 16
+const UUID = 2950
+const JSONB = 3802
 const INTEGERS = [20, 21, 23]
 const TIMESTAMPS = [1114, 1184]
 const TEXTS = [19, 25, 114, 1042, 1043]
@@ -72,7 +74,8 @@ export function resultOf(
   const result: WireResult = { messages, rows: [], rowCount: null }
   let fields = described
   for (const bytes of messages) {
-    const [type, reader] = [typeOf(bytes), new Reader(bytes)]
+    const type = typeOf(bytes)
+    const reader = new Reader(bytes)
     if (type === 'T') fields = fieldsOf(bytes)
     else if (type === 'D') {
       const oids = fields.map(({ oid }) => oid)

@@ -82,7 +82,8 @@ export interface SavedSession {
 
 const SETTINGS = `select format('select set_config(%L, %L, false)', name, setting) as text
   from pg_catalog.pg_settings where source = 'session' and name !~ '^transaction_'`
-const [SYNC, FLUSH] = [message('S'), message('H')]
+const SYNC = message('S')
+const FLUSH = message('H')
 /** Every message that a client may send after its login. */
 const CLIENT_TYPES = `BCDEFHPQSXcdf${NOTE_MESSAGE}`
 /**
@@ -259,7 +260,8 @@ export class Session implements DriverClient {
   moveTo(target: DatabaseAddress): Promise<void> {
     return this.borrow(async (query) => {
       const { rows } = await query(`rollback; ${SETTINGS}`)
-      const [old, next] = [this.#upstream, await openUpstream(target, this.login.parameters)]
+      const old = this.#upstream
+      const next = await openUpstream(target, this.login.parameters)
       this.#upstream = next
       this.#listen(next)
       old.socket.destroy()
@@ -307,7 +309,8 @@ export class Session implements DriverClient {
   }
 
   #fromServer(bytes: Buffer): void {
-    const [type, exchange] = [typeOf(bytes), this.#exchange]
+    const type = typeOf(bytes)
+    const exchange = this.#exchange
     if (type === 'Z') {
       this.status = bytes.toString('latin1', 5)
       this.isImplicit = this.#skips = this.#isCopying = false
@@ -353,7 +356,8 @@ export class Session implements DriverClient {
   #groupOf(all: readonly Buffer[]): Group {
     const { portal, described } = this.#track(all)
     const messages = all.filter((bytes) => typeOf(bytes) !== NOTE_MESSAGE)
-    const [type, note] = [typeOf(messages.at(-1)), this.#note]
+    const type = typeOf(messages.at(-1))
+    const note = this.#note
     if (portal !== undefined && !this.#queue.some(isOneOf(RUNS_SQL))) this.#note = {}
     const run: Group['run'] = async ({ sql, holdsCommit = false } = {}) => {
       if (holdsCommit && type === 'Q') await this.query('begin')
@@ -388,7 +392,8 @@ export class Session implements DriverClient {
     let portal: Portal | undefined
     let described: Prepared | undefined
     for (const bytes of messages) {
-      const [type, reader] = [typeOf(bytes), new Reader(bytes)]
+      const type = typeOf(bytes)
+      const reader = new Reader(bytes)
       if (type === NOTE_MESSAGE) this.#note = JSON.parse(reader.rest().toString())
       if (!STARTS_WITH_TEXT.includes(type)) continue
       const name = reader.text()
@@ -396,7 +401,8 @@ export class Session implements DriverClient {
       else if (type === 'E') portal = this.#portals.get(name)
       else if (type === 'B') this.#portals.set(name, this.#portalOf(reader))
       else if (type === 'P') {
-        const [sql, declared] = [reader.text(), reader.rest()]
+        const sql = reader.text()
+        const declared = reader.rest()
         this.#prepared.set(name, { sql, parse: bytes, declared, oids: reader.list(reader.int32) })
       } else if (type === 'C') (name[0] === 'S' ? this.#prepared : this.#portals).delete(name.slice(1))
       else described = this.#describedBy(name)
@@ -411,7 +417,8 @@ export class Session implements DriverClient {
   #portalOf(reader: Reader): Portal {
     const name = reader.text()
     const prepared = this.#prepared.get(name) ?? { sql: `execute ${name}`, oids: [] }
-    const [given, values] = [reader.list(reader.int16), reader.list(reader.value)]
+    const given = reader.list(reader.int16)
+    const values = reader.list(reader.value)
     return {
       prepared,
       values: decodeValues(values, prepared.oids, given),

@@ -236,7 +236,8 @@ export class Agenda {
   }
 
   resultOf(conflict: Conflict): ConflictResult {
-    const [candidates, decider] = [this.candidatesOf(conflict), this.#deciderOf(conflict)]
+    const candidates = this.candidatesOf(conflict)
+    const decider = this.#deciderOf(conflict)
     const [nearest] = this.#nearMissesOf(conflict)
     const failed = ['unknown', 'apart'].flatMap((kind) =>
       candidates.filter(({ result }) => result?.kind === kind),

@@ -196,7 +196,8 @@ export class Confirmation {
       ]
       const [wanted] = waiting
       if (wanted === undefined) return
-      const [entry, [call]] = [this.#entryFor(waiting, isFirst), wanted.example]
+      const entry = this.#entryFor(waiting, isFirst)
+      const [call] = wanted.example
       progress(startingText(entry))
       const startMs = isFirst ? longestMs : Math.min(longestMs, this.#secondsLeft() * 1_000 + LATE_MS)
       const options = { entry, startMs, signal, probe: call.request, recorded: call.database }
@@ -204,7 +205,8 @@ export class Confirmation {
       await withHost(this.#project, options, (host) => {
         this.#beganMs ??= performance.now()
         this.#overrunTimer ??= setTimeout(() => this.#overrun.abort(), (seconds + GRACE_SECONDS) * 1_000)
-        const [startSeconds, hasStarted] = [(performance.now() - launchedMs) / 1_000, host.isAlive]
+        const startSeconds = (performance.now() - launchedMs) / 1_000
+        const hasStarted = host.isAlive
         // The first start serves all routes, so no route is charged for it. A later start is charged to the route of
         // the most urgent conflict.
         if (!isFirst && open[0] !== undefined) this.#rounds.chargeStart(open[0], startSeconds)
@@ -260,7 +262,8 @@ export class Confirmation {
    */
   async #firstPass(visit: Visit): Promise<void> {
     const { entry, wanted, startSeconds } = visit
-    const [fitness, beganSeconds] = [new Fitness(entry), this.#seconds()]
+    const fitness = new Fitness(entry)
+    const beganSeconds = this.#seconds()
     const canSearch = (conflict: Conflict) =>
       this.#agenda.pendingOf(conflict).some((one) => fitness.isLeft(one))
     for (let isFirst = true; visit.goesOn(); isFirst = false) {
@@ -390,7 +393,9 @@ export class Confirmation {
     { example: [call] }: Candidate,
     stubbing: Stubbing,
   ): Promise<Attempt> {
-    const [project, { calls }, known] = [this.#project, this.#recording, this.#races.all]
+    const project = this.#project
+    const { calls } = this.#recording
+    const known = this.#races.all
     const sliceSeconds = Math.min(this.#rounds.sliceSecondsOf(conflict), this.#secondsLeft())
     const context = { project, calls, known, host, entry, stubbing, sliceSeconds }
     const result = await checkForCrash(call, { ...this.#options, ...context })

@@ -103,7 +103,8 @@ export async function checkCrash(
   const unexplained = effects.learn(whole, (await sendFrom(withShiftedSequences(before))).rows)
   if (unexplained !== undefined)
     return { kind: 'unknown', reason: `two runs of ${action.name} differ: ${unexplained}` }
-  const [once, twice] = [effects.of(whole), effects.of(second.rows)]
+  const once = effects.of(whole)
+  const twice = effects.of(second.rows)
   /**
    * Returns the changes of one complete request that `end` lacks. After a retry, nothing counts as missing if the rows
    * are as after zero or two complete requests, because an atomic request could have left those rows too.
@@ -121,7 +122,8 @@ export async function checkCrash(
     if (isLate(at)) return { kind: 'checked', leavesRowsOut, isUnfinished: true }
     const retry = at + 1 < answeredAt ? await sendFrom(commit.rows) : undefined
     const { rows } = retry ?? commit
-    const [left, end] = [effects.of(commit.rows), effects.of(rows)]
+    const left = effects.of(commit.rows)
+    const end = effects.of(rows)
     const missing = missingIn(end, retry !== undefined)
     if (missing.length === 0) continue
     leavesRowsOut = true
@@ -199,7 +201,8 @@ async function laterResults(
   if (later.length > 0) await replayer.load(rows)
   for (const [at, action] of later.entries()) {
     const response = await replayer.send(action)
-    const [{ status }, kind] = [response, statusClassOf(response)]
+    const { status } = response
+    const kind = statusClassOf(response)
     const result = status >= 400 || kind === 'success' ? String(status) : `${status} (${kind})`
     if (control === undefined) results.push(status === action.status && status < 400 ? result : FAILED)
     else results.push(control[at] === FAILED ? FAILED : result)

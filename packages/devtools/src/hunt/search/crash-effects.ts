@@ -98,7 +98,8 @@ export function asRecorded(
   const written = changedTables(whole, before).filter((name) => !sessions.includes(name))
   const names = new Map<string | null, string>()
   for (const table of written) {
-    const [rows, originals] = [rowsOnlyIn(whole, before, table), rowsOnlyIn(recorded, before, table)]
+    const rows = rowsOnlyIn(whole, before, table)
+    const originals = rowsOnlyIn(recorded, before, table)
     for (const [number, row] of rows.length === originals.length ? rows.entries() : [])
       for (const [at, column] of whole.tables[table]?.columns.entries() ?? []) {
         const original = originals[number]?.[recorded.tables[table]?.columns.indexOf(column) ?? -1]

@@ -256,7 +256,8 @@ export class ForkedTests {
   }
 
   async #readRows(owner: object | undefined): Promise<void> {
-    const [key, target] = [this.#current.get(owner), this.#targets.get(owner)]
+    const key = this.#current.get(owner)
+    const target = this.#targets.get(owner)
     if (key === undefined || target === undefined) return
     const reader = this.#readers.get(target.database) ?? new RowReader(target)
     this.#readers.set(target.database, reader)
@@ -307,7 +308,8 @@ export class ForkedTests {
   }
 
   async #fork(image: Image, order: Order): Promise<Outcome> {
-    const [id, beganMs] = [++this.#count, performance.now()]
+    const id = ++this.#count
+    const beganMs = performance.now()
     const finished = new Promise<Outcome>((finish) => this.#runs.set(id, { key: image.key, finish }))
     image.orders.push({ id, ...order })
     image.wake?.()
@@ -334,7 +336,8 @@ export class ForkedTests {
  */
 function markHeldSessions({ connections, statements, senders, sessions }: Image): void {
   for (const [at, { port, isAutocommit }] of connections.entries()) {
-    const [session, sent] = [sessions[at], statements.filter((_, step) => senders[step] === port)]
+    const session = sessions[at]
+    const sent = statements.filter((_, step) => senders[step] === port)
     if (session === undefined) continue
     session.isHeldByTest = !sent.some((one) => hasKind(one, 'commit') || hasKind(one, 'rollback'))
     // Inside a test's transaction, the application's BEGIN arrives as a savepoint. A savepoint of SQLAlchemy does not

@@ -43,7 +43,8 @@ export async function minimize<S extends Scenario>(
   if (scenario.actions[0].image !== undefined) return withoutTestData(scenario)
   const all = [...rowRemovalsOf(scenario, used), ...headerRemovalsOf(scenario)]
   const likely = all.filter(({ isLikely }) => isLikely)
-  const [first, reduced] = [await observe(scenario), await observe(without(scenario, likely, 'empty'))]
+  const first = await observe(scenario)
+  const reduced = await observe(without(scenario, likely, 'empty'))
   // If the reduced scenario behaves differently, that may be chance. A second run of the full scenario shows which
   // observations vary by themselves.
   const second = isDeepStrictEqual(first, reduced) ? first : await observe(scenario)

@@ -104,7 +104,8 @@ export class Races {
   /** Tries the remedies for a race, at most once per hunt. If this host has not found the race, gives up on them. */
   async tryRemedies(host: Host, id: string, seconds: number): Promise<void> {
     this.#untried.delete(id)
-    const [sighting, shown] = [this.#sightings.get(host)?.get(id), this.#first.get(id) as HuntFinding]
+    const sighting = this.#sightings.get(host)?.get(id)
+    const shown = this.#first.get(id) as HuntFinding
     if (sighting === undefined) return
     const results = await host.remedy({ finding: sighting.finding, seconds })
     if (results.every(({ result }) => result === 'not tried')) return
@@ -196,7 +197,8 @@ export class Races {
   #gather(shown: HuntFinding, finding: RaceFinding): void {
     const first = this.#first.get(shown.id) ?? shown
     const { task, uses } = racingUsesOf(finding)
-    const [read, write] = [uses[0], uses.at(-1)]
+    const read = uses[0]
+    const write = uses.at(-1)
     const sharing = read && write ? this.#names.routesSharing(shown.pair[task] as string, read, write) : []
     const routes = new Set([...first.otherRoutes, ...shown.pair])
     this.#first.set(shown.id, {

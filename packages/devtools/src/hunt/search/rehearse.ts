@@ -68,7 +68,8 @@ export async function rehearse(
 ): Promise<Rehearsal | Declined> {
   const [first, second] = scenario.actions
   const isSame = digest(first) === digest(second)
-  const [met, logs] = [new Set<string>(), new Map<PairRun, readonly WriteLog[]>()]
+  const met = new Set<string>()
+  const logs = new Map<PairRun, readonly WriteLog[]>()
   const runOrder = async (order: number[]): Promise<PairRun> => {
     const ran = await runPair(order)
     for (const table of tablesMet(ran.sent, { ...race.state, catalog: ran.catalog })) met.add(table)
@@ -87,7 +88,8 @@ export async function rehearse(
   if (twice && (await runOrder([0, 1])).steps.length !== run.steps.length)
     return unknown('two serial runs sent different statements')
   const omitted = ({ sent, catalog }: PairRun, task: 0 | 1): string[] => {
-    const [{ name, writes }, written] = [scenario.actions[task], writtenTables(sent[task], catalog)]
+    const { name, writes } = scenario.actions[task]
+    const written = writtenTables(sent[task], catalog)
     const missing = writes.filter((table) => contested[task]?.includes(table) && !written.includes(table))
     return missing.length === 0 ? [] : [unwrittenText(name, missing)]
   }

@@ -62,7 +62,9 @@ export async function screen(
   const orders = [forward.sent, reversed?.sent ?? mirrored] as const
   const ends = [forward.snapshot, reversed?.snapshot ?? mirror(forward.snapshot)]
   const known = JSON.stringify([state.tables, ends])
-  const [suspects, notes, conflicts] = [[] as Schedule[], [] as Schedule[], new Set<string>()]
+  const suspects = [] as Schedule[]
+  const notes = [] as Schedule[]
+  const conflicts = new Set<string>()
   const judge = async (schedule: Schedule): Promise<PairRun | undefined> => {
     const ran = await run({ kind: 'guess', choices: schedule })
     const endsLike = (view: (one: Snapshot) => Snapshot) =>
@@ -111,7 +113,8 @@ export function splitSchedulesOf(
  * second, so its statements of both orders are considered.
  */
 function splitsIn(orders: readonly [Sent, Sent], task: Task, state: DatabaseState): Split[] {
-  const [own, rival] = [orders[task][task], rivalOf(task)]
+  const own = orders[task][task]
+  const rival = rivalOf(task)
   const theirs = orders.flatMap((sent) => usesOf({ statements: sent[rival], state }))
   return splitsOf(usesOf({ statements: own, state }), theirs).filter(({ steps }) => steps < own.length)
 }
@@ -187,7 +190,8 @@ function endsAlike(serial: Snapshot, split: Snapshot, known: string): boolean {
  * comparison of them would take longer than the run.
  */
 function withoutEqualTables(one: Snapshot, other: Snapshot): [Snapshot, Snapshot] {
-  const [ours, theirs] = [grouped(one.rows, ({ t }) => t), grouped(other.rows, ({ t }) => t)]
+  const ours = grouped(one.rows, ({ t }) => t)
+  const theirs = grouped(other.rows, ({ t }) => t)
   const equal = [...ours].flatMap(([table, rows]) => {
     const text = JSON.stringify(rows)
     // Keep a table with a marked, generated id. The comparison names such an id after all rows that hold it.

@@ -249,7 +249,8 @@ export class Searcher {
     if ('reason' in rehearsal) return rehearsal
     if (twice) for (const one of actions) this.#steady.add(one)
     const { orders, ...facts } = rehearsal
-    const [state, runs] = [{ ...race.state, catalog: orders[0].catalog }, this.runs]
+    const state = { ...race.state, catalog: orders[0].catalog }
+    const runs = this.runs
     const uses = orders.flatMap(
       (one) => one?.sent.flatMap((statements) => usesOf({ statements, state })) ?? [],
     )

@@ -81,7 +81,8 @@ export function differenceOf(
   { outcome, serial, partial = [], unstable = new Set(), lastWriter }: ComparedOutcomes,
 ): Difference | undefined {
   const all = [...serial, ...partial].map(({ order, outcome: other }, at) => {
-    const [more, less] = [minus(outcome.rows, other.rows), minus(other.rows, outcome.rows)]
+    const more = minus(outcome.rows, other.rows)
+    const less = minus(other.rows, outcome.rows)
     const stable = (change: OutcomeChange): OutcomeChange[] => withoutPlaces(change, unstable)
     const rows = rowChanges(more.map(parsed), less.map(parsed)).flatMap(stable)
     const significant = rows.filter((change) => harmOf(change) === 'rows')
@@ -216,8 +217,10 @@ type ResultChange = Extract<OutcomeChange, { kind: 'result' }>
 
 function resultChange(task: string, index: number, outcome: RunOutcome, other: RunOutcome): ResultChange[] {
   if (taskResultText(outcome, index) === taskResultText(other, index)) return []
-  const [value, insteadValue] = [outcome.values[index], other.values[index]]
-  const [error, insteadError] = [outcome.errors[index], other.errors[index]]
+  const value = outcome.values[index]
+  const insteadValue = other.values[index]
+  const error = outcome.errors[index]
+  const insteadError = other.errors[index]
   const fields =
     (error ?? insteadError) === undefined ? fieldChanges(fromJson(value), fromJson(insteadValue)) : []
   return [{ kind: 'result', task, value, error, insteadValue, insteadError, fields }]

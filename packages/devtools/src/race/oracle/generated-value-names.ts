@@ -7,7 +7,8 @@
  */
 
 /** Unicode private-use characters, which JSON does not escape. */
-const [BEGIN, END] = ['\uE000', '\uE001']
+const BEGIN = '\uE000'
+const END = '\uE001'
 const MARK = /\uE000([^\uE001]*)\uE001/g
 
 export function mark(id: string): string {
@@ -57,7 +58,8 @@ export function nameMarks(lines: readonly string[]): readonly string[] {
 
 /** A non-cryptographic hash. It combines two FNV-style hashes to make accidental collisions unlikely. */
 function hash(text: string): string {
-  let [a, b] = [0x811c9dc5, 0x01000193]
+  let a = 0x811c9dc5
+  let b = 0x01000193
   for (let i = 0; i < text.length; i++) {
     a = Math.imul(a ^ text.charCodeAt(i), 0x01000193)
     b = Math.imul(b ^ text.charCodeAt(i), 0x85ebca6b)

@@ -127,9 +127,11 @@ function compare(
   other: Snapshot,
   names: readonly string[],
 ): readonly WordDifference[] | string | undefined {
-  const [a, b] = [normalizeSnapshot(one, noise), normalizeSnapshot(other, noise)]
+  const a = normalizeSnapshot(one, noise)
+  const b = normalizeSnapshot(other, noise)
   const pairs: (readonly [path: string, one: unknown, other: unknown])[] = []
-  const [left, right] = [without(one.rows, a.rows, b.rows), without(other.rows, b.rows, a.rows)]
+  const left = without(one.rows, a.rows, b.rows)
+  const right = without(other.rows, b.rows, a.rows)
   for (const table of new Set([...left, ...right].map(({ t }) => t))) {
     const [ours, theirs] = [left, right].map((rows) => rows.filter(({ t }) => t === table)) as [
       SnapshotRow[],
@@ -211,7 +213,8 @@ function differ(
     onDifference(path, String(a), String(b))
     return undefined
   }
-  const [names, others] = [Object.keys(a), Object.keys(b)]
+  const names = Object.keys(a)
+  const others = Object.keys(b)
   if (names.length !== others.length || Array.isArray(a) !== Array.isArray(b)) return path
   for (const [at, name] of names.entries()) {
     const counterpart = others[at] as string
@@ -232,7 +235,8 @@ function differ(
 function wordsOf(path: string, one: string, other: string, at: Snapshot, then: Snapshot): WordDifference[] {
   const kindOf = (a: string, b: string): NoiseKind =>
     isSameDistance(a, at.period, b, then.period) ? 'time' : 'chance'
-  const [words, others] = [one.match(WORD) ?? [], other.match(WORD) ?? []]
+  const words = one.match(WORD) ?? []
+  const others = other.match(WORD) ?? []
   const isAligned = words.length === others.length && one.replace(WORD, '') === other.replace(WORD, '')
   const whole: WordDifference[] = [{ path, word: WHOLE_TEXT, kind: 'chance', one, other }]
   if (!isAligned) return whole

@@ -68,7 +68,8 @@ function distances(
 ): [least: number, most: number] {
   // Code may either truncate or round to whole seconds.
   const rounded = unitMs === SECOND ? unitMs / 2 : 0
-  const [least, most] = [atMs - rounded - toMs - SLACK_MS, atMs + unitMs - fromMs + SLACK_MS]
+  const least = atMs - rounded - toMs - SLACK_MS
+  const most = atMs + unitMs - fromMs + SLACK_MS
   if (!ofDay) return [least, most]
   // A time of day has no date, so assume the nearest day. The time zone counts as part of the offset. The 7
   // minutes avoid a tie between two days when a 12-hour clock is exactly 12 hours off.
@@ -78,7 +79,8 @@ function distances(
 
 /** True if both timestamps can mean the same relative time in their runs, such as "now + 1 day". */
 export function isSameDistance(one: string, at: Period, other: string, then: Period): boolean {
-  const [a, b] = [parseTime(one), parseTime(other)]
+  const a = parseTime(one)
+  const b = parseTime(other)
   if (a === undefined || b === undefined || a.ofDay !== b.ofDay) return false
   // Either both timestamps come from the database's clock, or both come from the tasks' clock.
   return [at, byTasks(at)].some((period, index) => {
@@ -107,7 +109,8 @@ export function distanceText(text: string, period: Period): string | undefined {
   if (written === undefined) return undefined
   if (period.aheadMs === 0) return roundest(written, period)
   // The timestamp may come from the database's clock or from the tasks' clock. Use the simpler offset.
-  const [a, b] = [roundest(written, period), roundest(written, byTasks(period))]
+  const a = roundest(written, period)
+  const b = roundest(written, byTasks(period))
   return b.length < a.length ? b : a
 }
 

@@ -237,7 +237,8 @@ function enqueueSubmittable(call: Call, args: Any[]): unknown {
 
 function rewriteSubmittable({ task, interception: { rewriter } }: Call, query: Any): void {
   if (rewriter === undefined) return
-  const [text, values] = [withoutComments(query.text ?? ''), query.values ?? []]
+  const text = withoutComments(query.text ?? '')
+  const values = query.values ?? []
   const treated = rewriter.rewrite(task, { text, values })
   if (treated !== text) Object.assign(query, { text: treated, name: undefined })
   const { before, ahead, after } = (query[PIPELINED_CONTROL] as PipelinedControl | undefined) ?? {}

@@ -186,7 +186,8 @@ const CLOCK_SAMPLES = 3
  * upper bound if not. A lower estimate could make the tasks see timestamps from `setup` as future times.
  */
 async function databaseClock(control: RawClient): Promise<number> {
-  let [leastMs, mostMs] = [Number.NEGATIVE_INFINITY, Number.POSITIVE_INFINITY]
+  let leastMs = Number.NEGATIVE_INFINITY
+  let mostMs = Number.POSITIVE_INFINITY
   for (let sample = 0; sample < CLOCK_SAMPLES; sample += 1) {
     const askedMs = wallClock()
     const { rows } = await control.query(

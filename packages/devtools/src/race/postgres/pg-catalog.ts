@@ -21,7 +21,8 @@ export async function readRelations(control: RawClient): Promise<Relations | und
     cascades: string[]
   }[]
   if (found.some(({ plain }) => !plain)) return undefined
-  const [tied, cascades] = [new Map<string, string[]>(), new Map<string, string[]>()]
+  const tied = new Map<string, string[]>()
+  const cascades = new Map<string, string[]>()
   for (const row of found) {
     join(tied, row.name, row.tied)
     join(cascades, row.name, row.cascades)

@@ -47,10 +47,8 @@ function sort(items: unknown[], { isGeneratedId }: Ordering): void {
     items.map((item) => {
       const values =
         typeof item === 'object' && item !== null && !(item instanceof Date) ? Object.values(item) : [item]
-      const [significant, others] = [
-        values.filter((one) => !variesBetweenRuns(one)),
-        values.filter(variesBetweenRuns),
-      ]
+      const significant = values.filter((one) => !variesBetweenRuns(one))
+      const others = values.filter(variesBetweenRuns)
       return [item, [...significant, ...others].map(keyOf)]
     }),
   )

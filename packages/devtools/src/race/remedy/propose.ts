@@ -211,7 +211,8 @@ function lockTrial(
   all: readonly RowAccess[],
   facts: readonly TransactionUsage[],
 ): Trial {
-  const [steps, lock] = [stepsOf(reads), lockFor(reads, all)]
+  const steps = stepsOf(reads)
+  const lock = lockFor(reads, all)
   const wrapped = inSeveralTransactions(facts)
   return {
     ...EMPTY_TRIAL,

@@ -12,7 +12,10 @@ export interface TransactionUsage {
 }
 
 export function transactionUsageOf(task: string, steps: readonly ReportedStep[]): TransactionUsage {
-  let [open, alone, transactions, commits] = [false, 0, 0, 0]
+  let open = false
+  let alone = 0
+  let transactions = 0
+  let commits = 0
   for (const step of steps) {
     if (step.task !== task || step.kind !== 'statement') continue
     const ends = hasKind(step, 'commit', 'rollback')

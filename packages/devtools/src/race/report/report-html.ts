@@ -175,7 +175,8 @@ function cellOf(step: ReportedStep, rows: number, { responsible: marked, decisio
     ...(step.waitedFor === undefined ? [] : ['waits']),
     ...(step.error === undefined ? [] : ['failed']),
   ]
-  const [wait, answer] = [waitText(step), answerText(step)]
+  const wait = waitText(step)
+  const answer = answerText(step)
   const lines = [
     `<code>${escapeText(oneLine(step.sql))}</code>`,
     ...(responsible && step.location !== undefined

@@ -226,7 +226,8 @@ function describe(step: ReportedStep): string {
 }
 
 function waitAndAnswer(step: ReportedStep): string {
-  const [waited, answer] = [waitText(step), answerText(step)]
+  const waited = waitText(step)
+  const answer = answerText(step)
   return `${waited === undefined ? '' : ` [${waited}]`}${answer === undefined ? '' : ` -> ${answer}`}`
 }
 

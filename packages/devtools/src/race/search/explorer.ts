@@ -254,7 +254,9 @@ export class Explorer {
     const next = choices[end]
     if (found.preemptions !== 1 || first === undefined || next === undefined) return found
     const kind = findingKindOf(found)
-    let [nearest, serial, racing] = [found, 0, end]
+    let nearest = found
+    let serial = 0
+    let racing = end
     // Start the binary search just one step before the known preemption. Suggested schedules interrupt the
     // task right after the critical read, so this first probe often ends the search.
     for (let at = end - 1; racing - serial > 1 && this.#hasBudget(); at = (serial + racing) >> 1) {

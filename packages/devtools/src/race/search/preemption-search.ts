@@ -79,7 +79,8 @@ export class PreemptionSearch {
 
   #nextQueue(): Levels {
     if (this.#skips) return this.#levels
-    const [first, other] = [this.#levels.fewest(), this.#equivalent.fewest()]
+    const first = this.#levels.fewest()
+    const other = this.#equivalent.fewest()
     if (other === undefined || first === undefined)
       return other === undefined ? this.#levels : this.#equivalent
     return other.preemptions <= PLAIN_PREEMPTIONS && other.preemptions < first.preemptions
@@ -88,7 +89,8 @@ export class PreemptionSearch {
   }
 
   #fewest(): Levels {
-    const [first, other] = [this.#levels.fewest(), this.#equivalent.fewest()]
+    const first = this.#levels.fewest()
+    const other = this.#equivalent.fewest()
     return other !== undefined && other.preemptions < (first?.preemptions ?? Number.POSITIVE_INFINITY)
       ? this.#equivalent
       : this.#levels
@@ -134,7 +136,8 @@ export class PreemptionSearch {
     let equivalent = this.#usesSleepSets && prefix.equivalent
     let asleep = begin === 0 ? new Map<number, Footprint>() : sleepSetAfter(prefix, made(begin - 1))
     for (let at = begin; at < choices.length; at += 1) {
-      const [choice, footprint] = [choices[at] as number, made(at)]
+      const choice = choices[at] as number
+      const footprint = made(at)
       const node: BranchPoint = { asleep, done: new Map([[choice, footprint]]) }
       for (const other of ready[at] ?? []) {
         if (other === choice) continue

@@ -337,7 +337,8 @@ export class ScheduleRunner {
   }
 
   #placesThatDiffer(one: Snapshot, other: Snapshot): string[] {
-    const [outcome, known] = [outcomeOf(one, this.#noise), outcomeOf(other, this.#noise)]
+    const outcome = outcomeOf(one, this.#noise)
+    const known = outcomeOf(other, this.#noise)
     if (sameOutcome(outcome, known)) return []
     const serial = [{ order: [], outcome: known }]
     return (

@@ -15,7 +15,8 @@ export interface StepAccess extends TableAccess {
 
 /** Returns one entry for each table in each statement of one task. */
 export function stepAccessesOf(steps: readonly StepStatement[], catalog: SqlCatalog): StepAccess[] {
-  let [open, units] = [false, 0]
+  let open = false
+  let units = 0
   return steps.flatMap((statement, step) => {
     const begins = hasKind(statement, 'begin')
     if (begins) units += 1

@@ -146,7 +146,8 @@ const COUNTS = [
 /** All processes lock the rows in the order of their scopes, so they cannot deadlock. */
 function addToHistory(store: Store, added: readonly WorkTotals[], { agoMs, token }: Minute): Sql {
   const { table, dialect } = store
-  const [minute, now] = [sql.raw(String(MINUTE_MS)), sql`(select now_ms from clock)`]
+  const minute = sql.raw(String(MINUTE_MS))
+  const now = sql`(select now_ms from clock)`
   const rows = [{ scope: ALL, ...NONE }, ...added].map((row) => COUNTS.map(({ name }) => row[name]))
   // `samples` has this process's counts, and the times since which work is waiting. `counted` repeats each
   // sample under the empty scope, which has the totals.
@@ -278,7 +279,8 @@ export async function readHistory(reader: BoundedReader, { id = ALL }: HistoryQu
   const rows = await readRows(reader, [ALL, id], nowMs - KEPT_MS)
   const byTime = (scope: string) =>
     new Map(rows.filter((row) => row.scope === scope).map((row) => [Number(row.at_ms), row]))
-  const [recorded, own] = [byTime(ALL), byTime(id)]
+  const recorded = byTime(ALL)
+  const own = byTime(id)
   const lastMs = Math.max(nowMs - MINUTE_MS, ...recorded.keys())
   // Events may have waited in a broker even though nothing waited in the store.
   const isPartial = (await readBrokerConsumers(reader.store)).some(

@@ -95,7 +95,8 @@ async function examine(
 ): Promise<{ state: State; id?: string | undefined }> {
   if (own === undefined) return { state: 'unknown' }
   try {
-    const [id, name] = [await readFact(own, 'id'), await readFact(own, 'name')]
+    const id = await readFact(own, 'id')
+    const name = await readFact(own, 'name')
     if (name === REMOVED) return { state: 'gone', id }
     return { state: recordedIds.some((recorded) => recorded !== id) ? 'replaced' : 'live', id }
   } catch (error) {

@@ -179,7 +179,8 @@ export class StoreMove {
 
   async #storeSteps({ store, target, cluster }: Plan): Promise<Step[]> {
     const { name, query, storeAt, progress, coordinatorUrl, env } = this.#request
-    const [from, to] = [printAddress(store.address), printAddress(target)]
+    const from = printAddress(store.address)
+    const to = printAddress(target)
     const switchStep = { does: `switch the store to ${to}`, run: () => query(switchSql(name, target)) }
     const original = await storeAt(store.address)
     const size = await readSize(original)
@@ -234,8 +235,10 @@ export class StoreMove {
     const { move, address } = (await this.#plan()).store
     if (move === null) return
     const otherAddress = move.isSwitched ? move.from : move.to
-    const [current, other] = [await storeAt(address), await storeAt(otherAddress)]
-    const [here, there] = [await stateOf(current), await stateOf(other).catch(unlessUnreachable)]
+    const current = await storeAt(address)
+    const other = await storeAt(otherAddress)
+    const here = await stateOf(current)
+    const there = await stateOf(other).catch(unlessUnreachable)
     const places = `${printAddress(address)} and ${printAddress(otherAddress)}`
     if (here === 'missing' || there === 'open')
       throw new Error(`the stores on ${places} were changed by hand: leave one of them, sealed, on the first`)

@@ -89,7 +89,8 @@ function acting(verb: 'retry' | 'give-up', summary: string, done: string): Comma
       { line: `holdfast messages ${verb} --key order-17`, does: 'act on the message that blocks this key' },
     ],
     run(invocation) {
-      const [filter, all] = [readFilter(invocation), hasFlag(invocation, 'all')]
+      const filter = readFilter(invocation)
+      const all = hasFlag(invocation, 'all')
       if (all === Object.keys(filter).length > 0)
         throw usageError('pass either --source, --topic or --key, or --all')
       return changeCommand(

@@ -64,7 +64,8 @@ const listCommand: Command = {
   ],
   run(invocation) {
     const limit = readLimit(invocation, 100)
-    const [collection, key] = [textValue(invocation, 'collection'), textValue(invocation, 'key')]
+    const collection = textValue(invocation, 'collection')
+    const key = textValue(invocation, 'key')
     return withStore(invocation, async ({ store }) => {
       const conflicts = await listConflicts(store, {
         limit,

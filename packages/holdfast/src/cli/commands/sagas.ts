@@ -140,7 +140,8 @@ If the saga has returned with open calls, they are given up: all of them, or the
   run: (invocation) => {
     const text = textValue(invocation, 'result')
     const result = text === undefined ? undefined : parseJson(text)
-    const [step, acceptRepeats] = [textValue(invocation, 'step'), listValue(invocation, 'accept-repeat')]
+    const step = textValue(invocation, 'step')
+    const acceptRepeats = listValue(invocation, 'accept-repeat')
     return actOnOneItem(invocation, { action: 'work.skip', step, result, acceptRepeats }, 'skipped the call')
   },
 }

@@ -77,7 +77,8 @@ export const storeCommands: readonly Command[] = [
     run: (invocation) =>
       withShards(invocation, async (set) => {
         const [name = ''] = invocation.positionals
-        const [force, dryRun] = [hasFlag(invocation, 'force'), hasFlag(invocation, 'dry-run')]
+        const force = hasFlag(invocation, 'force')
+        const dryRun = hasFlag(invocation, 'dry-run')
         const { keys, unreachable } = await removeStore(set, name, { force, dryRun })
         return {
           exitCode: unreachable.length > 0 ? EXIT.problem : EXIT.ok,

@@ -280,12 +280,12 @@ function withLog<T>(
 }
 
 async function read({ store, participants, id }: OpenedLog, filter: DecisionFilter) {
-  const { shares, unreachable } = await findPreparedBranches({
+  const { branches, unreachable } = await findPreparedBranches({
     store,
     participants,
     statementTimeoutMs: 5_000,
   })
-  return { ...(await readLog(store, id, shares, filter)), unreachable }
+  return { ...(await readLog(store, id, branches, filter)), unreachable }
 }
 
 function printDecisions(decisions: readonly DecisionRow[]): string[] {
@@ -306,9 +306,9 @@ function printState({ finishedAtMs, lostIn }: DecisionRow): string {
   return lostIn === undefined ? 'open' : `LOST in ${lostIn.join(', ')}`
 }
 
-function printPrepared(shares: readonly BranchWithDecision[]): string[] {
-  if (shares.length === 0) return ['no prepared transactions']
-  const rows = shares.map((s) => [s.id, s.participant, s.decision ?? 'in doubt', printAge(s.ageMs), s.gid])
+function printPrepared(branches: readonly BranchWithDecision[]): string[] {
+  if (branches.length === 0) return ['no prepared transactions']
+  const rows = branches.map((s) => [s.id, s.participant, s.decision ?? 'in doubt', printAge(s.ageMs), s.gid])
   return alignColumns([['prepared', 'participant', 'decision', 'age', 'name in the database'], ...rows])
 }
 

@@ -28,7 +28,8 @@ const retryCommand: Command = {
     { line: 'holdfast retry --name send-mail --dry-run', does: 'count the failed jobs of one kind' },
   ],
   run(invocation) {
-    const [cause, name] = [textValue(invocation, 'cause'), textValue(invocation, 'name')]
+    const cause = textValue(invocation, 'cause')
+    const name = textValue(invocation, 'name')
     const all = hasFlag(invocation, 'all')
     if (all === ((cause ?? name) !== undefined)) throw usageError('pass either --cause or --name, or --all')
     const filterBy = (field: string) =>

@@ -27,7 +27,8 @@ export const workerCommand: Command = {
     { line: 'holdfast worker --drain --timeout 5m', does: 'do the due work from a scheduled job' },
   ],
   async run(invocation) {
-    const [file, timeout] = [findConfig(invocation), textValue(invocation, 'timeout')]
+    const file = findConfig(invocation)
+    const timeout = textValue(invocation, 'timeout')
     const isDrain = hasFlag(invocation, 'drain')
     if (timeout !== undefined && !isDrain) throw usageError('--timeout needs --drain')
     const timeoutMs = timeout === undefined ? undefined : parseAge('timeout', timeout)

@@ -61,7 +61,8 @@ export class Bulkhead {
   }
 
   async #wait(signal: AbortSignal): Promise<(() => void) | undefined> {
-    const [silent, before] = [linkSignals(signal), this.#successes]
+    const silent = linkSignals(signal)
+    const before = this.#successes
     const alarm = after(systemClock, SILENCE_MS, () => {
       if (this.#successes === before) silent.abort()
     })

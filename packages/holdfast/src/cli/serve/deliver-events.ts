@@ -103,7 +103,8 @@ async function call(
   { signal, timeoutMs }: CallLimits,
 ): Promise<void> {
   const target = parseThriftTarget(urlOf('events'), tls)
-  const [payloadJson, headersJson] = [payload as string, JSON.stringify(headers)]
+  const payloadJson = payload as string
+  const headersJson = JSON.stringify(headers)
   const event = { id, topic, key: key ?? undefined, payloadJson, headersJson }
   const reply = await sendThriftCall(
     target,

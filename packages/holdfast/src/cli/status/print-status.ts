@@ -161,7 +161,8 @@ function leaseRows(leases: readonly LeaseInfo[]): string[][] {
   return [...groups.values()].map((group) => {
     const [{ scope, owner }] = group as [LeaseInfo]
     const epochs = group.map((l) => l.epoch).sort((a, b) => (a < b ? -1 : 1))
-    const [first, last] = [epochs[0], epochs.at(-1)]
+    const first = epochs[0]
+    const last = epochs.at(-1)
     const names = group.length <= 3 ? group.map((l) => l.name).join(', ') : `${group.length} leases`
     return [
       scope,

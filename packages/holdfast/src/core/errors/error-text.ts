@@ -106,7 +106,8 @@ function cleaned(message: string, startOfStatement = findStatement): string {
 function withoutArguments(message: string): string {
   const call = /Invalid `[^`]+` invocation/.exec(message)
   if (call === null) return message
-  const [start, end] = [call.index + call[0].length, message.trimEnd().lastIndexOf('\n')]
+  const start = call.index + call[0].length
+  const end = message.trimEnd().lastIndexOf('\n')
   return end < start ? message : `${message.slice(0, start)}: ${message.slice(end + 1).trimEnd()}`
 }
 

@@ -144,7 +144,10 @@ export function parseJsonOr(text: string, fallback: unknown): unknown {
 export function memberText(json: string, name: string): string | undefined {
   if (!Object.hasOwn(Object(parseJsonOr(json, undefined)), name)) return undefined
   let found: string | undefined
-  let [depth, start, isInString, isWanted] = [0, json.indexOf('{') + 1, false, false]
+  let depth = 0
+  let start = json.indexOf('{') + 1
+  let isInString = false
+  let isWanted = false
   for (const { 0: token, index } of json.matchAll(/\\.|["{}[\],:]/g)) {
     if (token === '"') isInString = !isInString
     if (isInString) continue

@@ -260,7 +260,8 @@ export function isAtMost<Options extends Readonly<Record<string, unknown>>>(
 ) {
   return v.rawCheck<Options>(({ dataset, addIssue }) => {
     const values = (dataset.value ?? {}) as Readonly<Record<string, unknown>>
-    const [value, max] = [values[name], values[maxName]]
+    const value = values[name]
+    const max = values[maxName]
     if (typeof value !== 'number' || typeof max !== 'number' || value <= max) return
     addIssue({ message: `${name} (${value}) must be at most ${maxName} (${max})` })
   })

@@ -39,7 +39,8 @@ export function claimGroup(
     .filter((one) => one !== undefined)
     .sort((a, b) => parseMark(b).takeovers - parseMark(a).takeovers)
   if (mark === undefined || storeMark === undefined) return mark ?? storeMark
-  const [own, owner] = [parseMark(storeMark), parseMark(mark)]
+  const own = parseMark(storeMark)
+  const owner = parseMark(mark)
   if (own.takeovers > owner.takeovers) return storeMark
   // After a restore, the store's own number can be the lower one.
   if (own.storeId === owner.storeId) return mark

@@ -208,7 +208,8 @@ export async function releaseName(store: Store, { topic, group }: GroupName, nam
 /** The FROM and WHERE clauses for each kind of row that `removeConsumer` looks at. */
 export function rowsOfConsumer(store: Store, { topic, group }: GroupName) {
   const { table } = store
-  const [source, scope] = [inboxSource(group), consumerScope({ group, topic })]
+  const source = inboxSource(group)
+  const scope = consumerScope({ group, topic })
   return {
     held: sql`${table('lease')} where scope in (${scope}, ${`${scope}/members`}) and ${isLeased(store)}`,
     queued: sql`
@@ -233,7 +234,8 @@ export function rowsOfConsumer(store: Store, { topic, group }: GroupName) {
  */
 export function removeConsumer(store: Store, consumer: GroupName): Promise<boolean> {
   const { held, queued: _, ...others } = rowsOfConsumer(store, consumer)
-  const [lease, scope] = [store.table('lease'), consumerScope(consumer)]
+  const lease = store.table('lease')
+  const scope = consumerScope(consumer)
   async function remove(tx: Transaction): Promise<boolean> {
     await lockTopic(tx, consumer.topic)
     // The locks keep a process from acquiring a partition until the commit.

@@ -124,7 +124,8 @@ class ConsumerRun {
 
   /** Runs until the consumer stops. @throws errors that a retry cannot fix */
   run(): Promise<void> {
-    const [store, options] = [this.#store, this.#options]
+    const store = this.#store
+    const options = this.#options
     const found = deferred<void>()
     return runTogether(
       this.#life,

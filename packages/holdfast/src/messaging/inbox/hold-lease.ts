@@ -20,7 +20,8 @@ export async function holdLease(tx: Transaction, lease: LeaseEpoch): Promise<Lea
     where scope = ${scope}
       and name = ${name}
     ${dialect.forKeyShare}`)
-  const [current, serverRun] = [row && BigInt(row.epoch), Number(row?.run)]
+  const current = row && BigInt(row.epoch)
+  const serverRun = Number(row?.run)
   if (row && current === epoch && row.owner === lease.owner && serverRun === (lease.serverRun ?? serverRun))
     return { scope, name, epoch, owner: row.owner, serverRun }
   throw new HoldfastError('STALE_EPOCH', {

@@ -278,7 +278,8 @@ export class Parking {
   }
 
   async #checkKeyQueues(): Promise<void> {
-    const [known, opened] = [this.#keyQueues.size + this.#resumed, this.#opened]
+    const known = this.#keyQueues.size + this.#resumed
+    const opened = this.#opened
     const stored = await this.#read((tx) => countKeyQueues(tx, this.place))
     if (stored > known + this.#opened - opened)
       throw new Error(

@@ -133,7 +133,8 @@ export class ConsumerPartition implements LeasedPart {
   async #subscribe(stop: AbortSignal, reading: Activity): Promise<void> {
     const { life, store, options, scheduler, onSubscribed } = this.#context
     const { group, prefetch, owner, isBrokerShared } = options
-    const [topic, partition] = [this.#topic, Number(this.#lease.name)]
+    const topic = this.#topic
+    const partition = Number(this.#lease.name)
     const session: ConsumerSession = { scope: this.#lease.scope, partition, owner }
     const place = { scope: inboxSource(group), topic, partition }
     const { lease, hasCrashed, keyQueues, deadKeys, mark } = await store.transaction(

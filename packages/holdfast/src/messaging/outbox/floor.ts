@@ -31,12 +31,12 @@ export function eraOf(relation: string): string {
 
 export const floorTables: Ddl = ({ table, nameOf }, { dialect }) => {
   if (dialect !== 'postgres') return []
-  const [floor, outbox, sequence] = [table('outbox_floor'), nameOf('outbox'), nameOf('outbox_sequence_seq')]
-  const [drawn, era, zeros] = [
-    `${nameOf('outbox_drawn')}()`,
-    eraOf(sequence),
-    `array_fill(0::bigint, array[${OUTBOX_PARTITIONS}])`,
-  ]
+  const floor = table('outbox_floor')
+  const outbox = nameOf('outbox')
+  const sequence = nameOf('outbox_sequence_seq')
+  const drawn = `${nameOf('outbox_drawn')}()`
+  const era = eraOf(sequence)
+  const zeros = `array_fill(0::bigint, array[${OUTBOX_PARTITIONS}])`
   const latest = `select * from ${floor} where name = outbox_name order by version desc limit 1`
   const lastDrawn = `begin
   return coalesce(pg_catalog.pg_sequence_last_value(${literal(sequence)}), 0);

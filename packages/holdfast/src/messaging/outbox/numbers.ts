@@ -16,13 +16,13 @@ import { ALL_PARTITIONS } from './tables.ts'
 
 export const outboxNumbers: Ddl = ({ table, nameOf, isQualified }, { dialect }) => {
   if (dialect !== 'postgres') return []
-  const [outbox, later] = [table('outbox'), table('outbox_later')]
-  const [ofOutbox, ofLater] = [nameOf('outbox_sequence_seq'), nameOf('outbox_later_id_seq')]
-  const [checked, next, catchUp] = [
-    nameOf('outbox_checked'),
-    nameOf('outbox_next'),
-    nameOf('outbox_catch_up'),
-  ]
+  const outbox = table('outbox')
+  const later = table('outbox_later')
+  const ofOutbox = nameOf('outbox_sequence_seq')
+  const ofLater = nameOf('outbox_later_id_seq')
+  const checked = nameOf('outbox_checked')
+  const next = nameOf('outbox_next')
+  const catchUp = nameOf('outbox_catch_up')
   const place = `(date_part('epoch', pg_postmaster_start_time()) * 1000000)::bigint
       + pg_relation_filenode(${literal(outbox)})::bigint`
   const lastRow = (where: string): string =>

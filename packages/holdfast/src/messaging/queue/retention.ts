@@ -155,7 +155,8 @@ async function removeOld(tx: Transaction, topic: string): Promise<number> {
   const needed = await firstNeeded(tx, topic, sql`log_offset between ${first} and ${end}`)
   let last: bigint | undefined
   for (const row of rows) {
-    const [offset, ageMs] = [BigInt(row.log_offset), Number(row.age_ms)]
+    const offset = BigInt(row.log_offset)
+    const ageMs = Number(row.age_ms)
     // A wrong clock may have given a message a future timestamp. It is at least as old as the next message.
     if (ageMs < 0) continue
     if (!hasExpired(row, needed === undefined || offset < needed)) break

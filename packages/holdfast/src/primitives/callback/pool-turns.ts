@@ -100,7 +100,8 @@ export class PoolTurns {
   }
 
   #mayEnter(): boolean {
-    let [free, idle] = [this.#total, 0]
+    let free = this.#total
+    let idle = 0
     for (const other of this.#all) {
       free -= other.#held
       if (other.#held === 0) idle += 1

@@ -56,7 +56,8 @@ export function pollLeases(
   { scopes, renewals, heartbeats = [], ...limits }: LeasePoll,
 ): Promise<LeaseRow[]> {
   const { nowMs, isOneOf, rowsAs, writableCte } = store.dialect
-  const [table, heartbeat] = [store.table('lease'), store.table('heartbeat')]
+  const table = store.table('lease')
+  const heartbeat = store.table('heartbeat')
   const options = { ...limits, urgent: true }
   // `seen` has the leases of the scopes, and `ends` the expiry times of their heartbeats. Each heartbeat is
   // looked up once, however many leases it has.

@@ -119,7 +119,8 @@ export class DueFloor {
   }
 
   async #checkWriters(): Promise<WritersCheck | undefined> {
-    const [store, last] = [this.#store, this.#checked]
+    const store = this.#store
+    const last = this.#checked
     const { clock, dialect } = store
     const askedAtMs = clock.monotonic()
     if (last !== undefined && askedAtMs - last.answeredAtMs < WRITERS_CHECK_MS) return last

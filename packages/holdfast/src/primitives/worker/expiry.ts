@@ -90,7 +90,8 @@ export class Cleanup {
   async #findDue(heldMs: number): Promise<(Expiry | Sweep)[]> {
     const store = this.#store
     const probes = this.#kinds.map((kind, i) => {
-      const [due, now] = [sql.ident(`due${i}`), sql.ident(`now${i}`)]
+      const due = sql.ident(`due${i}`)
+      const now = sql.ident(`now${i}`)
       if ('sweep' in kind) return sql`(select 1 from ${kind.candidates(store)} limit 1) as ${due}`
       return sql`
         (select ${sql.raw(kind.order)} from ${this.#expired(kind, heldMs)} limit 1) as ${due},
@@ -107,7 +108,8 @@ export class Cleanup {
 
   #expired(kind: Expiry, heldMs: number): Sql {
     const store = this.#store
-    const [order, floorMs] = [sql.raw(kind.order), this.#floors.get(kind)]
+    const order = sql.raw(kind.order)
+    const floorMs = this.#floors.get(kind)
     // The subquery reads the clock once, so that the index can be used. `+ 0` removes the affinity of a cast, with
     // which SQLite would scan the index of an expression.
     const nowMs = sql`(select ${kind.clock?.(store) ?? store.dialect.nowMs} + 0)`

@@ -51,17 +51,17 @@ export function backgroundGroup<Name extends string>(
 export function healthOfParts<Name extends string>(
   entries: readonly (readonly [Name, Pick<Background, 'health'>])[],
 ): GroupHealth<Name> {
-  const healths = entries.map(([name, part]) => [name, part.health()] as const)
+  const healthByName = entries.map(([name, part]) => [name, part.health()] as const)
   const state = WORST_FIRST.find((state) =>
-    healths.some(([, health]) => health.state === state),
+    healthByName.some(([, health]) => health.state === state),
   ) as HealthState
-  const worst = healths.map(([, health]) => health).filter((health) => health.state === state)
+  const worst = healthByName.map(([, health]) => health).filter((health) => health.state === state)
   return {
     state,
     since: latest(worst.map(({ since }) => since)) as Date,
-    lastSuccess: latest(healths.flatMap(([, { lastSuccess }]) => lastSuccess ?? [])),
+    lastSuccess: latest(healthByName.flatMap(([, { lastSuccess }]) => lastSuccess ?? [])),
     lastError: worst.find(({ lastError }) => lastError !== undefined)?.lastError,
-    parts: Object.fromEntries(healths) as Record<Name, Health>,
+    parts: Object.fromEntries(healthByName) as Record<Name, Health>,
   }
 }
 

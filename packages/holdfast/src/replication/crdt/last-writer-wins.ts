@@ -65,7 +65,8 @@ function compareWrites<T>(a: LastWriterWins<T>, b: LastWriterWins<T>): -1 | 0 | 
   if (b === null) return 1
   const byStamp = compareHlcTimestamps(a.stamp, b.stamp)
   if (byStamp !== 0) return byStamp
-  const [x, y] = [canonicalJson(a.value), canonicalJson(b.value)]
+  const x = canonicalJson(a.value)
+  const y = canonicalJson(b.value)
   if (x === y) return 0
   return x < y ? -1 : 1
 }

@@ -34,7 +34,8 @@ export function mergeDots<V>(
   let i = 0
   let j = 0
   while (i < a.length || j < b.length) {
-    const [x, y] = [a[i], b[j]]
+    const x = a[i]
+    const y = b[j]
     const side = x === undefined ? 1 : y === undefined ? -1 : compareDots(x, y)
     if (side === 0) alive.push(x as Dotted<V>)
     else if (side < 0 && !includesDot(bSeen, x as Dot)) alive.push(x as Dotted<V>)

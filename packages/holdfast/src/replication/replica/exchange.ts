@@ -127,7 +127,8 @@ class Exchange {
       )
       await this.#push([...onlyHere, ...behind], answer.atMs)
     }
-    const [hasPulled, hasPushed] = [this.#notPulled === 0, this.#notPushed === 0]
+    const hasPulled = this.#notPulled === 0
+    const hasPushed = this.#notPushed === 0
     await this.#ask({ ask: 'done', atMs: answer.atMs, hasPulled, hasPushed, progress })
     await recordExchange(store, options, {
       peer,

@@ -244,17 +244,17 @@ interface ConnectionHealth {
   error: Error | undefined
 }
 
-const healths = new WeakMap<object, ConnectionHealth>()
+const healthByClient = new WeakMap<object, ConnectionHealth>()
 
 /** Returns the health of a connection. The first call adds an error listener to the connection. */
 export function healthOf(client: PgClientLike): ConnectionHealth {
-  let health = healths.get(client)
+  let health = healthByClient.get(client)
   if (health === undefined) {
     const made: ConnectionHealth = { error: undefined }
     client.on('error', (error) => {
       made.error ??= error // keep the first error, because it contains the server's reason
     })
-    healths.set(client, made)
+    healthByClient.set(client, made)
     health = made
   }
   return health

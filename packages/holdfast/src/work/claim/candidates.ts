@@ -50,7 +50,7 @@ export interface Search {
   /** The number of items to read from each lane. */
   readonly room: number
   /** Items with this many crashes are left out. */
-  readonly crashesRefused: number
+  readonly crashThreshold: number
   /** The ids of items to leave out. */
   readonly locked: readonly string[]
   /**
@@ -60,7 +60,7 @@ export interface Search {
   readonly locksHeads?: boolean
 }
 
-type Wanted = Pick<Search, 'owner' | 'crashesRefused' | 'locked'>
+type Wanted = Pick<Search, 'owner' | 'crashThreshold' | 'locked'>
 
 type Kind = Pick<DueKind, 'name' | 'sinceMs'>
 
@@ -231,7 +231,8 @@ function freeKeysOf(
     sql`(select urgency from ${ready} and urgency < ${urgency} order by urgency desc limit 1)`
   const key = (range: Sql) =>
     sql`(select work_key from ${ready} and urgency = g.urgency and ${range} order by work_key limit 1)`
-  const [firstOfKeys, nextKey] = [key(sql`work_key >= ${firstKey}`), key(sql`work_key > g.work_key`)]
+  const firstOfKeys = key(sql`work_key >= ${firstKey}`)
+  const nextKey = key(sql`work_key > g.work_key`)
   const isFull = store.dialect.isOneOf(sql`g.work_key`, 'text', full)
   const isRated = isRatedUrgency(definition, sql`g.urgency`)
   const keyHasRoom = hasRoomInWindow(store, name, options.ratePerKey, sql`g.work_key`)
@@ -319,10 +320,10 @@ const COLUMNS = sql.raw(
   's.id, s.name, s.work_key, s.urgency, s.poll_at_ms, s.place, s.begun, s.cancel, s.crashes',
 )
 
-function isWanted(store: Store, { owner, crashesRefused, locked }: Wanted): Sql {
+function isWanted(store: Store, { owner, crashThreshold, locked }: Wanted): Sql {
   const isUnlocked =
     locked.length > 0 ? sql` and not ${unindexed(store.dialect.isOneOf(sql`s.id`, 'text', locked))}` : sql``
-  return sql`${canRun(store)} and ${mayMatch(store, owner)} and crashes < ${crashesRefused}${isUnlocked}`
+  return sql`${canRun(store)} and ${mayMatch(store, owner)} and crashes < ${crashThreshold}${isUnlocked}`
 }
 
 /** Returns a FROM clause with the first items of each lane that meet `where`, under the alias `s`. */

@@ -24,7 +24,7 @@ import { countClaims, retriesHoldTheirKey } from './rates.ts'
 import {
   type Candidate,
   type Capacity,
-  crashesRefused,
+  crashThreshold,
   freeSlots,
   schedule,
   type Usage,
@@ -135,7 +135,7 @@ async function pick(
   const room = Math.max(1, Math.min(shares.free, maxCount)) // the run of a schedule needs no free slot
   const search = {
     room,
-    crashesRefused: crashesRefused(suspects),
+    crashThreshold: crashThreshold(suspects),
     locked: locked.map(({ id }) => id),
     owner: holder.owner,
   }

@@ -89,7 +89,7 @@ const NO_LIMIT = Number.MAX_SAFE_INTEGER
  * - `claimed` is the result.
  */
 function expressionsOf(store: Store, { holder, quotas, isContested }: QuotaClaim, afterWrites: Sql): Sql {
-  const search = { owner: holder.owner, crashesRefused: SUSPECT_CRASHES, locked: [] }
+  const search = { owner: holder.owner, crashThreshold: SUSPECT_CRASHES, locked: [] }
   const given = inLockOrder(quotas).map(({ name, sinceMs, count, definition }) => {
     const { concurrency = NO_LIMIT, concurrencyPerKey = NO_LIMIT } = definition.options
     return [

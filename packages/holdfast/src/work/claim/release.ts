@@ -170,10 +170,8 @@ export async function release(
           and ${unindexed(sql`held_epoch is not null`)}
           and ${isLost}`)
       for (const name of new Set(rows.map((row) => row.name))) tx.afterCommit(() => wakeRunner(store, name))
-      const [ended, open] = [
-        rows.filter((row) => row.ended_at_ms !== null),
-        rows.filter((row) => row.ended_at_ms === null),
-      ]
+      const ended = rows.filter((row) => row.ended_at_ms !== null)
+      const open = rows.filter((row) => row.ended_at_ms === null)
       if (ended.length > 0)
         await tx.execute(sql`update ${table('work')} set held_epoch = null where ${among(ended)}`)
       if (open.length === 0) return ended.length

@@ -69,7 +69,7 @@ const SUSPECTS_TOGETHER = [Infinity, Infinity, 50, 7]
  * `suspects` has the crash counts of the suspects that are running. Returns the crash count from which an
  * item must not be claimed now, because too many suspects would run together.
  */
-export function crashesRefused(suspects: readonly number[]): number {
+export function crashThreshold(suspects: readonly number[]): number {
   if (suspects.length === 0) return 2 ** 31 - 1
   const fits = (crashes: number): boolean => suspects.length < (SUSPECTS_TOGETHER[crashes] ?? 1)
   if (!suspects.every(fits)) return SUSPECT_CRASHES
@@ -95,7 +95,7 @@ export function schedule(
   for (const item of inTurns(sorted, shares)) {
     if (picked.length >= capacity.maxCount) break
     if (shares.roomFor(item.name) === 0 && rankOf(item) !== TICK_PRIORITY) continue
-    if (item.crashes >= crashesRefused(suspects)) continue
+    if (item.crashes >= crashThreshold(suspects)) continue
     if (!item.isCancelled && slots.get(item.name)?.take(item) === false) continue
     picked.push(item)
     shares.change(item.name, 1)
@@ -176,7 +176,8 @@ class Slots {
   take({ key, isRated, usedByKey, isBehindRetry }: Candidate): boolean {
     if (this.#free <= 0 || (isRated && this.#leftInWindow <= 0)) return false
     const { concurrencyPerKey = Infinity, ratePerKey } = this.#usage
-    const [held, used] = [this.#held.get(key) ?? 0, this.#usedByKey.get(key) ?? usedByKey]
+    const held = this.#held.get(key) ?? 0
+    const used = this.#usedByKey.get(key) ?? usedByKey
     const isAtRate = isRated && used >= (ratePerKey?.limit ?? Infinity)
     if (held >= concurrencyPerKey || isAtRate || isBehindRetry) {
       this.isBlockedByKey = true

@@ -52,7 +52,8 @@ export class SlotShares {
 
   /** Returns a negative number if the kind `a` gets a free slot before the kind `b`. */
   compare(a: string, b: string): number {
-    const [first, second] = [this.#of(a), this.#of(b)]
+    const first = this.#of(a)
+    const second = this.#of(b)
     return first.active - second.active || first.turn - second.turn
   }
 

@@ -206,7 +206,8 @@ export class RunActivity {
   }
 
   #onQuiet(): void {
-    const [run, calls] = [this.#run, this.#calls]
+    const run = this.#run
+    const calls = this.#calls
     if (this.#yielding) {
       this.#parkNow()
       return

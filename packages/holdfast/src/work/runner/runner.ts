@@ -265,7 +265,8 @@ export class WorkRunner extends BackgroundPart implements LocalRunner {
   // --- the loop --------------------------------------------------------------------------------------------
 
   async #run(life: Life): Promise<void> {
-    const [store, options] = [this.#store, this.#options]
+    const store = this.#store
+    const options = this.#options
     const { stopping, aborting } = life
     const lease = new RunnerLease(store, options, this.#createdAtMs)
     const requests = new BesidePoll(life, 'start requested work', (definition) =>

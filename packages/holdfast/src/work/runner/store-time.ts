@@ -24,7 +24,8 @@ export class StoreTime {
     // The store has read its clock between the request and the answer, which gives a range for the offset.
     // The former offset stays if it is within that range. Otherwise each slow answer would shift the
     // estimate, and could end a delay early.
-    const [minMs, maxMs] = [storeMs - this.#clock.monotonic(), storeMs - askedAtMs]
+    const minMs = storeMs - this.#clock.monotonic()
+    const maxMs = storeMs - askedAtMs
     const formerMs = this.#offsetMs
     this.#offsetMs = Math.round(Math.min(maxMs, Math.max(minMs, formerMs ?? (minMs + maxMs) / 2)))
     return { wasSetBack: formerMs !== undefined && this.#offsetMs < formerMs - CLOCK_TOLERANCE_MS }

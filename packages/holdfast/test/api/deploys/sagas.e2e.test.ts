@@ -109,7 +109,7 @@ describe.each(storeKinds)('sagas in a deploy on %s', (kind) => {
   })
 
   it.each(['step', 'transaction', 'pivot', 'compensation', 'handler'])(
-    'costs a %s no attempt to be stopped seven times',
+    'does not count seven stops as failed attempts of a %s',
     async (what) => {
       const { hf, url, orders } = await freshShop(kind)
       const attempts: number[] = []

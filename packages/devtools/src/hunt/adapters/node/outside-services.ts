@@ -65,7 +65,8 @@ export function watchOutside(
     return connect(...given)
   })
   wrap(Socket.prototype, '_writeGeneric', (write, socket, args) => {
-    const [target, done] = [targets.get(socket), args.at(-1)]
+    const target = targets.get(socket)
+    const done = args.at(-1)
     if (target === undefined || socket.connecting) return write(...args)
     if (databases.has(socket)) return write(false, databases.annotated(socket, bytesOf(args)), 'buffer', done)
     if (!written.has(socket) && isPostgresGreeting(bytesOf(args)))

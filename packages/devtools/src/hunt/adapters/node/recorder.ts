@@ -121,7 +121,8 @@ function observeArrival(
   const original = { method: request.method, url: request.url, headers: { ...request.headers } }
   const chunks: Buffer[] = []
   const written: Record<string, unknown> = {}
-  let [bytes, answer] = [0, '']
+  let bytes = 0
+  let answer = ''
   watchExpress(request)
   wrap(request, 'push', (push, _, args) => {
     bytes += args[0]?.length ?? 0

@@ -120,7 +120,8 @@ function sendersOf({ actions: [a, b] }: HuntScenario): HuntFinding['senders'] {
   if (digest([a.request, a.operation, a.image]) === digest([b.request, b.operation, b.image]))
     return 'one request'
   if (b.isMoved) return 'unknown'
-  const [one, other] = [userOf(a.request), userOf(b.request)]
+  const one = userOf(a.request)
+  const other = userOf(b.request)
   if (one === '' || other === '') return 'unknown'
   return one === other ? 'same user' : 'different users'
 }

@@ -209,7 +209,8 @@ function checkedKeysOf(finding: RaceFinding): string {
  */
 function lastCheckOf(finding: RaceFinding): ReportedStep[] {
   const racing = racingSteps(finding)
-  const [blamed, write] = [racing[0], racing.at(-1)]
+  const blamed = racing[0]
+  const write = racing.at(-1)
   if (blamed === undefined || write === undefined) return []
   const last = finding.steps.findLast(
     ({ task, number, reads }) =>

@@ -45,7 +45,9 @@ export async function readPage<Row extends PositionedRow>(
   if (search === undefined) return readPlainPage(reader, scan, columns, request)
   const { limit, progress = { part: 0, found: 0 } } = request
   const shown: PositionedRow[] = []
-  let [found, skipped, isPartial] = [progress.found, 0, false]
+  let found = progress.found
+  let skipped = 0
+  let isPartial = false
   let next: string | null = null
   for (let part = progress.part; part <= lastPart(search) && !isPartial; part++) {
     const after = part === progress.part ? request.after : undefined

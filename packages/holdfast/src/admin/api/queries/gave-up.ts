@@ -81,7 +81,8 @@ export async function groupFailures(
   const newest = new Map(rows.map((row) => [Number(row.place), row]))
   return {
     groups: groups.map(({ key, count, oldestAgeMs }, place) => {
-      const [name, cause] = [key[lead] as string, key.cause as string]
+      const name = key[lead] as string
+      const cause = key.cause as string
       return {
         kind,
         type: kind === 'work' ? typeOf(newest.get(place)?.definition) : null,

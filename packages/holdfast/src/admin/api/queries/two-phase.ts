@@ -61,8 +61,8 @@ const SHOWN_MAX = 1_000
  * begins, so that a slow participant cannot keep the read transaction open.
  */
 export async function readTransactions(context: Context): Promise<TwoPhaseView | null> {
-  const { shares, unreachable } = await findPreparedBranches(context)
-  const transactions = await context.read((reader) => describeOpen(reader, shares))
+  const { branches, unreachable } = await findPreparedBranches(context)
+  const transactions = await context.read((reader) => describeOpen(reader, branches))
   return transactions && { transactions, unreachable, canRecover: context.participants !== undefined }
 }
 
@@ -74,21 +74,21 @@ export async function findPreparedBranches({
   store,
   participants,
   statementTimeoutMs,
-}: Omit<Context, 'read'>): Promise<{ shares: PreparedBranch[]; unreachable: string[] }> {
+}: Omit<Context, 'read'>): Promise<{ branches: PreparedBranch[]; unreachable: string[] }> {
   const unreachable: string[] = []
   const lists = await Promise.all(
     Object.entries(participants ?? { 'this database': store }).map(([name, { prepared }]) =>
       prepared?.list('holdfast:', { timeoutMs: statementTimeoutMs }).catch(() => void unreachable.push(name)),
     ),
   )
-  const shares = lists
+  const branches = lists
     .flatMap((list) => list?.transactions ?? [])
     .flatMap((transaction) => {
       const parsed = parseGid(transaction.gid)
       return parsed === undefined ? [] : [{ ...parsed, ...transaction }]
     })
   // Remove duplicates, because two participants may use the same database.
-  return { shares: [...new Map(shares.map((branch) => [branch.gid, branch])).values()], unreachable }
+  return { branches: [...new Map(branches.map((branch) => [branch.gid, branch])).values()], unreachable }
 }
 
 export function listLogs(store: Store): Promise<{ name: string; id: string }[]> {
@@ -107,12 +107,12 @@ export interface BranchWithDecision extends Pick<PreparedBranch, 'id' | 'partici
 export async function readLog(
   store: Store,
   logId: string | undefined,
-  shares: readonly PreparedBranch[],
+  branches: readonly PreparedBranch[],
   filter: DecisionFilter = {},
 ) {
   const read = async (wanted: DecisionFilter) =>
     logId === undefined ? [] : listDecisions(store, logId, wanted)
-  const own = shares.filter(({ log, id }) => log === logId && (filter.ids?.includes(id) ?? true))
+  const own = branches.filter(({ log, id }) => log === logId && (filter.ids?.includes(id) ?? true))
   const decisions = await read(filter)
   const ofBranches = await read({ ids: own.map(({ id }) => id), finished: true })
   const known = new Map([...decisions, ...ofBranches].map((row) => [row.id, row]))
@@ -134,10 +134,10 @@ export async function previewRecovery(
   logId: string | undefined,
   inDoubtTimeoutMs: number,
 ) {
-  const { branches: shares, unreachable } = await twoPhase.prepared()
-  const { prepared } = await readLog(twoPhase.decisionStore, logId, shares)
+  const { branches, unreachable } = await twoPhase.prepared()
+  const { prepared } = await readLog(twoPhase.decisionStore, logId, branches)
   const would = prepared.map((branch) => {
-    const own = shares.filter(({ id }) => id === branch.id)
+    const own = branches.filter(({ id }) => id === branch.id)
     if (branch.decision === null && mayStillDecide(own, inDoubtTimeoutMs))
       return { ...branch, action: 'wait' }
     return { ...branch, action: branch.decision === 'commit' ? 'commit' : 'roll back' }
@@ -147,11 +147,11 @@ export async function previewRecovery(
 
 async function describeOpen(
   { store }: BoundedReader,
-  shares: readonly PreparedBranch[],
+  branches: readonly PreparedBranch[],
 ): Promise<UnfinishedTwoPhase[]> {
   const open: UnfinishedTwoPhase[] = []
   for (const log of await listLogs(store)) {
-    const { prepared: own, known: decisions } = await readLog(store, log.id, shares, { limit: SHOWN_MAX })
+    const { prepared: own, known: decisions } = await readLog(store, log.id, branches, { limit: SHOWN_MAX })
     for (const id of new Set([...own.map((branch) => branch.id), ...decisions.keys()])) {
       const prepared = own.filter((branch) => branch.id === id)
       const preparedAt = [...new Set(prepared.map(({ participant }) => participant))]

@@ -26,7 +26,8 @@ export async function findEvents(
       cast(max((select max(log_offset) from ${log} where topic = t.topic${isBefore})) as text) as last
     from ${topicsInLog(store)}`)
   if (range?.first == null || range.last === null) return { items: [], next: null }
-  const [first, last] = [BigInt(range.first), BigInt(range.last)]
+  const first = BigInt(range.first)
+  const last = BigInt(range.last)
   const rows = await store.read<
     Record<'place' | 'topic' | 'message_id' | 'published_at_ms' | 'partition_no', string>
   >(sql`

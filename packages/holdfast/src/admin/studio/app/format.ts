@@ -54,7 +54,8 @@ export function indented(text: string): string {
   let depth = 0
   const line = () => `\n${'  '.repeat(Math.min(depth, 20))}`
   return text.replace(/"[^"\\]*(?:\\.[^"\\]*)*"|\{\}|\[\]|[{}[\],:]|\s+/g, (token) => {
-    const [opens, closes] = [token === '{' || token === '[', token === '}' || token === ']']
+    const opens = token === '{' || token === '['
+    const closes = token === '}' || token === ']'
     depth += Number(opens) - Number(closes)
     if (opens || token === ',') return token + line()
     if (closes) return line() + token

@@ -65,7 +65,9 @@ export class EtcdNodes {
     return new Promise((resolve, reject) => {
       const timeout = after(clock, requestTimeoutMs, () => end(() => reject(timeoutError())))
       let hedge: Alarm | undefined
-      let [sent, failed, hasEnded] = [0, 0, false]
+      let sent = 0
+      let failed = 0
+      let hasEnded = false
 
       function end(settle: () => void): void {
         if (hasEnded) return

@@ -102,7 +102,8 @@ export class RedisConnection {
   /** Opens a new connection and repeats the open calls on it, unless the application has closed its client. */
   #move(): boolean {
     if (this.#given.status === 'end') return false
-    const [former, own] = [this.#own, this.#given.duplicate()]
+    const former = this.#own
+    const own = this.#given.duplicate()
     this.#own = own
     this.#movedAtMs = this.#clock.monotonic()
     own.on('error', () => {}) // the calls report it

@@ -13,7 +13,8 @@ interface DriverInternals {
   }
 }
 
-const [DISCONNECTED, CLOSING] = [0, -1]
+const DISCONNECTED = 0
+const CLOSING = -1
 
 /**
  * Discards a partly received packet when the connection is lost. The driver would append the next

@@ -12,7 +12,10 @@ import type { ZookeeperLike, ZookeeperStat } from './zookeeper-client.ts'
 
 const EPHEMERAL_SEQUENTIAL = 3
 /** Error codes of the ZooKeeper protocol. */
-const [CONNECTION_LOSS, NO_NODE, BAD_VERSION, SESSION_EXPIRED] = [-4, -101, -103, -112]
+const CONNECTION_LOSS = -4
+const NO_NODE = -101
+const BAD_VERSION = -103
+const SESSION_EXPIRED = -112
 /** No node reaches this version. */
 const NO_VERSION = 2 ** 31 - 1
 const MAX_SILENCE_MS = 1_500

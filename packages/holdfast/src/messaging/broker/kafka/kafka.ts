@@ -128,7 +128,7 @@ export function kafkaBroker(driver: KafkaDriverLike, options: KafkaOptions): Kaf
   )
   const settings = resolveOptions('kafkaBroker', Options, options)
   const { bootstrapBrokers, prefix, publishTimeoutMs, clock } = settings
-  const { log, heir } = brokerLog(settings.log)
+  const { log, logInheritance } = brokerLog(settings.log)
   const nameOf = (name: string): string => (prefix === undefined ? name : `${prefix}.${name}`)
   const startsTopic = `${prefix ?? 'holdfast'}.group-starts`
   /** The last known number of partitions of each topic. */
@@ -150,7 +150,7 @@ export function kafkaBroker(driver: KafkaDriverLike, options: KafkaOptions): Kaf
   })
 
   return {
-    ...heir,
+    ...logInheritance,
     ...serverBroker({
       name: 'kafka',
       publishTimeoutMs,

@@ -120,7 +120,8 @@ export class NatsConsumer implements ServerConsumer {
 
   async #isAhead(manager: JetStreamManagerLike): Promise<boolean> {
     const { ofGroup, own } = await this.#listConsumers(manager)
-    const [newest, first] = [own.at(-1), ofGroup[0]]
+    const newest = own.at(-1)
+    const first = ofGroup[0]
     const end = newest === undefined ? ((first && groupStartOf(first))?.sequence ?? 0) : reachOf(newest)
     return end > 0 && end > (await manager.streams.info(this.#stream)).state.last_seq
   }

@@ -126,7 +126,7 @@ export function natsBroker(client: NatsClient, options: NatsOptions = {}): NatsB
   const { jetstream, headers } = client
   const streamOf = (topic: string): string => streamName(prefix === undefined ? topic : `${prefix}_${topic}`)
   const lifecycle = new BrokerLifecycle<ServerSubscription>('nats')
-  const { log, heir } = brokerLog(given)
+  const { log, logInheritance } = brokerLog(given)
   const { connection, close } = observeConnection(jetstream, { clock, log })
   const managers = new OncePerKey<JetStreamManagerLike>()
   const topics = new TopicCache<StreamLayout>(clock)
@@ -135,7 +135,7 @@ export function natsBroker(client: NatsClient, options: NatsOptions = {}): NatsB
   const lastUsedMs = new Map<string, number>()
 
   return {
-    ...heir,
+    ...logInheritance,
     ...serverBroker({
       name: 'nats',
       publishTimeoutMs,

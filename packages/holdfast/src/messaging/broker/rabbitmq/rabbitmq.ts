@@ -141,7 +141,7 @@ export function rabbitmqBroker(
   } = settings
   const exchangeOf = (topic: string): string => (prefix === undefined ? topic : `${prefix}.${topic}`)
   const lifecycle = new BrokerLifecycle<ServerSubscription>('rabbitmq')
-  const { log, heir } = brokerLog(given)
+  const { log, logInheritance } = brokerLog(given)
   const drivers = [connect(), connect()] as const
   checkArguments(
     'rabbitmqBroker',
@@ -162,7 +162,7 @@ export function rabbitmqBroker(
   let declaredUntil = [connection.lost, publishing.connection.lost]
 
   return {
-    ...heir,
+    ...logInheritance,
     ...serverBroker({
       name: 'rabbitmq',
       publishTimeoutMs,

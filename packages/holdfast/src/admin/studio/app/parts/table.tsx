@@ -59,7 +59,8 @@ export function Table<Row>(props: TableProps<Row>) {
 }
 
 function TableRow<Row>({ row, columns, idOf, hrefOf, selection }: TableProps<Row> & { row: Row }) {
-  const [id, href] = [idOf(row), hrefOf?.(row)]
+  const id = idOf(row)
+  const href = hrefOf?.(row)
   function open({ target }: Event): void {
     const isControl = (target as Element).closest('a, button, .select')
     if (href && !isControl && !getSelection()?.toString()) location.assign(href)
