@@ -36,7 +36,7 @@ export default {
       ...workspace('packages/holdfast', [
         'src/cli/main.ts',
         'src/cli/loader/decorators/hooks.ts',
-        'src/admin/studio/app/main.tsx',
+        'src/studio/app/main.tsx',
       ]),
       ignore: ['test/integrations/libraries/newest/types.ts'], // its folder has its own dependencies
     },

@@ -184,7 +184,7 @@ const further = [
     maxWorkers: 8,
     sequence: { groupOrder: 2 },
   }),
-  system('studio', 'packages/holdfast/test/admin/studio/{browser,incidents}.test.ts', offline),
+  system('studio', 'packages/holdfast/test/studio/{browser,incidents}.test.ts', offline),
   system('kafka', `${KAFKA}/*.test.ts`, { ...twoWorkers, globalSetup: SERVERS }),
   system('python', 'test/python/*.test.ts', {
     ...twoWorkers,

@@ -22,7 +22,7 @@ const embedStudio = {
   setup(builder) {
     // An empty source map keeps a second copy of the app out of the package.
     const map = btoa('{"version":3,"sources":[""],"mappings":"A"}')
-    builder.onLoad({ filter: /admin[\\/]studio[\\/]bundle\.ts$/ }, () => ({
+    builder.onLoad({ filter: /src[\\/]studio[\\/]bundle\.ts$/ }, () => ({
       contents: `export const readBundle = () => ${read('dist/studio.json')}
         //# sourceMappingURL=data:application/json;base64,${map}`,
     }))

@@ -1,7 +1,7 @@
 /** Writes the SQL of Holdfast's tables, and its rules for errors, for the Python package. */
 import { existsSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { migrations } from '../packages/holdfast/src/admin/tables/index.ts'
+import { migrations } from '../packages/holdfast/src/migrations/index.ts'
 import { OUTAGES_BEFORE_HANDLER } from '../packages/holdfast/src/participant/outage.ts'
 import {
   LOSSES_MAX,

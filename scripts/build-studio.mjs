@@ -10,8 +10,8 @@ const licenseOf = (name) =>
 const { outputFiles } = await build({
   absWorkingDir: root,
   entryPoints: [
-    { in: 'packages/holdfast/src/admin/studio/app/main.tsx', out: 'app' },
-    { in: 'packages/holdfast/src/admin/studio/app/styles/index.css', out: 'app' },
+    { in: 'packages/holdfast/src/studio/app/main.tsx', out: 'app' },
+    { in: 'packages/holdfast/src/studio/app/styles/index.css', out: 'app' },
   ],
   outdir: 'unwritten',
   write: false,

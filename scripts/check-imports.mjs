@@ -12,8 +12,10 @@ const LAYERS = {
     ['concurrency', 'messaging', 'id'],
     ['participant', 'two-phase', 'replication'],
     ['work'],
-    ['admin'],
+    ['admin', 'migrations'],
+    ['studio'],
     ['api'],
+    ['shards'],
     ['integrations'],
     ['cli'],
     ['index.ts', 'internal.ts'],
@@ -32,7 +34,7 @@ const LIBRARIES = [
   [/^(pg|postgres|knex|typeorm)$/, 'integrations/libraries/'], // only types
   [/^@nestjs\//, 'integrations/nestjs/'],
   [/^@opentelemetry\/api$/, 'integrations/opentelemetry/'], // only types; check-packages.mjs verifies that
-  [/^(preact|uplot)\b/, 'admin/studio/app/'], // bundled
+  [/^(preact|uplot)\b/, 'studio/app/'], // bundled
   [/^(?!holdfast)/, 'cli/'],
 ]
 
@@ -84,7 +86,7 @@ function layerViolation({ path, specifier, target }) {
   const [adapter] = ADAPTER.exec(to.inner) ?? []
   if (
     adapter !== undefined &&
-    !['cli', 'api'].includes(from.folder) &&
+    !['cli', 'api', 'shards'].includes(from.folder) &&
     !from.inner.startsWith('integrations/libraries/') &&
     !from.inner.startsWith(adapter)
   ) {

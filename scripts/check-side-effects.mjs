@@ -8,7 +8,7 @@ import { filesUnder, PACKAGES } from './tool.mjs'
 const PRODUCTION = 'packages/holdfast/src/'
 
 /** The command lines, the entry point of a child process, and the browser app. */
-const PROGRAMS = /^packages\/\w+\/src\/(cli\/|hunt\/adapters\/node\/main\.ts|admin\/studio\/app\/)/
+const PROGRAMS = /^packages\/\w+\/src\/(cli\/|hunt\/adapters\/node\/main\.ts|studio\/app\/)/
 
 /**
  * Background work must use the timers and back-off of primitives/worker, so that it all starts, retries and

@@ -4,7 +4,7 @@ import { spawnSync } from 'node:child_process'
 import { chmodSync, readFileSync } from 'node:fs'
 import { resolve } from 'node:path'
 import { tempFolder } from '#support/files'
-import { launchChromium } from '../../packages/holdfast/test/admin/studio/chromium.ts'
+import { launchChromium } from '../../packages/holdfast/test/studio/chromium.ts'
 
 using folder = tempFolder('picture')
 chmodSync(folder.path, 0o755)

@@ -4,8 +4,8 @@ import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { expect, it } from 'vitest'
 import { postgres } from '#support/store-engines'
-import { migrations } from '../../packages/holdfast/src/admin/tables/index.ts'
 import { failpointNames } from '../../packages/holdfast/src/core/diagnostics/failpoint-names.ts'
+import { migrations } from '../../packages/holdfast/src/migrations/index.ts'
 import { printMigrations } from '../../packages/holdfast/src/store/migrations/migration-sql.ts'
 
 const root = fileURLToPath(new URL('../..', import.meta.url))

@@ -2,7 +2,7 @@ import { holdfast } from 'holdfast/pg'
 import pg from 'pg'
 import { expect, it } from 'vitest'
 import { freshHoldfast } from '#support/fresh-holdfast'
-import { createCleanup } from '../../packages/holdfast/src/admin/tables/cleanup.ts'
+import { createCleanup } from '../../packages/holdfast/src/admin/cleanup.ts'
 import { internalsOf } from '../../packages/holdfast/src/api/internals.ts'
 
 const SERIES = 'from generate_series(1, 3000) as i'

@@ -1,7 +1,7 @@
 /** Counts the pages that workers and operators touch beside waiting jobs. The tests and `npm run bench -- growth` share it. */
 import { once } from 'node:events'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { readStatus } from '../../packages/holdfast/src/admin/api/queries/status.ts'
+import { readStatus } from '../../packages/holdfast/src/admin/queries/status.ts'
 import { internalsOf } from '../../packages/holdfast/src/api/internals.ts'
 import { Process, times, waitFor } from './growth.ts'
 

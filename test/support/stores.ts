@@ -1,4 +1,4 @@
-import { migrations } from '../../packages/holdfast/src/admin/tables/index.ts'
+import { migrations } from '../../packages/holdfast/src/migrations/index.ts'
 import { migrate } from '../../packages/holdfast/src/store/migrations/migration-runner.ts'
 import type { Contents } from './database/sources.ts'
 import { tempFolder } from './files.ts'

@@ -4,7 +4,7 @@
  */
 import { randomBytes } from 'node:crypto'
 import pg from 'pg'
-import { migrations } from '../../../packages/holdfast/src/admin/tables/index.ts'
+import { migrations } from '../../../packages/holdfast/src/migrations/index.ts'
 import { migrate } from '../../../packages/holdfast/src/store/migrations/migration-runner.ts'
 import { DEFAULT_SCHEMA } from '../../../packages/holdfast/src/store/migrations/private-schema.ts'
 import { postgres } from '../store-engines.ts'

@@ -1,13 +1,13 @@
 /** The functions for operators. They read and change Holdfast's tables, and need no worker. */
 
 import type { IncomingMessage } from 'node:http'
-import { adminOf } from '../admin/api/admin.ts'
-import type { Admin } from '../admin/api/model.ts'
-import { type AdminOptions, AdminSchema } from '../admin/api/options.ts'
-import { type StudioOptions, StudioSchema } from '../admin/studio/options.ts'
-import { type StudioHandler, studioHandler } from '../admin/studio/studio.ts'
+import { adminOf } from '../admin/admin.ts'
+import type { Admin } from '../admin/model.ts'
+import { type AdminOptions, AdminSchema } from '../admin/options.ts'
 import { checkArguments, isList } from '../core/validation/arguments.ts'
 import { resolveOptions } from '../core/validation/option-schemas.ts'
+import { type StudioOptions, StudioSchema } from '../studio/options.ts'
+import { type StudioHandler, studioHandler } from '../studio/studio.ts'
 import type { ResolvedDefinition } from '../work/definition/definition.ts'
 import { checkUpgrade as checkSagas, type UpgradeReport } from '../work/operator/check-upgrade.ts'
 import {

@@ -1,7 +1,6 @@
 /** The front door: one object that connects Holdfast to the application's database library. */
 
 import * as v from 'valibot'
-import { migrations } from '../admin/tables/index.ts'
 import type { ContextCarrier } from '../core/context/carrier.ts'
 import type { Logger } from '../core/diagnostics/log.ts'
 import { checkArguments, isFunction, isObject } from '../core/validation/arguments.ts'
@@ -17,6 +16,7 @@ import {
 } from '../core/validation/option-schemas.ts'
 import type { Broker } from '../messaging/broker/broker.ts'
 import { DEFAULT_OUTBOX, Outbox } from '../messaging/outbox/outbox.ts'
+import { migrations } from '../migrations/index.ts'
 import { createStore } from '../store/create-store.ts'
 import type { Engine } from '../store/engine/engine.ts'
 import { migrate } from '../store/migrations/migration-runner.ts'

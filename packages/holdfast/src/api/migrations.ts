@@ -1,6 +1,6 @@
 import * as v from 'valibot'
-import { migrations } from '../admin/tables/index.ts'
 import { flag, resolveOptions } from '../core/validation/option-schemas.ts'
+import { migrations } from '../migrations/index.ts'
 import { printMigrations } from '../store/migrations/migration-sql.ts'
 import { type AnyHoldfast, internalsOf } from './internals.ts'
 

@@ -31,7 +31,7 @@ import { workerCommand } from './commands/worker.ts'
  *    further code. A new group of subcommands also needs a line in `GROUP_SUMMARIES`.
  * 3. In `run`, read options with `textValue`, `hasFlag` or `wholeNumber`. If the command needs the database,
  *    add `STORE_OPTIONS` to its options and call `withAdmin`. Its reads and actions belong in
- *    `src/admin/api/`, so that applications and the studio have them too.
+ *    `src/admin/`, so that applications and the studio have them too.
  * 4. Return `{ exitCode, text, data }` instead of printing. `run-cli.ts` prints `text`, or `data` with
  *    `--json`. To fail, throw `usageError(...)` or a `CliError`.
  * 5. Add a test to `test/cli/`. The function `holdfast` in `test/cli/run.ts` runs a command in the test's

@@ -2,10 +2,10 @@
 
 import { existsSync } from 'node:fs'
 import { closeAll, INTERNALS, type Internals } from '../api/internals.ts'
-import type { ShardsWorker } from '../api/shards/shards-worker.ts'
-import type { StoreSet } from '../api/shards/store-set.ts'
 import type { Worker } from '../api/worker.ts'
 import { SHARDS } from '../core/validation/private-keys.ts'
+import type { ShardsWorker } from '../shards/shards-worker.ts'
+import type { StoreSet } from '../shards/store-set.ts'
 import type { Store } from '../store/store.ts'
 import { usageError } from './cli-error.ts'
 import { type Invocation, type OptionSpec, textValue } from './command.ts'

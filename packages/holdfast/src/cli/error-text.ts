@@ -1,4 +1,4 @@
-import { type ErrorView, isOwnFrame } from '../admin/api/model/content.ts'
+import { type ErrorView, isOwnFrame } from '../admin/model/content.ts'
 import { indentStoredText } from './terminal-text.ts'
 
 /** Formats a chain of causes with the application's frames, innermost first. */

@@ -1,4 +1,4 @@
-import { migrations } from '../admin/tables/index.ts'
+import { migrations } from '../migrations/index.ts'
 import { buildDdl, namesOf } from '../store/migrations/ddl.ts'
 import { compileSql, sql } from '../store/sql/sql.ts'
 import type { Store } from '../store/store.ts'

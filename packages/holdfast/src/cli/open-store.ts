@@ -1,7 +1,7 @@
 import { existsSync, readFileSync, statSync } from 'node:fs'
 import { resolve } from 'node:path'
 import { parseEnv } from 'node:util'
-import { readDatabase } from '../admin/api/queries/database.ts'
+import { readDatabase } from '../admin/queries/database.ts'
 import { isHoldfastError } from '../core/errors/errors.ts'
 import { createStore } from '../store/create-store.ts'
 import { DEFAULT_SCHEMA } from '../store/migrations/private-schema.ts'

@@ -1,7 +1,7 @@
 /** Connects commands to the reads and actions that applications and the studio use too. */
-import { adminOf } from '../admin/api/admin.ts'
-import type { ActionReport, ActionRequest } from '../admin/api/model/actions.ts'
-import type { Admin } from '../admin/api/model.ts'
+import { adminOf } from '../admin/admin.ts'
+import type { ActionReport, ActionRequest } from '../admin/model/actions.ts'
+import type { Admin } from '../admin/model.ts'
 import { plural } from '../core/text/plural.ts'
 import type { Store } from '../store/store.ts'
 import { actorOf } from './actor.ts'

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest'
-import type { Status } from '../../src/admin/api/queries/status.ts'
-import { isSimilar, judgeTopics } from '../../src/admin/api/queries/unattended.ts'
+import type { Status } from '../../src/admin/queries/status.ts'
+import { isSimilar, judgeTopics } from '../../src/admin/queries/unattended.ts'
 import { exceededLimits } from '../../src/cli/commands/status.ts'
 import { ratesBetween } from '../../src/cli/status/measure-rates.ts'
 import { printStatus } from '../../src/cli/status/print-status.ts'

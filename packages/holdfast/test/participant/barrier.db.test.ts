@@ -3,7 +3,7 @@
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest'
 import type { StoreAt } from '#support/store-at'
 import { inThisRun } from '#support/stores'
-import { createCleanup } from '../../src/admin/tables/cleanup.ts'
+import { createCleanup } from '../../src/admin/cleanup.ts'
 import { failpoints } from '../../src/api/testing/index.ts'
 import { HoldfastError } from '../../src/core/errors/errors.ts'
 import { checkStepCall } from '../../src/participant/call-options.ts'

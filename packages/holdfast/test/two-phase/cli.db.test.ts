@@ -1,8 +1,8 @@
 /** Tests `holdfast two-phase`, `status` and `doctor` on unfinished two-phase transactions. */
 
 import { afterEach, expect, it } from 'vitest'
-import { migrations } from '../../src/admin/tables/index.ts'
 import { failpoints } from '../../src/api/testing/index.ts'
+import { migrations } from '../../src/migrations/index.ts'
 import { migrate } from '../../src/store/migrations/migration-runner.ts'
 import { holdfast } from '../cli/run.ts'
 import { move, moved, openWorld } from './world.ts'

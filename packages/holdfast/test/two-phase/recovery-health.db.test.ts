@@ -4,7 +4,7 @@ import { freshPool } from '#support/postgres'
 import { postgres } from '#support/store-engines'
 import { freshStore } from '#support/stores'
 import { until } from '#support/wait'
-import { migrations } from '../../src/admin/tables/index.ts'
+import { migrations } from '../../src/migrations/index.ts'
 import { migrate } from '../../src/store/migrations/migration-runner.ts'
 
 it('reports a participant that recovery cannot reach', async () => {

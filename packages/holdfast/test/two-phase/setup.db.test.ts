@@ -11,7 +11,7 @@ import { freshPool } from '#support/postgres'
 import { startPostgres } from '#support/postgres-server'
 import { openSqlite } from '#support/sqlite'
 import { postgres, sqlite } from '#support/store-engines'
-import { migrations } from '../../src/admin/tables/index.ts'
+import { migrations } from '../../src/migrations/index.ts'
 import { migrate } from '../../src/store/migrations/migration-runner.ts'
 
 it('max_prepared_transactions = 0 is refused by check, and by the first transaction', async () => {

@@ -19,6 +19,11 @@
  * A lock of the coordinator's session keeps two moves apart. The switch and Citus's moves use the same session, so a
  * move that has lost its lock cannot switch, and a new one waits for the shard that a killed one was moving.
  */
+
+import { silentLog } from '../../core/diagnostics/log.ts'
+import { isHoldfastError } from '../../core/errors/errors.ts'
+import { plural } from '../../core/text/plural.ts'
+import { systemClock } from '../../core/time/clock.ts'
 import {
   type Address,
   type CitusShard,
@@ -29,12 +34,8 @@ import {
   printAddress,
   switchSql,
   urlOf,
-} from '../../api/shards/citus-catalog.ts'
-import { FOLLOW_INTERVAL_MS } from '../../api/shards/store-set.ts'
-import { silentLog } from '../../core/diagnostics/log.ts'
-import { isHoldfastError } from '../../core/errors/errors.ts'
-import { plural } from '../../core/text/plural.ts'
-import { systemClock } from '../../core/time/clock.ts'
+} from '../../shards/citus-catalog.ts'
+import { FOLLOW_INTERVAL_MS } from '../../shards/store-set.ts'
 import { dropSealed, isCopyComplete, readSeal, seal, unseal } from '../../store/migrations/seal.ts'
 import { literal, sql } from '../../store/sql/sql.ts'
 import type { Store } from '../../store/store.ts'

@@ -1,4 +1,4 @@
-import type { CitusStore, CitusWorker, Cluster } from '../../api/shards/citus-catalog.ts'
+import type { CitusStore, CitusWorker, Cluster } from '../../shards/citus-catalog.ts'
 
 /**
  * Returns the new worker of each store that should move. Stores leave the workers that take no shards, and are then

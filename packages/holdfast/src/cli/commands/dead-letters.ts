@@ -1,11 +1,11 @@
-import { DEAD_LETTERS, parseQuery } from '../../admin/api/input.ts'
+import { DEAD_LETTERS, parseQuery } from '../../admin/input.ts'
 import type {
   DeadLetterDetails,
   DeadLetterSummary,
   DeadLetterViewFilter,
-} from '../../admin/api/model/dead-letters.ts'
-import { exactReader } from '../../admin/api/paging/reader.ts'
-import { listDeadLetters, showDeadLetter } from '../../admin/api/queries/dead-letters.ts'
+} from '../../admin/model/dead-letters.ts'
+import { exactReader } from '../../admin/paging/reader.ts'
+import { listDeadLetters, showDeadLetter } from '../../admin/queries/dead-letters.ts'
 import { plural } from '../../core/text/plural.ts'
 import { printAge } from '../../core/text/print-age.ts'
 import { countOvertaken } from '../../messaging/dead-letters/dead-letters.ts'

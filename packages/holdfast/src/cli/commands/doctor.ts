@@ -1,4 +1,4 @@
-import { readUnattended } from '../../admin/api/queries/unattended.ts'
+import { readUnattended } from '../../admin/queries/unattended.ts'
 import { isHoldfastError } from '../../core/errors/errors.ts'
 import { parseAge } from '../age.ts'
 import { type Command, EXIT, hasFlag, type Invocation, textValue } from '../command.ts'

@@ -1,4 +1,4 @@
-import type { Admin, FoundItems, RetainedEvent } from '../../admin/api/model.ts'
+import type { Admin, FoundItems, RetainedEvent } from '../../admin/model.ts'
 import { describePhase } from '../../participant/step.ts'
 import { type Command, EXIT, type Report } from '../command.ts'
 import { forEachGivenStore, SEVERAL_STORES_OPTIONS } from '../every-store.ts'

@@ -1,5 +1,5 @@
-import { adminOf } from '../../admin/api/admin.ts'
-import { toLockView } from '../../admin/api/queries/locks.ts'
+import { adminOf } from '../../admin/admin.ts'
+import { toLockView } from '../../admin/queries/locks.ts'
 import type { LockEntryInfo, LockInfo } from '../../concurrency/lock/engine.ts'
 import { printAge } from '../../core/text/print-age.ts'
 import { CliError, usageError } from '../cli-error.ts'

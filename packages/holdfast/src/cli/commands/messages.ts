@@ -1,4 +1,4 @@
-import type { MessageState, WaitingMessage } from '../../admin/api/model/messages.ts'
+import type { MessageState, WaitingMessage } from '../../admin/model/messages.ts'
 import { printAge } from '../../core/text/print-age.ts'
 import { usageError } from '../cli-error.ts'
 import { type Command, EXIT, hasFlag, type Invocation, type OptionSpec, textValue } from '../command.ts'

@@ -1,5 +1,5 @@
-import { migrations } from '../../admin/tables/index.ts'
 import { printAge } from '../../core/text/print-age.ts'
+import { migrations } from '../../migrations/index.ts'
 import { type MigrationProgress, migrate, pendingSteps } from '../../store/migrations/migration-runner.ts'
 import { printMigrations } from '../../store/migrations/migration-sql.ts'
 import { usageError } from '../cli-error.ts'

@@ -1,4 +1,4 @@
-import { audited } from '../../admin/api/actions/audit.ts'
+import { audited } from '../../admin/actions/audit.ts'
 import { readRoute, resetRoute } from '../../messaging/queue/route.ts'
 import { actorOf } from '../actor.ts'
 import { type Command, EXIT, hasFlag } from '../command.ts'

@@ -1,4 +1,4 @@
-import { readStatus, type Status } from '../../admin/api/queries/status.ts'
+import { readStatus, type Status } from '../../admin/queries/status.ts'
 import { printAge } from '../../core/text/print-age.ts'
 import { readSeal } from '../../store/migrations/seal.ts'
 import { parseAge } from '../age.ts'

@@ -1,6 +1,6 @@
-import { removeStore } from '../../api/shards/remove-store.ts'
-import type { StoreSet } from '../../api/shards/store-set.ts'
 import { plural } from '../../core/text/plural.ts'
+import { removeStore } from '../../shards/remove-store.ts'
+import type { StoreSet } from '../../shards/store-set.ts'
 import { isCopyComplete, readSeal, seal, unseal } from '../../store/migrations/seal.ts'
 import { requireSchema } from '../../store/transaction/schema-check.ts'
 import { moveCommand } from '../citus/move-command.ts'

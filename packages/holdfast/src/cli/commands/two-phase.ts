@@ -1,11 +1,11 @@
-import { audited } from '../../admin/api/actions/audit.ts'
+import { audited } from '../../admin/actions/audit.ts'
 import {
   type BranchWithDecision,
   findPreparedBranches,
   listLogs,
   previewRecovery,
   readLog,
-} from '../../admin/api/queries/two-phase.ts'
+} from '../../admin/queries/two-phase.ts'
 import { errorText } from '../../core/errors/error-text.ts'
 import { isHoldfastError } from '../../core/errors/errors.ts'
 import { printAge } from '../../core/text/print-age.ts'

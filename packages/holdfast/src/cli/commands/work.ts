@@ -1,7 +1,7 @@
 /** The commands that retry, pause and resume work, and that show what the workers do. */
 
-import { NOUNS } from '../../admin/api/model/kinds.ts'
-import type { ActionReport, ActionRequest, Admin, ConsumerFilter } from '../../admin/api/model.ts'
+import { NOUNS } from '../../admin/model/kinds.ts'
+import type { ActionReport, ActionRequest, Admin, ConsumerFilter } from '../../admin/model.ts'
 import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
 import { printAge } from '../../core/text/print-age.ts'
 import { usageError } from '../cli-error.ts'

@@ -4,7 +4,7 @@ import {
   type CitusWorker,
   type Cluster,
   printAddress,
-} from '../../api/shards/citus-catalog.ts'
+} from '../../shards/citus-catalog.ts'
 import { planMoves } from '../citus/plan-moves.ts'
 import { type DoctorFinding, note, ok, problem, warning } from './finding.ts'
 

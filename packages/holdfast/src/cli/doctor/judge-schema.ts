@@ -1,4 +1,4 @@
-import { migrations } from '../../admin/tables/index.ts'
+import { migrations } from '../../migrations/index.ts'
 import { pendingSteps } from '../../store/migrations/migration-runner.ts'
 import type { Store } from '../../store/store.ts'
 import { findSchemaVersion, type SchemaVersion } from '../../store/transaction/schema-check.ts'

@@ -1,4 +1,4 @@
-import type { Unattended } from '../../admin/api/queries/unattended.ts'
+import type { Unattended } from '../../admin/queries/unattended.ts'
 import { type DoctorFinding, ok } from './finding.ts'
 
 export function judgeUnattended(work: readonly Unattended[]): DoctorFinding[] {

@@ -1,6 +1,6 @@
-import type { WorkSummary } from '../../admin/api/model.ts'
-import { unlessDropped } from '../../admin/api/queries/unless-dropped.ts'
-import { readInFlight, readUnsettled, type WorkInFlight } from '../../admin/api/queries/work-in-flight.ts'
+import type { WorkSummary } from '../../admin/model.ts'
+import { unlessDropped } from '../../admin/queries/unless-dropped.ts'
+import { readInFlight, readUnsettled, type WorkInFlight } from '../../admin/queries/work-in-flight.ts'
 import type { Store } from '../../store/store.ts'
 import { type DoctorFinding, ok, warning } from './finding.ts'
 

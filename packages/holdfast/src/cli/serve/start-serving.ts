@@ -1,6 +1,6 @@
 /** Builds everything that `holdfast serve` runs from its configuration. */
 
-import { findWork } from '../../admin/api/actions/named-work.ts'
+import { findWork } from '../../admin/actions/named-work.ts'
 import type { HoldfastOptions } from '../../api/holdfast.ts'
 import { createIdGenerator } from '../../api/ids.ts'
 import { type AnyHoldfast, INTERNALS, stopWorkers, WORK, type WorkDefinition } from '../../api/internals.ts'

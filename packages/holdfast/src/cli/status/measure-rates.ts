@@ -1,5 +1,5 @@
-import { exactReader } from '../../admin/api/paging/reader.ts'
-import { readOutboxes } from '../../admin/api/queries/delivery.ts'
+import { exactReader } from '../../admin/paging/reader.ts'
+import { readOutboxes } from '../../admin/queries/delivery.ts'
 import { compileSql, type Sql, sql } from '../../store/sql/sql.ts'
 import type { Store } from '../../store/store.ts'
 

@@ -1,6 +1,6 @@
 import stringWidth from 'string-width'
-import { describeLimits, describeTrend, lagsOf } from '../../admin/api/model/kinds.ts'
-import type { Count, KindView, Lag } from '../../admin/api/model.ts'
+import { describeLimits, describeTrend, lagsOf } from '../../admin/model/kinds.ts'
+import type { Count, KindView, Lag } from '../../admin/model.ts'
 import { printAge } from '../../core/text/print-age.ts'
 import { WORK_STATES } from '../../work/rows/states.ts'
 import { alignColumns } from '../text-table.ts'

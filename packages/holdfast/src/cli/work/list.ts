@@ -1,4 +1,4 @@
-import type { ListedWork, WorkGroup } from '../../admin/api/model/work-items.ts'
+import type { ListedWork, WorkGroup } from '../../admin/model/work-items.ts'
 import { plural } from '../../core/text/plural.ts'
 import { printAge } from '../../core/text/print-age.ts'
 import { hasEnded, WORK_STATES } from '../../work/rows/states.ts'

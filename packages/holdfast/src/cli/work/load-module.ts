@@ -1,6 +1,6 @@
 import { WORK } from '../../api/internals.ts'
-import type { StoreSet } from '../../api/shards/store-set.ts'
 import { SHARDS } from '../../core/validation/private-keys.ts'
+import type { StoreSet } from '../../shards/store-set.ts'
 import type { ResolvedDefinition } from '../../work/definition/definition.ts'
 import { usageError } from '../cli-error.ts'
 import { importModule } from '../loader/import-module.ts'

@@ -1,10 +1,10 @@
 /** The parts that `holdfast jobs` and `holdfast sagas` share. */
 
-import type { ActionRequest } from '../../admin/api/model/actions.ts'
-import type { WorkSelection } from '../../admin/api/model/work-items.ts'
-import { type BoundedReader, exactReader } from '../../admin/api/paging/reader.ts'
-import { readWorkDetails } from '../../admin/api/queries/work-details.ts'
-import { countWork, listWork, listWorkById, searchAllWork } from '../../admin/api/queries/work-list.ts'
+import type { ActionRequest } from '../../admin/model/actions.ts'
+import type { WorkSelection } from '../../admin/model/work-items.ts'
+import { type BoundedReader, exactReader } from '../../admin/paging/reader.ts'
+import { readWorkDetails } from '../../admin/queries/work-details.ts'
+import { countWork, listWork, listWorkById, searchAllWork } from '../../admin/queries/work-list.ts'
 import { HoldfastError } from '../../core/errors/errors.ts'
 import { printable } from '../../core/text/printable.ts'
 import { actorOf } from '../actor.ts'

@@ -1,4 +1,4 @@
-import type { AttemptView, TimelineEntry, WorkDetailsView } from '../../admin/api/model/work-items.ts'
+import type { AttemptView, TimelineEntry, WorkDetailsView } from '../../admin/model/work-items.ts'
 import { plural } from '../../core/text/plural.ts'
 import { printAge } from '../../core/text/print-age.ts'
 import { alignColumns } from '../text-table.ts'

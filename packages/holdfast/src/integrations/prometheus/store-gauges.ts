@@ -1,5 +1,5 @@
 import * as v from 'valibot'
-import { readerIn } from '../../admin/api/paging/reader.ts'
+import { readerIn } from '../../admin/paging/reader.ts'
 import { asOwnWork } from '../../core/diagnostics/channels.ts'
 import type { Logger } from '../../core/diagnostics/log.ts'
 import { orAbort } from '../../core/time/abort.ts'

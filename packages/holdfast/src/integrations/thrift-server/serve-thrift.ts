@@ -1,4 +1,4 @@
-import { findWork } from '../../admin/api/actions/named-work.ts'
+import { findWork } from '../../admin/actions/named-work.ts'
 import { definitionsIn } from '../../api/admin.ts'
 import { createIdGenerator } from '../../api/ids.ts'
 import { type AnyHoldfast, internalsOf } from '../../api/internals.ts'

@@ -1,4 +1,4 @@
-import { type FoundWork, findWork, sendSignal } from '../../admin/api/actions/named-work.ts'
+import { type FoundWork, findWork, sendSignal } from '../../admin/actions/named-work.ts'
 import { decodeTrace, foreignTrace } from '../../core/context/trace.ts'
 import { errorText } from '../../core/errors/error-text.ts'
 import { isHoldfastError } from '../../core/errors/errors.ts'

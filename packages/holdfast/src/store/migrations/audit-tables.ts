@@ -1,11 +1,11 @@
 import type { Ddl } from './ddl.ts'
 
 /**
- * The audit log, with one row per operator action (see src/admin/api/actions/audit.ts).
+ * The audit log, with one row per operator action (see src/admin/actions/audit.ts).
  *
- * `history` has the figures of one minute for one kind of work (src/admin/api/history.ts). `longest_wait` is
+ * `history` has the figures of one minute for one kind of work (src/admin/history.ts). `longest_wait` is
  * the lag in milliseconds. `counted_by` is set by the process that counts the `backlog` of that minute
- * (src/admin/api/backlog.ts).
+ * (src/admin/backlog.ts).
  */
 export const auditTables: Ddl = ({ table, index }, { bigint }) => [
   `create table ${table('audit')} (

@@ -6,7 +6,7 @@
  *    and a branch in `api/open-url.ts`. Add its name to `DialectName`.
  * 2. Define the tables. Add the database to `store/migrations/ddl.ts`. In `migration-sql.ts`,
  *    extend `versionSql`; `migrate` assumes transactional DDL. Then
- *    review the `tables.ts` of each capability (`admin/tables/index.ts` lists them). Several have SQL for each
+ *    review the `tables.ts` of each capability (`migrations/index.ts` lists them). Several have SQL for each
  *    database.
  * 3. Extend the code that inspects SQL text: `store/sql/strip-quoted.ts` (quotes and comments) and
  *    `store/sql/forbidden-statements.ts`.

@@ -14,7 +14,7 @@ import { HAS_CITUS, placementProblemSql, tablesOf } from './citus-placement.ts'
 import { CAN_LIMIT_REPLIES, SESSION_IDLE_LIMIT } from './idle-limit.ts'
 import { execute, query, runSteps, type Steps } from './steps.ts'
 
-/** The version that this code needs. `admin/tables` has its migrations. */
+/** The version that this code needs. src/migrations/index.ts lists its migrations. */
 export const SCHEMA_VERSION = 1
 
 export interface SchemaVersion {

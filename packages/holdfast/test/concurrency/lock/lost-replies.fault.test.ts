@@ -18,9 +18,9 @@ import { describeWith, etcdServer, redisServer, type Server, zookeeperServer } f
 import { postgres } from '#support/store-engines'
 import { type TcpProxy, tcpProxy } from '#support/tcp-proxy'
 import { until } from '#support/wait'
-import { migrations } from '../../../src/admin/tables/index.ts'
 import type { LockEngine } from '../../../src/concurrency/lock/engine.ts'
 import type { Locks } from '../../../src/concurrency/lock/locks.ts'
+import { migrations } from '../../../src/migrations/index.ts'
 import { migrate } from '../../../src/store/migrations/migration-runner.ts'
 
 interface Backend {

@@ -18,7 +18,7 @@ import { exceptionOf } from '../../../src/integrations/thrift-server/exceptions.
 import { serveThrift } from '../../../src/integrations/thrift-server/serve-thrift.ts'
 import { readWork } from '../../../src/primitives/thrift/idl.ts'
 import { background } from '../../../src/primitives/worker/background.ts'
-import { listen, readUrl, send } from '../../admin/studio/http.ts'
+import { listen, readUrl, send } from '../../studio/http.ts'
 import { clientOf, TOKEN } from '../thrift-server/served.ts'
 import { type Connected, connect, freshPlace, setups } from './setups.ts'
 

@@ -3,9 +3,9 @@ import { casesOf } from '#support/random/cases'
 import { fc } from '#support/random/fast-check'
 import { freshStore } from '#support/stores'
 import { until } from '#support/wait'
-import { migrations } from '../../../src/admin/tables/index.ts'
 import { silentLog } from '../../../src/core/diagnostics/log.ts'
 import { deferred } from '../../../src/core/time/deferred.ts'
+import { migrations } from '../../../src/migrations/index.ts'
 import {
   acquireLock,
   authenticate,

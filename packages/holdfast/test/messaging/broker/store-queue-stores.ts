@@ -3,7 +3,7 @@
 import { holdfast } from 'holdfast'
 import pg from 'pg'
 import { storeOf, storeOnPool } from '#support/store-at'
-import { migrations } from '../../../src/admin/tables/index.ts'
+import { migrations } from '../../../src/migrations/index.ts'
 import { migrate } from '../../../src/store/migrations/migration-runner.ts'
 import type { Store } from '../../../src/store/store.ts'
 

@@ -1,6 +1,6 @@
 /** Reads and changes the dead letters of a store as an operator does. */
 
-import type { DeadLetterViewFilter } from '../../../src/admin/api/model/dead-letters.ts'
+import type { DeadLetterViewFilter } from '../../../src/admin/model/dead-letters.ts'
 import type { Store } from '../../../src/store/store.ts'
 import { adminOf } from '../../admin/on-store.ts'
 

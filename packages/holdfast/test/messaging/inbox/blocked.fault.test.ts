@@ -10,7 +10,7 @@ import { startConsumer, storeQueue, type TestConsumerOptions } from '#support/me
 import { describeWith, natsServer, rabbitmqServer } from '#support/servers'
 import { freshStore } from '#support/stores'
 import { until } from '#support/wait'
-import { readStatus } from '../../../src/admin/api/queries/status.ts'
+import { readStatus } from '../../../src/admin/queries/status.ts'
 import { memoryBroker, seededRandom, testMessage } from '../../../src/api/testing/index.ts'
 import { silentLog } from '../../../src/core/diagnostics/log.ts'
 import { HoldfastError } from '../../../src/core/errors/errors.ts'

@@ -1,7 +1,7 @@
 import { afterAll, beforeAll, expect, it } from 'vitest'
 import { type FreshPool, freshPool } from '#support/postgres'
 import { postgres } from '#support/store-engines'
-import { migrations } from '../../../src/admin/tables/index.ts'
+import { migrations } from '../../../src/migrations/index.ts'
 import { acquireAll, acquireLease } from '../../../src/primitives/lease/acquire.ts'
 import { uniqueOwner } from '../../../src/primitives/lease/owner.ts'
 import { raiseEpoch } from '../../../src/primitives/lease/raise-epoch.ts'

@@ -12,9 +12,9 @@ import {
   keepLeases,
   type LeaseKeeper,
 } from '../../../../../test/contracts/base/keepers.ts'
-import { migrations } from '../../../src/admin/tables/index.ts'
 import { silentLog } from '../../../src/core/diagnostics/log.ts'
 import { HoldfastError } from '../../../src/core/errors/errors.ts'
+import { migrations } from '../../../src/migrations/index.ts'
 import { writeIdempotencyRecord } from '../../../src/primitives/idempotency/record.ts'
 import type { HeldLease } from '../../../src/primitives/lease/held-lease.ts'
 import { listLeases } from '../../../src/primitives/lease/list.ts'

@@ -6,7 +6,7 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { StoreAt } from '#support/store-at'
 import { freshStore } from '#support/stores'
-import { createCleanup } from '../../../src/admin/tables/cleanup.ts'
+import { createCleanup } from '../../../src/admin/cleanup.ts'
 import { seededRandom } from '../../../src/api/testing/index.ts'
 import { consoleLog } from '../../../src/core/diagnostics/log.ts'
 import { exchange } from '../../../src/replication/replica/exchange.ts'

@@ -7,7 +7,7 @@ import { expect, it, onTestFinished } from 'vitest'
 import { startPostgres } from '#support/postgres-server'
 import { postgres } from '#support/store-engines'
 import { until } from '#support/wait'
-import { migrations } from '../../../src/admin/tables/index.ts'
+import { migrations } from '../../../src/migrations/index.ts'
 import { migrate } from '../../../src/store/migrations/migration-runner.ts'
 import {
   concurrentIndex,

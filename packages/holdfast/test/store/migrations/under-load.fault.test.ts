@@ -8,7 +8,7 @@ import * as v from 'valibot'
 import { expect, it } from 'vitest'
 import { freshPool } from '#support/postgres'
 import { postgres } from '#support/store-engines'
-import { migrations } from '../../../src/admin/tables/index.ts'
+import { migrations } from '../../../src/migrations/index.ts'
 import { type MigrationProgress, migrate } from '../../../src/store/migrations/migration-runner.ts'
 import {
   concurrentIndex,

@@ -1,7 +1,7 @@
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest'
 import { type FreshPool, freshPool } from '#support/postgres'
 import { postgres } from '#support/store-engines'
-import { migrations } from '../../../src/admin/tables/index.ts'
+import { migrations } from '../../../src/migrations/index.ts'
 import { migrate } from '../../../src/store/migrations/migration-runner.ts'
 import type { Isolation } from '../../../src/store/sql/dialect.ts'
 import { sql } from '../../../src/store/sql/sql.ts'

@@ -1,6 +1,6 @@
 /** The operator's functions of the saga engine, without the audit log and the batches of `createAdmin`. */
 
-import type { WorkSelection } from '../../../src/admin/api/model.ts'
+import type { WorkSelection } from '../../../src/admin/model.ts'
 import { sql } from '../../../src/store/sql/sql.ts'
 import type { Store } from '../../../src/store/store.ts'
 import { actOnItem, type OperatorRequest } from '../../../src/work/operator/operator-actions.ts'

@@ -1,0 +1,314 @@
+/** Erases work items, and the copies of their data: in children, parents, barriers, messages and the audit log. */
+
+import { COMPENSATED_MARK } from '../../participant/result-encoding.ts'
+import { ERASED_RESULT } from '../../primitives/idempotency/record-key.ts'
+import { type Sql, sql } from '../../store/sql/sql.ts'
+import type { Transaction } from '../../store/store.ts'
+import { currentState } from '../../work/rows/current-state.ts'
+import { REFUSED_START_PREFIX } from '../../work/rows/refused-start.ts'
+import { ERASED_REASON, parseIdentity } from '../../work/rows/rows.ts'
+import { endOfChild } from '../../work/rows/signals.ts'
+import { hasAncestor } from '../../work/runner/retention.ts'
+import { MESSAGE_HEADERS } from '../../work/saga/message-step.ts'
+import type { EraseFilter } from '../model/actions.ts'
+import type { ItemResult } from '../model.ts'
+import { eraseMessages, findMessages, refusalsOf, type StoredMessage } from './erase-messages.ts'
+import type { Item, Selected } from './items.ts'
+
+interface Found extends Record<'parent_id' | 'obstacle', string | null> {
+  readonly id: string
+  readonly incarnation: unknown
+  readonly parent_incarnation: unknown
+}
+
+const ITEM_PREFIX = 'work '
+/** Replaces the incarnation if the item itself is not in this database. */
+const ABSENT = 'absent'
+const IDS_PER_SEARCH = 200
+
+export async function selectWork(tx: Transaction, { workId, workKey }: EraseFilter): Promise<Selected> {
+  // A request can become an item at any time, so read the requests first.
+  const refused = workId === undefined ? [] : await refuseRequested(tx, workId)
+  const warnings = workKey === undefined ? [] : await describeKeyless(tx)
+  const family = await findFamily(tx, workId, workKey)
+  const items: Item[] = []
+  const absent = workId === undefined || family.has(workId) ? [] : [workId]
+  const messages = await messagesOf(tx, [...family.keys(), ...absent])
+  const waiting = withUnfinished(messages)
+  for (const { id, incarnation, parent_id, ...item } of family.values()) {
+    const obstacle = item.obstacle ?? (waiting.has(id) ? 'has an unfinished message' : null)
+    if (obstacle === null) items.push([ITEM_PREFIX + id, String(incarnation)])
+    else refused.push({ id: ITEM_PREFIX + id, outcome: 'skipped', reason: obstacle })
+    if (obstacle === null && parent_id !== null && !family.has(parent_id))
+      warnings.push(`${parent_id}: keeps its own data, but cannot be retried without its child ${id}`)
+  }
+  if (
+    absent.some((id) => !waiting.has(id)) &&
+    messages.length + (await barriersOf(tx, absent)).length + (await auditsOf(tx, absent)).length > 0
+  ) {
+    items.push([ITEM_PREFIX + workId, ABSENT])
+    warnings.push(
+      `${workId}: is not in this database; if it has not ended, its steps here cannot be compensated`,
+    )
+  }
+  warnings.push(...(await describeUnreached(tx, workKey, [...family.values()])))
+  return { items, note: null, refused: [...refused, ...refusalsOf(messages)], warnings }
+}
+
+/** A start from SQL or Python is unfinished work, although its item has no row yet. */
+async function refuseRequested(tx: Transaction, id: string): Promise<ItemResult[]> {
+  const requests = await tx.query(
+    sql`select 1 from ${tx.store.table('work_request')} where coalesce(id, request_id) = ${id} limit 1`,
+  )
+  return requests.map(() => ({
+    id: ITEM_PREFIX + id,
+    outcome: 'skipped',
+    reason: 'waits for a worker to start it',
+  }))
+}
+
+/** Names the inputs that no key finds. A definition computes the key, and only from input that it has accepted. */
+async function describeKeyless(tx: Transaction): Promise<string[]> {
+  const { table } = tx.store
+  const requested = await tx.query<{ name: string }>(
+    sql`select distinct name from ${table('work_request')} order by name`,
+  )
+  const refused = await tx.query<{ name: string }>(sql`
+    select distinct name
+    from ${table('work')}
+    where input like ${`${REFUSED_START_PREFIX}%`}
+    order by name`)
+  return [
+    ...requested.map(
+      ({ name }) => `${name}: requested starts have no key yet; erase again after a worker has run them`,
+    ),
+    ...refused.map(
+      ({ name }) =>
+        `${name}: refused starts have no key; find them among the failed work, and pass each id as --work-id`,
+    ),
+  ]
+}
+
+/** Returns the items that must keep their data. The handler of a compensation needs the result of its step. */
+function withUnfinished(messages: readonly StoredMessage[]): Set<string | undefined> {
+  return new Set(messages.filter(({ obstacle }) => obstacle !== undefined).map(({ workId }) => workId))
+}
+
+/** Names the copies that this erasure cannot find. Only an item's own row has its key, and the copies have its id. */
+async function describeUnreached(
+  tx: Transaction,
+  key: string | undefined,
+  work: readonly Found[],
+): Promise<string[]> {
+  const { table, dialect } = tx.store
+  // The journal does not record on which database a transaction step has run, nor what a plain step has called.
+  // `callStep` and the transactions of `holdfast serve` reach participants from plain steps.
+  // A job whose first attempt has succeeded has no call in the journal.
+  const isFound = dialect.isOneOf(
+    sql`id`,
+    'text',
+    work.map(({ id }) => id),
+  )
+  const callers = await tx.query<{ id: string }>(sql`
+    select id
+    from ${table('work')} as s
+    where ${isFound}
+      and (
+        (s.kind = 'job' and s.phase = 'completed')
+        or exists (
+          select 1
+          from ${table('work_call')} as c
+          where c.incarnation = s.incarnation
+            and c.kind in ('step', 'http', 'thrift', 'tcc', 'message', 'transaction', 'two-phase')
+        )
+      )
+    order by id`)
+  const lines = callers.map(
+    ({ id }) => `${id}: if its steps ran in other databases, run "holdfast erase --work-id ${id}" in each`,
+  )
+  if (key === undefined) return lines
+  const found =
+    work.length === 0
+      ? `no work in this database has the key "${key}"`
+      : `the key "${key}" finds only the work that this database still has`
+  return [
+    ...lines,
+    `${found}; for the step results and messages of work that has expired or is in another database, pass its id as --work-id`,
+  ]
+}
+
+/** Finds the matching items and their descendants, which got their data. */
+async function findFamily(
+  tx: Transaction,
+  id: string | undefined,
+  key: string | undefined,
+): Promise<Map<string, Found>> {
+  const family = new Map<string, Found>()
+  let found = [
+    ...(id === undefined ? [] : await readWork(tx, sql`${id} in (id, parent_id)`)),
+    ...(key === undefined ? [] : await readWork(tx, sql`${key} in (work_key, dedup_key)`)),
+  ]
+  while (found.length > 0) {
+    for (const item of found) family.set(item.id, item)
+    const ids = found.map((item) => item.id)
+    found = (await readWork(tx, among(tx, 'parent_id', ids))).filter((item) => !family.has(item.id))
+  }
+  return family
+}
+
+/** Returns the ids of the items that it has erased. */
+export async function eraseWork(tx: Transaction, items: readonly Item[]): Promise<string[]> {
+  if (items.length === 0) return []
+  const { table, dialect } = tx.store
+  const seen = new Map(items.map(([id, incarnation]) => [id.slice(ITEM_PREFIX.length), incarnation]))
+  const withAncestors = (ids: readonly string[]): Sql => sql`id in (
+    with recursive above as (
+      select id, parent_id
+      from ${table('work')}
+      where ${among(tx, 'id', ids)}
+      union
+      select p.id, p.parent_id
+      from above
+      join ${table('work')} as p on p.id = above.parent_id
+    )
+    select id
+    from above
+  )`
+  // A retry of an ancestor would need the data. It locks the ancestor's row too.
+  await tx.query(sql`
+    select 1
+    from ${table('work')}
+    where ${withAncestors([...seen.keys()])}
+    order by id
+    ${dialect.forUpdate()}`)
+  const present = await readWork(tx, among(tx, 'id', [...seen.keys()]))
+  const messages = await messagesOf(tx, [...seen.keys()])
+  for (const id of withUnfinished(messages)) seen.delete(id ?? '')
+  const work = present.filter(
+    (item) => item.obstacle === null && String(item.incarnation) === seen.get(item.id),
+  )
+  const ids = [...seen.keys()].filter(
+    (id) => work.some((item) => item.id === id) || !present.some((item) => item.id === id),
+  )
+  if (ids.length === 0) return []
+  const isOwn = dialect.isOneOf(
+    sql`incarnation`,
+    'bigint',
+    work.map((item) => Number(item.incarnation)),
+  )
+  const audits = among(tx, 'id', await auditsOf(tx, ids))
+  const barriers = among(tx, 'id', await barriersOf(tx, ids))
+  const statements = [
+    sql`update ${table('work')} set is_erased = 1 where ${withAncestors(ids)} and ended_at_ms is not null`,
+    sql`
+      update ${table('work')}
+      set input = null,
+        output = null,
+        context = null,
+        trace = null,
+        reason = ${ERASED_REASON},
+        cause = null
+      where ${among(tx, 'id', ids)}
+        and ${isOwn}`,
+    sql`
+      update ${table('work_call')}
+      set result = null,
+        error = null,
+        failure = null,
+        failed_attempts = null
+      where ${isOwn}`,
+    sql`update ${table('work_signal')} set payload = null, refusal = null where ${isOwn}`,
+    ...work.flatMap(({ id, incarnation, parent_incarnation: parent }) =>
+      parent === null
+        ? []
+        : [
+            sql`
+              update ${table('work_signal')}
+              set payload = null
+              where incarnation = ${Number(parent)}
+                and name = ${endOfChild(Number(incarnation))}`,
+            sql`
+              update ${table('work_call')}
+              set result = null, error = null, failure = null
+              where incarnation = ${Number(parent)}
+                and kind = 'child'
+                and substr(${id}, length(${id}) - length(step)) = '/' || step`,
+          ],
+    ),
+    sql`
+      update ${table('idempotency_record')}
+      set result = ${ERASED_RESULT}
+      where ${HAS_STEP_RESULT}
+        and ${barriers}`,
+    sql`update ${table('audit')} set sent = null, selection = null where ${audits}`,
+  ]
+  for (const statement of statements) await tx.execute(statement)
+  await eraseMessages(
+    tx,
+    messages.filter(({ workId }) => ids.includes(workId ?? '')),
+  )
+  return ids.map((id) => ITEM_PREFIX + id)
+}
+
+function readWork(tx: Transaction, where: Sql): Promise<Found[]> {
+  return tx.query<Found>(sql`
+    select
+      id, incarnation, parent_id, parent_incarnation,
+      case
+        when ended_at_ms is null then 'is ' || ${currentState(tx.store)}
+        when ${hasAncestor(tx.store, sql`s`, sql`ended_at_ms is null`)} then 'belongs to an unfinished saga'
+      end as obstacle
+    from ${tx.store.table('work')} as s
+    where ${where}`)
+}
+
+/** Finds the commands and replies of all incarnations of these items. */
+async function messagesOf(tx: Transaction, ids: readonly string[]): Promise<StoredMessage[]> {
+  const found: StoredMessage[] = []
+  for (let i = 0; i < ids.length; i += IDS_PER_SEARCH) {
+    const some = ids.slice(i, i + IDS_PER_SEARCH)
+    const texts = some.map((id) => `${JSON.stringify(id).slice(0, -1)}~`)
+    const messages = await findMessages(
+      tx,
+      sql`${contains('headers', [MESSAGE_HEADERS.saga])} and ${contains('headers', texts)}`,
+    )
+    found.push(...messages.filter(({ workId }) => some.includes(workId ?? '')))
+  }
+  return found
+}
+
+const HAS_STEP_RESULT = sql`
+  scope like 'participant/%' and result not in (${COMPENSATED_MARK}, ${ERASED_RESULT})`
+
+async function barriersOf(tx: Transaction, ids: readonly string[]): Promise<string[]> {
+  const rows = await tx.query<{ id: string }>(sql`
+    select distinct id
+    from ${tx.store.table('idempotency_record')}
+    where ${HAS_STEP_RESULT}
+      and ${contains('id', ids)}`)
+  return rows.map(({ id }) => id).filter((caller) => ids.includes(parseIdentity(caller)?.id ?? caller))
+}
+
+/** Finds the entries with a signal or a result that an operator has sent to one of these items. */
+async function auditsOf(tx: Transaction, ids: readonly string[]): Promise<string[]> {
+  const rows = await tx.query<{ id: string; results: string; selection: string | null }>(
+    sql`select id, results, selection from ${tx.store.table('audit')} where sent is not null`,
+  )
+  const quoted = ids.map((id) => JSON.stringify(id))
+  return rows.flatMap(({ id, results, selection }) =>
+    quoted.some((one) => results.includes(`"id":${one}`) || selection?.includes(`[${one},`)) ? id : [],
+  )
+}
+
+function among(tx: Transaction, column: string, values: readonly string[]): Sql {
+  return tx.store.dialect.isOneOf(sql.ident(column), 'text', values)
+}
+
+/** May match further rows, so the caller checks each one. */
+function contains(column: string, texts: readonly string[]): Sql {
+  const patterns = texts.map((text) => `%${text.replace(/[\\%]/g, '_')}%`)
+  return sql`(${sql.join(
+    patterns.map((pattern) => sql`${sql.ident(column)} like ${pattern}`),
+    ' or ',
+  )})`
+}

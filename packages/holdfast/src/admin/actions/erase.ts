@@ -1,0 +1,92 @@
+/**
+ * Erases one person's data. The values that prevent a repetition stay: the ids of work items and of handled events, and
+ * idempotency keys. Unfinished work is refused and named, because it still needs its data.
+ *
+ * No index serves these searches, because each would slow down every write. They read whole tables.
+ */
+import { plural } from '../../core/text/plural.ts'
+import { ERASED_RESULT, ONCE_SCOPES } from '../../primitives/idempotency/record-key.ts'
+import { type Sql, sql } from '../../store/sql/sql.ts'
+import type { Store, Transaction } from '../../store/store.ts'
+import type { EraseFilter } from '../model/actions.ts'
+import type { ItemResult } from '../model.ts'
+import { eraseMessages, findMessages, refusalsOf } from './erase-messages.ts'
+import { eraseWork, selectWork } from './erase-work.ts'
+import { type Item, resultsOf, type Selected, type Targets } from './items.ts'
+
+const LIMITS = { isolation: 'read-committed', timeoutMs: 600_000 } as const
+
+export function erasure(store: Store, filter: EraseFilter): Targets {
+  return {
+    sizes: { change: 50, batch: 50 },
+    select: () => store.transaction((tx) => select(tx, filter), { ...LIMITS, readOnly: true }),
+    change: (items) => store.transaction((tx) => change(tx, filter, items), LIMITS),
+  }
+}
+
+async function select(tx: Transaction, filter: EraseFilter): Promise<Selected> {
+  const { messageKey, onceScope } = filter
+  const work = await selectWork(tx, filter)
+  const messages = messageKey === undefined ? [] : await findMessages(tx, hasKey(filter))
+  const finished = messages.filter(({ obstacle }) => obstacle === undefined).length
+  const [once] =
+    onceScope === undefined
+      ? []
+      : await tx.query(
+          sql`select count(*) as n from ${tx.store.table('idempotency_record')} where ${hasScope(onceScope)}`,
+        )
+  const results = Number(once?.n ?? 0)
+  const items = [...(await selectSchedules(tx, filter)), ...work.items]
+  if (finished > 0) items.push([`${plural(finished, 'message')} with the key ${messageKey}`, 'messages'])
+  if (results > 0) items.push([`${plural(results, 'result')} of once in the scope ${onceScope}`, 'once'])
+  const refused = new Map([...(work.refused ?? []), ...refusalsOf(messages)].map((one) => [one.id, one]))
+  return { ...work, items, refused: [...refused.values()] }
+}
+
+async function change(tx: Transaction, filter: EraseFilter, items: readonly Item[]): Promise<ItemResult[]> {
+  const done = await eraseWork(
+    tx,
+    items.filter(([, seen]) => !['messages', 'once', 'schedule'].includes(seen)),
+  )
+  for (const [id, seen] of items) {
+    if (seen === 'messages' && (await eraseMessages(tx, await findMessages(tx, hasKey(filter)))))
+      done.push(id)
+    if (seen === 'schedule') {
+      const name = id.slice(SCHEDULE_PREFIX.length)
+      if (await tx.execute(sql`delete from ${tx.store.table('work_schedule')} where name = ${name}`))
+        done.push(id)
+    }
+    if (seen !== 'once') continue
+    await tx.execute(sql`
+      update ${tx.store.table('idempotency_record')}
+      set result = ${ERASED_RESULT}
+      where ${hasScope(filter.onceScope as string)}`)
+    done.push(id)
+  }
+  return resultsOf(items, done)
+}
+
+const SCHEDULE_PREFIX = 'schedule '
+
+/** A schedule would copy its input into new jobs, so it is deleted. Its id counts as a key too. */
+async function selectSchedules(tx: Transaction, { workKey }: EraseFilter): Promise<Item[]> {
+  if (workKey === undefined) return []
+  const rows = await tx.query<{ name: string }>(sql`
+    select name
+    from ${tx.store.table('work_schedule')}
+    where is_declared = 0
+      and (work_key = ${workKey} or name = work_name || '/' || ${workKey})
+    order by name`)
+  return rows.map(({ name }) => [SCHEDULE_PREFIX + name, 'schedule'])
+}
+
+function hasKey({ messageKey = '', topic }: EraseFilter): Sql {
+  return sql`message_key = ${messageKey}${topic === undefined ? sql`` : sql` and topic = ${topic}`}`
+}
+
+function hasScope(scope: string): Sql {
+  return sql`
+    scope in (${ONCE_SCOPES.server}, ${ONCE_SCOPES.client})
+    and phase = ${scope}
+    and result <> ${ERASED_RESULT}`
+}

@@ -1,0 +1,278 @@
+/** The actions that rename, remove and take over consumers, and that run, pause and retire schedules. */
+
+import { plural } from '../../core/text/plural.ts'
+import { checkArguments } from '../../core/validation/arguments.ts'
+import { consumerScope } from '../../messaging/consumer-id.ts'
+import {
+  type ConsumerName,
+  readConsumerNames,
+  releaseName,
+  removeConsumer,
+  renameConsumer,
+  rowsOfConsumer,
+} from '../../messaging/inbox/consumer-life-cycle.ts'
+import { fitsWithTopic } from '../../messaging/inbox/consumer-options.ts'
+import { readRejectedConsumers, takeOver } from '../../messaging/inbox/takeover.ts'
+import type { GroupName } from '../../messaging/queue/log.ts'
+import { type Sql, sql } from '../../store/sql/sql.ts'
+import type { Store } from '../../store/store.ts'
+import { liveRunnersFrom } from '../../work/rows/holders.ts'
+import { IS_IN_FLIGHT, NOT_PARKED } from '../../work/rows/tables.ts'
+import { type EndedItem, removeWork } from '../../work/runner/retention.ts'
+import {
+  hasOpenRun,
+  liveRunners,
+  readScheduleRows,
+  type ScheduleRunner,
+} from '../../work/schedules/schedule-rows.ts'
+import type { ConsumerFilter } from '../model.ts'
+import { COUNT_MAX, type Context, exactReader } from '../paging/reader.ts'
+import { readWorkers } from '../queries/workers.ts'
+import type { Item, Targets } from './items.ts'
+import { oneByOne } from './waits.ts'
+
+interface Preview {
+  readonly item: Item
+  /** Why the action cannot be applied, or false. */
+  readonly refusal: string | false
+  readonly warnings: readonly string[]
+}
+
+const STILL_RUNS = 'a process still runs it; deploy code without it first'
+
+export function consumersToRemove({ store }: Context, { name, topic }: ConsumerFilter): Targets {
+  async function select(): Promise<Preview[]> {
+    const workers = (await readWorkers(await exactReader(store))).flatMap(({ group, topic, ...worker }) =>
+      group !== null && topic !== null && [worker.name, ...worker.formerNames].includes(name)
+        ? [{ topic, group, name: worker.name }]
+        : [],
+    )
+    // The consumers of a shared queue have their leases in other databases.
+    const shared = await store.read<ConsumerName>(sql`
+      select topic, group_name as "group", group_name as name
+      from ${store.table('queue_group')} as g
+      where group_name = ${name}
+        and not exists (
+          select 1
+          from ${store.table('consumer')} as c
+          where c.topic = g.topic
+            and c.group_name = g.group_name
+            and c.name <> g.group_name
+        )`)
+    const previews: Preview[] = []
+    for (const consumer of new Map([...shared, ...workers].map((one) => [one.topic, one])).values())
+      if (consumer.topic === (topic ?? consumer.topic))
+        previews.push(await previewRemoval(store, consumer, name))
+    return previews
+  }
+  return previewed(select, (_, consumer) => removeConsumer(store, JSON.parse(consumer)))
+}
+
+async function previewRemoval(store: Store, consumer: ConsumerName, given: string): Promise<Preview> {
+  const { held, queued, parked, dead } = rowsOfConsumer(store, consumer)
+  const count = (rows: Sql) =>
+    sql`(select count(*) from (select 1 from ${rows} limit ${COUNT_MAX + 1}) as counted)`
+  const groups = sql`${store.table('queue_group')} where topic = ${consumer.topic}`
+  const [row] = await store.read<Record<'held' | 'waiting' | 'dead' | 'readers', unknown>>(sql`
+    select
+      ${count(held)} as held,
+      ${count(queued)} + ${count(parked)} as waiting,
+      ${count(dead)} as dead,
+      ${count(groups)} as readers`)
+  const counted = (n: unknown, noun: string) =>
+    plural(Number(n) > COUNT_MAX ? `${COUNT_MAX}+` : Number(n), noun)
+  return {
+    item: itemOf(consumer),
+    // An operator who tidies up after a rename must not delete the work of the new name.
+    refusal:
+      given !== consumer.name
+        ? `it is now named "${consumer.name}", and a former name needs no removal`
+        : Number(row?.held) > 0 && STILL_RUNS,
+    warnings: [
+      `deletes ${counted(row?.waiting, 'waiting event')} and ${counted(row?.dead, 'dead letter')} of "${consumer.topic}"`,
+      `if a broker holds the group "${consumer.group}", delete the group there too`,
+      ...(Number(row?.readers) === 1
+        ? [
+            `this is the last consumer of "${consumer.topic}", ` +
+              'so new events are kept for a future consumer, also beyond retentionMs; ' +
+              `stop publishing them, or set the topic's maxRetentionMs`,
+          ]
+        : []),
+    ],
+  }
+}
+
+export function consumersToRename({ store }: Context, { name, topic }: ConsumerFilter, to: string): Targets {
+  async function select(): Promise<Preview[]> {
+    const all = await readConsumerNames(store, topic === undefined ? undefined : [topic])
+    const named = all.filter((row) => row.name === name)
+    checkArguments('consumers.rename', ...named.map((row) => fitsWithTopic(to, row.topic)))
+    return named.map((consumer) => ({
+      item: itemOf(consumer),
+      refusal:
+        all.some((row) => row.topic === consumer.topic && row.name === to && row.group !== consumer.group) &&
+        `"${to}" has already run as a separate consumer, so events would be repeated; choose another name`,
+      warnings: [`brokers, metrics and dead letters keep the first name, "${consumer.group}"`],
+    }))
+  }
+  return previewed(select, (_, consumer) => renameConsumer(store, JSON.parse(consumer), to))
+}
+
+export function namesToRelease({ store }: Context, { name, topic }: ConsumerFilter): Targets {
+  async function select(): Promise<Preview[]> {
+    const all = await readConsumerNames(store, topic === undefined ? undefined : [topic])
+    return all.flatMap((former, i) => {
+      if (former.name !== name) return []
+      const later = all.slice(i + 1).filter((row) => row.topic === former.topic && row.group === former.group)
+      const current = later.at(-1)?.name
+      const isDeployed = later.some(({ deployedAgoMs }) => deployedAgoMs !== null)
+      return {
+        item: itemOf(former),
+        refusal:
+          current === undefined
+            ? `"${name}" is its current name`
+            : !isDeployed && `no process has run as "${current}" yet; deploy that name first`,
+        warnings: [
+          `code that starts as "${name}" is then a new consumer, and handles all retained events; ` +
+            'do not roll back to the old code',
+        ],
+      }
+    })
+  }
+  return previewed(select, (_, consumer) => releaseName(store, JSON.parse(consumer), name))
+}
+
+export function consumersToTakeOver({ store }: Context, { name, topic }: ConsumerFilter): Targets {
+  async function select(): Promise<Preview[]> {
+    const all = await readConsumerNames(store, topic === undefined ? undefined : [topic])
+    const rejected = await readRejectedConsumers(store)
+    // The error names the group, which is no name any more if an operator has released it.
+    const named = [...rejected, ...all].filter(
+      (row) => [row.name, row.group].includes(name) && row.topic === (topic ?? row.topic),
+    )
+    const marked = named.filter((row) => 'mark' in row)
+    const unique = new Map((marked.length > 0 ? marked : named).map((row) => [consumerScope(row), row]))
+    return [...unique].map(([scope, row]) => ({
+      item: [scope, JSON.stringify(row)],
+      refusal:
+        marked.length === 0 && 'no broker has reported another store; start a worker with the consumer first',
+      warnings: [
+        "the other store's consumer then reads nothing, and this store does not receive the events that it has handled",
+      ],
+    }))
+  }
+  return previewed(select, (_, consumer) => takeOver(store, JSON.parse(consumer)))
+}
+
+export function schedulesToRun({ store }: Context, name: string): Targets {
+  const request = sql`
+    update ${store.table('work_schedule')}
+    set requested_at_ms = coalesce(requested_at_ms, ${store.dialect.nowMs}),
+      next_at_ms = coalesce(requested_at_ms, ${store.dialect.nowMs})
+    where name = ${name}`
+  return oneByOne(
+    async () => (await readScheduleRows(store, [name])).map(() => [name, '']),
+    async () => (await store.execute(request)) === 1,
+  )
+}
+
+/** Pauses in the name of `actor`, or resumes if it is null. */
+export function schedulesToPause({ store }: Context, name: string, actor: string | null): Targets {
+  const table = store.table('work_schedule')
+  const applies = sql`name = ${name} and paused_by is ${sql.raw(actor === null ? 'not null' : 'null')}`
+  return oneByOne(
+    async () =>
+      (await store.read(sql`select 1 as found from ${table} where ${applies}`)).map(() => [name, '']),
+    async () => (await store.execute(sql`update ${table} set paused_by = ${actor} where ${applies}`)) === 1,
+  )
+}
+
+/** A runner that starts after the preview changes the column `runners`, and so keeps the schedule. */
+export function schedulesToRetire({ store }: Context, name: string): Targets {
+  async function select(): Promise<Preview[]> {
+    const [row] = await readScheduleRows(store, [name])
+    if (row === undefined) return []
+    const refusal = (await liveRunners(store, row.runners)).length > 0 && STILL_RUNS
+    const [run] = await store.read<AbandonedRun>(abandonedRun(store, name, row.runners))
+    const fate = run?.has_committed ? 'has committed, and is completed' : 'has had no effect, and is deleted'
+    const warnings = hasOpenRun(row)
+      ? [`the unfinished run "${row.run?.id}" ${run ? fate : 'stays, and needs a worker with its code'}`]
+      : []
+    return [{ item: [name, JSON.stringify(row.runners)], refusal, warnings }]
+  }
+  const { dialect, table } = store
+  return previewed(select, (_, runners) =>
+    store.transaction(async (tx) => {
+      const [run] = await tx.query<AbandonedRun>(
+        sql`${abandonedRun(store, name, JSON.parse(runners))}${dialect.forUpdate()}`,
+      )
+      const retired = await tx.execute(
+        sql`delete from ${table('work_schedule')} where name = ${name} and runners = ${runners}`,
+      )
+      if (retired === 0) return false
+      if (run?.has_committed)
+        await tx.execute(sql`
+          update ${table('work')}
+          set phase = 'completed',
+            ended_at_ms = ${dialect.nowMs},
+            held_epoch = null,
+            reason = null,
+            ${NOT_PARKED}
+          where id = ${run.id}`)
+      else if (run) await removeWork(tx, [run])
+      return true
+    }),
+  )
+}
+
+interface AbandonedRun extends EndedItem {
+  readonly has_committed: unknown
+}
+
+/**
+ * Selects the schedule's unfinished run if no process has its code, and it can end without that code: it has made
+ * no call, or it is a function, whose only call is the transaction `run`. Nothing else could end such a run.
+ * A held job has begun its call, although that has no row.
+ */
+function abandonedRun(store: Store, name: string, runners: readonly ScheduleRunner[]): Sql {
+  const { table } = store
+  const calls = sql`select 1 from ${table('work_call')} where incarnation = s.incarnation`
+  const exceptRun = runners.every(({ isFunction }) => isFunction)
+    ? sql`
+        and (
+          s.name <> ${name}
+          or kind not in ('transaction', 'compensate')
+          or (kind = 'transaction' and step <> 'run')
+        )`
+    : sql``
+  return sql`
+    select id, incarnation, (${calls} and kind = 'transaction' and outcome = 'done' limit 1) as has_committed
+    from ${table('work')} as s
+    where id = (select run_id from ${table('work_schedule')} where name = ${name})
+      and ${IS_IN_FLIGHT}
+      and not exists (select 1 from ${liveRunnersFrom(store)} and r.name = s.name)
+      and not exists (${calls}${exceptRun})
+      and (s.held_epoch is null or s.kind <> 'job')`
+}
+
+function itemOf({ topic, group }: GroupName): Item {
+  return [consumerScope({ group, topic }), JSON.stringify({ topic, group })]
+}
+
+function previewed(select: () => Promise<Preview[]>, change: (...item: Item) => Promise<boolean>): Targets {
+  return {
+    ...oneByOne(async () => [], change),
+    async select() {
+      const all = await select()
+      const allowed = all.filter(({ refusal }) => refusal === false)
+      return {
+        items: allowed.map(({ item }) => item),
+        note: null,
+        refused: all.flatMap(({ item: [id], refusal }) =>
+          refusal ? [{ id, outcome: 'skipped' as const, reason: refusal }] : [],
+        ),
+        warnings: [...new Set(allowed.flatMap(({ warnings }) => warnings))],
+      }
+    },
+  }
+}

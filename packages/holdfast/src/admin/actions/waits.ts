@@ -1,0 +1,195 @@
+/** The actions that end a wait, or start one: on failing messages, workers, sessions, fences and decisions. */
+import { randomUUID } from 'node:crypto'
+import { parseError } from '../../core/error-record.ts'
+import { outboxOf } from '../../messaging/dead-letters/source.ts'
+import { wakeRelays } from '../../messaging/local-relays.ts'
+import { deleteFence, findFence } from '../../primitives/fence/stored-fences.ts'
+import { pauseScope, resumeScope } from '../../primitives/lease/pause.ts'
+import { sql } from '../../store/sql/sql.ts'
+import type { Store } from '../../store/store.ts'
+import { findLogId, markFinished } from '../../two-phase/decision-log.ts'
+import { type MessageAddress, parseAddress } from '../input.ts'
+import type { FailingMessageFilter, WaitingMessage } from '../model.ts'
+import { COUNT_MAX, type Context } from '../paging/reader.ts'
+import { readBlockers, TRANSACTION_OF_SESSION } from '../queries/database.ts'
+import { listMessages, showMessage } from '../queries/messages.ts'
+import { readTransactions } from '../queries/two-phase.ts'
+import { readWorkers } from '../queries/workers.ts'
+import { type Item, resultsOf, type Targets } from './items.ts'
+
+/** Builds the targets of an action that changes one item at a time. `change` returns false to skip the item. */
+export function oneByOne(
+  select: () => Promise<readonly Item[]>,
+  change: (...item: Item) => Promise<boolean>,
+): Targets {
+  return {
+    sizes: { change: 1, batch: 50 },
+    select: async () => ({ items: [...(await select())], note: null }),
+    async change(items) {
+      const changed: string[] = []
+      for (const item of items) if (await change(...item)) changed.push(item[0])
+      return resultsOf(items, changed)
+    },
+  }
+}
+
+export function failingMessages(
+  { store, read }: Context,
+  request: 'retry' | 'give-up',
+  { ids, ...filter }: FailingMessageFilter,
+): Targets {
+  const show = (id: string) => {
+    const address = parseAddress(id)
+    return address && read((reader) => showMessage(reader, address))
+  }
+  async function select(): Promise<Item[]> {
+    const found: (WaitingMessage | null | undefined)[] = []
+    for (const id of ids ?? []) found.push(await show(id))
+    for (const state of ids === undefined ? (['parked', 'blocked'] as const) : []) {
+      const page = await read((reader) => listMessages(reader, { ...filter, state }, { limit: COUNT_MAX }))
+      found.push(...(page?.items ?? []))
+    }
+    const matches = (message: WaitingMessage) =>
+      Object.entries(filter).every(([name, value]) => value === undefined || message[name as 'key'] === value)
+    return found.flatMap((message): Item[] =>
+      message?.reason != null && matches(message) ? [[message.id, '']] : [],
+    )
+  }
+  return {
+    ...oneByOne(select, (id) => {
+      const address = parseAddress(id) as MessageAddress
+      return (address[0] === 'parked' ? askConsumer : changeBlocked)(store, address, request)
+    }),
+    async labels(some) {
+      const labels = new Map<string, string>()
+      for (const id of some) {
+        const message = await show(id)
+        if (message) labels.set(id, `${message.topic}: ${(message.key || message.messageId).slice(0, 200)}`)
+      }
+      return labels
+    },
+  }
+}
+
+/** Only the holder of a partition may move its parked messages, so it carries out the request. */
+async function askConsumer(
+  store: Store,
+  [, scope, topic, , , id]: MessageAddress,
+  request: string,
+): Promise<boolean> {
+  const changed = await store.execute(sql`
+    update ${store.table('inbox_parked')}
+    set request = ${request}
+    where message_id = ${id}
+      and scope = ${scope}
+      and topic = ${topic}
+      and coalesce(request, '') <> 'give-up'`)
+  return changed === 1
+}
+
+/** Locks the key queue before its message, as the relay does (relay/parking.ts). */
+async function changeBlocked(
+  store: Store,
+  [, source, , , place, id]: MessageAddress,
+  request: string,
+): Promise<boolean> {
+  const name = outboxOf(source) ?? ''
+  const row = sql`
+    from ${store.table('outbox_parked')}
+    where name = ${name}
+      and sequence = ${BigInt(place)}
+      and message_id = ${id}`
+  const isChanged = await store.transaction(
+    async (tx) => {
+      const isDue = await tx.execute(sql`
+        update ${store.table('outbox_key_queue')}
+        set due_at_ms = 1
+        where name = ${name}
+          and key_queue = (select key_queue ${row})`)
+      if (isDue === 0 || request === 'retry') return isDue === 1
+      const [found] = await tx.query<{ error: string | null }>(
+        sql`select error ${row}${store.dialect.forUpdate()}`,
+      )
+      if (found === undefined) return false
+      const { headline, group = '' } = parseError(found.error ?? '')
+      const copied = sql`
+        partition_no, attempts, published_at_ms, message_id, topic, message_key, payload, headers, error`
+      await tx.execute(sql`
+        insert into ${store.table('dead_letter')} (id, source, reason, cause, ${copied})
+        select ${randomUUID()}, ${source}, ${headline}, ${group}, ${copied} ${row}`)
+      await tx.execute(sql`delete ${row}`)
+      return true
+    },
+    { isolation: 'read-committed' },
+  )
+  wakeRelays(store, name)
+  return isChanged
+}
+
+/** Pauses in the name of `actor`, or resumes if it is null. */
+export function workers(
+  { store, read }: Context,
+  { ids, name }: { readonly ids?: readonly string[]; readonly name?: string },
+  actor: string | null,
+): Targets {
+  const targets = oneByOne(
+    async () =>
+      ((await read(readWorkers)) ?? [])
+        .filter(
+          (worker) =>
+            (ids?.includes(worker.id) ?? true) &&
+            [worker.name, ...worker.formerNames].includes(name ?? worker.name),
+        )
+        .filter(({ pausedBy }) => (pausedBy === null) === (actor !== null))
+        .map(({ id }) => [id, '']),
+    (id) => (actor === null ? resumeScope(store, id) : pauseScope(store, id, actor)),
+  )
+  const labels = async () =>
+    new Map(
+      (await read(readWorkers))?.map(({ id, name, topic }) => [
+        id,
+        topic === null ? name : `${name} of ${topic}`,
+      ]),
+    )
+  return { ...targets, labels }
+}
+
+/** Ends only sessions that block others, and only in the transaction that the operator has seen. */
+export function sessions({ store, read }: Context, ids: readonly string[]): Targets {
+  return oneByOne(
+    async () =>
+      ((await read(readBlockers)) ?? [])
+        .filter(({ id }) => id !== '0' && ids.includes(id))
+        .map(({ id, seen }) => [id, seen]),
+    async (id, seen) => {
+      const [row] = await store.query<{ ended: unknown }>(sql`
+        select pg_terminate_backend(pid) as ended
+        from pg_stat_activity as b
+        where pid = cast(${id} as integer)
+          and ${TRANSACTION_OF_SESSION} = ${seen}`)
+      return row?.ended === true
+    },
+  )
+}
+
+export function fences({ store }: Context, ids: readonly string[]): Targets {
+  return oneByOne(
+    async () => {
+      const found = await Promise.all(ids.map((id) => findFence(store, id)))
+      return found.flatMap((fence): Item[] => (fence === undefined ? [] : [[fence.resource, fence.token]]))
+    },
+    async (id, token) =>
+      (await findFence(store, id))?.token === token && (await deleteFence(store, id)) !== undefined,
+  )
+}
+
+export function openDecisions(context: Context, ids: readonly string[]): Targets {
+  const { store } = context
+  return oneByOne(
+    async () =>
+      ((await readTransactions(context))?.transactions ?? [])
+        .filter(({ id, decision }) => decision !== null && ids.includes(id))
+        .map(({ id, log }) => [id, log]),
+    async (id, log) => (await markFinished(store, (await findLogId(store, log)) ?? '', [id], 'forget')) === 1,
+  )
+}

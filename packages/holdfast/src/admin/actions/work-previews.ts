@@ -1,0 +1,52 @@
+/** Tells an operator beforehand which items an action refuses, and which effects it may repeat or leave. */
+
+import { sql } from '../../store/sql/sql.ts'
+import type { Store } from '../../store/store.ts'
+import { decide, type OperatorRequest } from '../../work/operator/operator-actions.ts'
+import { readTrees } from '../../work/replay/restart/journal-tree.ts'
+import type { ItemResult } from '../model.ts'
+import { waitsOf } from '../queries/work-summaries.ts'
+import type { Item, Selected } from './items.ts'
+
+const JOURNALS_PER_READ = 100
+
+export async function previewWork(
+  store: Store,
+  request: OperatorRequest,
+  items: Item[],
+): Promise<Omit<Selected, 'note'>> {
+  const refused = new Map<string, ItemResult>()
+  const warnings: string[] = []
+  for (let i = 0; i < items.length; i += JOURNALS_PER_READ) {
+    const ids = items.slice(i, i + JOURNALS_PER_READ).map(([id]) => id)
+    for (const item of await readTrees({ store, query: store.read }, ids)) {
+      const { id } = item
+      const decision = decide(item, request)
+      if ('refusal' in decision) {
+        const { refusal: reason, repeats } = decision
+        refused.set(id, { id, outcome: 'skipped', reason, ...(repeats && { repeats }) })
+      } else warnings.push(...decision.warnings.map((warning) => `${id}: ${warning}`))
+    }
+  }
+  return { items: items.filter(([id]) => !refused.has(id)), refused: [...refused.values()], warnings }
+}
+
+/** Only the application has a saga's declared names. A signal can also be early, so another name is not refused. */
+export async function previewSignal(
+  store: Store,
+  name: string,
+  items: Item[],
+): Promise<Omit<Selected, 'note'>> {
+  const ids = items.map(([id]) => id)
+  const rows = await store.read<{ id: string; waits: string | null }>(sql`
+    select id, waits
+    from ${store.table('work')}
+    where ${store.dialect.isOneOf(sql`id`, 'text', ids)}
+    order by id`)
+  const warnings = rows.flatMap(({ id, waits }) => {
+    const awaited = waitsOf(waits).flatMap((wait) => (wait.for === 'signal' ? wait.name : []))
+    if (awaited.length === 0 || awaited.includes(name)) return []
+    return `${id}: waits for the signal "${awaited.join('" or "')}", not for "${name}"`
+  })
+  return { items, warnings }
+}

@@ -1,0 +1,37 @@
+import { attemptExpiry } from '../messaging/inbox/crash-records.ts'
+import { messageExpiry } from '../messaging/queue/retention.ts'
+import { recordExpiry } from '../primitives/idempotency/tables.ts'
+import { memberExpiry } from '../primitives/lease/tables.ts'
+import { Cleanup } from '../primitives/worker/expiry.ts'
+import { tombstoneExpiry } from '../replication/replica/prune.ts'
+import { changeSweep } from '../replication/replica/sums/stored-sums.ts'
+import { replicaExpiries } from '../replication/replica/tables.ts'
+import type { Store } from '../store/store.ts'
+import { abortExpiry } from '../two-phase/tables.ts'
+import { windowExpiry } from '../work/claim/rates.ts'
+import { workExpiry } from '../work/runner/retention.ts'
+import { auditExpiries } from './actions/audit.ts'
+import { historyExpiry } from './history.ts'
+
+const EXPIRIES = [
+  recordExpiry,
+  workExpiry,
+  windowExpiry,
+  attemptExpiry,
+  memberExpiry,
+  abortExpiry,
+  tombstoneExpiry,
+  ...replicaExpiries,
+  changeSweep,
+  ...auditExpiries,
+  historyExpiry,
+  messageExpiry,
+]
+
+/**
+ * Returns the cleanup of every table. docs/reference/tables.md says who sets each lifetime.
+ * Commit decisions are left to recovery, which must first compare them with each participant (two-phase/prune.ts).
+ */
+export function createCleanup(store: Store): Cleanup {
+  return new Cleanup(store, EXPIRIES)
+}

@@ -1,0 +1,164 @@
+import type { WorkState, WorkWait } from '../../work/rows/states.ts'
+import type { Content, ErrorView } from './content.ts'
+import type { DeadLetterSummary } from './dead-letters.ts'
+import type { Count } from './lists.ts'
+
+export type { WorkState, WorkWait }
+
+/** The definition behind a run: `hf.job`, `hf.saga`, or the function of `hf.cron`. */
+export type WorkType = 'job' | 'saga' | 'schedule'
+
+export type WorkAction =
+  | `work.${'run' | 'retry' | 'skip' | 'compensate' | 'cancel' | 'abandon' | 'purge'}`
+  | 'sagas.signal'
+
+export interface WorkSelection {
+  /** The ids of the items. Default: any. */
+  readonly ids?: readonly string[]
+  /** The name of the definition. Default: any. */
+  readonly name?: string
+  /** The types of the definition, of which one must match. Default: any. */
+  readonly types?: readonly WorkType[]
+  /**
+   * The result of the definition's `key`, `uniqueKey` or `debounce.key`. Default: any.
+   */
+  readonly key?: string
+  /** The current state. Default: any. */
+  readonly state?: WorkState
+  /** The event for which the item waits. Default: any. */
+  readonly waitsFor?: WorkWait
+  /** A value of `FailureGroup.cause`. Default: any. */
+  readonly cause?: string
+  /** The minimum time since the start of the item. Default: any age. */
+  readonly olderThanMs?: number
+  /**
+   * Text to find in the id, key, reason or input. The other filters apply first. A list has exact ids and
+   * keys first, then failed, stuck and retrying work, and then the rest. One page searches at most 10,000
+   * rows of each, or 2,500 with `redact`, and its `next` continues the search. An action searches only the
+   * oldest rows. Default: none.
+   */
+  readonly search?: string
+}
+
+export interface WorkGroup {
+  readonly name: string
+  readonly state: WorkState
+  readonly count: Count
+  readonly oldestAgeMs: number
+}
+
+export interface WorkSummary {
+  readonly id: string
+  readonly name: string
+  readonly type: WorkType
+  /** The result of `key`. Without that option, the unique key or the debounce key. */
+  readonly key: string | null
+  readonly state: WorkState
+  readonly waitsFor: WorkWait | null
+  /** How many times in a row its worker has crashed while running it. From 2, it is a suspect, and runs with fewer others. */
+  readonly crashes: number
+  /** One sentence that explains the state of the item. */
+  readonly why: string
+  /** The error or the obstacle in one line, if something is wrong. Otherwise null. */
+  readonly problem: string | null
+  /** The number of attempts that have begun. For a saga, those of the last call that has had a failure. */
+  readonly attempts: number
+  /**
+   * For how long the attempt of a running job has run, or how long the last attempt of an ended job took. For a saga, the time
+   * from its start to its end. Otherwise null.
+   */
+  readonly durationMs: number | null
+  readonly startedAtMs: number
+  readonly endedAtMs: number | null
+  readonly dueAtMs: number | null
+  readonly parentId: string | null
+  readonly cancelRequested: boolean
+  /** The group of the error if the item gave up, otherwise null. */
+  readonly cause: string | null
+}
+
+export interface ListedWork extends WorkSummary {
+  /** The first 120 characters of the input, after redaction. */
+  readonly inputStart: Content | null
+}
+
+export interface AttemptView {
+  /** Counts from 1, also across an operator's retries. */
+  readonly number: number
+  /** `interrupted`: its worker has stopped or died, and `endedAtMs` is when that was noticed. */
+  readonly outcome: 'running' | 'done' | 'failed' | 'interrupted'
+  readonly beganAtMs: number
+  readonly endedAtMs: number | null
+  readonly worker: string
+  /** The innermost cause in one line. */
+  readonly error: string | null
+}
+
+export interface WorkDetailsView extends WorkSummary {
+  /**
+   * The last 10 failed attempts of a job or a schedule's run, and the one that runs or has succeeded. Oldest
+   * first. Empty for a saga.
+   */
+  readonly latestAttempts: readonly AttemptView[]
+  /** The actions that an operator can take in the item's current state, most useful first. */
+  readonly actions: readonly WorkAction[]
+  /** The names of the signals for which the item waits. */
+  readonly awaitedSignals: readonly string[]
+  /** Dead letters that keep a step waiting: the step's command or its reply. Covers only this store. */
+  readonly deadLetters: readonly SagaDeadLetter[]
+  /** The error with which the item has failed or is stuck, or for which a call is retried. */
+  readonly error: ErrorView | null
+  readonly input: Content | null
+  readonly output: Content | null
+  /** The saga's last 500 calls (steps, sleeps and so on) and their compensations, oldest first. */
+  readonly timeline: readonly TimelineEntry[]
+  readonly hasEarlierCalls: boolean
+  /** The last 100 signals sent to the item. */
+  readonly signals: readonly {
+    readonly name: string
+    readonly sentAtMs: number
+    readonly received: boolean
+    /** Set if the signal was set aside, because it does not fit the schema of `s.receive`. */
+    readonly refusal?: string
+    readonly payload: Content | null
+  }[]
+  readonly nowMs: number
+}
+
+export interface SagaDeadLetter extends DeadLetterSummary {
+  readonly step: string
+  readonly role: 'command' | 'reply'
+}
+
+export interface TimelineEntry {
+  /**
+   * The step's name, prefixed by the names of its enclosing branches, as in `book/flight/reserve`. Empty for
+   * the saga's decision to compensate or to confirm.
+   */
+  readonly step: string
+  /**
+   * For example `step`, `transaction`, `sleep`, `receive`, `child` or `pivot`. An entry of the kind `compensate` or
+   * `confirm` is that phase of the call `step`. It appears when its first attempt has ended.
+   */
+  readonly kind: string
+  /**
+   * `failing`: the call is being retried, or is stuck.
+   * `refused`: the call failed without an effect.
+   * `failed`: the call failed, but may have taken effect.
+   * `skipped`: an operator has let the item continue without it. If the saga had returned with the call open,
+   * the `kind` is `given-up`. `not-run`: the code has made the call after an abort, as in a `finally` after a
+   * cancellation. Its `kind` is `not-run` too. `decided`: the entry is a decision. `error` is its reason.
+   */
+  readonly status: 'begun' | 'failing' | 'done' | 'refused' | 'failed' | 'skipped' | 'not-run' | 'decided'
+  /** The number of failed attempts. */
+  readonly attempts: number
+  /** The last 10 of them, oldest first. */
+  readonly failedAttempts: readonly AttemptView[]
+  readonly error: string | null
+  /** A compensation or a confirmation that succeeds at once records only its end, which is then also its begin. */
+  readonly beganAtMs: number
+  readonly settledAtMs: number | null
+  readonly dueAtMs: number | null
+  readonly childId: string | null
+  readonly result: Content | null
+}

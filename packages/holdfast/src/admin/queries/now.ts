@@ -1,0 +1,128 @@
+import { errorText } from '../../core/errors/error-text.ts'
+import { type HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
+import { readGroupStats } from '../../messaging/queue/stats.ts'
+import type { Store } from '../../store/store.ts'
+import type { DeliveryOverview, Now, Warning } from '../model.ts'
+import { type BoundedReader, type Context, exactReader, type ReadPart } from '../paging/reader.ts'
+import { listBlockers, readDatabase } from './database.ts'
+import { readOutboxes, readParkedGroups } from './delivery.ts'
+import { readGaveUp } from './gave-up.ts'
+import { readLags } from './lag.ts'
+import { listLocks } from './locks.ts'
+import { countConflictsSince } from './replicas.ts'
+import { readPrepared, readTwoPhase } from './two-phase.ts'
+import { FINDERS, findOldTwoPhase } from './unattended.ts'
+import { readUses, usesOrAll } from './uses.ts'
+import { countFailing } from './work-counts.ts'
+import { withoutRunner } from './work-list.ts'
+import { readWorkers } from './workers.ts'
+
+const DAY_MS = 86_400_000
+
+/**
+ * Reads the overview in one transaction, in which its parts share their reads. If some tables cannot be read, the
+ * overview includes a warning about them.
+ */
+export async function readNow(context: Context): Promise<Now> {
+  const warnings: Warning[] = []
+  const unreadable = (subject: string) => (error: unknown) => {
+    throwIfFatal(error)
+    if (warnings.some((warning) => warning.kind === 'unreadable' && warning.subject === subject)) return null
+    warnings.push({
+      kind: 'unreadable',
+      level: 'warning',
+      subject,
+      found: `could not read the status of "${subject}": ${errorText(error)}`,
+      advice: 'run "holdfast doctor"',
+    })
+    return null
+  }
+  // Another engine may be slow to answer, so the transaction does not wait for it.
+  const external = context.locks && (await listLocks(context).catch(unreadable('lock')))
+  const readAll = async (read: ReadPart, store: Store) => ({
+    ...(await readFigures(read)),
+    held: context.locks ? external : await read((reader) => listLocks(inReader(context, reader)), 'lock'),
+    unattended: await findUnattended(read),
+    prepared: await readPrepared(store),
+    database: await readDatabase(store),
+  })
+  const readTogether = async (reader: BoundedReader) => ({
+    ...(await readAll(sharing(reader), reader.store)),
+    uses: await readUses(reader.store),
+    nowMs: reader.nowMs,
+  })
+  // An error ends the transaction, so each part then gets its own.
+  const readApart = async () => ({
+    ...(await readAll((one, part) => context.read(one).catch(unreadable(part)), context.store)),
+    uses: await usesOrAll(context.read(({ store }) => readUses(store))),
+    nowMs: (await exactReader(context.store)).nowMs,
+  })
+  const { logs, held, unattended, prepared, uses, ...figures } =
+    (await context.read(readTogether).catch(throwIfFatal)) ?? (await readApart())
+  return {
+    ...figures,
+    ...uses,
+    locks: held?.locks?.slice(0, 5) ?? null,
+    locksNote: held?.note ?? null,
+    twoPhase: logs && {
+      open: logs.reduce((sum, { open }) => sum + open, 0),
+      prepared: prepared.count,
+      oldestAgeMs: Math.max(prepared.oldestAgeMs, ...logs.map(({ oldestAgeMs }) => oldestAgeMs)),
+    },
+    usesTwoPhase: uses.usesTwoPhase || prepared.count > 0,
+    usesLocks: uses.usesLocks || context.locks !== undefined,
+    warnings: [...findOldTwoPhase(logs ?? [], prepared), ...warnings, ...unattended],
+  }
+}
+
+/** Every open page polls the overview, so large groups share the rows of one count. */
+function sharing(given: BoundedReader): ReadPart {
+  const reader = { ...given, maxTotalCount: given.maxCount }
+  return (work) => work(reader)
+}
+
+function inReader(context: Context, reader: BoundedReader): Context {
+  return { ...context, read: (work) => work(reader) }
+}
+
+function throwIfFatal(error: unknown): asserts error is HoldfastError {
+  if (!isHoldfastError(error) || error.code === 'STORE_UNAVAILABLE') throw error
+}
+
+async function findUnattended(read: ReadPart): Promise<Warning[]> {
+  const found: Warning[] = []
+  const unreadable = new Set<string>()
+  for (const [part, find] of [['work', withoutRunner] as const, ...FINDERS]) {
+    const warnings = unreadable.has(part) ? null : await read<Warning[]>(find, part)
+    if (warnings === null) unreadable.add(part)
+    else found.push(...warnings)
+  }
+  return found
+}
+
+async function readFigures(read: ReadPart) {
+  const workers = (await read(readWorkers, 'lease')) ?? []
+  return {
+    logs: await read(({ store }) => readTwoPhase(store), 'two-phase'),
+    ...(await readBacklogs(read)),
+    blockers: (await read(listBlockers, 'sessions')) ?? [],
+    paused: workers.filter(({ pausedBy }) => pausedBy !== null),
+    hasBrokerConsumers: workers.some(({ usesBroker }) => usesBroker),
+    failing: await read(countFailing, 'work'),
+    lags: await readLags(read),
+    gaveUp: await readGaveUp(read),
+    conflicts: await read((reader) => countConflictsSince(reader, reader.nowMs - DAY_MS), 'replica'),
+  }
+}
+
+export async function readDelivery(store: Store, read: ReadPart): Promise<DeliveryOverview> {
+  return { ...(await readBacklogs(read)), nowMs: (await exactReader(store)).nowMs }
+}
+
+async function readBacklogs(read: ReadPart): Promise<Omit<DeliveryOverview, 'nowMs'>> {
+  return {
+    outboxes: await read(readOutboxes, 'outbox'),
+    queueGroups: await read((reader) => readGroupStats(reader.store), 'queue'),
+    parked: await read(readParkedGroups, 'inbox'),
+  }
+}

@@ -1,0 +1,216 @@
+import { parseJsonOr } from '../../core/validation/json.ts'
+import { sql } from '../../store/sql/sql.ts'
+import { decide, failingCalls, SKIPPED } from '../../work/operator/operator-actions.ts'
+import { type JournalTree, readTrees } from '../../work/replay/restart/journal-tree.ts'
+import type { FailedAttempt } from '../../work/rows/failed-attempts.ts'
+import { callerOf, JOB_CALL, parseIdentity, STAGE } from '../../work/rows/rows.ts'
+import { IS_APPLICATION_SIGNAL, isPastNoReturn, readReceived } from '../../work/rows/signals.ts'
+import { isForward } from '../../work/rows/states.ts'
+import type { AttemptView, ContentOrigin, WorkAction, WorkDetailsView, WorkSummary } from '../model.ts'
+import { CONTENT_BYTES_MAX, limited, toContent, toErrorView, toReason } from '../paging/content.ts'
+import { type BoundedReader, numberOrNull } from '../paging/reader.ts'
+import { type AwaitedReply, findSagaDeadLetters } from './saga-dead-letters.ts'
+import { beginOfAttempt, summarizeWork, waitsOf } from './work-summaries.ts'
+import { type Call, failuresOf, toAttemptView, toTimeline } from './work-timeline.ts'
+
+const CALLS_MAX = 500
+const SIGNALS_MAX = 100
+const RESULT_BYTES_MAX = 16_384
+
+interface DetailsRow extends Record<'input' | 'output' | 'reason' | 'waits' | 'holder', string | null> {
+  readonly incarnation: string
+  readonly retry_id: unknown
+  readonly claimed_at_ms: unknown
+  readonly is_erased: unknown
+  readonly is_past_no_return: unknown
+}
+
+/** Logs and participants print an id with a suffix, as in `order-7~k3f9`. Removes it, unless an item has that very id. */
+export async function resolveWorkId({ store }: BoundedReader, given: string): Promise<string> {
+  const withoutSuffix = parseIdentity(given)?.id
+  if (!withoutSuffix) return given
+  const exact = await store.read(sql`select 1 as found from ${store.table('work')} where id = ${given}`)
+  return exact.length > 0 ? given : withoutSuffix
+}
+
+export async function readWorkDetails(reader: BoundedReader, given: string): Promise<WorkDetailsView | null> {
+  const id = await resolveWorkId(reader, given)
+  const [summary] = await summarizeWork(reader, [id])
+  const [row] = await readDetailsRows(reader, id)
+  if (summary === undefined || row === undefined) return null
+  const content = (kind: ContentOrigin['kind'], text: string | null) =>
+    text === null ? null : toContent(reader, text, { kind, name: summary.name })
+  const subject = { reader, item: summary, reason: row.reason }
+  const calls = withImpliedCall(await readLastCalls(reader, row), summary, row)
+  const jobCall =
+    summary.type === 'saga' ? undefined : calls.find(({ position }) => position === JOB_CALL.position)
+  const failures = failuresOf(jobCall)
+  const isReceived = await readReceived(
+    { store: reader.store, query: reader.store.query },
+    Number(row.incarnation),
+  )
+  const awaitedSignals = waitsOf(row.waits).flatMap((wait) => (wait.for === 'signal' ? wait.name : []))
+  const retried =
+    summary.endedAtMs === null && summary.state !== 'stuck'
+      ? calls.find(({ failure, attempts }) => failure !== null && attempts > 0)
+      : undefined
+  const error = retried?.failure ?? row.reason
+  // Only these items have actions that depend on their whole journal.
+  const needsJournal = summary.cause !== null || summary.state === 'stuck' || retried !== undefined
+  const [tree] = needsJournal ? await readTrees({ store: reader.store, query: reader.store.read }, [id]) : []
+  const awaitedReplies: AwaitedReply[] = (isForward(summary.state) ? calls : [])
+    .filter(({ kind, stage }) => kind === 'message' && Number(stage) === STAGE.begun)
+    .map(({ step, caller, result }) => ({
+      step,
+      caller:
+        caller ?? callerOf({ id, incarnation: Number(row.incarnation), retryId: numberOrNull(row.retry_id) }),
+      commandKey: parseJsonOr(result ?? 'null', null) as string | null,
+    }))
+  return {
+    ...summary,
+    error: error && summary.state !== 'cancelled' ? toErrorView(reader, error, summary.name) : null,
+    actions: actionsOf(summary, row, tree, awaitedSignals),
+    awaitedSignals,
+    deadLetters: awaitedReplies.length === 0 ? [] : await findSagaDeadLetters(reader, awaitedReplies),
+    input: content('input', row.input),
+    output: content('output', row.output),
+    timeline: toTimeline(subject, calls.slice(0, limitOf(reader, CALLS_MAX)).reverse()),
+    latestAttempts: [
+      ...failures.map((attempt) => toAttemptView(subject, attempt)),
+      ...(jobCall?.error === SKIPPED ? [] : currentAttempt(summary, row, failures.at(-1), reader.nowMs)),
+    ],
+    hasEarlierCalls: calls.length > limitOf(reader, CALLS_MAX),
+    signals: (await readLastSignals(reader, id)).reverse().map((signal) => ({
+      name: signal.name,
+      sentAtMs: Number(signal.sent_at_ms),
+      received: isReceived(signal),
+      ...(signal.refusal !== null &&
+        !isReceived(signal) && { refusal: toReason(reader, signal.refusal, summary.name) }),
+      payload: content('signal', signal.payload),
+    })),
+    nowMs: reader.nowMs,
+  }
+}
+
+function actionsOf(
+  { state, waitsFor, cancelRequested, endedAtMs, parentId, type }: WorkSummary,
+  row: DetailsRow,
+  tree: JournalTree | undefined,
+  awaitedSignals: readonly string[],
+): WorkAction[] {
+  const isOpen = (action: 'work.retry' | 'work.skip' | 'work.compensate'): boolean => {
+    const decision = tree && decide(tree, { action })
+    return decision !== undefined && (!('refusal' in decision) || decision.repeats !== undefined)
+  }
+  // A refusal because an attempt is running, or because several calls are failing, does not last.
+  const isRetrying = tree !== undefined && state !== 'stuck' && failingCalls(tree).length > 0
+  const mayGoBack =
+    endedAtMs === null
+      ? isForward(state) && waitsFor === 'code'
+      : parentId === null && Number(row.is_erased) === 0
+  const applies: Record<WorkAction, boolean> = {
+    'work.run': state === 'scheduled',
+    'work.retry': isOpen('work.retry') || isRetrying || mayGoBack,
+    'work.skip': isOpen('work.skip') || isRetrying,
+    'work.compensate': isOpen('work.compensate'),
+    // While the saga waits for a reply, offer this action only if a parallel branch waits for a signal.
+    'sagas.signal':
+      isForward(state) && type === 'saga' && (waitsFor !== 'reply' || awaitedSignals.length > 0),
+    'work.cancel': isForward(state) && !cancelRequested && Number(row.is_past_no_return) === 0,
+    'work.abandon': endedAtMs === null,
+    'work.purge': endedAtMs !== null,
+  }
+  return (Object.keys(applies) as WorkAction[]).filter((action) => applies[action])
+}
+
+/** Adds the call of a job whose first attempt runs or has succeeded, because it has no row. `calls` are newest first. */
+function withImpliedCall(calls: Call[], { type, state, endedAtMs }: WorkSummary, row: DetailsRow): Call[] {
+  const isStored = calls.some(({ position }) => position === JOB_CALL.position)
+  if (type !== 'job' || isStored || (state !== 'running' && state !== 'completed')) return calls
+  const progress =
+    state === 'completed'
+      ? { stage: STAGE.settled, outcome: 'done' as const }
+      : { stage: STAGE.begun, outcome: null }
+  const times = {
+    began_at_ms: row.claimed_at_ms,
+    settled_at_ms: endedAtMs,
+    due_at_ms: null,
+    finished_at_ms: null,
+  }
+  const withoutFailure = { attempts: 0, error: null, failure: null, failed_attempts: null }
+  return [
+    ...calls,
+    { ...JOB_CALL, ...progress, ...times, ...withoutFailure, result: row.output, caller: null },
+  ]
+}
+
+/** Returns the attempt of a job that runs or has succeeded. Only the job's own row tells of it. */
+function currentAttempt(
+  { type, state, endedAtMs }: WorkSummary,
+  { holder, claimed_at_ms }: DetailsRow,
+  previous: FailedAttempt | undefined,
+  nowMs: number,
+): AttemptView[] {
+  if (type === 'saga' || holder === null || (state !== 'running' && state !== 'completed')) return []
+  return [
+    {
+      number: (previous?.number ?? 0) + 1,
+      outcome: state === 'running' ? state : 'done',
+      beganAtMs: beginOfAttempt(Number(claimed_at_ms), previous, endedAtMs ?? nowMs),
+      endedAtMs,
+      worker: holder,
+      error: null,
+    },
+  ]
+}
+
+/** The command line reads whole journals and values. */
+function limitOf({ isExact, maxCount }: BoundedReader, limit: number): number {
+  return isExact ? maxCount : limit
+}
+
+function readDetailsRows(reader: BoundedReader, id: string): Promise<DetailsRow[]> {
+  const { store } = reader
+  const maxBytes = limitOf(reader, CONTENT_BYTES_MAX)
+  return store.read(sql`
+    select
+      incarnation, retry_id, is_erased, reason, waits, holder, claimed_at_ms, ${limited('input', maxBytes)},
+      ${limited('output', maxBytes)},
+      case when ${isPastNoReturn(store, sql`s`)} then 1 else 0 end as is_past_no_return
+    from ${store.table('work')} as s
+    where id = ${id}`)
+}
+
+function readLastCalls(reader: BoundedReader, { incarnation }: DetailsRow): Promise<Call[]> {
+  const { store } = reader
+  return store.read(sql`
+    select
+      position, stage, kind, step, outcome,
+      ${limited('result', limitOf(reader, RESULT_BYTES_MAX))},
+      error, attempts, caller,
+      case when attempts > 0 or failure = ${SKIPPED} then failure end as failure,
+      failed_attempts, due_at_ms, began_at_ms, settled_at_ms, finished_at_ms
+    from ${store.table('work_call')}
+    where incarnation = ${incarnation}
+      and kind <> 'seeds'
+    order by begin_order desc, kind = 'job-transaction' desc, began_at_ms desc
+    limit ${limitOf(reader, CALLS_MAX) + 1}`)
+}
+
+/** Reads an item's newest signals. `+ 0` keeps the planner from scanning all signals in primary key order. */
+function readLastSignals(reader: BoundedReader, id: string) {
+  const { store } = reader
+  return store.read<{
+    id: string
+    name: string
+    sent_at_ms: unknown
+    refusal: string | null
+    payload: string | null
+  }>(sql`
+    select id, name, sent_at_ms, refusal, ${limited('payload', limitOf(reader, RESULT_BYTES_MAX))}
+    from ${store.table('work_signal')}
+    where incarnation = (select incarnation from ${store.table('work')} where id = ${id})
+      and ${IS_APPLICATION_SIGNAL}
+    order by number + 0 desc
+    limit ${limitOf(reader, SIGNALS_MAX)}`)
+}

@@ -1,0 +1,95 @@
+/**
+ * Records which store has which key, so that a process with another map is refused before it writes.
+ *
+ * A record in the key's own store cannot stop a process that looks elsewhere, and a central one would stop every
+ * new key while it is down. So each fact is written to two stores: the one that it concerns, and a witness.
+ *
+ * - If the store concerned has the fact, no other store is asked.
+ * - Otherwise all stores are read. While one of them is down, one record of each older fact is still found.
+ * - A new fact is inserted in one order: home first, then by name. Two processes that race with different maps
+ *   meet in the first store that is up, where the primary key decides.
+ *
+ * This detects mistakes, and is not a consensus protocol. It can miss one if both stores of a fact are unreachable.
+ */
+
+import { orAbort } from '../core/time/abort.ts'
+import { refuseNesting } from '../store/orm/application-tx.ts'
+import { sql } from '../store/sql/sql.ts'
+import type { Store } from '../store/store.ts'
+
+/** A store that takes longer is passed over, until it has answered again. */
+const PATIENCE_MS = 2_000
+
+export class Directory {
+  readonly #stores: () => readonly Store[]
+  /** The stores that did not answer in time, and whether a statement still waits for them. */
+  readonly #silent = new Map<Store, { isAsked: boolean }>()
+
+  /** `stores` returns them in the order of insertion. */
+  constructor(stores: () => readonly Store[]) {
+    this.#stores = stores
+  }
+
+  /** Returns the recorded value, and records `proposed` if none exists. Only a failure of `own` rejects. */
+  async agree(own: Store, subject: string, proposed: string): Promise<string> {
+    const known = await readFact(own, subject)
+    if (known !== undefined) return known
+    for (const store of this.#stores()) if (store.dialect.singleWriter) refuseNesting('shards.of', store)
+    let value = (await this.find(subject, own)) ?? proposed
+    const stores = this.#stores()
+    for (const store of stores) {
+      const recorded = await (store === own
+        ? recordFact(own, subject, value)
+        : this.#ifUp(store, () => recordFact(store, subject, value)))
+      value = recorded ?? value
+      if (recorded === undefined || store === own) continue
+      return stores.indexOf(own) < stores.indexOf(store) ? value : recordFact(own, subject, value)
+    }
+    return value
+  }
+
+  /** Returns the value that any reachable store has recorded. */
+  async find(subject: string, except?: Store): Promise<string | undefined> {
+    const others = this.#stores().filter((store) => store !== except)
+    const found = await Promise.all(others.map((store) => this.#ifUp(store, () => readFact(store, subject))))
+    return found.find((value) => value !== undefined)
+  }
+
+  async #ifUp<T>(store: Store, ask: () => Promise<T>): Promise<T | undefined> {
+    const silence = this.#silent.get(store)
+    if (silence?.isAsked) return undefined
+    const current = { isAsked: true }
+    const answer = (silence ? readFact(store, '').then(() => undefined) : ask()).then(
+      (value) => {
+        this.#silent.delete(store)
+        return value
+      },
+      () => void Object.assign(current, { isAsked: false }),
+    )
+    const passOver = () => void this.#silent.set(store, current)
+    return silence ? passOver() : orAbort(answer, AbortSignal.timeout(PATIENCE_MS)).catch(passOver)
+  }
+}
+
+export async function readFact(store: Store, subject: string): Promise<string | undefined> {
+  const [row] = await store.read<{ value: string }>(
+    sql`select value from ${store.table('placement')} where subject = ${subject}`,
+  )
+  return row?.value
+}
+
+/** Returns the first value that was recorded. The empty update makes a concurrent insert visible. */
+async function recordFact(store: Store, subject: string, value: string): Promise<string> {
+  const [row] = await store.autocommit<{ value: string }>(sql`
+    insert into ${store.table('placement')} as fact (subject, value)
+    values (${subject}, ${value})
+    on conflict (subject) do update
+    set value = fact.value
+    returning value`)
+  return row?.value as string
+}
+
+/** Like `agree`, for a fact that differs between stores. */
+export async function ownFact(store: Store, subject: string, proposed: string): Promise<string> {
+  return (await readFact(store, subject)) ?? recordFact(store, subject, proposed)
+}

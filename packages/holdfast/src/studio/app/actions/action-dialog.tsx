@@ -1,0 +1,210 @@
+/**
+ * The dialog for an action. The operator enters the action's input if it needs any, confirms the number of
+ * affected items, and watches the progress.
+ */
+import { useEffect, useState } from 'preact/hooks'
+import type { ActionName, ActionPlan, ActionRequest } from '../../../admin/model.ts'
+import { hasUnsafeInteger } from '../../../core/text/large-integers.ts'
+import { type ApiResult, call } from '../api.ts'
+import { capitalized, duration, formatCounted } from '../format.ts'
+import { Facts } from '../parts/basics.tsx'
+import { Dialog } from '../parts/dialog.tsx'
+import { ActionProgress } from './progress.tsx'
+import { RepeatChoice, type SagaChoice, StepChoice } from './saga-choices.tsx'
+import { wordsOf } from './words.ts'
+
+interface Props {
+  readonly intent: Intent
+  readonly database: string | undefined
+  readonly onClose: () => void
+}
+
+/** An action that the operator has chosen but not yet confirmed. */
+export interface Intent {
+  readonly action: ActionName
+  readonly filter: ActionRequest['filter']
+  readonly signalName?: string | undefined
+  /** The calls of the one saga that is selected. */
+  readonly steps?: readonly string[] | undefined
+  /** Replaces the action's own noun, such as `job` for `saga`. */
+  readonly noun?: string | undefined
+  readonly onStart?: () => void
+}
+
+/** The fields of the request that the operator enters, each with its label. */
+const FIELDS: Partial<Record<ActionName, Partial<Record<'text' | 'json', { name: string; label: string }>>>> =
+  {
+    'sagas.signal': {
+      text: { name: 'name', label: 'Name of the signal' },
+      json: { name: 'payload', label: 'Payload' },
+    },
+    'work.skip': { json: { name: 'result', label: 'Result of the step' } },
+    'consumers.rename': { text: { name: 'to', label: 'New name' } },
+  }
+
+export function ActionDialog(props: Props) {
+  const { action } = props.intent
+  const needsValues = action in FIELDS
+  const [values, setValues] = useState<object | undefined>(needsValues ? undefined : {})
+  const [plan, setPlan] = useState<ActionPlan | undefined>(undefined)
+  function start(confirmed: ActionPlan): void {
+    setPlan(confirmed)
+    props.intent.onStart?.()
+  }
+  return (
+    <Dialog title={wordsOf(props.intent).verb} onClose={props.onClose}>
+      <p class="muted">{wordsOf(props.intent).effect}</p>
+      <p class="muted">In {props.database}</p>
+      {!values && <ValuesForm {...props} onValues={setValues} />}
+      {values && !plan && <ConfirmationStep {...props} values={values} onConfirm={start} />}
+      {plan && <ActionProgress plan={plan} onClose={props.onClose} />}
+    </Dialog>
+  )
+}
+
+function ValuesForm({ intent, onClose, onValues }: Props & { onValues: (values: object) => void }) {
+  const fields = FIELDS[intent.action] ?? {}
+  const [name, setName] = useState(intent.signalName ?? '')
+  const [json, setJson] = useState('')
+  const [problem, setProblem] = useState('')
+  function submit(event: Event): void {
+    event.preventDefault()
+    if (hasUnsafeInteger(json)) {
+      setProblem('An integer beyond 2^53 would be rounded. Put it in double quotes.')
+      return
+    }
+    try {
+      const value = json.trim() === '' ? undefined : JSON.parse(json)
+      onValues({
+        ...(fields.text && { [fields.text.name]: name || undefined }),
+        ...(fields.json && { [fields.json.name]: value }),
+      })
+    } catch {
+      setProblem('This is not valid JSON. Put text in double quotes.')
+    }
+  }
+  return (
+    <form onSubmit={submit}>
+      {fields.text && (
+        <label>
+          {fields.text.label}{' '}
+          <input required value={name} onInput={(event) => setName(event.currentTarget.value)} />
+        </label>
+      )}
+      {fields.json && (
+        <label>
+          {fields.json.label} (JSON, optional){' '}
+          <textarea rows={4} value={json} onInput={(event) => setJson(event.currentTarget.value)} />
+        </label>
+      )}
+      {problem && (
+        <p class="notice bad" role="alert">
+          {problem}
+        </p>
+      )}
+      <footer>
+        <button type="button" onClick={onClose}>
+          Close
+        </button>
+        <button type="submit" class="primary">
+          Continue
+        </button>
+      </footer>
+    </form>
+  )
+}
+
+function ConfirmationStep({
+  intent,
+  values,
+  onClose,
+  onConfirm,
+}: Props & { values: object; onConfirm: (plan: ActionPlan) => void }) {
+  const { action, filter, steps = [] } = intent
+  const { verb, confirmVerb = verb, noun, isRisky } = wordsOf(intent)
+  const [result, setResult] = useState<ApiResult<ActionPlan> | undefined>(undefined)
+  const [choice, setChoice] = useState<SagaChoice>({})
+  // These stay while the action is planned again, so that no box moves under the operator's pointer.
+  const [repeats, setRepeats] = useState<readonly string[]>([])
+  useEffect(() => {
+    let isCurrent = true
+    setResult(undefined)
+    void call<ActionPlan>({ do: 'plan' }, { action, filter, ...values, ...choice }).then((planned) => {
+      if (!isCurrent) return
+      setResult(planned)
+      const asked = planned.failure ? undefined : repeatsOf(intent, planned.value)
+      if (asked !== undefined) setRepeats(asked)
+    })
+    return () => {
+      isCurrent = false
+    }
+  }, [choice])
+  const planned = result?.failure ? undefined : result?.value
+  // A refusal that only asks for consent is shown as its boxes.
+  const plan = repeatsOf(intent, planned) === undefined ? planned : undefined
+  function chooseStep(chosen: SagaChoice): void {
+    setRepeats([])
+    setChoice(chosen)
+  }
+  return (
+    <>
+      <StepChoice action={action} steps={steps} choice={choice} onChange={chooseStep} />
+      <RepeatChoice repeats={repeats} choice={choice} onChange={setChoice} />
+      {!result && <p role="status">Counting…</p>}
+      {result?.failure && (
+        <p class="notice bad" role="alert">
+          {capitalized(result.failure.message)}. Nothing was changed.
+        </p>
+      )}
+      {plan && (
+        <p role="status">
+          This applies to <b>{formatCounted(plan.count, noun)}</b>. {plan.note}
+        </p>
+      )}
+      {!('ids' in filter || 'all' in filter) && (
+        <Facts facts={Object.fromEntries(Object.entries(filter).map(describeField))} />
+      )}
+      {plan && plan.sample.length > 0 && (
+        <pre>
+          {plan.sample.join('\n')}
+          {plan.count.value > plan.sample.length && '\n…'}
+        </pre>
+      )}
+      {plan?.refused && (
+        <>
+          <p class="notice warn">
+            Refused for {formatCounted({ value: plan.refused.count, isCapped: false }, noun)}:
+          </p>
+          <pre>{plan.refused.sample.map(({ id, reason }) => `${id} ${reason}`).join('\n')}</pre>
+        </>
+      )}
+      {plan?.warnings && (
+        <>
+          <p class="notice warn">Check these effects first:</p>
+          <pre>{plan.warnings.join('\n')}</pre>
+        </>
+      )}
+      <footer>
+        <button type="button" onClick={onClose}>
+          Close
+        </button>
+        {plan && plan.count.value > 0 && (
+          <button type="button" class={isRisky ? 'danger' : 'primary'} onClick={() => onConfirm(plan)}>
+            {confirmVerb} {verb === 'Skip step' && 'in '}
+            {formatCounted(plan.count, noun)}
+          </button>
+        )}
+      </footer>
+    </>
+  )
+}
+
+/** Returns the repeats for which a plan needs consent. An operator gives that for one item at a time. */
+function repeatsOf({ filter }: Intent, plan: ActionPlan | undefined): readonly string[] | undefined {
+  return 'ids' in filter && filter.ids?.length === 1 ? plan?.refused?.sample[0]?.repeats : undefined
+}
+
+function describeField([name, value]: [string, unknown]): [string, string] {
+  if (name === 'olderThanMs') return ['Older than', duration(Number(value))]
+  return [name === 'waitsFor' ? 'Waits for' : capitalized(name), String(value)]
+}

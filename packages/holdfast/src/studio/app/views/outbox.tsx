@@ -1,0 +1,216 @@
+import type {
+  DeliveryOverview,
+  MessageQuery,
+  MessageState,
+  OutboxView,
+  WaitingMessage,
+} from '../../../admin/model.ts'
+import { inboxSource } from '../../../messaging/consumer-id.ts'
+import { ActionButton, Remedies } from '../actions/actions.tsx'
+import { amount, capitalized, duration } from '../format.ts'
+import { Breadcrumb, Causes, Facts, Heading, Headline, Panel, Payload, Time } from '../parts/basics.tsx'
+import { Chips, SearchBox } from '../parts/filters.tsx'
+import { Empty, Loaded } from '../parts/states.tsx'
+import { type Column, Pager, Table } from '../parts/table.tsx'
+import { href, type Params, pick, queryOf } from '../route.ts'
+import { SEARCH_POLL_MS, useRead } from '../use-read.ts'
+
+const STATES: Record<MessageState, string> = {
+  ready: 'Committed, and waiting for a worker',
+  blocked: 'Refused by the broker, or behind a refused message',
+  delayed: 'Scheduled for a later time',
+  queued: 'In the queue, and waiting for a consumer',
+  parked: 'Waiting in a consumer, for a failed or busy key',
+}
+
+const LAG: Column<{ oldestAgeMs: number }> = {
+  title: 'Lag',
+  kind: 'number',
+  hint: 'Age of the oldest waiting message',
+  cell: ({ oldestAgeMs }) => (oldestAgeMs > 0 ? duration(oldestAgeMs) : '–'),
+}
+
+export function OutboxScreen({ params }: { params: Params }) {
+  const query = queryOf<MessageQuery['filter']>({ state: 'ready', ...params }, [
+    'state',
+    'source',
+    'topic',
+    'key',
+    'search',
+  ])
+  const messages = useRead('messages', query, params.search ? SEARCH_POLL_MS : undefined)
+  const place = pick(params, ['source', 'topic', 'key'])
+  const delivery = useRead('delivery')
+  return (
+    <>
+      <Heading title="Outbox and queue">Messages that are committed but not yet handled.</Heading>
+      <Loaded read={delivery}>{(value) => <Backlogs {...value} />}</Loaded>
+      <Panel title="Waiting messages" hint={STATES[query.filter.state]}>
+        <div class="filters">
+          <div class="tabs">
+            {Object.keys(STATES).map((state) => (
+              <a
+                key={state}
+                href={href('outbox', { state, search: params.search })}
+                aria-current={state === query.filter.state}
+              >
+                {capitalized(state)}
+              </a>
+            ))}
+          </div>
+          <SearchBox label="Filter by key, error or payload" value={params.search} />
+          <Chips names={['source', 'topic', 'key']} />
+        </div>
+        <Loaded read={messages}>
+          {(page) => (
+            <>
+              {page.items.some(({ reason }) => reason !== null) && (
+                <div class="bulk">
+                  <ActionButton
+                    action="messages.retry"
+                    filter={Object.keys(place).length > 0 ? place : { all: true }}
+                  >
+                    Retry all failing messages now
+                  </ActionButton>
+                </div>
+              )}
+              <MessageTable messages={page.items} />
+              <Pager page={page} noun="message" />
+            </>
+          )}
+        </Loaded>
+      </Panel>
+    </>
+  )
+}
+
+function Backlogs({ outboxes, queueGroups, parked }: DeliveryOverview) {
+  const counts = (['ready', 'blocked', 'delayed'] as const).map(
+    (state): Column<OutboxView> => ({
+      title: capitalized(state),
+      kind: 'number',
+      hint: STATES[state],
+      cell: (outbox) => (
+        <a href={href('outbox', { state, source: `outbox/${outbox.name}` })}>{amount(outbox[state])}</a>
+      ),
+    }),
+  )
+  return (
+    <div class="pair">
+      <div class="stack">
+        {outboxes && (
+          <Panel title="Outboxes" hint="Not yet at the broker">
+            <Table
+              rows={outboxes}
+              idOf={({ name }) => name}
+              empty="All messages have reached the broker"
+              columns={[{ title: 'Outbox', kind: 'text', cell: ({ name }) => name }, ...counts, LAG]}
+            />
+          </Panel>
+        )}
+        {parked && (
+          <Panel title="Parked" hint="Their keys have failed, or are busy">
+            <Table
+              rows={parked}
+              idOf={({ source, topic }) => `${source} ${topic}`}
+              hrefOf={({ source, topic }) => href('outbox', { state: 'parked', source, topic })}
+              empty="No parked messages"
+              columns={[
+                { title: 'Topic', kind: 'text', cell: ({ topic }) => topic },
+                { title: 'Consumer', cell: ({ source }) => source },
+                { title: 'Messages', kind: 'number', cell: ({ messages }) => amount(messages) },
+                LAG,
+              ]}
+            />
+          </Panel>
+        )}
+      </div>
+      {queueGroups && (
+        <Panel title="Queue" hint="Not yet handled by a consumer">
+          <Table
+            rows={queueGroups}
+            idOf={({ group, topic }) => JSON.stringify([group, topic])}
+            hrefOf={({ group, topic }) =>
+              href('outbox', { state: 'queued', source: inboxSource(group), topic })
+            }
+            empty="No consumer uses the queue in this store"
+            columns={[
+              { title: 'Topic', kind: 'text', cell: ({ topic }) => topic },
+              { title: 'Consumer', cell: ({ group }) => group },
+              { title: 'Waiting', kind: 'number', cell: ({ backlog }) => amount(backlog) },
+              LAG,
+            ]}
+          />
+        </Panel>
+      )}
+    </div>
+  )
+}
+
+export function MessageTable({ messages }: { messages: readonly WaitingMessage[] }) {
+  return (
+    <Table
+      rows={messages}
+      idOf={({ id }) => id}
+      hrefOf={({ id }) => href('outbox', { id })}
+      empty="No messages match"
+      columns={[
+        { title: 'Key or id', kind: 'id', cell: ({ key, messageId }) => key || messageId },
+        { title: 'Why', kind: 'text', cell: ({ why }) => capitalized(why) },
+        { title: 'Topic', cell: ({ topic }) => topic },
+        { title: 'In', cell: ({ source }) => source },
+        { title: 'Since', kind: 'number', cell: ({ sinceMs }) => <Time atMs={sinceMs} /> },
+      ]}
+    />
+  )
+}
+
+export function MessageScreen({ id }: { id: string }) {
+  const read = useRead('message', id)
+  return (
+    <>
+      <Breadcrumb>{read.value?.messageId}</Breadcrumb>
+      <Loaded
+        read={read}
+        absent={<Empty title="This message no longer waits here">Search for its key to follow it.</Empty>}
+      >
+        {(message) => (
+          <>
+            <Headline
+              tone={message.error ? 'warn' : 'busy'}
+              state={capitalized(message.state)}
+              reason={capitalized(message.why)}
+            >
+              <Facts
+                facts={{
+                  Topic: message.topic,
+                  Key: message.key,
+                  In: message.source,
+                  Since: <Time atMs={message.sinceMs} />,
+                  Due: message.dueAtMs ? <Time atMs={message.dueAtMs} /> : null,
+                  'Failed attempts': message.attempts,
+                }}
+              />
+            </Headline>
+            {message.error && (
+              <>
+                <Panel title="Actions">
+                  <Remedies id={id} actions={['messages.retry', 'messages.give-up']} />
+                </Panel>
+                <Causes error={message.error} />
+              </>
+            )}
+            <div class="pair">
+              <Panel title="Payload">
+                <Payload content={message.payload} />
+              </Panel>
+              <Panel title="Headers">
+                <Payload content={message.headers} />
+              </Panel>
+            </div>
+          </>
+        )}
+      </Loaded>
+    </>
+  )
+}

@@ -1,0 +1,82 @@
+import type { ScheduleView } from '../../../admin/model.ts'
+import { ActionButton } from '../actions/actions.tsx'
+import { duration } from '../format.ts'
+import { Badge, Heading, Time } from '../parts/basics.tsx'
+import { Loaded } from '../parts/states.tsx'
+import { Table } from '../parts/table.tsx'
+import { href, hrefWith, type Params, pick } from '../route.ts'
+import { useRead } from '../use-read.ts'
+
+const OVERDUE_MS = 60_000
+const PAGE_SIZE = 50
+
+export function SchedulesScreen({ params }: { params: Params }) {
+  const read = useRead('schedules', { ...pick(params, ['kind', 'after']), limit: PAGE_SIZE + 1 })
+  return (
+    <>
+      <Heading title={params.kind ? `Schedules of ${params.kind}` : 'Schedules'}>
+        Work that starts at fixed times, by name.
+      </Heading>
+      <section class="panel">
+        <Loaded read={read}>
+          {(schedules) => (
+            <>
+              <ScheduleTable schedules={schedules.slice(0, PAGE_SIZE)} />
+              {schedules.length > PAGE_SIZE && (
+                <footer class="pager">
+                  <a class="button" href={hrefWith({ after: schedules[PAGE_SIZE - 1]?.name })}>
+                    Next page
+                  </a>
+                </footer>
+              )}
+            </>
+          )}
+        </Loaded>
+      </section>
+    </>
+  )
+}
+
+export function ScheduleTable({ schedules }: { schedules: readonly ScheduleView[] }) {
+  return (
+    <Table
+      rows={schedules}
+      idOf={({ name }) => name}
+      hrefOf={({ kind }) => href('kind', { name: kind })}
+      empty="No schedules"
+      columns={[
+        { title: 'Name', kind: 'id', cell: ({ name }) => name },
+        { title: 'When', kind: 'text', cell: ({ cron, timezone }) => `${cron} (${timezone})` },
+        {
+          title: 'Last run',
+          cell: ({ last }) =>
+            last ? (
+              <a href={href('work', { id: last.workId })}>
+                <Time atMs={last.atMs} />, {last.state}
+              </a>
+            ) : (
+              '–'
+            ),
+        },
+        { title: 'Next run', kind: 'number', cell: nextRun },
+        {
+          title: 'Action',
+          kind: 'action',
+          cell: ({ name, isPaused }) => (
+            <>
+              <ActionButton action="schedules.retire" filter={{ name }} />{' '}
+              <ActionButton action={isPaused ? 'schedules.resume' : 'schedules.pause'} filter={{ name }} />{' '}
+              <ActionButton action="schedules.run" filter={{ name }} />
+            </>
+          ),
+        },
+      ]}
+    />
+  )
+}
+
+function nextRun({ nextAtMs, lagMs, isPaused }: ScheduleView) {
+  if (isPaused) return <Badge tone="warn">Paused</Badge>
+  if (lagMs > OVERDUE_MS) return <Badge tone="warn">Overdue by {duration(lagMs)}</Badge>
+  return nextAtMs !== null && <Time atMs={nextAtMs} />
+}

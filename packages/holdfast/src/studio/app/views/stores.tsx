@@ -1,0 +1,56 @@
+/** The parts that show all stores of `createShards`. Every other view shows the store that the URL names. */
+import type { FoundItems, Now } from '../../../admin/model.ts'
+import { isLagUnknown, statsOf } from '../figures.ts'
+import { amount, duration } from '../format.ts'
+import { Panel } from '../parts/basics.tsx'
+import { Table } from '../parts/table.tsx'
+import { SEARCH_POLL_MS, useRead } from '../use-read.ts'
+
+/** Lists the stores with their state, or with their matches for `text`. */
+export function StoresPanel({ stores, text }: { stores: readonly string[]; text: string | undefined }) {
+  return (
+    <Panel title="Stores" hint="Open a store to see its items">
+      <Table
+        rows={stores}
+        idOf={(name) => name}
+        hrefOf={(name) => `?store=${name}${location.hash}`}
+        empty="No stores"
+        columns={[
+          { title: 'Store', kind: 'id', cell: (name) => name },
+          {
+            title: text ? 'Matches' : 'State',
+            kind: 'text',
+            cell: (name) => <Summary store={name} text={text} />,
+          },
+        ]}
+      />
+    </Panel>
+  )
+}
+
+function Summary({ store, text }: { store: string; text: string | undefined }) {
+  const { value, failure } = useRead(text ? 'find' : 'now', text, SEARCH_POLL_MS, store)
+  if (failure) return <b>Unavailable: {failure.message}</b>
+  return <>{value && ('database' in value ? describeState(value) : describeMatches(value))}</>
+}
+
+function describeState(now: Now): string {
+  const { lagMs } = statsOf(now)
+  if (lagMs === null || now.gaveUp === null) return 'Its tables cannot be read'
+  const warnings = now.warnings.filter(({ level }) => level === 'warning').length
+  const lag = isLagUnknown(now) ? 'unknown' : duration(lagMs.value)
+  return `Gave up: ${amount(now.gaveUp.total)} · Lag: ${lag} · Warnings: ${warnings}`
+}
+
+function describeMatches({ work, steps, deadLetters, messages, locks }: FoundItems): string {
+  const counts = Object.entries({
+    Work: work,
+    Steps: steps,
+    'Dead letters': deadLetters,
+    'Waiting messages': messages,
+    Locks: locks,
+  })
+  return (
+    counts.flatMap(([kind, { length }]) => (length > 0 ? `${kind}: ${length}` : [])).join(' · ') || 'None'
+  )
+}

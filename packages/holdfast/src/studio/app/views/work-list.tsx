@@ -1,0 +1,189 @@
+import { NOUNS } from '../../../admin/model/kinds.ts'
+import type {
+  KindView,
+  ListedWork,
+  WorkAction,
+  WorkSelection,
+  WorkState,
+  WorkSummary,
+} from '../../../admin/model.ts'
+import { isForward, WORK_STATES } from '../../../work/rows/states.ts'
+import { ActionButton } from '../actions/actions.tsx'
+import { Bulk } from '../actions/bulk.tsx'
+import { amount, duration, sum } from '../format.ts'
+import { Heading, Time } from '../parts/basics.tsx'
+import { AGES, Chips, FilterChoice, SearchBox } from '../parts/filters.tsx'
+import { Loaded } from '../parts/states.tsx'
+import { type Column, Pager, type Selection, Table } from '../parts/table.tsx'
+import { href, hrefWith, type Params, queryOf } from '../route.ts'
+import { titleOf } from '../sections.ts'
+import { SEARCH_POLL_MS, useRead } from '../use-read.ts'
+import { STATES, StatusBadge, USUAL_STATES, WAITS } from './work-states.tsx'
+
+export function WorkScreen({ params }: { params: Params }) {
+  const kinds = useRead('kinds').value?.filter(({ type }) => type !== 'consumer') ?? []
+  const kind = kinds.find(({ name }) => name === params.name)
+  return (
+    <>
+      <Heading title={titleOf('work') ?? ''}>
+        {params.search ? 'Failed work first, then the newest.' : 'Newest first.'} Open one to see its attempts
+        or its timeline.{' '}
+        {kind && <a href={href('kind', { name: kind.name })}>Show the charts and limits of {kind.name}</a>}
+      </Heading>
+      <WorkList params={params} kinds={kinds} />
+    </>
+  )
+}
+
+/** With `isOfOneKind`, the name is part of the page, and no filter. */
+export function WorkList({
+  params,
+  kinds,
+  isOfOneKind,
+}: {
+  params: Params
+  kinds: readonly KindView[]
+  isOfOneKind?: true
+}) {
+  const query = queryOf<WorkSelection>(params, [
+    'state',
+    'waitsFor',
+    'name',
+    'key',
+    'cause',
+    'olderThanMs',
+    'search',
+  ])
+  const work = useRead('work', query, params.search ? SEARCH_POLL_MS : undefined)
+  const selected = kinds.filter(({ name }) => name === (params.name || name))
+  const countOf = (state: WorkState) => sum(selected.flatMap(({ counts }) => counts[state] ?? []))
+  const tabs = WORK_STATES.filter(
+    (state) => USUAL_STATES.includes(state) || state === params.state || countOf(state).value > 0,
+  )
+  // A single page shows all that match, so its rows know better than the kinds.
+  const { items = [], next = null } = work.value ?? {}
+  const noun = nounOf(items.length > 0 && next === null && !params.after ? items : selected)
+  return (
+    <section class="panel" aria-label="List">
+      <div class="filters">
+        <div class="tabs">
+          <a href={hrefWith({ state: undefined })} aria-current={!params.state}>
+            All
+          </a>
+          {tabs.map((state) => (
+            <a key={state} href={hrefWith({ state })} aria-current={state === params.state}>
+              {STATES[state].title} <span class="muted">{selected.length > 0 && amount(countOf(state))}</span>
+            </a>
+          ))}
+        </div>
+      </div>
+      <div class="filters">
+        <SearchBox label="Filter by id, key, error or input" value={params.search} />
+        {(params.waitsFor || selected.some(({ type }) => type === 'saga')) && (
+          <FilterChoice name="waitsFor" label="Waits for" options={WAITS} />
+        )}
+        {!isOfOneKind && (
+          <FilterChoice
+            name="name"
+            label="Name"
+            options={Object.fromEntries(kinds.map(({ name }) => [name, name]))}
+          />
+        )}
+        <FilterChoice name="olderThanMs" label="Older than" options={AGES} />
+        <Chips names={['cause', 'key']} />
+      </div>
+      <Loaded read={work}>
+        {(page) => (
+          <>
+            <Bulk noun={noun} page={page} filter={query.filter} actions={actionsFor(page.items)}>
+              {(selection) => <WorkTable work={page.items} selection={selection} showsNames={!params.name} />}
+            </Bulk>
+            <Pager page={page} noun={noun} />
+          </>
+        )}
+      </Loaded>
+    </section>
+  )
+}
+
+/** Returns a word that is true of all these types. */
+function nounOf(typed: readonly Pick<KindView, 'type'>[]): string {
+  const [only, ...others] = new Set(typed.map(({ type }) => type))
+  return only === undefined || only === 'consumer' || others.length > 0 ? 'item' : NOUNS[only]
+}
+
+function actionsFor(work: readonly WorkSummary[]): WorkAction[] {
+  const shown = Object.entries(STATES).filter(([state]) => work.some((item) => item.state === state))
+  const maySignal = work.some(
+    ({ type, state, waitsFor }) => type === 'saga' && isForward(state) && waitsFor !== 'reply',
+  )
+  const retry: WorkAction[] = work.some(({ cause }) => cause !== null) ? ['work.retry'] : []
+  const offered = new Set([...retry, ...shown.flatMap(([, { actions }]) => actions)])
+  if (!maySignal) offered.delete('sagas.signal')
+  if (work.every(({ type }) => type !== 'saga')) offered.delete('work.compensate')
+  return [...offered]
+}
+
+interface WorkTableProps {
+  readonly work: readonly ListedWork[]
+  readonly selection?: Selection
+  readonly showsNames?: boolean
+}
+
+/** A column appears only if a row has a value for it. */
+export function WorkTable({ work, selection, showsNames = true }: WorkTableProps) {
+  const columns: Column<ListedWork>[] = [
+    { title: 'Id', kind: 'id', cell: ({ id }) => <span title={id}>{shortened(id)}</span> },
+    { title: 'State', cell: (item) => <StatusBadge item={item} /> },
+    { title: 'Name', cell: ({ name }) => (showsNames ? name : null) },
+    { title: 'Key', cell: ({ key }) => key },
+    { title: 'Input', kind: 'text', cell: (item) => <InputAndProblem item={item} /> },
+    { title: 'Attempts', kind: 'number', cell: ({ attempts }) => attempts || null },
+    {
+      title: 'Duration',
+      kind: 'number',
+      hint: 'Of a running job: for how long its attempt has run',
+      cell: ({ durationMs }) => (durationMs === null ? null : duration(durationMs)),
+    },
+    { title: 'Created', kind: 'number', cell: ({ startedAtMs }) => <Time atMs={startedAtMs} /> },
+    { title: 'Next', kind: 'number', hint: 'When it runs next', cell: nextTime },
+    { title: 'Action', kind: 'action', cell: runButton },
+  ]
+  return (
+    <div class="dense">
+      <Table
+        rows={work}
+        selection={selection}
+        idOf={({ id }) => id}
+        hrefOf={({ id }) => href('work', { id })}
+        empty="Nothing matches"
+        columns={columns.filter(({ cell }) => work.some((item) => cell(item) !== null))}
+      />
+    </div>
+  )
+}
+
+/** A generated id says little, and ids of one moment may differ only at their end. */
+function shortened(id: string): string {
+  return /^[\w-]{26,}$/.test(id) ? `${id.slice(0, 6)}…${id.slice(-6)}` : id
+}
+
+function nextTime({ state, dueAtMs }: ListedWork) {
+  return dueAtMs === null || state === 'queued' ? null : <Time atMs={dueAtMs} />
+}
+
+function runButton({ id, state, type }: ListedWork) {
+  return state === 'scheduled' ? (
+    <ActionButton action="work.run" filter={{ ids: [id] }} noun={NOUNS[type]} />
+  ) : null
+}
+
+function InputAndProblem({ item: { inputStart, problem } }: { item: ListedWork }) {
+  const withheld = inputStart?.withheld === 'too-large' ? 'too large to show here' : 'hidden'
+  return (
+    <>
+      {inputStart && <code class="input">{inputStart.text ?? withheld}</code>}
+      {problem && <span class="problem">{problem}</span>}
+    </>
+  )
+}
