@@ -119,19 +119,22 @@ const quick = {
 }
 
 /** In watch mode and for coverage, Vite must see the sources itself. */
-const precompiled = (folder: string) =>
-  process.argv.includes('run') && !process.env.HOLDFAST_TEST_COVERAGE ? [compiledSources(paths, folder)] : []
+const precompiled = (leftToVite: string[] = []) =>
+  process.argv.includes('run') && !process.env.HOLDFAST_TEST_COVERAGE
+    ? [compiledSources(paths, leftToVite)]
+    : []
 
 /**
  * `npm test` runs `quick`, and `npm run test:long` runs `long`. The files of `quick` share processes and loaded
  * modules. Loading them again for each file took a third of the processor time.
  */
 const usual = [
-  { ...system('quick', `${TESTS}/*.{unit,db}.test.ts`, quick), plugins: precompiled('packages') },
-  // `race` and `hunt` recognize their own stack frames by their paths, so their files stay in place.
+  { ...system('quick', `${TESTS}/*.{unit,db}.test.ts`, quick), plugins: precompiled() },
+  // `race` and `hunt` recognize their own stack frames by their paths, and the command line imports the tests'
+  // TypeScript files. Both need Vite.
   {
     ...system('long', `${TESTS}/*.{fault,e2e}.test.ts`, { ...offline, exclude }),
-    plugins: precompiled('packages/holdfast'),
+    plugins: precompiled(['packages/devtools', 'packages/holdfast/src/cli']),
   },
 ]
 

@@ -18,8 +18,8 @@ type EntryPoints = Readonly<Record<string, [string]>>
 
 let compiled: Promise<void> | undefined
 
-/** Redirects the imports of the source files under `folder`, such as `packages/holdfast`. */
-export function compiledSources(entryPoints: EntryPoints, folder: string): Plugin {
+/** Redirects the imports of source files to the cache, except for those in the folders `leftToVite`. */
+export function compiledSources(entryPoints: EntryPoints, leftToVite: readonly string[]): Plugin {
   return {
     name: 'compiled sources',
     enforce: 'pre',
@@ -29,7 +29,7 @@ export function compiledSources(entryPoints: EntryPoints, folder: string): Plugi
     },
     resolveId(id, importer) {
       const file = resolve(dirname(importer ?? root), id)
-      const isRedirected = file.startsWith(join(root, folder)) && isSource(file)
+      const isRedirected = isSource(file) && !leftToVite.some((folder) => file.startsWith(join(root, folder)))
       return isRedirected ? compiledPath(file).replaceAll('\\', '/') : undefined
     },
   }

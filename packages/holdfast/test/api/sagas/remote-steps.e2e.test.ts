@@ -105,9 +105,19 @@ describe('the option compensate', () => {
 
 it('gives a request the 60 seconds of its attempt', async () => {
   const { run, call } = await openServices()
-  using timeout = vi.spyOn(AbortSignal, 'timeout')
-  await run((s) => s.http('charge', { ...call, compensate: false }))
-  expect(timeout).toHaveBeenCalledWith(60_000)
+  using timers = vi.spyOn(globalThis, 'setTimeout')
+  let reason: unknown
+  const expire: typeof fetch = async (_url, init) => {
+    // Long timers are armed after 10 ms. The request's timer comes after that of its attempt.
+    await new Promise((resolve) => setTimeout(resolve, 20))
+    timers.mock.calls.findLast(([, ms]) => ms === 60_000)?.[0]()
+    reason = init?.signal?.reason
+    throw reason
+  }
+  await expect(
+    run((s) => s.http('charge', { ...call, fetch: expire, compensate: false, retry: ONCE })),
+  ).rejects.toThrow()
+  expect(reason).toMatchObject({ name: 'TimeoutError' })
 })
 
 describe('a remote failure names the step once, and the cause', () => {
