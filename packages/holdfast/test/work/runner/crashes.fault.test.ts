@@ -29,7 +29,9 @@ describe.each(SETUPS)('a killed worker on $name', ({ kind, isKysely }) => {
         for (const { id, fails } of trips) await trip.start(tx, { fails }, { id })
       })
       expect(await world.launch({ failpoint }).exited).toMatchObject({ signal: 'SIGKILL' })
-      expect((await admin.work({ filter: { state: 'running' } }))?.items.length).toBeGreaterThan(0)
+      // By the fifth compensation, all trips that succeed may already have ended.
+      const states = (await admin.workGroups())?.groups.map(({ state }) => state)
+      expect(states).toContainEqual(expect.stringMatching(/^(running|compensating)$/))
       await endLeases(hf)
       await Promise.all([world.startWorker(trip), world.startWorker(trip)])
       for (const { id, fails } of trips) {
