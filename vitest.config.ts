@@ -218,7 +218,8 @@ export default defineConfig({
     reporters: ['minimal', new Progress()],
     // Holdfast writes warnings to the console by default, and most tests cause some.
     silent: 'passed-only',
-    sequence: { sequencer: LongestFirst },
+    // With a sequencer of our own, Vitest would shuffle only the tests within each file.
+    sequence: process.argv.includes('--sequence.shuffle') ? {} : { sequencer: LongestFirst },
     projects: [...usual, ...[...halves, ...further].filter(({ test }) => isNamed(test.name))],
   },
 })
