@@ -23,7 +23,7 @@ import { fillAllTables, ROWS, turnOver } from './fill.ts'
 
 /** A gauge counts up to 10,000 rows. */
 const READ_MAX = ROWS / 5
-const DEFINITIONS = { queue_topic: 'topic', queue_group: 'topic', work_schedule: 'name' }
+const DEFINITIONS = { queue_topic: 'topic', queue_group: 'topic', consumer: 'topic', work_schedule: 'name' }
 const EXPLAIN = [
   'session_preload_libraries=auto_explain',
   ...[
