@@ -80,7 +80,7 @@ const OPTIONS = {
   history: { type: 'string' },
 } as const
 
-const DEFAULT_ORDERS = 1000
+const DEFAULT_ORDERS = 400
 
 /** The default flow, in which the services react to each other's events. */
 export const DEFAULT_FLOW: OrderFlow<Mechanism> = {

@@ -8,7 +8,7 @@ const readOptions = (argv: readonly string[]) => read(argv, DEFAULT_FLOW)
 
 it('uses defaults if there are no arguments', () => {
   expect(readOptions([])).toMatchObject({
-    orders: 1000,
+    orders: 400,
     seed: 1,
     faults: 'default',
     only: undefined,

@@ -2,7 +2,7 @@ import { writeFileSync } from 'node:fs'
 import type { RunResult } from '../run/run.ts'
 import type { TimelineEvent } from '../run/timeline.ts'
 import { SERVICES } from '../shared/domain.ts'
-import { ANOMALY_ROWS, FAULT_LABELS, totalAnomalies } from './rows.ts'
+import { ANOMALY_ROWS, FAULT_LABELS, latencyNote, totalAnomalies } from './rows.ts'
 
 export interface PageContext {
   readonly ok: boolean
@@ -19,6 +19,7 @@ export function writePage(path: string, runs: readonly RunResult[], context: Pag
 function page(runs: readonly RunResult[], { ok, orders, seed, faults }: PageContext): string {
   const longestMs = Math.max(...runs.map((r) => r.durationMs))
   const scale = { longestMs, finishedMax: Math.max(1, ...runs.flatMap((r) => endedPerBucket(r, longestMs))) }
+  const note = latencyNote(runs)
   return `<!doctype html>
 <html lang="en">
 <meta charset="utf-8">
@@ -31,6 +32,7 @@ function page(runs: readonly RunResult[], { ok, orders, seed, faults }: PageCont
 <p>${orders} orders placed with four services, each with its own process and database. Faults: ${html(faults)}. Seed: ${seed}.</p>
 </header>
 <section class="cards">${runs.map(card).join('')}</section>
+${note === undefined ? '' : `<p><strong>Why do Holdfast's orders take longer?</strong> ${html(note)}</p>`}
 <section><h2>Audit results</h2>${table(runs)}</section>
 ${runs.map((r) => `<section><h2>${html(r.name)}: faults and finished orders</h2>${chart(r, scale)}</section>`).join('\n')}
 <section class="legend" aria-label="Legend">${legend()}</section>

@@ -1,4 +1,5 @@
 import type { Anomalies } from '../audit/audit.ts'
+import type { RunResult } from '../run/run.ts'
 
 /** The labels of the anomalies, in display order. */
 export const ANOMALY_ROWS: readonly (readonly [keyof Anomalies, string])[] = [
@@ -30,4 +31,17 @@ export function totalAnomalies<Kind extends string>(anomalies: Readonly<Record<K
 export function formatAnomalyCount(count: number): string {
   if (count === 0) return 'no anomalies'
   return count === 1 ? '1 anomaly' : `${count} anomalies`
+}
+
+/** Explains the difference in latency, if both versions ran and Holdfast's orders took longer. */
+export function latencyNote(runs: readonly RunResult[]): string | undefined {
+  const medianOf = (mode: RunResult['mode']) => runs.find((run) => run.mode === mode)?.p50Ms ?? undefined
+  const naiveMs = medianOf('naive')
+  const holdfastMs = medianOf('holdfast')
+  if (naiveMs === undefined || holdfastMs === undefined || holdfastMs <= naiveMs) return undefined
+  return (
+    'Only finished orders count towards latency. When a service is killed, the naive version loses the events that it was handling, ' +
+    'so those orders never finish. Holdfast waits for the leases of the killed process to expire, and then completes them. ' +
+    'It also does more work per order, because each event passes through an outbox and an inbox, and all services share one machine.'
+  )
 }

@@ -1,5 +1,5 @@
 import type { RunResult } from '../run/run.ts'
-import { ANOMALY_ROWS, FAULT_LABELS, formatAnomalyCount, totalAnomalies } from './rows.ts'
+import { ANOMALY_ROWS, FAULT_LABELS, formatAnomalyCount, latencyNote, totalAnomalies } from './rows.ts'
 import { wrap } from './wrap.ts'
 
 interface Paint {
@@ -66,6 +66,8 @@ export function comparison(
     'order latency, 99th percentile',
     all((r) => milliseconds(r.p99Ms)),
   )
+  const note = latencyNote(runs)
+  if (note !== undefined) text += `\n${dim(wrap(note, 2))}`
   const injected = Object.entries(FAULT_LABELS).filter(([kind]) =>
     runs.some((r) => (r.faults[kind] ?? 0) > 0),
   )
