@@ -1,4 +1,4 @@
-/** Runs the SQL blocks of rights.md and retire-holdfast.md. */
+/** Runs the SQL blocks of permissions.md and retire-holdfast.md. */
 
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -33,7 +33,7 @@ function sqlOf(page: string): string[] {
   )
 }
 
-it('the grants in rights.md are enough for everything except migrate', async () => {
+it('the grants in permissions.md are enough for everything except migrate', async () => {
   await using database = await freshPool()
   const role = `app_${database.url.slice(-12)}`
   await migrate(postgres(database.pool, { schema: 'holdfast' }), migrations)
@@ -41,7 +41,7 @@ it('the grants in rights.md are enough for everything except migrate', async () 
     'revoke create on schema public from public; create table mine (id text primary key)',
   )
   await database.pool.query('revoke execute on all functions in schema holdfast from public')
-  for (const block of sqlOf('reference/rights.md'))
+  for (const block of sqlOf('reference/permissions.md'))
     await database.pool.query(block.replaceAll('shop_app', role))
   await database.pool.query(`grant all on mine to ${role}`)
 

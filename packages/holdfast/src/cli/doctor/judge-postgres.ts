@@ -233,7 +233,7 @@ function forbiddenFunction(name: string): DoctorFinding {
   return problem(
     `rights-${name}`,
     `this role is not allowed to execute ${name}`,
-    `grant execute on function ${name} to the role (see docs/reference/rights.md)`,
+    `grant execute on function ${name} to the role (see docs/reference/permissions.md)`,
   )
 }
 
@@ -246,7 +246,7 @@ function table({ name, unlogged, autovacuumOff, missingRights }: TableFacts): Do
       problem(
         `rights-${name}`,
         `this role is not allowed to ${missing.join(', ')} on ${name}`,
-        `grant ${missing.join(', ')} on ${name} to the role (see docs/reference/rights.md)`,
+        `grant ${missing.join(', ')} on ${name} to the role (see docs/reference/permissions.md)`,
       ),
     )
   }
@@ -276,14 +276,14 @@ function role({ superuser, mayCreate }: PostgresFacts): DoctorFinding {
     return note(
       'role',
       'this role is a superuser',
-      'Holdfast does not need a superuser: docs/reference/rights.md lists the required privileges',
+      'Holdfast does not need a superuser: docs/reference/permissions.md lists the required privileges',
     )
   }
   if (mayCreate) {
     return note(
       'role',
       'this role may create tables',
-      'only "holdfast migrate" needs to create tables: docs/reference/rights.md lists the required privileges',
+      'only "holdfast migrate" needs to create tables: docs/reference/permissions.md lists the required privileges',
     )
   }
   return ok('role', 'this role cannot create tables')

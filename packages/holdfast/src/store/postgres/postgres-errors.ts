@@ -129,7 +129,7 @@ const TABLE: Readonly<Record<string, ErrorFactory>> = {
         sqlState: '42501',
         hint:
           `the role lacks a privilege (${textWithoutValues(cause) ?? 'permission denied'}); ` +
-          'docs/reference/rights.md lists the required privileges',
+          'docs/reference/permissions.md lists the required privileges',
       },
       { cause },
     ),
