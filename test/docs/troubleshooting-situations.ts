@@ -39,7 +39,7 @@ export const SITUATIONS: Readonly<Record<string, Situation>> = {
     await job.result()
   },
 
-  async 'A job never ends'(hf, { ended }) {
+  async 'A job never finishes'(hf, { ended }) {
     const report = hf.job(
       'export',
       async ({ customer }: { customer: string }) => {
@@ -53,7 +53,7 @@ export const SITUATIONS: Readonly<Record<string, Situation>> = {
     await reaches(await report.start(hf, { customer: 'bob' }, { id: 'export-bob' }), 'retrying')
   },
 
-  async 'A backlog grows'(hf, { ended }) {
+  async 'The backlog keeps growing'(hf, { ended }) {
     const thumbnail = hf.job('thumbnail', () => wait(2_000, ended), { concurrency: 2 })
     await hf.worker([thumbnail], WORKER).start()
     const upload = () => thumbnail.startMany(hf, Array(5).fill({ input: undefined }))
@@ -94,7 +94,7 @@ export const SITUATIONS: Readonly<Record<string, Situation>> = {
     await reaches(await order.start(hf, { customer: 'ada' }, { id: 'order-17' }), 'stuck')
   },
 
-  async 'The database grows'(hf) {
+  async 'The database keeps growing'(hf) {
     const ping = hf.job('ping', () => {}, { concurrencyPerWorker: 100 })
     await ping.startMany(
       hf,
