@@ -74,7 +74,7 @@ const generalErrors = {
       `${d.subject} is recorded as "${d.recorded}", but this process has "${d.given}"`,
     cause: 'The stores, `storeOf` or `home` of `createShards` differ from those that were used before.',
     remedy:
-      'Restore the former map, and check the address of each store. If a store is gone for good, `holdfast store remove` releases its name and its keys.',
+      'Restore the former map, and check the connection string of each store. If a store is gone for good, `holdfast store remove` releases its name and its keys.',
     permanent: true,
   },
   NAME_UNKNOWN: {
@@ -329,7 +329,7 @@ const ownershipErrors = {
   IDEMPOTENCY_KEY_IN_USE: {
     outcome: 'not-applied',
     message: () => 'a request with the same idempotency key is still running',
-    cause: 'A client repeated a request before the first one had ended. `idempotent` responds with 409.',
+    cause: 'A client repeated a request before the first one had finished. `idempotent` responds with 409.',
     remedy: 'Repeat the request later, with the same key.',
   },
   STALE_EPOCH: {
@@ -355,7 +355,7 @@ const ownershipErrors = {
     },
     cause: 'The resource has accepted a newer token, or the same token from another holder.',
     remedy:
-      'Let the transaction roll back. If new holders are refused too, the stored token is too high. In that case run `holdfast fences reset RESOURCE`.',
+      'Let the transaction roll back. If new holders are rejected too, the stored token is too high. In that case run `holdfast fences reset RESOURCE`.',
   },
   FENCING_TOKEN_INVALID: {
     outcome: 'not-applied',
@@ -405,7 +405,7 @@ const lockErrors = {
     message: (d: { readonly engine: string; readonly reason: string; readonly remedy: string }) =>
       `cannot use ${d.engine}: ${d.reason}; ${d.remedy}`,
     cause:
-      'Redis, etcd or ZooKeeper reported an error that a retry cannot fix, such as a refused login or a missing permission. ' +
+      'Redis, etcd or ZooKeeper reported an error that a retry cannot fix, such as a rejected login or a missing permission. ' +
       'A request also fails with this error after `locks.close()`. The outcome is `unknown` if the client was closed.',
     remedy:
       'Fix the cause before you retry. If a lock entry was left behind, it expires with its lease or session.',
@@ -438,7 +438,7 @@ const messageErrors = {
     message: (d: { readonly broker: string }) =>
       `the messages of this database travel through the broker ${JSON.stringify(d.broker)}, which this worker does not have`,
     cause:
-      'A worker with the option `broker` has moved the messages to that broker. This worker has another broker, or none. ' +
+      'A worker with the `broker` option has moved the messages to that broker. This worker has another broker, or none. ' +
       'It neither relays nor reads from the broker, so events wait in the outbox.',
     remedy:
       'Give this worker the same broker. To leave the broker, let its consumers finish, stop its workers, and run `holdfast route --reset`.',
@@ -698,7 +698,7 @@ const workErrors = {
     message: (d: OfWork & { readonly error: ErrorRecord }) =>
       `${d.type} "${d.id}" failed: ${d.error.headline}`,
     cause:
-      'A job has given up with `error`. Its attempts may have had effects, so the outcome is `unknown`. ' +
+      'A job has failed with `error`. Its attempts may have had effects, so the outcome is `unknown`. ' +
       'Or the function of a saga threw `error` or timed out, and its completed steps were compensated.',
     remedy: 'Fix the cause. `holdfast status` then shows how to retry the work.',
   },
@@ -725,7 +725,7 @@ const workErrors = {
     message: (d: OfWork & { readonly reason: string }) =>
       `${d.type} "${d.id}" is stuck: ${d.reason}; see "holdfast ${d.type === 'saga' ? 'sagas' : 'jobs'} show"`,
     cause:
-      'The work cannot end without an operator. For example, a compensation or `onFailure` has given up, or the work keeps crashing its worker.',
+      'The work cannot end without an operator. For example, a compensation or `onFailure` has failed permanently, or the work keeps crashing its worker.',
     remedy: 'Fix the cause. `holdfast status` then shows how to retry the work.',
   },
   RESULT_DROPPED: {
@@ -781,9 +781,9 @@ const workErrors = {
       'and run several with s.all or Promise.allSettled; for this saga, run "holdfast sagas skip" to give up ' +
       'the call, or "holdfast sagas compensate" to undo the saga',
     cause:
-      'The function has returned while a step, a message or a child was open. The code may have forgotten the call or given it up, so the saga is stuck.',
+      'The function has returned while a step, a message or a child was open. The code may have forgotten or abandoned the call, so the saga is stuck.',
     remedy:
-      'Run `holdfast sagas skip` to give up the call, or `holdfast sagas compensate` to undo the saga. If you deploy code that awaits the call, run `holdfast sagas retry`.',
+      'Run `holdfast sagas skip` to abandon the call, or `holdfast sagas compensate` to undo the saga. If you deploy code that awaits the call, run `holdfast sagas retry`.',
   },
   SAGA_TOO_LONG: {
     outcome: 'not-applied',
