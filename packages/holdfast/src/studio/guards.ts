@@ -12,7 +12,7 @@ export function checkHost({ host }: Exchange, origins: readonly URL[]): void {
   if (needsNoDns(name) || origins.some(({ hostname }) => hostname === name)) return
   throw new HttpRefusal(
     421,
-    `the studio does not know the host "${name}"; add its address to the option "origins"`,
+    `the studio does not know the host "${name}"; add its URL to the "origins" option`,
   )
 }
 
@@ -31,7 +31,7 @@ export function checkOrigin({ header, host, method }: Exchange, origins: readonl
   if (url !== undefined && needsNoDns(url.hostname) && url.host === host) return
   throw new HttpRefusal(
     403,
-    'the Origin header is missing or unknown; add the address of the studio to the option "origins"',
+    'the Origin header is missing or unknown; add the URL of the studio to the "origins" option',
   )
 }
 

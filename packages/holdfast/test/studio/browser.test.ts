@@ -480,7 +480,7 @@ describe('the dialog of a retry', () => {
     await consent('mail').check()
     await button('Retry 1 saga').waitFor()
 
-    await page.getByLabel('First step to run again').selectOption('check')
+    await page.getByLabel('First step to rerun').selectOption('check')
     await consent('check').check()
     expect(await consent('mail').isChecked()).toBe(false)
     await page.getByText('Counting…').waitFor({ state: 'detached' })
@@ -546,10 +546,10 @@ describe('jobs', () => {
   it('shows a kind with its charts, causes and list, and pauses and resumes it', async () => {
     const { hf } = await openJobs()
     await region('Work').getByRole('link', { name: /^mail/ }).click()
-    await region('Gave up').getByText('mailbox 2 is full').waitFor()
+    await region('Failures').getByText('mailbox 2 is full').waitFor()
     await expect.poll(() => page.locator('.plot canvas').count()).toBe(4)
     expect((await page.getByRole('navigation').innerText()).match(/[A-Z][a-z ]*[a-z]/g)).toEqual([
-      'Now',
+      'Overview',
       'Jobs',
       'Schedules',
       'Audit log',
@@ -578,7 +578,7 @@ describe('jobs', () => {
       .getByRole('row', { name: /mail.*↓ 50,000 gone in 50 min/ })
       .getByRole('link', { name: /^mail/ })
       .click()
-    await see('The backlog of 50,000 will be gone in 50 min at the present rate.')
+    await see('The backlog of 50,000 will be cleared in 50 min at the current rate.')
     await page
       .locator('.plot .u-over')
       .first()

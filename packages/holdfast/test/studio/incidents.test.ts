@@ -93,7 +93,7 @@ it('a refund keeps failing, and is solved before its saga is stuck', async () =>
   const cause = /The compensation of step "charge" failed: connect ECONNREFUSED/
   await see(cause)
   await follow('saga "order"')
-  await see('The saga retries by itself')
+  await see('The saga retries automatically')
   await see(cause)
   bank.start()
   await expect.poll(() => order.get('order-1').state()).toBe('failed')
@@ -131,7 +131,7 @@ it('a bad message blocks its key', async () => {
   const { see, follow, act } = await openStudio(shop)
   await see(/ZodError: \$\.n: Too small/)
   await follow('order-7')
-  await act('Make it a dead letter', 'Give up on 1 message')
+  await act('Move to dead letters', 'Stop retrying 1 message')
   await expect.poll(shop.effects).toEqual(['2'])
 })
 

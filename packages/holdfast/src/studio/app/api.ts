@@ -41,7 +41,7 @@ export async function call<T>(
     const { message = `the server replied with status ${status}` } = await response.json().catch(() => ({}))
     return { failure: { status, message: String(message) } }
   } catch {
-    return { failure: { status: 0, message: 'the server does not reply' } }
+    return { failure: { status: 0, message: 'the server is not responding' } }
   }
 }
 

@@ -154,7 +154,7 @@ function NoPermission() {
     <main class="alone">
       <Empty title="You do not have permission to open the studio">
         Sign in to your application and reload this page. If you started <code>holdfast studio</code>, open
-        the last address in its terminal. Each address works once.
+        the latest link in its terminal. Each link works only once.
       </Empty>
     </main>
   )

@@ -12,7 +12,7 @@ const HELP = [
   ['Enter', 'Open the row'],
   ['x', 'Select the row'],
   ['r', 'Refresh'],
-  ['t', 'Light or dark'],
+  ['t', 'Toggle dark mode'],
   ['Esc', 'Close or leave a field'],
 ]
 

@@ -2,7 +2,7 @@ import type { Now } from '../../admin/model.ts'
 
 /** The navigation entries. The shortcut is `g` followed by `key`. `icon` is an SVG path in a 16 by 16 box. */
 export const SECTIONS = [
-  { view: 'now', title: 'Now', key: 'n', icon: 'M1.5 8h3l2-5 3 10 2-5h3' },
+  { view: 'now', title: 'Overview', key: 'n', icon: 'M1.5 8h3l2-5 3 10 2-5h3' },
   {
     view: 'work',
     title: 'Jobs',

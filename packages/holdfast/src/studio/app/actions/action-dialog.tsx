@@ -35,10 +35,10 @@ export interface Intent {
 const FIELDS: Partial<Record<ActionName, Partial<Record<'text' | 'json', { name: string; label: string }>>>> =
   {
     'sagas.signal': {
-      text: { name: 'name', label: 'Name of the signal' },
+      text: { name: 'name', label: 'Signal name' },
       json: { name: 'payload', label: 'Payload' },
     },
-    'work.skip': { json: { name: 'result', label: 'Result of the step' } },
+    'work.skip': { json: { name: 'result', label: 'Step result' } },
     'consumers.rename': { text: { name: 'to', label: 'New name' } },
   }
 
@@ -173,7 +173,7 @@ function ConfirmationStep({
       {plan?.refused && (
         <>
           <p class="notice warn">
-            Refused for {formatCounted({ value: plan.refused.count, isCapped: false }, noun)}:
+            Not possible for {formatCounted({ value: plan.refused.count, isCapped: false }, noun)}:
           </p>
           <pre>{plan.refused.sample.map(({ id, reason }) => `${id} ${reason}`).join('\n')}</pre>
         </>
@@ -206,5 +206,5 @@ function repeatsOf({ filter }: Intent, plan: ActionPlan | undefined): readonly s
 
 function describeField([name, value]: [string, unknown]): [string, string] {
   if (name === 'olderThanMs') return ['Older than', duration(Number(value))]
-  return [name === 'waitsFor' ? 'Waits for' : capitalized(name), String(value)]
+  return [name === 'waitsFor' ? 'Waiting for' : capitalized(name), String(value)]
 }

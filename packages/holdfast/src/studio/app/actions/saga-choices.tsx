@@ -13,7 +13,7 @@ interface Props {
 }
 
 const STEP_FIELDS: Partial<Record<ActionName, { name: 'from' | 'step'; label: string }>> = {
-  'work.retry': { name: 'from', label: 'First step to run again' },
+  'work.retry': { name: 'from', label: 'First step to rerun' },
   'work.skip': { name: 'step', label: 'Step to skip, or to correct' },
 }
 

@@ -18,72 +18,80 @@ export function wordsOf({ action, noun }: { action: ActionName; noun?: string | 
 
 /** A job, like the run of a schedule, has no steps, pivot or compensations that its operator knows of. */
 const JOB_WORDS: Partial<Record<ActionName, Partial<Words>>> = {
-  'work.retry': { effect: 'Runs the job again, or ends the delay before its next attempt.' },
+  'work.retry': { effect: 'Retries the job now, skipping any delay before its next attempt.' },
   'work.skip': {
     verb: 'Skip',
-    effect: 'Treats the failing attempt as done. Use it after you did that work by hand.',
+    effect: 'Marks the failing attempt as done. Use this after you have done the work manually.',
   },
-  'work.cancel': { effect: 'Aborts the job, or keeps it from beginning.' },
-  'work.abandon': { effect: 'Ends the job at once, without a worker and without its onFailure.' },
-  'work.purge': { effect: 'Deletes an ended job permanently.' },
+  'work.cancel': { effect: 'Aborts the job, or prevents it from starting.' },
+  'work.abandon': {
+    effect: 'Terminates the job immediately, without needing a worker or running onFailure.',
+  },
+  'work.purge': { effect: 'Deletes a finished job permanently.' },
 }
 
 export const ACTION_WORDS: Record<ActionName, Words> = {
   'messages.retry': {
     verb: 'Retry now',
     noun: 'message',
-    effect: 'Ends the pause before the next attempt.',
+    effect: 'Skips the delay before the next attempt.',
     isRequest: true,
   },
   'messages.give-up': {
-    verb: 'Make it a dead letter',
-    confirmVerb: 'Give up on',
+    verb: 'Move to dead letters',
+    confirmVerb: 'Stop retrying',
     noun: 'message',
-    effect: 'Stops the retries. Later messages of the key then pass this one.',
+    effect:
+      'Moves the message to the dead letters, so that later messages with the same key can overtake it.',
     isRisky: true,
     isRequest: true,
   },
   'workers.pause': {
     verb: 'Pause',
     noun: 'kind',
-    effect: 'Finishes the work in flight, and starts no more in any process. New work waits.',
+    effect: 'Lets running work finish, but no process starts any more. New work waits until you resume.',
   },
-  'workers.resume': { verb: 'Resume', noun: 'kind', effect: 'Continues with the work that has waited.' },
+  'workers.resume': {
+    verb: 'Resume',
+    noun: 'kind',
+    effect: 'Starts processing again, including the backlog.',
+  },
   'consumers.rename': {
     verb: 'Rename',
     noun: 'consumer',
-    effect: 'Makes both names one consumer. Do this before you deploy the new name.',
+    effect: 'Makes both names refer to the same consumer. Do this before you deploy the new name.',
   },
   'consumers.release': {
     verb: 'Release',
     noun: 'former name',
-    effect: 'Frees the name for a different consumer. Do this when no code has the former name.',
+    effect: 'Frees the name for a different consumer. Do this once no code uses the former name.',
     isRisky: true,
   },
   'consumers.take-over': {
     verb: 'Take over',
     noun: 'consumer',
-    effect: 'Continues at the position of another store, whose consumer then reads nothing.',
+    effect:
+      'Continues from another store’s position on the broker. That store’s consumer stops receiving events.',
     isRisky: true,
   },
   'consumers.remove': {
     verb: 'Remove',
     noun: 'consumer',
     effect:
-      'Deletes its waiting events and dead letters permanently. If the consumer returns, it repeats nothing.',
+      'Deletes its waiting events and dead letters permanently. If you bring the consumer back, it does not handle any event twice.',
     isRisky: true,
   },
   'schedules.run': {
     verb: 'Run now',
     confirmVerb: 'Run',
     noun: 'schedule',
-    effect: 'Starts one extra run, as soon as no other run is unfinished.',
+    effect: 'Starts one extra run, as soon as all other runs have finished.',
     isRequest: true,
   },
   'schedules.pause': {
     verb: 'Pause',
     noun: 'schedule',
-    effect: 'Starts no further run. A run that has started goes on.',
+    effect: 'Stops starting new runs. A run that has already started continues.',
   },
   'schedules.resume': {
     verb: 'Resume',
@@ -125,28 +133,28 @@ export const ACTION_WORDS: Record<ActionName, Words> = {
   'dead-letters.purge': {
     verb: 'Purge',
     noun: 'dead letter',
-    effect: 'Deletes the message permanently. It is never handled.',
+    effect: 'Deletes the message permanently. It will never be handled.',
     isRisky: true,
   },
   'work.run': {
     verb: 'Run now',
     confirmVerb: 'Run',
     noun: 'saga',
-    effect: 'Ends the delay of its start. Limits still apply.',
+    effect: 'Starts it without waiting for its scheduled time. Limits still apply.',
     isRequest: true,
   },
   'work.retry': {
     verb: 'Retry',
     noun: 'saga',
     effect:
-      'Runs the failed call again, or goes back to a step that you choose. It repeats no effect unless you accept that.',
+      'Retries the failed call, or goes back to a step that you choose. No effect is repeated unless you accept it.',
     isRequest: true,
   },
   'work.skip': {
     verb: 'Skip step',
     noun: 'saga',
     effect:
-      'Continues without the failed call, after you did that work by hand. A call that the saga has left open is given up.',
+      'Continues past the failed call, once you have done its work manually. Abandons calls that were not awaited.',
     isRisky: true,
   },
   'work.compensate': {
@@ -159,7 +167,7 @@ export const ACTION_WORDS: Record<ActionName, Words> = {
     verb: 'Abandon',
     noun: 'saga',
     effect:
-      'Ends the saga and its children at once. Nothing is compensated. Use it if no other action helps.',
+      'Terminates the saga and its children immediately. Nothing is compensated, so use this as a last resort.',
     isRisky: true,
   },
   'work.cancel': {
@@ -171,12 +179,13 @@ export const ACTION_WORDS: Record<ActionName, Words> = {
   'sagas.signal': {
     verb: 'Signal',
     noun: 'saga',
-    effect: 'Sends a signal, as your application would. It helps only if the saga waits for that signal.',
+    effect:
+      'Sends a signal, as your application would. This only helps if the saga is waiting for that signal.',
   },
   'work.purge': {
     verb: 'Purge',
     noun: 'saga',
-    effect: 'Deletes an ended saga and its timeline permanently.',
+    effect: 'Deletes a finished saga and its timeline permanently.',
     isRisky: true,
   },
   'data.erase': {
@@ -189,7 +198,7 @@ export const ACTION_WORDS: Record<ActionName, Words> = {
     verb: 'Release',
     noun: 'lock',
     effect:
-      'Takes the lock from its holder. The holder may continue until its next renewal; only fenced writes are refused.',
+      'Takes the lock from its holder. The holder may continue until its next renewal; only fenced writes are rejected.',
     isRisky: true,
   },
   'two-phase.recover': {

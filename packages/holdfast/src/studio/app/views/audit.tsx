@@ -9,7 +9,7 @@ export function AuditScreen({ params }: { params: Params }) {
   const read = useRead('audit', pick(params, ['after']))
   return (
     <>
-      <Heading title="Audit log">The actions of operators, in the studio and on the command line.</Heading>
+      <Heading title="Audit log">What operators have done, in the studio and on the command line.</Heading>
       <Panel title="Actions" hint="Newest first">
         <Loaded read={read}>
           {(page) => (

@@ -36,14 +36,15 @@ export function BacklogNotice({ backlog }: { backlog: Backlog }) {
 
 function headlineOf({ count, changePerMinute, clearedInMs }: Backlog): string {
   const subject = `The backlog of ${amount(count)}`
-  if (clearedInMs !== null) return `${subject} will be gone in ${duration(clearedInMs)} at the present rate.`
+  if (clearedInMs !== null)
+    return `${subject} will be cleared in ${duration(clearedInMs)} at the current rate.`
   if (changePerMinute === null) return `The backlog is ${amount(count)}.`
   return `${subject} ${changePerMinute > 0 ? 'is growing' : 'has not changed'}.`
 }
 
 function rateOf({ count, changePerMinute }: Backlog): string {
   if (count.isCapped) return 'It is too large to measure its rate.'
-  if (changePerMinute === null) return 'The next count will show its direction.'
-  if (changePerMinute === 0) return 'It has the work that is due or waits for a retry.'
+  if (changePerMinute === null) return 'The next measurement will show the trend.'
+  if (changePerMinute === 0) return 'It includes work that is due or waiting for a retry.'
   return `It ${changePerMinute > 0 ? 'grows' : 'shrinks'} by ${amount(Math.round(Math.abs(changePerMinute)))} per minute.`
 }

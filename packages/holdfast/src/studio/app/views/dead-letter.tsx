@@ -42,7 +42,7 @@ function Details({ deadLetter }: { deadLetter: DeadLetterDetails }) {
             Failed: <Time atMs={deadLetter.failedAtMs} />,
             Attempts: deadLetter.attempts,
             Warning: deadLetter.isOvertaken
-              ? 'Newer messages of this key were handled. A retry may overwrite their result.'
+              ? 'Newer messages with this key have already been handled. A retry may overwrite their result.'
               : null,
             'Message id': deadLetter.messageId,
           }}

@@ -23,7 +23,7 @@ export function FailureGroups({
         rows={rows}
         idOf={hrefOf}
         hrefOf={hrefOf}
-        empty="Nothing gave up"
+        empty="No failures"
         columns={[
           {
             title: 'Cause',
@@ -52,7 +52,7 @@ export function FailureGroups({
           },
         ]}
       />
-      {hasMore && <p class="note">Further groups exist.</p>}
+      {hasMore && <p class="note">More groups are not shown.</p>}
     </div>
   )
 }

@@ -26,7 +26,7 @@ export function KindScreen({ params, now }: { params: Params; now: Now | undefin
         return kind ? (
           <Details kind={kind} params={params} now={now} />
         ) : (
-          <Empty title="This store has no work of this name" />
+          <Empty title="This store has no work with this name" />
         )
       }}
     </Loaded>
@@ -68,7 +68,7 @@ function Details({ kind, params, now }: { kind: KindView; params: Params; now: N
       <HistoryPanel id={id} />
       {failures && failures.length > 0 && (
         <Panel
-          title="Gave up"
+          title="Failures"
           hint={topic === null ? 'By cause' : 'By cause, for all consumers of the topic'}
         >
           <FailureGroups groups={failures} hasMore={false} />
@@ -90,7 +90,7 @@ function LagNotice({ lag: { lagMs, why, workId } }: { lag: Lag }) {
   return (
     <div class="notice warn">
       <p>
-        <b>Work has waited for {duration(lagMs)}.</b> {why}.
+        <b>Work has been waiting for {duration(lagMs)}.</b> {why}.
       </p>
       {workId !== null && <a href={href('work', { id: workId })}>Show the oldest</a>}
     </div>

@@ -17,7 +17,7 @@ import { STATES, USUAL_STATES } from './work-states.tsx'
 export function KindsPanel({ lags }: { lags: readonly Lag[] }) {
   const read = useRead('kinds')
   return (
-    <Panel title="Work" hint="Open a name for its charts, or a number for its list">
+    <Panel title="Work" hint="Click a name to see its charts, or a number to list the items">
       <Loaded read={read}>
         {(kinds) => (
           <div class="dense kinds">
@@ -33,7 +33,7 @@ export function KindsPanel({ lags }: { lags: readonly Lag[] }) {
                 {
                   title: 'Lag',
                   kind: 'number',
-                  hint: 'Longest wait of work that is ready',
+                  hint: 'Longest that ready work has waited',
                   cell: (kind) => <KindLag lag={lagsOf(kind, lags)[0]} />,
                 },
                 { title: 'Workers', kind: 'number', cell: (kind) => <Workers kind={kind} /> },
@@ -54,7 +54,7 @@ export function KindsPanel({ lags }: { lags: readonly Lag[] }) {
 const BACKLOG: Column<KindView> = {
   title: 'Backlog',
   kind: 'number',
-  hint: 'Work that is due or waits for a retry, counted once a minute',
+  hint: 'Work that is due or waiting for a retry, counted once a minute',
   cell: ({ backlog }) => backlog && <BacklogTrend backlog={backlog} />,
 }
 

@@ -14,7 +14,7 @@ export function LocksScreen({ params: { search = '' } }: { params: Params }) {
   return (
     <>
       <Heading title="Locks and leases">
-        Ownership with a time limit. If a holder stops renewing, the next one takes over.
+        Locks and leases expire. If a holder stops renewing, the next one takes over.
       </Heading>
       <SearchBox label="Filter by name or holder" value={search} />
       <Loaded read={read}>
@@ -24,7 +24,7 @@ export function LocksScreen({ params: { search = '' } }: { params: Params }) {
               {locksNote && <p class="notice warn">{locksNote}</p>}
               {locks ? <Holders locks={locks} search={search} /> : <NotInstalled />}
             </Panel>
-            <Panel title="Leases" hint="Divide the work among the workers">
+            <Panel title="Leases" hint="Used to divide work among the workers">
               {hasMoreLeases && <p class="notice warn">Searched only 1,000 leases.</p>}
               {leases ? (
                 <Leases leases={leases.filter(({ scope, name, owner }) => matches(scope, name, owner))} />
@@ -122,7 +122,7 @@ function HolderTable({ rows }: { rows: readonly (Omit<HeldLockView, 'holders'> &
         {
           title: 'Token',
           kind: 'number',
-          hint: 'The fencing token grows with each new holder',
+          hint: 'The fencing token increases with each new holder',
           cell: ({ token }) => token,
         },
         {
@@ -177,7 +177,12 @@ function LeaseScope({ scope, leases }: { scope: string; leases: readonly LeaseVi
         columns={[
           { title: 'Lease', kind: 'id', cell: ({ name }) => name },
           { title: 'Holder', kind: 'text', cell: ({ owner }) => owner },
-          { title: 'Epoch', kind: 'number', hint: 'Grows with each takeover', cell: ({ epoch }) => epoch },
+          {
+            title: 'Epoch',
+            kind: 'number',
+            hint: 'Increases with each takeover',
+            cell: ({ epoch }) => epoch,
+          },
           {
             title: 'Expires in',
             kind: 'number',

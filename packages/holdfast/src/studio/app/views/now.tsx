@@ -25,7 +25,7 @@ const TILES: readonly {
   {
     figure: 'lagMs',
     title: 'Lag',
-    meaning: 'Longest wait of work that is ready',
+    meaning: 'Longest that ready work has waited',
     tone: 'warn',
     maxUsual: USUAL_LAG_MS,
   },
@@ -67,8 +67,8 @@ const TILES: readonly {
 export function Overview({ read }: { read: Read<Now> }) {
   return (
     <>
-      <Heading title="Now">
-        Work that waits in this store, and why.
+      <Heading title="Overview">
+        Pending work in this store, and why it is waiting.
         {read.value?.usesMessages && ' To follow one order, search for its id.'}
       </Heading>
       <Loaded read={read}>
@@ -92,7 +92,7 @@ export function Overview({ read }: { read: Read<Now> }) {
             <KindsPanel lags={now.lags} />
             {now.gaveUp && (
               <Panel
-                title="Gave up"
+                title="Failures"
                 hint={`Failed or stuck work${now.usesMessages ? ' and dead letters' : ''}, by cause`}
               >
                 <FailureGroups {...now.gaveUp} />
@@ -118,7 +118,7 @@ export function Overview({ read }: { read: Read<Now> }) {
 function Lags({ lags }: { lags: readonly Lag[] }) {
   if (lags.length === 0) return null
   return (
-    <Panel title="Without progress" hint="Work that is ready, and waits or keeps failing">
+    <Panel title="Not making progress" hint="Work that is ready, but still waiting or repeatedly failing">
       <Table
         rows={lags}
         idOf={({ subject, messages, workId }) => `${subject} ${messages} ${workId}`}

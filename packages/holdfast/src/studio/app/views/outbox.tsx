@@ -17,10 +17,10 @@ import { SEARCH_POLL_MS, useRead } from '../use-read.ts'
 
 const STATES: Record<MessageState, string> = {
   ready: 'Committed, and waiting for a worker',
-  blocked: 'Refused by the broker, or behind a refused message',
+  blocked: 'Rejected by the broker, or behind a rejected message',
   delayed: 'Scheduled for a later time',
   queued: 'In the queue, and waiting for a consumer',
-  parked: 'Waiting in a consumer, for a failed or busy key',
+  parked: 'Set aside by a consumer, because the key is failing or busy',
 }
 
 const LAG: Column<{ oldestAgeMs: number }> = {
@@ -99,7 +99,7 @@ function Backlogs({ outboxes, queueGroups, parked }: DeliveryOverview) {
     <div class="pair">
       <div class="stack">
         {outboxes && (
-          <Panel title="Outboxes" hint="Not yet at the broker">
+          <Panel title="Outboxes" hint="Not yet sent to the broker">
             <Table
               rows={outboxes}
               idOf={({ name }) => name}
@@ -156,7 +156,7 @@ export function MessageTable({ messages }: { messages: readonly WaitingMessage[]
       empty="No messages match"
       columns={[
         { title: 'Key or id', kind: 'id', cell: ({ key, messageId }) => key || messageId },
-        { title: 'Why', kind: 'text', cell: ({ why }) => capitalized(why) },
+        { title: 'Reason', kind: 'text', cell: ({ why }) => capitalized(why) },
         { title: 'Topic', cell: ({ topic }) => topic },
         { title: 'In', cell: ({ source }) => source },
         { title: 'Since', kind: 'number', cell: ({ sinceMs }) => <Time atMs={sinceMs} /> },
@@ -172,7 +172,9 @@ export function MessageScreen({ id }: { id: string }) {
       <Breadcrumb>{read.value?.messageId}</Breadcrumb>
       <Loaded
         read={read}
-        absent={<Empty title="This message no longer waits here">Search for its key to follow it.</Empty>}
+        absent={
+          <Empty title="This message is no longer waiting here">Search for its key to follow it.</Empty>
+        }
       >
         {(message) => (
           <>

@@ -20,7 +20,7 @@ export function ReplicasScreen({ params }: { params: Params }) {
   return (
     <>
       <Heading title="Replicas">
-        Other stores with the same records, and the writes that were made concurrently.
+        Other stores that hold the same records, and conflicts between concurrent writes.
       </Heading>
       <Loaded read={read} absent={<Empty title="This store is not a replica" />}>
         {({ replica, staleMs, peers, records }) => (
@@ -29,13 +29,13 @@ export function ReplicasScreen({ params }: { params: Params }) {
               facts={{
                 'This replica': replica,
                 Records: amount(records),
-                'Maximum age of a read':
+                'Maximum staleness':
                   staleMs === null
                     ? 'unknown until this replica has pulled from every peer'
                     : duration(staleMs),
               }}
             />
-            <Panel title="Peers" hint="A replica has caught up when it has all changes of the other">
+            <Panel title="Peers" hint="A replica has caught up when it has all of its peer’s changes">
               <Table
                 rows={peers}
                 idOf={(peer) => peer.replica}

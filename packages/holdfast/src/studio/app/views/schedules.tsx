@@ -15,7 +15,7 @@ export function SchedulesScreen({ params }: { params: Params }) {
   return (
     <>
       <Heading title={params.kind ? `Schedules of ${params.kind}` : 'Schedules'}>
-        Work that starts at fixed times, by name.
+        Work that runs on a schedule, sorted by name.
       </Heading>
       <section class="panel">
         <Loaded read={read}>

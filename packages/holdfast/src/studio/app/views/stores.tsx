@@ -39,7 +39,7 @@ function describeState(now: Now): string {
   if (lagMs === null || now.gaveUp === null) return 'Its tables cannot be read'
   const warnings = now.warnings.filter(({ level }) => level === 'warning').length
   const lag = isLagUnknown(now) ? 'unknown' : duration(lagMs.value)
-  return `Gave up: ${amount(now.gaveUp.total)} · Lag: ${lag} · Warnings: ${warnings}`
+  return `Failures: ${amount(now.gaveUp.total)} · Lag: ${lag} · Warnings: ${warnings}`
 }
 
 function describeMatches({ work, steps, deadLetters, messages, locks }: FoundItems): string {

@@ -24,7 +24,7 @@ export function WorkTimeline({
   item: WorkDetailsView
   entries: readonly TimelineEntry[]
 }) {
-  if (entries.length === 0) return <Empty title="No calls are recorded" />
+  if (entries.length === 0) return <Empty title="No calls recorded" />
   return (
     <ol class="timeline">
       {entries.map((entry) => (

@@ -10,7 +10,8 @@ export function TwoPhaseScreen() {
   return (
     <>
       <Heading title="Two-phase">
-        Transactions over several databases. A prepared transaction keeps its row locks until it is finished.
+        Transactions across several databases. A prepared transaction keeps its row locks until it is
+        finished.
       </Heading>
       <Loaded read={read}>
         {({ transactions, unreachable, canRecover }) => (
@@ -44,7 +45,7 @@ export function TwoPhaseScreen() {
                 empty="No unfinished transactions"
                 columns={[
                   { title: 'Id', kind: 'id', cell: ({ id }) => id },
-                  { title: 'Why', kind: 'text', cell: ({ why }) => capitalized(why) },
+                  { title: 'Reason', kind: 'text', cell: ({ why }) => capitalized(why) },
                   {
                     title: 'Decision',
                     cell: ({ decision }) => (

@@ -19,7 +19,9 @@ export function WorkItemScreen({ id }: { id: string }) {
       <Loaded
         read={read}
         absent={
-          <Empty title="Nothing has this id">It was never started, or it has ended and was deleted.</Empty>
+          <Empty title="No job or saga has this id">
+            Either it was never started, or it finished and has been deleted.
+          </Empty>
         }
       >
         {(item) => <Details item={item} />}
@@ -41,7 +43,7 @@ function Details({ item }: { item: WorkDetailsView }) {
           facts={{
             [capitalized(item.type)]: <a href={href('kind', { name: item.name })}>{item.name}</a>,
             Key: item.key && <a href={href('work', { key: item.key })}>{item.key}</a>,
-            'Waits for': waitsFor && WAITS[waitsFor],
+            'Waiting for': waitsFor && WAITS[waitsFor],
             Created: <Time atMs={item.startedAtMs} />,
             Due: item.dueAtMs ? <Time atMs={item.dueAtMs} /> : null,
             'First attempt':
@@ -57,8 +59,8 @@ function Details({ item }: { item: WorkDetailsView }) {
       </Headline>
       {waitsFor === 'retry' && (
         <p class="notice warn">
-          The {noun} retries by itself, and continues when the call succeeds. Check the service that it calls.
-          After a fix, Retry ends the delay.
+          The {noun} retries automatically, and continues when the call succeeds. Check the service that it
+          calls. Once that is fixed, click Retry to skip the delay.
         </p>
       )}
       {deadLetters.map((deadLetter) => (
@@ -132,7 +134,7 @@ function Story({ item }: { item: WorkDetailsView }) {
           hint={(latestAttempts[0]?.number ?? 1) > 1 ? 'Earlier attempts are not kept' : ''}
         >
           {latestAttempts.length === 0 ? (
-            <Empty title="No attempt is recorded" />
+            <Empty title="No attempts recorded" />
           ) : (
             <Attempts attempts={latestAttempts} />
           )}

@@ -80,7 +80,7 @@ export function WorkList({
       <div class="filters">
         <SearchBox label="Filter by id, key, error or input" value={params.search} />
         {(params.waitsFor || selected.some(({ type }) => type === 'saga')) && (
-          <FilterChoice name="waitsFor" label="Waits for" options={WAITS} />
+          <FilterChoice name="waitsFor" label="Waiting for" options={WAITS} />
         )}
         {!isOfOneKind && (
           <FilterChoice
@@ -142,7 +142,7 @@ export function WorkTable({ work, selection, showsNames = true }: WorkTableProps
     {
       title: 'Duration',
       kind: 'number',
-      hint: 'Of a running job: for how long its attempt has run',
+      hint: 'For a running job, how long the current attempt has been running',
       cell: ({ durationMs }) => (durationMs === null ? null : duration(durationMs)),
     },
     { title: 'Created', kind: 'number', cell: ({ startedAtMs }) => <Time atMs={startedAtMs} /> },
