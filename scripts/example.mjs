@@ -6,28 +6,28 @@ import { buildIfStale, root } from './tool.mjs'
 const EXAMPLES = {
   'food-delivery': [
     'dist/examples/food-delivery/main.js',
-    'four services that are killed as they take orders',
+    'four services that get killed while they take orders',
   ],
   microservices: [
     'dist/examples/microservices/main.js',
     'an order, a refund and an outage in three small services',
   ],
-  bank: ['dist/examples/bank/main.js', 'lost updates on a busy account, and their remedies'],
-  locks: ['dist/examples/locks/main.js', 'a paused holder or leader, without and with fencing tokens'],
+  bank: ['dist/examples/bank/main.js', 'lost updates on a busy account, and how to prevent them'],
+  locks: ['dist/examples/locks/main.js', 'a paused lock holder or leader, with and without fencing'],
   ids: ['dist/examples/ids/main.js', 'ids that do not reveal how many orders you have'],
-  shards: ['dist/examples/shards/main.js', 'one shop on two stores'],
+  shards: ['dist/examples/shards/main.js', 'a shop sharded across two databases'],
   thriftpy: ['dist/examples/thriftpy/main.js', 'a distributed transaction in Python (needs Python 3.10)'],
   studio: ['scripts/studio/main.ts', 'the dashboard of a shop with stuck orders and jobs'],
-  nestjs: ['scripts/apps/main.ts', 'an application with NestJS and Prisma', 'nestjs'],
-  fastify: ['scripts/apps/main.ts', 'an application with Fastify and Drizzle', 'fastify'],
+  nestjs: ['scripts/apps/main.ts', 'a NestJS application with Prisma', 'nestjs'],
+  fastify: ['scripts/apps/main.ts', 'a Fastify application with Drizzle', 'fastify'],
 }
 
 const OTHERS = {
-  'npm start': 'the demo, which is food-delivery',
+  'npm start': 'the food-delivery demo',
   'npm start -- --flow saga': 'each order as a saga',
-  'npm start -- --flow two-phase': 'two-phase commit in two databases',
-  'npm start -- --flow replicas': 'copies that merge after a partition',
-  'npm run holdfast -- hunt --example': 'finds a race, and writes its test',
+  'npm start -- --flow two-phase': 'two-phase commit across two databases',
+  'npm start -- --flow replicas': 'replicas that merge after a partition',
+  'npm run holdfast -- hunt --example': 'find a race and generate a test for it',
 }
 
 const LIST = [

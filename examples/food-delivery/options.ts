@@ -107,8 +107,8 @@ export const DEFAULT_FLOW: OrderFlow<Mechanism> = {
   readNext: 'holdfast/order.ts',
   otherFlows: {
     saga: 'each order as a saga',
-    'two-phase': 'two-phase commit in two databases',
-    replicas: 'copies that merge after a partition',
+    'two-phase': 'two-phase commit across two databases',
+    replicas: 'replicas that merge after a partition',
   },
 }
 

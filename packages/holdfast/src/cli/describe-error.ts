@@ -20,7 +20,7 @@ const NOT_SEARCHED = ['RACE_BUSY']
 
 /** `pg` detects an invalid URL only when it connects. Do not print the URL: it might contain a password. */
 const INVALID_ADDRESS = usageError(
-  'the postgres:// address is invalid: percent-encode special characters in the password',
+  'the postgres:// connection string is invalid: percent-encode special characters in the password',
 )
 
 /** Converts an error thrown by a command to a message and an exit code. */
@@ -66,6 +66,8 @@ function remedy({ code, message }: Error & { readonly code: string }): string {
   if (code === 'LOCK_ENGINE_UNAVAILABLE' || /could not be reached|lost the connection/.test(message))
     return ': check the address and that the server is running'
   if (message.includes('could not open the file')) return ': check the path and the permissions of its folder'
+  if (code === 'WORK_NOT_FOUND')
+    return '; if another service runs it, "holdfast find ID" shows its steps in this database'
   if (code === 'STORE_BUSY') return ': run it again, and look for a process that holds a transaction open'
   return ''
 }

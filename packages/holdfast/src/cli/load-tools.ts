@@ -6,8 +6,8 @@ export type ImportTools = () => Promise<{ readonly toolCommands: readonly Comman
 
 /** Lets the overview list the tools without loading them. A test compares these lines with the commands. */
 export const TOOL_SUMMARIES: Readonly<Record<string, string>> = {
-  hunt: 'record your tests, and find requests that race or that a crash leaves half done',
-  race: 'run your own functions in every interleaving, and show the one that breaks',
+  hunt: 'record your tests, and find race conditions and requests that a crash leaves half done',
+  race: 'run your functions in every interleaving, and show the one that fails',
 }
 
 /** Not a literal in `import`, so that this package compiles before the tools, and bundlers leave them out. */

@@ -31,7 +31,7 @@ export const STORE_OPTIONS: Readonly<Record<string, OptionSpec>> = {
     type: 'string',
     value: 'URL',
     summary:
-      'sqlite:PATH or postgres://…; default: HOLDFAST_STORE, else holdfast.config.ts, else DATABASE_URL',
+      'the connection string, sqlite:PATH or postgres://…; default: HOLDFAST_STORE, then holdfast.config.ts, then DATABASE_URL',
   },
   schema: {
     type: 'string',
@@ -39,7 +39,11 @@ export const STORE_OPTIONS: Readonly<Record<string, OptionSpec>> = {
     summary: 'the PostgreSQL schema of the tables; default: HOLDFAST_SCHEMA, else the only one that has them',
   },
   config: CONFIG_OPTION,
-  shard: { type: 'string', value: 'NAME', summary: 'one store of the createShards in holdfast.config.ts' },
+  shard: {
+    type: 'string',
+    value: 'NAME',
+    summary: 'the shard to use, from createShards in holdfast.config.ts',
+  },
 }
 
 type StoreAddress =
@@ -212,11 +216,13 @@ export function storeAddress(invocation: Invocation): StoreAddress {
   }
   if (path !== undefined) return { kind: 'sqlite', path: resolve(path) }
   if (/^sqlite:/i.test(text))
-    throw usageError('an SQLite address needs the path of a file, such as sqlite:shop.db')
+    throw usageError('an SQLite connection string needs the path of a file, such as sqlite:shop.db')
   const scheme = /^[a-z][a-z0-9+.-]*:/i.exec(text)?.[0]
   throw usageError(
     `${option === undefined ? 'HOLDFAST_STORE' : '--store'} must begin with sqlite: or postgres://, got ${
-      scheme === undefined ? 'an address without a scheme (for a file, write sqlite:PATH)' : `"${scheme}"`
+      scheme === undefined
+        ? 'a connection string without a scheme (for a file, write sqlite:PATH)'
+        : `"${scheme}"`
     }`,
   )
 }

@@ -24,7 +24,7 @@ export async function withParticipants<T>(
 function readParticipant(text: string): { name: string; url: string } {
   const [, name, url] = /^([\w.-]{1,100})=(postgres(?:ql)?:\/\/.+)$/i.exec(text) ?? []
   if (name === undefined || url === undefined) {
-    const shown = /^[\w.-]+$/.test(text) ? `"${text}"` : 'an invalid address'
+    const shown = /^[\w.-]+$/.test(text) ? `"${text}"` : 'an invalid connection string'
     throw usageError(`a participant must have the form NAME=postgres://…, got ${shown}`)
   }
   return { name, url }

@@ -93,7 +93,7 @@ export async function selectCommand(
     })
   }
 
-  defineGroup(root).commandsGroup('Find faults:')
+  defineGroup(root).commandsGroup('Find bugs:')
   for (const [name, summary] of Object.entries(TOOL_SUMMARIES)) root.command(name).summary(summary)
   for (const [heading, commands] of Object.entries(sections)) {
     root.commandsGroup(heading)
@@ -129,7 +129,7 @@ function createRoot(io: Io): Parser {
   return new Parser('holdfast')
     .description('find race conditions, and operate outboxes, sagas and locks')
     .version((JSON.parse(manifest) as { version: string }).version, '-v, --version', 'show the version')
-    .helpOption('-h, --help', 'show this text')
+    .helpOption('-h, --help', 'show this help')
     .enablePositionalOptions()
     .exitOverride()
     .configureOutput({ writeOut: (text) => io.out(text), writeErr: (text) => io.err(text), outputError() {} })

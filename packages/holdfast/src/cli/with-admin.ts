@@ -8,7 +8,10 @@ import { actorOf } from './actor.ts'
 import { EXIT, hasFlag, type Invocation, type OptionSpec, type Report } from './command.ts'
 import { withStore } from './open-store.ts'
 
-export const DRY_RUN: OptionSpec = { type: 'boolean', summary: 'report the selection, and change nothing' }
+export const DRY_RUN: OptionSpec = {
+  type: 'boolean',
+  summary: 'show what would be affected, without changing anything',
+}
 
 export function withAdmin<T>(
   invocation: Invocation,

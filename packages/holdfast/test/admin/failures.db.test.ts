@@ -55,7 +55,7 @@ describe.each(inThisRun(storeKinds))('work that gave up on %s', (kind) => {
     expect((await admin.workItem('mail-1'))?.error?.causes[0]).toMatchObject({ code: 'ECONNREFUSED' })
     expect((await admin.history())?.minutes).toMatchObject([{ handled: 0, failed: 6 }])
     const status = await holdfast(['status', '--max-dead', '0', '--store', url])
-    expect([status.code, status.out]).toEqual([1, expect.stringContaining('GAVE UP: 5 sagas of "send-mail"')])
+    expect([status.code, status.out]).toEqual([1, expect.stringContaining('FAILED: 5 sagas of "send-mail"')])
 
     provider = undefined
     const retry = ['retry', '--cause', groups[0]?.cause as string, '--store', url]

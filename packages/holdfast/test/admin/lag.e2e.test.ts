@@ -138,7 +138,7 @@ const WAITS: Record<
     ({ hf, publish }) => publish().then(() => hf.worker([]).drain()),
   ],
   'a consumer does not run': [
-    ['mail', 'wait for the consumer'],
+    ['mail', 'waiting for the consumer'],
     async ({ hf, consume, publish }) => {
       await consume()
       await publish()
@@ -175,23 +175,23 @@ const WAITS: Record<
     },
   ],
   'a start from SQL waits for a worker': [
-    ['trip', 'A start from SQL'],
+    ['trip', 'Work started from SQL'],
     ({ execute }) => execute("insert into @work_request (request_id, name) values ('r', 'trip')"),
   ],
-  'a saga waits for a worker': [['trip', 'waits for a worker'], ({ start }) => start(async () => {})],
+  'a saga waits for a worker': [['trip', 'waiting for a worker'], ({ start }) => start(async () => {})],
   'a saga waits for its delay': [null, ({ start }) => start(async () => {}, DAY_MS)],
   'a saga sleeps': [null, ({ run }) => run((s) => s.sleep('nap', DAY_MS))],
-  'a sleep has ended': [['trip', 'waits for a worker'], ({ run }) => run((s) => s.sleep('nap', 120_000))],
+  'a sleep has ended': [['trip', 'waiting for a worker'], ({ run }) => run((s) => s.sleep('nap', 120_000))],
   'a saga waits for a signal': [null, ({ run }) => run((s) => s.receive('go'))],
   'a signal has arrived': [
-    ['trip', 'waits for a worker'],
+    ['trip', 'waiting for a worker'],
     async ({ admin, run }) => {
       await run((s) => s.receive('go'))
       await admin.run({ action: 'sagas.signal', filter: { ids: ['t'] }, name: 'go' }, ANN)
     },
   ],
   'a sleeping saga is cancelled': [
-    ['trip', 'waits for a worker'],
+    ['trip', 'waiting for a worker'],
     async ({ admin, run }) => {
       await run((s) => s.sleep('nap', DAY_MS))
       await admin.run({ action: 'work.cancel', filter: { ids: ['t'] } }, ANN)
@@ -208,7 +208,7 @@ const WAITS: Record<
     },
   ],
   'a child waits for a worker': [
-    ['leg', 'waits for a worker'],
+    ['leg', 'waiting for a worker'],
     ({ hf, run }) =>
       run((s) =>
         s.child(
@@ -221,7 +221,7 @@ const WAITS: Record<
   'a step runs': [null, ({ hold }) => hold(1)],
   'a saga waits under its limit': [['trip', 'concurrency'], ({ hold }) => hold(2)],
   'the worker of a saga has died': [
-    ['trip', 'waits for a worker'],
+    ['trip', 'waiting for a worker'],
     async ({ start, execute }) => {
       await start(async () => {})
       await execute("update @work set begun = 1, holder = 'gone', held_epoch = 1")

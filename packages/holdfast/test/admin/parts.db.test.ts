@@ -48,7 +48,7 @@ describe.each(inThisRun(storeKinds))('operations on %s', (kind) => {
       log,
       retry: { maxAttempts: 1_000, initialDelayMs: 100, maxDelayMs: 100 },
     })
-    await shows(/^blocked: The broker refused.*no access/, /^blocked: .*behind/)
+    await shows(/^blocked: The broker rejected.*no access/, /^blocked: .*behind/)
     refusing.mockRestore()
     await using consumer = startConsumer(store, {
       broker,

@@ -45,7 +45,7 @@ describe.each(storeKinds)('operations on sagas on %s', (kind) => {
     await expect.poll(groups, { timeout: 20_000 }).toEqual(['order retrying 2', ...waiting])
     const failing = {
       waitsFor: 'retry',
-      why: expect.stringMatching(/^Step ".*" failed: the gate is closed; it is retried$/),
+      why: expect.stringMatching(/^Step ".*" failed: the gate is closed; it is being retried$/),
     }
     expect((await operations.work({ filter: { waitsFor: 'retry' } }))?.items).toMatchObject([
       failing,
@@ -97,7 +97,7 @@ describe.each(storeKinds)('operations on sagas on %s', (kind) => {
     const handle = await order.start(store, undefined, { id: 'o' })
     await expect
       .poll(() => operations.workItem('o'), { timeout: 20_000 })
-      .toMatchObject({ waitsFor: 'reply', why: 'It waits for the reply to "cook"', awaitedSignals: [] })
+      .toMatchObject({ waitsFor: 'reply', why: 'It is waiting for the reply to "cook"', awaitedSignals: [] })
     for (const name of ['other', 'paid']) await handle.signal(name)
     const headers = { 'holdfast-saga': 'o', 'holdfast-step': 'cook' }
     await store.transaction((tx) =>

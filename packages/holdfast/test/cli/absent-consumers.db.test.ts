@@ -68,6 +68,7 @@ describe.each(inThisRun(storeKinds))('a consumer on %s', (kind) => {
       expect([code, /^OK/m.test(out)]).toEqual([1, false])
       const warning = 'no process has run the consumer "kitchen" of "orders" for 18 min'
       expect(out).toContain(warning)
+      expect(out).not.toContain('LAG:')
       expect((await cli('doctor')).out).toContain(warning)
       expect(await createAdmin(hf).now()).toMatchObject({
         lags: [{ name: 'kitchen' }],

@@ -49,7 +49,7 @@ it.each([
 
   expect(await run('worker --drain')).toMatchObject({ code: 0, out: expect.stringContaining('drained') })
   const { out } = await run('status')
-  expect(out).toContain('in the topic "invoices", and no consumer group reads it')
+  expect(out).toContain('in the topic "invoices", and no consumer reads it')
   expect(out).toContain('no worker runs the saga "checkout"')
   expect(await run('doctor')).toMatchObject({ code: 0, err: '' })
 

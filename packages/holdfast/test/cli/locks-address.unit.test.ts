@@ -51,7 +51,7 @@ describe('locksAddress', () => {
     [{ locks: 'postgres://a/b' }, 'use --store instead'],
     [{ store: 'redis://a' }, 'use --locks instead'],
     [{ locks: 'nats://a' }, 'got "nats:"'],
-    [{ locks: 'localhost:6379' }, 'got an address without a scheme'],
+    [{ locks: 'localhost:6379' }, 'got a connection string without a scheme'],
     [{ locks: 'redis://me:secret@ /' }, 'write redis://HOST:PORT'],
     [{ locks: 'etcd://' }, 'write etcd://HOST:PORT,HOST:PORT'],
     [{ locks: 'etcd://a:99999' }, 'write etcd://HOST:PORT'],

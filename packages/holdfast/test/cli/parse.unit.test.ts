@@ -31,7 +31,7 @@ describe('the command line', () => {
 
   it('groups the commands in the overview', async () => {
     const { out } = await holdfast(['--help'])
-    expect(out).toMatch(/^Find faults:\n {2}hunt .*^Set up:\n {2}migrate .*^Operate:\n {2}status /ms)
+    expect(out).toMatch(/^Find bugs:\n {2}hunt .*^Set up:\n {2}migrate .*^Operate:\n {2}status /ms)
   })
 
   it.each([[[]], [['sagas']], [['replicas', 'conflicts']]])(
@@ -151,8 +151,8 @@ describe('the command line', () => {
       'sagas list --store sqlite:x --limit 1e9',
       /^holdfast: --limit must be a whole number from 1 to 100000.*\n$/,
     ],
-    ['migrate --store sqlite:', /^holdfast: an SQLite address needs the path of a file.*\n$/],
-    ['migrate --store postgres://[::x/y', /^holdfast: the postgres:\/\/ address is invalid.*\n$/],
+    ['migrate --store sqlite:', /^holdfast: an SQLite connection string needs the path of a file.*\n$/],
+    ['migrate --store postgres://[::x/y', /^holdfast: the postgres:\/\/ connection string is invalid.*\n$/],
     [
       'two-phase list a=postgres://x a=postgres://y --store sqlite:x',
       /^holdfast: participant "a" is given twice\n$/,

@@ -126,7 +126,7 @@ const busy: Status = {
     {
       kind: 'empty-topic',
       level: 'note',
-      subject: 'group "g" of topic "y"',
+      subject: 'consumer "g" of topic "y"',
       found: 'nothing comes',
       advice: '',
       oldestAgeMs: undefined,
@@ -153,17 +153,17 @@ describe('status', () => {
         withLeases: true,
       }).join('\n'),
     ).toBe(`\
-GAVE UP: 2 dead letters of "order.placed", the oldest 90 s old
+FAILED: 2 dead letters of "order.placed", the oldest 90 s old
   too large
-  after a fix: holdfast retry --cause 3fa2c19b70
+  once fixed, run: holdfast retry --cause 3fa2c19b70
 
-LAG: work of saga "trip" has waited for 65 s
+LAG: saga "trip" is behind by 65 s
   It is due
   details: holdfast sagas show t1
 
 WARNING: 1 message waits; read it
-WARNING: no worker runs the job "mail": start a worker that has it in its list
-WARNING: the saga "trip" has work that is overdue; check that its workers have free capacity
+WARNING: no worker runs the job "mail": start a worker that includes it
+WARNING: the saga "trip" has overdue work; check that its workers have free capacity
 
 work                     queued  stuck  completed   lag  workers
 consumer kitchen/orders       3      -          -     -        1
@@ -185,7 +185,7 @@ default  12       61 s  1        2
 
 published 12.5/s, sent 10/s, over 2.0 s
 
-retried by     messages  attempts at most
+retried by     messages  max attempts
 inbox/kitchen  1         4
 
 two-phase log  open decisions  oldest
@@ -193,7 +193,7 @@ default        1               4.0 s
 
 prepared transactions: 2, the oldest for 61 s
 
-a step of a saga takes 4 ms (95th percentile: 20 ms)
+median saga step: 4 ms (95th percentile: 20 ms)
 
 lease scope     holder  names     epoch   left
 outbox/default  host-1  4 leases  1 to 4  3.0 s`)
@@ -206,7 +206,11 @@ outbox/default  host-1  4 leases  1 to 4  3.0 s`)
   it.each([
     [busy, { maxLagMs: 60_000, maxDead: undefined, maxStuck: 4 }, ['saga "trip" lags by 65 s']],
     [busy, { maxLagMs: 70_000, maxDead: 2, maxStuck: undefined }, []],
-    [busy, { maxLagMs: undefined, maxDead: 1, maxStuck: undefined }, ['2 gave up, and the limit is 1']],
+    [
+      busy,
+      { maxLagMs: undefined, maxDead: 1, maxStuck: undefined },
+      ['2 failed or stuck, and the limit is 1'],
+    ],
     [busy, { maxLagMs: undefined, maxDead: undefined, maxStuck: 3 }, ['work: 1 stuck, 3 without a worker']],
     [quiet, { maxLagMs: 0, maxDead: 0, maxStuck: 0 }, []],
   ])('reports a bound only if it is exceeded', (status, bounds, problems) => {

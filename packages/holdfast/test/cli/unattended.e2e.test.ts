@@ -55,7 +55,7 @@ describe.each(inThisRun(storeKinds))('unattended work on %s', (kind: StoreKind) 
         await until(async () => (await outbox.stats()).backlog === 0, { deadlineMs: TIMEOUT_MS })
         await until(async () => (await warnings()).length === 2, { deadlineMs: TIMEOUT_MS })
         expect(await warnings()).toEqual([
-          expect.stringMatching(/in the topic "order.placed", and no consumer group reads it/),
+          expect.stringMatching(/in the topic "order.placed", and no consumer reads it/),
           expect.stringMatching(/"billing" reads the topic "orders.placed", in which nothing has ever/),
         ])
         expect((await status('--max-lag', '0s')).out).toMatch(/PROBLEM: topic "order.placed" lags/)
@@ -67,8 +67,8 @@ describe.each(inThisRun(storeKinds))('unattended work on %s', (kind: StoreKind) 
         await publish('orders.placed')
         await until(async () => (await warnings()).length === 3, { deadlineMs: TIMEOUT_MS })
         expect(await warnings()).toEqual([
-          expect.stringMatching(/in the topic "orders.placed" for the group "billing", and no consumer of/),
-          expect.stringMatching(/in the topic "order.placed", and no consumer group/),
+          expect.stringMatching(/in the topic "orders.placed" for the consumer "billing", and no process is/),
+          expect.stringMatching(/in the topic "order.placed", and no consumer reads/),
           expect.stringMatching(/the retry of 1 dead letter of "inbox\/billing"/),
         ])
 

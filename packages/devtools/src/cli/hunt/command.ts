@@ -37,17 +37,17 @@ const DEFAULT_WIDTH = 80
 
 export const huntCommand: Command = {
   name: 'hunt',
-  summary: 'record your tests, and find requests that race or that a crash leaves half done',
+  summary: 'record your tests, and find race conditions and requests that a crash leaves half done',
   description: [
     'Runs COMMAND and records its requests with their PostgreSQL statements. Stop a server with Ctrl-C.',
-    'With --serve, the server can be in any language. COMMAND then is its client, ' +
+    'With --serve, the server can be written in any language. COMMAND is then its client, ' +
       'which calls $APP_URL (Thrift: $APP_PORT), or its tests.',
     'It then starts two copies of the application, interleaves the requests whose statements conflict, ' +
       'and writes a race file for each confirmed race.',
     'The report has one entry for each route and fix, the most harmful first. ' +
-      'Harmless differences are notes. FOLDER/accepted.json accepts an entry.',
+      'Harmless differences are reported as notes. To accept a finding, add it to FOLDER/accepted.json.',
     'It also retries each request from each of its commits, and reports those that a crash leaves half done.',
-    'The search runs on a clone of the database. That needs the right CREATEDB, and no other session on the database.',
+    'The search runs on a clone of the database. Cloning requires the CREATEDB privilege, and no other session may be connected to the database.',
   ].join('\n'),
   exitCodes:
     'Exit codes: 0 nothing found. 1 a race or a half-done request was confirmed. ' +
@@ -62,7 +62,7 @@ export const huntCommand: Command = {
     seconds: {
       type: 'string',
       value: 'N',
-      summary: 'the time limit for the search, after the recording; default 300',
+      summary: 'the timeout for the search, not counting the recording; default 300',
     },
     'all-pairs': {
       type: 'boolean',
@@ -85,14 +85,14 @@ export const huntCommand: Command = {
       summary: 'accept the conflicts that the tests cannot decide; without COMMAND, those of the last hunt',
     },
     fresh: { type: 'boolean', summary: 'ignore the cached results of earlier runs' },
-    'no-remedies': { type: 'boolean', summary: 'suggest remedies without trying them' },
+    'no-remedies': { type: 'boolean', summary: 'suggest fixes without testing them' },
     allow: {
       type: 'string',
       value: 'HOST:PORT,…',
       summary:
-        'outside servers that the application may call during the search; localhost: those that start after hunt; or any',
+        'external servers that the application may call during the search; "localhost" allows local servers that start after hunt, and "any" allows all',
     },
-    html: { type: 'string', value: 'OUT', summary: 'write the report as one page' },
+    html: { type: 'string', value: 'OUT', summary: 'write the report as an HTML page' },
     sarif: { type: 'string', value: 'OUT', summary: 'write the findings as SARIF, for code scanning' },
     junit: { type: 'string', value: 'OUT', summary: 'write the results as JUnit XML' },
     store: {
@@ -104,7 +104,7 @@ export const huntCommand: Command = {
   examples: [
     { line: 'holdfast hunt -- npm test', does: 'record the tests' },
     { line: 'holdfast hunt -- npm start', does: 'record until Ctrl-C' },
-    { line: 'holdfast hunt -- pytest', does: 'record the tests of an application in Python' },
+    { line: 'holdfast hunt -- pytest', does: 'record the tests of a Python application' },
   ],
 
   async run(invocation) {

@@ -53,7 +53,7 @@ async function findMismatched(reader: BoundedReader): Promise<Delay[]> {
     found:
       `${plural(Number(n), typeOf(name) === 'saga' ? 'saga' : 'job')} of "${name}" ` +
       `${Number(n) === 1 ? 'waits' : 'wait'} for ${describeWaits(waits)}`,
-    advice: `finish the deploy or roll it back, and the work continues by itself${
+    advice: `finish the deploy or roll it back, and the work resumes automatically${
       waitsOf(waits)[0]?.isInputRefused ? '; or retry the work, which runs it with its stored input' : ''
     }`,
     oldestAgeMs: Math.max(0, nowMs - Number(since_ms)),
@@ -97,9 +97,9 @@ function describeOverdue(
   const isOpen = last !== null && isInFlight(last.state)
   const awaitsDrain =
     !isOpen && !isPaused && drained.includes(isDeclared ? `schedule/${name}` : scopeOf(kind))
-  const idle = awaitsDrain ? 'wait for the next drain' : 'start a worker that has it in its list'
+  const idle = awaitsDrain ? 'wait for the next drain' : 'start a worker that includes it'
   const unpaused = isOpen
-    ? `it waits for the end of its run "${last.workId}"`
+    ? `it is waiting for its run "${last.workId}" to finish`
     : `${idle}, or run "holdfast schedules retire"`
   return {
     kind: 'schedule',

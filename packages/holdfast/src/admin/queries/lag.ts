@@ -49,6 +49,8 @@ const PARTS = {
   'two-phase': ofTwoPhase,
 }
 
+export const CONSUMER_STOPPED = 'No process is running the consumer, so any new events stay in the broker'
+
 /** Returns the lags, longest first. `read` can skip a part that it cannot read by returning null. */
 export async function readLags(
   read: (work: (reader: BoundedReader) => Promise<Lag[]>, part: string) => Promise<Lag[] | null>,
@@ -60,7 +62,7 @@ export async function readLags(
 
 function lagOf(kind: Lag['kind'], name: string, lagMs: number, why: string, details: Partial<Lag> = {}): Lag {
   const { topic = null } = details
-  const subject = topic === null ? `${kind} "${name}"` : `group "${name}" of topic "${topic}"`
+  const subject = topic === null ? `${kind} "${name}"` : `consumer "${name}" of topic "${topic}"`
   return {
     kind,
     name,
@@ -91,7 +93,9 @@ async function ofOutboxes(reader: BoundedReader): Promise<Lag[]> {
       'name',
     ]))
       lags.push(
-        lagOf('outbox', key.name, oldestAgeMs, 'Due messages wait for a worker to send them', { messages }),
+        lagOf('outbox', key.name, oldestAgeMs, 'Due messages are waiting for a worker to send them', {
+          messages,
+        }),
       )
   }
   const { keys } = await findKeys(reader, {
@@ -102,7 +106,7 @@ async function ofOutboxes(reader: BoundedReader): Promise<Lag[]> {
   for (const { name, published_at_ms, topic, error } of await readFirstBlocked(reader, keys)) {
     const lagMs = nowMs - Number(published_at_ms)
     if (topic === null || lagMs <= (blocked.get(name)?.lagMs ?? 0)) continue
-    const why = `The broker refuses a message: ${toReason(reader, error ?? 'no reason is recorded', topic)}`
+    const why = `The broker rejected a message: ${toReason(reader, error ?? 'no reason is recorded', topic)}`
     blocked.set(name, lagOf('outbox', name, lagMs, why, { messages: 'blocked', isFailing: true }))
   }
   return [...lags, ...blocked.values()]
@@ -139,7 +143,7 @@ async function ofQueue(reader: BoundedReader): Promise<Lag[]> {
     ...behind.map(({ topic, group, oldestAgeMs }) => {
       const why = paused.includes(consumerScope({ topic, group }))
         ? 'An operator has paused the consumer'
-        : 'Events wait for the consumer'
+        : 'Events are waiting for the consumer'
       return lagOf('consumer', group, oldestAgeMs, why, { topic, messages: 'queued' })
     }),
     ...unread.map(({ topic, oldest }) =>
@@ -153,7 +157,7 @@ async function ofAbsentConsumers(reader: BoundedReader): Promise<Lag[]> {
     const why =
       rejectedMs > stoppedMs
         ? 'The broker rejects the consumer, because another store has its position'
-        : 'No process runs the consumer, so any new events wait in the broker'
+        : CONSUMER_STOPPED
     return lagOf('consumer', group, Math.max(stoppedMs, rejectedMs), why, { topic })
   })
 }
@@ -182,8 +186,8 @@ async function ofParked(reader: BoundedReader): Promise<Lag[]> {
       (row) => row.scope === scope && row.topic === topic && row.error !== null,
     )?.error
     const why = error
-      ? `The handler has failed and is retried: ${toReason(reader, error, topic)}`
-      : 'Events wait behind an earlier event of their key'
+      ? `The handler failed and is being retried: ${toReason(reader, error, topic)}`
+      : 'Events are waiting behind an earlier event of their key'
     return lagOf('consumer', groupOfSource(scope), oldestAgeMs, why, {
       topic,
       messages: 'parked',
@@ -198,7 +202,7 @@ async function ofRequestedRetries(reader: BoundedReader): Promise<Lag[]> {
       'consumer',
       groupOfSource(source),
       oldestAgeMs,
-      'The retry of a dead letter waits for the consumer',
+      'A retried dead letter is waiting for the consumer',
       {
         topic,
       },
@@ -213,9 +217,15 @@ async function ofRequestedStarts(reader: BoundedReader): Promise<Lag[]> {
     groups.map(({ key }) => key.name),
   )
   return groups.map(({ key: { name }, oldestAgeMs }) =>
-    lagOf('work', name, oldestAgeMs, 'A start from SQL or Python waits for a worker with this definition', {
-      subject: `${typeOf(name)} "${name}"`,
-    }),
+    lagOf(
+      'work',
+      name,
+      oldestAgeMs,
+      'Work started from SQL or Python is waiting for a worker with this definition',
+      {
+        subject: `${typeOf(name)} "${name}"`,
+      },
+    ),
   )
 }
 

@@ -302,13 +302,14 @@ function explainMessageState(
   const worker = IN_OUTBOX.includes(state) ? 'worker' : 'consumer'
   if (state === 'delayed' && Number(due_ms) > nowMs)
     return 'The message was published with a delay that has not passed.'
-  if (!isHeld) return `No ${worker} of "${source}" runs now. The message waits for a worker or a drain.`
+  if (!isHeld)
+    return `No ${worker} of "${source}" is running. The message is waiting for a worker or a drain.`
   if (error !== null || failures > 0)
     return (
-      `${state === 'blocked' ? 'The broker refused the message' : 'The handler failed'}, ` +
+      `${state === 'blocked' ? 'The broker rejected the message' : 'The handler failed'}, ` +
       `and the ${worker} will retry: ${error ?? 'no reason is recorded'}`
     )
   if (state === 'blocked' || state === 'parked')
-    return 'The message waits behind a failed message with the same key.'
+    return 'The message is waiting behind a failed message with the same key.'
   return `The ${worker} of "${source}" has not finished this message yet.`
 }

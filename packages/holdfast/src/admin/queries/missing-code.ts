@@ -94,7 +94,7 @@ function toWait({ n, error, since_ms }: WaitingRow, noun: string, subject: strin
     level: 'warning',
     subject,
     found: `${plural(String(n), noun)} of ${subject} ${Number(n) === 1 ? 'waits' : 'wait'} for a handler: ${reason}`,
-    advice: 'deploy the missing code, and the work continues by itself',
+    advice: 'deploy the missing code, and the work resumes automatically',
     oldestAgeMs: Math.max(0, nowMs - Number(since_ms)),
   }
 }
@@ -134,7 +134,7 @@ export async function findWaitingStarts(reader: BoundedReader): Promise<Wait[]> 
         found: `no worker has carried out ${starts} of "${name}"`,
         advice: hasRunner
           ? 'see the log of its workers'
-          : 'check the name, and start a worker that has it in its list',
+          : 'check the name, and start a worker that includes it',
         oldestAgeMs,
       },
     ]

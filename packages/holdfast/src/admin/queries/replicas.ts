@@ -40,7 +40,7 @@ export async function findIsolatedReplica({ store }: BoundedReader): Promise<War
       level: 'warning',
       subject: `replica "${known.id}"`,
       found: `the replica "${known.id}" has not caught up with any member for ${printAge(isolatedMs)}, so it may lack records`,
-      advice: 'check the option peers of all members, and their logs; a broker alone is not enough',
+      advice: 'check the peers option of all members, and their logs; a broker alone is not enough',
     },
   ]
 }

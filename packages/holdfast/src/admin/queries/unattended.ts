@@ -110,12 +110,12 @@ async function findUnconsumed({ store }: BoundedReader): Promise<Unattended[]> {
   return rows.map((row) => ({
     kind: 'group',
     level: 'warning',
-    subject: `group "${row.group_name}" of topic "${row.topic}"`,
+    subject: `consumer "${row.group_name}" of topic "${row.topic}"`,
     found:
-      `${waiting(row)} in the topic "${row.topic}" for the group "${row.group_name}", ` +
-      'and no consumer of this group handles them',
+      `${waiting(row)} in the topic "${row.topic}" for the consumer "${row.group_name}", ` +
+      'and no process is handling them',
     advice:
-      'start a process with this consumer, or see why it does not work; if it is retired, run "holdfast consumers remove"',
+      'start a process with this consumer, or find out why it is failing; if it is retired, run "holdfast consumers remove"',
     oldestAgeMs: waitingAgeMs(row),
   }))
 }
@@ -127,7 +127,7 @@ async function findStoppedConsumers(reader: BoundedReader): Promise<Unattended[]
     .map(({ topic, group, name, stoppedMs }) => ({
       kind: 'consumer',
       level: 'warning',
-      subject: `group "${group}" of topic "${topic}"`,
+      subject: `consumer "${group}" of topic "${topic}"`,
       found: `no process has run the consumer "${name}" of "${topic}" for ${printAge(stoppedMs)}`,
       advice: `start a process with this consumer; if it is retired, run "holdfast consumers remove ${name}"`,
       oldestAgeMs: stoppedMs,
@@ -140,7 +140,7 @@ async function findTakenGroups({ store }: BoundedReader): Promise<Unattended[]> 
   return [...current.values()].map(({ topic, group, name, mark }) => ({
     kind: 'group-taken',
     level: 'warning',
-    subject: `group "${group}" of topic "${topic}"`,
+    subject: `consumer "${group}" of topic "${topic}"`,
     found:
       `the consumer "${name}" of "${topic}" reads nothing, ` +
       `because another store (${mark.slice(0, 8)}) has its position on the broker`,
@@ -162,7 +162,7 @@ async function findUnattendedParked(reader: BoundedReader): Promise<Unattended[]
     kind: 'parked',
     level: 'warning',
     subject: `"${row.scope}" in topic "${row.topic}"`,
-    found: `${waiting(row)} for "${row.scope}" in the topic "${row.topic}", and no consumer of this group handles them`,
+    found: `${waiting(row)} for "${row.scope}" in the topic "${row.topic}", and no process is handling them`,
     advice: 'start a process with this consumer; the broker does not deliver parked messages again',
     oldestAgeMs: waitingAgeMs(row),
   }))
@@ -237,11 +237,11 @@ export function judgeTopics(topics: readonly Topic[]): Unattended[] {
           kind: 'topic',
           level: 'warning',
           subject: `topic "${topic.topic}"`,
-          found: `${waiting(topic)} in the topic "${topic.topic}", and no consumer group reads it`,
+          found: `${waiting(topic)} in the topic "${topic.topic}", and no consumer reads it`,
           advice:
             read === undefined
               ? 'start a consumer of this topic, or stop publishing it'
-              : `the group "${read.groups[0]}" reads the topic "${read.topic}": check which of the two topic names is misspelled`,
+              : `the consumer "${read.groups[0]}" reads the topic "${read.topic}": check which of the two topic names is misspelled`,
           oldestAgeMs: waitingAgeMs(topic),
         },
       ]
@@ -251,8 +251,8 @@ export function judgeTopics(topics: readonly Topic[]): Unattended[] {
     return topic.groups.map((group) => ({
       kind: 'empty-topic',
       level: published === undefined ? 'note' : 'warning',
-      subject: `group "${group}" of topic "${topic.topic}"`,
-      found: `the group "${group}" reads the topic "${topic.topic}", in which nothing has ever been published`,
+      subject: `consumer "${group}" of topic "${topic.topic}"`,
+      found: `the consumer "${group}" reads the topic "${topic.topic}", in which nothing has ever been published`,
       advice:
         published === undefined
           ? 'this is normal before the first message; otherwise check that the publisher uses the same topic name'
@@ -284,7 +284,7 @@ async function findUnattendedRetries(reader: BoundedReader): Promise<Unattended[
     subject: `"${source}"`,
     found:
       `the retry of ${plural(String(messages), 'dead letter')} of "${source}" in the topic "${topic}" ` +
-      'was requested, and no consumer of this group runs',
+      'was requested, and no process is running this consumer',
     advice: 'start a process with this consumer',
   }))
 }
@@ -315,7 +315,7 @@ export function findOldTwoPhase(logs: readonly TwoPhaseStatus[], prepared: Prepa
         `${plural(open, 'decision')} not carried out, ` +
         `${plural(prepared.count, 'prepared transaction')} with locks`,
       advice:
-        'add twoPhase.recovery to the list of a worker and check that every participant is available; ' +
+        'add twoPhase.recovery to a worker and check that every participant is available; ' +
         'see "holdfast two-phase list"',
       oldestAgeMs,
     },

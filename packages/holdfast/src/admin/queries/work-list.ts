@@ -28,8 +28,8 @@ export async function withoutRunner(reader: BoundedReader): Promise<Warning[]> {
     kind: 'work',
     level: 'warning',
     subject: `${typeOf(name)} "${name}"`,
-    found: `${NOUNS[typeOf(name)]}s named "${name}" have not ended, and no worker runs them`,
-    advice: `start a worker that has this ${typeOf(name)} in its list`,
+    found: `${NOUNS[typeOf(name)]}s named "${name}" have not finished, and no worker runs them`,
+    advice: `start a worker that includes this ${typeOf(name)}`,
   }))
 }
 

@@ -233,9 +233,9 @@ function explain(row: SummaryRow, dueAtMs: number | null, nowMs: number): string
       return recorded
   }
   if (Number(row.is_paused) === 1) return `an operator has paused the ${NOUNS[type]}s named "${name}"`
-  if (row.waits_for === 'code') return `it waits for ${describeWaits(row.waits)}`
-  const absent = `it waits for a worker or a drain that has the ${type} "${name}" in its list`
-  if (failure !== null) return `${failure}; ${runner === null ? absent : 'it is retried'}`
+  if (row.waits_for === 'code') return `it is waiting for ${describeWaits(row.waits)}`
+  const absent = `it is waiting for a worker or a drain that includes the ${type} "${name}"`
+  if (failure !== null) return `${failure}; ${runner === null ? absent : 'it is being retried'}`
   return runner === null ? absent : explainWait(row, NOUNS[type], dueAtMs, nowMs)
 }
 
@@ -245,17 +245,18 @@ function explainWait(row: SummaryRow, noun: string, dueAtMs: number | null, nowM
   const suspicion = `it is suspected of crashing its worker, which has died ${crashes} times in a row while it ran`
   if (row.held_epoch !== null) {
     if (row.runner !== row.holder)
-      return `its worker ${row.holder} has stopped answering; another one takes over`
-    const activity = typeOf(row.kind) === 'saga' ? 'has it in memory' : 'runs it'
+      return `its worker ${row.holder} has stopped responding; another one will take over`
+    const activity = typeOf(row.kind) === 'saga' ? 'has it in memory' : 'is running it'
     return `the worker ${row.holder} ${activity}${crashes >= SUSPECT_CRASHES ? `; ${suspicion}` : ''}`
   }
   const waits = describeWaits(row.waits)
-  if (dueAtMs === null && waits !== '') return `it waits for ${waits}`
+  if (dueAtMs === null && waits !== '') return `it is waiting for ${waits}`
   if (dueAtMs !== null && dueAtMs > nowMs)
-    return `it waits until ${new Date(dueAtMs).toISOString()}${waits && `: ${waits}`}`
-  if (Number(row.can_run) === 0) return `it waits for the end of an earlier ${noun} with its debounce key`
+    return `it is waiting until ${new Date(dueAtMs).toISOString()}${waits && `: ${waits}`}`
+  if (Number(row.can_run) === 0)
+    return `it is waiting for an earlier ${noun} with the same debounce key to finish`
   if (crashes >= SUSPECT_CRASHES) return `${suspicion}, so it waits until a worker runs fewer suspects`
   return isLimited(JSON.parse(row.limits ?? '{}'))
-    ? 'it waits for a free slot under its concurrency or rate limit'
-    : 'it is due, and waits for a worker with a free slot'
+    ? 'it is waiting for a free slot under its concurrency or rate limit'
+    : 'it is due, and is waiting for a worker with a free slot'
 }

@@ -18,11 +18,11 @@ const PROGRESS_INTERVAL_MS = 5_000
 
 export const moveCommand: Command = {
   name: 'store move',
-  summary: 'move a store and its shards to another worker of Citus',
+  summary: 'move a store and its shards to another Citus worker',
   description: [
     'Needs pg_dump and pg_restore, and a role that owns the store and the distributed tables. ' +
-      "The store's keys wait while its tables are copied. Running processes follow without a restart.",
-    "If the command is interrupted, repeat it. To give up, repeat it with the store's former worker.",
+      "Work for the store's keys waits while its tables are copied. Running processes switch over without a restart.",
+    "If the command is interrupted, run it again. To cancel the move, run it with the store's original worker.",
   ].join('\n'),
   positionals: ['NAME'],
   options: {
@@ -32,8 +32,12 @@ export const moveCommand: Command = {
       value: 'MODE',
       summary: 'how Citus moves the shards: auto (default), force_logical or block_writes',
     },
-    'dry-run': { type: 'boolean', summary: 'check and list the steps, and change nothing' },
-    store: { type: 'string', value: 'URL', summary: 'the coordinator; default: that of holdfast.config.ts' },
+    'dry-run': { type: 'boolean', summary: 'check and list the steps without running them' },
+    store: {
+      type: 'string',
+      value: 'URL',
+      summary: "the coordinator's connection string; default: from holdfast.config.ts",
+    },
     config: CONFIG_OPTION,
   },
   examples: [
@@ -123,7 +127,7 @@ async function findCoordinator(invocation: Invocation): Promise<string> {
     return url
   }
   const address = storeAddress(withApplicationAddress(invocation))
-  if (address.kind !== 'postgres') throw usageError('--store must be the address of the coordinator')
+  if (address.kind !== 'postgres') throw usageError("--store must be the coordinator's connection string")
   return address.url
 }
 

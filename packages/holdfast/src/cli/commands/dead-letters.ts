@@ -29,7 +29,7 @@ const FILTERS: Readonly<Record<string, OptionSpec>> = {
   },
   topic: { type: 'string', value: 'TOPIC', summary: 'filter by topic' },
   key: { type: 'string', value: 'KEY', summary: 'filter by message key' },
-  cause: { type: 'string', value: 'ID', summary: 'filter by cause, as "holdfast status" prints it' },
+  cause: { type: 'string', value: 'ID', summary: 'filter by a cause id from "holdfast status"' },
   'older-than': {
     type: 'string',
     value: 'AGE',
@@ -41,7 +41,7 @@ const BULK_OPTIONS: Readonly<Record<string, OptionSpec>> = {
   ...STORE_OPTIONS,
   ...FILTERS,
   all: { type: 'boolean', summary: 'select all dead letters; required if you pass no id or filter' },
-  'dry-run': { type: 'boolean', summary: 'count the selected dead letters, and change nothing' },
+  'dry-run': { type: 'boolean', summary: 'count the matching dead letters without changing them' },
 }
 
 const listCommand: Command = {
@@ -105,10 +105,10 @@ const showCommand: Command = {
 
 const retry = bulkCommand({
   name: 'dead-letters retry',
-  summary: 'deliver dead letters again, after you have fixed the cause',
+  summary: 'redeliver dead letters after you have fixed the cause',
   description: [
-    'Dead letters of an outbox return to the end of that outbox. Dead letters of an inbox are passed to its',
-    'consumer, which must be running. The command warns if newer messages with the same key were handled.',
+    'Outbox dead letters go back to the end of their outbox. Inbox dead letters are passed to their',
+    'consumer, which must be running. The command warns if newer messages with the same key have already been handled.',
   ].join('\n'),
   examples: [
     { line: 'holdfast dead-letters retry --topic order.placed --dry-run', does: 'count the matches first' },

@@ -26,10 +26,10 @@ const LEASE_MS = 5_000
 
 export const doctorCommand: Command = {
   name: 'doctor',
-  summary: 'check tables, rights, clocks and settings, and find work that no process handles',
+  summary: 'check tables, permissions, clocks and settings, and find work that no process is handling',
   description: [
-    'Changes nothing. Exits with 1 if it finds a problem.',
-    'Connect with the database role of your application, because privileges and timeouts depend on the role.',
+    'This command is read-only. Exits with 1 if it finds a problem.',
+    "Connect with your application's database role, because privileges and timeouts depend on the role.",
   ].join('\n'),
   options: {
     ...STORE_OPTIONS,

@@ -7,19 +7,27 @@ export const eraseCommand: Command = {
   name: 'erase',
   summary: "erase one person's payloads, results and errors",
   description:
-    'Ids and keys stay, so that nothing is repeated. Unfinished work, such as a dead letter, keeps its data and is listed; ' +
+    'Ids and keys are kept, so that duplicates are still detected. Unfinished work, such as a dead letter, keeps its data and is listed; ' +
     'the command then exits with 1. Brokers and backups keep their copies.',
   options: {
     ...STORE_OPTIONS,
-    'message-key': { type: 'string', value: 'KEY', summary: 'the finished events with this key' },
+    'message-key': { type: 'string', value: 'KEY', summary: 'erase the finished events with this key' },
     topic: { type: 'string', value: 'NAME', summary: 'with --message-key: only in this topic' },
     'work-id': {
       type: 'string',
       value: 'ID',
-      summary: 'this job or other work, with its children and messages',
+      summary: 'erase this job or other work item, with its children and messages',
     },
-    'work-key': { type: 'string', value: 'KEY', summary: 'all work whose option `key` returned this' },
-    'once-scope': { type: 'string', value: 'SCOPE', summary: 'the results of `once` and `idempotent`' },
+    'work-key': {
+      type: 'string',
+      value: 'KEY',
+      summary: 'erase all work whose `key` option returned this value',
+    },
+    'once-scope': {
+      type: 'string',
+      value: 'SCOPE',
+      summary: 'erase the results of `once` and `idempotent` in this scope',
+    },
     'dry-run': DRY_RUN,
   },
   examples: [

@@ -39,7 +39,7 @@ const resetCommand: Command = {
   positionals: ['RESOURCE'],
   options: {
     ...STORE_OPTIONS,
-    'dry-run': { type: 'boolean', summary: 'show the fence, and change nothing' },
+    'dry-run': { type: 'boolean', summary: 'show the fence without resetting it' },
   },
   examples: [
     { line: 'holdfast fences reset invoice:42 --dry-run', does: 'show the stored token and its holder' },

@@ -62,12 +62,12 @@ function printFound(found: FoundItems, events: readonly RetainedEvent[]): string
       `  ${new Date(atMs).toISOString()}  ${describePhase(phase, step)}: ${outcome}${reason ? ` (${reason})` : ''}`,
     ]),
     ...found.deadLetters.flatMap(({ id, topic, reason }) => [
-      `dead letter of ${topic}  ${id}`,
+      `dead letter in ${topic}  ${id}`,
       `  ${reason}`,
     ]),
     ...found.messages.flatMap((message) => printMessage(message, found.nowMs)),
     ...events.flatMap(({ topic, publishedAtMs, consumers }) => [
-      `event of ${topic}  ${new Date(publishedAtMs).toISOString()}`,
+      `event in ${topic}  ${new Date(publishedAtMs).toISOString()}`,
       `  ${consumers.map(({ group, state }) => `${group}: ${state}`).join(', ') || 'no consumer'}`,
     ]),
     ...found.locks.map(

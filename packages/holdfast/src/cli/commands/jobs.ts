@@ -7,12 +7,15 @@ import { actOnOneItem, bulkCommand, listCommand, purgeWork, showItem } from '../
 export const jobCommands: readonly Command[] = [
   listCommand('job', [
     { line: 'holdfast jobs list --key customer-17', does: 'list the jobs of one key' },
-    { line: 'holdfast jobs list --search ada@example.com', does: 'find the jobs that mention an address' },
+    {
+      line: 'holdfast jobs list --search ada@example.com',
+      does: 'find the jobs that mention an email address',
+    },
     { line: 'holdfast jobs list --name send-mail --state retrying', does: 'see why jobs keep failing' },
   ]),
   {
     name: 'jobs show',
-    summary: 'show the attempts of one job and the reason for its state',
+    summary: "show a job's attempts, and why it is in its current state",
     positionals: ['ID'],
     options: STORE_OPTIONS,
     examples: [
@@ -22,22 +25,23 @@ export const jobCommands: readonly Command[] = [
   },
   bulkCommand('job', {
     name: 'jobs run',
-    summary: 'end the delay of scheduled jobs',
+    summary: 'run scheduled jobs now',
     request: () => ({ action: 'work.run' }),
     done: 'ended the delay of',
     examples: [{ line: 'holdfast jobs run --name remind --key customer-17', does: 'send a reminder now' }],
   }),
   bulkCommand('job', {
     name: 'jobs retry',
-    summary: 'run failed jobs again, or end the delay before the next attempt',
-    description: `A job keeps its idempotency key, and repeats none of its committed transactions.
-A job whose input the schema refuses runs with that input as it is stored.
-If its onFailure has committed a transaction, such as a refund, the retry is refused and names it.`,
+    summary: 'retry failed jobs, or skip the delay before the next attempt',
+    description: `A job keeps its idempotency key, and does not repeat transactions that it has committed.
+If its input fails schema validation, the job runs with the stored input anyway.
+If its onFailure has committed a transaction, such as a refund, the retry is rejected with an error that names the transaction.`,
     options: {
       'accept-repeat': {
         type: 'list',
         value: 'NAME',
-        summary: 'retry although onFailure has committed this transaction; needs an id, and can be repeated',
+        summary:
+          'retry even though onFailure has committed this transaction; requires an id, and can be repeated',
       },
     },
     request: (invocation) => ({
@@ -47,12 +51,12 @@ If its onFailure has committed a transaction, such as a refund, the retry is ref
     done: 'requested a retry of',
     examples: [
       { line: 'holdfast jobs retry mail-17', does: 'retry one job' },
-      { line: 'holdfast jobs retry --state retrying', does: 'end the delays after an outage' },
+      { line: 'holdfast jobs retry --state retrying', does: 'retry immediately after an outage' },
     ],
   }),
   bulkCommand('job', {
     name: 'jobs cancel',
-    summary: 'abort jobs, or keep them from beginning',
+    summary: 'abort jobs, or prevent them from starting',
     request: () => ({ action: 'work.cancel' }),
     done: 'requested the cancellation of',
     examples: [
@@ -61,7 +65,7 @@ If its onFailure has committed a transaction, such as a refund, the retry is ref
   }),
   {
     name: 'jobs skip',
-    summary: 'treat the failing attempt of a job, or of its onFailure, as done',
+    summary: "mark a job's failing attempt, or its failing onFailure, as done",
     positionals: ['ID'],
     options: { ...STORE_OPTIONS, 'dry-run': DRY_RUN },
     examples: [{ line: 'holdfast jobs skip mail-17', does: 'continue after you have done the work by hand' }],
@@ -70,15 +74,17 @@ If its onFailure has committed a transaction, such as a refund, the retry is ref
   },
   {
     name: 'jobs abandon',
-    summary: 'end a job at once, without a worker and without its onFailure',
+    summary: 'terminate a job immediately, without needing a worker or running onFailure',
     positionals: ['ID'],
     options: { ...STORE_OPTIONS, 'dry-run': DRY_RUN },
-    examples: [{ line: 'holdfast jobs abandon mail-17', does: 'end a job whose code no longer exists' }],
+    examples: [
+      { line: 'holdfast jobs abandon mail-17', does: 'terminate a job whose code no longer exists' },
+    ],
     run: (invocation) => actOnOneItem(invocation, { action: 'work.abandon' }, 'abandoned', 'job'),
   },
   {
     name: 'jobs purge',
-    summary: 'delete jobs that have ended',
+    summary: 'delete finished jobs',
     positionals: ['ID...?'],
     options: bulkOptions('job'),
     examples: [

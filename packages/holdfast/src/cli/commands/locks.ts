@@ -15,8 +15,8 @@ const listCommand: Command = {
   summary: 'list held locks with their holder, token, age and number of waiters',
   description: [
     'Lists the locks in the store. With --locks, lists the locks in Redis, etcd or ZooKeeper. Your project',
-    'must then have the driver: ioredis, etcd3 or node-zookeeper-client.',
-    'The column "left" is the time until the lease expires. ZooKeeper does not report it.',
+    'must then have the driver installed: ioredis, etcd3 or node-zookeeper-client.',
+    'The "left" column is the time until the lease expires. ZooKeeper does not report it.',
   ].join('\n'),
   options: {
     ...LOCKS_OPTIONS,
@@ -65,7 +65,7 @@ const showCommand: Command = {
 
 const releaseCommand: Command = {
   name: 'locks release',
-  summary: 'take a lock away from its holder',
+  summary: 'force the release of a lock',
   description: [
     'Use this command if a holder hangs. A holder that has crashed loses its lock when the lease expires.',
     'A running holder notices the release at its next renewal, and may write until then. A fence rejects',

@@ -38,7 +38,7 @@ export function printMessage(
 
 const listCommand: Command = {
   name: 'messages list',
-  summary: 'list waiting messages, and why they wait',
+  summary: 'list pending messages, and why they are waiting',
   options: {
     ...STORE_OPTIONS,
     ...FILTERS,
@@ -105,10 +105,10 @@ function acting(verb: 'retry' | 'give-up', summary: string, done: string): Comma
 
 export const messageCommands: readonly Command[] = [
   listCommand,
-  acting('retry', 'end the pause before the next attempt of failing messages', 'requested an attempt of'),
+  acting('retry', 'retry failing messages now, skipping the delay', 'requested an attempt of'),
   acting(
     'give-up',
-    'make failing messages dead letters, so that their keys continue',
+    'move failing messages to the dead letters, to unblock their keys',
     'requested a dead letter for',
   ),
 ]

@@ -13,7 +13,7 @@ export const migrateCommand: Command = {
   name: 'migrate',
   summary: "create Holdfast's tables, or upgrade them to the newest version",
   description: [
-    'Has no time limit. If a table is locked, it waits about a second, lets the writers pass, and retries.',
+    'Migrations have no timeout. If a table is locked, the command waits about a second, lets other writers through, and retries.',
     'If several processes run it concurrently, only one of them migrates.',
     "This is the only command whose database role needs the privilege to create Holdfast's tables.",
   ].join('\n'),
@@ -29,14 +29,14 @@ export const migrateCommand: Command = {
       type: 'boolean',
       summary: 'with --print: print the steps that cannot run in a transaction',
     },
-    'dry-run': { type: 'boolean', summary: 'list the pending migrations, and change nothing' },
+    'dry-run': { type: 'boolean', summary: 'list the pending migrations without applying them' },
   },
   examples: [
-    { line: 'holdfast migrate', does: 'create the tables in the database of holdfast.config.ts' },
+    { line: 'holdfast migrate', does: 'create the tables in the database configured in holdfast.config.ts' },
     { line: 'holdfast migrate --store sqlite:shop.db', does: 'create the tables in a file' },
     {
       line: 'holdfast migrate --store postgres://deploy@db/shop --schema jobs',
-      does: 'use another PostgreSQL schema than holdfast',
+      does: 'use a PostgreSQL schema other than holdfast',
     },
     {
       line: 'holdfast migrate --print --dialect postgres > holdfast.sql',

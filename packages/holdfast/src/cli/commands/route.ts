@@ -8,17 +8,17 @@ export const routeCommand: Command = {
   name: 'route',
   summary: 'show whether messages travel through the database or a broker',
   description: [
-    'Workers with a broker change the route by themselves. Use --reset to leave that broker. First let the',
+    'Workers that have a broker switch the route automatically. Use --reset to stop using that broker. First let the',
     'consumers finish the messages on the broker, because they stay there. Then stop the workers that have',
     'the broker, because they would change the route again.',
   ].join('\n'),
   options: {
     ...STORE_OPTIONS,
-    reset: { type: 'boolean', summary: 'make the queue in the database the route again' },
+    reset: { type: 'boolean', summary: 'route messages through the database queue again' },
   },
   examples: [
     { line: 'holdfast route', does: 'show the route' },
-    { line: 'holdfast route --reset', does: 'leave a broker, or prepare the move to another one' },
+    { line: 'holdfast route --reset', does: 'stop using a broker, or prepare to switch to another one' },
   ],
   run: (invocation) =>
     withStore(

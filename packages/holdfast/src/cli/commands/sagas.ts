@@ -16,7 +16,7 @@ const list = listCommand('saga', [
 
 const showCommand: Command = {
   name: 'sagas show',
-  summary: 'show the timeline of one saga and the reason for its state',
+  summary: "show a saga's timeline, and why it is in its current state",
   positionals: ['ID'],
   options: STORE_OPTIONS,
   examples: [
@@ -30,10 +30,10 @@ const showCommand: Command = {
 
 const run = bulkCommand('saga', {
   name: 'sagas run',
-  summary: 'end the delay of scheduled sagas',
+  summary: 'start scheduled sagas now',
   request: () => ({ action: 'work.run' }),
   done: 'ended the delay of',
-  examples: [{ line: 'holdfast sagas run renewal-17', does: 'begin one saga now' }],
+  examples: [{ line: 'holdfast sagas run renewal-17', does: 'start one saga now' }],
 })
 
 const signalCommand: Command = {
@@ -70,7 +70,7 @@ const signalCommand: Command = {
 
 const cancel = bulkCommand('saga', {
   name: 'sagas cancel',
-  summary: 'stop sagas and compensate their steps, unless they have begun their pivot',
+  summary: 'stop sagas and compensate their steps, unless their pivot step has started',
   request: () => ({ action: 'work.cancel' }),
   done: 'requested the cancellation of',
   examples: [
@@ -92,12 +92,12 @@ const retry = bulkCommand('saga', {
   name: 'sagas retry',
   summary: 'retry stuck and failed sagas, after you have fixed the cause',
   description: `A saga keeps its id and its signals. If it has a call that is still being retried, that call is tried now.
-The calls after one that runs again are dropped. If one of them has an effect, the retry is refused and names it.`,
+When a call is rerun, all later calls are discarded. If one of them has taken effect, the retry is rejected with an error that names the call.`,
   options: {
     from: {
       type: 'string',
       value: 'STEP',
-      summary: 'the first step to run again; default: the first that was compensated or has failed',
+      summary: 'the first step to rerun; default: the first that was compensated or has failed',
     },
     'accept-repeat': ACCEPT_REPEAT,
   },
@@ -119,15 +119,15 @@ The calls after one that runs again are dropped. If one of them has an effect, t
 
 const NAME_EFFECTS = {
   type: 'boolean',
-  summary: 'name the effects that may be repeated or left, and change nothing',
+  summary: 'list the effects that may be repeated or left in place, without changing anything',
 } as const
 
 const skipCommand: Command = {
   name: 'sagas skip',
-  summary: 'mark a failing call as done, or give up an open one, and resume its saga',
+  summary: 'mark a failing call as done, or abandon one that was not awaited, and resume the saga',
   description: `The step, compensation or confirm does not run again, so do its work by hand first.
 To correct the result of a skipped step, skip it again.
-If the saga has returned with open calls, they are given up: all of them, or the one that --step names.`,
+If the saga returned without awaiting some calls, this abandons all of them, or only the one that --step names.`,
   positionals: ['ID'],
   options: {
     ...STORE_OPTIONS,
@@ -160,18 +160,20 @@ const compensateCommand: Command = {
 
 const abandonCommand: Command = {
   name: 'sagas abandon',
-  summary: 'end a saga and its children at once, without compensating them',
+  summary: 'terminate a saga and its children immediately, without compensating them',
   description:
-    'This needs neither a worker nor the code of the saga. All effects stay, so reverse them by hand.',
+    "This works without a worker or the saga's code. All effects remain, so you have to undo them manually.",
   positionals: ['ID'],
   options: { ...STORE_OPTIONS, 'dry-run': NAME_EFFECTS },
-  examples: [{ line: 'holdfast sagas abandon order-17 --dry-run', does: 'list the effects that would stay' }],
+  examples: [
+    { line: 'holdfast sagas abandon order-17 --dry-run', does: 'list the effects that would remain' },
+  ],
   run: (invocation) => actOnOneItem(invocation, { action: 'work.abandon' }, 'abandoned'),
 }
 
 const purgeCommand: Command = {
   name: 'sagas purge',
-  summary: 'delete sagas that have ended, with their journals',
+  summary: 'delete finished sagas and their journals',
   positionals: ['ID...?'],
   options: bulkOptions('saga'),
   examples: [
@@ -186,7 +188,7 @@ const purgeCommand: Command = {
 
 const checkUpgradeCommand: Command = {
   name: 'sagas check-upgrade',
-  summary: 'replay stored sagas against new code, and list the incompatible sagas',
+  summary: 'replay stored sagas against new code, and list the incompatible ones',
   description: 'Runs no steps and writes nothing. Exits with 1 if the new code would break a saga.',
   options: {
     ...STORE_OPTIONS,

@@ -8,10 +8,10 @@ const HEALTH_POLL_MS = 1_000
 
 export const serveCommand: Command = {
   name: 'serve',
-  summary: 'run the background work of services in other languages',
+  summary: 'run background work for services written in other languages',
   description: [
-    'Delivers events, runs the distributed transactions that clients submit, and offers locks and ids over Thrift.',
-    'FILE is the configuration; default: holdfast.json.',
+    'Delivers events, runs the distributed transactions that clients submit, and provides locks and ids over Thrift.',
+    'FILE is the configuration file; default: holdfast.json.',
     'Runs until SIGINT or SIGTERM, then finishes the work in flight. Waits while a database is unavailable.',
   ].join('\n'),
   positionals: ['FILE?'],
@@ -19,7 +19,7 @@ export const serveCommand: Command = {
     migrate: { type: 'boolean', summary: "first create or upgrade Holdfast's tables in all its databases" },
   },
   examples: [
-    { line: 'holdfast serve', does: 'run what holdfast.json describes' },
+    { line: 'holdfast serve', does: 'start with the configuration in holdfast.json' },
     { line: 'holdfast serve shop.json --migrate', does: 'create the tables first' },
   ],
   async run(invocation) {

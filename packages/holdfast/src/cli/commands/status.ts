@@ -13,9 +13,9 @@ import { wholeNumber } from '../whole-number.ts'
 
 export const statusCommand: Command = {
   name: 'status',
-  summary: 'show how each kind of work is doing, what gave up, and why',
+  summary: 'show the health of your background work, what has failed, and why',
   description: [
-    'Changes nothing. Warns about work that no process handles, and about misspelled topics. Ages are',
+    'This command is read-only. It warns about work that no process is handling, and about misspelled topics. Ages are',
     "measured on the store's clock.",
     'For alerts, pass --max-lag, --max-dead or --max-stuck. The command exits with 1 if a limit is',
     'exceeded.',
@@ -41,11 +41,14 @@ export const statusCommand: Command = {
     'max-dead': {
       type: 'string',
       value: 'N',
-      summary: 'exit with 1 if more than N dead letters and stuck or failed work items gave up',
+      summary: 'exit with 1 if there are more than N dead letters and stuck or failed work items in total',
     },
   },
   examples: [
-    { line: 'holdfast status --store sqlite:shop.db', does: 'show the problems, and then the waiting work' },
+    {
+      line: 'holdfast status --store sqlite:shop.db',
+      does: 'show any problems, followed by the pending work',
+    },
     {
       line: 'holdfast status --store postgres://app@db/shop --rates 5s',
       does: 'also show messages per second',
@@ -117,7 +120,9 @@ export function exceededLimits(found: Status, { maxLagMs, maxDead, maxStuck }: B
     ...[...lags]
       .filter(([, ageMs]) => maxLagMs !== undefined && ageMs > maxLagMs)
       .map(([subject, ageMs]) => `${subject} lags by ${printAge(ageMs)}`),
-    ...(maxDead !== undefined && dead > maxDead ? [`${dead} gave up, and the limit is ${maxDead}`] : []),
+    ...(maxDead !== undefined && dead > maxDead
+      ? [`${dead} failed or stuck, and the limit is ${maxDead}`]
+      : []),
     ...(maxStuck !== undefined && stuck + unheld + overdue > maxStuck
       ? [`work: ${stuck} stuck, ${unheld + overdue} without a worker`]
       : []),

@@ -14,8 +14,9 @@ export const storeCommands: readonly Command[] = [
   moveCommand,
   {
     name: 'store seal',
-    summary: "refuse all writes to Holdfast's tables, before you copy them",
-    description: 'Waits for the transactions that have written them. Workers then wait, as in an outage.',
+    summary: "reject all writes to Holdfast's tables, so that you can copy them",
+    description:
+      'Waits for transactions that have already written to the tables. Workers then wait, as they do during an outage.',
     options: STORE_OPTIONS,
     examples: [{ line: 'holdfast store seal --store postgres://deploy@old/shop', does: 'seal the original' }],
     run: (invocation) =>
@@ -33,7 +34,7 @@ export const storeCommands: readonly Command[] = [
   {
     name: 'store unseal',
     summary: 'let the copy of a sealed store accept work',
-    description: 'Unseal only one copy. Two copies would both do the unfinished work.',
+    description: 'Unseal only one copy, because two copies would both run the unfinished work.',
     options: {
       ...STORE_OPTIONS,
       force: { type: 'boolean', summary: 'also unseal the original, or a physical copy of its server' },
@@ -47,7 +48,7 @@ export const storeCommands: readonly Command[] = [
           if (sealed === undefined) throw usageError('this database has no sealed store')
           if (sealed === 'original' && !hasFlag(invocation, 'force'))
             throw usageError(
-              'this is the original. If no copy has been unsealed, pass --force to give up the move',
+              'this is the original. If no copy has been unsealed, pass --force to cancel the move',
             )
           if (sealed === 'copy' && !(await isCopyComplete(store)))
             throw usageError(
@@ -61,16 +62,19 @@ export const storeCommands: readonly Command[] = [
   },
   {
     name: 'store remove',
-    summary: 'remove a store of createShards, and release its keys',
+    summary: 'remove a shard (a createShards store), and release its keys',
     description: [
-      'Is refused while the store has unfinished work. Its database keeps its rows, but refuses all further work.',
+      'Fails if the store has unfinished work. After the removal, the database keeps its rows but rejects any new work.',
       'If the database was dropped and created again, the new one is not changed, and takes over the name.',
       'On Citus, it replaces a store whose worker is lost with an empty one.',
     ].join('\n'),
     positionals: ['NAME'],
     options: {
       config: CONFIG_OPTION,
-      force: { type: 'boolean', summary: 'also remove a store that cannot be asked for its work' },
+      force: {
+        type: 'boolean',
+        summary: 'remove the store even if it cannot be checked for unfinished work',
+      },
       'dry-run': DRY_RUN,
     },
     examples: [{ line: 'holdfast store remove acme', does: 'remove the store of a tenant that has left' }],

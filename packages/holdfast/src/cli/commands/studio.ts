@@ -21,20 +21,20 @@ const SIGNALS = ['SIGINT', 'SIGTERM'] as const
 
 export const studioCommand: Command = {
   name: 'studio',
-  summary: 'serve a web dashboard for inspecting and repairing waiting work',
+  summary: 'serve a web dashboard for inspecting and repairing background work',
   description: [
-    'Listens on 127.0.0.1 and prints an address that signs in one browser. Runs until SIGINT or SIGTERM.',
+    'Listens on 127.0.0.1 and prints a single-use sign-in link. Runs until SIGINT or SIGTERM.',
     'To recover two-phase transactions, name their participants as NAME=postgres://…',
   ].join('\n'),
   positionals: ['PARTICIPANT...?'],
   options: {
     port: { type: 'string', value: 'PORT', summary: 'the port to listen on; default: a free port' },
-    'read-only': { type: 'boolean', summary: 'refuse all actions' },
+    'read-only': { type: 'boolean', summary: 'disable all actions' },
     locks: {
       type: 'string',
       value: 'URL',
       summary:
-        'locks in Redis, etcd or ZooKeeper; default: the environment variable HOLDFAST_LOCKS, else the store',
+        'locks in Redis, etcd or ZooKeeper; default: the HOLDFAST_LOCKS environment variable, or else the store',
     },
     'locks-prefix': {
       type: 'string',
@@ -44,7 +44,7 @@ export const studioCommand: Command = {
     ...STORE_OPTIONS,
   },
   examples: [
-    { line: 'holdfast studio --store sqlite:shop.db', does: 'start the studio and print its address' },
+    { line: 'holdfast studio --store sqlite:shop.db', does: 'start the studio and print its URL' },
     {
       line: 'holdfast studio --read-only --port 4700',
       does: 'use a fixed port for an SSH tunnel; the store comes from HOLDFAST_STORE',
@@ -114,7 +114,7 @@ async function serveUntilSignal(
 
   const signalled = deferred<unknown>()
   for (const name of SIGNALS) process.on(name, signalled.resolve)
-  print('open the studio (the address works once)', firstToken)
+  print('open the studio (the link works once)', firstToken)
   await signalled.promise
   // A second signal ends the process immediately.
   for (const name of SIGNALS) process.off(name, signalled.resolve)

@@ -32,7 +32,7 @@ const LOG_OPTIONS: Readonly<Record<string, OptionSpec>> = {
   store: {
     type: 'string',
     value: 'URL',
-    summary: 'the store that holds the decision log; default: the environment variable HOLDFAST_STORE',
+    summary: 'the store that holds the decision log; default: the HOLDFAST_STORE environment variable',
   },
   'log-name': {
     type: 'string',
@@ -47,7 +47,7 @@ const ABOUT_PARTICIPANTS =
 const listCommand: Command = {
   name: 'two-phase list',
   summary: 'list unfinished decisions and prepared transactions',
-  description: `${ABOUT_PARTICIPANTS}\nChanges nothing.`,
+  description: `${ABOUT_PARTICIPANTS}\nThis command is read-only.`,
   positionals: ['PARTICIPANT...?'],
   options: {
     ...LOG_OPTIONS,
@@ -137,7 +137,7 @@ const recoverCommand: Command = {
       value: 'AGE',
       summary: 'roll back transactions undecided for longer than AGE; default 15s',
     },
-    'dry-run': { type: 'boolean', summary: 'show the planned actions, and change nothing' },
+    'dry-run': { type: 'boolean', summary: 'show the planned actions without running them' },
   },
   examples: [
     {
@@ -197,7 +197,7 @@ const forgetCommand: Command = {
   summary: 'close open decisions that recovery cannot finish',
   description: [
     'Use it after you have repaired a lost transaction, or if the database of a branch has moved or is gone.',
-    'Changes no participant. If a branch is still prepared somewhere, you must commit or roll it back yourself.',
+    'It does not change any participant. If a branch is still prepared somewhere, you must commit or roll it back yourself.',
   ].join('\n'),
   positionals: ['ID', 'ID...?'],
   options: LOG_OPTIONS,

@@ -13,14 +13,17 @@ import { changeCommand, DRY_RUN, describeChange, describeDetails, runAs, withAdm
 
 const retryCommand: Command = {
   name: 'retry',
-  summary: 'run again what gave up: dead letters, and stuck or failed work',
+  summary: 'retry dead letters, and stuck or failed work',
   description:
-    '"holdfast status" lists what gave up, grouped by cause. Work that ended with a business refusal is not retried.',
+    '"holdfast status" lists the failures, grouped by cause. Work that was refused for a business reason is not retried.',
   options: {
     ...STORE_OPTIONS,
-    cause: { type: 'string', value: 'ID', summary: 'only this cause, as "holdfast status" prints it' },
-    name: { type: 'string', value: 'NAME', summary: 'only this topic, or the work of this name' },
-    all: { type: 'boolean', summary: 'select everything that gave up; required if you pass no filter' },
+    cause: { type: 'string', value: 'ID', summary: 'filter by a cause id from "holdfast status"' },
+    name: { type: 'string', value: 'NAME', summary: 'filter by topic, or by job, saga or schedule name' },
+    all: {
+      type: 'boolean',
+      summary: 'select all dead letters and stuck or failed work; required if you pass no filter',
+    },
     'dry-run': DRY_RUN,
   },
   examples: [
@@ -88,7 +91,7 @@ function pausing(verb: 'pause' | 'resume', summary: string): Command {
     examples: [
       {
         line: `holdfast workers ${verb} tickets`,
-        does: `${verb} a consumer group, or the work of this name`,
+        does: `${verb} a consumer group, or the work with this name`,
       },
       {
         line: `holdfast workers ${verb} inbox/tickets/orders`,
@@ -129,13 +132,13 @@ function consumerOf(invocation: Invocation): ConsumerFilter {
 const consumerCommands: readonly Command[] = [
   {
     name: 'consumers rename',
-    summary: 'give a consumer a new name, without losing or repeating an event',
+    summary: 'rename a consumer without losing or repeating events',
     description:
-      'Run it before you deploy the new name. Both names are then one consumer. ' +
-      'The former name is refused from seven days after the deploy.',
+      'Run this before you deploy the new name. Both names then refer to the same consumer. ' +
+      'Seven days after the deploy, the old name stops being accepted.',
     positionals: ['NAME', 'NEW_NAME'],
     options: CONSUMER_OPTIONS,
-    examples: [{ line: 'holdfast consumers rename points loyalty', does: 'prepare the deploy of "loyalty"' }],
+    examples: [{ line: 'holdfast consumers rename points loyalty', does: 'prepare to deploy "loyalty"' }],
     run: (invocation) =>
       changeCommand(
         invocation,
@@ -150,8 +153,9 @@ const consumerCommands: readonly Command[] = [
   },
   {
     name: 'consumers release',
-    summary: 'free the former name of a renamed consumer',
-    description: 'Run it when no code has the former name. Code that uses it afterwards is a new consumer.',
+    summary: "make a renamed consumer's old name available again",
+    description:
+      'Run this once no code uses the old name. Any code that uses it afterwards counts as a new consumer.',
     positionals: ['NAME'],
     options: CONSUMER_OPTIONS,
     examples: [{ line: 'holdfast consumers release points', does: 'let another consumer be named "points"' }],
@@ -165,10 +169,10 @@ const consumerCommands: readonly Command[] = [
   },
   {
     name: 'consumers take-over',
-    summary: "continue at another store's position on the broker",
+    summary: "take over another store's position on the broker",
     description:
       'Run it on a store that replaces another, after its consumer has reported GROUP_TAKEN. ' +
-      "The other store's consumer then reads nothing.",
+      "The other store's consumer then stops receiving events.",
     positionals: ['NAME'],
     options: CONSUMER_OPTIONS,
     examples: [{ line: 'holdfast consumers take-over notify', does: 'let a new database read as "notify"' }],
@@ -183,7 +187,8 @@ const consumerCommands: readonly Command[] = [
   {
     name: 'consumers remove',
     summary: 'delete the waiting events and dead letters of a retired consumer',
-    description: 'Run it when no process has the consumer. If the consumer returns, it repeats nothing.',
+    description:
+      'Run this once no process runs the consumer. If you bring the consumer back, it does not handle any event twice.',
     positionals: ['NAME'],
     options: CONSUMER_OPTIONS,
     examples: [{ line: 'holdfast consumers remove crm --dry-run', does: 'count what would be deleted' }],
@@ -244,10 +249,10 @@ const timeOf = (atMs: number | null | undefined): string =>
 const LIMIT = { limit: { type: 'string', value: 'N', summary: 'show the latest N; default 30' } } as const
 const HISTORY = {
   ...LIMIT,
-  name: { type: 'string', value: 'NAME', summary: 'only this kind of work, or this consumer' },
+  name: { type: 'string', value: 'NAME', summary: 'filter by job, saga, schedule or consumer name' },
 } as const
 const SCHEDULE_PAGE = {
-  name: { type: 'string', value: 'NAME', summary: 'only those that start this kind of work' },
+  name: { type: 'string', value: 'NAME', summary: 'only schedules that start work with this name' },
   after: { type: 'string', value: 'SCHEDULE', summary: 'continue after this schedule' },
   limit: { type: 'string', value: 'N', summary: 'show at most N; default 100' },
 } as const
@@ -268,7 +273,7 @@ async function idOfKind(admin: Admin, name: string | undefined): Promise<string 
 export const workCommands: readonly Command[] = [
   retryCommand,
   listing(
-    { name: 'workers list', summary: 'list the consumers, and the kinds of work' },
+    { name: 'workers list', summary: 'list the consumers and each kind of work' },
     (admin) => admin.workers(),
     {
       id: ({ id, type, name, formerNames }) =>
@@ -279,8 +284,8 @@ export const workCommands: readonly Command[] = [
         pausedBy === null ? (processes > 0 ? 'running' : 'not running') : `paused by ${pausedBy}`,
     },
   ),
-  pausing('pause', 'stop a consumer or a kind of work in all processes, after its work in flight'),
-  pausing('resume', 'continue a paused consumer or kind of work'),
+  pausing('pause', 'pause a consumer or a kind of work in all processes, letting running work finish'),
+  pausing('resume', 'resume a paused consumer or kind of work'),
   ...consumerCommands,
   listing(
     { name: 'schedules', summary: 'list the schedules with their last and next run', options: SCHEDULE_PAGE },
@@ -297,12 +302,12 @@ export const workCommands: readonly Command[] = [
       cron: ({ cron, timezone }) => `${cron} ${timezone}`,
     },
   ),
-  scheduling('run', 'run a schedule now, or when its unfinished run has ended', 'requested a run of'),
-  scheduling('pause', 'start no further run of a schedule', 'paused'),
-  scheduling('resume', 'continue a paused schedule with its latest missed tick', 'resumed'),
+  scheduling('run', 'run a schedule now, or as soon as its current run finishes', 'requested a run of'),
+  scheduling('pause', 'stop a schedule from starting new runs', 'paused'),
+  scheduling('resume', 'resume a paused schedule with its latest missed tick', 'resumed'),
   scheduling('retire', 'delete a schedule that no process declares', 'retired'),
   listing(
-    { name: 'sessions list', summary: 'list the sessions for whose locks others wait' },
+    { name: 'sessions list', summary: 'list the sessions whose locks are blocking others' },
     (admin) => admin.blockers(),
     {
       id: ({ id }) => id,
@@ -314,7 +319,7 @@ export const workCommands: readonly Command[] = [
   ),
   {
     name: 'sessions end',
-    summary: 'end a session that blocks others, and roll back its transaction',
+    summary: 'terminate a blocking session, and roll back its transaction',
     positionals: ['ID', 'ID...?'],
     options: { ...STORE_OPTIONS, 'dry-run': DRY_RUN },
     examples: [{ line: 'holdfast sessions end 4711', does: 'take the id from "holdfast status"' }],
@@ -340,7 +345,7 @@ export const workCommands: readonly Command[] = [
     },
   ),
   listing(
-    { name: 'audit', summary: 'list the actions of operators, newest first', options: LIMIT },
+    { name: 'audit', summary: 'list operator actions, newest first', options: LIMIT },
     async (admin, invocation) => (await admin.audit({ limit: readLimit(invocation, 30) }))?.items,
     {
       when: ({ atMs }) => timeOf(atMs),

@@ -15,16 +15,16 @@ export const workerCommand: Command = {
   summary: 'run the worker that holdfast.config.ts exports',
   description: [
     'Runs until SIGINT or SIGTERM, then finishes the work in flight. Waits while the database is unavailable.',
-    'Exits with 1 if a part fails with an error that a retry cannot fix, or if --drain runs out of time.',
+    'Exits with 1 if a component fails with an error that a retry cannot fix, or if --drain times out.',
   ].join('\n'),
   options: {
     config: CONFIG_OPTION,
-    drain: { type: 'boolean', summary: 'do the work that is due, then exit' },
-    timeout: { type: 'string', value: 'AGE', summary: 'the time limit of --drain; default 30s' },
+    drain: { type: 'boolean', summary: 'run the work that is due, then exit' },
+    timeout: { type: 'string', value: 'AGE', summary: 'the timeout for --drain; default 30s' },
   },
   examples: [
     { line: 'holdfast worker', does: 'run jobs, consumers and all other work' },
-    { line: 'holdfast worker --drain --timeout 5m', does: 'do the due work from a scheduled job' },
+    { line: 'holdfast worker --drain --timeout 5m', does: 'run due work from a cron job' },
   ],
   async run(invocation) {
     const file = findConfig(invocation)
@@ -45,7 +45,7 @@ export const workerCommand: Command = {
       const label = await labelOf(config)
       return {
         exitCode: isDrained ? EXIT.ok : EXIT.problem,
-        text: [`${label}: ${isDrained ? 'drained' : 'work is still due after the time limit'}`],
+        text: [`${label}: ${isDrained ? 'drained' : 'work is still due after the timeout'}`],
         data: { store: label, isDrained },
       }
     })

@@ -20,7 +20,7 @@ export async function judgeIdentity({ shard }: OpenedStore): Promise<DoctorFindi
         problem(
           'identity',
           errorText(error),
-          'check the address of each store, and the option home. ' +
+          "check each store's connection string, and the home option. " +
             `If the former database is gone for good, run "holdfast store remove ${shard?.name}"`,
         ),
       ]

@@ -33,7 +33,7 @@ export function judgeWork(facts: WorkFacts | undefined): DoctorFinding[] {
       warning(
         'work-unheld',
         `work items that no worker runs: ${unheld} of ${inFlight} in flight`,
-        'start a worker that has their definitions in its list, or see its log',
+        'start a worker that includes their definitions, or check its log',
       ),
     )
   }
@@ -42,7 +42,7 @@ export function judgeWork(facts: WorkFacts | undefined): DoctorFinding[] {
       warning(
         'work-overdue',
         `work items that have been due for more than a minute, but that their worker has not loaded: ${overdue}`,
-        'the worker is at capacity or cannot reach the store; see its log and its option `concurrency`',
+        'the worker is at capacity or cannot reach the store; check its log and its `concurrency` option',
       ),
     )
   }

@@ -8,7 +8,7 @@ export const LOCKS_OPTIONS: Readonly<Record<string, OptionSpec>> = {
     value: 'URL',
     summary:
       'an external lock server: redis://…, etcd://HOST:PORT,… or zookeeper://HOST:PORT,…; ' +
-      'default: the environment variable HOLDFAST_LOCKS, else the store',
+      'default: the HOLDFAST_LOCKS environment variable, or else the store',
   },
   ...STORE_OPTIONS,
   prefix: {
@@ -74,7 +74,7 @@ export function parseLocksAddress(text: string, named: string): Exclude<LocksAdd
     default:
       throw usageError(
         `${named} must begin with redis://, etcd:// or zookeeper://, ` +
-          `got ${scheme === '' ? 'an address without a scheme' : `"${scheme}:"`}`,
+          `got ${scheme === '' ? 'a connection string without a scheme' : `"${scheme}:"`}`,
       )
   }
 }
@@ -118,5 +118,5 @@ function loginOf(text: string, named: string, form: string): Ensemble['login'] {
 }
 
 function unreadable(named: string, form: string): Error {
-  return usageError(`the address in ${named} is invalid: write ${form}`)
+  return usageError(`the connection string in ${named} is invalid: write ${form}`)
 }

@@ -110,7 +110,7 @@ export function readServeConfig(
     const service = resolveOptions(subject, Service, given)
     checkArguments(
       subject,
-      URL.canParse(service.url) || 'url is not a valid address',
+      URL.canParse(service.url) || 'url is not a valid URL',
       service.tls === undefined || service.url.startsWith('thrifts:') || 'tls needs a thrifts:// url',
     )
     return { ...service, name, topics: [...new Set(service.topics)] }

@@ -1,5 +1,6 @@
 import { NOUNS } from '../../admin/model/kinds.ts'
 import { isNoteworthy, type Lag } from '../../admin/model/lag.ts'
+import { CONSUMER_STOPPED } from '../../admin/queries/lag.ts'
 import type { Status } from '../../admin/queries/status.ts'
 import { plural } from '../../core/text/plural.ts'
 import { printAge } from '../../core/text/print-age.ts'
@@ -27,7 +28,9 @@ export function printStatus(
 ): string[] {
   const { kinds, outboxes, retried, leases, twoPhase, prepared } = status
   const store = shard === undefined ? '' : ` --shard ${shard}`
-  const lags = status.lags.filter((lag) => isNoteworthy(lag) || lag.lagMs > maxLagMs)
+  const lags = status.lags
+    .filter((lag) => isNoteworthy(lag) || lag.lagMs > maxLagMs)
+    .filter((lag) => !repeatsWarning(lag, status))
   const warnings = warningsOf(status)
   const isHealthy = [problems, status.gaveUp, lags, warnings].every(({ length }) => length === 0)
   const sections = [
@@ -52,7 +55,7 @@ export function printStatus(
         ],
     section(
       '',
-      ['retried by', 'messages', 'attempts at most'],
+      ['retried by', 'messages', 'max attempts'],
       retried.map((r) => [r.scope, `${r.messages}`, `${r.maxAttempts}`]),
     ),
     section(
@@ -80,10 +83,10 @@ function printGaveUp(groups: Status['gaveUp'], store: string): string[] {
     ...groups
       .slice(0, GROUPS_SHOWN)
       .flatMap(({ type, name, cause, reason, count, oldestAgeMs }) => [
-        `GAVE UP: ${plural(count.value, type === null ? 'dead letter' : NOUNS[type])} of "${name}", ` +
+        `FAILED: ${plural(count.value, type === null ? 'dead letter' : NOUNS[type])} of "${name}", ` +
           `the oldest ${printAge(oldestAgeMs)} old`,
         `  ${truncateToLine(reason, 300)}`,
-        `  after a fix: holdfast retry${store} --cause ${cause}`,
+        `  once fixed, run: holdfast retry${store} --cause ${cause}`,
       ]),
     ...(groups.length > GROUPS_SHOWN ? [`and ${groups.length - GROUPS_SHOWN} more groups; see --json`] : []),
   ]
@@ -96,10 +99,20 @@ function printLag(
 ): string[] {
   const commands = (kindNamed(kinds, name)?.type ?? 'saga') === 'saga' ? 'sagas' : 'jobs'
   return [
-    `LAG: work of ${subject} has waited for ${printAge(lagMs)}`,
+    `LAG: ${subject} is behind by ${printAge(lagMs)}`,
     `  ${truncateToLine(why, 300)}`,
     ...(workId === null ? [] : [`  details: holdfast ${commands} show${store} ${workId}`]),
   ]
+}
+
+/** The warning about a stopped broker consumer already has its lag and the cause, and adds the fix. */
+function repeatsWarning({ subject, why }: Lag, { unattended }: Status): boolean {
+  return (
+    why === CONSUMER_STOPPED &&
+    unattended.some(
+      (warning) => warning.kind === 'consumer' && warning.level === 'warning' && warning.subject === subject,
+    )
+  )
 }
 
 function warningsOf(status: Status): string[] {
@@ -124,7 +137,7 @@ function warningsOf(status: Status): string[] {
 function printStepTimes({ kinds, work }: Status): string[] {
   const stepMs = kinds.some(({ type }) => type === 'saga') && work?.stepMs
   return stepMs
-    ? [`a step of a saga takes ${printAge(stepMs.p50)} (95th percentile: ${printAge(stepMs.p95)})`]
+    ? [`median saga step: ${printAge(stepMs.p50)} (95th percentile: ${printAge(stepMs.p95)})`]
     : []
 }
 
@@ -133,8 +146,8 @@ function runnerWarnings({ work, kinds }: Status): string[] {
   return (work?.withoutWorker ?? []).map((name) => {
     const { type = 'saga', processes = 0 } = kindNamed(kinds, name) ?? {}
     return processes === 0
-      ? `no worker runs the ${type} "${name}": start a worker that has it in its list`
-      : `the ${type} "${name}" has work that is overdue; check that its workers have free capacity`
+      ? `no worker runs the ${type} "${name}": start a worker that includes it`
+      : `the ${type} "${name}" has overdue work; check that its workers have free capacity`
   })
 }
 

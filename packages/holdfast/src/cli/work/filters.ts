@@ -25,7 +25,7 @@ export function filterOptions(noun: Noun): Readonly<Record<string, OptionSpec>> 
     cause: {
       type: 'string',
       value: 'ID',
-      summary: `only ${noun}s that gave up with this cause, as "holdfast status" prints it`,
+      summary: `only stuck or failed ${noun}s with this cause id from "holdfast status"`,
     },
     'older-than': {
       type: 'string',
@@ -40,7 +40,7 @@ export function bulkOptions(noun: Noun): Readonly<Record<string, OptionSpec>> {
     ...STORE_OPTIONS,
     ...filterOptions(noun),
     all: { type: 'boolean', summary: `select all eligible ${noun}s; required if you pass no id or filter` },
-    'dry-run': { type: 'boolean', summary: 'report the selection, and change nothing' },
+    'dry-run': { type: 'boolean', summary: 'show what would be affected, without changing anything' },
   }
 }
 

@@ -47,7 +47,7 @@ export function listCommand(noun: Noun, examples: Command['examples']): Command 
     run(invocation) {
       const filter = readWorkFilter(invocation, noun)
       const search = textValue(invocation, 'search')
-      if (search === '') throw usageError('--search needs a text')
+      if (search === '') throw usageError('--search needs a value')
       const limit = readLimit(invocation, 50)
       return withStore(invocation, async ({ store }) => {
         const reader = await exactReader(store)
@@ -136,7 +136,7 @@ export function actOnOneItem(
     const { ids, skipped } = await runAs(invocation, admin, { ...request, filter } as ActionRequest)
     if (ids.length === 0)
       throw new HoldfastError('WORK_STATE', {
-        reason: skipped[0]?.reason ?? `${noun} "${id}" has changed meanwhile`,
+        reason: skipped[0]?.reason ?? `${noun} "${id}" has changed in the meantime`,
       })
     return { exitCode: EXIT.ok, text: [`${id}: ${done}`], data: { id } }
   })

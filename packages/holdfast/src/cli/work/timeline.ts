@@ -52,7 +52,7 @@ export function printWorkTimeline(item: WorkDetailsView): string[] {
   return [
     ...head,
     '',
-    ...(story.length === 0 ? [isSaga ? 'no calls yet' : 'no attempt is recorded'] : story),
+    ...(story.length === 0 ? [isSaga ? 'no calls yet' : 'no attempts recorded'] : story),
     ...waiting,
   ]
 }
@@ -80,7 +80,7 @@ function describeCall(call: TimelineEntry, isSaga: boolean): string {
   if (status === 'decided')
     return kind === 'compensate' ? `compensates: ${error}` : 'confirms its reservations'
   if (status === 'not-run') return `${step.slice(step.lastIndexOf('/') + 1)} did not run: ${error}`
-  if (kind === 'given-up') return `${step.slice(step.lastIndexOf('/') + 1)} was given up by an operator`
+  if (kind === 'given-up') return `${step.slice(step.lastIndexOf('/') + 1)} was abandoned by an operator`
   const name = isSaga ? nameOf(call) : step
   const value = result?.text ? ` → ${truncateToLine(result.text)}` : ''
   switch (status) {
@@ -89,7 +89,7 @@ function describeCall(call: TimelineEntry, isSaga: boolean): string {
     case 'refused':
       return `${name} failed without an effect: ${truncateToLine(error)}`
     case 'failed':
-      return `${name} failed, and may have had its effect: ${truncateToLine(error)}`
+      return `${name} failed, and may have taken effect: ${truncateToLine(error)}`
     case 'failing': {
       const count = attempts === 0 ? '' : `${plural(attempts, 'failed attempt')}, the last: `
       return `${name}: started; ${count}${truncateToLine(error, 300)}`

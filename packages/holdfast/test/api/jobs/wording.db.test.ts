@@ -115,7 +115,7 @@ it('runs jobs through a success, a retry, a failure and a time-out without the w
   expect(met.metrics).toContain('holdfast_work{name="mail",state="scheduled"} 1')
   expect(textOf(met.spans)).toContain('job mail do')
   expect(textOf(logs)).toContain('job failed and gave up')
-  expect(met['jobs purge --help']).toContain('delete jobs that have ended')
+  expect(met['jobs purge --help']).toContain('delete finished jobs')
   const found = Object.entries(met).flatMap(([place, value]) =>
     (
       textOf(value)

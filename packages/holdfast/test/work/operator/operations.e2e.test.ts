@@ -94,7 +94,7 @@ describe.each(stores)('operating sagas on $name', ({ name, open }) => {
     await using runner = await startRunner(store, [ask])
     const handle = await ask.start(store, undefined, { id: 'q' })
     await until(() => runner.stats().inMemory === 0)
-    expect((await cli('show', 'q')).out).toContain('It waits for signal "answer"')
+    expect((await cli('show', 'q')).out).toContain('It is waiting for signal "answer"')
     expect((await cli('signal', 'q', 'answer', '42')).code).toBe(0)
     expect(await handle.result()).toEqual([1, 42])
     expect((await cli('retry', 'q', '--from', 'answer')).code).toBe(0)
