@@ -1,5 +1,6 @@
 import type { Holdfast, HoldfastOptions, OwnTransaction, Sql } from 'holdfast'
 import { openHoldfast } from './database/open-holdfast.ts'
+import { createMigratedSqlite } from './database/sqlite-template.ts'
 import { tempFolder } from './files.ts'
 import { freshDatabase } from './postgres.ts'
 import type { StoreKind } from './stores.ts'
@@ -17,6 +18,8 @@ export async function freshHoldfast(kind: StoreKind, options?: HoldfastOptions):
   const database = kind === 'postgres' ? await freshDatabase(isCopied ? 'migrated' : 'empty') : undefined
   const folder = database === undefined ? tempFolder('holdfast') : undefined
   const url = database?.url ?? `sqlite:${folder?.file('test.db')}`
+  if (folder !== undefined && options?.schema === undefined)
+    await createMigratedSqlite(folder.file('test.db'))
   const hf = openHoldfast(url, options)
   if (!isCopied) await hf.migrate()
   return {

@@ -1,6 +1,5 @@
-import { migrations } from '../../packages/holdfast/src/migrations/index.ts'
-import { migrate } from '../../packages/holdfast/src/store/migrations/migration-runner.ts'
 import type { Contents } from './database/sources.ts'
+import { createMigratedSqlite } from './database/sqlite-template.ts'
 import { tempFolder } from './files.ts'
 import { freshDatabase } from './postgres.ts'
 import { openStoreAt, type PostgresSettings, type StoreAt } from './store-at.ts'
@@ -13,9 +12,8 @@ export async function freshStore(
   kind: StoreKind,
   { isMigrated = true, pool = {} }: { isMigrated?: boolean; pool?: PostgresSettings } = {},
 ): Promise<StoreAt> {
-  const { at, drop, contents } = await freshPlace(kind, isMigrated ? 'all tables' : 'empty')
+  const { at, drop } = await freshPlace(kind, isMigrated ? 'all tables' : 'empty')
   const opened = openStoreAt(at, pool)
-  if (isMigrated && contents === 'empty') await migrate(opened.store, migrations)
   return {
     ...opened,
     async [Symbol.asyncDispose]() {
@@ -27,17 +25,18 @@ export async function freshStore(
 
 interface Place {
   readonly at: string
-  readonly contents: Contents
   drop(): Promise<void>
 }
 
 async function freshPlace(kind: StoreKind, contents: Contents): Promise<Place> {
   if (kind === 'postgres') {
     const { url, drop } = await freshDatabase(contents)
-    return { at: url, contents, drop }
+    return { at: url, drop }
   }
   const folder = tempFolder('store')
-  return { at: folder.file('store.db'), contents: 'empty', drop: async () => folder.remove() }
+  const at = folder.file('store.db')
+  if (contents !== 'empty') await createMigratedSqlite(at)
+  return { at, drop: async () => folder.remove() }
 }
 
 /** Selects the stores for a test that is the same on each. `npm test` uses only PostgreSQL, and `.ci/run` both. */

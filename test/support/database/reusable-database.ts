@@ -8,7 +8,7 @@
 import pg from 'pg'
 
 /** Deleted rows pile up, because a vacuum would change the statistics. */
-const MAX_USES = 60
+const MAX_USES = 200
 /** PostgreSQL's own objects have lower ids. */
 const FIRST_USER_OID = 16_384
 const CATALOGS = ['pg_class', 'pg_proc', 'pg_trigger', 'pg_constraint', 'pg_type', 'pg_attrdef']
@@ -157,6 +157,6 @@ export class ReusableDatabase {
 }
 
 function openPool(connectionString: string, options: pg.PoolConfig): pg.Pool {
-  const pool = new pg.Pool({ ...options, connectionString, allowExitOnIdle: true })
+  const pool = new pg.Pool({ ...options, connectionString, allowExitOnIdle: true, idleTimeoutMillis: 0 })
   return pool.on('error', () => {}) // tests break idle connections on purpose
 }

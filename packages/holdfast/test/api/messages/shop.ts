@@ -3,6 +3,7 @@
 import * as v from 'valibot'
 import { onTestFinished } from 'vitest'
 import { openHoldfast } from '#support/database/open-holdfast'
+import { createMigratedSqlite } from '#support/database/sqlite-template'
 import { tempFolder } from '#support/files'
 import { freshDatabase } from '#support/postgres'
 import type { StoreKind } from '#support/stores'
@@ -15,11 +16,11 @@ export function emptyAddress(kind: StoreKind): Promise<string> {
   return freshAddress(kind, 'empty')
 }
 
-/** `contents` applies only to PostgreSQL, where a migration is slow. */
 async function freshAddress(kind: StoreKind, contents: 'empty' | 'migrated'): Promise<string> {
   if (kind === 'sqlite') {
     const folder = tempFolder()
     onTestFinished(folder.remove)
+    if (contents === 'migrated') await createMigratedSqlite(folder.file('shop.db'))
     return `sqlite:${folder.file('shop.db')}`
   }
   const { url, drop } = await freshDatabase(contents)
@@ -44,7 +45,7 @@ export async function freshShop(kind: StoreKind, options?: HoldfastOptions) {
     await freshAddress(kind, options?.schema === undefined ? 'migrated' : 'empty'),
     options,
   )
-  if (kind === 'sqlite' || options?.schema !== undefined) await shop.hf.migrate()
+  if (options?.schema !== undefined) await shop.hf.migrate()
   const serial = kind === 'sqlite' ? 'integer' : 'serial'
   await shop.hf.transaction((tx) => tx.execute(`create table effect (at ${serial} primary key, what text)`))
   return shop

@@ -4,9 +4,13 @@ import { brokerRecordOf, contentOf } from '../../../src/messaging/broker/record.
 import { parseExactJson, withExponents } from '../../../src/messaging/exact-json.ts'
 import { toStorableMessage } from '../../../src/messaging/inbox/received-message.ts'
 
+// fast-check's own unit 'binary' has the same characters, but needs seconds to build its table.
+const character = fc
+  .oneof(fc.integer({ min: 0, max: 0xd7ff }), fc.integer({ min: 0xe000, max: 0x10ffff }))
+  .map((codePoint) => String.fromCodePoint(codePoint))
 const bytes = fc.option(
   fc
-    .oneof(fc.uint8Array(), fc.string({ unit: 'binary' }), fc.constantFrom('', 'null', 'k'.repeat(300)))
+    .oneof(fc.uint8Array(), fc.string({ unit: character }), fc.constantFrom('', 'null', 'k'.repeat(300)))
     .map((one) => Buffer.from(one)),
 )
 const name = fc.constantFrom('a', 'b', '', '1', 'a\0', '__proto__', 'holdfast-record', 'holdfast-routing-key')

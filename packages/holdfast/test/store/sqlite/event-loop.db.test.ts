@@ -57,7 +57,11 @@ describe('the event loop turns', () => {
     const counting = db.prepare(`select count(*) as n from ${table}`)
     const left = () => Number(counting.all()[0].n)
 
-    const largest = watchTurns(left)
+    // The cleanup pauses between its batches. Without the sleep, counting would keep a core busy meanwhile.
+    const largest = watchTurns(() => {
+      block(10)
+      return left()
+    })
     await fresh.hf.worker([fresh.hf.job('idle', () => {})]).start()
     await until(() => left() <= 1)
     expect(largest()).toBeLessThanOrEqual(rows / 2)

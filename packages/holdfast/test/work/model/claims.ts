@@ -120,9 +120,10 @@ export function claimModel(rules: ClaimRules, faults: Partial<ClaimFaults>): Mod
     },
     next(now) {
       const moves: Move<World>[] = []
+      const json = JSON.stringify(now)
       const add: Add = (label, change, fault) => {
         if (fault !== undefined && now.faultsLeft[fault] === 0) return
-        const state = structuredClone(now)
+        const state: World = JSON.parse(json) // faster than structuredClone
         if (fault !== undefined) state.faultsLeft[fault] -= 1
         change(state)
         moves.push({ label, state, isFault: fault !== undefined })
