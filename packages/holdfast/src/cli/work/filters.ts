@@ -10,7 +10,7 @@ import { parseAge } from '../age.ts'
 import { usageError } from '../cli-error.ts'
 import { hasFlag, type Invocation, type OptionSpec, textValue } from '../command.ts'
 import { STORE_OPTIONS } from '../open-store.ts'
-import { runAs } from '../with-admin.ts'
+import { DRY_RUN, runAs } from '../with-admin.ts'
 
 /** The group of a command. `holdfast jobs` covers jobs and the runs of schedules, and `holdfast sagas` covers sagas. */
 export type Noun = 'job' | 'saga'
@@ -40,7 +40,7 @@ export function bulkOptions(noun: Noun): Readonly<Record<string, OptionSpec>> {
     ...STORE_OPTIONS,
     ...filterOptions(noun),
     all: { type: 'boolean', summary: `select all eligible ${noun}s; required if you pass no id or filter` },
-    'dry-run': { type: 'boolean', summary: 'show what would be affected, without changing anything' },
+    'dry-run': DRY_RUN,
   }
 }
 

@@ -88,12 +88,8 @@ const RETRIABLE: ReadonlySet<string> = new Set(['SERIALIZATION_FAILURE', 'DEADLO
  * ROW_LOCKED is not retried even if its cause is STORE_BUSY.
  */
 export function isRetriable(error: unknown): boolean {
-  return RETRIABLE.has(firstCodeOf(error) ?? '')
-}
-
-function firstCodeOf(error: unknown): string | undefined {
   for (let e = error, depth = 0; e instanceof Error && depth < 8; e = e.cause, depth++) {
-    if (isHoldfastError(e)) return e.code
+    if (isHoldfastError(e)) return RETRIABLE.has(e.code)
   }
-  return undefined
+  return false
 }

@@ -111,8 +111,7 @@ function errorOf(subject: string, shown: string, call: StepCall, response: HttpA
   const { status } = response
   const error = errorIn(response)
   if (status === 409 && error.code === 'STEP_REFUSED') return refusalFrom(error)
-  if (status === 410 && isOutOfOrderCode(error.code))
-    return new HoldfastError(error.code, { subject: subject })
+  if (status === 410 && isOutOfOrderCode(error.code)) return new HoldfastError(error.code, { subject })
   if (status === 412 && error.code === 'STALE_EPOCH') {
     const { currentEpoch } = error
     const current = /^\d{1,19}$/.test(String(currentEpoch)) ? BigInt(currentEpoch as string) : undefined

@@ -95,7 +95,7 @@ function errorOf(subject: string, { label }: ParsedThriftTarget, epoch: bigint, 
       presented: epoch,
       current: stale.currentEpoch,
     })
-  if (isOutOfOrderCode(conflict?.code)) return new HoldfastError(conflict.code, { subject: subject })
+  if (isOutOfOrderCode(conflict?.code)) return new HoldfastError(conflict.code, { subject })
   if (invalid) return invalidCall(invalid.message)
   return thriftFailure(subject, label, reply)
 }

@@ -37,10 +37,8 @@ export function mergeKeyedDots<V>(
   return merged
 }
 
-export function encodeKeyedDots<V>(keyed: KeyedDots<V>, encode: (value: V) => unknown): unknown[] {
-  return [...keyed]
-    .sort(([a], [b]) => (a < b ? -1 : 1))
-    .map(([key, alive]) => [key, encodeDots(alive, encode)])
+export function encodeKeyedDots<V>(keyed: KeyedDots<V>): unknown[] {
+  return [...keyed].sort(([a], [b]) => (a < b ? -1 : 1)).map(([key, alive]) => [key, encodeDots(alive)])
 }
 
 /** @throws PAYLOAD_INVALID */
@@ -48,7 +46,6 @@ export function decodeKeyedDots<V>(
   subject: string,
   json: unknown,
   seen: VersionVector,
-  decode: (json: unknown) => V,
   listPath: string,
 ): KeyedDots<V> {
   const keyed = new Map<string, LiveDots<V>>()
@@ -57,7 +54,7 @@ export function decodeKeyedDots<V>(
     const nameCheck = isName('key', key, KEY_LENGTH_MAX)
     if (nameCheck !== true) throw malformedState(subject, path, nameCheck)
     if (keyed.has(key as string)) throw malformedState(subject, path, 'duplicate key')
-    const alive = decodeDots(subject, dots, seen, decode, path)
+    const alive = decodeDots<V>(subject, dots, seen, path)
     if (alive.length === 0) throw malformedState(subject, path, 'the key must have at least one dot')
     keyed.set(key as string, alive)
   }

@@ -23,7 +23,7 @@ const loans = new WeakMap<object, Loan>()
 const LENDING = { attach, loanOf }
 
 /** Lends `state` to a `change` function. Pass its result to `accept`, and dispose of the loan afterwards. */
-export function lend<S>(subject: string, kind: Mergeable<S>, state: S, writer: ReplicaId) {
+export function lend<S>(kind: Mergeable<S>, state: S, writer: ReplicaId) {
   const lending = (kind as { [INTERNALS]?: typeof LENDING })[INTERNALS]
   const loan: Loan = { writer, isOpen: true }
   return {
@@ -31,7 +31,7 @@ export function lend<S>(subject: string, kind: Mergeable<S>, state: S, writer: R
     /** @throws CONFIG_INVALID */
     accept(result: S): S {
       checkArguments(
-        subject,
+        'replica.update',
         lending === undefined ||
           lending.loanOf(result) === loan ||
           'the change function must return its argument, ' +

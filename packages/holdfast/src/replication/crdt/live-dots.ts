@@ -55,8 +55,8 @@ export function withLiveDot<V>(alive: LiveDots<V>, dot: Dotted<V>): LiveDots<V> 
   return [...alive, dot].sort(compareDots)
 }
 
-export function encodeDots<V>(alive: LiveDots<V>, encode: (value: V) => unknown): unknown[] {
-  return alive.map(({ replica, count, value }) => [replica, count, encode(value)])
+export function encodeDots<V>(alive: LiveDots<V>): unknown[] {
+  return alive.map(({ replica, count, value }) => [replica, count, value])
 }
 
 /** @throws PAYLOAD_INVALID unless the dots are sorted, unique and included in `seen` */
@@ -64,7 +64,6 @@ export function decodeDots<V>(
   subject: string,
   json: unknown,
   seen: VersionVector,
-  decode: (json: unknown) => V,
   path: string,
 ): LiveDots<V> {
   const dots: Dotted<V>[] = []
@@ -73,7 +72,7 @@ export function decodeDots<V>(
     if (nameCheck !== true) throw malformedState(subject, `${path}[${i}][0]`, nameCheck)
     if (!Number.isSafeInteger(count) || (count as number) < 1)
       throw malformedState(subject, `${path}[${i}][1]`, 'count must be a whole number from 1 to 2^53 - 1')
-    const dot = { replica: replica as string, count: count as number, value: decode(value) }
+    const dot = { replica: replica as string, count: count as number, value: value as V }
     if (!includesDot(seen, dot))
       throw malformedState(subject, `${path}[${i}]`, 'the context does not include this dot')
     const last = dots.at(-1)

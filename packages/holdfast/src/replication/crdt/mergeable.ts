@@ -1,6 +1,6 @@
 import * as v from 'valibot'
 import { HoldfastError } from '../../core/errors/errors.ts'
-import { type Check, checkArguments, hasMethods, show } from '../../core/validation/arguments.ts'
+import { checkArguments, hasMethods, show } from '../../core/validation/arguments.ts'
 import { canonicalJson } from '../../core/validation/json.ts'
 import {
   type EntriesOf,
@@ -29,11 +29,6 @@ export interface Mergeable<S> {
   encode(state: S): unknown
   /** @throws PAYLOAD_INVALID if `json` is not a valid result of `encode` */
   decode(json: unknown): S
-}
-
-/** Checks that an argument is a built-in or custom `Mergeable`. */
-function isMergeableArgument(name: string, kind: unknown): Check {
-  return hasMethods(name, kind, 'a Mergeable such as gCounter or mergeable(…)', 'merge', 'encode')
 }
 
 /**
@@ -72,7 +67,10 @@ export function withStateChecks<S, Kind extends Mergeable<S>>(
  * ```
  */
 export function sameState<S>(kind: Mergeable<S>, a: S, b: S): boolean {
-  checkArguments('sameState', isMergeableArgument('kind', kind))
+  checkArguments(
+    'sameState',
+    hasMethods('kind', kind, 'a Mergeable such as gCounter or mergeable(…)', 'merge', 'encode'),
+  )
   return a === b || canonicalJson(kind.encode(a)) === canonicalJson(kind.encode(b))
 }
 

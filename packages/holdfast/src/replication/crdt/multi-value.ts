@@ -79,14 +79,14 @@ export function multiValue<T>(): MultiValueKind<T> {
     values: (state) => state.alive.map((dot) => dot.value),
     encode: (state) => ({
       context: encodeVector(state.context),
-      alive: encodeDots(state.alive, (value) => value),
+      alive: encodeDots(state.alive),
     }),
     decode(json) {
       const { context, alive } = readExactFields('multi-value', json, ['context', 'alive'])
       const seen = decodeVector(context)
       return {
         context: seen,
-        alive: decodeDots('multi-value', alive, seen, (value) => value as T, '$.alive'),
+        alive: decodeDots<T>('multi-value', alive, seen, '$.alive'),
       }
     },
   }

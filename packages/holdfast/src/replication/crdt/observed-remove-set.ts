@@ -70,12 +70,12 @@ export function observedRemoveSet<T>(): ObservedRemoveSetKind<T> {
     compare: (a, b) => compareVectors(a.context, b.context),
     encode: (state) => ({
       context: encodeVector(state.context),
-      entries: encodeKeyedDots(state.entries, (element) => element),
+      entries: encodeKeyedDots(state.entries),
     }),
     decode(json) {
       const fields = readExactFields(KIND, json, ['context', 'entries'])
       const context = decodeVector(fields.context)
-      const entries = decodeKeyedDots(KIND, fields.entries, context, (element) => element as T, '$.entries')
+      const entries = decodeKeyedDots<T>(KIND, fields.entries, context, '$.entries')
       for (const [key, alive] of entries)
         if (alive.some((dot) => canonicalJson(dot.value) !== key))
           throw malformedState(KIND, '$.entries', 'an element does not match its key')

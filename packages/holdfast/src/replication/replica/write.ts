@@ -161,7 +161,7 @@ async function changeMergeable<S>(
     return exists ? (value as S) : kind.decode(JSON.parse(JSON.stringify(kind.encode(kind.empty))))
   }
   const stored = await read()
-  using loan = lend('replica.update', kind, await read(), writer)
+  using loan = lend(kind, await read(), writer)
   const changed = loan.accept(returned(await change(loan.state as never, writer as never)) as S)
   return {
     json: await encodeValue(collection, kind.merge(stored, changed), Number.POSITIVE_INFINITY),
