@@ -9,6 +9,7 @@
  */
 import { types } from 'node:util'
 import { decodeResult } from '../../core/validation/codec.ts'
+import { originsOf, type Pairing, pairingFor } from '../../core/validation/list-origins.ts'
 import { checkSchema, type StandardSchemaV1 } from '../../core/validation/standard-schema.ts'
 import { encodeWorkValue, isSameValue } from '../rows/value.ts'
 
@@ -55,66 +56,44 @@ export function convertInput(subject: string, schema: Schema, stored: Encoded): 
     const givesSameOutput = (input: Encoded) => hasOutput(schema, input, { expected: text, mayBeAsync: true })
     if (!(await givesSameOutput(text))) return withMissingFields(stored, text)
     if (text === null) return null
-    function withStrippedFields(options?: MergeOptions): Encoded {
+    function withStrippedFields(lists: ListRule): Encoded {
       // `text` lacks the fields that the schema has converted to undefined. They must not count as stripped.
-      const converted = addMissing(decodeResult(text), output)
-      return encodeWorkValue(subject, addMissing(converted, decodeResult(stored), options))
+      const converted = addMissing(decodeResult(text), output, 'position')
+      return encodeWorkValue(subject, addMissing(converted, decodeResult(stored), lists))
     }
-    const input = withStrippedFields()
-    // If the schema has sorted a list and changed its items, an item may have got the field of another one.
-    return (await givesSameOutput(input)) ? input : withStrippedFields({ skipsLists: true })
+    const input = withStrippedFields(await pairingFor(schema, decodeResult(stored)))
+    // The schema may have consumed a field of a list's items, and would apply it again.
+    return (await givesSameOutput(input)) ? input : withStrippedFields('skip')
   }
 }
 
 /** Returns `target` with the fields that only `source` has, at any depth. */
 export function withMissingFields(target: Encoded, source: Encoded): Encoded {
-  return encodeWorkValue('input', addMissing(decodeResult(target), decodeResult(source)))
+  return encodeWorkValue('input', addMissing(decodeResult(target), decodeResult(source), 'likely'))
 }
 
-interface MergeOptions {
-  readonly skipsLists?: boolean
-}
+type ListRule = Pairing | 'skip'
 
 /**
  * Adds to `target` the fields that only `source` has, at any depth, and returns `target`. That value was
  * decoded from the store's format, so its objects are plain. It can have cycles.
  */
-function addMissing(
-  target: unknown,
-  source: unknown,
-  options?: MergeOptions,
-  seen = new Set<unknown>(),
-): unknown {
+function addMissing(target: unknown, source: unknown, lists: ListRule, seen = new Set<unknown>()): unknown {
   if (target === undefined) return source
   if (seen.has(target)) return target
   if (typeof target === 'object') seen.add(target)
-  if (Array.isArray(target) && Array.isArray(source) && !options?.skipsLists)
-    for (const [index, item] of target.entries())
-      addMissing(item, counterpartOf(target, index, source), options, seen)
+  if (Array.isArray(target) && Array.isArray(source) && lists !== 'skip')
+    for (const [index, origin] of originsOf(target, source, lists).entries())
+      addMissing(target[index], origin, lists, seen)
   else if (types.isMap(target) && types.isMap(source))
-    for (const [key, item] of target) addMissing(item, source.get(key), options, seen)
+    for (const [key, item] of target) addMissing(item, source.get(key), lists, seen)
   else if (isPlainObject(target) && isPlainObject(source))
     for (const [key, value] of Object.entries(source)) {
-      if (Object.hasOwn(target, key)) addMissing(target[key], value, options, seen)
+      if (Object.hasOwn(target, key)) addMissing(target[key], value, lists, seen)
       // An assignment to `__proto__` would change the prototype.
       else Object.defineProperty(target, key, { value, enumerable: true })
     }
   return target
-}
-
-/**
- * Finds one item of a list in the other form of that list. The schema may have sorted or filtered the list,
- * or changed fields of its items.
- */
-function counterpartOf(target: readonly unknown[], index: number, source: readonly unknown[]): unknown {
-  const item = target[index]
-  if (!isPlainObject(item)) return source[index]
-  const scalars = Object.entries(item).filter(([, value]) => typeof value !== 'object')
-  const agrees = (other: unknown): boolean =>
-    isPlainObject(other) &&
-    scalars.every(([key, value]) => !Object.hasOwn(other, key) || other[key] === value)
-  if (agrees(source[index])) return source[index]
-  return source.find(agrees) ?? (source.length === target.length ? source[index] : undefined)
 }
 
 function isPlainObject(value: unknown): value is Record<string, unknown> {

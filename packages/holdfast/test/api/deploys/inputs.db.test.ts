@@ -103,6 +103,9 @@ describe.each(inThisRun(storeKinds))('on %s', (kind) => {
 
     const LINES = z.object({ lines: z.array(z.object({ sku: z.string(), note: z.string().optional() })) })
     const Line = z.object({ sku: z.string(), note: z.string().optional(), quantity: z.number().default(1) })
+    const Handle = z.string().transform((to) => to.replace('@', ''))
+    const sorted = (to: z.ZodType<string>) =>
+      z.array(z.object({ to })).transform((payouts) => payouts.toSorted((a, b) => a.to.localeCompare(b.to)))
     const CASES: [string, Schema, unknown, Schema, unknown][] = [
       ['no schema before', undefined, { cents: 1 }, NEW, { cents: 1, quantity: 1 }],
       ['no input before', undefined, undefined, NEW.prefault({ cents: 0 }), { cents: 0, quantity: 1 }],
@@ -132,6 +135,59 @@ describe.each(inThisRun(storeKinds))('on %s', (kind) => {
             { sku: 'b', note: 'fragile', quantity: 1 },
           ],
         },
+      ],
+      [
+        'a list that the schema normalizes and sorts, and whose fields it strips',
+        undefined,
+        [
+          { to: 'Bob', iban: 'B' },
+          { to: 'Ada', iban: 'A' },
+        ],
+        sorted(z.string().toLowerCase()),
+        [
+          { to: 'ada', iban: 'A' },
+          { to: 'bob', iban: 'B' },
+        ],
+      ],
+      [
+        'a sorted list whose items cannot be recognized',
+        undefined,
+        [
+          { to: '@bob', iban: 'B' },
+          { to: '@ada', iban: 'A' },
+        ],
+        sorted(Handle),
+        [{ to: 'ada' }, { to: 'bob' }],
+      ],
+      [
+        'such items in a list that keeps its order',
+        undefined,
+        [
+          { to: '@bob', iban: 'B' },
+          { to: '@ada', iban: 'A' },
+        ],
+        z.array(z.object({ to: Handle })),
+        [
+          { to: 'bob', iban: 'B' },
+          { to: 'ada', iban: 'A' },
+        ],
+      ],
+      [
+        'equal items in a sorted list',
+        undefined,
+        [
+          { to: 'bob', iban: 'B1' },
+          { to: 'bob', iban: 'B2' },
+          { to: 'ada', iban: 'A1' },
+          { to: 'ada', iban: 'A2' },
+        ],
+        sorted(z.string()),
+        [
+          { to: 'ada', iban: 'A1' },
+          { to: 'ada', iban: 'A2' },
+          { to: 'bob', iban: 'B1' },
+          { to: 'bob', iban: 'B2' },
+        ],
       ],
       [
         'an older worker, which would strip a field',

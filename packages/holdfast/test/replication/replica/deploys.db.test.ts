@@ -102,6 +102,28 @@ it('keeps them with their items if the schema both normalizes and sorts a list',
   })
 })
 
+const Initials = z.array(Dish.extend({ name: z.string().transform((name) => name.slice(0, 1)) }))
+
+it('keeps them by position if the schema changes all values of a list, but not its order', async () => {
+  const { shop, update } = await openBoth(Guest.extend({ ordered: Initials }))
+  expect(await update(visit)).toEqual({
+    ...ada,
+    visits: 1,
+    ordered: [
+      { ...soup, name: 's' },
+      { ...tea, name: 't' },
+    ],
+  })
+  expect(shop.warnings).toEqual([])
+})
+
+it('warns instead of guessing if the schema also sorts that list', async () => {
+  const ordered = Initials.transform((dishes) => dishes.toSorted((a, b) => b.name.localeCompare(a.name)))
+  const { shop, update } = await openBoth(Guest.extend({ ordered }))
+  expect(await update(visit)).toEqual({ ...ada, visits: 1, ordered: [{ name: 't' }, { name: 's' }] })
+  expect(shop.warnings).toEqual([expect.stringContaining('"fields":["note"]')])
+})
+
 it('warns if an update overwrites an unknown field of a list item', async () => {
   const { shop, update } = await openBoth()
   const updated = await update((guest) => ({ ...guest, ordered: [{ ...guest.ordered[0], note: 'cold' }] }))

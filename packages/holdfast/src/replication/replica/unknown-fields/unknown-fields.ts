@@ -7,6 +7,7 @@
  */
 import { isDeepStrictEqual } from 'node:util'
 import { canonicalJson } from '../../../core/validation/json.ts'
+import { pairingFor } from '../../../core/validation/list-origins.ts'
 import { checkSchema } from '../../../core/validation/standard-schema.ts'
 import type { Collection } from '../collection.ts'
 import { latest, versionsOf } from '../policy.ts'
@@ -31,12 +32,19 @@ export async function changeKeepingUnknown(
   const byPath = new Map(unknown.map(({ path, value }) => [path, value]))
   const names = new Set(unknown.map(({ name }) => name))
   const lost: Field[] = []
-  const whole = fillMissing(input, structuredClone(source), (field) => {
+  const restored = new Set<string>()
+  function restore(field: Field): unknown {
+    restored.add(identityOf(field))
     if (identities.has(identityOf(field))) return field.value
     // If the schema renames fields, its old names cannot be told from unknown fields.
     lost.push(field)
     return undefined
-  })
+  }
+  const isInList = unknown.some(({ path }) => path === undefined)
+  const pairing = isInList ? await pairingFor(collection.schema, source) : 'likely'
+  const whole = fillMissing(input, structuredClone(source), restore, pairing)
+  // An input that is the stored value itself has lost nothing.
+  if (input !== source) lost.push(...unknown.filter((field) => !restored.has(identityOf(field))))
 
   const changed = await change(whole)
   const overwritten = new Set<string>()
