@@ -231,8 +231,8 @@ export interface Holdfast<Tx> extends AnyHoldfast {
    * If another session has locked a table, the migration waits about a second, lets your application's writes
    * pass, and tries again. It has no time limit.
    *
-   * The first migration grants no rights to other roles, even if the database has default privileges. If your
-   * application uses another role, grant its rights afterwards. To migrate with your own tool, use
+   * The first migration grants no permissions to other roles, even if the database has default privileges. If your
+   * application uses another role, grant its permissions afterwards. To migrate with your own tool, use
    * `migrationSql` from `holdfast/admin`.
    *
    * @throws SCHEMA_VERSION_MISMATCH if the tables are too new for this version
