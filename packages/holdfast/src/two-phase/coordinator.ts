@@ -213,6 +213,9 @@ class TwoPhaseAttempt implements WatchedAttempt {
   #runOnLog(arrive: (tx: BegunTransaction) => void): Promise<void> {
     return this.#context.logStore.transaction(
       async (tx) => {
+        // SQLite takes its write lock with the first statement. If the callback locked a row elsewhere before that,
+        // it could deadlock through a wait that the monitor cannot see.
+        if (tx.store.dialect.singleWriter) await tx.query('select 1')
         arrive(tx)
         await this.#worked.promise
         await this.#allPrepared.promise

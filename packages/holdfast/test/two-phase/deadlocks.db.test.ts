@@ -1,5 +1,6 @@
 /** No server sees these deadlocks, because each database has only a part of the cycle. */
 import { randomBytes } from 'node:crypto'
+import { setTimeout as sleep } from 'node:timers/promises'
 import { holdfast, type OwnTransaction, silentLog } from 'holdfast'
 import { createTwoPhase } from 'holdfast/two-phase'
 import { expect, it, onTestFinished, vi } from 'vitest'
@@ -161,8 +162,14 @@ it.for(['apart', 'in a participant'])('ends a cycle of deferred triggers, with t
 it('completes opposite transfers if the log is on SQLite', async () => {
   const [eu, us] = [await openBank('sqlite'), await openBank()]
   const both = createTwoPhase(eu.hf, { eu: eu.hf, us: us.hf })
+  const meet = meeting(2)
   const transfer = (from: 'eu' | 'us', to: 'eu' | 'us', amount: number) =>
-    both.transaction((tx) => add(tx[from], -amount).then(() => add(tx[to], amount)))
+    both.transaction(async (tx) => {
+      await add(tx[from], -amount)
+      // If both transfers can get here at the same time, they deadlock.
+      await Promise.race([meet(), sleep(300)])
+      await add(tx[to], amount)
+    })
   await Promise.all([transfer('us', 'eu', 3), transfer('eu', 'us', 10)])
   expect(await balances(eu, us)).toEqual([93, 107])
 })
