@@ -68,7 +68,8 @@ function busyShareAt(nowMs: number): number {
 
 function countAsBusy(fromMs: number): void {
   const atMs = performance.now()
-  busy = { share: busyShareAt(atMs) + 1 - Math.exp((fromMs - atMs) / DECAY_MS), atMs }
+  const busyMs = Math.max(0, atMs - fromMs) // fake timers can set the time back during a round
+  busy = { share: busyShareAt(atMs) + 1 - Math.exp(-busyMs / DECAY_MS), atMs }
 }
 
 function scheduleRound(): void {

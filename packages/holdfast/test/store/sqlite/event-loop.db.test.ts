@@ -1,4 +1,5 @@
 /** SQLite's drivers are synchronous, so Holdfast decides when the rest of the process runs. */
+import { setImmediate as nextTurn } from 'node:timers/promises'
 import { sql as drizzleSql } from 'drizzle-orm'
 import { drizzle } from 'drizzle-orm/better-sqlite3'
 import { type Holdfast, silentLog } from 'holdfast'
@@ -145,6 +146,25 @@ it('runs transactions and starts under fake timers', async () => {
     expect(await read).toHaveLength(300)
   } finally {
     vi.useRealTimers()
+  }
+})
+
+it('keeps relaying events after fake timers have set the time back', async () => {
+  const broker = memoryBroker()
+  const publish = vi.spyOn(broker, 'publish')
+  await using fresh = await freshHoldfast('sqlite', { broker: () => broker })
+  const topic = fresh.hf.topic('topic', { events: { n: z.number() }, key: () => 'one' })
+  for (const stepMs of [-3_600_000, 3_600_000]) {
+    const realNow = performance.now.bind(performance)
+    await fresh.query('select 1')
+    const now = vi.spyOn(performance, 'now').mockImplementation(() => realNow() + stepMs)
+    await nextTurn()
+    now.mockRestore()
+  }
+  await fresh.hf.worker([]).start()
+  for (const n of [1, 2, 3]) {
+    await topic.publish(fresh.hf, 'n', n)
+    await until(() => publish.mock.calls.length === n)
   }
 })
 
