@@ -70,8 +70,11 @@ async function placeOrders({ store, place }: Shop) {
         Promise.reject(Object.assign(error, { final: true })),
       )
     }
+  // Without Retry-After, these sagas would often be in an attempt when someone looks for them.
   const bankIsDown: Fault = (service, request) =>
-    service === 'payment' && !request.includes('compensate') ? new Response(null, { status: 503 }) : undefined
+    service === 'payment' && !request.includes('compensate')
+      ? new Response(null, { status: 503, headers: { 'retry-after': '3600' } })
+      : undefined
 
   const orders = {
     withoutCourier,

@@ -98,7 +98,7 @@ const hasOneRow = (text: string) => async (on: { query(text: string): Promise<{ 
   (await on.query(text)).rows.length === 1
 
 /** These leases have no heartbeats. The statement that deletes expired ones would only multiply the schedules. */
-const skipHeartbeats = (store: Store) => vi.spyOn(store, 'autocommitExecute').mockResolvedValue(0)
+const skipHeartbeats = (store: Store) => vi.spyOn(store, 'autocommit').mockResolvedValue([])
 
 const FOR_UPDATE = { find: / for (?:no key )?update( skip locked)?( \/\* replan \*\/)?$/, put: '' }
 
