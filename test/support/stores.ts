@@ -1,3 +1,5 @@
+import { migrations } from '../../packages/holdfast/src/migrations/index.ts'
+import { migrate } from '../../packages/holdfast/src/store/migrations/migration-runner.ts'
 import type { Contents } from './database/sources.ts'
 import { createMigratedSqlite } from './database/sqlite-template.ts'
 import { tempFolder } from './files.ts'
@@ -14,6 +16,8 @@ export async function freshStore(
 ): Promise<StoreAt> {
   const { at, drop } = await freshPlace(kind, isMigrated ? 'all tables' : 'empty')
   const opened = openStoreAt(at, pool)
+  // The tables exist, so this only opens the file and checks its version, as an application does at its start.
+  if (isMigrated && kind === 'sqlite') await migrate(opened.store, migrations)
   return {
     ...opened,
     async [Symbol.asyncDispose]() {

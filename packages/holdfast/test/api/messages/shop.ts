@@ -45,7 +45,7 @@ export async function freshShop(kind: StoreKind, options?: HoldfastOptions) {
     await freshAddress(kind, options?.schema === undefined ? 'migrated' : 'empty'),
     options,
   )
-  if (options?.schema !== undefined) await shop.hf.migrate()
+  if (kind === 'sqlite' || options?.schema !== undefined) await shop.hf.migrate()
   const serial = kind === 'sqlite' ? 'integer' : 'serial'
   await shop.hf.transaction((tx) => tx.execute(`create table effect (at ${serial} primary key, what text)`))
   return shop
