@@ -98,6 +98,10 @@ export async function runTwoPhase<Result>(
       txs[members.indexOf(member)] = await attempt.begin(member)
     }
     await failpoint('two-phase.begun')
+    // SQLite takes its write lock with the first statement. If the callback locked a row elsewhere before that,
+    // it could deadlock through a wait that the monitor cannot see.
+    const onSqlite = txs.find(({ store }) => store.dialect.singleWriter)
+    if (onSqlite !== undefined) await attempt.orBranchFailure(onSqlite.query('select 1'))
     const result = await attempt.orBranchFailure(callApplication(txs, () => work(txs)))
     await failpoint('two-phase.worked')
     const branches = await attempt.prepareAll()
@@ -213,9 +217,6 @@ class TwoPhaseAttempt implements WatchedAttempt {
   #runOnLog(arrive: (tx: BegunTransaction) => void): Promise<void> {
     return this.#context.logStore.transaction(
       async (tx) => {
-        // SQLite takes its write lock with the first statement. If the callback locked a row elsewhere before that,
-        // it could deadlock through a wait that the monitor cannot see.
-        if (tx.store.dialect.singleWriter) await tx.query('select 1')
         arrive(tx)
         await this.#worked.promise
         await this.#allPrepared.promise
