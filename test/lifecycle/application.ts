@@ -33,6 +33,7 @@ export const APPLICATION_TABLES = `
   create table effect (subject text, step text, phase text, began timestamptz default now(), at timestamptz default clock_timestamp());
   create table stock (customer text primary key)`
 
+export const POOL_SIZE = 10
 export const ENCODER_SLOTS = 2
 export const MAX_ATTEMPTS = 3
 export const RECEIPT_STEPS = ['receipt head', 'receipt line', 'receipt total']
@@ -59,7 +60,7 @@ export function openService(deployment: Deployment, log: HoldfastOptions['log'])
   const { application, service, databaseUrl, otherServicesUrl } = deployment
   const version = application.versions[deployment.version] as Version
   const retentionMs = application.retentionMs[service]
-  const pool = new pg.Pool({ connectionString: databaseUrl, max: 10 })
+  const pool = new pg.Pool({ connectionString: databaseUrl, max: POOL_SIZE })
   pool.on('error', () => {}).on('connect', (client) => client.on('error', () => {})) // operators end sessions
   const options = { log, once: { retentionMs } }
   const hf = (application.library === 'pg'

@@ -3,6 +3,7 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import * as v from 'valibot'
 import { until } from '#support/wait'
+import { POOL_SIZE } from './application.ts'
 import { DAY_MS } from './plan.ts'
 import type { Production } from './production.ts'
 
@@ -12,7 +13,7 @@ const ROUNDS = 3
 const SETTLE_MS = 4_000
 /** Fills a quarter of a page, so that few rows make a scan visible. */
 const PADDING = 'x'.repeat(1_700)
-/** The planner rightly scans a table of this many pages, and a new connection reads as many of the catalog. */
+/** The planner rightly scans a table of this many pages. */
 const FEW_PAGES = 50
 
 /** After a reset, the text of a statement may or may not contain its constants. Its id changes in a move. */
@@ -67,6 +68,10 @@ export async function measureCost(production: Production): Promise<Cost> {
   for (let i = 0; i < ROWS; i++) await request()
   await drain()
   await database.query('vacuum analyze')
+  // A connection's first write to the table `work` also reads about 300 pages of the catalog, for its indexes.
+  // Those would count as the statement's own, so each connection of the pool serves a request first.
+  await Promise.all(Array.from({ length: POOL_SIZE }, () => request()))
+  await drain()
   const cost = await costOf(production, () => request().then(drain))
   database.jump(Math.max(application.retentionMs.shop, 30 * DAY_MS) + 2 * DAY_MS)
   await request().then(drain).then(drain)
