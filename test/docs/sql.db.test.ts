@@ -96,7 +96,9 @@ it('the grants in permissions.md are enough for everything except migrate', asyn
     })
     await database.pool.query(`revoke execute on function holdfast.holdfast_queue_step from ${role}`)
     const refused = await holdfast(['doctor', '--store', url.href, '--json'])
-    expect(refused.json().findings.filter(isBad)).toMatchObject([{ check: 'rights-holdfast_queue_step' }])
+    expect(refused.json().findings.filter(isBad)).toMatchObject([
+      { check: 'permissions-holdfast_queue_step' },
+    ])
   } finally {
     await pool.end()
     await database.pool.query(`drop owned by ${role}; drop role ${role}`)

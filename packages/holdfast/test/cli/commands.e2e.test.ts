@@ -188,7 +188,7 @@ it('doctor reports missing privileges', async () => {
   const { code, json } = await holdfast(['doctor', '--store', url.href, '--json'])
   const problems = json().findings.filter((f: { level: string }) => f.level === 'problem')
   expect(code).toBe(1)
-  expect(problems).toContainEqual(expect.objectContaining({ check: 'rights-holdfast_outbox' }))
+  expect(problems).toContainEqual(expect.objectContaining({ check: 'permissions-holdfast_outbox' }))
   expect(json().findings).toContainEqual(expect.objectContaining({ check: 'role', level: 'ok' }))
   await runScript(database.url, 'drop owned by holdfast_cli_reader; drop role holdfast_cli_reader')
 })

@@ -31,7 +31,7 @@ const TABLE: TableFacts = {
   autovacuumOff: false,
   liveRows: 10,
   deadRows: 10,
-  missingRights: [],
+  missingPermissions: [],
 }
 
 const HEALTHY: PostgresFacts = {
@@ -79,7 +79,7 @@ describe('doctor on PostgreSQL', () => {
     ['old-transactions', 'warning', { oldestPreparedMs: 3_600_000 }],
     ['autovacuum', 'warning', set({ autovacuum: 'off' })],
     ['autovacuum', 'warning', table({ deadRows: 2_000_000 })],
-    ['rights-holdfast_outbox', 'problem', table({ missingRights: ['delete'] })],
+    ['permissions-holdfast_outbox', 'problem', table({ missingPermissions: ['delete'] })],
     ['unlogged-holdfast_outbox', 'problem', table({ unlogged: true })],
     ['autovacuum-holdfast_outbox', 'warning', table({ autovacuumOff: true })],
     ['role', 'note', { superuser: true }],
@@ -97,7 +97,7 @@ describe('doctor on PostgreSQL', () => {
   })
 
   it('requires only read access to the schema version', () => {
-    const facts = table({ name: 'holdfast_schema', missingRights: ['insert', 'update', 'delete'] })
+    const facts = table({ name: 'holdfast_schema', missingPermissions: ['insert', 'update', 'delete'] })
     expect(judgePostgres({ ...HEALTHY, ...facts }, PLAN).filter((f) => f.level !== 'ok')).toEqual([])
   })
 

@@ -64,7 +64,7 @@ export const doctorCommand: Command = {
       invocation,
       async (opened) => {
         const findings = await examine(opened, plan).catch((error: unknown) =>
-          examineRights(opened, plan, error),
+          examinePermissions(opened, plan, error),
         )
         const bad = findings.filter(
           (f) => f.level === 'problem' || (hasFlag(invocation, 'strict') && f.level === 'warning'),
@@ -121,12 +121,16 @@ async function examine(opened: OpenedStore, plan: Plan): Promise<DoctorFinding[]
   ]
 }
 
-/** A role that cannot read the tables can still read the catalog, which has all of its missing rights. */
-async function examineRights({ store }: OpenedStore, plan: Plan, error: unknown): Promise<DoctorFinding[]> {
+/** A role that cannot read the tables can still read the catalog, which has all of its missing permissions. */
+async function examinePermissions(
+  { store }: OpenedStore,
+  plan: Plan,
+  error: unknown,
+): Promise<DoctorFinding[]> {
   if (!isHoldfastError(error, 'STATEMENT_FAILED') || error.details.sqlState !== '42501') throw error
   return [
     problem(
-      'rights',
+      'permissions',
       describeCommandError(error).message,
       'grant them, and run doctor again for the other checks',
     ),

@@ -231,20 +231,22 @@ function vacuum({ settings, tables }: PostgresFacts): DoctorFinding[] {
 
 function forbiddenFunction(name: string): DoctorFinding {
   return problem(
-    `rights-${name}`,
+    `permissions-${name}`,
     `this role is not allowed to execute ${name}`,
     `grant execute on function ${name} to the role (see docs/reference/permissions.md)`,
   )
 }
 
-function table({ name, unlogged, autovacuumOff, missingRights }: TableFacts): DoctorFinding[] {
+function table({ name, unlogged, autovacuumOff, missingPermissions }: TableFacts): DoctorFinding[] {
   const findings: DoctorFinding[] = []
   // Only "holdfast migrate" writes to the table of the schema version.
-  const missing = name.endsWith('_schema') ? missingRights.filter((r) => r === 'select') : missingRights
+  const missing = name.endsWith('_schema')
+    ? missingPermissions.filter((r) => r === 'select')
+    : missingPermissions
   if (missing.length > 0) {
     findings.push(
       problem(
-        `rights-${name}`,
+        `permissions-${name}`,
         `this role is not allowed to ${missing.join(', ')} on ${name}`,
         `grant ${missing.join(', ')} on ${name} to the role (see docs/reference/permissions.md)`,
       ),

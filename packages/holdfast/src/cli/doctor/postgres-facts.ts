@@ -25,7 +25,7 @@ export interface TableFacts {
   readonly autovacuumOff: boolean
   readonly liveRows: number
   readonly deadRows: number
-  readonly missingRights: readonly string[]
+  readonly missingPermissions: readonly string[]
 }
 
 const SETTINGS = [
@@ -99,7 +99,7 @@ export async function readPostgresFacts(store: Store): Promise<PostgresFacts> {
           select r
           from unnest(array['select', 'insert', 'update', 'delete']) r
           where not has_table_privilege(c.oid, r)
-        ) as missing_rights
+        ) as missing_permissions
       from pg_class c
       join pg_namespace n on n.oid = c.relnamespace
       left join pg_stat_all_tables s on s.relid = c.oid
@@ -158,7 +158,7 @@ interface TableRow {
   readonly autovacuum_off: boolean
   readonly live_rows: number
   readonly dead_rows: number
-  readonly missing_rights: string[]
+  readonly missing_permissions: string[]
 }
 
 function toFacts(
@@ -185,7 +185,7 @@ function toFacts(
       autovacuumOff: t.autovacuum_off,
       liveRows: t.live_rows,
       deadRows: t.dead_rows,
-      missingRights: t.missing_rights,
+      missingPermissions: t.missing_permissions,
     })),
   }
 }

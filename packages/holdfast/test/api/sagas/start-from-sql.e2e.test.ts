@@ -138,7 +138,7 @@ it('an erasure by key names the sagas whose start was refused, until they are er
   expect(await erase('--work-key', 'ada')).not.toContain('refused')
 })
 
-it('needs exactly the rights that the guide grants', async () => {
+it('needs exactly the permissions that the guide grants', async () => {
   const guide = readFileSync(new URL('../../../../../docs/how-to/start-from-sql.md', import.meta.url), 'utf8')
   const grants = guide.match(/^grant .*$/gm) ?? []
   await using fresh = await freshHoldfast('postgres')
