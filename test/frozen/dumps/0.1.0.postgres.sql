@@ -932,225 +932,225 @@ INSERT INTO holdfast.holdfast_consumer VALUES
 	('tickets', 'kitchen', 'kitchen', 0, NULL, NULL, 0, NULL, NULL, 0),
 	('replies', 'sagas', 'sagas', 0, NULL, NULL, 0, NULL, NULL, 0);
 INSERT INTO holdfast.holdfast_dead_letter VALUES
-	('24456b3b-04e9-4b16-b1b4-e8b35cbe4fa0', 'inbox/billing', 7, 1, 0, NULL, 0, 1798762410073, 1798762407971, 'dead', 'orders', 'dead', '{"type":"placed","data":{"key":"dead","name":"dead"}}', '{"holdfast-retention":"315360000000,"}', 'no such customer', '924c9702de', '{"group":"924c9702de","headline":"no such customer","name":"HoldfastError","message":"no such customer","code":"MESSAGE_INVALID","outcome":"not-applied"}');
+	('19164217-42d8-4169-9c6f-26d0b6bbfb34', 'inbox/billing', 7, 1, 0, NULL, 0, 1798787239508, 1798787238306, 'dead', 'orders', 'dead', '{"type":"placed","data":{"key":"dead","name":"dead"}}', '{"holdfast-retention":"315360000000,"}', 'no such customer', '924c9702de', '{"group":"924c9702de","headline":"no such customer","name":"HoldfastError","message":"no such customer","code":"MESSAGE_INVALID","outcome":"not-applied"}');
 INSERT INTO holdfast.holdfast_fence VALUES
-	('import', 1798762410940000, 'host:5145:8:bc98db4b-7dcd/1');
+	('import', 1798787239998000, 'host:20971:8:c11a0412-de70/1');
 INSERT INTO holdfast.holdfast_heartbeat VALUES
-	('8481979e-20d1-4cbd-837a-b28b55e12d81', 1, 1798762417119, 10000),
-	('50e4f594-55ef-418a-967b-4f3a36922e2a', 4, 1798762418603, 10000),
-	('2d7af001-c969-46f7-a27b-210a6339e8e2', 4, 1798762421192, 10000);
+	('d33dc58e-5684-4c28-aaf2-3e4b66d6cf58', 1, 1798787247841, 10000),
+	('f13dda03-1c58-44aa-9db3-8477a485ede8', 4, 1798787248709, 10000),
+	('34ca0529-3f3e-40d8-8968-c87d8b10c37c', 4, 1798787250184, 10000);
 INSERT INTO holdfast.holdfast_history VALUES
-	(1798762380000, '', 4, 3, 2, 1930, NULL, NULL),
-	(1798762380000, 'inbox/billing/orders', 1, 1, 1, 1930, NULL, NULL),
-	(1798762380000, 'inbox/kitchen/tickets', 2, 0, 0, 0, NULL, NULL),
-	(1798762380000, 'inbox/mail/orders', 0, 0, 0, 1930, NULL, NULL),
-	(1798762380000, 'work/checkout', 1, 2, 1, 0, NULL, NULL);
+	(1798787220000, '', 4, 3, 2, 1108, NULL, NULL),
+	(1798787220000, 'inbox/billing/orders', 1, 1, 1, 1108, NULL, NULL),
+	(1798787220000, 'inbox/kitchen/tickets', 2, 0, 0, 0, NULL, NULL),
+	(1798787220000, 'inbox/mail/orders', 0, 0, 0, 1108, NULL, NULL),
+	(1798787220000, 'work/checkout', 1, 2, 1, 0, NULL, NULL);
 INSERT INTO holdfast.holdfast_id_counter VALUES
 	('ids', 1, 4096);
 INSERT INTO holdfast.holdfast_idempotency_record VALUES
-	('once', 'k', 'ada', 0, 'dCNOmK_nSY-12vHzasLXiswzlGT5UHA7jAGYkvmCuQs {"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', 1798762407928, 315360000000),
-	('inbox/billing', 'handled', 'orders', 1, NULL, 1798762410009, 315360000000),
-	('inbox/kitchen', 'asking~o40xn98mm/cook:do', 'tickets', 1, NULL, 1798762410030, 604800000),
-	('inbox/kitchen', 'cancelled~21rehi9oak/cook:do', 'tickets', 1, NULL, 1798762410035, 604800000),
-	('participant/messages', 'asking~o40xn98mm', '', 0, NULL, 1798762410043, 315360000000),
-	('participant/messages', 'asking~o40xn98mm', 'cook/do', 0, NULL, 1798762410043, 315360000000),
-	('inbox/billing', 'dead', 'orders', 1, NULL, 1798762410055, 315360000000),
-	('participant/messages', 'cancelled~21rehi9oak', '', 0, NULL, 1798762410057, 315360000000),
-	('participant/messages', 'cancelled~21rehi9oak', 'cook/do', 0, NULL, 1798762410057, 315360000000);
+	('once', 'k', 'ada', 0, 'dCNOmK_nSY-12vHzasLXiswzlGT5UHA7jAGYkvmCuQs {"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', 1798787238266, 315360000000),
+	('inbox/billing', 'handled', 'orders', 1, NULL, 1798787239437, 315360000000),
+	('inbox/kitchen', 'cancelled~29b49nolph/cook:do', 'tickets', 1, NULL, 1798787239454, 604800000),
+	('inbox/kitchen', 'asking~5apkqcao7/cook:do', 'tickets', 1, NULL, 1798787239456, 604800000),
+	('participant/messages', 'cancelled~29b49nolph', '', 0, NULL, 1798787239465, 315360000000),
+	('participant/messages', 'cancelled~29b49nolph', 'cook/do', 0, NULL, 1798787239465, 315360000000),
+	('participant/messages', 'asking~5apkqcao7', '', 0, NULL, 1798787239466, 315360000000),
+	('participant/messages', 'asking~5apkqcao7', 'cook/do', 0, NULL, 1798787239466, 315360000000),
+	('inbox/billing', 'dead', 'orders', 1, NULL, 1798787239502, 315360000000);
 INSERT INTO holdfast.holdfast_inbox_parked VALUES
-	('inbox/billing', 'orders', 1, 'key parked', 1798762409317001, 2, 1798762408389, 1798841635651, '1798762407976', 'parked', 'parked', '{"holdfast-retention":"315360000000,"}', '{"type":"placed","data":{"key":"parked","name":"parked"}}', '{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}', 0, 0, NULL),
-	('inbox/billing', 'orders', 1, 'key parked', 1798762409317002, 1, 1798762408389, 1798762410153, '1798762407980', 'behind', 'parked', '{"holdfast-retention":"315360000000,"}', '{"type":"placed","data":{"key":"parked","name":"behind"}}', NULL, 0, 0, NULL);
+	('inbox/billing', 'orders', 1, 'key parked', 1798787239017001, 2, 1798787238551, 1798835136228, '1798787238312', 'parked', 'parked', '{"holdfast-retention":"315360000000,"}', '{"type":"placed","data":{"key":"parked","name":"parked"}}', '{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}', 0, 0, NULL),
+	('inbox/billing', 'orders', 1, 'key parked', 1798787239017002, 1, 1798787238551, 1798787239524, '1798787238315', 'behind', 'parked', '{"holdfast-retention":"315360000000,"}', '{"type":"placed","data":{"key":"parked","name":"behind"}}', NULL, 0, 0, NULL);
 INSERT INTO holdfast.holdfast_inbox_session VALUES
-	('inbox/billing/orders', 0, 'host:5145:11:bc98db4b-7dcd'),
-	('inbox/billing/orders', 7, 'host:5145:11:bc98db4b-7dcd'),
-	('inbox/billing/orders', 6, 'host:5145:11:bc98db4b-7dcd'),
-	('inbox/billing/orders', 1, 'host:5145:11:bc98db4b-7dcd'),
-	('inbox/billing/orders', 3, 'host:5145:11:bc98db4b-7dcd'),
-	('inbox/billing/orders', 4, 'host:5145:11:bc98db4b-7dcd'),
-	('inbox/billing/orders', 2, 'host:5145:11:bc98db4b-7dcd'),
-	('inbox/billing/orders', 5, 'host:5145:11:bc98db4b-7dcd'),
-	('inbox/sagas/replies', 5, 'host:5145:13:bc98db4b-7dcd'),
-	('inbox/sagas/replies', 6, 'host:5145:13:bc98db4b-7dcd'),
-	('inbox/sagas/replies', 0, 'host:5145:13:bc98db4b-7dcd'),
-	('inbox/kitchen/tickets', 0, 'host:5145:12:bc98db4b-7dcd'),
-	('inbox/sagas/replies', 2, 'host:5145:13:bc98db4b-7dcd'),
-	('inbox/sagas/replies', 3, 'host:5145:13:bc98db4b-7dcd'),
-	('inbox/sagas/replies', 4, 'host:5145:13:bc98db4b-7dcd'),
-	('inbox/sagas/replies', 7, 'host:5145:13:bc98db4b-7dcd'),
-	('inbox/sagas/replies', 1, 'host:5145:13:bc98db4b-7dcd'),
-	('inbox/kitchen/tickets', 1, 'host:5145:12:bc98db4b-7dcd'),
-	('inbox/kitchen/tickets', 2, 'host:5145:12:bc98db4b-7dcd'),
-	('inbox/kitchen/tickets', 3, 'host:5145:12:bc98db4b-7dcd'),
-	('inbox/kitchen/tickets', 4, 'host:5145:12:bc98db4b-7dcd'),
-	('inbox/kitchen/tickets', 6, 'host:5145:12:bc98db4b-7dcd'),
-	('inbox/kitchen/tickets', 7, 'host:5145:12:bc98db4b-7dcd'),
-	('inbox/kitchen/tickets', 5, 'host:5145:12:bc98db4b-7dcd');
+	('inbox/billing/orders', 3, 'host:20971:11:c11a0412-de70'),
+	('inbox/billing/orders', 7, 'host:20971:11:c11a0412-de70'),
+	('inbox/billing/orders', 1, 'host:20971:11:c11a0412-de70'),
+	('inbox/billing/orders', 2, 'host:20971:11:c11a0412-de70'),
+	('inbox/billing/orders', 4, 'host:20971:11:c11a0412-de70'),
+	('inbox/billing/orders', 5, 'host:20971:11:c11a0412-de70'),
+	('inbox/billing/orders', 6, 'host:20971:11:c11a0412-de70'),
+	('inbox/billing/orders', 0, 'host:20971:11:c11a0412-de70'),
+	('inbox/sagas/replies', 0, 'host:20971:13:c11a0412-de70'),
+	('inbox/sagas/replies', 2, 'host:20971:13:c11a0412-de70'),
+	('inbox/sagas/replies', 1, 'host:20971:13:c11a0412-de70'),
+	('inbox/sagas/replies', 4, 'host:20971:13:c11a0412-de70'),
+	('inbox/sagas/replies', 3, 'host:20971:13:c11a0412-de70'),
+	('inbox/sagas/replies', 5, 'host:20971:13:c11a0412-de70'),
+	('inbox/sagas/replies', 7, 'host:20971:13:c11a0412-de70'),
+	('inbox/kitchen/tickets', 0, 'host:20971:12:c11a0412-de70'),
+	('inbox/kitchen/tickets', 1, 'host:20971:12:c11a0412-de70'),
+	('inbox/sagas/replies', 6, 'host:20971:13:c11a0412-de70'),
+	('inbox/kitchen/tickets', 2, 'host:20971:12:c11a0412-de70'),
+	('inbox/kitchen/tickets', 3, 'host:20971:12:c11a0412-de70'),
+	('inbox/kitchen/tickets', 4, 'host:20971:12:c11a0412-de70'),
+	('inbox/kitchen/tickets', 6, 'host:20971:12:c11a0412-de70'),
+	('inbox/kitchen/tickets', 5, 'host:20971:12:c11a0412-de70'),
+	('inbox/kitchen/tickets', 7, 'host:20971:12:c11a0412-de70');
 INSERT INTO holdfast.holdfast_lease VALUES
-	('drained', 'inbox/mail/orders', 'drain', 1, 1798762407803, 600000, NULL, NULL),
-	('drained', 'outbox/default', 'drain', 1, 1798762407803, 600000, NULL, NULL),
-	('inbox/mail/orders', '0', 'host:5145:2:bc98db4b-7dcd', 1, 0, 10000, NULL, 1798762407846),
-	('inbox/mail/orders', '2', 'host:5145:2:bc98db4b-7dcd', 1, 0, 10000, NULL, 1798762407847),
-	('inbox/mail/orders', '1', 'host:5145:2:bc98db4b-7dcd', 1, 0, 10000, NULL, 1798762407859),
-	('inbox/mail/orders', '3', 'host:5145:2:bc98db4b-7dcd', 1, 0, 10000, NULL, 1798762407862),
-	('inbox/mail/orders', '6', 'host:5145:2:bc98db4b-7dcd', 1, 0, 10000, NULL, 1798762407875),
-	('inbox/mail/orders', '4', 'host:5145:2:bc98db4b-7dcd', 1, 0, 10000, NULL, 1798762407877),
-	('inbox/mail/orders', '5', 'host:5145:2:bc98db4b-7dcd', 1, 0, 10000, NULL, 1798762407879),
-	('inbox/mail/orders', '7', 'host:5145:2:bc98db4b-7dcd', 1, 0, 10000, NULL, 1798762407888),
-	('inbox/sagas/replies/members', 'host:5145:13:bc98db4b-7dcd', 'host:5145:13:bc98db4b-7dcd', 1, 1798762421350, 10000, NULL, NULL),
-	('inbox/billing/orders', '0', 'host:5145:11:bc98db4b-7dcd', 2, 1798762421255, 10000, NULL, 1798762410468),
-	('inbox/billing/orders', '1', 'host:5145:11:bc98db4b-7dcd', 2, 1798762421255, 10000, NULL, 1798762410453),
-	('inbox/billing/orders', '2', 'host:5145:11:bc98db4b-7dcd', 2, 1798762421255, 10000, NULL, 1798762410462),
-	('inbox/billing/orders', '3', 'host:5145:11:bc98db4b-7dcd', 2, 1798762421255, 10000, NULL, 1798762410463),
-	('inbox/billing/orders', '4', 'host:5145:11:bc98db4b-7dcd', 2, 1798762421255, 10000, NULL, 1798762410457),
-	('inbox/billing/orders', '5', 'host:5145:11:bc98db4b-7dcd', 2, 1798762421255, 10000, NULL, 1798762410483),
-	('inbox/billing/orders', '6', 'host:5145:11:bc98db4b-7dcd', 2, 1798762421255, 10000, NULL, 1798762410458),
-	('inbox/billing/orders', '7', 'host:5145:11:bc98db4b-7dcd', 2, 1798762421255, 10000, NULL, 1798762410460),
-	('inbox/billing/orders/members', 'host:5145:11:bc98db4b-7dcd', 'host:5145:11:bc98db4b-7dcd', 1, 1798762421148, 10000, NULL, NULL),
-	('drained', 'inbox/billing/orders', 'drain', 1, 1798762410331, 600000, NULL, NULL),
-	('drained', 'inbox/kitchen/tickets', 'drain', 1, 1798762410331, 600000, NULL, NULL),
-	('drained', 'inbox/sagas/replies', 'drain', 1, 1798762410331, 600000, NULL, NULL),
-	('drained', 'schedule/report', 'drain', 1, 1798762410331, 600000, NULL, NULL),
-	('drained', 'work/checkout', 'drain', 1, 1798762410331, 600000, NULL, NULL),
-	('drained', 'work/child', 'drain', 1, 1798762410331, 600000, NULL, NULL),
-	('drained', 'work/index', 'drain', 1, 1798762410331, 600000, NULL, NULL),
-	('drained', 'work/report', 'drain', 1, 1798762410331, 600000, NULL, NULL),
-	('inbox/kitchen/tickets', '0', 'host:5145:12:bc98db4b-7dcd', 2, 1798762421476, 10000, NULL, 1798762410466),
-	('inbox/kitchen/tickets', '1', 'host:5145:12:bc98db4b-7dcd', 2, 1798762421476, 10000, NULL, 1798762410474),
-	('inbox/kitchen/tickets', '2', 'host:5145:12:bc98db4b-7dcd', 2, 1798762421476, 10000, NULL, 1798762410478),
-	('inbox/kitchen/tickets', '3', 'host:5145:12:bc98db4b-7dcd', 2, 1798762421476, 10000, NULL, 1798762410480),
-	('inbox/kitchen/tickets', '4', 'host:5145:12:bc98db4b-7dcd', 2, 1798762421476, 10000, NULL, 1798762410506),
-	('inbox/kitchen/tickets', '5', 'host:5145:12:bc98db4b-7dcd', 2, 1798762421476, 10000, NULL, 1798762410486),
-	('inbox/kitchen/tickets', '6', 'host:5145:12:bc98db4b-7dcd', 2, 1798762421476, 10000, NULL, 1798762410488),
-	('inbox/kitchen/tickets', '7', 'host:5145:12:bc98db4b-7dcd', 2, 1798762421476, 10000, NULL, 1798762410500),
-	('inbox/sagas/replies', '0', 'host:5145:13:bc98db4b-7dcd', 2, 1798762421488, 10000, NULL, 1798762410543),
-	('inbox/sagas/replies', '1', 'host:5145:13:bc98db4b-7dcd', 2, 1798762421488, 10000, NULL, 1798762410507),
-	('inbox/sagas/replies', '2', 'host:5145:13:bc98db4b-7dcd', 2, 1798762421488, 10000, NULL, 1798762410508),
-	('inbox/sagas/replies', '3', 'host:5145:13:bc98db4b-7dcd', 2, 1798762421488, 10000, NULL, 1798762410519),
-	('inbox/sagas/replies', '4', 'host:5145:13:bc98db4b-7dcd', 2, 1798762421488, 10000, NULL, 1798762410519),
-	('inbox/sagas/replies', '5', 'host:5145:13:bc98db4b-7dcd', 2, 1798762421488, 10000, NULL, 1798762410524),
-	('inbox/sagas/replies', '6', 'host:5145:13:bc98db4b-7dcd', 2, 1798762421488, 10000, NULL, 1798762410524),
-	('inbox/sagas/replies', '7', 'host:5145:13:bc98db4b-7dcd', 2, 1798762421488, 10000, NULL, 1798762410530),
-	('work-runners/members', 'host:5145:9:bc98db4b-7dcd', 'host:5145:9:bc98db4b-7dcd', 1, 1798762421155, 10000, '2d7af001-c969-46f7-a27b-210a6339e8e2', NULL),
-	('outbox/default/members', 'host:5145:10:bc98db4b-7dcd', 'host:5145:10:bc98db4b-7dcd', 1, 1798762421106, 10000, NULL, NULL),
-	('outbox/default', 'mover', 'host:5145:10:bc98db4b-7dcd', 1, 1798762421186, 10000, NULL, NULL),
-	('inbox/kitchen/tickets/members', 'host:5145:12:bc98db4b-7dcd', 'host:5145:12:bc98db4b-7dcd', 1, 1798762421263, 10000, NULL, NULL);
+	('drained', 'inbox/mail/orders', 'drain', 1, 1798787238162, 600000, NULL, NULL),
+	('drained', 'outbox/default', 'drain', 1, 1798787238162, 600000, NULL, NULL),
+	('inbox/mail/orders', '0', 'host:20971:2:c11a0412-de70', 1, 0, 10000, NULL, 1798787238195),
+	('inbox/mail/orders', '1', 'host:20971:2:c11a0412-de70', 1, 0, 10000, NULL, 1798787238197),
+	('inbox/mail/orders', '2', 'host:20971:2:c11a0412-de70', 1, 0, 10000, NULL, 1798787238199),
+	('inbox/mail/orders', '3', 'host:20971:2:c11a0412-de70', 1, 0, 10000, NULL, 1798787238201),
+	('inbox/mail/orders', '4', 'host:20971:2:c11a0412-de70', 1, 0, 10000, NULL, 1798787238205),
+	('inbox/mail/orders', '5', 'host:20971:2:c11a0412-de70', 1, 0, 10000, NULL, 1798787238220),
+	('inbox/mail/orders', '6', 'host:20971:2:c11a0412-de70', 1, 0, 10000, NULL, 1798787238218),
+	('inbox/mail/orders', '7', 'host:20971:2:c11a0412-de70', 1, 0, 10000, NULL, 1798787238243),
+	('outbox/default/members', 'host:20971:10:c11a0412-de70', 'host:20971:10:c11a0412-de70', 1, 1798787250129, 10000, NULL, NULL),
+	('inbox/billing/orders/members', 'host:20971:11:c11a0412-de70', 'host:20971:11:c11a0412-de70', 1, 1798787250175, 10000, NULL, NULL),
+	('outbox/default', 'mover', 'host:20971:10:c11a0412-de70', 1, 1798787250187, 10000, NULL, NULL),
+	('inbox/billing/orders', '0', 'host:20971:11:c11a0412-de70', 2, 1798787250226, 10000, NULL, 1798787239720),
+	('inbox/billing/orders', '1', 'host:20971:11:c11a0412-de70', 2, 1798787250226, 10000, NULL, 1798787239719),
+	('inbox/billing/orders', '2', 'host:20971:11:c11a0412-de70', 2, 1798787250226, 10000, NULL, 1798787239722),
+	('inbox/billing/orders', '3', 'host:20971:11:c11a0412-de70', 2, 1798787250226, 10000, NULL, 1798787239723),
+	('inbox/billing/orders', '4', 'host:20971:11:c11a0412-de70', 2, 1798787250226, 10000, NULL, 1798787239724),
+	('inbox/billing/orders', '5', 'host:20971:11:c11a0412-de70', 2, 1798787250226, 10000, NULL, 1798787239726),
+	('drained', 'inbox/billing/orders', 'drain', 1, 1798787239663, 600000, NULL, NULL),
+	('drained', 'inbox/kitchen/tickets', 'drain', 1, 1798787239663, 600000, NULL, NULL),
+	('drained', 'inbox/sagas/replies', 'drain', 1, 1798787239663, 600000, NULL, NULL),
+	('drained', 'schedule/report', 'drain', 1, 1798787239663, 600000, NULL, NULL),
+	('drained', 'work/checkout', 'drain', 1, 1798787239663, 600000, NULL, NULL),
+	('drained', 'work/child', 'drain', 1, 1798787239663, 600000, NULL, NULL),
+	('drained', 'work/index', 'drain', 1, 1798787239663, 600000, NULL, NULL),
+	('drained', 'work/report', 'drain', 1, 1798787239663, 600000, NULL, NULL),
+	('work-runners/members', 'host:20971:9:c11a0412-de70', 'host:20971:9:c11a0412-de70', 1, 1798787250184, 10000, '34ca0529-3f3e-40d8-8968-c87d8b10c37c', NULL),
+	('inbox/sagas/replies/members', 'host:20971:13:c11a0412-de70', 'host:20971:13:c11a0412-de70', 1, 1798787250217, 10000, NULL, NULL),
+	('inbox/kitchen/tickets/members', 'host:20971:12:c11a0412-de70', 'host:20971:12:c11a0412-de70', 1, 1798787250221, 10000, NULL, NULL),
+	('inbox/billing/orders', '6', 'host:20971:11:c11a0412-de70', 2, 1798787250226, 10000, NULL, 1798787239725),
+	('inbox/billing/orders', '7', 'host:20971:11:c11a0412-de70', 2, 1798787250226, 10000, NULL, 1798787239736),
+	('inbox/sagas/replies', '0', 'host:20971:13:c11a0412-de70', 2, 1798787250242, 10000, NULL, 1798787239737),
+	('inbox/sagas/replies', '1', 'host:20971:13:c11a0412-de70', 2, 1798787250242, 10000, NULL, 1798787239740),
+	('inbox/sagas/replies', '2', 'host:20971:13:c11a0412-de70', 2, 1798787250242, 10000, NULL, 1798787239745),
+	('inbox/sagas/replies', '3', 'host:20971:13:c11a0412-de70', 2, 1798787250242, 10000, NULL, 1798787239742),
+	('inbox/sagas/replies', '4', 'host:20971:13:c11a0412-de70', 2, 1798787250242, 10000, NULL, 1798787239743),
+	('inbox/sagas/replies', '5', 'host:20971:13:c11a0412-de70', 2, 1798787250242, 10000, NULL, 1798787239741),
+	('inbox/sagas/replies', '6', 'host:20971:13:c11a0412-de70', 2, 1798787250242, 10000, NULL, 1798787239744),
+	('inbox/sagas/replies', '7', 'host:20971:13:c11a0412-de70', 2, 1798787250242, 10000, NULL, 1798787239746),
+	('inbox/kitchen/tickets', '0', 'host:20971:12:c11a0412-de70', 2, 1798787250256, 10000, NULL, 1798787239727),
+	('inbox/kitchen/tickets', '1', 'host:20971:12:c11a0412-de70', 2, 1798787250256, 10000, NULL, 1798787239728),
+	('inbox/kitchen/tickets', '2', 'host:20971:12:c11a0412-de70', 2, 1798787250256, 10000, NULL, 1798787239730),
+	('inbox/kitchen/tickets', '3', 'host:20971:12:c11a0412-de70', 2, 1798787250256, 10000, NULL, 1798787239727),
+	('inbox/kitchen/tickets', '4', 'host:20971:12:c11a0412-de70', 2, 1798787250256, 10000, NULL, 1798787239731),
+	('inbox/kitchen/tickets', '5', 'host:20971:12:c11a0412-de70', 2, 1798787250256, 10000, NULL, 1798787239734),
+	('inbox/kitchen/tickets', '6', 'host:20971:12:c11a0412-de70', 2, 1798787250256, 10000, NULL, 1798787239736),
+	('inbox/kitchen/tickets', '7', 'host:20971:12:c11a0412-de70', 2, 1798787250257, 10000, NULL, 1798787239736);
 INSERT INTO holdfast.holdfast_lock VALUES
-	('import', 1798762410940000, '[{"mode": "exclusive", "ageMs": 0, "limit": 1, "behind": 0, "holder": "host:5145:8:bc98db4b-7dcd/1", "leftMs": 5000}]', 1798762410940, 499657);
+	('import', 1798787239998000, '[{"mode": "exclusive", "ageMs": 0, "limit": 1, "behind": 0, "holder": "host:20971:8:c11a0412-de70/1", "leftMs": 5000}]', 1798787239998, 499664);
 INSERT INTO holdfast.holdfast_outbox VALUES
-	('replica', 6, 0, 7, 1798762411977, NULL, 'c93d5728-9866-41c7-90fe-5e98bf29dbf4', 'replica.default', 'EtB9RYRIHuKtWhbV', '{"v":1,"kind":"change","from":"berlin","at":"01a2ce983792-0000-berlin","collection":"cart","key":"ada","state":{"context":[["berlin~WxQjFjg3",1798762411920001]],"alive":[["berlin~WxQjFjg3",1798762411920001,{"at":"01a2ce983792-0000-berlin","value":"soup"}]]}}', NULL),
-	('default', 9, 1, 8, 1798762411977, NULL, 'd1fc3ff9-e383-41b0-bba7-edcd5e68d0d1', 'orders', 'parked', '{"type":"placed","data":{"key":"parked","name":"unsent"}}', '{"holdfast-retention":"315360000000,"}');
+	('replica', 6, 0, 7, 1798787240561, NULL, '9c913bac-fe2d-49a2-b3c2-c21b0d502ec6', 'replica.default', 'EtB9RYRIHuKtWhbV', '{"v":1,"kind":"change","from":"berlin","at":"01a2d013124c-0000-berlin","collection":"cart","key":"ada","state":{"context":[["berlin~kS8rhn2m",1798787240524001]],"alive":[["berlin~kS8rhn2m",1798787240524001,{"at":"01a2d013124c-0000-berlin","value":"soup"}]]}}', NULL),
+	('default', 9, 1, 8, 1798787240562, NULL, 'e24a469a-f681-4f59-a2af-7dac259a617c', 'orders', 'parked', '{"type":"placed","data":{"key":"parked","name":"unsent"}}', '{"holdfast-retention":"315360000000,"}');
 INSERT INTO holdfast.holdfast_outbox_floor VALUES
-	('default', 3, '1798762405.80995 base/5/16461', '{6,6,6,6,6,6,6,6,6,6,6,6,6,6,6,6}', 6, 6, '{}');
+	('default', 2, '1798787237.01159 base/5/16461', '{6,6,6,6,6,6,6,6,6,6,6,6,6,6,6,6}', 6, 6, '{}');
 INSERT INTO holdfast.holdfast_outbox_later VALUES
-	(1, 'default', 13, 1798848807983, 1798762407983, 'delayed', 'orders', 'delayed', '{"type":"placed","data":{"key":"delayed","name":"delayed"}}', '{"holdfast-retention":"315360000000,"}');
+	(1, 'default', 13, 1798873638320, 1798787238320, 'delayed', 'orders', 'delayed', '{"type":"placed","data":{"key":"delayed","name":"delayed"}}', '{"holdfast-retention":"315360000000,"}');
 INSERT INTO holdfast.holdfast_queue_group VALUES
-	(126687674908800, 'orders', 'mail', 8, NULL),
-	(117833667875250, 'orders', 'billing', 8, NULL),
-	(106355939900665, 'tickets', 'kitchen', 8, NULL),
-	(30528955176679, 'replies', 'sagas', 8, NULL);
+	(57857382374728, 'orders', 'mail', 8, NULL),
+	(105218983973925, 'orders', 'billing', 8, NULL),
+	(60059117405049, 'tickets', 'kitchen', 8, NULL),
+	(12305001913379, 'replies', 'sagas', 8, NULL);
 INSERT INTO holdfast.holdfast_queue_head VALUES
 	(1, 6, NULL);
 INSERT INTO holdfast.holdfast_queue_message VALUES
-	(0, 1798762407965, 1798762408389, 13, 0, 'orders', 'handled', 'handled', '{"type":"placed","data":{"key":"handled","name":"handled"}}', '{"holdfast-retention":"315360000000,"}', NULL),
-	(1, 1798762407971, 1798762408389, 7, 0, 'orders', 'dead', 'dead', '{"type":"placed","data":{"key":"dead","name":"dead"}}', '{"holdfast-retention":"315360000000,"}', NULL),
-	(2, 1798762407976, 1798762408389, 9, 0, 'orders', 'parked', 'parked', '{"type":"placed","data":{"key":"parked","name":"parked"}}', '{"holdfast-retention":"315360000000,"}', NULL),
-	(3, 1798762407980, 1798762408389, 9, 0, 'orders', 'behind', 'parked', '{"type":"placed","data":{"key":"parked","name":"behind"}}', '{"holdfast-retention":"315360000000,"}', NULL),
-	(4, 1798762409378, 1798762409638, 11, 0, 'tickets', 'asking~o40xn98mm/cook:do', 'asking', '{"type":"create","data":"asking"}', '{"holdfast-reply-topic":"replies","holdfast-saga":"asking~o40xn98mm","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}', NULL),
-	(5, 1798762409516, 1798762409638, 15, 0, 'tickets', 'cancelled~21rehi9oak/cook:do', 'cancelled', '{"type":"create","data":"cancelled"}', '{"holdfast-reply-topic":"replies","holdfast-saga":"cancelled~21rehi9oak","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}', NULL);
+	(0, 1798787238299, 1798787238551, 13, 0, 'orders', 'handled', 'handled', '{"type":"placed","data":{"key":"handled","name":"handled"}}', '{"holdfast-retention":"315360000000,"}', NULL),
+	(1, 1798787238306, 1798787238551, 7, 0, 'orders', 'dead', 'dead', '{"type":"placed","data":{"key":"dead","name":"dead"}}', '{"holdfast-retention":"315360000000,"}', NULL),
+	(2, 1798787238312, 1798787238551, 9, 0, 'orders', 'parked', 'parked', '{"type":"placed","data":{"key":"parked","name":"parked"}}', '{"holdfast-retention":"315360000000,"}', NULL),
+	(3, 1798787238315, 1798787238551, 9, 0, 'orders', 'behind', 'parked', '{"type":"placed","data":{"key":"parked","name":"behind"}}', '{"holdfast-retention":"315360000000,"}', NULL),
+	(4, 1798787238969, 1798787238978, 11, 0, 'tickets', 'asking~5apkqcao7/cook:do', 'asking', '{"type":"create","data":"asking"}', '{"holdfast-reply-topic":"replies","holdfast-saga":"asking~5apkqcao7","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}', NULL),
+	(5, 1798787239057, 1798787239097, 15, 0, 'tickets', 'cancelled~29b49nolph/cook:do', 'cancelled', '{"type":"create","data":"cancelled"}', '{"holdfast-reply-topic":"replies","holdfast-saga":"cancelled~29b49nolph","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}', NULL);
 INSERT INTO holdfast.holdfast_queue_pending VALUES
-	(126687674908800, 0, 1798762408389, 5),
-	(126687674908800, 1, 1798762408389, 7),
-	(126687674908800, 2, 1798762408389, 1),
-	(126687674908800, 3, 1798762408389, 1);
+	(57857382374728, 0, 1798787238551, 5),
+	(57857382374728, 1, 1798787238551, 7),
+	(57857382374728, 2, 1798787238551, 1),
+	(57857382374728, 3, 1798787238551, 1);
 INSERT INTO holdfast.holdfast_queue_topic VALUES
 	('orders', 0, 0),
 	('tickets', 0, 0),
 	('replies', 0, 0);
 INSERT INTO holdfast.holdfast_replica_change VALUES
-	(301, 1, 804820144571);
+	(301, 1, 118814380794);
 INSERT INTO holdfast.holdfast_replica_member VALUES
 	('berlin', 1, '{"set":"default","members":["berlin","paris"]}', NULL, NULL, 0, NULL, NULL, NULL, NULL);
 INSERT INTO holdfast.holdfast_replica_record VALUES
-	('cart', 'ada', '[["berlin~WxQjFjg3",1798762411920001]]', '[["berlin~WxQjFjg3",1798762411920001,{"at":"01a2ce983792-0000-berlin","value":"soup"}]]', 0, 20686664205384, 61277959672251, 1798762411931, 0);
+	('cart', 'ada', '[["berlin~kS8rhn2m",1798787240524001]]', '[["berlin~kS8rhn2m",1798787240524001,{"at":"01a2d013124c-0000-berlin","value":"soup"}]]', 0, 20686664205384, 260703070163706, 1798787240529, 0);
 INSERT INTO holdfast.holdfast_schema VALUES
-	(1, 1, 1, '69e2758913e24c8b99a312a3d1aa6acc');
+	(1, 1, 1, '41e6f67cecbd4a6ea18995b9c164b737');
 INSERT INTO holdfast.holdfast_two_phase VALUES
-	('acbb43db87f6c1ca86cd0de4', '6a1c2c8f86e39cac', 'commit', '{"bank":"7725625696007533976/5"}', 'eb8e61b7-03e6-4073-b5d9-52b3bc20633d', 1798762410686, 1798762410712, 1798762410806, NULL, 961, 315360000000),
-	('917740d994b65285091a2f04', '6a1c2c8f86e39cac', 'commit', '{"bank":"7725625696007533976/5"}', 'eb8e61b7-03e6-4073-b5d9-52b3bc20633d', 1798762410880, 1798762410896, NULL, NULL, 965, 315360000000);
+	('a5b147e694bfccf0bcb5c4a2', '8ca186eecbe7c082', 'commit', '{"bank":"7725732349788226047/5"}', 'b14aca7c-5905-4d5a-8a25-03c783133b36', 1798787239814, 1798787239833, 1798787239887, NULL, 960, 315360000000),
+	('7a804b68aefb7d044c096764', '8ca186eecbe7c082', 'commit', '{"bank":"7725732349788226047/5"}', 'b14aca7c-5905-4d5a-8a25-03c783133b36', 1798787239936, 1798787239954, NULL, NULL, 964, 315360000000);
 INSERT INTO holdfast.holdfast_two_phase_log VALUES
-	('default', '6a1c2c8f86e39cac', '{"shop":"7725625696007533976/5 25809952 7725625696007533976/5 25809952","bank":"7725625696007533976/5 25809952 7725625696007533976/5 25809952"}', 0);
+	('default', '8ca186eecbe7c082', '{"shop":"7725732349788226047/5 17011588 7725732349788226047/5 17011588","bank":"7725732349788226047/5 17011588 7725732349788226047/5 17011588"}', 0);
 INSERT INTO holdfast.holdfast_two_phase_receipt VALUES
-	('6a1c2c8f86e39cac', 'bank', 1798762410686, 'acbb43db87f6c1ca86cd0de4');
+	('8ca186eecbe7c082', 'bank', 1798787239814, 'a5b147e694bfccf0bcb5c4a2');
 INSERT INTO holdfast.holdfast_work VALUES
-	(48926945316823, 1798762408104, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'delayed', 'checkout', 'saga', NULL, NULL, NULL, 'JZxj9vS9O1HIWokS', '"delayed"', NULL, NULL, NULL, 1, 0, 0, 0, 0, 0, 0, 0, NULL, NULL, NULL, 1798848808104, NULL, NULL, 0, NULL, NULL, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(143989100512125, 1798762408130, NULL, NULL, NULL, NULL, NULL, 0, 0, 0, '9f7fbea9-57ae-4cdc-b6c7-c8a8848e911d', 'index', 'saga', NULL, NULL, 'page', 'hBSe1SrjMv-5LVbU', '"last"', NULL, NULL, 'debounce', 1, 0, 0, 0, 0, 0, 0, 0, NULL, NULL, NULL, 1798848808141, NULL, NULL, 0, NULL, NULL, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(235732720907923, 1798762408037, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'waiting', 'checkout', 'saga', NULL, NULL, NULL, 'Wem_IMAoB8PLYXod', '"waiting"', NULL, NULL, NULL, 1, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798762409240, 1798762408698, 1, 'host:5145:3:bc98db4b-7dcd', NULL, NULL, 'forward', 'signal', '[{"for":"signal","name":"approved"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(71392748770197, 1798762408044, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'signalled', 'checkout', 'saga', NULL, NULL, NULL, 'MVHkhBTzvk0oRRp5', '"signalled"', NULL, NULL, NULL, 1, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798762409295, 1798762408698, 1, 'host:5145:3:bc98db4b-7dcd', NULL, NULL, 'forward', 'signal', '[{"for":"signal","name":"approved"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(68022128881390, 1798762408052, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'asking', 'checkout', 'saga', NULL, NULL, NULL, 'NSsBwZpdteKzNkN8', '"asking"', NULL, NULL, NULL, 1, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798762409296, 1798762408697, 1, 'host:5145:3:bc98db4b-7dcd', NULL, NULL, 'forward', 'reply', '[{"for":"reply","name":"cook"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(208824642053317, 1798762408021, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'sleeping', 'checkout', 'saga', NULL, NULL, NULL, 'vtU38ODCjkEJXXvN', '"sleeping"', NULL, NULL, NULL, 1, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798848809271, 1798762409296, 1798762408698, 1, 'host:5145:3:bc98db4b-7dcd', NULL, NULL, 'forward', 'timer', '[{"for":"timer","name":"wait"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(158972688733106, 1798762408031, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'parent', 'checkout', 'saga', NULL, NULL, NULL, 'Z9cwxzeiDFobfrmb', '"parent"', NULL, NULL, NULL, 1, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798762409485, 1798762408697, 1, 'host:5145:3:bc98db4b-7dcd', NULL, NULL, 'forward', 'child', '[{"for":"child","name":"parent/child"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(97499928321218, 1798762407990, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'completed', 'checkout', 'saga', NULL, NULL, NULL, 'jKfSbg1zaAx6lvfY', '"completed"', NULL, NULL, NULL, 1, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, 1798762408697, 1, 'host:5145:3:bc98db4b-7dcd', NULL, 1798762409490, 'completed', NULL, NULL, '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(146619222886737, 1798762408064, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'retrying', 'checkout', 'saga', NULL, NULL, NULL, 'h9hbsnjpM2VrNDb-', '"retrying"', NULL, NULL, NULL, 1, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798826410476, 1798762409485, 1798762408697, 1, 'host:5145:3:bc98db4b-7dcd', NULL, NULL, 'forward', 'retry', '[{"for":"retry","name":"charge"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(208088389237052, 1798762408058, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'cancelled', 'checkout', 'saga', NULL, NULL, NULL, 'Mv01wqzc6cDmFihD', '"cancelled"', NULL, NULL, NULL, 1, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798762409485, 1798762408697, 1, 'host:5145:3:bc98db4b-7dcd', NULL, NULL, 'forward', 'reply', '[{"for":"reply","name":"cook"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(75399737449102, 1798762409332, NULL, 158972688733106, NULL, 315360000000, NULL, 0, 0, 0, 'parent/child', 'child', 'saga', 'parent', NULL, NULL, 'K-iMpCQsduglOsYk', 'null', NULL, NULL, NULL, 1, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798848809611, 1798762409613, 1798762409580, 1, 'host:5145:3:bc98db4b-7dcd', NULL, NULL, 'forward', 'timer', '[{"for":"timer","name":"wait"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(101982444201858, 1798762408097, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'stuck', 'checkout', 'saga', NULL, NULL, NULL, '8GKjV9dYpOPYHu5z', '"stuck"', NULL, NULL, NULL, 1, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, 1798762408698, 1, 'host:5145:3:bc98db4b-7dcd', NULL, NULL, 'stuck', NULL, NULL, NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","position":"0","phase":"compensate"}', 'ad87ef1434', DEFAULT, DEFAULT, DEFAULT),
-	(264283618989842, 1798762408071, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'compensating', 'checkout', 'saga', NULL, NULL, NULL, 'vrutQc-XKEoNYDf3', '"compensating"', NULL, NULL, NULL, 1, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798806953029, 1798762409801, 1798762408697, 1, 'host:5145:3:bc98db4b-7dcd', NULL, NULL, 'compensating', 'retry', '[{"for":"retry","name":"reserve"}]', NULL, '{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}', NULL, DEFAULT, DEFAULT, DEFAULT),
-	(105794373499138, 1798762411796, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'crashed', 'checkout', 'saga', NULL, NULL, NULL, 'oWISMgFX5keyYUOa', '"crashed"', NULL, NULL, NULL, 1, 0, 0, 1, 1, 0, 0, 0, NULL, NULL, NULL, 1798762411796, NULL, 1798762411796, 1, 'host:5145:9:bc98db4b-7dcd', 1, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(158393496680469, 1798762411945, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'new', 'checkout', 'saga', NULL, NULL, NULL, 'CDgtwqxAhKDGwSZg', '"new"', NULL, NULL, NULL, 1, 0, 0, 1, 1, 0, 0, 0, NULL, NULL, NULL, 1798762411945, NULL, 1798762411945, 1, 'host:5145:9:bc98db4b-7dcd', 1, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT);
+	(206461112593553, 1798787238406, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'delayed', 'checkout', 'saga', NULL, NULL, NULL, 'JZxj9vS9O1HIWokS', '"delayed"', NULL, NULL, NULL, 1, 0, 0, 0, 0, 0, 0, 0, NULL, NULL, NULL, 1798873638406, NULL, NULL, 0, NULL, NULL, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(272273937369817, 1798787238414, NULL, NULL, NULL, NULL, NULL, 0, 0, 0, 'c183d2d9-c5e6-492a-9172-1dfc55d34eea', 'index', 'saga', NULL, NULL, 'page', 'hBSe1SrjMv-5LVbU', '"last"', NULL, NULL, 'debounce', 1, 0, 0, 0, 0, 0, 0, 0, NULL, NULL, NULL, 1798873638422, NULL, NULL, 0, NULL, NULL, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(37554733391963, 1798787238359, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'signalled', 'checkout', 'saga', NULL, NULL, NULL, 'MVHkhBTzvk0oRRp5', '"signalled"', NULL, NULL, NULL, 1, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798787238963, 1798787238723, 1, 'host:20971:3:c11a0412-de70', NULL, NULL, 'forward', 'signal', '[{"for":"signal","name":"approved"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(14944864303879, 1798787238363, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'asking', 'checkout', 'saga', NULL, NULL, NULL, 'NSsBwZpdteKzNkN8', '"asking"', NULL, NULL, NULL, 1, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798787238963, 1798787238723, 1, 'host:20971:3:c11a0412-de70', NULL, NULL, 'forward', 'reply', '[{"for":"reply","name":"cook"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(29335147806649, 1798787238341, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'sleeping', 'checkout', 'saga', NULL, NULL, NULL, 'vtU38ODCjkEJXXvN', '"sleeping"', NULL, NULL, NULL, 1, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798873638911, 1798787238935, 1798787238723, 1, 'host:20971:3:c11a0412-de70', NULL, NULL, 'forward', 'timer', '[{"for":"timer","name":"wait"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(281447979026616, 1798787238355, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'waiting', 'checkout', 'saga', NULL, NULL, NULL, 'Wem_IMAoB8PLYXod', '"waiting"', NULL, NULL, NULL, 1, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798787238972, 1798787238723, 1, 'host:20971:3:c11a0412-de70', NULL, NULL, 'forward', 'signal', '[{"for":"signal","name":"approved"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(5337076590229, 1798787238348, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'parent', 'checkout', 'saga', NULL, NULL, NULL, 'Z9cwxzeiDFobfrmb', '"parent"', NULL, NULL, NULL, 1, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798787239050, 1798787238723, 1, 'host:20971:3:c11a0412-de70', NULL, NULL, 'forward', 'child', '[{"for":"child","name":"parent/child"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(120424050364817, 1798787238374, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'retrying', 'checkout', 'saga', NULL, NULL, NULL, 'h9hbsnjpM2VrNDb-', '"retrying"', NULL, NULL, NULL, 1, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798836598939, 1798787239016, 1798787238723, 1, 'host:20971:3:c11a0412-de70', NULL, NULL, 'forward', 'retry', '[{"for":"retry","name":"charge"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(229381199412965, 1798787238369, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'cancelled', 'checkout', 'saga', NULL, NULL, NULL, 'Mv01wqzc6cDmFihD', '"cancelled"', NULL, NULL, NULL, 1, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798787239017, 1798787238723, 1, 'host:20971:3:c11a0412-de70', NULL, NULL, 'forward', 'reply', '[{"for":"reply","name":"cook"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(45563691170758, 1798787238331, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'completed', 'checkout', 'saga', NULL, NULL, NULL, 'jKfSbg1zaAx6lvfY', '"completed"', NULL, NULL, NULL, 1, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, 1798787238723, 1, 'host:20971:3:c11a0412-de70', NULL, 1798787239128, 'completed', NULL, NULL, '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(165427300467982, 1798787239015, NULL, 5337076590229, NULL, 315360000000, NULL, 0, 0, 0, 'parent/child', 'child', 'saga', 'parent', NULL, NULL, 'K-iMpCQsduglOsYk', 'null', NULL, NULL, NULL, 1, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798873639132, 1798787239153, 1798787239088, 1, 'host:20971:3:c11a0412-de70', NULL, NULL, 'forward', 'timer', '[{"for":"timer","name":"wait"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(27951814327479, 1798787238387, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'stuck', 'checkout', 'saga', NULL, NULL, NULL, '8GKjV9dYpOPYHu5z', '"stuck"', NULL, NULL, NULL, 1, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, 1798787238723, 1, 'host:20971:3:c11a0412-de70', NULL, NULL, 'stuck', NULL, NULL, NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","position":"0","phase":"compensate"}', 'ad87ef1434', DEFAULT, DEFAULT, DEFAULT),
+	(68294942437696, 1798787238381, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'compensating', 'checkout', 'saga', NULL, NULL, NULL, 'vrutQc-XKEoNYDf3', '"compensating"', NULL, NULL, NULL, 1, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798868355818, 1798787239251, 1798787238723, 1, 'host:20971:3:c11a0412-de70', NULL, NULL, 'compensating', 'retry', '[{"for":"retry","name":"reserve"}]', NULL, '{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}', NULL, DEFAULT, DEFAULT, DEFAULT),
+	(168614866452394, 1798787240451, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'crashed', 'checkout', 'saga', NULL, NULL, NULL, 'oWISMgFX5keyYUOa', '"crashed"', NULL, NULL, NULL, 1, 0, 0, 1, 1, 0, 0, 0, NULL, NULL, NULL, 1798787240451, NULL, 1798787240451, 1, 'host:20971:9:c11a0412-de70', 1, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(182949050965552, 1798787240539, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'new', 'checkout', 'saga', NULL, NULL, NULL, 'CDgtwqxAhKDGwSZg', '"new"', NULL, NULL, NULL, 1, 0, 0, 1, 1, 0, 0, 0, NULL, NULL, NULL, 1798787240539, NULL, 1798787240539, 1, 'host:20971:9:c11a0412-de70', 1, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT);
 INSERT INTO holdfast.holdfast_work_call VALUES
-	(97499928321218, 1798762408764, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 0, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798762408847, NULL),
-	(235732720907923, 1798762408764, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 0, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798762408873, NULL),
-	(208824642053317, 1798762408764, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 0, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798762408869, NULL),
-	(158972688733106, 1798762408764, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 0, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798762408879, NULL),
-	(71392748770197, 1798762408764, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 0, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798762408897, NULL),
-	(68022128881390, 1798762408764, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 0, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798762408903, NULL),
-	(208088389237052, 1798762408764, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 0, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798762409231, NULL),
-	(97499928321218, 1798762408944, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 0, 'done', NULL, NULL, NULL, NULL, NULL, 1798762409111, NULL),
-	(235732720907923, 1798762408970, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 0, 'done', NULL, NULL, NULL, NULL, NULL, 1798762409111, NULL),
-	(235732720907923, 1798762409126, 3, 0, 3, '2', 'receive', 'approved', NULL, NULL, 0, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL),
-	(71392748770197, 1798762409012, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 0, 'done', NULL, NULL, NULL, NULL, NULL, 1798762409260, NULL),
-	(68022128881390, 1798762409045, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 0, 'done', NULL, NULL, NULL, NULL, NULL, 1798762409260, NULL),
-	(208824642053317, 1798762409065, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 0, 'done', NULL, NULL, NULL, NULL, NULL, 1798762409260, NULL),
-	(158972688733106, 1798762409076, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 0, 'done', NULL, NULL, NULL, NULL, NULL, 1798762409260, NULL),
-	(71392748770197, 1798762409271, 3, 0, 3, '2', 'receive', 'approved', NULL, NULL, 0, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL),
-	(208088389237052, 1798762409247, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 0, 'done', NULL, NULL, NULL, NULL, NULL, 1798762409468, NULL),
-	(68022128881390, 1798762409271, 3, 0, 3, '2', 'message', 'cook', NULL, 'NSsBwZpdteKzNkN8', 0, 0, 0, 0, 0, NULL, '"asking"', NULL, NULL, NULL, NULL, NULL, NULL),
-	(208824642053317, 1798762409271, 3, 0, 3, '2', 'sleep', 'wait', NULL, NULL, 0, 0, 0, 1, 0, 'done', NULL, NULL, NULL, NULL, 1798848809271, 1798762409271, NULL),
-	(158972688733106, 1798762409272, 3, 0, 3, '2', 'child', 'child', NULL, 'K-iMpCQsduglOsYk', 0, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL),
-	(146619222886737, 1798762408764, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 0, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798762409301, NULL),
-	(97499928321218, 1798762409127, 3, 0, 3, '2', 'transaction', 'ship', NULL, NULL, 0, 0, 5, 1, 0, 'done', '1', NULL, NULL, NULL, NULL, 1798762409482, NULL),
-	(101982444201858, 1798762408764, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 1, 0, 2, 1, 0, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798762409747}', '[{"phase":"compensate","beganAtMs":1798762409595,"endedAtMs":1798762409744,"worker":"host:5145:3:bc98db4b-7dcd","number":1,"error":{"name":"Error","headline":"the service fails"}}]', NULL, 1798762409392, NULL),
-	(146619222886737, 1798762409347, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 1, 1, 0, 0, 0, 'failed', NULL, '{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}', '{"group":"ad87ef1434","headline":"step \"charge\" failed: the service fails","name":"Error","message":"the service fails","during":"step \"charge\"","phase":"do","sinceMs":1798762409445}', '[{"phase":"do","beganAtMs":1798762409429,"retryAtMs":1798826410476,"endedAtMs":1798762409433,"worker":"host:5145:3:bc98db4b-7dcd","number":1,"error":{"name":"Error","headline":"the service fails"}}]', 1798826410476, NULL, NULL),
-	(208088389237052, 1798762409469, 3, 0, 3, '2', 'message', 'cook', NULL, 'Mv01wqzc6cDmFihD', 0, 0, 0, 0, 0, NULL, '"cancelled"', NULL, NULL, NULL, NULL, NULL, NULL),
-	(264283618989842, 1798762409428, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 0, 'done', NULL, NULL, NULL, NULL, NULL, 1798762409529, NULL),
-	(101982444201858, 1798762409455, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 0, 'done', NULL, NULL, NULL, NULL, NULL, 1798762409529, NULL),
-	(264283618989842, 1798762409530, 3, 0, 0, '#compensate', 'compensate', '', NULL, NULL, 0, 0, 0, 1, 0, 'done', '{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}', NULL, NULL, NULL, NULL, 1798762409530, NULL),
-	(101982444201858, 1798762409534, 3, 0, 0, '#compensate', 'compensate', '', NULL, NULL, 0, 0, 0, 1, 0, 'done', '{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}', NULL, NULL, NULL, NULL, 1798762409534, NULL),
-	(75399737449102, 1798762409611, 1, 0, 0, '0', 'sleep', 'wait', NULL, NULL, 0, 0, 0, 1, 0, 'done', NULL, NULL, NULL, NULL, 1798848809611, 1798762409611, NULL),
-	(264283618989842, 1798762408764, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 1, 1, 2, 1, 0, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798762409740}', '[{"phase":"compensate","beganAtMs":1798762409595,"retryAtMs":1798806953029,"endedAtMs":1798762409739,"worker":"host:5145:3:bc98db4b-7dcd","number":1,"error":{"name":"Error","headline":"the service fails"}}]', 1798806953029, 1798762409371, NULL),
-	(105794373499138, 1798762411797, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 0, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798762411840, NULL),
-	(105794373499138, 1798762411860, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL);
+	(45563691170758, 1798787238763, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 0, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798787238801, NULL),
+	(14944864303879, 1798787238764, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 0, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798787238809, NULL),
+	(37554733391963, 1798787238764, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 0, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798787238805, NULL),
+	(29335147806649, 1798787238764, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 0, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798787238823, NULL),
+	(5337076590229, 1798787238764, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 0, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798787238828, NULL),
+	(281447979026616, 1798787238764, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 0, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798787238835, NULL),
+	(229381199412965, 1798787238764, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 0, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798787238870, NULL),
+	(120424050364817, 1798787238764, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 0, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798787238877, NULL),
+	(14944864303879, 1798787238847, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 0, 'done', NULL, NULL, NULL, NULL, NULL, 1798787238907, NULL),
+	(29335147806649, 1798787238855, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 0, 'done', NULL, NULL, NULL, NULL, NULL, 1798787238907, NULL),
+	(45563691170758, 1798787238859, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 0, 'done', NULL, NULL, NULL, NULL, NULL, 1798787238907, NULL),
+	(37554733391963, 1798787238862, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 0, 'done', NULL, NULL, NULL, NULL, NULL, 1798787238907, NULL),
+	(5337076590229, 1798787238885, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 0, 'done', NULL, NULL, NULL, NULL, NULL, 1798787238960, NULL),
+	(281447979026616, 1798787238894, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 0, 'done', NULL, NULL, NULL, NULL, NULL, 1798787238960, NULL),
+	(68294942437696, 1798787238764, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 1, 1, 2, 1, 0, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798787239197}', '[{"phase":"compensate","beganAtMs":1798787239083,"retryAtMs":1798868355818,"endedAtMs":1798787239197,"worker":"host:20971:3:c11a0412-de70","number":1,"error":{"name":"Error","headline":"the service fails"}}]', 1798868355818, 1798787238880, NULL),
+	(27951814327479, 1798787238764, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 1, 0, 2, 1, 0, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798787239201}', '[{"phase":"compensate","beganAtMs":1798787239083,"endedAtMs":1798787239201,"worker":"host:20971:3:c11a0412-de70","number":1,"error":{"name":"Error","headline":"the service fails"}}]', NULL, 1798787238881, NULL),
+	(14944864303879, 1798787238913, 3, 0, 3, '2', 'message', 'cook', NULL, 'NSsBwZpdteKzNkN8', 0, 0, 0, 0, 0, NULL, '"asking"', NULL, NULL, NULL, NULL, NULL, NULL),
+	(29335147806649, 1798787238911, 3, 0, 3, '2', 'sleep', 'wait', NULL, NULL, 0, 0, 0, 1, 0, 'done', NULL, NULL, NULL, NULL, 1798873638911, 1798787238911, NULL),
+	(37554733391963, 1798787238912, 3, 0, 3, '2', 'receive', 'approved', NULL, NULL, 0, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL),
+	(5337076590229, 1798787238962, 3, 0, 3, '2', 'child', 'child', NULL, 'K-iMpCQsduglOsYk', 0, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL),
+	(281447979026616, 1798787238962, 3, 0, 3, '2', 'receive', 'approved', NULL, NULL, 0, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL),
+	(120424050364817, 1798787238926, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 1, 1, 0, 0, 0, 'failed', NULL, '{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}', '{"group":"ad87ef1434","headline":"step \"charge\" failed: the service fails","name":"Error","message":"the service fails","during":"step \"charge\"","phase":"do","sinceMs":1798787238992}', '[{"phase":"do","beganAtMs":1798787238982,"retryAtMs":1798836598939,"endedAtMs":1798787238985,"worker":"host:20971:3:c11a0412-de70","number":1,"error":{"name":"Error","headline":"the service fails"}}]', 1798836598939, NULL, NULL),
+	(229381199412965, 1798787238921, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 0, 'done', NULL, NULL, NULL, NULL, NULL, 1798787238995, NULL),
+	(68294942437696, 1798787238928, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 0, 'done', NULL, NULL, NULL, NULL, NULL, 1798787238995, NULL),
+	(27951814327479, 1798787238930, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 0, 'done', NULL, NULL, NULL, NULL, NULL, 1798787238995, NULL),
+	(229381199412965, 1798787238999, 3, 0, 3, '2', 'message', 'cook', NULL, 'Mv01wqzc6cDmFihD', 0, 0, 0, 0, 0, NULL, '"cancelled"', NULL, NULL, NULL, NULL, NULL, NULL),
+	(68294942437696, 1798787238998, 3, 0, 0, '#compensate', 'compensate', '', NULL, NULL, 0, 0, 0, 1, 0, 'done', '{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}', NULL, NULL, NULL, NULL, 1798787238998, NULL),
+	(27951814327479, 1798787238999, 3, 0, 0, '#compensate', 'compensate', '', NULL, NULL, 0, 0, 0, 1, 0, 'done', '{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}', NULL, NULL, NULL, NULL, 1798787238999, NULL),
+	(165427300467982, 1798787239132, 1, 0, 0, '0', 'sleep', 'wait', NULL, NULL, 0, 0, 0, 1, 0, 'done', NULL, NULL, NULL, NULL, 1798873639132, 1798787239132, NULL),
+	(168614866452394, 1798787240453, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 0, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798787240472, NULL),
+	(168614866452394, 1798787240485, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL),
+	(45563691170758, 1798787238913, 3, 0, 3, '2', 'transaction', 'ship', NULL, NULL, 0, 0, 5, 1, 0, 'done', '1', NULL, NULL, NULL, NULL, 1798787239107, NULL);
 INSERT INTO holdfast.holdfast_work_runner VALUES
 	('checkout', '', 'saga', '{"concurrencyPerWorker":100}'),
 	('child', '', 'saga', '{"concurrencyPerWorker":100}'),
 	('index', '', 'saga', '{"concurrencyPerWorker":100,"rate":{"limit":1,"perMs":1000}}'),
 	('report', '', 'schedule', '{"concurrencyPerWorker":100}'),
-	('checkout', 'host:5145:9:bc98db4b-7dcd', 'saga', '{"concurrencyPerWorker":100}'),
-	('child', 'host:5145:9:bc98db4b-7dcd', 'saga', '{"concurrencyPerWorker":100}'),
-	('index', 'host:5145:9:bc98db4b-7dcd', 'saga', '{"concurrencyPerWorker":100,"rate":{"limit":1,"perMs":1000}}'),
-	('report', 'host:5145:9:bc98db4b-7dcd', 'schedule', '{"concurrencyPerWorker":100}');
+	('checkout', 'host:20971:9:c11a0412-de70', 'saga', '{"concurrencyPerWorker":100}'),
+	('child', 'host:20971:9:c11a0412-de70', 'saga', '{"concurrencyPerWorker":100}'),
+	('index', 'host:20971:9:c11a0412-de70', 'saga', '{"concurrencyPerWorker":100,"rate":{"limit":1,"perMs":1000}}'),
+	('report', 'host:20971:9:c11a0412-de70', 'schedule', '{"concurrencyPerWorker":100}');
 INSERT INTO holdfast.holdfast_work_schedule VALUES
-	('report', 1798762408617, '0 3 * * *', 'UTC', 'report', '[{"cron":"0 3 * * *","timezone":"UTC","workName":"report","owner":"host:5145:9:bc98db4b-7dcd","isFunction":true}]', NULL, NULL, 1798772400000, NULL, 1, 0, NULL, NULL, NULL);
+	('report', 1798787238693, '0 3 * * *', 'UTC', 'report', '[{"cron":"0 3 * * *","timezone":"UTC","workName":"report","owner":"host:20971:9:c11a0412-de70","isFunction":true}]', NULL, NULL, 1798858800000, NULL, 1, 0, NULL, NULL, NULL);
 INSERT INTO holdfast.holdfast_work_signal VALUES
-	(1798762411950124, 'signalled', 71392748770197, 'checkout', 'approved', '19cf0a52-6488-4f80-a63c-9290a112dbdb', 'null', 1798762411950, NULL),
-	(1798762411966282, 'cancelled', 208088389237052, 'checkout', '/cancel', 'd8e3bda6-233b-4e45-a28e-20a0840faae9', NULL, 1798762411966, NULL);
+	(1798787240545437, 'signalled', 37554733391963, 'checkout', 'approved', '8e26702b-5caa-45c6-8941-6051d5fddeb4', 'null', 1798787240545, NULL),
+	(1798787240554158, 'cancelled', 229381199412965, 'checkout', '/cancel', '1f9bd4b5-2a32-4cd7-a226-2cedd6bca2eb', NULL, 1798787240554, NULL);
 INSERT INTO public.effect VALUES
 	('request', ''),
 	('completed reserve', ''),
-	('sleeping reserve', ''),
-	('waiting reserve', ''),
-	('parent reserve', ''),
 	('signalled reserve', ''),
+	('sleeping reserve', ''),
+	('parent reserve', ''),
+	('waiting reserve', ''),
 	('asking reserve', ''),
 	('cancelled reserve', ''),
 	('retrying reserve', ''),
@@ -1158,14 +1158,14 @@ INSERT INTO public.effect VALUES
 	('stuck reserve', ''),
 	('completed ship', ''),
 	('billing handled', ''),
-	('asking cook', '["replies","asking~o40xn98mm","cook"]'),
-	('cancelled cook', '["replies","cancelled~21rehi9oak","cook"]'),
+	('cancelled cook', '["replies","cancelled~29b49nolph","cook"]'),
+	('asking cook', '["replies","asking~5apkqcao7","cook"]'),
 	('transfer finished credit', ''),
 	('transfer finished debit', ''),
 	('transfer decided credit', ''),
 	('crashed reserve', ''),
-	('given', '{"key":"e60effdf-4956-8b9a-bc41-00eb5caf39d6","context":"EtB9RYRIHuKtWhbV.W1siYmVybGlufld4UWpGamczIiwxNzk4NzYyNDExOTIwMDAxXV0","id":"7825488622542424286","token":"1798762410940000"}');
-SELECT pg_catalog.setval('holdfast.holdfast_outbox_checked', 1798762405826378, true);
+	('given', '{"key":"3859624c-3bf2-833b-8ff6-1bd422b6aaf4","context":"EtB9RYRIHuKtWhbV.W1siYmVybGlufmtTOHJobjJtIiwxNzk4Nzg3MjQwNTI0MDAxXV0","id":"7825488622542424286","token":"1798787239998000"}');
+SELECT pg_catalog.setval('holdfast.holdfast_outbox_checked', 1798787237028014, true);
 SELECT pg_catalog.setval('holdfast.holdfast_outbox_later_id_seq', 1, true);
 SELECT pg_catalog.setval('holdfast.holdfast_outbox_sequence_seq', 8, true);
 ALTER TABLE ONLY holdfast.holdfast_audit
@@ -1335,13 +1335,13 @@ CREATE INDEX holdfast_work_unready ON holdfast.holdfast_work USING btree (name, 
 CREATE INDEX holdfast_work_urgency ON holdfast.holdfast_work USING btree (name, urgency, poll_at_ms, place) WHERE ((poll_at_ms IS NOT NULL) AND (priority >= 0));
 CREATE TRIGGER holdfast_count AFTER INSERT OR DELETE OR UPDATE ON holdfast.holdfast_replica_record FOR EACH ROW EXECUTE FUNCTION holdfast.holdfast_replica_count();
 CREATE TRIGGER holdfast_count_all AFTER TRUNCATE ON holdfast.holdfast_replica_record FOR EACH STATEMENT EXECUTE FUNCTION holdfast.holdfast_replica_count();
-UPDATE holdfast.holdfast_two_phase SET participants = replace(participants, '7725625696007533976/5', (select (pg_control_system()).system_identifier || '/' || oid from pg_database where datname = current_database()));
+UPDATE holdfast.holdfast_two_phase SET participants = replace(participants, '7725732349788226047/5', (select (pg_control_system()).system_identifier || '/' || oid from pg_database where datname = current_database()));
 COMMIT;
 BEGIN;
 INSERT INTO public.effect SELECT ('("transfer decided debit","")'::public.effect).*;
-INSERT INTO holdfast.holdfast_two_phase_receipt SELECT ('(6a1c2c8f86e39cac,bank,1798762410880,917740d994b65285091a2f04)'::holdfast.holdfast_two_phase_receipt).*;
-PREPARE TRANSACTION 'holdfast:6a1c2c8f86e39cac:917740d994b65285091a2f04:bank';
+INSERT INTO holdfast.holdfast_two_phase_receipt SELECT ('(8ca186eecbe7c082,bank,1798787239936,7a804b68aefb7d044c096764)'::holdfast.holdfast_two_phase_receipt).*;
+PREPARE TRANSACTION 'holdfast:8ca186eecbe7c082:7a804b68aefb7d044c096764:bank';
 BEGIN;
 INSERT INTO public.effect SELECT ('("transfer undecided debit","")'::public.effect).*;
-INSERT INTO holdfast.holdfast_two_phase_receipt SELECT ('(6a1c2c8f86e39cac,bank,1798762410896,369c4b56a851dc462c4f6924)'::holdfast.holdfast_two_phase_receipt).*;
-PREPARE TRANSACTION 'holdfast:6a1c2c8f86e39cac:369c4b56a851dc462c4f6924:bank';
+INSERT INTO holdfast.holdfast_two_phase_receipt SELECT ('(8ca186eecbe7c082,bank,1798787239955,999c48299354cc5058f7ab5d)'::holdfast.holdfast_two_phase_receipt).*;
+PREPARE TRANSACTION 'holdfast:8ca186eecbe7c082:999c48299354cc5058f7ab5d:bank';

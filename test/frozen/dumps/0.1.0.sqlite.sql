@@ -3,7 +3,7 @@ BEGIN TRANSACTION;
 CREATE TABLE IF NOT EXISTS "holdfast_schema" (id integer primary key,
     version integer not null, readable_from integer not null,
     store_id text not null default (lower(hex(randomblob(16)))));
-INSERT INTO holdfast_schema VALUES(1,1,1,'55fe28f0f44423ba2bcea9c9cb0b4b04');
+INSERT INTO holdfast_schema VALUES(1,1,1,'2a6ec2368f70f1974c2e056225e83c50');
 CREATE TABLE IF NOT EXISTS "holdfast_lease" (
   scope text not null,
   name text not null,
@@ -15,53 +15,53 @@ CREATE TABLE IF NOT EXISTS "holdfast_lease" (
   vacated_at_ms integer,
   primary key (scope, name)
 ) without rowid;
-INSERT INTO holdfast_lease VALUES('drained','inbox/billing/orders','drain',1,1798762414561,600000,NULL,NULL);
-INSERT INTO holdfast_lease VALUES('drained','inbox/kitchen/tickets','drain',1,1798762414561,600000,NULL,NULL);
-INSERT INTO holdfast_lease VALUES('drained','inbox/mail/orders','drain',1,1798762413465,600000,NULL,NULL);
-INSERT INTO holdfast_lease VALUES('drained','inbox/sagas/replies','drain',1,1798762414561,600000,NULL,NULL);
-INSERT INTO holdfast_lease VALUES('drained','outbox/default','drain',1,1798762413465,600000,NULL,NULL);
-INSERT INTO holdfast_lease VALUES('drained','schedule/report','drain',1,1798762414561,600000,NULL,NULL);
-INSERT INTO holdfast_lease VALUES('drained','work/checkout','drain',1,1798762414561,600000,NULL,NULL);
-INSERT INTO holdfast_lease VALUES('drained','work/child','drain',1,1798762414561,600000,NULL,NULL);
-INSERT INTO holdfast_lease VALUES('drained','work/index','drain',1,1798762414561,600000,NULL,NULL);
-INSERT INTO holdfast_lease VALUES('drained','work/report','drain',1,1798762414561,600000,NULL,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','0','host:5145:24:bc98db4b-7dcd',2,1798762424822,10000,'e8117163-1bf5-4700-ac74-8ca215834404',1798762414672);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','1','host:5145:24:bc98db4b-7dcd',2,1798762424822,10000,'e8117163-1bf5-4700-ac74-8ca215834404',1798762414672);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','2','host:5145:24:bc98db4b-7dcd',2,1798762424822,10000,'e8117163-1bf5-4700-ac74-8ca215834404',1798762414673);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','3','host:5145:24:bc98db4b-7dcd',2,1798762424822,10000,'e8117163-1bf5-4700-ac74-8ca215834404',1798762414673);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','4','host:5145:24:bc98db4b-7dcd',2,1798762424822,10000,'e8117163-1bf5-4700-ac74-8ca215834404',1798762414673);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','5','host:5145:24:bc98db4b-7dcd',2,1798762424822,10000,'e8117163-1bf5-4700-ac74-8ca215834404',1798762414673);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','6','host:5145:24:bc98db4b-7dcd',2,1798762424822,10000,'e8117163-1bf5-4700-ac74-8ca215834404',1798762414673);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','7','host:5145:24:bc98db4b-7dcd',2,1798762424822,10000,'e8117163-1bf5-4700-ac74-8ca215834404',1798762414673);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders/members','host:5145:24:bc98db4b-7dcd','host:5145:24:bc98db4b-7dcd',1,1798762424822,10000,'e8117163-1bf5-4700-ac74-8ca215834404',NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','0','host:5145:25:bc98db4b-7dcd',2,1798762424831,10000,NULL,1798762414694);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','1','host:5145:25:bc98db4b-7dcd',2,1798762424831,10000,NULL,1798762414696);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','2','host:5145:25:bc98db4b-7dcd',2,1798762424831,10000,NULL,1798762414699);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','3','host:5145:25:bc98db4b-7dcd',2,1798762424831,10000,NULL,1798762414699);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','4','host:5145:25:bc98db4b-7dcd',2,1798762424831,10000,NULL,1798762414700);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','5','host:5145:25:bc98db4b-7dcd',2,1798762424831,10000,NULL,1798762414700);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','6','host:5145:25:bc98db4b-7dcd',2,1798762424831,10000,NULL,1798762414700);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','7','host:5145:25:bc98db4b-7dcd',2,1798762424831,10000,NULL,1798762414700);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets/members','host:5145:25:bc98db4b-7dcd','host:5145:25:bc98db4b-7dcd',1,1798762424821,10000,NULL,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','0','host:5145:15:bc98db4b-7dcd',1,0,10000,NULL,1798762413495);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','1','host:5145:15:bc98db4b-7dcd',1,0,10000,NULL,1798762413495);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','2','host:5145:15:bc98db4b-7dcd',1,0,10000,NULL,1798762413497);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','3','host:5145:15:bc98db4b-7dcd',1,0,10000,NULL,1798762413497);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','4','host:5145:15:bc98db4b-7dcd',1,0,10000,NULL,1798762413498);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','5','host:5145:15:bc98db4b-7dcd',1,0,10000,NULL,1798762413498);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','6','host:5145:15:bc98db4b-7dcd',1,0,10000,NULL,1798762413498);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','7','host:5145:15:bc98db4b-7dcd',1,0,10000,NULL,1798762413498);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','0','host:5145:26:bc98db4b-7dcd',2,1798762424864,10000,NULL,1798762414701);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','1','host:5145:26:bc98db4b-7dcd',2,1798762424864,10000,NULL,1798762414701);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','2','host:5145:26:bc98db4b-7dcd',2,1798762424864,10000,NULL,1798762414730);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','3','host:5145:26:bc98db4b-7dcd',2,1798762424864,10000,NULL,1798762414730);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','4','host:5145:26:bc98db4b-7dcd',2,1798762424864,10000,NULL,1798762414731);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','5','host:5145:26:bc98db4b-7dcd',2,1798762424864,10000,NULL,1798762414731);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','6','host:5145:26:bc98db4b-7dcd',2,1798762424864,10000,NULL,1798762414732);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','7','host:5145:26:bc98db4b-7dcd',2,1798762424864,10000,NULL,1798762414737);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies/members','host:5145:26:bc98db4b-7dcd','host:5145:26:bc98db4b-7dcd',1,1798762424850,10000,NULL,NULL);
-INSERT INTO holdfast_lease VALUES('outbox/default/members','host:5145:23:bc98db4b-7dcd','host:5145:23:bc98db4b-7dcd',1,1798762424774,10000,'e8117163-1bf5-4700-ac74-8ca215834404',NULL);
-INSERT INTO holdfast_lease VALUES('work-runners/members','host:5145:22:bc98db4b-7dcd','host:5145:22:bc98db4b-7dcd',1,1798762424774,10000,'e8117163-1bf5-4700-ac74-8ca215834404',NULL);
+INSERT INTO holdfast_lease VALUES('drained','inbox/billing/orders','drain',1,1798787241950,600000,NULL,NULL);
+INSERT INTO holdfast_lease VALUES('drained','inbox/kitchen/tickets','drain',1,1798787241950,600000,NULL,NULL);
+INSERT INTO holdfast_lease VALUES('drained','inbox/mail/orders','drain',1,1798787241450,600000,NULL,NULL);
+INSERT INTO holdfast_lease VALUES('drained','inbox/sagas/replies','drain',1,1798787241950,600000,NULL,NULL);
+INSERT INTO holdfast_lease VALUES('drained','outbox/default','drain',1,1798787241450,600000,NULL,NULL);
+INSERT INTO holdfast_lease VALUES('drained','schedule/report','drain',1,1798787241950,600000,NULL,NULL);
+INSERT INTO holdfast_lease VALUES('drained','work/checkout','drain',1,1798787241950,600000,NULL,NULL);
+INSERT INTO holdfast_lease VALUES('drained','work/child','drain',1,1798787241950,600000,NULL,NULL);
+INSERT INTO holdfast_lease VALUES('drained','work/index','drain',1,1798787241950,600000,NULL,NULL);
+INSERT INTO holdfast_lease VALUES('drained','work/report','drain',1,1798787241950,600000,NULL,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','0','host:20971:24:c11a0412-de70',2,1798787252076,10000,'c4432038-53f1-473e-a3a0-976304d63138',1798787241984);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','1','host:20971:24:c11a0412-de70',2,1798787252076,10000,'c4432038-53f1-473e-a3a0-976304d63138',1798787241986);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','2','host:20971:24:c11a0412-de70',2,1798787252076,10000,'c4432038-53f1-473e-a3a0-976304d63138',1798787241986);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','3','host:20971:24:c11a0412-de70',2,1798787252076,10000,'c4432038-53f1-473e-a3a0-976304d63138',1798787241986);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','4','host:20971:24:c11a0412-de70',2,1798787252076,10000,'c4432038-53f1-473e-a3a0-976304d63138',1798787241987);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','5','host:20971:24:c11a0412-de70',2,1798787252076,10000,'c4432038-53f1-473e-a3a0-976304d63138',1798787241987);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','6','host:20971:24:c11a0412-de70',2,1798787252076,10000,'c4432038-53f1-473e-a3a0-976304d63138',1798787241987);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','7','host:20971:24:c11a0412-de70',2,1798787252076,10000,'c4432038-53f1-473e-a3a0-976304d63138',1798787241987);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders/members','host:20971:24:c11a0412-de70','host:20971:24:c11a0412-de70',1,1798787252076,10000,'c4432038-53f1-473e-a3a0-976304d63138',NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','0','host:20971:25:c11a0412-de70',2,1798787252080,10000,NULL,1798787241989);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','1','host:20971:25:c11a0412-de70',2,1798787252080,10000,NULL,1798787241989);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','2','host:20971:25:c11a0412-de70',2,1798787252080,10000,NULL,1798787241989);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','3','host:20971:25:c11a0412-de70',2,1798787252080,10000,NULL,1798787241989);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','4','host:20971:25:c11a0412-de70',2,1798787252080,10000,NULL,1798787241989);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','5','host:20971:25:c11a0412-de70',2,1798787252080,10000,NULL,1798787241989);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','6','host:20971:25:c11a0412-de70',2,1798787252080,10000,NULL,1798787241989);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','7','host:20971:25:c11a0412-de70',2,1798787252080,10000,NULL,1798787241990);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets/members','host:20971:25:c11a0412-de70','host:20971:25:c11a0412-de70',1,1798787252073,10000,NULL,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','0','host:20971:15:c11a0412-de70',1,0,10000,NULL,1798787241464);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','1','host:20971:15:c11a0412-de70',1,0,10000,NULL,1798787241464);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','2','host:20971:15:c11a0412-de70',1,0,10000,NULL,1798787241464);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','3','host:20971:15:c11a0412-de70',1,0,10000,NULL,1798787241464);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','4','host:20971:15:c11a0412-de70',1,0,10000,NULL,1798787241464);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','5','host:20971:15:c11a0412-de70',1,0,10000,NULL,1798787241465);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','6','host:20971:15:c11a0412-de70',1,0,10000,NULL,1798787241465);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','7','host:20971:15:c11a0412-de70',1,0,10000,NULL,1798787241465);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','0','host:20971:26:c11a0412-de70',2,1798787252093,10000,NULL,1798787241991);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','1','host:20971:26:c11a0412-de70',2,1798787252093,10000,NULL,1798787241991);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','2','host:20971:26:c11a0412-de70',2,1798787252093,10000,NULL,1798787241993);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','3','host:20971:26:c11a0412-de70',2,1798787252093,10000,NULL,1798787241993);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','4','host:20971:26:c11a0412-de70',2,1798787252093,10000,NULL,1798787241993);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','5','host:20971:26:c11a0412-de70',2,1798787252093,10000,NULL,1798787241994);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','6','host:20971:26:c11a0412-de70',2,1798787252093,10000,NULL,1798787241994);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','7','host:20971:26:c11a0412-de70',2,1798787252093,10000,NULL,1798787241994);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies/members','host:20971:26:c11a0412-de70','host:20971:26:c11a0412-de70',1,1798787252085,10000,NULL,NULL);
+INSERT INTO holdfast_lease VALUES('outbox/default/members','host:20971:23:c11a0412-de70','host:20971:23:c11a0412-de70',1,1798787252045,10000,'c4432038-53f1-473e-a3a0-976304d63138',NULL);
+INSERT INTO holdfast_lease VALUES('work-runners/members','host:20971:22:c11a0412-de70','host:20971:22:c11a0412-de70',1,1798787252045,10000,'c4432038-53f1-473e-a3a0-976304d63138',NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_heartbeat" (
   id text not null,
   beat integer not null,
@@ -69,9 +69,9 @@ CREATE TABLE IF NOT EXISTS "holdfast_heartbeat" (
   ttl_ms integer not null,
   primary key (id, beat)
 );
-INSERT INTO holdfast_heartbeat VALUES('aceda17f-f3c4-4b36-87c2-d0d15812ce78',1,1798762423352,10000);
-INSERT INTO holdfast_heartbeat VALUES('dec4ead2-8d56-4d46-8787-000686ccee75',4,1798762423764,10000);
-INSERT INTO holdfast_heartbeat VALUES('e8117163-1bf5-4700-ac74-8ca215834404',4,1798762424821,10000);
+INSERT INTO holdfast_heartbeat VALUES('65c6a1b6-4f13-40b8-b556-4c7aae67e988',1,1798787251400,10000);
+INSERT INTO holdfast_heartbeat VALUES('90edb35d-a232-4395-a079-b081d4190121',4,1798787251635,10000);
+INSERT INTO holdfast_heartbeat VALUES('c4432038-53f1-473e-a3a0-976304d63138',4,1798787252074,10000);
 CREATE TABLE IF NOT EXISTS "holdfast_idempotency_record" (
   scope text not null,
   id text not null,
@@ -82,21 +82,21 @@ CREATE TABLE IF NOT EXISTS "holdfast_idempotency_record" (
   retention_ms integer not null default 604800000,
   primary key (scope, id, phase)
 ) without rowid;
-INSERT INTO holdfast_idempotency_record VALUES('inbox/billing','dead','orders',1,NULL,1798762414283,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('inbox/billing','handled','orders',1,NULL,1798762414201,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('inbox/kitchen','asking~2b3tibyvxq/cook:do','tickets',1,NULL,1798762414494,604800000);
-INSERT INTO holdfast_idempotency_record VALUES('inbox/kitchen','cancelled~c86hapy6p/cook:do','tickets',1,NULL,1798762414516,604800000);
-INSERT INTO holdfast_idempotency_record VALUES('once','k','ada',0,'dCNOmK_nSY-12vHzasLXiswzlGT5UHA7jAGYkvmCuQs {"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',1798762413503,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('participant/messages','asking~2b3tibyvxq','',0,NULL,1798762414497,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('participant/messages','asking~2b3tibyvxq','cook/do',0,NULL,1798762414497,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('participant/messages','cancelled~c86hapy6p','',0,NULL,1798762414517,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('participant/messages','cancelled~c86hapy6p','cook/do',0,NULL,1798762414517,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('inbox/billing','dead','orders',1,NULL,1798787241805,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('inbox/billing','handled','orders',1,NULL,1798787241783,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('inbox/kitchen','asking~2qw8qt653x/cook:do','tickets',1,NULL,1798787241920,604800000);
+INSERT INTO holdfast_idempotency_record VALUES('inbox/kitchen','cancelled~tmk259qpf/cook:do','tickets',1,NULL,1798787241935,604800000);
+INSERT INTO holdfast_idempotency_record VALUES('once','k','ada',0,'dCNOmK_nSY-12vHzasLXiswzlGT5UHA7jAGYkvmCuQs {"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',1798787241471,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('participant/messages','asking~2qw8qt653x','',0,NULL,1798787241921,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('participant/messages','asking~2qw8qt653x','cook/do',0,NULL,1798787241921,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('participant/messages','cancelled~tmk259qpf','',0,NULL,1798787241936,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('participant/messages','cancelled~tmk259qpf','cook/do',0,NULL,1798787241936,315360000000);
 CREATE TABLE IF NOT EXISTS "holdfast_fence" (
   resource text primary key,
   token integer not null,
   holder text not null
 ) without rowid;
-INSERT INTO holdfast_fence VALUES('import',1798762414741000,'host:5145:21:bc98db4b-7dcd/1');
+INSERT INTO holdfast_fence VALUES('import',1798787242002000,'host:20971:21:c11a0412-de70/1');
 CREATE TABLE IF NOT EXISTS "holdfast_outbox" (
   sequence integer primary key autoincrement,
   name text not null,
@@ -110,8 +110,8 @@ CREATE TABLE IF NOT EXISTS "holdfast_outbox" (
   payload text not null,
   headers text
 );
-INSERT INTO holdfast_outbox VALUES(7,'replica',6,0,1798762415373,NULL,'125920eb-77c7-4509-b4b8-126b6014cd20','replica.default','EtB9RYRIHuKtWhbV','{"v":1,"kind":"change","from":"berlin","at":"01a2ce9844e2-0000-berlin","collection":"cart","key":"ada","state":{"context":[["berlin~65C5S8_v",1798762415329001]],"alive":[["berlin~65C5S8_v",1798762415329001,{"at":"01a2ce9844e2-0000-berlin","value":"soup"}]]}}',NULL);
-INSERT INTO holdfast_outbox VALUES(8,'default',9,1,1798762415374,NULL,'0d76c670-adca-4b0f-b41b-b12af6da1054','orders','parked','{"type":"placed","data":{"key":"parked","name":"unsent"}}','{"holdfast-retention":"315360000000,"}');
+INSERT INTO holdfast_outbox VALUES(7,'replica',6,0,1798787242215,NULL,'1dcaad97-0eb6-4603-a0ab-16fe993bf81b','replica.default','EtB9RYRIHuKtWhbV','{"v":1,"kind":"change","from":"berlin","at":"01a2d01318d8-0000-berlin","collection":"cart","key":"ada","state":{"context":[["berlin~49tvbapx",1798787242200001]],"alive":[["berlin~49tvbapx",1798787242200001,{"at":"01a2d01318d8-0000-berlin","value":"soup"}]]}}',NULL);
+INSERT INTO holdfast_outbox VALUES(8,'default',9,1,1798787242215,NULL,'369a88ba-cca1-4227-9469-63f60afc2688','orders','parked','{"type":"placed","data":{"key":"parked","name":"unsent"}}','{"holdfast-retention":"315360000000,"}');
 CREATE TABLE IF NOT EXISTS "holdfast_outbox_later" (
   id integer primary key autoincrement,
   name text not null,
@@ -124,7 +124,7 @@ CREATE TABLE IF NOT EXISTS "holdfast_outbox_later" (
   payload text not null,
   headers text
 );
-INSERT INTO holdfast_outbox_later VALUES(1,'default',13,1798848813518,1798762413518,'delayed','orders','delayed','{"type":"placed","data":{"key":"delayed","name":"delayed"}}','{"holdfast-retention":"315360000000,"}');
+INSERT INTO holdfast_outbox_later VALUES(1,'default',13,1798873641479,1798787241479,'delayed','orders','delayed','{"type":"placed","data":{"key":"delayed","name":"delayed"}}','{"holdfast-retention":"315360000000,"}');
 CREATE TABLE IF NOT EXISTS "holdfast_outbox_parked" (
   name text not null,
   partition_no integer not null,
@@ -166,7 +166,7 @@ CREATE TABLE IF NOT EXISTS "holdfast_dead_letter" (
   cause text not null default '',
   error text
 );
-INSERT INTO holdfast_dead_letter VALUES('bc627373-f486-4701-907d-40ebf68c8207','inbox/billing',7,1,0,NULL,0,1798762414291,1798762413513,'dead','orders','dead','{"type":"placed","data":{"key":"dead","name":"dead"}}','{"holdfast-retention":"315360000000,"}','no such customer','924c9702de','{"group":"924c9702de","headline":"no such customer","name":"HoldfastError","message":"no such customer","code":"MESSAGE_INVALID","outcome":"not-applied"}');
+INSERT INTO holdfast_dead_letter VALUES('b5a28a40-c11f-415f-bc7a-dfeb8902ce04','inbox/billing',7,1,0,NULL,0,1798787241807,1798787241475,'dead','orders','dead','{"type":"placed","data":{"key":"dead","name":"dead"}}','{"holdfast-retention":"315360000000,"}','no such customer','924c9702de','{"group":"924c9702de","headline":"no such customer","name":"HoldfastError","message":"no such customer","code":"MESSAGE_INVALID","outcome":"not-applied"}');
 CREATE TABLE IF NOT EXISTS "holdfast_inbox_attempt" (
   scope text not null,
   id text not null,
@@ -181,30 +181,30 @@ CREATE TABLE IF NOT EXISTS "holdfast_inbox_session" (
   owner text not null,
   primary key (scope, partition_no)
 );
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',0,'host:5145:24:bc98db4b-7dcd');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',1,'host:5145:24:bc98db4b-7dcd');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',2,'host:5145:24:bc98db4b-7dcd');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',3,'host:5145:24:bc98db4b-7dcd');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',4,'host:5145:24:bc98db4b-7dcd');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',5,'host:5145:24:bc98db4b-7dcd');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',6,'host:5145:24:bc98db4b-7dcd');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',7,'host:5145:24:bc98db4b-7dcd');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',0,'host:5145:25:bc98db4b-7dcd');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',1,'host:5145:25:bc98db4b-7dcd');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',2,'host:5145:25:bc98db4b-7dcd');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',3,'host:5145:25:bc98db4b-7dcd');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',4,'host:5145:25:bc98db4b-7dcd');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',5,'host:5145:25:bc98db4b-7dcd');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',6,'host:5145:25:bc98db4b-7dcd');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',7,'host:5145:25:bc98db4b-7dcd');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',0,'host:5145:26:bc98db4b-7dcd');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',1,'host:5145:26:bc98db4b-7dcd');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',2,'host:5145:26:bc98db4b-7dcd');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',3,'host:5145:26:bc98db4b-7dcd');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',4,'host:5145:26:bc98db4b-7dcd');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',5,'host:5145:26:bc98db4b-7dcd');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',6,'host:5145:26:bc98db4b-7dcd');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',7,'host:5145:26:bc98db4b-7dcd');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',0,'host:20971:24:c11a0412-de70');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',1,'host:20971:24:c11a0412-de70');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',2,'host:20971:24:c11a0412-de70');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',3,'host:20971:24:c11a0412-de70');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',4,'host:20971:24:c11a0412-de70');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',5,'host:20971:24:c11a0412-de70');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',6,'host:20971:24:c11a0412-de70');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',7,'host:20971:24:c11a0412-de70');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',0,'host:20971:25:c11a0412-de70');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',1,'host:20971:25:c11a0412-de70');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',2,'host:20971:25:c11a0412-de70');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',3,'host:20971:25:c11a0412-de70');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',4,'host:20971:25:c11a0412-de70');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',5,'host:20971:25:c11a0412-de70');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',6,'host:20971:25:c11a0412-de70');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',7,'host:20971:25:c11a0412-de70');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',0,'host:20971:26:c11a0412-de70');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',1,'host:20971:26:c11a0412-de70');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',2,'host:20971:26:c11a0412-de70');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',3,'host:20971:26:c11a0412-de70');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',4,'host:20971:26:c11a0412-de70');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',5,'host:20971:26:c11a0412-de70');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',6,'host:20971:26:c11a0412-de70');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',7,'host:20971:26:c11a0412-de70');
 CREATE TABLE IF NOT EXISTS "holdfast_inbox_parked" (
   scope text not null,
   topic text not null,
@@ -225,8 +225,8 @@ CREATE TABLE IF NOT EXISTS "holdfast_inbox_parked" (
   request text,
   primary key (message_id, scope, topic)
 );
-INSERT INTO holdfast_inbox_parked VALUES('inbox/billing','orders',1,'key parked',1798762413775001,2,1798762413621,1798843367953,'1798762413517','parked','parked','{"holdfast-retention":"315360000000,"}','{"type":"placed","data":{"key":"parked","name":"parked"}}','{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}',0,0,NULL);
-INSERT INTO holdfast_inbox_parked VALUES('inbox/billing','orders',1,'key parked',1798762413775002,1,1798762413621,1798762414207,'1798762413518','behind','parked','{"holdfast-retention":"315360000000,"}','{"type":"placed","data":{"key":"parked","name":"behind"}}',NULL,0,0,NULL);
+INSERT INTO holdfast_inbox_parked VALUES('inbox/billing','orders',1,'key parked',1798787241648001,2,1798787241547,1798846685809,'1798787241477','parked','parked','{"holdfast-retention":"315360000000,"}','{"type":"placed","data":{"key":"parked","name":"parked"}}','{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}',0,0,NULL);
+INSERT INTO holdfast_inbox_parked VALUES('inbox/billing','orders',1,'key parked',1798787241648002,1,1798787241547,1798787241787,'1798787241478','behind','parked','{"holdfast-retention":"315360000000,"}','{"type":"placed","data":{"key":"parked","name":"behind"}}',NULL,0,0,NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_queue_head" (
   id integer primary key,
   next_offset integer not null default 0,
@@ -249,10 +249,10 @@ CREATE TABLE IF NOT EXISTS "holdfast_queue_group" (
   store_mark text,
   unique (topic, group_name)
 );
-INSERT INTO holdfast_queue_group VALUES(45465850650604,'replies','sagas',8,NULL);
-INSERT INTO holdfast_queue_group VALUES(60670467364439,'orders','billing',8,NULL);
-INSERT INTO holdfast_queue_group VALUES(64932179353696,'tickets','kitchen',8,NULL);
-INSERT INTO holdfast_queue_group VALUES(111789034323222,'orders','mail',8,NULL);
+INSERT INTO holdfast_queue_group VALUES(36903673352646,'replies','sagas',8,NULL);
+INSERT INTO holdfast_queue_group VALUES(113481234691681,'tickets','kitchen',8,NULL);
+INSERT INTO holdfast_queue_group VALUES(127070316319969,'orders','billing',8,NULL);
+INSERT INTO holdfast_queue_group VALUES(139366608522215,'orders','mail',8,NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_consumer" (
   topic text not null,
   name text not null,
@@ -284,12 +284,12 @@ CREATE TABLE IF NOT EXISTS "holdfast_queue_message" (
   expires_at_ms integer,
   primary key (topic, log_offset)
 ) without rowid;
-INSERT INTO holdfast_queue_message VALUES(0,1798762413510,1798762413621,13,0,'orders','handled','handled','{"type":"placed","data":{"key":"handled","name":"handled"}}','{"holdfast-retention":"315360000000,"}',NULL);
-INSERT INTO holdfast_queue_message VALUES(1,1798762413513,1798762413621,7,0,'orders','dead','dead','{"type":"placed","data":{"key":"dead","name":"dead"}}','{"holdfast-retention":"315360000000,"}',NULL);
-INSERT INTO holdfast_queue_message VALUES(2,1798762413517,1798762413621,9,0,'orders','parked','parked','{"type":"placed","data":{"key":"parked","name":"parked"}}','{"holdfast-retention":"315360000000,"}',NULL);
-INSERT INTO holdfast_queue_message VALUES(3,1798762413518,1798762413621,9,0,'orders','behind','parked','{"type":"placed","data":{"key":"parked","name":"behind"}}','{"holdfast-retention":"315360000000,"}',NULL);
-INSERT INTO holdfast_queue_message VALUES(4,1798762414429,1798762414459,11,0,'tickets','asking~2b3tibyvxq/cook:do','asking','{"type":"create","data":"asking"}','{"holdfast-reply-topic":"replies","holdfast-saga":"asking~2b3tibyvxq","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}',NULL);
-INSERT INTO holdfast_queue_message VALUES(5,1798762414429,1798762414459,15,0,'tickets','cancelled~c86hapy6p/cook:do','cancelled','{"type":"create","data":"cancelled"}','{"holdfast-reply-topic":"replies","holdfast-saga":"cancelled~c86hapy6p","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}',NULL);
+INSERT INTO holdfast_queue_message VALUES(0,1798787241473,1798787241547,13,0,'orders','handled','handled','{"type":"placed","data":{"key":"handled","name":"handled"}}','{"holdfast-retention":"315360000000,"}',NULL);
+INSERT INTO holdfast_queue_message VALUES(1,1798787241475,1798787241547,7,0,'orders','dead','dead','{"type":"placed","data":{"key":"dead","name":"dead"}}','{"holdfast-retention":"315360000000,"}',NULL);
+INSERT INTO holdfast_queue_message VALUES(2,1798787241477,1798787241547,9,0,'orders','parked','parked','{"type":"placed","data":{"key":"parked","name":"parked"}}','{"holdfast-retention":"315360000000,"}',NULL);
+INSERT INTO holdfast_queue_message VALUES(3,1798787241478,1798787241547,9,0,'orders','behind','parked','{"type":"placed","data":{"key":"parked","name":"behind"}}','{"holdfast-retention":"315360000000,"}',NULL);
+INSERT INTO holdfast_queue_message VALUES(4,1798787241877,1798787241913,11,0,'tickets','asking~2qw8qt653x/cook:do','asking','{"type":"create","data":"asking"}','{"holdfast-reply-topic":"replies","holdfast-saga":"asking~2qw8qt653x","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}',NULL);
+INSERT INTO holdfast_queue_message VALUES(5,1798787241877,1798787241913,15,0,'tickets','cancelled~tmk259qpf/cook:do','cancelled','{"type":"create","data":"cancelled"}','{"holdfast-reply-topic":"replies","holdfast-saga":"cancelled~tmk259qpf","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}',NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_queue_pending" (
   group_id integer not null,
   log_offset integer not null,
@@ -297,10 +297,10 @@ CREATE TABLE IF NOT EXISTS "holdfast_queue_pending" (
   partition_no integer not null,
   primary key (group_id, partition_no, log_offset)
 ) without rowid;
-INSERT INTO holdfast_queue_pending VALUES(111789034323222,2,1798762413621,1);
-INSERT INTO holdfast_queue_pending VALUES(111789034323222,3,1798762413621,1);
-INSERT INTO holdfast_queue_pending VALUES(111789034323222,0,1798762413621,5);
-INSERT INTO holdfast_queue_pending VALUES(111789034323222,1,1798762413621,7);
+INSERT INTO holdfast_queue_pending VALUES(139366608522215,2,1798787241547,1);
+INSERT INTO holdfast_queue_pending VALUES(139366608522215,3,1798787241547,1);
+INSERT INTO holdfast_queue_pending VALUES(139366608522215,0,1798787241547,5);
+INSERT INTO holdfast_queue_pending VALUES(139366608522215,1,1798787241547,7);
 CREATE TABLE IF NOT EXISTS "holdfast_two_phase_log" (
   name text primary key,
   id text not null,
@@ -340,7 +340,7 @@ CREATE TABLE IF NOT EXISTS "holdfast_lock" (
   changed_ms integer not null,
   listed_hour integer not null default 0
 ) without rowid;
-INSERT INTO holdfast_lock VALUES('import',1798762414741000,'[{"holder":"host:5145:21:bc98db4b-7dcd/1","mode":"exclusive","limit":1,"leftMs":5000,"ageMs":0,"behind":0}]',1798762414741,499657);
+INSERT INTO holdfast_lock VALUES('import',1798787242002000,'[{"holder":"host:20971:21:c11a0412-de70/1","mode":"exclusive","limit":1,"leftMs":5000,"ageMs":0,"behind":0}]',1798787242002,499664);
 CREATE TABLE IF NOT EXISTS "holdfast_id_counter" (
   name text not null,
   instance integer not null,
@@ -411,21 +411,21 @@ CREATE TABLE IF NOT EXISTS "holdfast_work" (
     when begun = 0 and due_at_ms > started_at_ms then 'scheduled'
     else 'queued' end) stored
 );
-INSERT INTO holdfast_work VALUES(55700108340903,1798762413525,NULL,NULL,NULL,315360000000,NULL,0,0,0,'completed','checkout','saga',NULL,NULL,NULL,'jKfSbg1zaAx6lvfY','"completed"',NULL,NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,NULL,1798762413677,1,'host:5145:16:bc98db4b-7dcd',NULL,1798762414361,'completed',NULL,NULL,'{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL);
-INSERT INTO holdfast_work VALUES(166624555313302,1798762413526,NULL,NULL,NULL,315360000000,NULL,0,0,0,'sleeping','checkout','saga',NULL,NULL,NULL,'vtU38ODCjkEJXXvN','"sleeping"',NULL,NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,1798848813889,1798762413903,1798762413677,1,'host:5145:16:bc98db4b-7dcd',NULL,NULL,'forward','timer','[{"for":"timer","name":"wait"}]',NULL,NULL,NULL);
-INSERT INTO holdfast_work VALUES(123552492819618,1798762413527,NULL,NULL,NULL,315360000000,NULL,0,0,0,'parent','checkout','saga',NULL,NULL,NULL,'Z9cwxzeiDFobfrmb','"parent"',NULL,NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798762414292,1798762413677,1,'host:5145:16:bc98db4b-7dcd',NULL,NULL,'forward','child','[{"for":"child","name":"parent/child"}]',NULL,NULL,NULL);
-INSERT INTO holdfast_work VALUES(272058018188503,1798762413532,NULL,NULL,NULL,315360000000,NULL,0,0,0,'waiting','checkout','saga',NULL,NULL,NULL,'Wem_IMAoB8PLYXod','"waiting"',NULL,NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798762414292,1798762413677,1,'host:5145:16:bc98db4b-7dcd',NULL,NULL,'forward','signal','[{"for":"signal","name":"approved"}]',NULL,NULL,NULL);
-INSERT INTO holdfast_work VALUES(25017923691341,1798762413533,NULL,NULL,NULL,315360000000,NULL,0,0,0,'signalled','checkout','saga',NULL,NULL,NULL,'MVHkhBTzvk0oRRp5','"signalled"',NULL,NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798762414292,1798762413677,1,'host:5145:16:bc98db4b-7dcd',NULL,NULL,'forward','signal','[{"for":"signal","name":"approved"}]',NULL,NULL,NULL);
-INSERT INTO holdfast_work VALUES(234451449993518,1798762413533,NULL,NULL,NULL,315360000000,NULL,0,0,0,'asking','checkout','saga',NULL,NULL,NULL,'NSsBwZpdteKzNkN8','"asking"',NULL,NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798762414416,1798762413677,1,'host:5145:16:bc98db4b-7dcd',NULL,NULL,'forward','reply','[{"for":"reply","name":"cook"}]',NULL,NULL,NULL);
-INSERT INTO holdfast_work VALUES(34494338828113,1798762413536,NULL,NULL,NULL,315360000000,NULL,0,0,0,'cancelled','checkout','saga',NULL,NULL,NULL,'Mv01wqzc6cDmFihD','"cancelled"',NULL,NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798762414416,1798762413677,1,'host:5145:16:bc98db4b-7dcd',NULL,NULL,'forward','reply','[{"for":"reply","name":"cook"}]',NULL,NULL,NULL);
-INSERT INTO holdfast_work VALUES(228034222414385,1798762413540,NULL,NULL,NULL,315360000000,NULL,0,0,0,'retrying','checkout','saga',NULL,NULL,NULL,'h9hbsnjpM2VrNDb-','"retrying"',NULL,NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,1798809409308,1798762414416,1798762413677,1,'host:5145:16:bc98db4b-7dcd',NULL,NULL,'forward','retry','[{"for":"retry","name":"charge"}]',NULL,NULL,NULL);
-INSERT INTO holdfast_work VALUES(166550106688670,1798762413541,NULL,NULL,NULL,315360000000,NULL,0,0,0,'compensating','checkout','saga',NULL,NULL,NULL,'vrutQc-XKEoNYDf3','"compensating"',NULL,NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,1798809835107,1798762414458,1798762413677,1,'host:5145:16:bc98db4b-7dcd',NULL,NULL,'compensating','retry','[{"for":"retry","name":"reserve"}]',NULL,'{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}',NULL);
-INSERT INTO holdfast_work VALUES(52557263576097,1798762413543,NULL,NULL,NULL,315360000000,NULL,0,0,0,'stuck','checkout','saga',NULL,NULL,NULL,'8GKjV9dYpOPYHu5z','"stuck"',NULL,NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,NULL,1798762413677,1,'host:5145:16:bc98db4b-7dcd',NULL,NULL,'stuck',NULL,NULL,NULL,'{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","position":"0","phase":"compensate"}','ad87ef1434');
-INSERT INTO holdfast_work VALUES(193943095707618,1798762413544,NULL,NULL,NULL,315360000000,NULL,0,0,0,'delayed','checkout','saga',NULL,NULL,NULL,'JZxj9vS9O1HIWokS','"delayed"',NULL,NULL,NULL,1,0,0,0,0,0,0,0,NULL,NULL,NULL,1798848813544,NULL,NULL,0,NULL,NULL,NULL,'forward',NULL,NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_work VALUES(33289989382010,1798762413546,NULL,NULL,NULL,NULL,NULL,0,0,0,'fe4660fc-81e9-415a-b74e-1cfef1b05b01','index','saga',NULL,NULL,'page','hBSe1SrjMv-5LVbU','"last"',NULL,NULL,'debounce',1,0,0,0,0,0,0,0,NULL,NULL,NULL,1798848813547,NULL,NULL,0,NULL,NULL,NULL,'forward',NULL,NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_work VALUES(203492978511417,1798762414270,NULL,123552492819618,NULL,315360000000,NULL,0,0,0,'parent/child','child','saga','parent',NULL,NULL,'K-iMpCQsduglOsYk','null',NULL,NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,1798848814301,1798762414322,1798762414300,1,'host:5145:16:bc98db4b-7dcd',NULL,NULL,'forward','timer','[{"for":"timer","name":"wait"}]',NULL,NULL,NULL);
-INSERT INTO holdfast_work VALUES(40653888737312,1798762415260,NULL,NULL,NULL,315360000000,NULL,0,0,0,'crashed','checkout','saga',NULL,NULL,NULL,'oWISMgFX5keyYUOa','"crashed"',NULL,NULL,NULL,1,0,0,1,1,0,0,0,NULL,NULL,NULL,1798762415260,NULL,1798762415260,1,'host:5145:22:bc98db4b-7dcd',1,NULL,'forward',NULL,NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_work VALUES(228199837768172,1798762415347,NULL,NULL,NULL,315360000000,NULL,0,0,0,'new','checkout','saga',NULL,NULL,NULL,'CDgtwqxAhKDGwSZg','"new"',NULL,NULL,NULL,1,0,0,1,1,0,0,0,NULL,NULL,NULL,1798762415347,NULL,1798762415347,1,'host:5145:22:bc98db4b-7dcd',1,NULL,'forward',NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_work VALUES(86442264576159,1798787241482,NULL,NULL,NULL,315360000000,NULL,0,0,0,'completed','checkout','saga',NULL,NULL,NULL,'jKfSbg1zaAx6lvfY','"completed"',NULL,NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,NULL,1798787241581,1,'host:20971:16:c11a0412-de70',NULL,1798787241860,'completed',NULL,NULL,'{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL);
+INSERT INTO holdfast_work VALUES(147938334144957,1798787241484,NULL,NULL,NULL,315360000000,NULL,0,0,0,'sleeping','checkout','saga',NULL,NULL,NULL,'vtU38ODCjkEJXXvN','"sleeping"',NULL,NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,1798873641744,1798787241755,1798787241581,1,'host:20971:16:c11a0412-de70',NULL,NULL,'forward','timer','[{"for":"timer","name":"wait"}]',NULL,NULL,NULL);
+INSERT INTO holdfast_work VALUES(123280710603542,1798787241485,NULL,NULL,NULL,315360000000,NULL,0,0,0,'parent','checkout','saga',NULL,NULL,NULL,'Z9cwxzeiDFobfrmb','"parent"',NULL,NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798787241866,1798787241581,1,'host:20971:16:c11a0412-de70',NULL,NULL,'forward','child','[{"for":"child","name":"parent/child"}]',NULL,NULL,NULL);
+INSERT INTO holdfast_work VALUES(141010717440711,1798787241487,NULL,NULL,NULL,315360000000,NULL,0,0,0,'waiting','checkout','saga',NULL,NULL,NULL,'Wem_IMAoB8PLYXod','"waiting"',NULL,NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798787241866,1798787241581,1,'host:20971:16:c11a0412-de70',NULL,NULL,'forward','signal','[{"for":"signal","name":"approved"}]',NULL,NULL,NULL);
+INSERT INTO holdfast_work VALUES(247072674393222,1798787241490,NULL,NULL,NULL,315360000000,NULL,0,0,0,'signalled','checkout','saga',NULL,NULL,NULL,'MVHkhBTzvk0oRRp5','"signalled"',NULL,NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798787241866,1798787241581,1,'host:20971:16:c11a0412-de70',NULL,NULL,'forward','signal','[{"for":"signal","name":"approved"}]',NULL,NULL,NULL);
+INSERT INTO holdfast_work VALUES(278995459556445,1798787241492,NULL,NULL,NULL,315360000000,NULL,0,0,0,'asking','checkout','saga',NULL,NULL,NULL,'NSsBwZpdteKzNkN8','"asking"',NULL,NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798787241866,1798787241581,1,'host:20971:16:c11a0412-de70',NULL,NULL,'forward','reply','[{"for":"reply","name":"cook"}]',NULL,NULL,NULL);
+INSERT INTO holdfast_work VALUES(83579864358003,1798787241493,NULL,NULL,NULL,315360000000,NULL,0,0,0,'cancelled','checkout','saga',NULL,NULL,NULL,'Mv01wqzc6cDmFihD','"cancelled"',NULL,NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798787241866,1798787241581,1,'host:20971:16:c11a0412-de70',NULL,NULL,'forward','reply','[{"for":"reply","name":"cook"}]',NULL,NULL,NULL);
+INSERT INTO holdfast_work VALUES(16018522449436,1798787241494,NULL,NULL,NULL,315360000000,NULL,0,0,0,'retrying','checkout','saga',NULL,NULL,NULL,'h9hbsnjpM2VrNDb-','"retrying"',NULL,NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,1798833484248,1798787241866,1798787241581,1,'host:20971:16:c11a0412-de70',NULL,NULL,'forward','retry','[{"for":"retry","name":"charge"}]',NULL,NULL,NULL);
+INSERT INTO holdfast_work VALUES(83562819355542,1798787241497,NULL,NULL,NULL,315360000000,NULL,0,0,0,'compensating','checkout','saga',NULL,NULL,NULL,'vrutQc-XKEoNYDf3','"compensating"',NULL,NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,1798847548517,1798787241896,1798787241581,1,'host:20971:16:c11a0412-de70',NULL,NULL,'compensating','retry','[{"for":"retry","name":"reserve"}]',NULL,'{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}',NULL);
+INSERT INTO holdfast_work VALUES(140492149544679,1798787241499,NULL,NULL,NULL,315360000000,NULL,0,0,0,'stuck','checkout','saga',NULL,NULL,NULL,'8GKjV9dYpOPYHu5z','"stuck"',NULL,NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,NULL,1798787241581,1,'host:20971:16:c11a0412-de70',NULL,NULL,'stuck',NULL,NULL,NULL,'{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","position":"0","phase":"compensate"}','ad87ef1434');
+INSERT INTO holdfast_work VALUES(105230599422026,1798787241501,NULL,NULL,NULL,315360000000,NULL,0,0,0,'delayed','checkout','saga',NULL,NULL,NULL,'JZxj9vS9O1HIWokS','"delayed"',NULL,NULL,NULL,1,0,0,0,0,0,0,0,NULL,NULL,NULL,1798873641501,NULL,NULL,0,NULL,NULL,NULL,'forward',NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_work VALUES(243969815782588,1798787241508,NULL,NULL,NULL,NULL,NULL,0,0,0,'b893b905-12de-4e10-b0c5-840751b4e0d7','index','saga',NULL,NULL,'page','hBSe1SrjMv-5LVbU','"last"',NULL,NULL,'debounce',1,0,0,0,0,0,0,0,NULL,NULL,NULL,1798873641511,NULL,NULL,0,NULL,NULL,NULL,'forward',NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_work VALUES(277121194596746,1798787241838,NULL,123280710603542,NULL,315360000000,NULL,0,0,0,'parent/child','child','saga','parent',NULL,NULL,'K-iMpCQsduglOsYk','null',NULL,NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,1798873641865,1798787241871,1798787241862,1,'host:20971:16:c11a0412-de70',NULL,NULL,'forward','timer','[{"for":"timer","name":"wait"}]',NULL,NULL,NULL);
+INSERT INTO holdfast_work VALUES(31163901255352,1798787242173,NULL,NULL,NULL,315360000000,NULL,0,0,0,'crashed','checkout','saga',NULL,NULL,NULL,'oWISMgFX5keyYUOa','"crashed"',NULL,NULL,NULL,1,0,0,1,1,0,0,0,NULL,NULL,NULL,1798787242173,NULL,1798787242173,1,'host:20971:22:c11a0412-de70',1,NULL,'forward',NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_work VALUES(167515109280771,1798787242209,NULL,NULL,NULL,315360000000,NULL,0,0,0,'new','checkout','saga',NULL,NULL,NULL,'CDgtwqxAhKDGwSZg','"new"',NULL,NULL,NULL,1,0,0,1,1,0,0,0,NULL,NULL,NULL,1798787242209,NULL,1798787242209,1,'host:20971:22:c11a0412-de70',1,NULL,'forward',NULL,NULL,NULL,NULL,NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_work_call" (
   incarnation integer not null,
   began_at_ms integer not null,
@@ -452,38 +452,38 @@ CREATE TABLE IF NOT EXISTS "holdfast_work_call" (
   finished_at_ms integer,
   primary key (incarnation, position)
 ) without rowid;
-INSERT INTO holdfast_work_call VALUES(25017923691341,1798762413708,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,0,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798762414216,NULL);
-INSERT INTO holdfast_work_call VALUES(25017923691341,1798762414217,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,0,'done',NULL,NULL,NULL,NULL,NULL,1798762414279,NULL);
-INSERT INTO holdfast_work_call VALUES(25017923691341,1798762414280,3,0,3,'2','receive','approved',NULL,NULL,0,0,0,0,0,NULL,NULL,NULL,NULL,NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_work_call VALUES(34494338828113,1798762413708,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,0,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798762414307,NULL);
-INSERT INTO holdfast_work_call VALUES(34494338828113,1798762414309,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,0,'done',NULL,NULL,NULL,NULL,NULL,1798762414395,NULL);
-INSERT INTO holdfast_work_call VALUES(34494338828113,1798762414397,3,0,3,'2','message','cook',NULL,'Mv01wqzc6cDmFihD',0,0,0,0,0,NULL,'"cancelled"',NULL,NULL,NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_work_call VALUES(40653888737312,1798762415261,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,0,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798762415278,NULL);
-INSERT INTO holdfast_work_call VALUES(40653888737312,1798762415280,2,0,2,'1','step','charge',NULL,NULL,0,0,0,0,0,NULL,NULL,NULL,NULL,NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_work_call VALUES(52557263576097,1798762414397,3,0,0,'#compensate','compensate','',NULL,NULL,0,0,0,1,0,'done','{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}',NULL,NULL,NULL,NULL,1798762414397,NULL);
-INSERT INTO holdfast_work_call VALUES(52557263576097,1798762413708,1,0,0,'0','transaction','reserve',NULL,NULL,1,0,2,1,0,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,'{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798762414438}','[{"phase":"compensate","beganAtMs":1798762414430,"endedAtMs":1798762414437,"worker":"host:5145:16:bc98db4b-7dcd","number":1,"error":{"name":"Error","headline":"the service fails"}}]',NULL,1798762414346,NULL);
-INSERT INTO holdfast_work_call VALUES(52557263576097,1798762414349,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,0,'done',NULL,NULL,NULL,NULL,NULL,1798762414395,NULL);
-INSERT INTO holdfast_work_call VALUES(55700108340903,1798762413708,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,0,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798762413757,NULL);
-INSERT INTO holdfast_work_call VALUES(55700108340903,1798762413761,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,0,'done',NULL,NULL,NULL,NULL,NULL,1798762413888,NULL);
-INSERT INTO holdfast_work_call VALUES(55700108340903,1798762413889,3,0,3,'2','transaction','ship',NULL,NULL,0,0,5,1,0,'done','1',NULL,NULL,NULL,NULL,1798762414350,NULL);
-INSERT INTO holdfast_work_call VALUES(123552492819618,1798762413708,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,0,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798762414061,NULL);
-INSERT INTO holdfast_work_call VALUES(123552492819618,1798762414062,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,0,'done',NULL,NULL,NULL,NULL,NULL,1798762414127,NULL);
-INSERT INTO holdfast_work_call VALUES(123552492819618,1798762414131,3,0,3,'2','child','child',NULL,'K-iMpCQsduglOsYk',0,0,0,0,0,NULL,NULL,NULL,NULL,NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_work_call VALUES(166550106688670,1798762414396,3,0,0,'#compensate','compensate','',NULL,NULL,0,0,0,1,0,'done','{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}',NULL,NULL,NULL,NULL,1798762414396,NULL);
-INSERT INTO holdfast_work_call VALUES(166550106688670,1798762413708,1,0,0,'0','transaction','reserve',NULL,NULL,1,1,2,1,0,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,'{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798762414434}','[{"phase":"compensate","beganAtMs":1798762414430,"retryAtMs":1798809835107,"endedAtMs":1798762414434,"worker":"host:5145:16:bc98db4b-7dcd","number":1,"error":{"name":"Error","headline":"the service fails"}}]',1798809835107,1798762414331,NULL);
-INSERT INTO holdfast_work_call VALUES(166550106688670,1798762414333,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,0,'done',NULL,NULL,NULL,NULL,NULL,1798762414395,NULL);
-INSERT INTO holdfast_work_call VALUES(166624555313302,1798762413708,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,0,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798762413828,NULL);
-INSERT INTO holdfast_work_call VALUES(166624555313302,1798762413830,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,0,'done',NULL,NULL,NULL,NULL,NULL,1798762413888,NULL);
-INSERT INTO holdfast_work_call VALUES(166624555313302,1798762413889,3,0,3,'2','sleep','wait',NULL,NULL,0,0,0,1,0,'done',NULL,NULL,NULL,NULL,1798848813889,1798762413889,NULL);
-INSERT INTO holdfast_work_call VALUES(203492978511417,1798762414301,1,0,0,'0','sleep','wait',NULL,NULL,0,0,0,1,0,'done',NULL,NULL,NULL,NULL,1798848814301,1798762414301,NULL);
-INSERT INTO holdfast_work_call VALUES(228034222414385,1798762413708,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,0,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798762414311,NULL);
-INSERT INTO holdfast_work_call VALUES(228034222414385,1798762414322,2,0,2,'1','step','charge',NULL,NULL,1,1,0,0,0,'failed',NULL,'{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}','{"group":"ad87ef1434","headline":"step \"charge\" failed: the service fails","name":"Error","message":"the service fails","during":"step \"charge\"","phase":"do","sinceMs":1798762414394}','[{"phase":"do","beganAtMs":1798762414378,"retryAtMs":1798809409308,"endedAtMs":1798762414379,"worker":"host:5145:16:bc98db4b-7dcd","number":1,"error":{"name":"Error","headline":"the service fails"}}]',1798809409308,NULL,NULL);
-INSERT INTO holdfast_work_call VALUES(234451449993518,1798762413708,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,0,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798762414240,NULL);
-INSERT INTO holdfast_work_call VALUES(234451449993518,1798762414242,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,0,'done',NULL,NULL,NULL,NULL,NULL,1798762414395,NULL);
-INSERT INTO holdfast_work_call VALUES(234451449993518,1798762414397,3,0,3,'2','message','cook',NULL,'NSsBwZpdteKzNkN8',0,0,0,0,0,NULL,'"asking"',NULL,NULL,NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_work_call VALUES(272058018188503,1798762413708,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,0,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798762414155,NULL);
-INSERT INTO holdfast_work_call VALUES(272058018188503,1798762414158,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,0,'done',NULL,NULL,NULL,NULL,NULL,1798762414279,NULL);
-INSERT INTO holdfast_work_call VALUES(272058018188503,1798762414280,3,0,3,'2','receive','approved',NULL,NULL,0,0,0,0,0,NULL,NULL,NULL,NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_work_call VALUES(16018522449436,1798787241592,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,0,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798787241814,NULL);
+INSERT INTO holdfast_work_call VALUES(16018522449436,1798787241818,2,0,2,'1','step','charge',NULL,NULL,1,1,0,0,0,'failed',NULL,'{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}','{"group":"ad87ef1434","headline":"step \"charge\" failed: the service fails","name":"Error","message":"the service fails","during":"step \"charge\"","phase":"do","sinceMs":1798787241846}','[{"phase":"do","beganAtMs":1798787241844,"retryAtMs":1798833484248,"endedAtMs":1798787241846,"worker":"host:20971:16:c11a0412-de70","number":1,"error":{"name":"Error","headline":"the service fails"}}]',1798833484248,NULL,NULL);
+INSERT INTO holdfast_work_call VALUES(31163901255352,1798787242178,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,0,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798787242184,NULL);
+INSERT INTO holdfast_work_call VALUES(31163901255352,1798787242185,2,0,2,'1','step','charge',NULL,NULL,0,0,0,0,0,NULL,NULL,NULL,NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_work_call VALUES(83562819355542,1798787241851,3,0,0,'#compensate','compensate','',NULL,NULL,0,0,0,1,0,'done','{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}',NULL,NULL,NULL,NULL,1798787241851,NULL);
+INSERT INTO holdfast_work_call VALUES(83562819355542,1798787241592,1,0,0,'0','transaction','reserve',NULL,NULL,1,1,2,1,0,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,'{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798787241885}','[{"phase":"compensate","beganAtMs":1798787241881,"retryAtMs":1798847548517,"endedAtMs":1798787241884,"worker":"host:20971:16:c11a0412-de70","number":1,"error":{"name":"Error","headline":"the service fails"}}]',1798847548517,1798787241820,NULL);
+INSERT INTO holdfast_work_call VALUES(83562819355542,1798787241824,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,0,'done',NULL,NULL,NULL,NULL,NULL,1798787241847,NULL);
+INSERT INTO holdfast_work_call VALUES(83579864358003,1798787241592,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,0,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798787241810,NULL);
+INSERT INTO holdfast_work_call VALUES(83579864358003,1798787241814,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,0,'done',NULL,NULL,NULL,NULL,NULL,1798787241847,NULL);
+INSERT INTO holdfast_work_call VALUES(83579864358003,1798787241852,3,0,3,'2','message','cook',NULL,'Mv01wqzc6cDmFihD',0,0,0,0,0,NULL,'"cancelled"',NULL,NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_work_call VALUES(86442264576159,1798787241592,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,0,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798787241623,NULL);
+INSERT INTO holdfast_work_call VALUES(86442264576159,1798787241628,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,0,'done',NULL,NULL,NULL,NULL,NULL,1798787241743,NULL);
+INSERT INTO holdfast_work_call VALUES(86442264576159,1798787241745,3,0,3,'2','transaction','ship',NULL,NULL,0,0,5,1,0,'done','1',NULL,NULL,NULL,NULL,1798787241857,NULL);
+INSERT INTO holdfast_work_call VALUES(123280710603542,1798787241592,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,0,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798787241719,NULL);
+INSERT INTO holdfast_work_call VALUES(123280710603542,1798787241722,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,0,'done',NULL,NULL,NULL,NULL,NULL,1798787241743,NULL);
+INSERT INTO holdfast_work_call VALUES(123280710603542,1798787241745,3,0,3,'2','child','child',NULL,'K-iMpCQsduglOsYk',0,0,0,0,0,NULL,NULL,NULL,NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_work_call VALUES(140492149544679,1798787241852,3,0,0,'#compensate','compensate','',NULL,NULL,0,0,0,1,0,'done','{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}',NULL,NULL,NULL,NULL,1798787241852,NULL);
+INSERT INTO holdfast_work_call VALUES(140492149544679,1798787241592,1,0,0,'0','transaction','reserve',NULL,NULL,1,0,2,1,0,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,'{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798787241886}','[{"phase":"compensate","beganAtMs":1798787241881,"endedAtMs":1798787241886,"worker":"host:20971:16:c11a0412-de70","number":1,"error":{"name":"Error","headline":"the service fails"}}]',NULL,1798787241828,NULL);
+INSERT INTO holdfast_work_call VALUES(140492149544679,1798787241830,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,0,'done',NULL,NULL,NULL,NULL,NULL,1798787241847,NULL);
+INSERT INTO holdfast_work_call VALUES(141010717440711,1798787241592,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,0,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798787241775,NULL);
+INSERT INTO holdfast_work_call VALUES(141010717440711,1798787241778,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,0,'done',NULL,NULL,NULL,NULL,NULL,1798787241847,NULL);
+INSERT INTO holdfast_work_call VALUES(141010717440711,1798787241849,3,0,3,'2','receive','approved',NULL,NULL,0,0,0,0,0,NULL,NULL,NULL,NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_work_call VALUES(147938334144957,1798787241592,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,0,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798787241666,NULL);
+INSERT INTO holdfast_work_call VALUES(147938334144957,1798787241669,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,0,'done',NULL,NULL,NULL,NULL,NULL,1798787241743,NULL);
+INSERT INTO holdfast_work_call VALUES(147938334144957,1798787241744,3,0,3,'2','sleep','wait',NULL,NULL,0,0,0,1,0,'done',NULL,NULL,NULL,NULL,1798873641744,1798787241744,NULL);
+INSERT INTO holdfast_work_call VALUES(247072674393222,1798787241592,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,0,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798787241792,NULL);
+INSERT INTO holdfast_work_call VALUES(247072674393222,1798787241795,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,0,'done',NULL,NULL,NULL,NULL,NULL,1798787241847,NULL);
+INSERT INTO holdfast_work_call VALUES(247072674393222,1798787241849,3,0,3,'2','receive','approved',NULL,NULL,0,0,0,0,0,NULL,NULL,NULL,NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_work_call VALUES(277121194596746,1798787241865,1,0,0,'0','sleep','wait',NULL,NULL,0,0,0,1,0,'done',NULL,NULL,NULL,NULL,1798873641865,1798787241865,NULL);
+INSERT INTO holdfast_work_call VALUES(278995459556445,1798787241592,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,0,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798787241801,NULL);
+INSERT INTO holdfast_work_call VALUES(278995459556445,1798787241805,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,0,'done',NULL,NULL,NULL,NULL,NULL,1798787241847,NULL);
+INSERT INTO holdfast_work_call VALUES(278995459556445,1798787241852,3,0,3,'2','message','cook',NULL,'NSsBwZpdteKzNkN8',0,0,0,0,0,NULL,'"asking"',NULL,NULL,NULL,NULL,NULL,NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_work_signal" (
   number integer primary key,
   work_id text not null,
@@ -496,8 +496,8 @@ CREATE TABLE IF NOT EXISTS "holdfast_work_signal" (
   refusal text,
   unique (incarnation, name, id)
 );
-INSERT INTO holdfast_work_signal VALUES(1,'signalled',25017923691341,'checkout','approved','ea428d98-4d1b-4839-8d04-4b1650a3c0ee','null',1798762415347,NULL);
-INSERT INTO holdfast_work_signal VALUES(2,'cancelled',34494338828113,'checkout','/cancel','831364ea-5600-4970-b711-04ba4f9fe0e2',NULL,1798762415373,NULL);
+INSERT INTO holdfast_work_signal VALUES(1,'signalled',247072674393222,'checkout','approved','f06c132e-fd42-41e0-be3d-5db631ea0987','null',1798787242210,NULL);
+INSERT INTO holdfast_work_signal VALUES(2,'cancelled',83579864358003,'checkout','/cancel','28eef125-d728-4b8f-8fb7-9b1e08df94b5',NULL,1798787242212,NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_work_schedule" (
   name text primary key,
   last_tick_ms integer not null,
@@ -515,7 +515,7 @@ CREATE TABLE IF NOT EXISTS "holdfast_work_schedule" (
   input text,
   context text
 );
-INSERT INTO holdfast_work_schedule VALUES('report',1798762413662,'0 3 * * *','UTC','report','[{"cron":"0 3 * * *","timezone":"UTC","workName":"report","owner":"host:5145:22:bc98db4b-7dcd","isFunction":true}]',NULL,NULL,1798772400000,NULL,1,0,NULL,NULL,NULL);
+INSERT INTO holdfast_work_schedule VALUES('report',1798787241572,'0 3 * * *','UTC','report','[{"cron":"0 3 * * *","timezone":"UTC","workName":"report","owner":"host:20971:22:c11a0412-de70","isFunction":true}]',NULL,NULL,1798858800000,NULL,1,0,NULL,NULL,NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_work_runner" (
   name text not null,
   owner text not null,
@@ -524,13 +524,13 @@ CREATE TABLE IF NOT EXISTS "holdfast_work_runner" (
   primary key (name, owner)
 ) without rowid;
 INSERT INTO holdfast_work_runner VALUES('checkout','','saga','{"concurrencyPerWorker":100}');
-INSERT INTO holdfast_work_runner VALUES('checkout','host:5145:22:bc98db4b-7dcd','saga','{"concurrencyPerWorker":100}');
+INSERT INTO holdfast_work_runner VALUES('checkout','host:20971:22:c11a0412-de70','saga','{"concurrencyPerWorker":100}');
 INSERT INTO holdfast_work_runner VALUES('child','','saga','{"concurrencyPerWorker":100}');
-INSERT INTO holdfast_work_runner VALUES('child','host:5145:22:bc98db4b-7dcd','saga','{"concurrencyPerWorker":100}');
+INSERT INTO holdfast_work_runner VALUES('child','host:20971:22:c11a0412-de70','saga','{"concurrencyPerWorker":100}');
 INSERT INTO holdfast_work_runner VALUES('index','','saga','{"concurrencyPerWorker":100,"rate":{"limit":1,"perMs":1000}}');
-INSERT INTO holdfast_work_runner VALUES('index','host:5145:22:bc98db4b-7dcd','saga','{"concurrencyPerWorker":100,"rate":{"limit":1,"perMs":1000}}');
+INSERT INTO holdfast_work_runner VALUES('index','host:20971:22:c11a0412-de70','saga','{"concurrencyPerWorker":100,"rate":{"limit":1,"perMs":1000}}');
 INSERT INTO holdfast_work_runner VALUES('report','','schedule','{"concurrencyPerWorker":100}');
-INSERT INTO holdfast_work_runner VALUES('report','host:5145:22:bc98db4b-7dcd','schedule','{"concurrencyPerWorker":100}');
+INSERT INTO holdfast_work_runner VALUES('report','host:20971:22:c11a0412-de70','schedule','{"concurrencyPerWorker":100}');
 CREATE TABLE IF NOT EXISTS "holdfast_work_rate_window" (
   rate_key text primary key,
   window_at_ms integer not null,
@@ -563,7 +563,7 @@ CREATE TABLE IF NOT EXISTS "holdfast_replica_record" (
   retention_ms integer not null default 0,
   primary key (collection, record_key)
 );
-INSERT INTO holdfast_replica_record VALUES('cart','ada','[["berlin~65C5S8_v",1798762415329001]]','[["berlin~65C5S8_v",1798762415329001,{"at":"01a2ce9844e2-0000-berlin","value":"soup"}]]',0,20686664205384,40283623742886,1798762415331,0);
+INSERT INTO holdfast_replica_record VALUES('cart','ada','[["berlin~49tvbapx",1798787242200001]]','[["berlin~49tvbapx",1798787242200001,{"at":"01a2d01318d8-0000-berlin","value":"soup"}]]',0,20686664205384,104564190279253,1798787242205,0);
 CREATE TABLE IF NOT EXISTS "holdfast_replica_member" (
   replica text primary key,
   is_self integer not null default 0,
@@ -594,7 +594,7 @@ CREATE TABLE IF NOT EXISTS "holdfast_replica_ack" (
   primary key (change_id, replica)
 ) without rowid;
 CREATE TABLE IF NOT EXISTS "holdfast_replica_epoch" (id text primary key, changes integer not null);
-INSERT INTO holdfast_replica_epoch VALUES('3937a24f-9fdc-4405-9b7d-0cf11052ada0',1);
+INSERT INTO holdfast_replica_epoch VALUES('296dd2ee-6a21-4a28-8be0-1a137060406e',1);
 CREATE TABLE IF NOT EXISTS "holdfast_replica_sum" (
   bucket integer primary key,
   records integer not null,
@@ -605,7 +605,7 @@ CREATE TABLE IF NOT EXISTS "holdfast_replica_change" (
   records integer not null,
   digest integer not null
 );
-INSERT INTO holdfast_replica_change VALUES(301,1,701205142950);
+INSERT INTO holdfast_replica_change VALUES(301,1,110585640533);
 CREATE TABLE IF NOT EXISTS "holdfast_audit" (
   id text primary key,
   at_ms integer not null,
@@ -630,11 +630,11 @@ CREATE TABLE IF NOT EXISTS "holdfast_history" (
   counted_by text,
   primary key (scope, at_ms)
 );
-INSERT INTO holdfast_history VALUES(1798762380000,'',4,3,2,939,NULL,NULL);
-INSERT INTO holdfast_history VALUES(1798762380000,'inbox/billing/orders',1,1,1,939,NULL,NULL);
-INSERT INTO holdfast_history VALUES(1798762380000,'inbox/kitchen/tickets',2,0,0,0,NULL,NULL);
-INSERT INTO holdfast_history VALUES(1798762380000,'inbox/mail/orders',0,0,0,939,NULL,NULL);
-INSERT INTO holdfast_history VALUES(1798762380000,'work/checkout',1,2,1,0,NULL,NULL);
+INSERT INTO holdfast_history VALUES(1798787220000,'',4,3,2,401,NULL,NULL);
+INSERT INTO holdfast_history VALUES(1798787220000,'inbox/billing/orders',1,1,1,401,NULL,NULL);
+INSERT INTO holdfast_history VALUES(1798787220000,'inbox/kitchen/tickets',2,0,0,0,NULL,NULL);
+INSERT INTO holdfast_history VALUES(1798787220000,'inbox/mail/orders',0,0,0,401,NULL,NULL);
+INSERT INTO holdfast_history VALUES(1798787220000,'work/checkout',1,2,1,0,NULL,NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_placement" (subject text primary key, value text not null) without rowid;
 CREATE TABLE effect (what text, detail text);
 INSERT INTO effect VALUES('request','');
@@ -650,10 +650,10 @@ INSERT INTO effect VALUES('retrying reserve','');
 INSERT INTO effect VALUES('compensating reserve','');
 INSERT INTO effect VALUES('stuck reserve','');
 INSERT INTO effect VALUES('completed ship','');
-INSERT INTO effect VALUES('asking cook','["replies","asking~2b3tibyvxq","cook"]');
-INSERT INTO effect VALUES('cancelled cook','["replies","cancelled~c86hapy6p","cook"]');
+INSERT INTO effect VALUES('asking cook','["replies","asking~2qw8qt653x","cook"]');
+INSERT INTO effect VALUES('cancelled cook','["replies","cancelled~tmk259qpf","cook"]');
 INSERT INTO effect VALUES('crashed reserve','');
-INSERT INTO effect VALUES('given','{"key":"567c00a9-2a9a-89ab-8f76-42d0ae0385ff","context":"EtB9RYRIHuKtWhbV.W1siYmVybGlufjY1QzVTOF92IiwxNzk4NzYyNDE1MzI5MDAxXV0","id":"7825488622542424286","token":"1798762414741000"}');
+INSERT INTO effect VALUES('given','{"key":"a6e65c40-ecef-8fbe-8af9-e4df1fdf2cd2","context":"EtB9RYRIHuKtWhbV.W1siYmVybGlufjQ5dHZiYXB4IiwxNzk4Nzg3MjQyMjAwMDAxXV0","id":"7825488622542424286","token":"1798787242002000"}');
 DELETE FROM sqlite_sequence;
 INSERT INTO sqlite_sequence VALUES('holdfast_outbox',8);
 INSERT INTO sqlite_sequence VALUES('holdfast_outbox_later',1);
