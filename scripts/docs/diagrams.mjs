@@ -114,7 +114,7 @@ const DIAGRAMS = {
   ],
   fence: [
     [
-      'A lock with a time limit',
+      'A lock that expires',
       'Holder A|Database|Holder B',
       ['1 locks, pauses', '3 takes over', '3>2 write', '1>2 resumes, writes'],
       'The stale holder overwrites the new one.',

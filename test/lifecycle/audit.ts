@@ -108,7 +108,7 @@ function* sagaEnd(record: OrderRecord, { ledger }: Outcome): Generator<Finding> 
       throws ||
       hasFailedCall ||
       had(record, 'work.compensate') ||
-      (record.order.totalTimeoutMs !== undefined && /its time limit/.test(why)),
+      (record.order.totalTimeoutMs !== undefined && /its timeout/.test(why)),
     cancelled: had(record, 'work.cancel', 'work.compensate', 'work.abandon'),
     stuck:
       (hasFailedCall && nodes.some(({ kind }) => kind === 'pivot')) ||

@@ -18,7 +18,7 @@ export async function observeSagas({ admin, ledger, application }: Production): 
     const saga = sagas.get(record.order.id) ?? (await admin.workItem(record.order.id))
     const { state, activeAtMs } = record.seen
     if (saga !== null) {
-      if (saga.why.includes('its time limit')) ledger.situations.add('a saga times out')
+      if (saga.why.includes('its timeout')) ledger.situations.add('a saga times out')
       // An erasure replaces the reason of an end, which the audit still needs.
       const hasLostReason = saga.state === state && saga.why.includes('an operator has erased')
       record.seen = {

@@ -57,7 +57,7 @@ export interface RaceOptions {
   readonly seed?: number
   /** The maximum number of schedules to run. Default 1,000. */
   readonly schedules?: number
-  /** The time limit of the search. Default 60. */
+  /** How long the search may take, in seconds. Default 60. */
   readonly seconds?: number
   /** Replays this schedule only. Default: none. */
   readonly replay?: string

@@ -17,7 +17,7 @@ export interface CronOptions {
    */
   readonly retry?: RetryPolicy
   /**
-   * The time limit of each attempt of the function. After it, the transaction rolls back and is retried.
+   * The timeout of each attempt of the function. After it, the transaction rolls back and is retried.
    * Default 60,000.
    */
   readonly timeoutMs?: number

@@ -229,7 +229,7 @@ export interface Holdfast<Tx> extends AnyHoldfast {
    * processes can call it at the same time.
    *
    * If another session has locked a table, the migration waits about a second, lets your application's writes
-   * pass, and tries again. It has no time limit.
+   * pass, and tries again. It has no timeout.
    *
    * The first migration grants no permissions to other roles, even if the database has default privileges. If your
    * application uses another role, grant its permissions afterwards. To migrate with your own tool, use

@@ -30,7 +30,7 @@ export interface JobOptions<Input, Tx = OwnTransaction, Given = Input> {
    */
   readonly retry?: RetryPolicy
   /**
-   * The time limit of each attempt. After it, the attempt's `signal` aborts and the job is retried. Default
+   * The timeout of each attempt. After it, the attempt's `signal` aborts and the job is retried. Default
    * 14,400,000, which is four hours.
    */
   readonly timeoutMs?: number

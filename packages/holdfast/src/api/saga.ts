@@ -11,7 +11,7 @@ import { type Argument, createDefinition, type ScheduleOptions, WorkSchema } fro
 
 export interface SagaOptions<Input, Given = Input, Signals extends SignalSchemas = SignalSchemas> {
   /**
-   * The time limit of the whole saga, from when it is due until its end or its pivot. Sleeps, retries and the
+   * The timeout of the whole saga, from when it is due until its end or its pivot. Sleeps, retries and the
    * wait for a worker or a limit all count. When the time is over, the saga compensates and fails with
    * WORK_TIMEOUT. With `debounce`, the time counts from when a worker begins the saga. Default: no limit.
    */

@@ -162,7 +162,7 @@ class Life {
     if (state === 'cancelled' && !this.#wasAsked) problems.push('nobody has cancelled it')
     if (this.#isCancelled && (state === 'completed' || live.some(({ subject }) => /^p\d/.test(subject))))
       problems.push('it has passed its point of no return after a cancellation')
-    if (why.includes('its time limit')) {
+    if (why.includes('its timeout')) {
       situations.add('time-out')
       if (cause === null) problems.push('its time-out is not shown')
     }

@@ -178,7 +178,7 @@ export class OpenCalls {
       else {
         const fields = { lock: call.lock.name }
         this.#keeper.log.warn(
-          'a lock is still in use after the time limit of close; it expires by itself',
+          'a lock is still in use after the drain timeout of close; it expires by itself',
           fields,
         )
         call.lock.end('the locks were closed, and the work did not finish in time')

@@ -146,7 +146,7 @@ const storeErrors = {
   TRANSACTION_TIMEOUT: {
     outcome: 'not-applied',
     message: ({ timeoutMs, waiting = 0, leaseTtlMs, outsideWrite }: TimeoutDetails) => {
-      const limit = timeoutMs === undefined ? 'its time limit' : `${Math.round(timeoutMs)} ms`
+      const limit = timeoutMs === undefined ? 'its timeout' : `${Math.round(timeoutMs)} ms`
       const text = `the transaction did not finish within ${limit} and was rolled back`
       if (outsideWrite !== undefined) {
         const fate = outsideWrite.isWaiting ? 'was still waiting, and may commit now' : 'was not rolled back'
@@ -714,7 +714,7 @@ const workErrors = {
   WORK_TIMEOUT: {
     outcome: 'not-applied',
     message: (d: { readonly lastError: string | undefined }) =>
-      `it did not end within its time limit${d.lastError === undefined ? '' : `; before that, ${d.lastError}`}`,
+      `it did not finish within its timeout${d.lastError === undefined ? '' : `; before that, ${d.lastError}`}`,
     cause:
       'The `totalTimeoutMs` of a job or a saga has passed. Time spent waiting counts. `result` reports this as the error of WORK_FAILED.',
     remedy:

@@ -122,7 +122,7 @@ export interface StepOptions<Input, Result> {
   /** How a failed compensation is retried. Default: 1,000 attempts, with delays from 200 ms to 30 s. */
   readonly compensateRetry?: RetryPolicy
   /**
-   * The time limit of each attempt. After it, the attempt's `signal` aborts, and the step is retried. Pass
+   * The timeout of each attempt. After it, the attempt's `signal` aborts, and the step is retried. Pass
    * `signal` to your calls, or the retry can overlap them. Default: 900,000 (15 minutes) for `s.step` and
    * `s.pivot`, and 60,000 for a transaction.
    */
@@ -208,7 +208,7 @@ export interface Tcc<Tried> {
   readonly retry?: RetryPolicy
   /** How a failed `confirm` or `cancel` is retried. Default: 1,000 attempts. */
   readonly compensateRetry?: RetryPolicy
-  /** The time limit per attempt. Default 900,000. */
+  /** The timeout per attempt. Default 900,000. */
   readonly timeoutMs?: number
 }
 
@@ -235,7 +235,7 @@ export interface HttpCall<Result> {
   readonly retry?: RetryPolicy
   /** How a failed compensation is retried. Default: 1,000 attempts. */
   readonly compensateRetry?: RetryPolicy
-  /** The time limit per attempt. Default 60,000. */
+  /** The timeout per attempt. Default 60,000. */
   readonly timeoutMs?: number
   /** Sends the request. Default: the global `fetch`. */
   readonly fetch?: typeof fetch

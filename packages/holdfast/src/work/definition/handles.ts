@@ -110,7 +110,7 @@ export interface SagaHandle<
    * `id` are delivered only once. To send it only if your transaction commits, pass `tx` first.
    *
    * Returns false, and stores nothing, if the saga can no longer receive it: it has ended, compensates, was
-   * cancelled or has passed its time limit. After true, the saga's code can still end without receiving it,
+   * cancelled or has timed out. After true, the saga's code can still end without receiving it,
    * which logs a warning.
    * @throws WORK_NOT_FOUND if the saga does not exist
    * @throws PAYLOAD_INVALID or CONFIG_INVALID before anything is written, if the payload cannot be stored or

@@ -61,7 +61,7 @@ export type JobTransactionOptions = Pick<TransactionOptions, 'isolation' | 'time
 /** The function of a job, with its checked options. */
 export interface JobWork {
   readonly work: (input: unknown, context: JobContext<unknown>) => unknown
-  /** The time limit of each attempt. */
+  /** The timeout of each attempt. */
   readonly timeoutMs: number
   readonly retry: ResolvedPolicy
   /** Runs durably before the job ends as `failed`. See job/failure-callback.ts. */

@@ -134,7 +134,7 @@ describe.each(storeKinds)('a time-out on %s', (kind) => {
     await advance(worker, 1_300_000)
     expect([sent, errors.length]).toEqual([5, 15])
     expect((await admin.gaveUp())?.groups).toMatchObject([
-      { count: { value: 15 }, reason: expect.stringContaining('time limit') },
+      { count: { value: 15 }, reason: expect.stringContaining('its timeout') },
     ])
     expect((await holdfast(['status', '--max-stuck', '0', '--max-dead', '0', '--store', url])).code).toBe(1)
     expect((await admin.run({ action: 'work.retry', filter: { all: true } }, ANN)).ids).toHaveLength(15)
@@ -159,7 +159,7 @@ describe.each(storeKinds)('a time-out on %s', (kind) => {
       code: 'WORK_FAILED',
       details: { error: { code: 'WORK_TIMEOUT', causes: [{ message: 'no route' }] } },
     })
-    expect((await admin.workItem('a'))?.why).toMatch(/time limit.*"send".*no route/)
+    expect((await admin.workItem('a'))?.why).toMatch(/its timeout.*"send".*no route/)
     isDown = false
     await admin.run({ action: 'work.retry', filter: { all: true } }, ANN)
     await worker.drain()
