@@ -191,6 +191,7 @@ const further = [
   system('kafka', `${KAFKA}/*.test.ts`, { ...twoWorkers, globalSetup: SERVERS }),
   system('python', 'test/python/*.test.ts', {
     ...twoWorkers,
+    maxConcurrency: 2,
     globalSetup: ['test/python/global-setup.ts', SERVERS],
   }),
   system('lifecycle', 'test/lifecycle/lifecycle.test.ts', { ...offline, maxConcurrency: 2 }),

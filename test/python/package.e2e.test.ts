@@ -1,13 +1,14 @@
 import { readdirSync } from 'node:fs'
+import { join } from 'node:path'
 import { expect, it } from 'vitest'
 import { tempFolder } from '#support/files'
-import { python, runPython } from './python.ts'
+import { packageFolder, python, runPython } from './python.ts'
 
-it.each([
-  ['pytest', '--ignore=tests/test_contract.py'],
-  ['the contract of the libraries', 'tests/test_contract.py'],
-])('passes %s', async (_, selection) => {
-  expect(await runPython('-m', 'pytest', '--quiet', '--tb=short', selection)).not.toContain('skipped')
+const testFiles = readdirSync(join(packageFolder, 'tests')).filter((name) => name.startsWith('test_'))
+
+// Each file is a test of its own, because on a slow machine all of them together would reach the timeout of a test.
+it.concurrent.for(testFiles)('passes pytest in %s', async (file, { expect }) => {
+  expect(await runPython('-m', 'pytest', '--quiet', '--tb=short', `tests/${file}`)).not.toContain('skipped')
 })
 
 it.each(['mypy', 'ruff check', 'ruff format --check'])('passes %s', async (command) => {
