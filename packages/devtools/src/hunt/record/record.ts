@@ -154,7 +154,7 @@ class Recorder {
     const port = serve === undefined ? undefined : await this.#startServer(signal)
     const env = port === undefined ? {} : { APP_URL: `http://127.0.0.1:${port}`, APP_PORT: String(port) }
     if (command.length === 0) progress(`recording at ${env.APP_URL}; use the application, then press Ctrl-C`)
-    else progress('recording; if the command is a server, use the application and then press Ctrl-C')
+    else progress('recording; if this is a server, use it and then press Ctrl-C')
     const { ended } =
       command.length === 0 ? (this.#launched.server as Launched) : await this.#launch('tests', env)
     return { ended: Promise.race([ended, failed]) }
