@@ -66,7 +66,7 @@ const WITHOUT_TRIAL: readonly FindingToRemedy['anomaly'][] = [
 
 /** Works out how to apply each standard remedy without changing the user's code. */
 export function propose(finding: FindingToRemedy, tasks: readonly string[], catalog: SqlCatalog): Proposal[] {
-  if (WITHOUT_TRIAL.includes(finding.anomaly)) return []
+  if (WITHOUT_TRIAL.includes(finding.anomaly) || isUnhandledSerializationFailure(finding)) return []
   const facts = tasks.map((task) => transactionUsageOf(task, finding.steps))
   const all = rowAccessesOf(finding.steps, catalog)
   const accesses = { all, responsible: all.filter(({ step }) => finding.responsible.includes(step.number)) }
@@ -78,6 +78,14 @@ export function propose(finding: FindingToRemedy, tasks: readonly string[], cata
     orderedLocking(finding, all),
     ...(finding.deadlock === undefined ? [] : [retryRemedy(facts, '40P01')]),
   ]
+}
+
+/** The isolation level has protected the rows. No lock or constraint prevents that error, so only a retry helps. */
+function isUnhandledSerializationFailure({ anomaly, steps, responsible }: FindingToRemedy): boolean {
+  return (
+    anomaly === 'error' &&
+    steps.some(({ number, error }) => responsible.includes(number) && error?.startsWith('40001'))
+  )
 }
 
 function rowLock(
@@ -213,7 +221,7 @@ function lockTrial(
 ): Trial {
   const steps = stepsOf(reads)
   const lock = lockFor(reads, all)
-  const wrapped = inSeveralTransactions(facts)
+  const wrapped = tasksToWrap(facts)
   return {
     ...EMPTY_TRIAL,
     how: `${lock} at ${stepsText(steps)}${wrappedText(wrapped)}`,
@@ -305,7 +313,7 @@ function uniqueConstraint({ all, responsible }: Accesses, facts: readonly Transa
   // A task that starts again must not repeat the writes that it has committed before its insert.
   const tasks = {
     again: facts.map(({ task }) => task),
-    wrapped: followsWrite(insert, all) ? inSeveralTransactions(facts) : [],
+    wrapped: followsWrite(insert, all) ? tasksToWrap(facts) : [],
     isRefused: responsible.some(({ step }) => step.error?.startsWith('23505')),
   }
   if (numbered !== undefined) {
@@ -394,9 +402,16 @@ function retryRemedy(facts: readonly TransactionUsage[], on: string): Proposal {
   }
 }
 
-/** Finds the tasks with several transactions. Their locks may be released between a read and a write. */
-function inSeveralTransactions(facts: readonly TransactionUsage[]): string[] {
-  return facts.flatMap(({ task, transactions, alone }) => (transactions + alone > 1 ? task : []))
+/**
+ * Finds the tasks with several transactions. Their locks may be released between a read and a write.
+ *
+ * A task that raises its isolation level is left out, because an outer transaction would replace that level. A lock that
+ * works under READ COMMITTED may be useless under REPEATABLE READ, where the task goes on reading its old snapshot.
+ */
+function tasksToWrap(facts: readonly TransactionUsage[]): string[] {
+  return facts.flatMap(({ task, transactions, alone, raisesIsolation }) =>
+    transactions + alone > 1 && !raisesIsolation ? task : [],
+  )
 }
 
 function restartable(facts: readonly TransactionUsage[]): string[] {

@@ -1,4 +1,4 @@
-import { hasKind, isOpenAfter } from '../../sql/analyze.ts'
+import { hasKind, isOpenAfter, statementsOf } from '../../sql/analyze.ts'
 import type { ReportedStep } from '../report/report.ts'
 
 /** How a task used transactions in one schedule. */
@@ -9,15 +9,21 @@ export interface TransactionUsage {
   readonly transactions: number
   /** True if the task commits at most once, so that it is safe to restart after a failure. */
   readonly restartable: boolean
+  /** True if the task asks for REPEATABLE READ or SERIALIZABLE. */
+  readonly raisesIsolation: boolean
 }
+
+const HIGHER_LEVELS = ['repeatable read', 'serializable']
 
 export function transactionUsageOf(task: string, steps: readonly ReportedStep[]): TransactionUsage {
   let open = false
   let alone = 0
   let transactions = 0
   let commits = 0
+  let raisesIsolation = false
   for (const step of steps) {
     if (step.task !== task || step.kind !== 'statement') continue
+    raisesIsolation ||= statementsOf(step).some(({ isolation = '' }) => HIGHER_LEVELS.includes(isolation))
     const ends = hasKind(step, 'commit', 'rollback')
     // The COMMIT of a write outside a transaction appears as a separate step. Count only the write.
     if (step.autocommit && ends) continue
@@ -29,5 +35,5 @@ export function transactionUsageOf(task: string, steps: readonly ReportedStep[])
     if (ends) commits += 1
     open = isOpenAfter(step, open)
   }
-  return { task, alone, transactions, restartable: commits <= 1 }
+  return { task, alone, transactions, restartable: commits <= 1, raisesIsolation }
 }

@@ -93,7 +93,7 @@ it.each(['--json', '--json --no-remedies'])(
   },
 )
 
-it('shows an unhandled serialization failure once, within 80 columns', async () => {
+it('shows an unhandled serialization failure once, with a retry as its remedy, within 80 columns', async () => {
   const tables = ['tag', 'team']
   const routeOf = (table: string) => `await q('select from member')
     await transaction('begin isolation level serializable', [], async (q) => {
@@ -107,8 +107,32 @@ it('shows an unhandled serialization failure once, within 80 columns', async () 
       client: `${TRANSACTION}\n${SEND_ALL}`,
     },
   )
-  const { out, all } = await hunt()
+  const { out, all } = await hunt('--fresh')
   expect(out.match(/^RACE /gm), all).toHaveLength(1)
+  expect(out).toContain('  remedy: retry the transaction on 40001')
   expect(out).toMatch(/the same unhandled serialization failure is in 1 more route:\n {4}POST \/team at/)
   expect(out.split('\n').filter((line) => line.length > 80)).toEqual([])
+})
+
+it('proposes no lock on a parent row under REPEATABLE READ, where it would not help', async () => {
+  const { hunt } = await application(
+    `create table session as select 1 as member_id;
+    create table member (id int primary key);
+    insert into member values (1);
+    create table draft (author int references member)`,
+    {
+      routes: {
+        'POST /drafts': `await q('select from session')
+          return transaction('begin isolation level repeatable read', ['40001'], async (q) => {
+            await q('select id from member where id = 1')
+            const [{ count }] = await q('select count(*) from draft where author = 1')
+            if (count >= 1) return [409]
+            await q('insert into draft values (1)')
+          })`,
+      },
+      client: `${TRANSACTION}\n${SEND_ALL}`,
+    },
+  )
+  const { out, all } = await hunt('--json')
+  expect(JSON.parse(out).races, all).toMatchObject([{ remedy: expect.stringMatching(/^SERIALIZABLE/) }])
 })

@@ -112,6 +112,31 @@ describe('remedies', () => {
     })
   })
 
+  it.each([
+    ['read committed', 'removes'],
+    ['repeatable read', 'does not remove'],
+  ])(
+    "keep a task's own isolation level: under %s, a lock on the parent %s the race",
+    async (level, result) => {
+      async function book() {
+        await db.pool.query('select from member') // as a middleware would, outside the transaction
+        await inTransaction(
+          db.pool,
+          async (on) => {
+            const room = await on.query('select id, seats from room where id = 7')
+            const guests = await on.query('select count(*)::int from guest where room = 7')
+            if (guests.rows[0].count < room.rows[0].seats)
+              await on.query('insert into guest (room) values (7)')
+          },
+          `begin isolation level ${level}`,
+        )
+      }
+      const { of } = await runSearch({ first: book, second: book })
+      expect(of('row lock')).toMatchObject({ result })
+      expect(of('serializable')).toMatchObject({ result: 'removes' })
+    },
+  )
+
   it('lock FOR UPDATE if a task deletes the row', async () => {
     const claim = () =>
       inTransaction(db.pool, async (on) => {
