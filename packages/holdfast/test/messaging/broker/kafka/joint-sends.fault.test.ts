@@ -1,4 +1,5 @@
 /** @module-tag slow */
+import { setImmediate } from 'node:timers/promises'
 import * as driver from '@platformatic/kafka'
 import { assert, expect, it, onTestFinished, vi } from 'vitest'
 import { LONG_WAIT_MS } from '#support/time/limits'
@@ -22,6 +23,7 @@ await describeKafka('calls that share a request', {}, ({ url }) => {
     const produce = vi.fn(send)
     const metadata: typeof driver.metadataV12.api.async = async (...args) => {
       const reply = await driver.metadataV12.api.async(...args)
+      await setImmediate() // on a busy machine, each reply arrives in its own tick
       if (hasTwoNodes && reply.topics[0]?.name === other)
         for (const node of reply.brokers) node.host = 'localhost'
       return reply
@@ -34,7 +36,9 @@ await describeKafka('calls that share a request', {}, ({ url }) => {
     const publish = async (batch: Message[], { signal } = new AbortController()) =>
       (await broker.publish(batch, { signal })).map(({ kind }) => kind)
     const reader = await readAll(open(url), topic, 'g')
-    // A call that must first load its topic's metadata would miss the tick of the others.
+    // A call that must first load its topic's metadata would miss the tick of the others. The first `publish`
+    // empties the cache of metadata, so it has to come before the topics are loaded.
+    await publish([])
     for (const name of [topic, other]) await broker.declare({ topic: name })
     return { broker, topic, other, produce, publish, reader }
   }
