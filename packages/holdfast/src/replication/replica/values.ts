@@ -73,7 +73,9 @@ export async function readInput(collection: Collection, state: RecordState): Pro
 export async function readValue(collection: Collection, state: RecordState): Promise<Reading> {
   const versions = await readVersions(collection, state).catch((error: unknown) => {
     if (!isHoldfastError(error, 'PAYLOAD_INVALID')) throw error
-    const remedy = "to discard the stored value, call update() with { onUnreadable: 'replace' }"
+    const remedy =
+      'if newer code has written this value, deploy that code here; ' +
+      "to discard the value at all members, call update() with { onUnreadable: 'replace' }"
     throw new HoldfastError('PAYLOAD_INVALID', { ...error.details, remedy }, { cause: error.cause })
   })
   return applyPolicy(versions, collection.merge)

@@ -97,7 +97,10 @@ describe('with a broker', () => {
 
 describe('an unreadable record', () => {
   const replace = { onUnreadable: 'replace' } as const
-  const remedy = { code: 'PAYLOAD_INVALID', message: expect.stringContaining("onUnreadable: 'replace'") }
+  const remedy = {
+    code: 'PAYLOAD_INVALID',
+    message: expect.stringMatching(/deploy .*onUnreadable: 'replace'/),
+  }
   const withPolicy = <const C extends { merge: unknown }>(id: string, likes: C) =>
     openMember('sqlite', { id, members, collections: { likes: likes as C & { merge: never } } })
 
