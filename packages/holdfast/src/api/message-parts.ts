@@ -15,6 +15,7 @@ import { createRelay } from '../messaging/outbox/relay/relay.ts'
 import type { ResolvedRelayOptions } from '../messaging/outbox/relay/relay-options.ts'
 import { createMover } from '../messaging/queue/mover.ts'
 import {
+  findUnreadTopics,
   hasRelay,
   hasUsedQueue,
   moveRoute,
@@ -122,6 +123,13 @@ export class MessageParts {
       await orAbort(moveRoute(store, broker, consumers), life.stopping)
       route = await readRoute(store)
       log.info('messages now travel through the broker', { broker: route })
+      const unread = await findUnreadTopics(store, consumers)
+      if (unread.length > 0)
+        log.warn(
+          'earlier events that no consumer has read stay in this database, and are not sent to the broker; ' +
+            'if another service needs them, let it read them through databaseBroker before it uses the broker',
+          { topics: unread.join(', ') },
+        )
     }
     // Undefined if this worker does not have the transport of the route.
     const target = route === (broker?.name ?? null) ? (broker ?? queue) : undefined

@@ -240,7 +240,7 @@ export function judgeTopics(topics: readonly Topic[]): Unattended[] {
           found: `${waiting(topic)} in the topic "${topic.topic}", and no consumer reads it`,
           advice:
             read === undefined
-              ? 'start a consumer of this topic, or stop publishing it'
+              ? 'start a consumer of this topic, or stop publishing it; a service with its own database can only read these messages through databaseBroker'
               : `the consumer "${read.groups[0]}" reads the topic "${read.topic}": check which of the two topic names is misspelled`,
           oldestAgeMs: waitingAgeMs(topic),
         },

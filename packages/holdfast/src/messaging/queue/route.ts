@@ -21,6 +21,7 @@ import type { Broker } from '../broker/broker.ts'
 import { outboxSource } from '../dead-letters/source.ts'
 import { dropFloors } from '../outbox/floor.ts'
 import { MOVED_COLUMNS } from '../outbox/relay/relay-statements.ts'
+import { removedBefore, topicsInLog } from './retention.ts'
 
 /** Returns the name of the broker that carries the messages, or null for the queue in the database. */
 export async function readRoute(store: Store): Promise<string | null> {
@@ -65,6 +66,17 @@ export async function moveRoute(store: Store, broker: Broker, own: readonly Topi
   await store.execute(
     sql`update ${store.table('queue_head')} set broker = ${broker.name} where broker is null`,
   )
+}
+
+/** Returns the topics whose messages wait in the queue for a first consumer, and will not find it in `own`. */
+export async function findUnreadTopics(store: Store, own: readonly TopicGroup[]): Promise<string[]> {
+  const rows = await store.read<{ topic: string }>(sql`
+    select t.topic
+    from ${topicsInLog(store)}
+    where not exists (select 1 from ${store.table('queue_group')} where topic = t.topic)
+      and (select max(log_offset) from ${store.table('queue_message')} where topic = t.topic)
+        >= ${removedBefore(store, sql`t.topic`)}`)
+  return rows.map(({ topic }) => topic).filter((topic) => !own.some((group) => group.topic === topic))
 }
 
 /** Declares groups before a relay starts. The consumer of a missing destination reports that itself. */

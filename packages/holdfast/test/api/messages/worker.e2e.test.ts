@@ -1,11 +1,11 @@
 import { PGlite } from '@electric-sql/pglite'
 import { holdfast as onPglite } from 'holdfast/pglite'
-import { describe, expect, it, onTestFinished } from 'vitest'
+import { describe, expect, it, onTestFinished, vi } from 'vitest'
 import { storeKinds } from '#support/stores'
 import { DISTANT_CRON } from '#support/time/distant-cron'
 import { until } from '#support/wait'
 import { advance, memoryBroker } from '../../../src/api/entries/testing.ts'
-import { databaseBroker, directBroker } from '../../../src/index.ts'
+import { databaseBroker, directBroker, silentLog } from '../../../src/index.ts'
 import { holdfast as runCommand } from '../../cli/run.ts'
 import { emptyAddress, freshShop, Order, openShop, record } from './shop.ts'
 
@@ -164,6 +164,41 @@ describe.each(storeKinds)('a worker on %s', (kind) => {
     await publish(1)
     expect((await runCommand(['route', '--reset', '--store', old.url])).out).toContain('the queue')
     await has(`billing k5 ${rounds - 1}`)
+  })
+
+  it('warns of unread events that stay behind, and lets another service read them', async () => {
+    const old = await freshShop(kind)
+    const shared = await freshShop(kind)
+    const payments = await freshShop(kind, { broker: () => databaseBroker(old.hf) })
+    const topicOf = ({ hf }: typeof old, name: string) =>
+      hf.topic(name, { events: { placed: Order }, key: ({ id }) => id })
+    const consumerOf = (shop: typeof old, name: string) => topicOf(shop, name).consumer('c', { placed() {} })
+    const publisher = openShop(old.url)
+    for (const name of ['read-before', 'read-afterwards'])
+      await topicOf(publisher, name).publish(publisher.hf, 'placed', { id: 'a', n: 1 })
+    await old.orders.publish(old.hf, 'placed', { id: 'a', n: 1 })
+    await old.hf.worker([consumerOf(old, 'read-before')]).drain()
+
+    const warn = vi.fn()
+    const next = openShop(old.url, { broker: () => databaseBroker(shared.hf), log: { ...silentLog, warn } })
+    await next.orders.publish(next.hf, 'cancelled', { id: 'a', n: 2 })
+    await next.hf.worker([consumerOf(next, 'read-afterwards')]).drain()
+    expect(warn.mock.calls.filter(([text]) => text.includes('databaseBroker'))).toEqual([
+      [expect.stringContaining('not sent to the broker'), expect.objectContaining({ topics: 'orders' })],
+    ])
+    expect((await runCommand(['status', '--store', old.url])).out).toContain('databaseBroker')
+
+    const pay = ({ hf, orders }: typeof old) => {
+      const consumer = orders.consumer('pay', {
+        placed: (tx) => record(tx, 'charge'),
+        cancelled: (tx) => record(tx, 'refund'),
+      })
+      return hf.worker([consumer]).drain()
+    }
+    await pay(payments)
+    await runCommand(['route', '--reset', '--store', payments.url])
+    await pay(openShop(payments.url, { broker: () => databaseBroker(shared.hf) }))
+    expect(await payments.effects()).toEqual(['charge', 'refund'])
   })
 
   it('rejects the append of an old relay that has missed the move', async () => {
