@@ -6,6 +6,7 @@ import { randomUUID } from 'node:crypto'
 import { expect, onTestFinished } from 'vitest'
 import { freshPool } from '#support/postgres'
 import { startFixture } from '#support/process'
+import { LONG_TEST_MS } from '#support/time/limits'
 import { until } from '#support/wait'
 import { silentLog, sql } from '../../../../src/index.ts'
 import { type Addresses, type Entry, openService } from './service.ts'
@@ -19,6 +20,9 @@ export interface LedgerBroker {
 }
 
 const ROUNDS = process.env.HOLDFAST_TEST_SHORT ? 1 : 3
+
+/** Each round restarts the broker and waits for two leases to expire, so it gets the time of a whole test. */
+export const LEDGER_TIMEOUT = { timeout: ROUNDS * LONG_TEST_MS }
 
 /** This many large events exceed the 8 MiB at which a subscription may lower its prefetch. */
 const HALF_BACKLOG = 48
