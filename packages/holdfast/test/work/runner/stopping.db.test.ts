@@ -2,8 +2,10 @@
 
 import { describe, expect, expectTypeOf, it, vi } from 'vitest'
 import { inThisRun } from '#support/stores'
+import { LONG_TEST_MS } from '#support/time/limits'
 import { until } from '#support/wait'
 import { deferred } from '../../../src/core/time/deferred.ts'
+import { sql } from '../../../src/store/sql/sql.ts'
 import type { ForwardContext, SagaContext } from '../../../src/work/definition/definition.ts'
 import { saga } from '../engine.ts'
 import { quick, startRunner, stores } from '../stores.ts'
@@ -128,7 +130,6 @@ describe.each(inThisRun(stores))('stopping a saga on $name', ({ open }) => {
     await using opened = await open()
     const { store } = opened
     const log: string[] = []
-    let waiting = 0
     const job = saga('job', async (s, how: 'cancel' | 'time' | 'error') => {
       await s.step('before', () => {}, { compensate: () => void log.push('compensate before') })
       const f = await s.pivot('point', () => {})
@@ -138,17 +139,18 @@ describe.each(inThisRun(stores))('stopping a saga on $name', ({ open }) => {
       // The types forbid this compensate, but plain JavaScript can pass it.
       await f.step('after', () => {}, { compensate: () => void log.push('compensate after') } as never)
       if (how === 'error') throw new Error('too late')
-      waiting += 1
       await f.receive('go')
       return old
     })
     await using _runner = await startRunner(store, [job])
     const cancelled = await job.start(store, 'cancel')
-    const startedAtMs = performance.now()
-    const late = await job.start(store, 'time', { totalTimeoutMs: 1_000 })
-    await until(() => waiting === 2, { what: 'both sagas to pass the pivot' })
+    const late = await job.start(store, 'time', { totalTimeoutMs: LONG_TEST_MS })
+    for (const handle of [cancelled, late]) await until(async () => (await handle.state()) === 'waiting')
     await cancelled.cancel()
-    await until(() => performance.now() - startedAtMs > 1_100, { what: 'the timeout to expire' })
+    // On a busy machine, a short timeout would expire before the pivot.
+    await store.execute(
+      sql`update ${store.table('work')} set deadline_at_ms = deadline_at_ms - ${LONG_TEST_MS} where id = ${late.id}`,
+    )
     for (const handle of [cancelled, late]) {
       await handle.signal('go')
       expect(await handle.result()).toBe('PIVOT_PASSED')
