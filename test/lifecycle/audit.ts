@@ -79,9 +79,7 @@ function* delivery(record: OrderRecord, { ledger, effects, deadLetters }: Outcom
 }
 
 function failures({ answers }: Ledger, { order }: OrderRecord, step: string): number[] {
-  return answers.flatMap((a) =>
-    a.subject === order.id && a.step === step && a.status >= 400 ? a.status : [],
-  )
+  return (answers.get(order.id) ?? []).flatMap((a) => (a.step === step && a.status >= 400 ? a.status : []))
 }
 
 /** True if a call in one of the nodes was refused, or has used up its attempts. */
@@ -183,9 +181,7 @@ function* retries(record: OrderRecord, { ledger }: Outcome): Generator<Finding> 
   // code awaits, so these retries cannot be refused.
   const concurrent = order.program.nodes.filter(({ kind }) => kind === 'race' || kind === 'native')
   if (order.errors === 'collected' && hasFailure(ledger, record, concurrent)) return
-  if (
-    !ledger.answers.some((a) => a.subject === order.id && !CONSUMERS.includes(a.step) && a.atMs >= retry.atMs)
-  )
+  if (!ledger.answers.get(order.id)?.some((a) => !CONSUMERS.includes(a.step) && a.atMs >= retry.atMs))
     yield ['an accepted action takes effect', 'after the retry, its saga failed again without an attempt']
 }
 

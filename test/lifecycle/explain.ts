@@ -18,7 +18,7 @@ export function explain({ seed, application }: Plan, outcome: Outcome): string {
 
 function historyOf({ subject }: Violation, { ledger, effects }: Outcome): string[] {
   const record = ledger.orders.get(subject)
-  const failures = ledger.answers.filter((answer) => answer.subject === subject && answer.status >= 400)
+  const failures = (ledger.answers.get(subject) ?? []).filter((answer) => answer.status >= 400)
   const own = [
     ...effects.filter((e) => e.subject === subject).map((e) => ({ ...e, text: `${e.phase} ${e.step}` })),
     ...new Map(

@@ -77,7 +77,8 @@ export class Ledger {
   readonly now: () => number
   readonly orders = new Map<string, OrderRecord>()
   readonly externalEffects: Effect[] = []
-  readonly answers: { subject: string; step: string; status: number; atMs: number }[] = []
+  /** The other services' answers, by subject. Searching one long list would block the process for seconds. */
+  readonly answers = new Map<string, { step: string; status: number; atMs: number }[]>()
   /** The times in which each version was deployed, whether or not its worker ran. */
   readonly deployed: (Period & { readonly version: Version })[] = []
   readonly manualRuns: (Period & { readonly schedule: string })[] = []

@@ -51,7 +51,9 @@ export class OtherServices {
     const call = (await request.clone().json()) as Call
     const atMs = this.#ledger.now()
     const response = await this.#answer(call, request)
-    this.#ledger.answers.push({ subject: call.subject, step: call.step, status: response.status, atMs })
+    const answers = this.#ledger.answers.get(call.subject) ?? []
+    answers.push({ step: call.step, status: response.status, atMs })
+    this.#ledger.answers.set(call.subject, answers)
     return response
   }
 

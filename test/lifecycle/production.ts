@@ -2,7 +2,7 @@
 import { execFile } from 'node:child_process'
 import { fileURLToPath } from 'node:url'
 import { type ActionRequest, type Admin, createAdmin, type Page, type Paging } from 'holdfast/admin'
-import { type Fixture, startFixture } from '#support/process'
+import { bundled, type Fixture, startFixture } from '#support/process'
 import { until } from '#support/wait'
 import { APPLICATION_TABLES, type Deployment, openService, type Service } from './application.ts'
 import { Database } from './database.ts'
@@ -12,6 +12,7 @@ import { type Application, DAY_MS, type ServiceName, type Version } from './plan
 import type { WorkerCommand } from './worker-process.ts'
 
 const COMMAND = fileURLToPath(new URL('../../packages/holdfast/dist/cli/main.js', import.meta.url))
+const WORKER = fileURLToPath(new URL('worker-process.ts', import.meta.url))
 const SILENT = { debug() {}, info() {}, warn() {}, error() {} }
 export const OPERATOR = { actor: 'ada' }
 
@@ -40,6 +41,8 @@ export class Production {
   }
 
   async start(): Promise<void> {
+    // Bundling blocks the process. If that happened later, PostgreSQL could end another seed's transaction as idle.
+    bundled(WORKER)
     await this.database.start()
     this.database.jump(DAY_MS - (this.database.now() % DAY_MS)) // every run begins at midnight
     await this.otherServices.start()
@@ -168,7 +171,7 @@ export class Production {
 
   #spawn(service: ServiceName, version: number): WorkerProcess['process'] {
     const args = [JSON.stringify(this.#deployment(service, version))]
-    return startFixture(new URL('worker-process.ts', import.meta.url), { args, isKilledByCaller: true })
+    return startFixture(WORKER, { args, isKilledByCaller: true })
   }
 
   #deployment(service: ServiceName, version: number): Deployment {

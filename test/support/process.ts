@@ -133,7 +133,7 @@ const bundles = new Map<string, string>()
  * Bundles the fixture with Holdfast's source and returns the bundle's path. Compiling on load would add a
  * second to every process start. The bundle is stored inside the repository, so that it finds node_modules.
  */
-function bundled(path: string): string {
+export function bundled(path: string): string {
   let outfile = bundles.get(path)
   if (outfile === undefined) {
     outfile = join(root, '.cache/fixtures', `${basename(path, '.ts')}-${process.pid}-${bundles.size}.mjs`)
