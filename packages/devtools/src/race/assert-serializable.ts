@@ -4,12 +4,12 @@ import { checkRace, type Race, type RaceOptions, resolveRaceOptions } from './ra
 import type { RaceReport } from './report/report.ts'
 import { renderReport } from './report/report-terminal.ts'
 
-/** The default time limit of a test in Vitest and Jest. */
+/** The default timeout of a test in Vitest and Jest. */
 const TEST_MS = 5_000
-/** The fraction of the time limit that the search may use. The rest is a reserve for a busy machine. */
+/** The fraction of the timeout that the search may use. The rest is a reserve for a busy machine. */
 const SEARCH_FRACTION = 0.75
 
-/** Returns the time limit of the current Vitest test, or the default limit under other test runners. */
+/** Returns the timeout of the current Vitest test, or the default limit under other test runners. */
 function testMs(): number {
   const { __vitest_worker__: vitest } = globalThis as {
     __vitest_worker__?: { current?: { timeout?: number }; config?: { testTimeout?: number } }
@@ -19,7 +19,7 @@ function testMs(): number {
 }
 
 /**
- * Runs the search within the test's time limit, because a test that times out does not print the report.
+ * Runs the search within the test's timeout, because a test that times out does not print the report.
  * Remedies are tried in the remaining time.
  */
 async function exploreInTest(subject: string, race: Race, given: RaceOptions): Promise<RaceReport> {
@@ -34,7 +34,7 @@ async function exploreInTest(subject: string, race: Race, given: RaceOptions): P
 
 /**
  * Explores the tasks and rejects if it finds a race. Works with any test runner. Unless `seconds` is set, the
- * search ends within the test's time limit. Returns the report, whose `coverage` shows how much was tested.
+ * search ends within the test's timeout. Returns the report, whose `coverage` shows how much was tested.
  * @throws RACE_FOUND
  * @throws RACE_UNTESTED if a task always fails or was not under the scheduler's control
  * @throws any error of `explore`

@@ -32,7 +32,7 @@ export interface AdminOptions {
    * The participants of two-phase commits, as passed to `createTwoPhase`. Recovery needs them. Default: none.
    */
   readonly participants?: Readonly<Record<string, AdminDatabase>> | undefined
-  /** The time limit for each read on PostgreSQL. Default 2,000. */
+  /** The timeout for each read on PostgreSQL. Default 2,000. */
   readonly statementTimeoutMs?: number | undefined
 }
 

@@ -38,7 +38,7 @@ export interface CoordinatorOptions {
 export interface RunOptions {
   /** The isolation level of all branches. Default: that of each database. */
   readonly isolation?: 'read-committed' | 'repeatable-read' | 'serializable' | undefined
-  /** The time limit for reaching a decision, across all attempts. Default 30,000. */
+  /** The timeout for reaching a decision, across all attempts. Default 30,000. */
   readonly timeoutMs?: number
   /**
    * Retries after retriable database errors, such as deadlocks. Default: 11 attempts, with random delays
@@ -57,7 +57,7 @@ export interface RecoverOptions {
    * but slow coordinators then fail with TWO_PHASE_ABORTED. Default 15,000.
    */
   readonly inDoubtTimeoutMs?: number | undefined
-  /** The time limit for each request to a store. Default 5,000. */
+  /** The timeout for each request to a store. Default 5,000. */
   readonly timeoutMs?: number | undefined
   /** Aborts the pass. Default: none. */
   readonly signal?: AbortSignal | undefined

@@ -94,7 +94,7 @@ export type ActionRequest =
       readonly filter: ActionTarget<DeadLetterViewFilter>
     }
   /**
-   * `run` ends the delay of a start. Limits still apply, and a time limit moves with the start.
+   * `run` ends the delay of a start. Limits still apply, and `totalTimeoutMs` counts from the new start.
    * `abandon` ends an item and its children at once, in any state. It runs no code, so nothing is compensated.
    */
   | {

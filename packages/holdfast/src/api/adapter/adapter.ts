@@ -22,7 +22,7 @@ export interface AdapterResult {
 
 /**
  * Calls `work` in a new transaction. Commits if `work` resolves, rolls back if it rejects, and settles
- * afterwards. If the library has its own time limit, set it above `timeoutMs`. If you run a statement
+ * afterwards. If the library has its own timeout, set it above `timeoutMs`. If you run a statement
  * before `work`, set `isolation` first.
  */
 export type OpenTransaction<Tx> = (

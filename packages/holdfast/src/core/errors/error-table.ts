@@ -31,7 +31,7 @@ interface TimeoutDetails {
   readonly timeoutMs?: number | undefined
   /** The number of transactions that waited for a connection. */
   readonly waiting?: number
-  /** Set if the worker's lease has set the time limit, which happens only on SQLite. */
+  /** Set if the worker's lease has determined the timeout, which happens only on SQLite. */
   readonly leaseTtlMs?: number
   /** A write that the callback made without its `tx`. `at` is its file and line. */
   readonly outsideWrite?: { readonly at: string; readonly isWaiting: boolean }

@@ -17,7 +17,7 @@ interface Pglite<Tx> {
  * Connects Holdfast to PGlite, which runs PostgreSQL inside the process. Does no I/O.
  *
  * PGlite has one session, so transactions run one at a time. Inside a callback, use only `tx`: a statement
- * on `db` would wait for the callback until its time limit.
+ * on `db` would wait for the callback until it times out.
  *
  * @throws CONFIG_INVALID if `db` is not a PGlite
  * @example

@@ -52,7 +52,7 @@ const hf = holdfast(prisma, { pool })`
  * Connects Holdfast to Prisma 6.16 to 7, with the driver adapter for pg or better-sqlite3. Does no I/O.
  * Prisma 6 needs `engineType = "client"` in its generator.
  *
- * `tx` is the `tx` of `prisma.$transaction`, with the time limit of Holdfast instead of five seconds. On
+ * `tx` is the `tx` of `prisma.$transaction`, with Holdfast's timeout instead of five seconds. On
  * PostgreSQL, workers and locks need the option `pool`.
  *
  * @throws UNSUPPORTED for another database, an untested version, or the Rust engine
@@ -112,7 +112,7 @@ function requireClientEngine({ _engine }: PrismaRoot): void {
 }
 
 /**
- * Holdfast's time limit ends the transactions of callbacks. After a pause of the process, Prisma's timer would send ROLLBACK on a
+ * Holdfast's timeout ends the transactions of callbacks. After a pause of the process, Prisma's timer would send ROLLBACK on a
  * connection that the server has closed, and Prisma 6 does not handle that rejection. The option
  * `transaction` passes through here too.
  */

@@ -11,7 +11,7 @@ import { type Labels, SeriesSet } from './series.ts'
 import { type Amount, GAUGES, type Gauge, SOURCES, type Source } from './sources.ts'
 
 export interface MetricsOptions {
-  /** The total time limit for reading all gauges. Default 2,000. */
+  /** The total timeout for reading all gauges. Default 2,000. */
   readonly timeoutMs?: number | undefined
   /** How long gauge values are cached. Default 5,000. */
   readonly refreshIntervalMs?: number | undefined

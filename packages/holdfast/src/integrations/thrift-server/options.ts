@@ -60,11 +60,11 @@ const Options = v.object({
   /** An idle connection is closed after this time. Default 60,000. */
   idleTimeoutMs: v.optional(durationMs(), 60_000),
   /**
-   * The time limit for each of these client actions: authenticating, sending a request, reading a reply.
+   * The timeout for each of these client actions: authenticating, sending a request, reading a reply.
    * Default 10,000.
    */
   transferTimeoutMs: v.optional(durationMs(), 10_000),
-  /** The time limit for one call, in addition to its `waitTimeoutMs`. Default 30,000. */
+  /** The timeout for one call, in addition to its `waitTimeoutMs`. Default 30,000. */
   callTimeoutMs: v.optional(durationMs({ max: 3_600_000 }), 30_000),
   /** How long `stop` waits for calls in flight. Default 25,000. */
   drainTimeoutMs: v.optional(durationMs({ min: 0 }), DRAIN_TIMEOUT_MS),

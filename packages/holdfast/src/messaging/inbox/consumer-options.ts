@@ -77,7 +77,7 @@ export interface ConsumerOptions {
   /** The isolation level of the handler's transaction. Default: the store's level. */
   readonly isolation?: Isolation | undefined
   /**
-   * The time limit of one attempt, including its retries after a deadlock. After it, the transaction rolls
+   * The timeout for one attempt, including its retries after a deadlock. After it, the transaction rolls
    * back, and the event is retried. Default 30,000.
    */
   readonly handlerTimeoutMs?: number | undefined

@@ -45,7 +45,7 @@ export interface StoreQueueOptions {
    * @internal
    */
   readonly ackIntervalMs?: number | undefined
-  /** Time limit of one call of `publish`, in milliseconds. Default 10,000. */
+  /** The timeout for one call of `publish`, in milliseconds. Default 10,000. */
   readonly publishTimeoutMs?: number | undefined
   /**
    * Interval at which expired messages and all other expired rows are deleted, in milliseconds. Default 10,000.

@@ -50,7 +50,7 @@ export interface HttpStep<Input = unknown, Tx = BegunTransaction, Result = unkno
    * above the duration of the longest saga that calls this step. Default: 30 days.
    */
   readonly retentionMs?: number
-  /** The time limit for the transaction. Default 10,000. */
+  /** The timeout for the transaction. Default 10,000. */
   readonly timeoutMs?: number
 }
 

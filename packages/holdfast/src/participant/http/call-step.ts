@@ -30,7 +30,7 @@ export interface CallStepOptions<Result> extends StepCall {
   readonly schema?: StandardSchemaV1<unknown, Result>
   /** Aborts the call. Default: none. */
   readonly signal?: AbortSignal
-  /** The time limit for the whole call. Default 30,000. */
+  /** The timeout for the whole call. Default 30,000. */
   readonly timeoutMs?: number
   /** Additional request headers, for example for authorization. Default: none. */
   readonly headers?: Readonly<Record<string, string>>

@@ -27,7 +27,7 @@ import { EtcdNodes, timeoutError } from './etcd-nodes.ts'
 export interface EtcdLocksOptions {
   /** The prefix of all keys. Default `holdfast/locks/`. */
   readonly prefix?: string
-  /** The time limit of one request. After 400 ms of silence, another node is asked too. Default 4,000. */
+  /** The timeout for one request. After 400 ms of silence, another node is asked too. Default 4,000. */
   readonly requestTimeoutMs?: number
   /** The source of time, for tests. Default: the system's clock. */
   readonly clock?: Clock

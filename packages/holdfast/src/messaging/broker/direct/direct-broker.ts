@@ -34,7 +34,7 @@ export interface DirectBrokerOptions {
   /** The maximum number of concurrent calls of `handle` per batch. Default 64. */
   readonly concurrencyPerBatch?: number | undefined
   /**
-   * The time limit of one asynchronous call of `handle`. After a timeout, `signal` is aborted and the message
+   * The timeout for one asynchronous call of `handle`. When it expires, `signal` is aborted and the message
    * counts as refused. Messages with the same key still wait for that call to end. Default 10,000.
    */
   readonly timeoutMs?: number | undefined

@@ -58,7 +58,7 @@ export interface KafkaOptions {
   readonly replicas?: number | undefined
   /** How long new topics keep a message, consumed or not. Default: the cluster's setting. */
   readonly retentionMs?: number | undefined
-  /** Time limit of one call of `publish`. Default 10,000. */
+  /** The timeout for one call of `publish`, in milliseconds. Default 10,000. */
   readonly publishTimeoutMs?: number | undefined
   /** A connection is closed if a node does not reply within this time. Default 5,000. */
   readonly requestTimeoutMs?: number | undefined

@@ -47,7 +47,7 @@ export interface NatsOptions {
   readonly partitions?: number | undefined
   /** If set, the name of each stream starts with this prefix and an underscore. Default: none. */
   readonly prefix?: string | undefined
-  /** Time limit of one call of `publish`, in milliseconds. Default 10,000. */
+  /** The timeout for one call of `publish`, in milliseconds. Default 10,000. */
   readonly publishTimeoutMs?: number | undefined
   /** The maximum number of messages that are sent but not yet acknowledged by the stream. Default 256. */
   readonly maxInFlight?: number | undefined

@@ -67,7 +67,7 @@ export interface RabbitMqOptions {
   readonly mandatory?: boolean | undefined
   /** If set, the names of exchanges and default queues start with this prefix and a dot. */
   readonly prefix?: string | undefined
-  /** Time limit of one call of `publish`, in milliseconds. Default 10,000. */
+  /** The timeout for one call of `publish`, in milliseconds. Default 10,000. */
   readonly publishTimeoutMs?: number | undefined
   /** The maximum number of messages that are sent but not yet confirmed. Default 256. */
   readonly maxInFlight?: number | undefined

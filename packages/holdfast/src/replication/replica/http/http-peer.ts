@@ -12,7 +12,7 @@ const HttpPeerOptions = v.object({
   headers: v.optional(
     valueThat<Readonly<Record<string, string>>>('an object', (value) => isObject('headers', value) === true),
   ),
-  /** The time limit of one request. Default 30,000. */
+  /** The timeout for one request. Default 30,000. */
   timeoutMs: v.optional(durationMs(), 30_000),
   /** Sends the requests. Default: the global `fetch`. */
   fetch: v.optional(functionOf<typeof fetch>()),
