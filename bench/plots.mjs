@@ -26,7 +26,7 @@ const PLOTS = {
   'jobs/kinds': ['jobs', 'three kinds', 'A backlog of three kinds'],
   'jobs/single': ['jobs', 'single starts', 'Jobs that are started one by one'],
   'jobs/write': ['jobs', 'one write each', 'A backlog of jobs that write a row'],
-  'jobs/cpu': ['jobs', 'write: cpu', 'Processor time of a job that writes'],
+  'jobs/cpu': ['jobs', 'write: cpu', 'CPU time of a job that writes'],
   'locks/redis': ['locks', 'redis, uncontended', 'Locks in Redis, 1 client'],
   'locks/redis-contended': ['locks', 'redis, 8 processes', 'Locks in Redis, 8 processes'],
   'locks/redis-p99': ['locks', 'redis, 8 processes, wait p99', 'p99 wait in Redis, 8 processes'],
