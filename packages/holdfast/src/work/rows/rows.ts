@@ -258,7 +258,7 @@ export interface NewItem {
   /** Null for the default: `retentionMs`, and at least 30 days. */
   readonly failureRetentionMs: number | null
   /**
-   * Keeps the order of a `startMany` whose rows are sorted before their insert: the item's index in the
+   * Keeps the order of a `startMany` whose rows may be stored in another order: the item's index in the
    * caller's list. Otherwise 0.
    */
   readonly place: number

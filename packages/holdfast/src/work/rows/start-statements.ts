@@ -113,7 +113,10 @@ export function* insertUnlessTaken(tx: Transaction, items: readonly NewItem[]): 
   const { store } = tx
   const inserted = new Map<NewItem, number>()
   const isSorted = items.length > 1 && items.some(({ isNamed, uniqueKey }) => isNamed || uniqueKey !== null)
-  const places = new Map(items.map((item, place) => [item, isSorted ? place : 0]))
+  // Rows with equal times and places run in the order in which they are stored. That is the order of their
+  // inserts on SQLite, but PostgreSQL puts rows into the gaps that deleted rows have left.
+  const needsPlaces = isSorted || store.dialect.name === 'postgres'
+  const places = new Map(items.map((item, place) => [item, needsPlaces ? place : 0]))
   let nowMs: number | null = null
   for (const chunk of inChunks(isSorted ? inLockOrder(items) : items)) {
     // All chunks get the start time of the first. Items with equal times run in the order of `place`, which

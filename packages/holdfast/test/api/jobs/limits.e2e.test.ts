@@ -3,7 +3,8 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import type { JobOptions } from 'holdfast'
 import { createAdmin } from 'holdfast/admin'
 import { advance } from 'holdfast/testing'
-import { describe, expect, it } from 'vitest'
+import pg from 'pg'
+import { describe, expect, it, onTestFinished } from 'vitest'
 import { storeKinds } from '#support/stores'
 import { until } from '#support/wait'
 import { aborted } from '../../../src/core/time/abort.ts'
@@ -139,6 +140,35 @@ describe.each(storeKinds)('limits on %s', (kind) => {
     await hf.worker([job]).drain()
     expect(order).toEqual(numbers)
   })
+})
+
+it.for([
+  ['concurrency', { concurrency: 1 }],
+  ['concurrencyPerKey', { concurrencyPerKey: 1, key: () => 'one' }],
+  ['concurrencyPerWorker', { concurrencyPerWorker: 1 }],
+] as const)('startMany keeps its order with %s, if its rows fill gaps in the table', async ([, options]) => {
+  const { hf, url } = await freshShop('postgres')
+  const client = new pg.Client(url)
+  await client.connect()
+  onTestFinished(() => client.end())
+  await hf.job('old', (_: number) => {}).startMany(hf, inputs(300))
+  await client.query("delete from holdfast.holdfast_work where input like '%0'")
+  await client.query('vacuum holdfast.holdfast_work')
+
+  // The first input is too large for the gaps, so its row is stored behind those of later items.
+  const texts = inputs(60).map(({ input }) => (input === 0 ? 'x'.repeat(1_500) : String(input)))
+  const order: number[] = []
+  const job = hf.job('sync', (text: string) => void order.push(texts.indexOf(text)), options)
+  await job.startMany(
+    hf,
+    texts.map((input) => ({ input })),
+  )
+  const stored = await client.query(
+    "select input from holdfast.holdfast_work where name = 'sync' order by ctid",
+  )
+  expect(stored.rows[0].input).not.toContain('x')
+  await hf.worker([job]).drain()
+  expect(order).toEqual([...texts.keys()])
 })
 
 it.each(['id', 'uniqueKey'])(
