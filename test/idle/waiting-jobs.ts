@@ -74,7 +74,13 @@ export async function pagesBesideJobs(url: string, count: number, { isDue, hasKe
 
   const worker = hf.worker([job])
   wanted = done + JOBS
-  if (isIdle) pages['start of a worker'] = await process.pagesOf(1, () => worker.start())
+  if (isIdle)
+    pages['start of a worker'] = await process.pagesOf(1, async () => {
+      const before = process.sent.length
+      await worker.start()
+      // `start` does not wait for the first claim, which walks the keys of a due backlog and costs more than all the rest.
+      if (isDue) await waitFor(() => process.sent.slice(before).some((text) => text.includes('as walked')))
+    })
   pages['job beside a busy key'] =
     (await process.pagesOf(1, async () => {
       if (isIdle)
