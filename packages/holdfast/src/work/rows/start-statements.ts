@@ -92,16 +92,13 @@ export function insertStartsFrom(store: Store, rows: Sql): Sql {
     ${UNLESS_TAKEN}`
 }
 
-/** Inserts items and returns their start times by id. Omits ids that belong to other items. */
-export async function insertWork(
-  tx: Transaction,
-  items: readonly NewItem[],
-): Promise<ReadonlyMap<string, number>> {
-  const rows = await tx.query<{ id: string; started_at_ms: unknown }>(
+/** Inserts items, except those whose id belongs to another item. Returns the incarnations of the inserted ones. */
+export async function insertWork(tx: Transaction, items: readonly NewItem[]): Promise<ReadonlySet<number>> {
+  const rows = await tx.query<{ incarnation: unknown }>(
     insertStartsFrom(tx.store, startRows(tx.store, items)),
   )
-  for (const { name } of items) wakeAfter(tx, () => wakeRunner(tx.store, name))
-  return new Map(rows.map((row) => [row.id, Number(row.started_at_ms)]))
+  for (const name of new Set(items.map((item) => item.name))) wakeAfter(tx, () => wakeRunner(tx.store, name))
+  return new Set(rows.map((row) => Number(row.incarnation)))
 }
 
 /**

@@ -1,7 +1,6 @@
 /** Tests group commit without a database: the content and order of batches, and the result of each write. */
 
 import { describe, expect, it } from 'vitest'
-import { silentLog } from '../../../src/core/diagnostics/log.ts'
 import { postgresDialect } from '../../../src/store/postgres/postgres-dialect.ts'
 import { type Sql, sql } from '../../../src/store/sql/sql.ts'
 import type { Store } from '../../../src/store/store.ts'
@@ -42,7 +41,7 @@ function journalOn({ maxInFlight = 1, maxBatch = 100 } = {}) {
         })
       }),
   } as unknown as Store
-  const journal = new Journal(store, () => held, { maxInFlight, maxBatch, log: silentLog })
+  const journal = new Journal(store, () => held, { maxInFlight, maxBatch })
   const ends: string[] = []
   let count = 0
   const writers = new Map<string, JournalWriter>()

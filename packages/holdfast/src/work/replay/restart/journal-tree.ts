@@ -63,7 +63,7 @@ export async function readTrees(tx: Reader, ids: readonly string[]): Promise<Jou
     tx,
     rows.flatMap((row) => (row.kind === 'job' && row.ended_at_ms !== null ? Number(row.incarnation) : [])),
   )
-  const trees: JournalTree[] = []
+  const trees: Omit<JournalTree, 'children'>[] = []
   for (const row of rows) {
     const item = { id: row.id, incarnation: Number(row.incarnation) }
     const stored = journals.get(item.incarnation) ?? []
@@ -87,10 +87,9 @@ export async function readTrees(tx: Reader, ids: readonly string[]): Promise<Jou
       ofOnFailure: ofOnFailure
         .filter((call) => Number(call.incarnation) === item.incarnation)
         .map(({ step }) => step),
-      children: await readChildren(tx, item, calls),
     })
   }
-  return trees
+  return withChildren(tx, trees)
 }
 
 async function readOfOnFailure(tx: Reader, incarnations: readonly number[]) {
@@ -115,26 +114,31 @@ function impliedCalls({ state, held_epoch, claimed_at_ms, ended_at_ms }: TreeRow
   ]
 }
 
-/** Reads the journals of an item's children. Sends no statement if it has none. */
-async function readChildren(
+/** Reads the children of all these items together. Sends no statement if they have none. */
+async function withChildren(
   tx: Reader,
-  parent: Pick<WorkRow, 'id' | 'incarnation'>,
-  calls: readonly CallRow[],
-): Promise<Map<string, JournalTree>> {
+  parents: readonly Omit<JournalTree, 'children'>[],
+): Promise<JournalTree[]> {
   // Skip the calls that have not started their child. A child with that id may still exist from before an
   // operator's retry, but it does not belong to this call.
-  const started = calls.filter(({ kind, result }) => kind === 'child' && result !== NEVER_STARTED)
+  const startedBy = (parent: Omit<JournalTree, 'children'>) =>
+    parent.calls
+      .filter(({ kind, result }) => kind === 'child' && result !== NEVER_STARTED)
+      .map(({ step }) => ({ step, ...childOf(parent, step) }))
   const trees = await readTrees(
     tx,
-    started.map(({ step }) => childOf(parent, step).id),
+    parents.flatMap(startedBy).map(({ id }) => id),
   )
   const byIncarnation = new Map(trees.map((tree) => [tree.incarnation, tree]))
-  return new Map(
-    started.flatMap(({ step }) => {
-      const child = byIncarnation.get(childOf(parent, step).incarnation)
-      return child === undefined ? [] : [[step, child]]
-    }),
-  )
+  return parents.map((parent) => ({
+    ...parent,
+    children: new Map(
+      startedBy(parent).flatMap(({ step, incarnation }) => {
+        const child = byIncarnation.get(incarnation)
+        return child === undefined ? [] : [[step, child]]
+      }),
+    ),
+  }))
 }
 
 /** The `result` of a refused call whose child was never inserted. It is not JSON, so no output equals it. */

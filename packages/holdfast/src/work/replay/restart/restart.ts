@@ -61,7 +61,7 @@ export async function restart(tx: Transaction, plan: RetryPlan, { isChild = fals
       mismatched_by = null${item.hasEnded ? BEGIN_AGAIN : sql``}
     where id = ${item.id}`)
   wakeAfter(tx, () => wakeRunner(tx.store, item.name))
-  for (const child of children) await restart(tx, child, { isChild: true })
+  await Promise.all(children.map((child) => restart(tx, child, { isChild: true })))
 }
 
 /**
@@ -88,6 +88,7 @@ export async function removeFormerChild(
   tx: Transaction,
   { id, incarnation, retryId }: NewItem,
 ): Promise<bigint> {
+  if (retryId === null) return 0n
   const { table } = tx.store
   // After a lost reply, this write can run twice. The row then has this `retryId` and belongs to the new
   // child, so it must stay.
@@ -98,10 +99,12 @@ export async function removeFormerChild(
       and coalesce(retry_id, 0) <> ${retryId}
     returning epoch`)
   if (former === undefined) return 0n
-  await tx.execute(sql`delete from ${table('work_call')} where incarnation = ${incarnation}`)
-  await tx.execute(sql`
-    delete from ${table('work_signal')}
-    where incarnation = ${incarnation}
-      and not (${IS_APPLICATION_SIGNAL})`)
+  await Promise.all([
+    tx.execute(sql`delete from ${table('work_call')} where incarnation = ${incarnation}`),
+    tx.execute(sql`
+      delete from ${table('work_signal')}
+      where incarnation = ${incarnation}
+        and not (${IS_APPLICATION_SIGNAL})`),
+  ])
   return BigInt(former.epoch)
 }
