@@ -6,6 +6,7 @@ from typing import Protocol
 
 from ._checks import check, is_count, is_name
 from ._database import DEFAULT_SCHEMA, Database
+from ._early_release import note_fenced
 from ._migrate import begin_write
 from .errors import StaleFenceError
 
@@ -22,7 +23,7 @@ class FencedLock(Protocol):
 
 
 async def check_fence(db: Database, /, lock: FencedLock, *, schema: str = DEFAULT_SCHEMA) -> None:
-    """Presents the fencing token of a lock. Call it before the writes of your transaction.
+    """Presents the fencing token of a lock. Call it before the first read of your transaction.
 
     Raises StaleFenceError if the database has already accepted a higher token for this lock, or the same
     token from another holder. Two holders can get the same token if the lock's store was restored from a
@@ -31,6 +32,7 @@ async def check_fence(db: Database, /, lock: FencedLock, *, schema: str = DEFAUL
     check("check_fence", hasattr(lock, "token") or "pass the lock of `with client.lock(name) as lock`")
     resource, token, holder = lock.name, lock.token, lock.holder
     check("check_fence", is_name("name", resource, 500), is_count("token", token), is_name("holder", holder))
+    note_fenced(holder)
     await begin_write(db, "check_fence", schema)
     table = db.table(schema, "fence")
     # Update the row even if it already has this token. The update locks the row, so the lock's next holder

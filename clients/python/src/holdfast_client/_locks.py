@@ -18,6 +18,7 @@ from typing import Any, ParamSpec, TypeVar, cast
 from ._calls import DURATION_MAX_MS, Calls, ms_until
 from ._checks import check, is_count, is_name
 from ._coroutines import finish, run_blocking
+from ._early_release import note_acquired, note_released
 from .errors import HoldfastError, LockLostError, LockNotAcquiredError, Outcome
 
 P = ParamSpec("P")
@@ -91,6 +92,7 @@ class Lock:
         """Releases the lock. Returns whether it was held until now."""
         if self._pid != os.getpid():
             return True  # a forked child must not release the lock of its parent
+        note_released(self.holder, self.name)
         was_held, self._is_leaving = self.is_held(), True
         self._ended.set()
         if self._task is not None:
@@ -138,6 +140,7 @@ class _Guard:
             await lock._leave()
             raise lock._lost("not-applied")
         lock._start()
+        note_acquired(lock.holder)
         self._entered.append((caller, lock))
         return lock
 

@@ -8,6 +8,7 @@ import {
   storedName,
   storedToken,
 } from '../../core/validation/option-schemas.ts'
+import { sharedByCopies } from '../../store/engine/shared-by-copies.ts'
 import { sql } from '../../store/sql/sql.ts'
 import type { Transaction } from '../../store/store.ts'
 import type { Scope } from '../../store/transaction/scope.ts'
@@ -39,6 +40,9 @@ export interface FencedLock {
   readonly token: bigint
   readonly holder: string
 }
+
+/** The holders of the locks that were requested inside a transaction, and whose token has not been used yet. */
+export const unfencedHolders = sharedByCopies('unfencedHolders', () => new Set<string>())
 
 /** Like `presentAll`, but a refused transaction cannot commit, even if the caller catches the error. */
 export function* presentOrDoom(tx: Transaction, given: Parameters<typeof presentAll>[1]): Steps<void> {
@@ -85,8 +89,8 @@ function isLockList(given: object): given is readonly FencedLock[] {
 }
 
 /**
- * Validates the lock or token that is passed to `fence` or `fencingHeader`. Refuses shared locks, because
- * their tokens could lock out the exclusive holder.
+ * Validates the lock or token that is passed to `fence` or `fencingHeader`, and records that it is used for
+ * fencing. Rejects shared locks, because their tokens could lock out the exclusive holder.
  * @throws CONFIG_INVALID
  */
 export function toFenceOptions(subject: string, given: FenceOptions | FencedLock): FenceOptions {
@@ -96,7 +100,9 @@ export function toFenceOptions(subject: string, given: FenceOptions | FencedLock
       problems: ['pass a lock, or { resource, token, holder }'],
     })
   }
-  return resolveOptions(subject, Options, 'mode' in given ? ofLock(subject, given) : given)
+  const options = resolveOptions(subject, Options, 'mode' in given ? ofLock(subject, given) : given)
+  unfencedHolders.delete(options.holder)
+  return options
 }
 
 function ofLock(subject: string, { mode, name, token, holder }: FencedLock): FenceOptions {
