@@ -1,4 +1,4 @@
-/** The test fixture: two participant databases and a decision log. */
+/** The test fixture: two participant databases and a decision log, which an ordinary role uses. */
 
 import { afterAll, beforeAll, beforeEach } from 'vitest'
 import { tempFolder } from '#support/files'
@@ -9,6 +9,7 @@ import { migrations } from '../../src/migrations/index.ts'
 import { migrate } from '../../src/store/migrations/migration-runner.ts'
 import type { Store } from '../../src/store/store.ts'
 import type { TwoPhase } from '../../src/two-phase/two-phase.ts'
+import { createLogin, runAt } from './roles.ts'
 import { type Addresses, coordinatorOf, openStores, type Place } from './stores.ts'
 
 export { move, type Place, places } from './stores.ts'
@@ -25,22 +26,30 @@ export interface World extends AsyncDisposable {
   audit(): Promise<{ orders: string[]; payments: string[]; prepared: string[] }>
 }
 
+const CREATE_TABLE = 'create table moved (id text primary key)'
+
 export async function openWorld(place: Place): Promise<World> {
   const folder = tempFolder('two-phase')
   const fresh = () => freshPool({}, 'all tables')
   const databases = [await fresh(), ...(place === 'sqlite' ? [] : [await fresh()])]
   const apart = place === 'apart' ? await fresh() : undefined
-  const [payments, orders] = databases.map((d) => d.url)
+  for (const { url } of databases)
+    await runAt(url, `${CREATE_TABLE}; grant create on schema public to public`)
+  const { asLogin } = await createLogin(
+    [...databases, ...(apart ? [apart] : [])].map(({ url }) => url),
+    'public',
+  )
+  const [payments, orders] = databases.map(({ url }) => asLogin(url))
   const at: Addresses = {
     place,
     payments: payments as string,
     orders: orders ?? folder.file('orders.db'),
-    log: apart?.url ?? '',
+    log: apart ? asLogin(apart.url) : '',
   }
   const stores = openStores(at)
-  for (const store of new Set([stores.log, stores.orders, stores.payments])) await migrate(store, migrations)
-  for (const store of [stores.orders, stores.payments]) {
-    await store.execute('create table moved (id text primary key)')
+  if (place === 'sqlite') {
+    await migrate(stores.orders, migrations)
+    await stores.orders.execute(CREATE_TABLE)
   }
   return {
     at,

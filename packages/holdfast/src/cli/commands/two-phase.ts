@@ -125,7 +125,7 @@ const recoverCommand: Command = {
     'Applies recorded decisions, and rolls back undecided transactions that are older than --in-doubt.',
     'Safe to run while coordinators and other recoveries are running. Affects only transactions that belong',
     "to this log and to the database of a participant's URL. The URL needs the role that prepared the",
-    'transaction, or a superuser.',
+    'transaction, a member of that role, or a superuser.',
     ABOUT_PARTICIPANTS,
     'Exits with 1 if a transaction remains unfinished or is partly lost, and with 2 if a participant cannot be reached.',
   ].join('\n'),

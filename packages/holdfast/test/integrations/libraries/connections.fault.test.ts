@@ -14,6 +14,7 @@ import type { Foreign } from '#support/foreign'
 import { freshDatabase } from '#support/postgres'
 import { tcpProxy } from '#support/tcp-proxy'
 import { meeting } from '../../two-phase/banks.ts'
+import { createLogin, createTenant } from '../../two-phase/roles.ts'
 import { type Connected, connect, createTables, freshPlace, hasServer, setups } from './setups.ts'
 
 type Delay = (tx: Foreign) => Promise<void>
@@ -186,6 +187,26 @@ describe.each(setups.filter(hasServer))('$version $name on $driver', (setup) => 
     } finally {
       await observer.query('commit')
     }
+  })
+
+  it('commits a branch that has switched roles, without a superuser', async () => {
+    await using here = await freshPlace(setup)
+    await using there = await freshPlace(setup)
+    const urls = [here.at, there.at]
+    for (const url of urls) {
+      await using owner = await connect(setup, url, 1)
+      await createTables(owner)
+    }
+    const { login, asLogin } = await createLogin(urls)
+    const tenant = await createTenant(urls, login)
+    await using a = await connect(setup, asLogin(here.at), 4)
+    await using b = await connect(setup, asLogin(there.at), 4)
+    await createTwoPhase(a.hf, { a: a.hf, b: b.hf }).transaction(async (tx) => {
+      await b.db.raw(tx.b, `set local role ${tenant}`)
+      await a.mark(tx.a, 'kept')
+      await b.mark(tx.b, 'kept')
+    })
+    expect([await a.marks(), await b.marks()]).toEqual([['kept'], ['kept']])
   })
 
   it('commits, rolls back and ends a deadlock as a branch of a two-phase commit', async () => {
