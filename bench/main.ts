@@ -11,6 +11,7 @@ const BENCHES: Readonly<Record<string, () => Promise<{ bench: Bench }>>> = {
   locks: () => import('./locks/bench.ts'),
   saga: () => import('./saga/bench.ts'),
   jobs: () => import('./jobs/bench.ts'),
+  distance: () => import('./distance/bench.ts'),
   'two-phase': () => import('./two-phase/bench.ts'),
   shards: () => import('./shards/bench.ts'),
   replicas: () => import('./replicas/bench.ts'),
@@ -22,7 +23,7 @@ const BENCHES: Readonly<Record<string, () => Promise<{ bench: Bench }>>> = {
 }
 
 /** The benchmarks of the performance page. */
-const PUBLISHED = ['messages', 'relay', 'saga', 'jobs', 'locks', 'two-phase', 'replicas']
+const PUBLISHED = ['distance', 'messages', 'relay', 'saga', 'jobs', 'locks', 'two-phase', 'replicas']
 
 const USAGE = `Usage: npm run bench [-- NAME] [--json] [--save] [--rounds N] [--scale X] [--only METRIC]
 NAME is one of: ${Object.keys(BENCHES).join(', ')}

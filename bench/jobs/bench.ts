@@ -1,9 +1,9 @@
 import { fork } from 'node:child_process'
 import { once } from 'node:events'
-import { type AddressInfo, connect, createServer } from 'node:net'
 import { setTimeout as sleep } from 'node:timers/promises'
 import type pg from 'pg'
 import type { Bench, BenchOptions } from '../lib/bench.ts'
+import { startProxy } from '../lib/proxy.ts'
 import { atMost, type BenchTarget, median, pairedRatio, type Sample, toRows } from '../lib/report.ts'
 import { openPool, withDatabase } from '../lib/server.ts'
 import { cpuOfServer } from '../lib/server-cpu.ts'
@@ -233,20 +233,4 @@ async function startWorkers(
       await Promise.all(children.map((child) => once(child, 'exit')))
     },
   }
-}
-
-/** Delays everything that a client sends. */
-async function startProxy(url: string, addedMs: number) {
-  const address = new URL(url)
-  const upstream = { host: address.hostname, port: Number(address.port || 5432), noDelay: true }
-  const proxy = createServer({ noDelay: true }, (client) => {
-    const server = connect(upstream)
-    client.on('data', (bytes) => setTimeout(() => server.write(bytes), addedMs))
-    server.pipe(client)
-    client.on('error', () => {}).on('close', () => server.destroy())
-    server.on('error', () => {}).on('close', () => client.destroy())
-  })
-  await once(proxy.listen(0, '127.0.0.1'), 'listening')
-  address.host = `127.0.0.1:${(proxy.address() as AddressInfo).port}`
-  return { url: address.href, close: () => proxy.close() }
 }

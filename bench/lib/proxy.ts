@@ -1,0 +1,22 @@
+import { once } from 'node:events'
+import { type AddressInfo, connect, createServer } from 'node:net'
+
+/** Delays everything that a client sends, and counts its requests. Each request begins a round trip. */
+export async function startProxy(url: string, addedMs: number) {
+  const address = new URL(url)
+  const upstream = { host: address.hostname, port: Number(address.port || 5432), noDelay: true }
+  let requests = 0
+  const proxy = createServer({ noDelay: true }, (client) => {
+    const server = connect(upstream)
+    client.on('data', (bytes) => {
+      requests += 1
+      setTimeout(() => server.write(bytes), addedMs)
+    })
+    server.pipe(client)
+    client.on('error', () => {}).on('close', () => server.destroy())
+    server.on('error', () => {}).on('close', () => client.destroy())
+  })
+  await once(proxy.listen(0, '127.0.0.1'), 'listening')
+  address.host = `127.0.0.1:${(proxy.address() as AddressInfo).port}`
+  return { url: address.href, requests: () => requests, close: () => proxy.close() }
+}
