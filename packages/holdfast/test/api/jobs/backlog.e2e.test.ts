@@ -5,7 +5,7 @@ import { describe, expect, it, onTestFinished } from 'vitest'
 import { until } from '#support/wait'
 import { setFailpointHook } from '../../../src/core/diagnostics/failpoint.ts'
 import { deferred } from '../../../src/core/time/deferred.ts'
-import { silentLog, sql } from '../../../src/index.ts'
+import { sql } from '../../../src/index.ts'
 import { freshShop } from '../messages/shop.ts'
 
 const inputs = (length: number) => Array.from({ length }, (_, input) => ({ input }))
@@ -82,21 +82,18 @@ describe('a backlog of jobs', () => {
   })
 
   it('takes no further jobs while the ends of the earlier ones are refused', async () => {
-    const warnings: string[] = []
-    const { hf } = await freshShop('postgres', {
-      log: { ...silentLog, warn: (line) => void warnings.push(line) },
-    })
+    const { hf } = await freshShop('postgres')
     const run = (statement: string) => hf.transaction((tx) => tx.execute(statement))
-    await run(
-      "create function refuse() returns trigger language plpgsql as 'begin raise ''the disk is full''; end'",
-    )
+    // A sequence counts the attempts, because a rollback does not undo it.
+    await run(`create sequence refusals; create function refuse() returns trigger language plpgsql
+      as $$ begin perform nextval('refusals'); raise 'the disk is full'; end $$`)
     await run(`create trigger refuse before update on holdfast.holdfast_work
       for each row when (new.phase = 'completed') execute function refuse()`)
     let begun = 0
     const job = hf.job('mail', (_: number) => void begun++)
     const handles = await job.startMany(hf, inputs(200))
     await hf.worker([job]).start()
-    await until(() => warnings.length >= 100)
+    await until(async () => (await run('select from refusals where last_value >= 120')) === 1)
     // A crash would repeat these jobs.
     expect(begun).toBeLessThanOrEqual(20)
     await run('drop function refuse() cascade')
