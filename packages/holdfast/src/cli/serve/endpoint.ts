@@ -1,6 +1,7 @@
 import type { ThriftClientTls } from '../../primitives/thrift/client-connection.ts'
+import { readText } from '../read-text.ts'
 import { Bulkhead } from './bulkhead.ts'
-import { readText, type ServiceConfig } from './config.ts'
+import type { ServiceConfig } from './config.ts'
 import { OpenCalls } from './open-calls.ts'
 
 /** The address, the limits and the credentials of a service in the configuration. */

@@ -1,0 +1,26 @@
+import { usageError } from './cli-error.ts'
+import { readText } from './read-text.ts'
+
+/** The contents of PEM files. Without `ca`, the client trusts Node's default authorities. */
+export type TlsFiles = Readonly<Record<'ca' | 'cert' | 'key', string | undefined>>
+
+const PARAMETERS = ['caFile', 'certFile', 'keyFile']
+
+/**
+ * Reads the files that the query of a URL names. `named` is the URL's option, for error messages.
+ * @throws CliError for a misspelled parameter or an empty file, which would otherwise change who is trusted
+ */
+export function readTlsFiles(query: string | undefined, named: string): TlsFiles {
+  const parameters = new URLSearchParams(query)
+  if ([...parameters.keys()].some((name) => !PARAMETERS.includes(name)))
+    throw usageError(`${named} accepts only the parameters caFile, certFile and keyFile`)
+  if (parameters.has('certFile') !== parameters.has('keyFile'))
+    throw usageError(`${named} needs certFile and keyFile together`)
+  const [ca, cert, key] = PARAMETERS.map((name) => {
+    const path = parameters.get(name)
+    const text = path === null ? undefined : readText(path)
+    if (text?.includes('-----BEGIN ') === false) throw usageError(`${name} in ${named} is not a PEM file`)
+    return text
+  })
+  return { ca, cert, key }
+}
