@@ -6,6 +6,7 @@ import type { Io } from '../main.ts'
 import { flowReport } from '../report/flow-report.ts'
 import { totalAnomalies } from '../report/rows.ts'
 import { wrap } from '../report/wrap.ts'
+import { outOfTime } from '../run/out-of-time.ts'
 import { openPgPool, type PgPool } from '../shared/database.ts'
 import { openHoldfast } from '../shared/open-holdfast.ts'
 import { chance } from '../shared/random.ts'
@@ -141,7 +142,8 @@ async function run(
       await Promise.race([coordinators.done, interrupted])
       const seconds = (performance.now() - startMs) / 1_000
       clearInterval(killer)
-      await settled([payment.pool, restaurant.pool])
+      if (!(await settled([payment.pool, restaurant.pool])) && mode === 'holdfast')
+        throw outOfTime('prepared transactions were waiting for recovery')
       await coordinators.stop()
       const found = await audit(payment.pool, restaurant.pool, coordinators.answered.placed)
       return { mode, orders, ...coordinators.answered, ...found, ordersPerSecond: orders / seconds }
@@ -224,11 +226,8 @@ async function fill({ pool }: Database, statements: readonly string[]): Promise<
   await pool.query(statements.join(';\n'))
 }
 
-/**
- * Waits up to `SETTLE_MS` for recovery to resolve all prepared transactions. The audit reports any that
- * remain.
- */
-async function settled(pools: readonly PgPool[]): Promise<void> {
+/** Waits up to `SETTLE_MS` for recovery to resolve all prepared transactions. Returns whether it has. */
+async function settled(pools: readonly PgPool[]): Promise<boolean> {
   const untilMs = performance.now() + SETTLE_MS
   for (;;) {
     const left = await Promise.all(
@@ -239,7 +238,8 @@ async function settled(pools: readonly PgPool[]): Promise<void> {
         return rows.length
       }),
     )
-    if (left.every((n) => n === 0) || performance.now() > untilMs) return
+    if (left.every((n) => n === 0)) return true
+    if (performance.now() > untilMs) return false
     await new Promise((resolve) => setTimeout(resolve, 100))
   }
 }
