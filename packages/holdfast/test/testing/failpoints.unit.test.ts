@@ -101,15 +101,18 @@ describe('failpoints', () => {
 
 describe('spawnProcess', () => {
   // Windows cannot freeze a process.
-  it.skipIf(process.platform === 'win32')('kills, freezes and thaws a process', async () => {
-    await using child = spawnProcess(process.execPath, ['-e', 'setInterval(() => {}, 1000)'])
-    expect(child.running).toBe(true)
-    child.freeze()
-    await expect.poll(() => child.isFrozen()).toBe(true)
-    child.thaw()
-    await expect.poll(() => child.isFrozen()).toBe(false)
-    expect(await child.kill()).toEqual({ code: null, signal: 'SIGKILL' })
-    expect(child.running).toBe(false)
-    expect(await child.kill()).toEqual({ code: null, signal: 'SIGKILL' })
-  })
+  it.skipIf(process.platform === 'win32')(
+    'kills, freezes and thaws a process (not on Windows, which lacks SIGSTOP)',
+    async () => {
+      await using child = spawnProcess(process.execPath, ['-e', 'setInterval(() => {}, 1000)'])
+      expect(child.running).toBe(true)
+      child.freeze()
+      await expect.poll(() => child.isFrozen()).toBe(true)
+      child.thaw()
+      await expect.poll(() => child.isFrozen()).toBe(false)
+      expect(await child.kill()).toEqual({ code: null, signal: 'SIGKILL' })
+      expect(child.running).toBe(false)
+      expect(await child.kill()).toEqual({ code: null, signal: 'SIGKILL' })
+    },
+  )
 })

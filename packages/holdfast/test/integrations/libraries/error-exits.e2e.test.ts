@@ -10,6 +10,7 @@ import { createMetrics } from 'holdfast/prometheus'
 import * as v from 'valibot'
 import { afterAll, expect, it, onTestFinished, vi } from 'vitest'
 import type { Foreign } from '#support/foreign'
+import { LONG_WAIT_MS } from '#support/time/limits'
 import { until } from '#support/wait'
 import { internalsOf } from '../../../src/api/internals.ts'
 import { printCommandError } from '../../../src/cli/print-error.ts'
@@ -56,7 +57,7 @@ async function exitsOfWork({ hf }: Connected, failures: Failure[]): Promise<Reco
   const saga = hf.saga('saga', (s, i: number) => s.transaction('save', (tx) => fail(tx, i), { retry }))
   const topic = hf.topic('topic', { events: { saved: v.number() }, key: String })
   const consumer = topic.consumer('consumer', { saved: fail }, { retry })
-  const metrics = createMetrics(hf)
+  const metrics = createMetrics(hf, { timeoutMs: LONG_WAIT_MS })
   const tracing = instrument(api, { holdfast: hf })
   onTestFinished(() => void [metrics.close(), tracing.close()])
   spans.reset()

@@ -103,7 +103,7 @@ describe.each(storeKinds)('metrics on %s', (kind) => {
 
 it('reads the store once for several scrapes', async () => {
   await using db = await freshStore('sqlite', { isMigrated: false })
-  using metrics = createMetrics(hfOn(db.store), { refreshIntervalMs: 600_000 })
+  using metrics = createMetrics(hfOn(db.store), { ...FRESH, refreshIntervalMs: 600_000 })
   const transaction = vi.spyOn(db.store, 'transaction')
   await Promise.all([metrics(), metrics()])
   await metrics()
