@@ -69,18 +69,18 @@ jobs:
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: .ci/run --since ${{ github.event.pull_request.base.sha }}
 
+  # The README's commands with nothing but Node: as an ordinary user, without .git, and in an awkward path.
   newer-node:
     runs-on: ubuntu-latest
     timeout-minutes: 20
     strategy:
       matrix:
-        node: [22, 24]
+        node: [22, 24, 26]
     steps:
       - uses: actions/checkout@v5
-      - uses: actions/setup-node@v5
-        with:
-          node-version: ${{ matrix.node }}
-      - run: npm ci && npm test
+      - run: >-
+          git archive HEAD | docker run -i --init --shm-size 1g -u node -w /home/node node:${{ matrix.node }}-slim
+          sh -c 'mkdir "my café" && cd "my café" && tar x && npm ci && npm start && npm test'
 
   other-platforms:
     runs-on: ${{ matrix.os }}

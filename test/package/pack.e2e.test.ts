@@ -111,7 +111,7 @@ it('has no examples and no demo command', () => {
   expect(() => run(process.execPath, [cli, 'demo'], application.path)).toThrow("unknown command 'demo'")
 })
 
-describe.each(['20', '22', '24'])('on Node %s', (major) => {
+describe.each(['20', '22', '24', '26'])('on Node %s', (major) => {
   let node = ''
   beforeAll(() => {
     node = nodeBinary(major)
