@@ -1,3 +1,4 @@
+import { whenAborted } from '../../core/time/abort.ts'
 import type { Wait } from '../rows/states.ts'
 
 /** Never resolves. The code that awaits it is abandoned and garbage-collected. */
@@ -94,17 +95,22 @@ export class ActiveCalls {
   }
 
   /**
-   * Waits until `untilMs` or until `wake` is called. The call does not count as active during the wait.
+   * Waits until `untilMs` or until `wake` is called while `isReady` returns true. The call does not count as
+   * active during the wait.
    * @throws the signal's reason if the signal aborts
    */
-  async wait(untilMs: number | undefined, what: Wait | undefined, signal: AbortSignal): Promise<void> {
+  async wait(
+    untilMs: number | undefined,
+    what: Wait | undefined,
+    signal: AbortSignal,
+    isReady = () => true,
+  ): Promise<void> {
     signal.throwIfAborted()
     const wait: WaitingCall = { untilMs, what, timer: undefined, resume: () => {} }
-    let abort!: () => void
+    let unlink!: () => void
     const woken = new Promise<void>((resolve, reject) => {
-      wait.resume = resolve
-      abort = () => reject(signal.reason)
-      signal.addEventListener('abort', abort, { once: true })
+      wait.resume = () => isReady() && resolve()
+      unlink = whenAborted(signal, () => reject(signal.reason))
       if (untilMs !== undefined) {
         const leftMs = Math.max(0, untilMs - this.#events.nowMs())
         wait.timer = setTimeout(resolve, Math.min(2_147_483_647, leftMs))
@@ -117,14 +123,18 @@ export class ActiveCalls {
     } finally {
       clearTimeout(wait.timer)
       this.#waits.delete(wait)
-      signal.removeEventListener('abort', abort)
+      unlink()
       this.enter()
     }
   }
 
-  /** Ends all waits, so that each waiting call checks its condition again. */
+  /** Ends the waits, so that each waiting call checks its condition again. */
   wake(): void {
+    if (!this.isWaiting) return
+    // Even if no call is ready, the item must decide anew whether it can be parked.
+    this.enter()
     for (const { resume } of [...this.#waits]) resume()
+    this.leave()
   }
 
   /** Clears the timers and stops emitting events. */

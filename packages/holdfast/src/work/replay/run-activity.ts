@@ -91,13 +91,19 @@ export class RunActivity {
   }
 
   /**
-   * Waits until `untilMs` or until an event arrives. The item may be parked during the wait.
+   * Waits until `untilMs` or until an event arrives. The item may be parked during the wait. If `isReady`
+   * is given, an event ends the wait only if that function returns true.
    * @throws the signal's reason if the signal aborts
    */
-  async wait(untilMs: number | undefined, what: Wait | undefined, signal: AbortSignal): Promise<void> {
+  async wait(
+    untilMs: number | undefined,
+    what: Wait | undefined,
+    signal: AbortSignal,
+    isReady?: () => boolean,
+  ): Promise<void> {
     if (this.#run.over) return never()
     try {
-      await this.#calls.wait(untilMs, what, signal)
+      await this.#calls.wait(untilMs, what, signal, isReady)
     } catch (error) {
       if (this.#run.over) return never()
       throw error
