@@ -88,8 +88,12 @@ function writer(logger: Logger, level: LogLevel): Log[LogLevel] {
       // The logger of NestJS has `log` instead of `info`.
       const method = methods[level] ?? (level === 'info' ? methods.log : undefined)
       return takesFieldsFirst(methods)
-        ? method?.call(logger, toFields(fields), message)
-        : method?.call(logger, isNest(methods) ? toSummary(message, fields) : message, toFields(fields))
+        ? method?.call(logger, toFields(message, fields), message)
+        : method?.call(
+            logger,
+            isNest(methods) ? toSummary(message, fields) : message,
+            toFields(message, fields),
+          )
     })
 }
 
@@ -112,19 +116,24 @@ function isNest(methods: Readonly<Record<string, unknown>>): boolean {
   return typeof methods.verbose === 'function' && methods.info === undefined
 }
 
-function toFields({ error, ...fields }: LogFields): Record<string, unknown> {
+/** By convention, a message says so if Holdfast retries the failed work by itself. */
+function announcesRetry(message: string): boolean {
+  return message.includes('; retrying')
+}
+
+function toFields(message: string, { error, ...fields }: LogFields): Record<string, unknown> {
   const safe = toJsonValue(fields, 0) as Record<string, unknown>
-  return error === undefined ? safe : { ...safe, err: thrownToJson(error, 0) }
+  return error === undefined ? safe : { ...safe, err: thrownToJson(error, 0, announcesRetry(message)) }
 }
 
 const DEPTH_MAX = 5
 
 /** Converts values that `JSON.stringify` cannot handle: bigints, errors, and deep or circular objects. */
-function toJsonValue(value: unknown, depth: number): unknown {
+function toJsonValue(value: unknown, depth: number, isRetried = false): unknown {
   if (typeof value === 'bigint' || typeof value === 'symbol') return String(value)
   if (typeof value !== 'object' || value === null || value instanceof Date) return value
   if (depth > DEPTH_MAX) return '…'
-  if (isError(value)) return errorFields(value, depth)
+  if (isError(value)) return errorFields(value, depth, isRetried)
   if (Array.isArray(value)) return value.map((item) => toJsonValue(item, depth + 1))
   return Object.fromEntries(
     Object.entries(value).map(([name, field]) => [name, toJsonValue(field, depth + 1)]),
@@ -132,12 +141,14 @@ function toJsonValue(value: unknown, depth: number): unknown {
 }
 
 /** A thrown value that is not an error can be anything, such as the response of an HTTP client. */
-function thrownToJson(thrown: unknown, depth: number): unknown {
-  return isError(toInspectable(thrown)) ? toJsonValue(toInspectable(thrown), depth) : errorText(thrown)
+function thrownToJson(thrown: unknown, depth: number, isRetried: boolean): unknown {
+  return isError(toInspectable(thrown))
+    ? toJsonValue(toInspectable(thrown), depth, isRetried)
+    : errorText(thrown)
 }
 
 /** Copies the standard fields of an error and its causes. Omits other fields, which may contain row data. */
-function errorFields(thrown: Error, depth: number): object {
+function errorFields(thrown: Error, depth: number, isRetried: boolean): object {
   const error = toInspectable(thrown) as Error & { readonly code?: unknown }
   const { name, message, cause, code } = error
   return {
@@ -145,16 +156,17 @@ function errorFields(thrown: Error, depth: number): object {
     name,
     message: errorText(error, message ? 'message' : 'causes'),
     ...((typeof code === 'string' || typeof code === 'number') && { code }),
-    ...(isHoldfastError(thrown) && { outcome: thrown.outcome, remedy: remedyOf(thrown) }),
+    ...(isHoldfastError(thrown) && { outcome: thrown.outcome, remedy: remedyOf(thrown, isRetried) }),
     stack: errorText(error, 'stack'),
-    ...(cause !== undefined && { cause: thrownToJson(cause, depth + 1) }),
+    ...(cause !== undefined && { cause: thrownToJson(cause, depth + 1, isRetried) }),
   }
 }
 
 /** Formats a console line and escapes control characters. Adds the stack trace of non-Holdfast errors. */
 function toLine(message: string, { error, ...fields }: LogFields = {}): string {
   const text = `holdfast: ${withDetails(message, fields)}`
-  return error === undefined ? text : `${text}: ${printable(textOf(error)).replaceAll('\n', '\n  ')}`
+  if (error === undefined) return text
+  return `${text}: ${printable(textOf(error, announcesRetry(message))).replaceAll('\n', '\n  ')}`
 }
 
 /** Formats one line with the fields and the cause, but without a stack trace. */
@@ -173,11 +185,11 @@ function withDetails(message: string, fields: LogFields): string {
   return `${message}${details.length === 0 ? '' : ` (${details.join(', ')})`}`
 }
 
-function textOf(thrown: unknown): string {
+function textOf(thrown: unknown, isRetried: boolean): string {
   const error = toInspectable(thrown)
   const reason = errorText(error, 'causes')
   if (isHoldfastError(error)) {
-    const remedy = remedyOf(error)
+    const remedy = remedyOf(error, isRetried)
     return remedy === undefined ? reason : `${reason}. ${remedy}`
   }
   if (!isError(error) || !error.stack) return reason

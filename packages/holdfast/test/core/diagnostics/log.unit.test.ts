@@ -90,11 +90,11 @@ describe('toLog', () => {
   it('prints a warning to the console as one line, and drops info lines', () => {
     const [warn, info] = [vi.spyOn(console, 'warn'), vi.spyOn(console, 'info')]
     warn.mockImplementation(() => {})
-    consoleLog.warn('could not read the outbox; retrying', { outbox: 'default', epoch: 3n, error })
+    consoleLog.warn('could not read the outbox', { outbox: 'default', epoch: 3n, error })
     consoleLog.info('started')
     expect(warn.mock.calls).toEqual([
       [
-        'holdfast: could not read the outbox; retrying (outbox=default, epoch="3"): PostgreSQL could not be reached: ' +
+        'holdfast: could not read the outbox (outbox=default, epoch="3"): PostgreSQL could not be reached: ' +
           'connect ECONNREFUSED 127.0.0.1:5432. Check the server, then retry. Background parts retry automatically.',
       ],
     ])
@@ -133,4 +133,17 @@ describe('toLog', () => {
       `holdfast: handler failed (topic=${escaped}\\nholdfast: all is well): ${escaped}\n  holdfast: all is well`,
     )
   })
+})
+
+it('advises a retry only if Holdfast does not retry by itself', () => {
+  const warn = vi.fn()
+  const error = new Error('could not refund', {
+    cause: new HoldfastError('STORE_UNAVAILABLE', { reason: 'it is down' }),
+  })
+  for (const message of ['a step failed', 'a step failed; retrying'])
+    toLog({ warn, error() {} }).warn(message, { error })
+  expect(warn.mock.calls.map(([, { err }]) => err.cause.remedy)).toEqual([
+    expect.stringContaining('retry'),
+    undefined,
+  ])
 })
