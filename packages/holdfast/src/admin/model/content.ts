@@ -16,7 +16,10 @@ export interface ContentOrigin {
     | 'conflict'
     | 'error'
     | 'statement'
-  /** The topic, the name of the work, the collection, or the name of a session's application. */
+  /**
+   * The topic, the name of the work, the collection, or the name of a session's application. For a refusal that
+   * a participant has recorded, the name of the step.
+   */
   readonly name: string
 }
 
