@@ -14,11 +14,12 @@ def reserve(db, order, context):
     changed = db.execute("update item set units = units - 1 where name = :item and units > 0", order)
     if changed.rowcount == 0:
         raise StepRefusedError("sold_out")
+    return order["item"]
 
 
 @reserve.compensate
 def release(db, order, context):
-    db.execute("update item set units = units + 1 where name = :item", order)
+    db.execute("update item set units = units + 1 where name = ?", [context.forward])
 
 
 @service.on("orders", "confirmed")
