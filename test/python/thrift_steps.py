@@ -11,6 +11,7 @@ from holdfast_client import Service, StepRefusedError, UnavailableError
 from holdfast_client.thrift import extend
 from thriftpy2.protocol import TCompactProtocolFactory
 from thriftpy2.rpc import make_server
+from thriftpy2.thrift import TMultiplexedProcessor
 from thriftpy2.transport import TFramedTransportFactory
 
 file, token, port, kind = sys.argv[1:]
@@ -39,10 +40,15 @@ service = Service("test", connect, token=token)
 service.step("work")(work).compensate(work)
 options = {
     "buffered": {},
+    "multiplexed": {},
     "framed": {"trans_factory": TFramedTransportFactory()},
     "compact": {"proto_factory": TCompactProtocolFactory()},
 }.get(kind, {"certfile": kind})
 server = make_server(*extend(service), "127.0.0.1", int(port), **options)
+if kind == "multiplexed":
+    processors = TMultiplexedProcessor()
+    processors.register_processor("Holdfast", server.processor)
+    server.processor = processors
 server.daemon = True
 threading.Thread(target=server.serve, daemon=True).start()
 sys.stdin.read()

@@ -7,6 +7,7 @@ import type { ThriftClientTls } from '../../primitives/thrift/client-connection.
 import { type Exceptions, holdfastStep } from '../../primitives/thrift/idl.ts'
 import { pem, token } from '../../primitives/thrift/secret-options.ts'
 import { remoteCallEntries } from '../call-options.ts'
+import { type Credentials, credentialsOption, resolveCredentials } from '../credentials.ts'
 import { isOutOfOrderCode } from '../errors.ts'
 import type { CallStepOptions } from '../http/call-step.ts'
 import { invalidCall } from '../http/wire.ts'
@@ -20,15 +21,21 @@ import { sendThriftCall } from './send.ts'
 import { type ParsedThriftTarget, parseThriftTarget } from './target.ts'
 
 export interface CallThriftStepOptions<Result> extends Omit<CallStepOptions<Result>, 'headers' | 'fetch'> {
-  /** The secret token that the participant requires. Default: none. */
-  readonly token?: string | undefined
+  /**
+   * The secret token that the participant requires, or a function that returns it, like the `headers` of
+   * `callStep`. Default: none.
+   */
+  readonly token?: Credentials<string> | undefined
   /** TLS settings. Allowed only with a `thrifts://` URL. Default: the settings of Node. */
   readonly tls?: ThriftClientTls | undefined
 }
 
+/** The token of an identity provider can be much longer than a shared secret. */
+const Token = token(1, 16_000)
+
 const Options = v.object({
   ...remoteCallEntries,
-  token: v.optional(token(1)),
+  token: credentialsOption(Token),
   tls: v.optional(
     v.object(
       {
@@ -76,11 +83,17 @@ export async function sendThriftStep(
 ): Promise<StepAnswer> {
   const target = parseThriftTarget(url, resolved.tls)
   const subject = describeStepCall(resolved)
-  const { saga, step, phase, epoch, token } = resolved
+  const { saga, step, phase, epoch } = resolved
+  const { value: token, timeoutMs } = await resolveCredentials('token', resolved.token, Token, resolved)
   const applied = resolved.applied || undefined
   const traceJson = encodeTrace(outgoingTrace()) ?? undefined
   const call = { action: target.action, saga, step, phase, epoch, inputJson, applied, traceJson }
-  const reply = await sendThriftCall(target, holdfastStep, { call, token }, { ...resolved, subject })
+  const reply = await sendThriftCall(
+    target,
+    holdfastStep,
+    { call, token },
+    { ...resolved, subject, timeoutMs },
+  )
   if (reply.success === undefined || parseJsonOr(reply.success.resultJson, undefined) === undefined)
     throw errorOf(subject, target, resolved.epoch, reply)
   return { ...reply.success, isTagged: false }

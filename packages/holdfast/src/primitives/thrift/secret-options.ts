@@ -7,18 +7,24 @@ export const pem = v.custom<string | Buffer>(
 )
 
 /** An HTTP header cannot carry other characters, and drops spaces at the ends. */
-const TOKEN = /^(?! )[ -~]{1,1000}(?<! )$/
+const TOKEN = /^(?! )[ -~]+(?<! )$/
+const LENGTH_MAX = 1_000
 
-function isToken(value: unknown, lengthMin: number): boolean {
-  return typeof value === 'string' && value.length >= lengthMin && TOKEN.test(value)
+function isToken(value: unknown, lengthMin: number, lengthMax = LENGTH_MAX): boolean {
+  return (
+    typeof value === 'string' && value.length >= lengthMin && value.length <= lengthMax && TOKEN.test(value)
+  )
 }
 
-function describeToken(lengthMin: number): string {
-  return `a string of ${lengthMin} to 1000 characters of printable ASCII, without a line break or a space at an end`
+function describeToken(lengthMin: number, lengthMax = LENGTH_MAX): string {
+  return `a string of ${lengthMin} to ${lengthMax} characters of printable ASCII, without a line break or a space at an end`
 }
 
-export function token(lengthMin: number) {
-  return v.custom<string>((value) => isToken(value, lengthMin), `must be ${describeToken(lengthMin)}`)
+export function token(lengthMin: number, lengthMax = LENGTH_MAX) {
+  return v.custom<string>(
+    (value) => isToken(value, lengthMin, lengthMax),
+    `must be ${describeToken(lengthMin, lengthMax)}`,
+  )
 }
 
 /** Opens a server to everyone who reaches its port. The word is too short to be a token. */

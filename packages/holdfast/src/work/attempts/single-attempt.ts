@@ -266,6 +266,13 @@ export class SingleAttempt<T> {
       )
         throw error
       const { reason } = this.signal
+      // The time has run out while connecting to a participant. That is an outage, which uses up no attempt.
+      if (
+        isHoldfastError(reason, 'STEP_TIMEOUT') &&
+        isHoldfastError(error, 'STEP_UNANSWERED') &&
+        error.details.isUnavailable
+      )
+        throw error
       // Prefer an error with the outcome `not-applied`: it proves that the aborted attempt had no effect.
       throw error !== reason && isNotApplied(error) ? error : new AbortedError(reason, false)
     } finally {

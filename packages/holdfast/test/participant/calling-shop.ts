@@ -1,0 +1,29 @@
+/** Runs a saga with one call and one attempt. It is a separate process, because Node reads NODE_EXTRA_CA_CERTS only when it starts. */
+import dns from 'node:dns'
+import { holdfast } from 'holdfast'
+
+const [store, url = '', timeoutMs] = process.argv.slice(2)
+
+// The tests use IP addresses, except for one host, which has these two.
+const addresses = ['127.0.0.2', '127.0.0.1'].map((address) => ({ address, family: 4 }))
+Object.assign(dns, {
+  lookup: (_host: string, _options: object, done: (error: null, found: object) => void) =>
+    setImmediate(done, null, addresses),
+})
+
+const hf = holdfast(store)
+const call = {
+  url,
+  compensate: false,
+  timeoutMs: Number(timeoutMs),
+  retry: { maxAttempts: 1, maxDelayMs: 200 },
+}
+const checkout = hf.saga('checkout', (s) =>
+  url.startsWith('http') ? s.http('charge', call) : s.thrift('charge', call),
+)
+await hf.worker([checkout]).start()
+const state = await checkout.run(undefined).then(
+  () => 'completed',
+  () => 'failed',
+)
+console.log(JSON.stringify({ state }))
