@@ -5,6 +5,8 @@ export type Direction = 'up' | 'down'
 
 export interface TcpProxyOptions {
   readonly target: { readonly host: string; readonly port: number }
+  /** The port on which the proxy listens. Default: a free one. */
+  readonly port?: number
   /**
    * Inspects each chunk before it is forwarded. On loopback, a short message arrives as one chunk.
    *
@@ -39,7 +41,7 @@ export interface TcpProxy extends AsyncDisposable {
 }
 
 /** Starts a proxy on a free loopback port. The caller must close it. */
-export async function tcpProxy({ target, onChunk }: TcpProxyOptions): Promise<TcpProxy> {
+export async function tcpProxy({ target, port = 0, onChunk }: TcpProxyOptions): Promise<TcpProxy> {
   const pairs = new Set<readonly [Socket, Socket]>()
   const dropped = new Set<Direction>()
   let delayMs = 0
@@ -94,7 +96,7 @@ export async function tcpProxy({ target, onChunk }: TcpProxyOptions): Promise<Tc
     forward(upstream, client, 'down')
   })
   await new Promise<void>((resolve, reject) => {
-    server.once('error', reject).listen(0, '127.0.0.1', resolve)
+    server.once('error', reject).listen(port, '127.0.0.1', resolve)
   })
 
   const cut = (): void => {

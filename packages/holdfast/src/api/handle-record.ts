@@ -6,6 +6,7 @@ import { checkArguments, isObject } from '../core/validation/arguments.ts'
 import { fromWire } from '../messaging/broker/envelope.ts'
 import { type RawHeader, toBytes } from '../messaging/broker/record.ts'
 import { resolveGroups } from '../messaging/inbox/consumer-life-cycle.ts'
+import { type Fallback, runOrFallBack } from '../messaging/inbox/fallback.ts'
 import { handleMessage } from '../messaging/inbox/handle.ts'
 import { type ReceivedMessage, toStorableMessage } from '../messaging/inbox/received-message.ts'
 import { traceHandling } from '../messaging/inbox/trace-handling.ts'
@@ -37,7 +38,7 @@ export async function handleRecord(
   consumer: DefinedConsumer,
   record: ClientRecord,
 ): Promise<void> {
-  const { topic, handler, batchHandler, handlerTimeoutMs: timeoutMs, isolation } = consumer
+  const { topic, batchHandler, handlerTimeoutMs: timeoutMs, isolation } = consumer
   checkArguments('consumer.handle', isObject('record', record))
   const { id, key, value, headers = {}, routingKey } = record
   checkArguments(
@@ -79,10 +80,11 @@ export async function handleRecord(
   )
   if (!resolved.has(consumer)) await resolveGroups(store, [consumer], log)
   resolved.add(consumer)
-  const attempt = () =>
+  const transaction = (fallback?: Fallback) =>
     runForRequest(store, timeoutMs, (supervisor) =>
       store.transaction(
         (tx) => {
+          const handler = fallback ?? consumer.handler
           const context = { signal: tx.signal, attempt: 1 }
           const work = (received: ReceivedMessage) =>
             supervisor.call([tx], () =>
@@ -95,6 +97,7 @@ export async function handleRecord(
         { ...supervisor.limits, isolation },
       ),
     )
+  const attempt = () => runOrFallBack(transaction)
   const call = { group: consumer.group, topic, messages: [message], broker: undefined, attempt: undefined }
   await restoreContext(store.context, message.headers[CONTEXT_HEADER], () => traceHandling(call, attempt))
 }

@@ -55,7 +55,7 @@ describe.each(inThisRun(storeKinds))('lifetimes on %s', (kind) => {
     const counts = () => Promise.all(tables.map((table) => count(db, table)))
     const stranger = strangerOf(db)
     await advance(stranger, 89 * DAY_MS)
-    expect(await counts()).toEqual([4, 1, 2, 1, 1, 1])
+    expect(await counts()).toEqual([5, 1, 2, 1, 1, 1])
     await advance(stranger, 2 * DAY_MS)
     expect(await counts()).toEqual([0, 0, 1, 0, 0, 0])
     expect(await count(db, "lease where scope like 'saga%'")).toBe(0)

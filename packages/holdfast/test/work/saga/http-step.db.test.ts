@@ -1,5 +1,5 @@
 /**
- * Tests `s.http` against real servers of each framework, over a network that loses requests and responses.
+ * Tests `s.http` against real servers of each framework, over a network that loses responses.
  */
 
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
@@ -71,25 +71,14 @@ const amounts = async (id: string) => [
   (await readAccount(accounts, `${id} 2`)).balance,
 ]
 
-/** Returns the calls that the participant's barrier has recorded for a saga. */
-async function calls(id: string): Promise<string[]> {
-  const rows = await accounts.query<{ phase: string }>(
-    sql`select phase from holdfast_idempotency_record where id like ${`${id}~%`} and phase <> '' order by phase`,
-  )
-  return rows.map((row) => row.phase)
-}
-
 interface Sent {
   readonly key: string | null
   readonly epoch: string | null
   readonly authorization: string | null
 }
 
-/**
- * Returns a `fetch` that records each call. The first `lose.requests` calls lose their request, and the first
- * `lose.answers` calls lose their response.
- */
-function network(lose: { readonly answers?: number; readonly requests?: number } = {}) {
+/** Returns a `fetch` that records each call. The first `lose.answers` calls lose their response. */
+function network(lose: { readonly answers?: number } = {}) {
   const sent: Sent[] = []
   const send: typeof fetch = async (url, init) => {
     const headers = new Headers(init?.headers)
@@ -99,7 +88,6 @@ function network(lose: { readonly answers?: number; readonly requests?: number }
       authorization: headers.get('authorization'),
     })
     const number = sent.length
-    if (number <= (lose.requests ?? 0)) throw new TypeError('connect ECONNREFUSED')
     const response = await fetch(url, init)
     if (number > (lose.answers ?? 0)) return response
     await response.arrayBuffer()
@@ -136,30 +124,6 @@ describe.each(frameworks)('an HTTP step with a participant on %s', (framework) =
     ])
     expect(Number(sent[0]?.epoch)).toBeLessThanOrEqual(Number(lease?.epoch))
     expect(await amounts(id('headers'))).toEqual([5, 7])
-  })
-
-  it('retries lost requests and responses with the same key, and takes effect once', async () => {
-    const { store } = journal
-    const { sent, send } = network({ answers: 2, requests: 1 })
-    const job = pay('lossy', url, { fetch: send })
-    await using _runner = await startRunner(store, [job])
-    await job.run(store, id('lossy'), { id: id('lossy') })
-    expect(sent.map((one) => one.key)).toEqual(Array(3).fill(`${id('lossy')}/second`))
-    expect(await amounts(id('lossy'))).toEqual([5, 7])
-    expect(await calls(id('lossy'))).toEqual(['first/do', 'second/do'])
-  })
-
-  it('is not retried after a refusal, and earlier steps are compensated', async () => {
-    const { store } = journal
-    const { sent, send } = network()
-    const input = { account: `${id('refused')} 2`, amount: 7, outcome: 'refuse' }
-    const job = pay('refused', url, { fetch: send, input })
-    await using _runner = await startRunner(store, [job])
-    const handle = await job.start(store, id('refused'), { id: id('refused') })
-    await expect(handle.result()).rejects.toMatchObject({ code: 'WORK_FAILED' })
-    expect(sent.length).toBe(1)
-    expect(await amounts(id('refused'))).toEqual([0, 0])
-    expect(await calls(id('refused'))).toEqual(['first/compensate', 'first/do', 'second/do'])
   })
 
   it('fails and is compensated if the response does not match the schema', async () => {

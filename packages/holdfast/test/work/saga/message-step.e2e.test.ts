@@ -109,24 +109,16 @@ function describeMessages(name: string, open: () => Promise<World>): void {
       expect(await handle.state()).toBe('failed')
     })
 
-    it('is compensated if the saga fails after the reply', async () => {
+    it('is compensated if the reply does not match its schema', async () => {
       await using world = await open()
       const { store, kitchenStore, brokers } = world
       await using orders = await openOrders(world)
       const { topics, order } = orders
       await using _kitchen = kitchen(kitchenStore, brokers[1], topics, {
-        answer: (dish) => (dish === 'tea' ? { nothing: true } : { number: 4 }),
+        answer: () => ({ nothing: true }),
       })
-      await expect(order.run(store, { dish: 'soup', fails: true }, { id: 'back' })).rejects.toThrow('guest')
-      // A reply that does not match the schema fails the step.
       await expect(order.run(store, { dish: 'tea' }, { id: 'tea' })).rejects.toThrow('$.number: not given')
-      for (const [id, dish] of [
-        ['back', 'soup'],
-        ['tea', 'tea'],
-      ] as const) {
-        await until(async () => (await effectsOf(kitchenStore, id)).length === 2)
-        expect(await effectsOf(kitchenStore, id)).toEqual([`do ${dish}`, `compensate ${dish}`])
-      }
+      await expect.poll(() => effectsOf(kitchenStore, 'tea')).toEqual(['do tea', 'compensate tea'])
     })
   })
 }

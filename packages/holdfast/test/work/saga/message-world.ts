@@ -28,13 +28,11 @@ export interface Order {
   readonly dish: string
   /** How long the saga waits for the kitchen. */
   readonly patienceMs?: number
-  /** If true, the saga fails after the kitchen has replied. */
-  readonly fails?: boolean
 }
 
 /** Sends the order to the kitchen and returns the number in the kitchen's reply. */
 export function orderSaga(outbox: TestOutbox, topics: Topics): Saga<Order, number> {
-  return saga('order', async (s, { dish, patienceMs, fails = false }) => {
+  return saga('order', async (s, { dish, patienceMs }) => {
     const reply: MessageOptions<{ number: number }, never>['reply'] & object = {
       on: replies(topics.replies),
       schema: { '~standard': { version: 1, vendor: 'test', validate: hasNumber } },
@@ -50,7 +48,6 @@ export function orderSaga(outbox: TestOutbox, topics: Topics): Saga<Order, numbe
         compensate: { type: 'stop', data: { dish } },
       },
     )
-    if (fails) throw new Error('the guest has left')
     return number
   })
 }

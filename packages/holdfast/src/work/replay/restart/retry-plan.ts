@@ -24,6 +24,7 @@ import {
   type CallKind,
   type CallRow,
   callerOf,
+  isDeclinedCommand,
   markerRow,
   type Reason,
   STAGE,
@@ -144,8 +145,8 @@ export function effectsOf(item: JournalTree, row: CallRow): string[] {
   if (child !== undefined && !(isReversed && (child.isJob || child.state === 'completed')))
     return child.calls.flatMap((inner) => effectsOf(child, inner)).map((step) => `${row.step}/${step}`)
   const hasOnlyRefusedAttempts = row.outcome === null && row.attempts > 0 && !item.isHeld
-  const isVoid =
-    WITHOUT_EFFECT.has(row.kind) || isReversed || row.outcome === 'refused' || hasOnlyRefusedAttempts
+  const isRefused = row.outcome === 'refused' && !isDeclinedCommand(row)
+  const isVoid = WITHOUT_EFFECT.has(row.kind) || isReversed || isRefused || hasOnlyRefusedAttempts
   return isVoid ? [] : [row.step]
 }
 
@@ -257,7 +258,7 @@ function atTheCut(item: JournalTree, row: CallRow, isForced: boolean): CallRow |
     if (isForced || isLost || row.stage === STAGE.compensated) return undefined
     return row.outcome === 'done' ? { ...row, deliveryOrder: 0 } : reopened(row)
   }
-  if (effectsOf(item, row).length === 0) return undefined
+  if (effectsOf(item, row).length === 0 || isDeclinedCommand(row)) return undefined
   if (row.outcome === 'done') return isForced ? undefined : { ...row, deliveryOrder: 0 }
   // In an unfinished saga, the compensation of a failed call may be in flight. The call cannot continue under
   // the same idempotency key then, so it is made anew.
