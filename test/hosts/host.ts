@@ -80,7 +80,7 @@ export async function openHost(cwd: string) {
     await expect.poll(tickets, { interval: 200 }).toEqual([...dishes].sort())
   }
 
-  return { port, origin, spawn, start, call, column, tickets, order, orderThroughCrash, expectTickets }
+  return { url, port, origin, spawn, start, call, column, tickets, order, orderThroughCrash, expectTickets }
 }
 
 export const DISHES = Array.from({ length: 12 }, (_, i) => `dish-${i}`)

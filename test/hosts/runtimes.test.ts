@@ -5,6 +5,7 @@ import { type BuildOptions, build } from 'esbuild'
 import { beforeAll, expect, it } from 'vitest'
 import { root } from '#support/checkout'
 import { tempFolder } from '#support/files'
+import { type TcpProxy, tcpProxy } from '#support/tcp-proxy'
 import { until } from '#support/wait'
 import { npm, pack } from '../../scripts/apps/install.ts'
 import { DISHES, openHost } from './host.ts'
@@ -19,7 +20,7 @@ beforeAll(async () => {
   await npm(join(here, 'runtimes'), INSTALL)
   writeFileSync(app.file('package.json'), '{}')
   await npm(app.path, [...INSTALL, await pack(app.path), 'pg@8', 'valibot@1'])
-  for (const name of ['shop', 'server', 'function', 'cloudflare'])
+  for (const name of ['shop', 'server', 'function', 'cloudflare', 'slow-database'])
     copyFileSync(join(here, `${name}.mjs`), app.file(`${name}.mjs`))
 })
 
@@ -45,10 +46,11 @@ it.for([['bun'], ['deno', 'run', '--allow-net', '--allow-env', '--allow-read', '
   },
 )
 
-it('drains on workerd, with one pool per request', async () => {
+/** Bundles `entry` for workerd, and writes the configuration that serves it. */
+async function openWorkerd(entry: string): Promise<Host> {
   const folder = tempFolder('workerd')
   const host = await openHost(folder.path)
-  await bundle('cloudflare.mjs', folder.file('app.js'), {
+  await bundle(entry, folder.file('app.js'), {
     format: 'esm',
     conditions: ['workerd'],
     external: ['cloudflare:*'],
@@ -69,6 +71,11 @@ it('drains on workerd, with one pool per request', async () => {
         (name = "internet", network = (allow = ["local", "private"]))],
       sockets = [(name = "http", address = "127.0.0.1:${host.port}", http = (), service = "shop")]);`,
   )
+  return host
+}
+
+it('drains on workerd, with one pool per request', async () => {
+  const host = await openWorkerd('cloudflare.mjs')
   const start = () => host.start(binary('workerd'), ['serve', '--verbose', 'config.capnp'])
   await start()
   await host.orderThroughCrash(ORDERS.slice(0, 6), start)
@@ -98,3 +105,23 @@ it('drains as a CommonJS bundle that is frozen between calls', async () => {
   }
   await expectBalanced(host)
 })
+
+it.for([
+  ['bun', 'slow-database.mjs'],
+  ['deno', 'run', '--allow-all', 'slow-database.mjs'],
+  ['workerd', 'serve', 'config.capnp'],
+])(
+  'waits longer than the connect timeout for a login, a statement and a busy pool on %s',
+  async ([name, ...args]) => {
+    const host = await (name === 'workerd' ? openWorkerd('slow-database.mjs') : openHost(app.path))
+    const url = new URL(host.url)
+    let chunks = 0
+    await using waking: TcpProxy = await tcpProxy({
+      target: { host: url.hostname, port: Number(url.port) },
+      onChunk: () => void waking.delay(chunks++ === 0 ? 11_000 : 0),
+    })
+    url.port = String(waking.port)
+    await host.start(binary(name as string), args, { DATABASE_URL: url.href })
+    expect(await (await host.call('/')).text()).toBe('committed')
+  },
+)

@@ -4,6 +4,7 @@ import { printAge } from '../../core/text/print-age.ts'
 import { withoutLogins } from '../../core/text/secrets.ts'
 import { type Address, printAddress, urlOf } from '../../shards/citus-catalog.ts'
 import { translatePostgresError } from '../../store/postgres/postgres-errors.ts'
+import { KEEPALIVE_DELAY_MS } from '../../store/postgres/postgres-sockets.ts'
 import { CliError, usageError } from '../cli-error.ts'
 import { type Command, EXIT, hasFlag, type Invocation, type Report, textValue } from '../command.ts'
 import { CONFIG_OPTION, withConfig } from '../config.ts'
@@ -143,6 +144,8 @@ async function connect(connectionString: string): Promise<Session> {
   const session = new Client({
     connectionString,
     connectionTimeoutMillis: 8_000,
+    keepAlive: true,
+    keepAliveInitialDelayMillis: KEEPALIVE_DELAY_MS,
     application_name: 'holdfast-cli',
   })
   session.on('error', () => {}) // the next statement fails
