@@ -3,12 +3,9 @@ import { existsSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { migrations } from '../packages/holdfast/src/migrations/index.ts'
 import { OUTAGES_BEFORE_HANDLER } from '../packages/holdfast/src/participant/outage.ts'
-import {
-  LOSSES_MAX,
-  STORE_FAILURES,
-  TOO_SLOW_STATES,
-} from '../packages/holdfast/src/primitives/callback/blame.ts'
+import { LOSSES_MAX, STORE_FAILURES } from '../packages/holdfast/src/primitives/callback/blame.ts'
 import { createStore } from '../packages/holdfast/src/store/create-store.ts'
+import { TOO_SLOW_STATES } from '../packages/holdfast/src/store/engine/server-refusal.ts'
 import { finalSql, preludeSql, versionSql } from '../packages/holdfast/src/store/migrations/migration-sql.ts'
 import { PostgresEngine } from '../packages/holdfast/src/store/postgres/postgres-engine.ts'
 import {

@@ -12,13 +12,14 @@ export interface TcpProxyOptions {
    *
    * - Return `cut` to drop the chunk and reset both sockets.
    * - Return `cut-after` to forward the chunk, then close the receiver's socket and reset the sender's.
+   * - Return `silence` to drop the chunk and all later data of this connection. Both sockets stay open.
    * - Return undefined to forward the chunk normally.
    */
   readonly onChunk?: (
     chunk: Buffer,
     direction: Direction,
     connection: number,
-  ) => 'cut' | 'cut-after' | undefined
+  ) => 'cut' | 'cut-after' | 'silence' | undefined
 }
 
 /** A TCP proxy that simulates network faults. */
@@ -62,6 +63,7 @@ export async function tcpProxy({ target, port = 0, onChunk }: TcpProxyOptions): 
       for (const socket of pair) if (!socket.destroyed) socket.resetAndDestroy()
       pairs.delete(pair)
     }
+    let isSilent = false
     const forward = (from: Socket, to: Socket, direction: Direction): void => {
       // This queue keeps delayed chunks and the end of the stream in order.
       let queue: Promise<void> = Promise.resolve()
@@ -72,9 +74,11 @@ export async function tcpProxy({ target, port = 0, onChunk }: TcpProxyOptions): 
       }
       from.setNoDelay(true)
       from.on('data', (chunk: Buffer) => {
-        if (dropped.has(direction)) return
+        if (isSilent || dropped.has(direction)) return
         const verdict = onChunk?.(chunk, direction, number)
         if (verdict === 'cut') return reset()
+        isSilent = verdict === 'silence'
+        if (isSilent) return
         enqueue(() => {
           if (to.destroyed || dropped.has(direction)) return
           if (verdict !== 'cut-after') return void to.write(chunk)
@@ -85,7 +89,7 @@ export async function tcpProxy({ target, port = 0, onChunk }: TcpProxyOptions): 
         })
       })
       from.on('end', () => {
-        if (!dropped.has(direction)) enqueue(() => void to.end())
+        if (!isSilent && !dropped.has(direction)) enqueue(() => void to.end())
       })
       from.on('error', reset)
       from.on('close', () => {

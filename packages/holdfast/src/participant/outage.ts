@@ -1,11 +1,6 @@
 import { isHoldfastError } from '../core/errors/errors.ts'
-import {
-  blame,
-  type Evidence,
-  isTooSlow,
-  type LostConnections,
-  STORE_FAILURES,
-} from '../primitives/callback/blame.ts'
+import { blame, type Evidence, type LostConnections, STORE_FAILURES } from '../primitives/callback/blame.ts'
+import { isTooSlow } from '../store/engine/server-refusal.ts'
 
 /**
  * Before the handler has begun, these errors mean that the database is busy, read-only or not yet migrated.

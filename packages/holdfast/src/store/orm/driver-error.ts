@@ -22,7 +22,7 @@ const MAX_DEPTH = 6
 
 /** The codes and names with which postgres.js, Prisma and Sequelize report a lost connection. */
 const LOST =
-  /^(?:CONNECTION_(?:CLOSED|ENDED|DESTROYED)|P10(?:01|17)|ConnectionClosed|DatabaseNotReachable|SequelizeConnection\w*Error)$/
+  /^(?:CONNECTION_(?:CLOSED|ENDED|DESTROYED)|CANCEL_UNANSWERED|P10(?:01|17)|ConnectionClosed|DatabaseNotReachable|SequelizeConnection\w*Error)$/
 /** TypeORM has no code for that, and its errors have the names of their classes, which a bundler changes. */
 const LOST_IN_TYPEORM = /^Query runner already released/
 
