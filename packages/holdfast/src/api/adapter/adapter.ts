@@ -100,6 +100,8 @@ export interface BuiltInAdapter<Tx>
   readonly handleOf?: (tx: Tx) => unknown
   /** Returns the `pg` client of `tx` or a promise of it, which saves two round trips. See reply-watch.ts. */
   readonly clientOf?: (tx: Tx) => unknown
+  /** Shows Holdfast the BEGINs in a pool that the library has created. Runs before each transaction on PostgreSQL. */
+  watchPool?(): void | Promise<void>
   /** True if a callback can send SQL that Holdfast does not see. */
   readonly hidesSql?: boolean
   /** True if the library stores UTC in columns that have no time zone. */

@@ -34,6 +34,8 @@ interface Place {
   readonly driver: Driver
   readonly at: string
   readonly max: number | undefined
+  /** More options for a library that has its own pool. */
+  readonly settings?: object | undefined
 }
 
 /**
@@ -59,7 +61,7 @@ function clientOf(place: Place): Foreign {
   if (driver === 'sqlite')
     return new (load('./package.json').workspaces ? load('libsql') : load('better-sqlite3'))(at)
   const postgres = load('postgres').default ?? load('postgres')
-  return postgres(at, { ...(max && { max }), onnotice() {}, transform: postgres.camel })
+  return postgres(at, { ...(max && { max }), onnotice() {}, transform: postgres.camel, ...place.settings })
 }
 
 const closeClient = (client: Foreign) => (client.end ? client.end() : client.close())
@@ -221,12 +223,12 @@ export const libraries = {
     }
   },
 
-  async knex({ load, driver, at, max }) {
+  async knex({ load, driver, at, max, settings }) {
     const place =
       driver === 'pg'
         ? { client: 'pg', connection: at, ...(max && { pool: { min: 0, max } }) }
         : { client: 'better-sqlite3', connection: { filename: at }, useNullAsDefault: true }
-    const root = load('knex')({ ...place, log: { warn() {} } })
+    const root = load('knex')({ ...place, ...settings, log: { warn() {} } })
     return {
       root,
       connect: (options, copy = adapters) => copy.onKnex(root, options),
@@ -239,8 +241,12 @@ export const libraries = {
     }
   },
 
-  async sequelize({ load, at, max }) {
-    const root = new (load('sequelize').Sequelize)(at, { logging: false, ...(max && { pool: { max } }) })
+  async sequelize({ load, at, max, settings }) {
+    const root = new (load('sequelize').Sequelize)(at, {
+      logging: false,
+      ...settings,
+      ...(max && { pool: { max } }),
+    })
     const item = root.define('item', {}, { tableName: 'item', timestamps: false })
     const stock = root.define(
       'stock',
@@ -264,7 +270,7 @@ export const libraries = {
     }
   },
 
-  async 'mikro-orm'({ load, driver, at, max }) {
+  async 'mikro-orm'({ load, driver, at, max, settings }) {
     const sqlite =
       '@mikro-orm/better-sqlite' in load('./package.json').dependencies ? 'better-sqlite' : 'sqlite'
     const { MikroORM, EntitySchema } = load(`@mikro-orm/${driver === 'pg' ? 'postgresql' : sqlite}`)
@@ -278,7 +284,7 @@ export const libraries = {
         version: { type: 'integer', version: true },
       },
     })
-    const orm = await MikroORM.init({ ...place, entities: [item, stock] })
+    const orm = await MikroORM.init({ ...place, ...settings, entities: [item, stock] })
     return {
       root: orm.em.fork(),
       connect: (options, copy = adapters) => copy.onMikroOrm(orm, options),
