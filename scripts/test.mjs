@@ -11,10 +11,16 @@ const projects = args.some((arg) => arg.startsWith('--project'))
   : defaults.split(',').map((name) => `--project=${name}`)
 
 buildIfStale()
+const needsNamespace = /--project[= ]network\b/.test(args.join(' '))
+if (needsNamespace) {
+  const { prepareNamespace } = await tsImport('../test/network/namespace.ts', import.meta.url)
+  prepareNamespace()
+}
 let node = process.execPath
-if (/--project[= ](libraries|bundled)\b/.test(args.join(' '))) {
+if (/--project[= ](libraries|bundled|network)\b/.test(args.join(' '))) {
   // Some of these libraries need a newer Node than Holdfast does.
   const { nodeBinary } = await tsImport('../test/support/node-binary.ts', import.meta.url)
   node = nodeBinary('24')
 }
-process.exit(run(node, ['node_modules/vitest/vitest.mjs', 'run', ...projects, ...args]))
+const vitest = ['node_modules/vitest/vitest.mjs', 'run', ...projects, ...args]
+process.exit(needsNamespace ? run('unshare', ['--net', node, ...vitest]) : run(node, vitest))

@@ -41,7 +41,7 @@ jobs:
         step: ${{ fromJSON(needs.list-steps.outputs.steps) }}
     container:
       image: node:${{ inputs.node || 20 }}-bookworm
-      # The cluster tests create network namespaces. The init process reaps the processes that tests kill.
+      # The cluster and network tests create network namespaces. The init process reaps the processes that tests kill.
       options: --privileged --init --shm-size 1g
     steps:
       - uses: actions/checkout@v5

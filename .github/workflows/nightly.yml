@@ -9,7 +9,8 @@ permissions:
   contents: read
 
 jobs:
-  # `.ci/run --all` draws new seeds for the random tests. It also stalls the tests of time limits, and runs the oldest and the newest PostgreSQL.
+  # `.ci/run --all` draws new seeds for the random tests. It also stalls the tests of time limits, drops packets (the step `network`),
+  # and runs the oldest and the newest PostgreSQL.
   test:
     uses: ./.github/workflows/ci.yml
     with:

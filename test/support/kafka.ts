@@ -142,7 +142,7 @@ function nodeIn(folder: string, port: number, jvm: readonly string[]): OwnServer
   }
 }
 
-function downloadJars(): void {
+export function downloadJars(): void {
   if (existsSync(JARS)) return
   const partial = `${JARS}-${process.pid}`
   const goal = 'org.apache.maven.plugins:maven-dependency-plugin:3.6.1:copy-dependencies'
