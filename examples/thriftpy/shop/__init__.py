@@ -8,6 +8,9 @@ from psycopg_pool import ConnectionPool
 
 idl = thriftpy2.load(str(Path(__file__).with_name("shop.thrift")), module_name="shop_thrift")
 
+# Lets psycopg notice a connection that the network has dropped silently.
+TIMEOUTS = {"connect_timeout": 10, "tcp_user_timeout": 15_000, "keepalives_idle": 10, "keepalives_interval": 5}
+
 
 def port_of(service):
     return int(os.environ[f"{service.upper()}_PORT"])
@@ -19,4 +22,4 @@ def database_of(service):
 
 def open_pool(service):
     """Opens the connection pool of a service. Each `with pool.connection()` block is one transaction."""
-    return ConnectionPool(database_of(service), min_size=1, max_size=4, open=True)
+    return ConnectionPool(database_of(service), min_size=1, max_size=4, kwargs=TIMEOUTS, open=True)
