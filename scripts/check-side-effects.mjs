@@ -26,6 +26,8 @@ const TIMING_FILES = {
   'store/orm/gate.ts': 'limits the wait of one COMMIT, and yields once after a ROLLBACK',
   'store/sqlite/sqlite-join.ts': 'waits for the end of one transaction',
   'api/adapter/from-adapter.ts': 'waits for the end of one transaction',
+  'api/adapter/overdue-connections.ts': 'waits for the end of one transaction',
+  'store/postgres/postgres-sockets.ts': 'limits one connect',
   'integrations/libraries/drivers.ts': 'waits for the release of one connection',
   'work/replay/code-promises.ts': 'yields once, so that Node reports unhandled rejections',
   'work/replay/floating-rejections.ts': 'yields once, so that Node reports unhandled rejections',
