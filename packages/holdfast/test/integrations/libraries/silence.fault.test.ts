@@ -95,15 +95,15 @@ describe.each(setups.filter(hasServer))('$name on $driver ($version)', { concurr
     test.expect(proxy.silenced()).toBe(1)
   })
 
-  it('keeps an idle connection after a two-phase commit', async (test) => {
+  it('leaves a connection to its next user after a two-phase commit', async (test) => {
     await using log = await freshHoldfast('postgres')
-    const { hf, db, marks } = await open(setup, test, 1)
-    const markSession = async (tx: Foreign) =>
-      void (await db.raw(tx, 'insert into marks values (pg_backend_pid())'))
-    await createTwoPhase(log.hf, { bank: hf }).transaction((tx) => markSession(tx.bank))
-    await sleep(5_500) // longer than Holdfast waits for an overdue transaction
-    await db.transaction(markSession)
-    test.expect(new Set(await marks()).size).toBe(1)
+    const { hf, db, write, marks } = await open(setup, test, 1)
+    await createTwoPhase(log.hf, { bank: hf }).transaction((tx) => write('first')(tx.bank))
+    await db.transaction(async (tx) => {
+      await db.raw(tx, 'select 1 from pg_sleep(6)')
+      await write('next')(tx)
+    })
+    test.expect(await marks()).toEqual(['first', 'next'])
   })
 
   it('leaves a connection to its next user after a transaction has timed out and rolled back', async (test) => {
