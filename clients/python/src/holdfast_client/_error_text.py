@@ -34,6 +34,11 @@ _SECRETS = [
         (rf"((?:field value|date|time|timestamp|interval|displacement) out of range: ){_QUOTED}", r'\1"***"'),
         (r'(value )"[^"]*"( is out of range for type)', r'\1"***"\2'),
         (r"(invalid input for query argument \$\d+).*", r"\1"),  # asyncpg
+        (
+            r"(?i)(\b(?:postgres(?:ql)?|rediss?|amqps?|nats|tls|kafka|etcds?|zookeeper):/{1,3}[^\s:/\[]{0,200}):"
+            r"(?:\S{0,500}(?=@)|(?!\s|\d{1,5}\b|PORT\b)(?:[^\n]{0,500}(?=@)|\S+))",
+            r"\1:***",
+        ),
         (r"(?i)(\b[a-z][a-z\d+.-]{0,30}://[^\s:/@]{0,200}):(?!\d{1,5}[/?])\S{0,500}@", r"\1:***@"),
         (
             r"(?i)([?&;#](?:[\w.-]{0,40}(?:password|secret|token|key|signature|credential)|pwd|sig)=)"

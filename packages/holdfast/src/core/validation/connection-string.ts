@@ -1,0 +1,22 @@
+/** The parameters whose values often have an `@`, such as `?user=app@server`. */
+const FREE_TEXT = /([?&])(?:user|password|host|options|\w*application_name|ssl\w+)=[^&]*/g
+const HOST = /^(?:\[[^\]]*\]|[^:]*)(?::\d*)?$/
+
+/** Follows the name of the option in an error message. */
+export const MALFORMED =
+  'is malformed: check its host and port, and percent-encode special characters in the password'
+
+/**
+ * Returns true if a driver would mistake a part of the password for the host, the port or the database, and show it in its
+ * errors. For example, `postgres://app:12/34@db/shop` is a valid URL of the database `34@db/shop` on the host `app`.
+ * Such a string must be rejected without being quoted, because nobody can tell where its password ends.
+ */
+export function isMalformed(connectionString: string): boolean {
+  const [, authority, rest = ''] = /^(?!sqlite:)[\w+.-]+:\/\/([^/?#]*)(.*)$/is.exec(connectionString) ?? []
+  if (authority === undefined) return false
+  const hosts = authority.slice(authority.lastIndexOf('@') + 1).split(',')
+  const afterHosts = rest.replace(FREE_TEXT, '$1')
+  const hasLateLogin = afterHosts.includes('@') && /:.*@/s.test(authority + afterHosts)
+  const hasPasswordInPath = /^[^?]*password=/i.test(hosts.join() + rest)
+  return hasLateLogin || hasPasswordInPath || !hosts.every((host) => HOST.test(host))
+}
