@@ -273,6 +273,7 @@ function entryOf(request: ActionRequest, actor: string, workNames: readonly stri
     action: request.action,
     filter: {
       ...request.filter,
+      ...('force' in request && request.force && { force: true }),
       ...('to' in request && { to: request.to }),
       ...('name' in request && { signal: request.name }),
       ...('from' in request && { from: request.from }),

@@ -172,7 +172,7 @@ const consumerCommands: readonly Command[] = [
     summary: "take over another store's position on the broker",
     description:
       'Run it on a store that replaces another, after its consumer has reported GROUP_TAKEN. ' +
-      "The other store's consumer then stops receiving events.",
+      "The other store's consumer then stops receiving events. Its retrying events and dead letters stay there, and must be finished there.",
     positionals: ['NAME'],
     options: CONSUMER_OPTIONS,
     examples: [{ line: 'holdfast consumers take-over notify', does: 'let a new database read as "notify"' }],
@@ -190,12 +190,21 @@ const consumerCommands: readonly Command[] = [
     description:
       'Run this once no process runs the consumer. If you bring the consumer back, it does not handle any event twice.',
     positionals: ['NAME'],
-    options: CONSUMER_OPTIONS,
-    examples: [{ line: 'holdfast consumers remove crm --dry-run', does: 'count what would be deleted' }],
+    options: {
+      ...CONSUMER_OPTIONS,
+      force: {
+        type: 'boolean',
+        summary: "also delete a group that another store reads from this store's queue",
+      },
+    },
+    examples: [
+      { line: 'holdfast consumers remove crm --dry-run', does: 'count what would be deleted' },
+      { line: 'holdfast consumers remove crm --force', does: 'delete the events of a retired service' },
+    ],
     run: (invocation) =>
       changeCommand(
         invocation,
-        { action: 'consumers.remove', filter: consumerOf(invocation) },
+        { action: 'consumers.remove', filter: consumerOf(invocation), force: hasFlag(invocation, 'force') },
         'removed',
         'consumer',
       ),

@@ -82,10 +82,9 @@ export function createConsumer(
     },
   )
 
-  const sources = (): MessageSource[] => run?.sources() ?? []
   const stats = (): ConsumerStats => ({
     group,
-    partitions: sources().length,
+    partitions: run?.subscriptions ?? 0,
     partitionsTotal: run?.partitionNames.length ?? 0,
     inFlight: run?.scheduler.size ?? 0,
     parkedKeys: run?.parkedKeys ?? 0,
@@ -118,6 +117,10 @@ class ConsumerRun {
     this.#parkingTurns = new PrioritySemaphore(Math.max(1, Math.floor(handlers / 2)))
   }
 
+  get subscriptions(): number {
+    return [...this.#partitions].filter(({ isSubscribed }) => isSubscribed).length
+  }
+
   get parkedKeys(): number {
     return this.sources().reduce((sum, { parking }) => sum + parking.size, 0)
   }
@@ -139,7 +142,7 @@ class ConsumerRun {
     )
   }
 
-  /** Returns one message source for each partition that this process is reading. */
+  /** Returns one message source for each partition whose messages this process can handle. */
   sources(): MessageSource[] {
     return [...this.#partitions].flatMap(({ source }) => source ?? [])
   }
@@ -175,8 +178,6 @@ class ConsumerRun {
   }
 
   #reportReady(): void {
-    if (!this.#hasReadLeases) return
-    for (const { source } of this.#partitions) if (source === undefined) return
-    this.#life.started()
+    if (this.#hasReadLeases && this.subscriptions === this.#partitions.size) this.#life.started()
   }
 }

@@ -1,0 +1,95 @@
+/** A consumer moves from a monolith without a broker into a service, which reads the monolith's queue. */
+import { NonRetryableError } from 'holdfast'
+import { describe, expect, it } from 'vitest'
+import { type StoreKind, storeKinds } from '#support/stores'
+import { until } from '#support/wait'
+import { freshShop, record } from '../../../api/messages/shop.ts'
+import { openService } from './service.ts'
+
+async function open(kind: StoreKind) {
+  const { url, hf } = await freshShop(kind)
+  return { monolith: openService(url), service: openService((await freshShop('sqlite')).url, hf) }
+}
+
+describe.each(storeKinds)('a monolith on %s', (kind) => {
+  it('rejects a service that has a consumer of the same name', async () => {
+    const { monolith, service } = await open(kind)
+    const runOwn = monolith.billing()
+    const before = runOwn()
+    await before.started
+    await before.stop()
+    await monolith.place('a', 'b')
+
+    service.billing()()
+    await service.reports('GROUP_TAKEN')
+    expect((await monolith.command('status')).out).toContain('no process is handling them')
+    runOwn()
+    await monolith.has(['a', 'b'])
+    await service.has([])
+  })
+
+  it("deletes the events of another store's consumer only with --force", async () => {
+    const { monolith, service } = await open(kind)
+    const own = monolith.billing()()
+    await own.started
+    await own.stop()
+    const run = service.billing()
+    const first = run()
+    await Promise.race([first.started, service.reports('GROUP_TAKEN')])
+    await service.command('consumers take-over billing')
+    await first.started
+    await first.stop()
+    await monolith.place('a', 'b')
+
+    // The first removal deletes the monolith's own records, and the others find nothing to delete.
+    for (const code of [0, 1, 1])
+      expect(await monolith.command('consumers remove billing')).toMatchObject({
+        code,
+        out: expect.stringContaining('holdfast consumers remove billing --force'),
+      })
+    const second = run()
+    await service.has(['a', 'b'])
+    await second.stop()
+
+    await monolith.place('c')
+    expect(await monolith.command('consumers remove billing --force')).toMatchObject({
+      code: 0,
+      out: expect.stringContaining('deletes 1 waiting event'),
+    })
+    await monolith.place('d')
+    run()
+    await service.has(['a', 'b', 'd'])
+  })
+})
+
+it('hands over a running consumer, finishes its failed events in the old store, and takes it back', async () => {
+  const { monolith, service } = await open('postgres')
+  let isFixed = false
+  await monolith.billing(async (tx, id) => {
+    if (id === 'dead' && !isFixed) throw new NonRetryableError('no such customer')
+    if (id === 'retrying' && !isFixed) throw new Error('the tax service is down')
+    await record(tx, id)
+  })().started
+  await monolith.place('before', 'dead', 'retrying')
+  await until(async () => (await monolith.command('messages list')).out.includes('retrying'))
+
+  const extracted = service.billing()()
+  await service.reports('GROUP_TAKEN')
+  expect((await service.command('consumers take-over billing')).out).toContain(
+    'retrying events and dead letters stay in the other store',
+  )
+  await monolith.reports('GROUP_TAKEN')
+  await monolith.place('after')
+  await service.has(['after'])
+
+  isFixed = true
+  await monolith.command('dead-letters retry --topic sales')
+  await monolith.command('messages retry --key retrying')
+  await monolith.has(['before', 'dead', 'retrying'])
+
+  await extracted.stop()
+  expect(await monolith.command('consumers take-over billing')).toMatchObject({ code: 0 })
+  await monolith.place('back')
+  await monolith.has(['before', 'dead', 'retrying', 'back'])
+  await service.has(['after'])
+})
