@@ -1,6 +1,15 @@
 /** Keeps race tests from running on the wrong database, because their setup code deletes rows. */
 
-import { CliError, EXIT, type Invocation, storeAddress, textValue } from 'holdfast/internal/cli'
+import {
+  CliError,
+  EXIT,
+  type Invocation,
+  isMalformed,
+  MALFORMED,
+  storeAddress,
+  textValue,
+  usageError,
+} from 'holdfast/internal/cli'
 import type { Race } from '../../race/index.ts'
 import type { RawClient } from '../../race/postgres/intercept-pg.ts'
 import { openControl } from '../../race/postgres/pg-control-connection.ts'
@@ -51,7 +60,10 @@ export async function guardDatabases(
   const pools = new Map<string, RacePool>()
   for (const race of races) {
     const pool = findRacePool(race)
-    if (pool !== undefined) pools.set(addressOf(new pool.Client(pool.options)), pool)
+    if (pool === undefined) continue
+    const { connectionString } = pool.options as { connectionString?: string }
+    if (isMalformed(connectionString)) throw usageError(`the connection string of the pool ${MALFORMED}`)
+    pools.set(addressOf(new pool.Client(pool.options)), pool)
   }
   const confirmed = confirmedAddress([...pools.values()][0], invocation, temporaryUrl)
   const guarded: GuardedDatabase[] = []

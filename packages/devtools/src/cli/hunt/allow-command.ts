@@ -1,4 +1,5 @@
 import type { Invocation } from 'holdfast/internal/cli'
+import { withoutLogins } from 'holdfast/internal/cli'
 import type { Project } from '../../hunt/record/launch.ts'
 import { LOCALHOST, NewLocalPorts } from '../../hunt/record/local-ports.ts'
 import { withoutSecrets } from '../../hunt/record/secrets.ts'
@@ -39,7 +40,7 @@ export function allowCommandOf(
 }
 
 function withoutPassword(word: string): string {
-  return word.replace(/(:\/\/[^\s:/@]*:)[^\s/]*@/g, '$1***@')
+  return word.includes('://') ? withoutLogins(word) : word
 }
 
 function quoted(word: string): string {

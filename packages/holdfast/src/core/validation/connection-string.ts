@@ -11,7 +11,7 @@ export const MALFORMED =
  * errors. For example, `postgres://app:12/34@db/shop` is a valid URL of the database `34@db/shop` on the host `app`.
  * Such a string must be rejected without being quoted, because nobody can tell where its password ends.
  */
-export function isMalformed(connectionString: string): boolean {
+export function isMalformed(connectionString = ''): boolean {
   const [, authority, rest = ''] = /^(?!sqlite:)[\w+.-]+:\/\/([^/?#]*)(.*)$/is.exec(connectionString) ?? []
   if (authority === undefined) return false
   const hosts = authority.slice(authority.lastIndexOf('@') + 1).split(',')
