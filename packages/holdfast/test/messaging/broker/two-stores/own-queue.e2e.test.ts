@@ -1,5 +1,8 @@
-/** A consumer moves from a monolith without a broker into a service, which reads the monolith's queue. */
-import { NonRetryableError } from 'holdfast'
+/**
+ * A consumer moves from a monolith without a broker into a service, which reads the monolith's queue.
+ * @module-tag slow
+ */
+import { HoldfastError } from 'holdfast'
 import { describe, expect, it } from 'vitest'
 import { type StoreKind, storeKinds } from '#support/stores'
 import { until } from '#support/wait'
@@ -66,7 +69,7 @@ it('hands over a running consumer, finishes its failed events in the old store, 
   const { monolith, service } = await open('postgres')
   let isFixed = false
   await monolith.billing(async (tx, id) => {
-    if (id === 'dead' && !isFixed) throw new NonRetryableError('no such customer')
+    if (id === 'dead' && !isFixed) throw new HoldfastError('MESSAGE_INVALID', { reason: 'no such customer' })
     if (id === 'retrying' && !isFixed) throw new Error('the tax service is down')
     await record(tx, id)
   })().started

@@ -1,5 +1,5 @@
 import { inspect } from 'node:util'
-import { type AnyHoldfast, databaseBroker, type OwnTransaction } from 'holdfast'
+import { databaseBroker, type Holdfast, type OwnTransaction } from 'holdfast'
 import * as v from 'valibot'
 import { expect, onTestFinished } from 'vitest'
 import { until } from '#support/wait'
@@ -9,7 +9,7 @@ import { holdfast } from '../../../cli/run.ts'
 type Handler = (tx: OwnTransaction, id: string) => Promise<unknown>
 
 /** Opens one process of a service. With `queue`, its events travel through that database. */
-export function openService(url: string, queue?: AnyHoldfast) {
+export function openService(url: string, queue?: Holdfast<OwnTransaction>) {
   const warnings: string[] = []
   const log = { warn: (_: string, fields?: object) => void warnings.push(inspect(fields)), error() {} }
   const { hf, effects } = openShop(url, { log, ...(queue && { broker: () => databaseBroker(queue) }) })
