@@ -1,4 +1,5 @@
 /** Every version must finish the work that released versions have left. Never edit a dump, or make it again. */
+
 import { readdirSync, readFileSync } from 'node:fs'
 import { type Holdfast, holdfast, type OwnTransaction } from 'holdfast'
 import { createAdmin } from 'holdfast/admin'
@@ -9,6 +10,7 @@ import { tempFolder } from '#support/files'
 import { freshPool } from '#support/postgres'
 import { openSqlite } from '#support/sqlite'
 import manifest from '../../packages/holdfast/package.json' with { type: 'json' }
+import { holdfast as command } from '../../packages/holdfast/test/cli/run.ts'
 import { DAY_MS, OPTIONS, openShop, openTransfers, RECEIPT } from './shop.ts'
 
 const dumps = readdirSync(new URL('dumps', import.meta.url))
@@ -51,8 +53,26 @@ it.each(['postgres', 'sqlite'])('has a dump of this version on %s', (dialect) =>
   expect(dumps).toContain(`${manifest.version}.${dialect}.sql`)
 })
 
-it.each(dumps)('migrates %s and finishes its work', async (dump) => {
-  const url = await restore(dump)
+it.each(dumps)('migrates %s and finishes its work', async (dump) => finishWork(dump, await restore(dump)))
+
+it.each(dumps.filter((dump) => dump.endsWith('.sqlite.sql')))(
+  'imports %s into PostgreSQL and finishes its work',
+  async (dump) => {
+    const file = await restore(dump)
+    const { url, pool, drop } = await freshPool()
+    onTestFinished(drop)
+    const old = holdfast(file, OPTIONS)
+    onTestFinished(() => old.close())
+    await old.migrate()
+    expect(await command(['store', 'import', file, '--store', url])).toMatchObject({ code: 0 })
+    await pool.query('create table effect (what text, detail text)')
+    for (const { what, detail } of await old.transaction((tx) => tx.query('select * from effect')))
+      await pool.query('insert into effect values ($1, $2)', [what, detail])
+    await finishWork(dump, url)
+  },
+)
+
+async function finishWork(dump: string, url: string): Promise<void> {
   const hf = holdfast(url, OPTIONS)
   onTestFinished(() => hf.close())
   await hf.migrate()
@@ -99,4 +119,4 @@ it.each(dumps)('migrates %s and finishes its work', async (dump) => {
   expect((await shop.replica.get('cart', 'ada')).values).toEqual(['soup'])
   await hf.transaction((tx) => shop.replica.put(tx, 'cart', 'ada', 'curry', { context: given.context }))
   expect((await shop.replica.get('cart', 'ada')).values).toEqual(['curry'])
-})
+}

@@ -23,9 +23,21 @@ import { createParticipant } from '../../packages/holdfast/src/participant/parti
 import { STEP_PHASES } from '../../packages/holdfast/src/participant/step.ts'
 import { migrate } from '../../packages/holdfast/src/store/migrations/migration-runner.ts'
 import type { Store, Transaction } from '../../packages/holdfast/src/store/store.ts'
+import { holdfast as command } from '../../packages/holdfast/test/cli/run.ts'
 import { describeOnceContract, type OnceCaller, onceIn } from '../contracts/once.ts'
 import { python } from './python.ts'
 import { freshStoreForPython } from './store.ts'
+
+it('names the move when Python writes to a file that has been imported', async () => {
+  await using file = await freshStoreForPython('sqlite')
+  await using target = await freshPool()
+  await using peer = startPeer(file.at)
+  await command(['store', 'import', `sqlite:${file.at}`, '--store', target.url])
+  await expect(peer.commit('publish(db, "orders", "placed", 1, key="a")')).rejects.toMatchObject({
+    code: 'STORE_UNAVAILABLE',
+    message: expect.stringContaining('sealed for a move to PostgreSQL'),
+  })
+})
 
 describe.each(storeKinds)('on %s', (kind) => {
   let store: Store

@@ -35,7 +35,8 @@ _SECRETS = [
         (r'(value )"[^"]*"( is out of range for type)', r'\1"***"\2'),
         (r"(invalid input for query argument \$\d+).*", r"\1"),  # asyncpg
         (
-            r"(?i)(\b(?:postgres(?:ql)?|rediss?|amqps?|nats|tls|kafka|etcds?|zookeeper):/{1,3}[^\s:/\[]{0,200}):"
+            r"(?i)(\b(?:postgres(?:ql)?|rediss?|amqps?|nats|tls|kafka|etcds?|zookeeper)"
+            r":/{1,3}[^\s:/\[]{0,200}):"
             r"(?:\S{0,500}(?=@)|(?!\s|\d{1,5}\b|PORT\b)(?:[^\n]{0,500}(?=@)|\S+))",
             r"\1:***",
         ),

@@ -1,6 +1,5 @@
 import { errorText } from '../../core/errors/error-text.ts'
 import { isHoldfastError } from '../../core/errors/errors.ts'
-import { printAge } from '../../core/text/print-age.ts'
 import { withoutLogins } from '../../core/text/secrets.ts'
 import { type Address, printAddress, urlOf } from '../../shards/citus-catalog.ts'
 import { translatePostgresError } from '../../store/postgres/postgres-errors.ts'
@@ -9,13 +8,10 @@ import { CliError, usageError } from '../cli-error.ts'
 import { type Command, EXIT, hasFlag, type Invocation, type Report, textValue } from '../command.ts'
 import { CONFIG_OPTION, withConfig } from '../config.ts'
 import { describeCommandError } from '../describe-error.ts'
-import type { Io } from '../io.ts'
 import { loadDriver } from '../load-driver.ts'
 import { configFile, openStoreAt, storeAddress, withApplicationAddress } from '../open-store.ts'
-import { terminalText } from '../terminal-text.ts'
+import { Progress } from '../progress.ts'
 import { type MoveRequest, StoreMove, TRANSFER_MODES } from './move-store.ts'
-
-const PROGRESS_INTERVAL_MS = 5_000
 
 export const moveCommand: Command = {
   name: 'store move',
@@ -152,31 +148,4 @@ async function connect(connectionString: string): Promise<Session> {
   await session.connect().catch((error: unknown) => Promise.reject(translatePostgresError(error, 'connect')))
   await session.query('set statement_timeout = 0; set idle_session_timeout = 0')
   return session
-}
-
-/** Prints each step as it begins, and again while it lasts. */
-class Progress {
-  readonly #io: Io
-  #step: string | undefined
-  #timer: NodeJS.Timeout | undefined
-
-  constructor(io: Io) {
-    this.#io = io
-  }
-
-  begin(step: string, detail?: () => string): void {
-    const print = (line: string) => this.#io.err(terminalText([line], this.#io))
-    if (step !== this.#step) print(step)
-    this.end()
-    const startMs = performance.now()
-    this.#step = step
-    this.#timer = setInterval(
-      () => print(`  running for ${printAge(performance.now() - startMs)}${detail ? `, ${detail()}` : ''}`),
-      PROGRESS_INTERVAL_MS,
-    )
-  }
-
-  end(): void {
-    clearInterval(this.#timer)
-  }
 }

@@ -7,7 +7,7 @@ import { judgeClock, measureClock } from '../doctor/clock-difference.ts'
 import type { DoctorFinding } from '../doctor/finding.ts'
 import { note, problem } from '../doctor/finding.ts'
 import { findFutureRows } from '../doctor/future-rows.ts'
-import { judgeIdentity, judgePlacement } from '../doctor/judge-placement.ts'
+import { judgeFileSeal, judgeIdentity, judgePlacement } from '../doctor/judge-placement.ts'
 import { judgePostgres } from '../doctor/judge-postgres.ts'
 import { judgeSchema } from '../doctor/judge-schema.ts'
 import { readPostgresFacts } from '../doctor/postgres-facts.ts'
@@ -96,6 +96,7 @@ async function examine(opened: OpenedStore, plan: Plan): Promise<DoctorFinding[]
       ...unattended,
       ...work,
       ...sums,
+      ...(await judgeFileSeal(opened)),
       ...judgeSqlite(await readSqliteFacts(store, opened.path)),
     ]
   }

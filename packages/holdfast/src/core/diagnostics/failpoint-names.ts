@@ -126,4 +126,14 @@ export const failpointNames: readonly string[] = [
   'id.file.reserved',
   // After the file's owner is found to be dead, before this process takes over the file.
   'id.owner.found-dead',
+  // After an import has checked and locked its target, before it seals the file.
+  'store.import.checked',
+  // After the file is sealed, before a row is copied.
+  'store.import.sealed',
+  // After each page of copied rows.
+  'store.import.copying',
+  // After all rows are copied, before the commit.
+  'store.import.copied',
+  // After the commit, before the command reports it.
+  'store.import.committed',
 ]

@@ -1,6 +1,9 @@
 import type { Ddl } from './ddl.ts'
 
-/** The facts that the stores of `holdfast/shards` have agreed on (src/shards/directory.ts). Only `remove` changes rows. */
+/**
+ * Facts about where data lives: those that the stores of `holdfast/shards` have agreed on (src/shards/directory.ts), which only
+ * `remove` changes, and the target of an import (seal-file.ts).
+ */
 export const placementTables: Ddl = ({ table }, { clustered }) => [
   `create table ${table('placement')} (subject text primary key, value text not null)${clustered}`,
 ]

@@ -1,5 +1,6 @@
 import type { ConstraintKind } from '../../core/errors/error-table.ts'
 import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
+import { MOVED_MESSAGE } from '../sql/sealed.ts'
 import { TABLE_PREFIX } from '../sql/table-prefix.ts'
 
 /** better-sqlite3 sets `code`, libsql sets `code` and `rawCode`, and node:sqlite sets `errcode`. */
@@ -122,6 +123,9 @@ export function translateSqliteError(error: unknown): unknown {
   const code = resultCode(error)
   if (code === undefined) return error
   const cause = error as SqliteErrorLike
+  const moved = cause.message.indexOf(MOVED_MESSAGE)
+  if (moved >= 0)
+    return new HoldfastError('STORE_UNAVAILABLE', { reason: cause.message.slice(moved) }, { cause })
   const missing = /no such table: (?:main\.)?(.+)$/.exec(cause.message)?.[1]
   if (missing?.startsWith(TABLE_PREFIX)) {
     return new HoldfastError(
