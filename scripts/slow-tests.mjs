@@ -27,6 +27,10 @@ const RELATED_TESTS = [
     'test/python/guides',
     `${HOLDFAST}/messaging/broker/kafka/guide`,
   ],
+  [
+    /^docs\/how-to\/grow-your-system|^packages\/holdfast\/src\/cli\/import\//,
+    `${HOLDFAST}/messaging/broker/kafka/growth`,
+  ],
   [/^examples\//, 'test/examples'],
   [/^examples\/food-delivery\//, 'test/demo'],
   [/^scripts\/(build|prepack)|package\.json$/, 'test/package'],

@@ -20,7 +20,7 @@ const checkout = hf.saga('checkout', async (s, order: Order) => {
   await s.http('reserve', { ...stock, input: order, compensate: true })
   await s.transaction('confirm', async (tx) => {
     await tx.execute(setState(order, 'confirmed'))
-    await orders.publish(tx, 'confirmed', order)
+    await orders.publish(tx, 'confirmed', order, { id: `${order.id}/confirmed` })
   })
 })
 

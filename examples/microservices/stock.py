@@ -25,7 +25,7 @@ def release(db, order, context):
 @service.on("orders", "confirmed")
 def ship(db, event):
     db.execute("insert into parcel values (:id)", event.data)
-    publish(db, "shipments", "shipped", event.data, key=event.key)
+    publish(db, "shipments", "shipped", event.data, key=event.key, id=f"{event.key}/shipped")
 
 
 server = make_server(*extend(service), "127.0.0.1", int(os.environ["STOCK_PORT"]))

@@ -28,7 +28,7 @@ const shipments = hf.topic('shipments', shipmentEvents)
 const shipping = hf.topic('orders', orderEvents).consumer('shipping', {
   async confirmed(tx, order) {
     await tx.execute(sql`insert into parcel values (${order.id})`)
-    await shipments.publish(tx, 'shipped', order)
+    await shipments.publish(tx, 'shipped', order, { id: `${order.id}/shipped` })
   },
 })
 

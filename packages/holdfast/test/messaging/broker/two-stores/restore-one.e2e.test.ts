@@ -1,0 +1,66 @@
+/**
+ * Follows "Restore one service" in docs/how-to/run-in-production.md.
+ * @module-tag slow
+ */
+import { randomUUID } from 'node:crypto'
+import { jetstream, jetstreamManager } from '@nats-io/jetstream'
+import { connect, headers } from '@nats-io/transport-node'
+import { natsBroker } from 'holdfast/nats'
+import * as v from 'valibot'
+import { expect, it, onTestFinished } from 'vitest'
+import { describeWith, natsServer } from '#support/servers'
+import { openSqlite } from '#support/sqlite'
+import { emptyAddress, freshShop, openShop, record } from '../../../api/messages/shop.ts'
+
+describeWith(await natsServer(), 'NATS', (servers) => {
+  it('recovers the effects that a restored service has lost, and repeats none in another service', async () => {
+    const connection = await connect({ servers })
+    onTestFinished(() => connection.close())
+    // The server forgets ids at once, so that only the inbox can recognize a duplicate.
+    const broker = () =>
+      natsBroker(
+        { jetstream: jetstream(connection), headers },
+        { createTopics: true, deduplicationRetentionMs: 100 },
+      )
+    const suffix = randomUUID()
+    function open(url: string) {
+      const service = openShop(url, { broker })
+      const topic = (name: string) =>
+        service.hf.topic(`${name}-${suffix}`, { events: { done: v.string() }, key: () => 'one' })
+      return { ...service, sales: topic('sales'), parcels: topic('parcels') }
+    }
+    async function startStock(url: string) {
+      const stock = open(url)
+      const shipping = stock.sales.consumer('shipping', {
+        async done(tx, order) {
+          await record(tx, order)
+          await stock.parcels.publish(tx, 'done', order, { id: `${order}/shipped` })
+        },
+      })
+      await stock.hf.worker([shipping]).start()
+      return stock
+    }
+    const shop = open((await freshShop('sqlite')).url)
+    await shop.hf.worker([shop.parcels.consumer('tracking', { done: record })]).start()
+    async function sell(order: string): Promise<void> {
+      await shop.sales.publish(shop.hf, 'done', order, { id: `${order}/sold` })
+      await expect.poll(shop.effects).toContain(order)
+    }
+
+    const stock = await startStock((await freshShop('sqlite')).url)
+    await sell('kept')
+    const backup = await emptyAddress('sqlite')
+    const file = openSqlite(stock.url.slice('sqlite:'.length))
+    file.exec(`vacuum into '${backup.slice('sqlite:'.length)}'`)
+    file.close()
+    await sell('lost')
+    await stock.hf.close()
+
+    const { consumers } = await jetstreamManager(connection)
+    for (const { name, stream_name } of await consumers.list(`sales-${suffix}`).next())
+      if (name.startsWith('shipping_')) await consumers.delete(stream_name, name)
+    const restored = await startStock(backup)
+    await sell('new')
+    for (const { effects } of [restored, shop]) expect(await effects()).toEqual(['kept', 'lost', 'new'])
+  })
+})
