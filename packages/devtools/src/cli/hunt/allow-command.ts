@@ -1,5 +1,4 @@
-import type { Invocation } from 'holdfast/internal/cli'
-import { withoutLogins } from 'holdfast/internal/cli'
+import { type Invocation, withoutLogins } from 'holdfast/internal/cli'
 import type { Project } from '../../hunt/record/launch.ts'
 import { LOCALHOST, NewLocalPorts } from '../../hunt/record/local-ports.ts'
 import { withoutSecrets } from '../../hunt/record/secrets.ts'

@@ -1,7 +1,7 @@
 import type { Ddl } from './ddl.ts'
 
 /**
- * Facts about where data lives: those that the stores of `holdfast/shards` have agreed on (src/shards/directory.ts), which only
+ * Facts about where data lives: what the stores of `holdfast/shards` have agreed on (src/shards/directory.ts), which only
  * `remove` changes, and the target of an import (seal-file.ts).
  */
 export const placementTables: Ddl = ({ table }, { clustered }) => [
