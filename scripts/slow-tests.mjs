@@ -28,7 +28,7 @@ const RELATED_TESTS = [
     `${HOLDFAST}/messaging/broker/kafka/guide`,
   ],
   [
-    /^docs\/how-to\/grow-your-system|^packages\/holdfast\/src\/cli\/import\//,
+    /^docs\/how-to\/scaling\/|^packages\/holdfast\/src\/cli\/import\//,
     `${HOLDFAST}/messaging/broker/kafka/growth`,
   ],
   [/^examples\//, 'test/examples'],

@@ -252,6 +252,7 @@ const SUBJECTS: readonly Subject[] = [
       declare: [required({ topic: 't', group: 'g' })],
       prepareGroup: BROKER_CALLS,
       sweep: NOTHING,
+      identify: NOTHING,
       stats: NOTHING,
     },
   },

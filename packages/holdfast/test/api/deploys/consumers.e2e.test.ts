@@ -143,7 +143,7 @@ it('keeps the group on a broker after a rename, and removes it from a shared que
     await admin.run(rename('crm', 'sales'), by)
   }
   expect(await effects()).toEqual(['crm', 'sales'])
-  await shared.admin.run(remove, by)
+  await shared.admin.run({ ...remove, force: true }, by)
   expect((await shared.admin.delivery()).queueGroups).toEqual([])
 })
 

@@ -1,5 +1,5 @@
-import { emptyAddress, freshShop, openShop, record } from '../api/messages/shop.ts'
-import { holdfast } from './run.ts'
+import { emptyAddress, freshShop, openShop, record } from '../../api/messages/shop.ts'
+import { holdfast } from '../run.ts'
 
 /** Opens a shop whose job `mail` records its input. */
 export function openMailer(url: string) {

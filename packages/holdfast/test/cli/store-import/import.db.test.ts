@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest'
-import { EXEMPT_TABLES } from '../../src/cli/import/import-store.ts'
+import { EXEMPT_TABLES } from '../../../src/cli/import/import-store.ts'
 import { prepareImport } from './importing.ts'
 
 /** JavaScript's numbers cannot represent it. */

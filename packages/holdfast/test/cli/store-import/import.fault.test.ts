@@ -1,8 +1,8 @@
 /** @module-tag slow */
 import { expect, it } from 'vitest'
 import { startFixture } from '#support/process'
-import { failpointNames } from '../../src/api/testing/index.ts'
-import { emptyAddress, freshShop } from '../api/messages/shop.ts'
+import { failpointNames } from '../../../src/api/testing/index.ts'
+import { emptyAddress, freshShop } from '../../api/messages/shop.ts'
 import { prepareImport } from './importing.ts'
 
 const points = failpointNames.filter((name) => name.startsWith('store.import.'))

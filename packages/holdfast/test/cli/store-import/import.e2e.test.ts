@@ -7,10 +7,10 @@ import { createReplica, defineCollection } from 'holdfast/replica'
 import { createTwoPhase } from 'holdfast/two-phase'
 import { expect, it, onTestFinished } from 'vitest'
 import { until } from '#support/wait'
-import { failpoints } from '../../src/api/testing/index.ts'
-import { emptyAddress, freshShop, record } from '../api/messages/shop.ts'
+import { failpoints } from '../../../src/api/testing/index.ts'
+import { emptyAddress, freshShop, record } from '../../api/messages/shop.ts'
+import { holdfast } from '../run.ts'
 import { prepareImport } from './importing.ts'
-import { holdfast } from './run.ts'
 
 type Import = Awaited<ReturnType<typeof prepareImport>>
 
