@@ -78,6 +78,7 @@ export function withoutOutbox(hf: Hf, broker: Broker): Hf {
 export function withoutDeduplication(broker: Broker): Broker {
   return {
     name: broker.name,
+    ...(broker.identify && { identify: broker.identify.bind(broker) }),
     partitionsOf: (group) => broker.partitionsOf(group),
     publish: (batch, options) => broker.publish(batch, options),
     subscribe: (subscription, deliver) =>

@@ -14,6 +14,7 @@ export function gate(inner: Broker): Gate {
   return {
     broker: {
       name: inner.name,
+      ...(inner.identify && { identify: inner.identify.bind(inner) }),
       partitionsOf: (group) => inner.partitionsOf(group),
       publish: async (batch, options) => {
         if (isCut)

@@ -25,6 +25,7 @@ export function faultyTransport(
   }
   const marking: Broker = {
     name: broker.name,
+    ...(broker.identify && { identify: broker.identify.bind(broker) }),
     partitionsOf: (group) => broker.partitionsOf(group),
     async publish(batch, options) {
       const results = await broker.publish(batch, options)
