@@ -31,6 +31,24 @@ describe.each(storeKinds)('a monolith on %s', (kind) => {
     await service.has([])
   })
 
+  it('keeps the backlog if it removes its consumer before a takeover has taken effect', async () => {
+    const { monolith, service } = await open(kind)
+    const own = monolith.billing()()
+    await own.started
+    await own.stop()
+    await monolith.place('a', 'b')
+    const run = service.billing()
+    const rejected = run()
+    await service.reports('GROUP_TAKEN')
+    await rejected.stop()
+
+    await service.command('consumers take-over billing')
+    expect((await monolith.command('consumers remove billing')).out).toContain('deletes 0 waiting events')
+    await monolith.place('c')
+    run()
+    await service.has(['a', 'b', 'c'])
+  })
+
   it("deletes the events of another store's consumer only with --force", async () => {
     const { monolith, service } = await open(kind)
     const own = monolith.billing()()
