@@ -20,7 +20,7 @@ export interface DatabaseBrokerOptions extends StoreQueueOptions {
   readonly log?: Logger | undefined
 }
 
-/** A constant would keep the queue in every bundle that imports anything from `holdfast`. */
+/** This is a function, because a constant would keep bundlers from dropping the queue's code when it is unused. */
 const optionsSchema = () =>
   withEntries(StoreQueueOptions, {
     source: v.optional(storedName(100)),

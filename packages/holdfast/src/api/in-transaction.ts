@@ -22,7 +22,7 @@ export function inTransactionOf<T>(
   return isHoldfast(tx) ? reportToAttempt(store, called) : called
 }
 
-/** Runs `steps` in `tx`. If `tx` is `hf`, they commit by themselves, and a running attempt is told how that ends. */
+/** Runs `steps` in `tx`. If `tx` is `hf`, they commit by themselves, and a running attempt is told the outcome. */
 export function stepsInOrAlone<T>(
   tx: unknown,
   options: CallOptions & { readonly mayRunAlone: true },

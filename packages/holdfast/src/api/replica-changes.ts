@@ -17,7 +17,10 @@ type ChangeEvents = { readonly changed: StandardSchemaV1<RecordChanged> }
 /** The topic with the changes of one collection. Only the replica publishes to it. */
 export type ChangesTopic<Tx> = Pick<Topic<Tx, ChangeEvents>, 'name' | 'consumer' | 'batchConsumer'>
 
-/** Defines a topic for each collection with `changes`. Its name has the member, because members may share a broker. */
+/**
+ * Defines a topic for each collection with `changes`. Its name includes the member's id, because members may share a
+ * broker.
+ */
 export function defineChangeTopics<Tx>(
   owner: Internals,
   { set, id, collections }: ResolvedReplica,

@@ -94,8 +94,8 @@ export interface RecordReplica<Tx, C extends Collections> {
    * value is undefined. With a schema, `change` receives and returns an input of the schema, so no transform applies twice.
    * The value includes stored fields that the schema does not declare. Spread it, so that the fields of newer members survive.
    *
-   * For a `Mergeable`, `change` receives the state, which is never undefined, and the name of the writer. Holdfast chooses
-   * that name, so that no two changes get the same number, also after a restore.
+   * For a `Mergeable`, `change` receives the state, which is never undefined, and the name of the writer. Holdfast
+   * chooses that name, so that no two changes get the same number, even after a restore.
    * @throws REPLICA_SIBLINGS if a `multi-value` record has several values; `get` them, and `put` their merge
    * @throws PAYLOAD_INVALID if this member cannot read the record; `onUnreadable: 'replace'` discards the stored value
    * @throws CONFIG_INVALID if `change` writes the same record, or returns a counter or a set that is not
@@ -174,9 +174,9 @@ export interface RecordReplica<Tx, C extends Collections> {
    */
   changes(collection: CollectionName<C>): ChangesTopic<Tx>
   /**
-   * Waits until enough members are known to have the change. Call it after COMMIT. It sends the record to the
-   * `peers` of `replication`, also if another process runs the worker. A member without a link confirms over the
-   * broker if the write set `confirm: true`, and otherwise through the next exchanges.
+   * Waits until enough members are known to have the change. Call it after COMMIT. It sends the record to the `peers`
+   * of `replication`, even if another process runs the worker. A member without a link confirms over the broker if the
+   * write set `confirm: true`, and otherwise through the next exchanges.
    * @throws REPLICA_NOT_CONFIRMED, outcome `unknown`: the write is not undone and may still be replicated
    */
   confirmed(change: Change, options: ConfirmOptions): Promise<readonly ReplicaId[]>

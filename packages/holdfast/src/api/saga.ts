@@ -1,4 +1,4 @@
-/** What a saga's user sees. work-definition.ts builds the definition, as it does for a job. */
+/** The public types of sagas. work-definition.ts builds the definition, as it does for a job. */
 
 import { checkArguments, isFunction, isName } from '../core/validation/arguments.ts'
 import type { Stored } from '../core/validation/codec.ts'
@@ -76,15 +76,15 @@ export interface SagaOptions<Input, Given = Input, Signals extends SignalSchemas
   /**
    * Allows only one unfinished saga per key. The function returns the key, in 1 to 400 characters.
    *
-   * While a saga with that key is unfinished, a further start returns its handle, and the new input is
-   * dropped. Use `debounce` if the latest change must be processed. Unlike an `id`, the key is free as soon
-   * as the saga has ended or was cancelled. Default: each start creates a saga.
+   * While a saga with that key is unfinished, another start returns its handle, and the new input is dropped. Use
+   * `debounce` if the latest change must be processed. Unlike an `id`, the key is free as soon as the saga has ended or
+   * was cancelled. Default: each start creates a saga.
    */
   readonly uniqueKey?: (input: Input) => string
   /**
-   * Runs one saga for a burst of starts. A start replaces the input of the waiting saga with the same key,
-   * returns that saga's handle, and begins its delay again. If the saga has begun, a new saga waits until it
-   * has ended. Default: each start runs its own saga.
+   * Runs one saga for a burst of starts. A start replaces the input of the waiting saga with the same key, returns that
+   * saga's handle, and restarts its delay. If the saga has begun, a new saga waits until it has ended. Default: each
+   * start runs its own saga.
    * @see https://www.inngest.com/docs/guides/debounce
    */
   readonly debounce?: {
@@ -105,10 +105,10 @@ export interface SagaDefinition<Tx, Input, Output, Signals extends SignalSchemas
    * Starts the saga if and only if `tx` commits, and returns its handle. The input can hold JSON values,
    * dates, bigints, bytes, Map and Set, up to 1 MiB.
    *
-   * If you have no other writes, pass `hf` instead of `tx`. The start has then committed when the promise
-   * resolves. Inside the callback of a transaction, `hf` is refused, because the start would survive a
-   * rollback. Inside a job or a step, each attempt repeats a start with `hf`, unless it has an `id`, a
-   * `uniqueKey` or a `debounce`. Such a start logs a warning, and throws under `alwaysReplay`.
+   * If you have no other writes, pass `hf` instead of `tx`. The start has then committed when the promise resolves.
+   * Inside the callback of a transaction, `hf` is rejected, because the start would survive a rollback. Inside a job or
+   * a step, each attempt repeats a start with `hf`, unless it has an `id`, a `uniqueKey` or a `debounce`. Such a start
+   * logs a warning, and throws under `alwaysReplay`.
    *
    * If a saga with the same `id` and input exists, the call starts nothing, and returns its handle with
    * `isNew: false`. That also holds if the saga has failed. With `debounce`, you cannot pass an `id` or a
@@ -164,7 +164,7 @@ export interface SagaDefinition<Tx, Input, Output, Signals extends SignalSchemas
   schedule(tx: Tx | AnyHoldfast, input: Input, options: ScheduleOptions): Promise<void>
   /**
    * Removes the schedule with this `id`, if and only if `tx` commits. Returns false if it did not exist. A run that has
-   * already started goes on. If you set the schedule again, its next run waits for that one.
+   * already started continues. If you set the schedule again, its next run waits for that one.
    * @example
    * ```ts
    * await checkout.unschedule(hf, order.id)

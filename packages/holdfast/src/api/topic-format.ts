@@ -160,7 +160,10 @@ export class TopicFormat {
     )
   }
 
-  /** A synchronous error can only be the record's fault. A rejection may come from a schema registry. */
+  /**
+   * If `decode` throws synchronously, the record is invalid. A rejected promise is retried, because it may come from a
+   * schema registry.
+   */
   #decode(content: MessageContent): TypedEvent | undefined | Promise<TypedEvent | undefined> {
     const checked = (event: DecodedEvent | undefined): TypedEvent | undefined => {
       if (event === undefined) return undefined

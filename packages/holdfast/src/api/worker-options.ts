@@ -34,7 +34,7 @@ export interface WorkerOptions extends WorkRunnerOptions {
 export interface WorkerDrainOptions {
   /** If work is still due after this time, `drain` stops waiting and returns false. Default 30,000. */
   readonly timeoutMs?: number | undefined
-  /** If you use a broker, `drain` takes it for empty when no event has arrived for this long. Default 500. */
+  /** If you use a broker, `drain` assumes that it is empty when no event has arrived for this long. Default 500. */
   readonly idleMs?: number | undefined
   /** Ends the drain early. Default: none. */
   readonly signal?: AbortSignal | undefined

@@ -12,7 +12,10 @@ export function isOutOfOrderCode(code: unknown): code is OutOfOrderCode {
 
 const ANSWERED = Symbol.for('holdfast.answered')
 
-/** Marks a refusal as the answer to one call. It says nothing about what the caller did before that call. */
+/**
+ * Marks a refusal as a participant's response to one call. Such a refusal does not prove that the calling step had no
+ * effect before that call.
+ */
 export function asAnswer<Refusal extends Error>(refusal: Refusal): Refusal {
   return Object.defineProperty(refusal, ANSWERED, { value: true })
 }

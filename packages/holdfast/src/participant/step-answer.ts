@@ -8,7 +8,7 @@ import { asAnswer, type RefusalDetails } from './errors.ts'
 import type { StepOutcome } from './participant.ts'
 import { describeStepCall, isForward, type StepCall } from './step.ts'
 
-/** The successful answer of a participant, over either transport. */
+/** The successful response of a participant, over either transport. */
 export interface StepAnswer {
   /** Valid JSON, exactly as the participant wrote it. */
   readonly resultJson: string

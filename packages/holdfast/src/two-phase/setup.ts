@@ -3,7 +3,7 @@ import type { PreparedTransactions, Store } from '../store/store.ts'
 import { requireSchema } from '../store/transaction/schema-check.ts'
 import { ensureLogId } from './decision-log.ts'
 
-/** The time limit for checking one participant's configuration. */
+/** The timeout for checking one participant's configuration. */
 const CHECK_TIMEOUT_MS = 5_000
 
 export interface LogIdentity {

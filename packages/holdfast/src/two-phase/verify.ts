@@ -45,7 +45,7 @@ export type BranchState = 'applied' | 'prepared' | 'lost' | 'elsewhere'
 /**
  * Returns the state of this participant's branch of each decision. The decisions must have been made before
  * the listing. Records each loss.
- * @throws STORE_UNAVAILABLE if another server has answered than for the listing
+ * @throws STORE_UNAVAILABLE if the response comes from a different server than the listing did
  */
 export async function verifyBranches(
   witness: Witness,
@@ -60,7 +60,7 @@ export async function verifyBranches(
   function stateOf({ id, decision, databases, begunAtMs, finishedAtMs, lostIn }: DecisionRow): BranchState {
     if (found.ids.has(id)) return 'applied'
     if (prepared.has(id)) return decision === 'commit' ? 'prepared' : 'applied'
-    // A finished branch cannot be prepared elsewhere, so a copy of its database is also a witness.
+    // A finished branch cannot still be prepared elsewhere, so a copy of its database can verify it too.
     const isCopy = finishedAtMs !== undefined && found.hasAny
     if (databases[participant] !== listing.database && !isCopy) return 'elsewhere'
     if (lostIn?.includes(participant)) return 'lost'
@@ -107,7 +107,7 @@ export async function verifyReceipts(witness: Witness, before: TransactionKey): 
   return page
 }
 
-/** True if a receipt of `participant` tells nothing that the row does not. */
+/** True if the decision's row already accounts for a receipt of `participant`, so that there is no new loss to record. */
 function explains(
   { decision, lostIn, participants, finishedAtMs }: DecisionRow,
   participant: string,

@@ -1,6 +1,6 @@
 /**
- * Finds out why the attempts of one coordinator are slow, and ends the two kinds of wait that no database ends:
- * a deadlock across databases, and a wait for a prepared branch whose coordinator has crashed.
+ * Finds out why the attempts of one coordinator are slow, and resolves two kinds of wait that no single database can
+ * resolve: a deadlock across databases, and a wait for a prepared branch whose coordinator has crashed.
  *
  * An attempt that finishes within the interval costs only a timer. Slower attempts share one check per interval. The
  * interval is short just after a deadlock, because the same rows are likely to cause the next one, and then grows
@@ -141,7 +141,7 @@ export class WaitMonitor {
     await Promise.all(writers.map(this.#abort))
   }
 
-  /** Warns once if a database refuses a statement. An outage is reported by the calls that it affects. */
+  /** Warns once if a database rejects a statement. An outage is reported by the calls that it affects. */
   readonly #report = (error: unknown): void => {
     if (this.#hasWarned || !isHoldfastError(error, 'STATEMENT_FAILED')) return
     this.#hasWarned = true

@@ -47,7 +47,7 @@ export interface Adapter<Tx> {
   flush?(tx: Tx): PromiseLike<unknown>
   /**
    * Makes later statements on `tx` fail. Holdfast calls this when the transaction ends, because a part of the callback
-   * may still run. Omit it only if the library itself refuses statements after the end of a transaction.
+   * may still run. Omit it only if the library itself rejects statements after the end of a transaction.
    */
   revoke?(tx: Tx): void
 }
@@ -73,7 +73,10 @@ export interface AdapterOptions<Tx> extends HoldfastOptions {
   readonly transaction?: OpenTransaction<Tx> | undefined
 }
 
-/** The two differ if the option `transaction` joins an enclosing transaction, whose code still needs its `tx`. */
+/**
+ * Tells whether the callback and its transaction have ended. The two differ if the option `transaction` joins an
+ * enclosing transaction, whose code still needs its `tx`.
+ */
 export interface Ends {
   /** True once Holdfast has decided the outcome of the callback. */
   callback(): boolean
@@ -100,7 +103,10 @@ export interface BuiltInAdapter<Tx>
   readonly handleOf?: (tx: Tx) => unknown
   /** Returns the `pg` client of `tx` or a promise of it, which saves two round trips. See reply-watch.ts. */
   readonly clientOf?: (tx: Tx) => unknown
-  /** Shows Holdfast the BEGINs in a pool that the library has created. Runs before each transaction on PostgreSQL. */
+  /**
+   * Lets Holdfast intercept the BEGINs of a pool that the library has created. Runs before each transaction on
+   * PostgreSQL.
+   */
   watchPool?(): void | Promise<void>
   /** True if a callback can send SQL that Holdfast does not see. */
   readonly hidesSql?: boolean
@@ -117,7 +123,7 @@ export interface BuiltInAdapter<Tx>
    * It is a stand-in that ends with the callback, or `tx` itself, changed so that it ends with the transaction.
    */
   guard?(tx: Tx, ends: Ends): Tx
-  /** Makes `tx` refuse all but the statements of branch-end.ts. Needed if the gate does not see the library's SQL. */
+  /** Makes `tx` reject all but the statements of branch-end.ts. Needed if the gate does not see the library's SQL. */
   endBranch?(tx: Tx): void | Promise<void>
   /** Makes the library forget the nested transactions that the callback has left open. */
   abandonNested?(tx: Tx): void

@@ -6,13 +6,13 @@
  * - `running`: the callback runs.
  * - `verified`: as `running`, but Holdfast has found that the transaction can commit, and need not ask again.
  * - `returned`: the callback has returned or thrown. Work that it did not await may still hold `tx`.
- * - `abandoned`: decided while the callback runs, as after its time limit. Its statements must be stopped.
- * - `decided`: decided after the callback. `tx` must refuse statements.
+ * - `abandoned`: decided while the callback runs, as after its timeout. Its statements must be stopped.
+ * - `decided`: decided after the callback. `tx` must reject statements.
  * - `unused`: decided without a callback, so no code of the application has `tx`.
  */
 export type SessionState = 'begun' | 'running' | 'verified' | 'returned' | 'abandoned' | 'decided' | 'unused'
 
-/** `verify` finds that the transaction can commit. After `doubt`, that is open again. */
+/** `verify` finds that the transaction can commit. After `doubt`, this must be checked again. */
 export type SessionEvent = 'enter' | 'verify' | 'doubt' | 'return' | 'decide'
 
 const TRANSITIONS: Readonly<Record<SessionState, Partial<Record<SessionEvent, SessionState>>>> = {

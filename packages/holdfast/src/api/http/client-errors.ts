@@ -1,4 +1,4 @@
-/** Tells a body that the client has broken from a fault of the route that reads it. */
+/** Distinguishes errors that a malformed request body has caused from errors in the route itself. */
 
 const clientErrors = new WeakSet<object>()
 

@@ -72,7 +72,7 @@ export const failpointNames: readonly string[] = [
   'work.claimed',
   // After signals and cancellations for work items in memory are read, before they are marked as read.
   'work.events',
-  // After a runner acquires a partition, before it releases the work items that the previous runner claimed.
+  // After a runner acquires its lease, before it releases the work items of dead runners.
   'work.takeover',
   // Before a step runs.
   'work.step.before',

@@ -41,7 +41,7 @@ export function workerCode(): AsyncVariable<WorkerCode> {
   return shared[WORKER_CODE]
 }
 
-/** Calls a function of the application that can go on after its attempt has timed out or was stopped. */
+/** Calls a function of the application that can continue after its attempt has timed out or was stopped. */
 export function trackWorkerCode<T>(run: () => T): T {
   const code = workerCode().get()
   return code === undefined ? run() : code.track(run)

@@ -2,14 +2,14 @@
  * The only way to turn an error into text. Logs, spans, health, stored errors, answers and the command line all use it, so
  * none of them can forget to remove a secret. The error itself is never changed, and the application's `catch` gets all of it.
  *
- * A message can quote a long input of a stranger, so each pattern must take linear time.
+ * A message can quote long, untrusted input, so each pattern must take linear time.
  */
 import { withoutSecrets } from '../text/secrets.ts'
 import { harmlessFields } from './not-data.ts'
 import { CAUSE_KEYS, DEPTH_MAX, isError, toInspectable } from './thrown.ts'
 
 /**
- * Describes any thrown value, without the values of statements and the secrets of addresses. Never throws.
+ * Describes any thrown value, without the values of statements and the secrets in URLs. Never throws.
  *
  * - `message` is the error's own message.
  * - `causes` adds the messages of its causes, because "fetch failed" alone names no problem.

@@ -23,7 +23,7 @@ export function isHttpResponse(value: object): boolean {
   return value instanceof Stream && 'req' in value
 }
 
-/** Says why a value is refused, without quoting it. */
+/** Says why a value is rejected, without quoting it. */
 export function describeLive(value: object): string {
   return `an instance of ${value.constructor?.name} is a stream, a connection or an event emitter, and cannot be stored`
 }
@@ -49,7 +49,10 @@ export function harmlessFields(thrown: object): Record<string, unknown> {
   )
 }
 
-/** A field that cannot be read counts too. A nested error does not, because its own fields are filtered in turn. */
+/**
+ * True if the field leads to an emitter or to HTTP headers, or cannot be read. False for a nested error, because its
+ * own fields are filtered separately.
+ */
 function leadsToRequest(owner: object, name: string, seen: Set<unknown>): boolean {
   if (name === 'headers') return true
   try {

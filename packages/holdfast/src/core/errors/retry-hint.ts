@@ -1,5 +1,5 @@
 /**
- * Returns what an application's error says about its retry. Jobs, steps and handlers all ask here.
+ * Returns what an application's error says about its retry. Jobs, steps and handlers all use this function.
  *
  * - `final`: the error has `final: true`, so another attempt cannot succeed.
  * - `unavailable`: the error has `isUnavailable: true`, so the attempt does not count.

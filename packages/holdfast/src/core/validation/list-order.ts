@@ -59,7 +59,7 @@ export async function findOrderedLists(schema: StandardSchemaV1, stored: unknown
   }
 }
 
-/** Judges each outermost list together with the lists inside it. */
+/** Checks the order of each outermost list together with the lists inside it. */
 function orderedIn(sample: Sample, seen: Map<unknown, OrderedLists>): OrderedLists {
   const [stored, output, again, withoutSeconds, ...moved] = sample
   if (Array.isArray(output))

@@ -92,7 +92,7 @@ function unknownNames(entries: Entries, given: object, prefix: string): string[]
   })
 }
 
-/** Names that are right for other calls, each with the options that a caller means by it elsewhere. */
+/** Maps option names that belong to other calls to the options that the caller probably meant. */
 const MEANT = new Map([
   ['concurrency', ['concurrencyPerWorker', 'concurrencyPerBatch']],
   ['timeoutMs', ['totalTimeoutMs', 'handlerTimeoutMs']],
@@ -164,8 +164,8 @@ export function durationMs({
 const TIMESTAMP_MIN_MS = 1e12
 
 /**
- * How long to wait: milliseconds, or the instant at which the wait ends. It is often computed from data, so a negative
- * number or an instant in the past is valid, and means now.
+ * How long to wait: milliseconds, or the date at which the wait ends. It is often computed from data, so a negative
+ * number or a date in the past is valid, and means now.
  */
 export function delay(maxMs: number) {
   const isValid = (value: unknown): boolean => {

@@ -3,8 +3,8 @@ import type { Backoff } from '../time/backoff.ts'
 import { count, durationMs, type EntriesOf, isAtMost } from './option-schemas.ts'
 
 /**
- * The `retry` option, which has this shape everywhere. A given delay is never changed. If it conflicts with the
- * default of the other delay, that default gives way.
+ * The `retry` option, which has this shape everywhere. A given delay is never changed. If it conflicts with the default
+ * of the other delay, that default is adjusted.
  */
 export interface RetryOptions extends Backoff {
   /** The number of attempts, including the first. After the last one, a message becomes a dead letter. */

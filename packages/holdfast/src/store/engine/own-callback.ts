@@ -10,9 +10,9 @@
  * Node runs all ready promises after each immediate. A transaction that begins in its own immediate therefore runs
  * alone until it ends, unless it awaits something other than its statements.
  *
- * An immediate that is scheduled from an immediate runs only in the next turn. But the work runner collects its claims and its
- * journal by turns, so one transaction per turn would double the commits of a job. Immediates are therefore scheduled ahead, in a
- * *round*. Each admits one waiting transaction, until the round has lasted `ROUND_MS`.
+ * An immediate that is scheduled from an immediate runs only in the next turn. But the work runner batches its claims
+ * and journal writes per turn, so one transaction per turn would double the commits of a job. Immediates are therefore
+ * scheduled ahead, in a *round*. Each admits one waiting transaction, until the round has lasted `ROUND_MS`.
  */
 import timers from 'node:timers/promises'
 import type { Dialect } from '../sql/dialect.ts'

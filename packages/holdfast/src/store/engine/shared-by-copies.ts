@@ -5,7 +5,7 @@
 
 /**
  * Copies call each other's gates, scopes and lent clients. Increase this number if one of those interfaces changes.
- * Copies with different numbers share nothing, and refuse each other's connections (orm/watch.ts).
+ * Copies with different numbers share nothing, and reject each other's connections (orm/watch.ts).
  */
 export const GUARD_PROTOCOL = 1
 

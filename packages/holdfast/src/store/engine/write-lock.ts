@@ -25,7 +25,7 @@ export class WriteLock {
     if (this.#listeners !== undefined) this.#atEnd = [...this.#listeners].map((listener) => listener())
   }
 
-  /** The lock is not taken again, so a BEGIN that arrives late calls no listener. */
+  /** Marks the end of the transaction. A BEGIN that completes later calls no listener. */
   end(hasCommitted: boolean): void {
     this.#isHeld = false
     this.#listeners = undefined

@@ -56,8 +56,9 @@ export function concurrentIndex(
   const isBuilding = `exists (select from pg_locks join pg_stat_activity using (pid)
   where relation = to_regclass(${literal(table(on))}) and datname = current_database()
     and mode = 'ShareUpdateExclusiveLock' and usesysid is not null)`
-  // A killed build leaves an invalid index. A running build has one too, but still holds its lock on the table. That build
-  // waits for this transaction, so waiting for it would be a deadlock. Unlike autovacuum, it has a user.
+  // A killed build leaves an invalid index. A running build has one too, but still holds its lock on the table. That
+  // build waits for this transaction, so waiting for it would be a deadlock. Its session has a user, which
+  // distinguishes it from autovacuum.
   const dropInvalid = block([
     `if ${isValid} is not false then return; end if`,
     `if not ${isBuilding} then ${endAutovacuumSql(tablesOf([table(on)]))}; end if`,
@@ -115,7 +116,7 @@ export function versionSql(store: Store, migration: Migration): string[] {
   const body = [
     SERIALIZE,
     `if exists (select from ${names.table('schema')} where version >= ${version}) then return; end if`,
-    // Nobody can wait for the tables of the first version.
+    // The first version creates its tables, so no vacuum can be running on them.
     ...(version === 1 ? [] : [endAutovacuumSql(tablesOf([...named]))]),
     'began := clock_timestamp()',
     withCitusSettings(
@@ -148,7 +149,7 @@ export function tableNames(store: Store, migrations: readonly Migration[]): stri
   return [...used]
 }
 
-/** Returns the statements that follow the last version, also if the tables were up to date. */
+/** Returns the statements that follow the last version, even if the tables were up to date. */
 export function finalSql(store: Store): string[] {
   return store.dialect.name === 'sqlite' ? [] : [anchorSql(store, LOCK_WAIT_MS)]
 }

@@ -1,6 +1,7 @@
 /**
- * Ids and locks commit in separate transactions, because they must outlast a rollback. On SQLite and PGlite, such a transaction
- * cannot begin while that of its caller is open. The caller would wait for its whole time limit, and block all other writers.
+ * Ids and locks commit in separate transactions, because they must survive a rollback. On SQLite and PGlite, such a
+ * transaction cannot begin while that of its caller is open. The caller would wait for its whole timeout, and block all
+ * other writers.
  */
 import { HoldfastError } from '../../core/errors/errors.ts'
 import type { WriteLock } from '../engine/write-lock.ts'
@@ -15,7 +16,7 @@ interface SecondTransaction {
 }
 
 /**
- * Waits for `running`, which needs its own transaction. `running` goes on if this function throws.
+ * Waits for `running`, which needs its own transaction. `running` continues if this function throws.
  * @throws TRANSACTION_STATE as soon as a transaction of the caller has the write lock
  */
 export function unlessBlockedByCaller<T>(call: SecondTransaction, running: Promise<T>): Promise<T> {
@@ -36,7 +37,7 @@ export function isBlockedByCaller(store: Store): boolean {
   return writeLocksOfCaller(store).some((lock) => lock.isHeld)
 }
 
-/** For a call that must not go on after its refusal. @throws TRANSACTION_STATE */
+/** Like `unlessBlockedByCaller`, for a call that must not continue in the background. @throws TRANSACTION_STATE */
 export function refuseIfBlockedByCaller(call: SecondTransaction): void {
   if (isBlockedByCaller(call.store)) throw blockedError(call)
 }

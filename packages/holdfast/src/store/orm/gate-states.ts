@@ -47,7 +47,7 @@ export function isOver(phase: Phase): boolean {
 /**
  * - `free`: all statements pass.
  * - `revoked`: Holdfast has decided its transaction. A statement behind the COMMIT or ROLLBACK would commit by itself,
- *   and is refused.
+ *   and is rejected.
  * - `ending-branch`: only the marked statements of branch-end.ts pass.
  * - `released-branch`: both apply, and the library's ROLLBACK passes too.
  */

@@ -34,7 +34,7 @@ export function watch<Name extends string>(
 ): WatchedMethod {
   const known = watched.get(target)
   if (known !== undefined && known.wrapper === target[method]) return known
-  // The two would wrap each other's wrappers without end.
+  // Two incompatible copies of Holdfast would keep wrapping each other's wrappers.
   if ((Object(target[method])[PROTOCOL] ?? GUARD_PROTOCOL) !== GUARD_PROTOCOL)
     throw new HoldfastError('UNSUPPORTED', {
       reason:

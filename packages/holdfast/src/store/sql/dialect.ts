@@ -16,8 +16,8 @@
  *    `git grep -E "dialect(\.name)? [!=]==|\[dialect\]"`.
  * 6. Review the SQL that capabilities write directly. It uses syntax that PostgreSQL and SQLite share but
  *    MySQL lacks: RETURNING, ON CONFLICT, partial indexes and primary keys of type `text`.
- * 7. Accept the new address in `cli/open-store.ts`, and extend the commands that test its `kind`
- *    (`doctor`, `locks` and `race`).
+ * 7. Accept the new connection string in `cli/open-store.ts`, and extend the commands that test its `kind` (`doctor`,
+ *    `locks` and `race`).
  * 8. Add the entry point to `exports` and `typesVersions` in package.json and to scripts/check-imports.mjs.
  *    Declare the driver as an optional peer dependency.
  * 9. Run the store contract (test/store/contract.db.test.ts) and the capabilities' tests on the database.

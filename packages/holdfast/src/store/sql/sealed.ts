@@ -1,7 +1,7 @@
-/** The SQLSTATE with which a sealed store refuses a write. See migrations/seal.ts. */
+/** The SQLSTATE with which a sealed store rejects a write. See migrations/seal.ts. */
 export const SEALED = '57H01'
 
-/** The message of that error if the store will not return. */
+/** The message of that error if the store was removed permanently. */
 export const REMOVED_MESSAGE = 'this store has been removed'
 
 /** The start of the message with which an imported file rejects a write. The Python package matches it too. */

@@ -13,7 +13,10 @@ export function tablesOf(store: Store): string {
       and c.relnamespace = (select relnamespace from pg_class where oid = to_regclass(${schemaTable}))`
 }
 
-/** Citus refuses PREPARE TRANSACTION after an anchor, and after a distributed write too. So receipts need none. */
+/**
+ * Selects the tables that lack the anchor trigger. Receipts are exempt: Citus rejects PREPARE TRANSACTION after the
+ * trigger has run, and also after the distributed writes that would need it.
+ */
 export function unanchored(store: Store): string {
   return `${tablesOf(store)} and c.relname <> ${literal(store.tableName('two_phase_receipt'))}
     and not exists (select from pg_trigger where tgrelid = c.oid and tgname = 'holdfast_anchor')`

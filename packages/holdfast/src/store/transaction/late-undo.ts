@@ -30,7 +30,7 @@ export class LateUndo {
     this.#harmless = new Map()
   }
 
-  /** Call it before a further write. */
+  /** Call it before another write. */
   forbidSavepoints(): void {
     this.#harmless = undefined
   }

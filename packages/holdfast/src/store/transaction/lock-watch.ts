@@ -1,4 +1,7 @@
-/** Lets code see the write locks of all transactions that it causes, also of those that the application opens in between. */
+/**
+ * Lets a caller observe the write locks of all transactions in its async context, including those that the application
+ * opens.
+ */
 import { AsyncVariable } from '../../core/diagnostics/async-variable.ts'
 import type { Deadline } from '../engine/deadline.ts'
 import type { WriteLock } from '../engine/write-lock.ts'

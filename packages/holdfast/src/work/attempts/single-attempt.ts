@@ -28,7 +28,7 @@ export interface AttemptContext {
    * different one.
    */
   readonly idempotencyKey: string
-  /** The epoch of the saga. It rises each time that a worker claims the saga, also after a crash. */
+  /** The epoch of the saga. It rises each time that a worker claims the saga, even after a crash. */
   readonly epoch: bigint
   /** The number of this attempt, starting at 1. */
   readonly attempt: number
@@ -53,8 +53,8 @@ export function laterContext<Input>(context: AttemptContext, input: Input, resul
 }
 
 /**
- * The state of one attempt, which all code inside the attempt finds through the async context. It lets
- * Holdfast refuse calls that are not allowed there, and records what `judgeReturn` needs.
+ * The state of one attempt, which all code inside the attempt finds through the async context. It lets Holdfast reject
+ * calls that are not allowed there, and records what `judgeReturn` needs.
  */
 export class RunningStep {
   /** The run of the job or saga to which the attempt belongs. */
@@ -67,8 +67,8 @@ export class RunningStep {
    */
   onceCalls: Map<object, Map<string, string>> | undefined
   /**
-   * The error of a call that Holdfast has refused inside this attempt. It fails the attempt even if the code
-   * has caught it, because the work of that call was skipped.
+   * The error of a call that Holdfast has rejected as a misuse inside this attempt. It fails the attempt even if the
+   * code has caught it, because the work of that call was skipped.
    */
   misuse: Error | undefined
   hasFailedTransaction = false
@@ -189,12 +189,12 @@ export async function attemptOnce<T>(
 
 /** The first attempt of a job, which begins before the retry loop does. See job/first-attempt.ts. */
 export interface BegunAttempt extends Attempt, Pick<AttemptContext, 'step'> {
-  /** Settles like `attemptOnce`. */
+  /** Resolves or rejects like `attemptOnce`. */
   readonly ended: Promise<unknown>
   abort(reason: unknown): void
 }
 
-/** An attempt with its time limit. See `attemptOnce`. */
+/** An attempt with its timeout. See `attemptOnce`. */
 export class SingleAttempt<T> {
   readonly ended: Promise<T>
   readonly #subject: AttemptSubject

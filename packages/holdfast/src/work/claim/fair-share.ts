@@ -2,8 +2,8 @@
 const PAUSE_MS = 150
 
 /**
- * Spreads a burst over the runners. Otherwise the first one to wake would fill all its slots, and jobs that
- * compute would share one processor.
+ * Spreads a burst over the runners. Otherwise the first one to wake would fill all its slots, and CPU-bound jobs would
+ * share one core.
  *
  * A runner claims its share of the due items, and then pauses, so that other runners can take the rest. Those
  * may be busy, so the share doubles each time that items remain. The pause ends early when one of this

@@ -5,20 +5,20 @@ import type { AnyTransaction } from '../../store/store.ts'
 import type { WorkState } from '../rows/states.ts'
 import type { SignalSchemas } from './definition.ts'
 
-/** Reaches one job by its id, from any process. */
+/** Refers to a job by its id, and works from any process. */
 export interface JobHandle<Output = unknown, Tx = AnyTransaction> {
   /** The id of the job. */
   readonly id: string
   /**
    * Waits for the job to end, in whichever process it runs, and returns its result.
-   * @throws WORK_FAILED if the job has given up. `details.error` is the error of its last attempt.
+   * @throws WORK_FAILED if the job has failed. `details.error` is the error of its last attempt.
    * @throws WORK_CANCELLED if the job was cancelled or abandoned
    * @throws WORK_STUCK if the job needs an operator
    * @throws RESULT_DROPPED if the job has completed, but returned something other than data, such as an HTTP
    * response
    * @throws WORK_NOT_FOUND if the job does not exist or its start has not committed yet
-   * @throws STORE_UNAVAILABLE or TRANSACTION_TIMEOUT after 30 s without an answer from the database. The job
-   * continues, and `result` can be called again.
+   * @throws STORE_UNAVAILABLE or TRANSACTION_TIMEOUT after 30 s without a response from the database. The job
+   *   continues, and `result` can be called again.
    * @example
    * ```ts
    * await sendReceipt.get(`receipt-${order.id}`).result({ signal: AbortSignal.timeout(5_000) })
@@ -41,11 +41,11 @@ export interface JobHandle<Output = unknown, Tx = AnyTransaction> {
    * Cancels the job. Returns false, and does nothing, if it has already ended. If its `onFailure` has begun,
    * the call returns true, but the job still ends as `failed`.
    *
-   * A job that has not begun ends at once, and its id is free again. So `cancel` and `start` in one
-   * transaction move a job to another time. If an attempt is running, its `signal` aborts, and no further
-   * attempt begins. The effects that the job has had stay, and `onFailure` does not run.
+   * A job that has not begun ends at once, and its id is free again. So `cancel` and `start` in one transaction
+   * reschedule a job. If an attempt is running, its `signal` aborts, and no further attempt begins. The effects that
+   * the job has had stay, and `onFailure` does not run.
    *
-   * Without `tx`, the request commits by itself. With `tx`, it counts from the commit, and a running job can
+   * Without `tx`, the request commits by itself. With `tx`, it takes effect when `tx` commits, and a running job can
    * still complete before that.
    * @throws WORK_NOT_FOUND if the job does not exist
    * @example
@@ -56,7 +56,7 @@ export interface JobHandle<Output = unknown, Tx = AnyTransaction> {
   cancel(...given: [] | [tx: Tx | HasStore]): Promise<boolean>
 }
 
-/** Reaches one saga by its id, from any process. */
+/** Refers to a saga by its id, and works from any process. */
 export interface SagaHandle<
   Output = unknown,
   Tx = AnyTransaction,
@@ -65,12 +65,11 @@ export interface SagaHandle<
   readonly id: string
   /**
    * Waits for the saga to end, in whichever process it runs, and returns its output.
-   * @throws WORK_FAILED after an error or a time-out, and WORK_CANCELLED after a cancellation. The saga has
-   * compensated.
+   * @throws WORK_FAILED after an error or a timeout, and WORK_CANCELLED after a cancellation. The saga has compensated.
    * @throws WORK_STUCK if the saga needs an operator
    * @throws WORK_NOT_FOUND if the saga does not exist or its start has not committed yet
-   * @throws STORE_UNAVAILABLE or TRANSACTION_TIMEOUT after 30 s without an answer from the database. The saga
-   * continues, and `result` can be called again.
+   * @throws STORE_UNAVAILABLE or TRANSACTION_TIMEOUT after 30 s without a response from the database. The saga
+   *   continues, and `result` can be called again.
    * @example
    * ```ts
    * const receipt = await checkout.get(`checkout-${order.id}`).result({ signal: AbortSignal.timeout(5_000) })
@@ -90,14 +89,14 @@ export interface SagaHandle<
    */
   state(): Promise<WorkState>
   /**
-   * Makes the saga stop and compensate. Returns false, and does nothing, if the saga has ended or reached its
-   * point of no return: it has begun its pivot or a confirmation. After true, the saga neither begins its
-   * pivot nor completes. A saga that has not begun ends at once, and its id is free: `cancel` and `start` in
-   * one transaction move it.
+   * Makes the saga stop and compensate. Returns false, and does nothing, if the saga has ended or reached its point of
+   * no return: it has begun its pivot or a confirmation. If it returns true, the saga neither begins its pivot nor
+   * completes. A saga that has not begun ends at once, and its id is free: `cancel` and `start` in one transaction
+   * reschedule it.
    *
-   * Without `tx`, the request commits by itself. With `tx`, it counts from the commit. While `tx` is open,
-   * the saga can still pass that point, although the call has returned true. So write "cancelled" to your own
-   * tables in a compensation, and not in `tx`.
+   * Without `tx`, the request commits by itself. With `tx`, it takes effect when `tx` commits. While `tx` is open, the
+   * saga can still pass that point, although the call has returned true. So write "cancelled" to your own tables in a
+   * compensation, and not in `tx`.
    * @throws WORK_NOT_FOUND if the saga does not exist
    * @example
    * ```ts
@@ -109,9 +108,9 @@ export interface SagaHandle<
    * Sends a signal, which is stored until the saga calls `s.receive(name)`. Signals with the same name and
    * `id` are delivered only once. To send it only if your transaction commits, pass `tx` first.
    *
-   * Returns false, and stores nothing, if the saga can no longer receive it: it has ended, compensates, was
-   * cancelled or has timed out. After true, the saga's code can still end without receiving it,
-   * which logs a warning.
+   * Returns false, and stores nothing, if the saga can no longer receive it: it has ended, compensates, was cancelled
+   * or has timed out. Even if it returns true, the saga's code can still end without receiving it, which logs a
+   * warning.
    * @throws WORK_NOT_FOUND if the saga does not exist
    * @throws PAYLOAD_INVALID or CONFIG_INVALID before anything is written, if the payload cannot be stored or
    * the name is invalid, or if they do not fit the saga's option `signals`

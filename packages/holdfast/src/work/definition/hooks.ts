@@ -9,8 +9,8 @@ export interface SagaHooks {
   /** Further stores in which a start of the saga can be requested. */
   readonly otherStores: readonly Store[]
   /**
-   * Returns the form of the input that is compared if a start repeats an id. If the forms differ, the start
-   * is refused.
+   * Returns the form of the input that is compared if a start repeats an id. If the forms differ, the start is
+   * rejected.
    */
   comparable(input: never): unknown
   /** Returns the saga's output as JSON, for a client in another language. */

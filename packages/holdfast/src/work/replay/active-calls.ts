@@ -54,7 +54,7 @@ export class ActiveCalls {
     return [...this.#waits].flatMap(({ what }) => what ?? [])
   }
 
-  /** The earliest time at which a wait expires. Undefined if no wait has a time limit. */
+  /** The earliest time at which a wait expires. Undefined if no wait has a timeout. */
   get dueMs(): number | undefined {
     const dues = [...this.#waits].flatMap((wait) => wait.untilMs ?? [])
     return dues.length > 0 ? Math.min(...dues) : undefined

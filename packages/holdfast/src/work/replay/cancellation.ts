@@ -1,5 +1,5 @@
 /**
- * Decides whether a cancellation request or a time-out aborts a run. That depends on the saga's pivot:
+ * Decides whether a cancellation request or a timeout aborts a run. That depends on the saga's pivot:
  * - `ahead`: the pivot has not begun or has failed. Cancelling aborts all calls and starts compensation.
  * - `begun`: the pivot is running. The request takes effect only if the pivot fails. Compensating now would
  *   be unsafe, because the pivot might still succeed and cannot be undone.
@@ -58,7 +58,7 @@ export class Cancellation {
   get signal(): AbortSignal {
     if (this.#signal === undefined) {
       this.#signal = this.#controller.signal
-      setMaxListeners(0, this.#signal) // each open call listens
+      setMaxListeners(0, this.#signal) // each open call adds an abort listener
     }
     return this.#signal
   }
@@ -100,7 +100,7 @@ export class Cancellation {
   }
 
   /**
-   * Builds the error of a time-out. If a call was being retried, that call's last error becomes the `cause`.
+   * Builds the error of a timeout. If a call was being retried, that call's last error becomes the `cause`.
    */
   #timeoutError(): Error {
     const failure = [...this.#calls].findLast(({ attempts, failure }) => attempts > 0 && failure)?.failure

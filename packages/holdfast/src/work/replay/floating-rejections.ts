@@ -74,7 +74,7 @@ class ProcessListener {
 }
 
 /**
- * All copies of this package in a process share one listener. With two, each would take the other for the
+ * All copies of this package in a process share one listener. With two, each would mistake the other for the
  * application's handler, and unrelated rejections would go unreported.
  */
 const listener = sharedByCopies('floatingRejections', () => new ProcessListener())

@@ -109,8 +109,8 @@ export function logFailed(
   record: ErrorRecord,
 ): void {
   const fields = { ...logFields, reason: record.headline }
-  // A refusal is an expected end, and the parent of a failed child may handle the failure. Neither is logged
-  // as an error.
+  // A refusal is an expected outcome, and the parent of a failed child may handle the failure. Neither is logged as an
+  // error.
   if (isRefusal(record) || row.parentId !== null)
     log.debug(definition.kind === 'saga' ? 'saga was compensated' : `${definition.kind} has failed`, fields)
   else

@@ -1,8 +1,8 @@
 /**
- * A saga's function can return while a step, a message or a child is *open*: the code has not received its
- * outcome. The code may have forgotten to await the call, or it may have given up the call, as after
- * `Promise.race`. Both look the same. If Holdfast finished the call, it could charge a card after an invoice
- * was sent. If it dropped the call, a mail could be lost. So the saga becomes stuck.
+ * A saga's function can return while a step, a message or a child is *open*: the code has not received its outcome. The
+ * code may have forgotten to await the call, or it may have abandoned the call on purpose, as after `Promise.race`.
+ * Both look the same. If Holdfast finished the call, it could charge a card after an invoice was sent. If it dropped
+ * the call, a mail could be lost. So the saga becomes stuck.
  *
  * An operator's `skip` then writes a row of the kind `given-up` for the call. The next replay aborts that
  * call at the return, and compensates it if its outcome is unknown.

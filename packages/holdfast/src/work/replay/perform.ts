@@ -76,8 +76,8 @@ function stepSchema(maxAttempts: number, timeoutMs: number) {
 }
 
 /**
- * The options of transactions and of calls to participants. These calls are short, and their outages cost no
- * attempt, so they need fewer attempts and less time than plain steps.
+ * The options of transactions and of calls to participants. These calls are short, and their outages use up no attempt,
+ * so they need fewer attempts and less time than plain steps.
  */
 export const CallSchema = stepSchema(5, 60_000)
 /**
@@ -99,7 +99,7 @@ interface CommonOptions {
 
 const COMMON_NAMES = Object.keys(CallSchema.entries)
 
-/** Refuses unknown options, because a misspelled `compensate` would silently keep the effect of a call. */
+/** Rejects unknown options, because a misspelled `compensate` would silently keep the effect of a call. */
 export function checkNames(subject: string, options: object, known: readonly string[]): void {
   checkArguments(subject, isObject('options', options))
   for (const name of Object.keys(options))

@@ -37,8 +37,7 @@ export interface Reversal {
       ) => Promise<CallRow | undefined>)
     | undefined
   /**
-   * Runs before `compensate`, without a time limit. Returns the `result` for `compensate`, or false to skip
-   * `compensate`.
+   * Runs before `compensate`, without a timeout. Returns the `result` for `compensate`, or false to skip `compensate`.
    */
   readonly prepare?: (row: CallRow) => Promise<false | { readonly result: unknown }>
   readonly confirm?: (context: AttemptContext, result: unknown) => unknown

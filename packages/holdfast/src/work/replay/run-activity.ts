@@ -13,7 +13,7 @@ import type { Wait } from '../rows/states.ts'
 import { ActiveCalls, never } from './active-calls.ts'
 import type { RunEnvironment } from './run-environment.ts'
 
-/** What this part uses of its `WorkRun`. */
+/** The members of `WorkRun` that this file needs. */
 interface Run {
   readonly env: RunEnvironment
   readonly over: boolean
@@ -218,7 +218,7 @@ export class RunActivity {
       this.#parkNow()
       return
     }
-    if (!calls.isWaiting) return // the code awaits a promise that is no call of the saga
+    if (!calls.isWaiting) return // the code awaits a promise that is not a saga call
     calls.becomeIdle()
     this.#onActivity()
     if (run.attempts.awaitsLateOutcome) return

@@ -14,7 +14,7 @@ import type { RunAttempts } from './run-attempts.ts'
 import type { RunEnvironment } from './run-environment.ts'
 import { CAUGHT_UP, REPLAYED, Timeline, type TimelineEvent } from './timeline.ts'
 
-/** What this part uses of its `WorkRun`. */
+/** The members of `WorkRun` that this file needs. */
 interface Run {
   readonly id: string
   readonly row: WorkRow
@@ -178,8 +178,8 @@ export class RunReplay {
         error,
       })
     run.attempts.markUnknown()
-    // Pass no deadline. Waking the item at its time limit would not help, because compensating needs the
-    // matching code too.
+    // Pass no deadline. Waking the item at its timeout would not help, because compensating needs the matching code
+    // too.
     run.awaitOtherCode({ for: 'code', name: `at ${place}, journal: ${recorded}, code: ${called}` }, null)
     run.attempts.abortAll(error)
   }

@@ -81,7 +81,7 @@ export function isFirstOfKey({ table }: Pick<Store, 'table'>): Sql {
 }
 
 /**
- * Matches a debounced item that has not begun. The time limit of such an item counts from its first claim.
- * Otherwise it could time out behind an earlier item, and the latest input would never be handled.
+ * Matches a debounced item that has not begun. The timeout of such an item counts from its first claim. Otherwise it
+ * could time out behind an earlier item, and the latest input would never be handled.
  */
 export const AWAITS_ITS_TURN = sql.raw("(dedup in ('debounce', 'closed') and begun = 0)")

@@ -15,7 +15,7 @@ const KEPT = 10
 export interface FailedAttempt {
   /** An `AttemptPhase`. */
   readonly phase: string
-  /** Counts the failed attempts of the phase from 1, also across an operator's retries. */
+  /** Counts the failed attempts of the phase from 1, even across an operator's retries. */
   readonly number: number
   readonly beganAtMs: number
   readonly endedAtMs: number
@@ -61,8 +61,7 @@ interface OpenCall extends Record<'position' | 'kind' | 'holder', string> {
  */
 export async function recordInterruptions(tx: Transaction, ids: readonly string[]): Promise<void> {
   const { table, dialect } = tx.store
-  // The attempt began at the latest of three times: the begin of its call, the end of its retry delay, and
-  // the claim.
+  // The attempt began at the latest of three times: the start of its call, the end of its retry delay, and the claim.
   const calls = await tx.query<OpenCall>(sql`
     select
       c.incarnation, c.position, c.kind, c.failed_attempts, s.holder,

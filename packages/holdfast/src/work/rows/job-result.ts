@@ -12,7 +12,7 @@ import { encodeStepResult } from './value.ts'
 /** The definitions for which this process has logged a dropped result. */
 const warned = new WeakSet<object>()
 
-/** Like `encodeStepResult`, but stores a note in place of a result that is not data. */
+/** Like `encodeStepResult`, but stores a placeholder instead of a result that is not data. */
 export function encodeJobResult(
   { definition, log }: { readonly definition: { readonly name: string }; readonly log: Log },
   value: unknown,

@@ -1,8 +1,7 @@
 /**
- * During a deploy, an item can be claimed by a runner whose code does not match its journal, or whose schema
- * refuses its input. That runner adds itself to the item's `mismatched_by`, and leaves the item due for the
- * other runners. When all runners have tried, the list is emptied, and the item waits with back-off, or until
- * a new runner starts.
+ * During a deploy, an item can be claimed by a runner whose code does not match its journal, or whose schema rejects
+ * its input. That runner adds itself to the item's `mismatched_by`, and leaves the item due for the other runners. When
+ * all runners have tried, the list is emptied, and the item waits with back-off, or until a new runner starts.
  */
 import { wakeAfter } from '../../store/orm/call-in.ts'
 import { type Sql, sql } from '../../store/sql/sql.ts'

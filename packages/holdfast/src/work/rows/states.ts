@@ -26,7 +26,8 @@ export const WORK_STATES = [
  * - `compensating`: it runs or retries its `onFailure` or its compensations.
  * - `stuck`: it needs an operator.
  * - `completed` (final): the code has returned.
- * - `failed` (final): it has given up or was refused. Its `onFailure` or its compensations have run.
+ * - `failed` (final): it will not be retried, because of an error or a refusal. Its `onFailure` or its compensations
+ *   have run.
  * - `cancelled` (final): somebody has cancelled or abandoned it.
  */
 export type WorkState = (typeof WORK_STATES)[number]
@@ -60,8 +61,8 @@ export const WORK_WAITS = ['code', 'retry', 'reply', 'signal', 'child', 'timer']
 
 /**
  * What an item waits for. The less obvious values are:
- * - `code`: the journal does not match the code, or the schema refuses the input. The item waits for a worker
- *   with another version.
+ * - `code`: the journal does not match the code, or the schema rejects the input. The item waits for a worker with
+ *   another version.
  * - `retry`: a call or a compensation has failed, and will be retried.
  * - `reply`: the saga has sent a message.
  */
@@ -72,6 +73,6 @@ export interface Wait {
   readonly for: WorkWait
   /** The name of the call or the signal, the id of the child, or what keeps the code from running. */
   readonly name: string
-  /** Set if the item waits for code because the worker's schema has refused its input. */
+  /** Set if the item waits for code because the worker's schema has rejected its input. */
   readonly isInputRefused?: true
 }

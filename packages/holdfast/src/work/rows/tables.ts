@@ -73,8 +73,8 @@ export function inIndex(name: keyof typeof INDEXED): Sql {
  * - `kind`: `job`, `saga`, `schedule` for the function of `hf.cron`, or `declared` for a transaction of
  *   `holdfast serve`.
  * - `work_key`: the result of the option `key` at the start.
- * - `dedup_key`: the unique key or the debounce key of the start. `dedup` is `unique` (insert-starts.ts),
- *   `debounce` or `closed` (debounce.ts), or null if the key no longer acts.
+ * - `dedup_key`: the unique key or the debounce key of the start. `dedup` is `unique` (insert-starts.ts), `debounce` or
+ *   `closed` (debounce.ts), or null if the key no longer deduplicates starts.
  * - `is_ready`: 1 if the item is known to be due. See claim/candidates.ts.
  * - `place`: orders the items of one `startMany`.
  * - `mismatched_at_ms`: since when the journal does not match the code of the runners that have replayed it.
@@ -85,7 +85,7 @@ export function inIndex(name: keyof typeof INDEXED): Sql {
  *   latter bypass only rates.
  * - `poll_at_ms`: the time at which a runner must load the item.
  * - `reason`: the error with which the item compensates, is stuck or has ended. See `Reason`.
- * - `cause`: the group of that error if the item gave up: it is stuck, or has failed without a business
+ * - `cause`: the group of that error if the item needs attention: it is stuck, or has failed without a business
  *   refusal. The failure of a child belongs to its parent.
  *
  * `work_call`: one row per call of a saga's code, and per transaction or retried attempt of a job (see
@@ -330,9 +330,9 @@ begin
 end`
 
 /**
- * How long an ended item is kept. An item that gave up (it has a `cause`) is kept for its
- * `failure_retention_ms`, or by default for at least 30 days. Any other item is kept for its `retention_ms`.
- * That defaults to one day for a completed job, and otherwise to 30 days.
+ * How long an ended item is kept. A failed item (it has a `cause`) is kept for its `failure_retention_ms`, or by
+ * default for at least 30 days. Any other item is kept for its `retention_ms`. That defaults to one day for a completed
+ * job, and otherwise to 30 days.
  */
 export const RETENTION = `(case
   when cause is not null and failure_retention_ms is not null then failure_retention_ms

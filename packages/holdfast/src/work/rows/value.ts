@@ -13,8 +13,8 @@ export const standardSchema = valueThat<StandardSchemaV1<unknown, unknown>>(
 
 export const MAX_INPUT_BYTES = 1_048_576
 /**
- * Results may be much larger than inputs, because their step has already taken effect, and refusing them
- * would not undo it. This limit only protects the commits that many items share.
+ * Results may be much larger than inputs, because their step has already taken effect, and rejecting them would not
+ * undo it. This limit only protects the commits that many items share.
  */
 const MAX_RESULT_BYTES = 16 * 1_048_576
 

@@ -13,8 +13,8 @@
  * - *sweep*: releases the items that are marked as held, but that no runner has in memory. It is due if the
  *   runner is not live, if another runner's lease has expired, after `sweepSoon`, and every `SWEEP_MS`.
  * - *register*: lists the runner's kinds. It is due if the runner is not live.
- * - *wake*: makes the items due that wait for new code, or whose due time came from a wrong clock. It is due
- *   if the runner is not live, and after the store's clock was set back.
+ * - *wake*: wakes the items that wait for new code, or whose due time came from a wrong clock. It is due if the runner
+ *   is not live, and after the store's clock was set back.
  * - *overdue*: finds items that have timed out while they waited for a limit, and lets them bypass that
  *   limit. It is due every `OVERDUE_MS`, while items are due.
  */

@@ -31,8 +31,8 @@ export class RunnerLease {
   #answeredAtMs: number
   #sparesUntilMs = 0
   /**
-   * True if the last lease was lost because the store did not answer. False if the cause was in this process,
-   * such as a blocked event loop.
+   * True if the last lease was lost because the store did not respond. False if the cause was in this process, such as
+   * a blocked event loop.
    */
   wasLostInOutage = false
 
@@ -77,7 +77,7 @@ export class RunnerLease {
       share: false,
       owner,
       ttlMs: this.#ttlMs,
-      drainTimeoutMs: TIMER_MAX_MS, // each step has its own time limit
+      drainTimeoutMs: TIMER_MAX_MS, // each step has its own timeout
       onGained: (lease) => {
         this.#lease = lease
         onGained()

@@ -1,7 +1,7 @@
 import type { Clock } from '../../core/time/clock.ts'
 import { CLOCK_TOLERANCE_MS } from '../../core/time/clock-tolerance.ts'
 
-/** Estimates the time on the store's clock, from the answers to a runner's polls. */
+/** Estimates the time on the store's clock, from the responses to a runner's polls. */
 export class StoreTime {
   readonly #clock: Clock
   /** The store's clock minus the monotonic clock of this process. Undefined before the first poll. */
@@ -17,13 +17,13 @@ export class StoreTime {
   }
 
   /**
-   * Updates the estimate with `storeMs`, the store's time in an answer that has just arrived. `askedAtMs` is
-   * the time of the request, on the monotonic clock.
+   * Updates the estimate with `storeMs`, the store's time in a response that has just arrived. `askedAtMs` is the time
+   * of the request, on the monotonic clock.
    */
   observe(storeMs: number, askedAtMs: number): { readonly wasSetBack: boolean } {
-    // The store has read its clock between the request and the answer, which gives a range for the offset.
-    // The former offset stays if it is within that range. Otherwise each slow answer would shift the
-    // estimate, and could end a delay early.
+    // The store has read its clock between the request and the response, which gives a range for the offset. The former
+    // offset stays if it is within that range. Otherwise each slow response would shift the estimate, and could end a
+    // delay early.
     const minMs = storeMs - this.#clock.monotonic()
     const maxMs = storeMs - askedAtMs
     const formerMs = this.#offsetMs

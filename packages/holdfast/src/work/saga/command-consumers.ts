@@ -79,7 +79,8 @@ function resolveCompensation(command: Command, consumer: ConsumerId, claims: rea
   const forwards = claims.filter(({ isForward }) => isForward)
   const own = forwards.filter((claim) => claim.consumer === consumerScope(consumer))
   const { participant } = own.find((claim) => claim.participant === command.participant) ?? own[0] ?? command
-  // If a participant has no consumer on this topic, its compensation may be this one under a changed option.
+  // If a participant has no consumer on this topic, this consumer may be the one that should compensate for it, with a
+  // `participant` option that has changed since.
   const readsTopic = (name: string) =>
     claims.some(
       (claim) => claim.participant === name && parseConsumerScope(claim.consumer)?.topic === consumer.topic,

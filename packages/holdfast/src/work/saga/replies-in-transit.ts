@@ -1,7 +1,7 @@
 /**
- * If a reply has committed before a saga's time limit, the saga must get the reply and not the time-out, even
- * if the reply's consumer has not run yet. Before a timer fires, the saga therefore reads its replies from
- * the outbox and the queue itself.
+ * If a reply has committed before a saga's timeout, the saga must get the reply and not the timeout, even if the
+ * reply's consumer has not run yet. Before a timer fires, the saga therefore reads its replies from the outbox and the
+ * queue itself.
  *
  * A broker cannot be searched like that. If replies travel through one, and a timer is overdue because no
  * worker ran, the saga first waits for `CATCH_UP_MS`, so that the consumer can catch up.

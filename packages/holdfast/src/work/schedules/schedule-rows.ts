@@ -92,7 +92,7 @@ export function selectOpenRun({ table }: Store, name: string): Sql {
   return sql`(select id from (${latestRuns}) as runs where ${IS_IN_FLIGHT} limit 1)`
 }
 
-/** True if the latest run has neither ended nor given up. */
+/** True if the latest run has not finished and is not stuck. */
 export function hasOpenRun({ run }: ScheduleRow): boolean {
   return run !== null && isInFlight(run.state)
 }
@@ -219,8 +219,8 @@ export async function liveRunners(
 }
 
 /**
- * Call it before an operator continues an item that gave up. If the item is the run of a schedule, it becomes
- * that schedule's current run again, so that no other run starts until it ends.
+ * Call it before an operator resumes a failed or stuck item. If the item is the run of a schedule, it becomes that
+ * schedule's current run again, so that no other run starts until it ends.
  * @throws WORK_STATE if the schedule has another unfinished run
  */
 export async function reopenRun(tx: Transaction, id: string): Promise<void> {

@@ -74,7 +74,7 @@ export function* setSchedule(
   wakeAfter(tx, () => wakeRunner(store, start.name))
 }
 
-/** Returns false if the schedule did not exist. A run that has started goes on. */
+/** Returns false if the schedule did not exist. A run that has started continues. */
 export function* removeSchedule(tx: Transaction, workName: string, id: string): Steps<boolean> {
   const remove = sql`
     delete from ${tx.store.table('work_schedule')} as c

@@ -5,10 +5,10 @@
  * | the store has | the start |
  * | --- | --- |
  * | the id, with the same name and input | does nothing |
- * | the id, with another name or input | is refused, and so are the starts that came with it |
+ * | the id, with another name or input | is rejected, and so are the starts that came with it |
  * | the id of an item that was cancelled before it began | replaces that item |
  * | an unfinished item with the `uniqueKey` | does nothing, and returns that item |
- * | the `uniqueKey`, in the calling item itself | is refused, or a chain of successors would end silently |
+ * | the `uniqueKey`, in the calling item itself | throws, so that a chain of successors cannot end silently |
  * | an open item with the debounce key | replaces its input. See debounce.ts |
  */
 
@@ -54,7 +54,7 @@ interface Existing extends Record<'input_hash' | 'unique_key', string | null> {
 export function* insertStarts(tx: Transaction, items: readonly NewItem[]): Steps<Started[]> {
   if (items[0]?.debounce !== undefined) return yield* insertDebounced(tx, items)
   const outcomes = new Map<NewItem, Started>()
-  // A start is tried again if the item in its way was deleted, has ended or was replaced meanwhile.
+  // A start is tried again if the conflicting item was deleted, has ended or was replaced meanwhile.
   for (let open = items; open.length > 0; open = open.filter((item) => !outcomes.has(item))) {
     for (const [item, startedAtMs] of yield* insertUnlessTaken(tx, open))
       outcomes.set(item, { id: item.id, isNew: true, startedAtMs })
@@ -155,9 +155,9 @@ function differenceOf(item: NewItem, found: Existing): string | undefined {
 }
 
 /**
- * True if a start repeats the input of the existing item. The hashes can differ although it does, if the
- * schema has changed since the first start. So the start also counts as a repeat if its input before the
- * schema equals what the first start has stored, or if its schema turns the stored input into the same output.
+ * True if a start repeats the input of the existing item. The hashes can differ for the same input if the schema has
+ * changed since the first start. So the start also counts as a repeat if its input before the schema equals what the
+ * first start has stored, or if its schema turns the stored input into the same output.
  *
  * Neither proves anything if the first schema has transformed its input: 500 euros are not the stored 500
  * cents.

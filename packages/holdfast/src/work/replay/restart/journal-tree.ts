@@ -12,7 +12,7 @@ export interface JournalTree extends Pick<WorkRow, 'id' | 'incarnation' | 'name'
   readonly isJob: boolean
   readonly hasEnded: boolean
   /**
-   * True if the item gave up: it is stuck, or has failed without a business refusal. See the column `cause`.
+   * True if the item needs attention: it is stuck, or has failed without a business refusal. See the column `cause`.
    */
   readonly hasGivenUp: boolean
   /** True if a runner has the item in memory, so that an attempt may be running. */
@@ -21,7 +21,7 @@ export interface JournalTree extends Pick<WorkRow, 'id' | 'incarnation' | 'name'
   /** True if the item has or had a debounce key or a unique key. */
   readonly isDeduplicated: boolean
   readonly waitsForCode: boolean
-  /** True if the item waits for other code because the schema of a worker has refused its input. */
+  /** True if the item waits for other code because the schema of a worker has rejected its input. */
   readonly isInputRefused: boolean
   readonly calls: readonly CallRow[]
   /** The names of the transactions that a job's `onFailure` has committed. */

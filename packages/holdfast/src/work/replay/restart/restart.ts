@@ -26,7 +26,7 @@ export async function restart(tx: Transaction, plan: RetryPlan, { isChild = fals
     item.incarnation,
     kept.map((row) => ({ ...row, caller: row.caller ?? callerOf(item) })),
   )
-  // Unfinished calls begin anew, so that a message that waits for its reply gets its full time limit again.
+  // Unfinished calls begin anew, so that a message that waits for its reply gets its full timeout again.
   await tx.execute(sql`
     update ${table('work_call')}
     set began_at_ms = ${dialect.nowMs}

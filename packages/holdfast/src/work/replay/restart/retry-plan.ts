@@ -91,9 +91,8 @@ export function planRetry(item: JournalTree, { from, corrected, hasDrawnInput }:
       child !== undefined && (inner !== undefined || (!forced.has(row) && mayContinue(child, row)))
     if (!continues) return atTheCut(item, row, forced.has(row))
     const plan = planOfChild(child, { from: inner, hasDrawnInput: hasDrawn })
-    // A child that continued would keep its input, which may contain ids that its compensated calls have
-    // already used. If none of its kept calls needs those ids, drop the child, so that the parent starts it
-    // anew.
+    // If the child were resumed, it would keep its input, which may contain ids that its compensated calls have already
+    // used. If none of its kept calls needs those ids, drop the child, so that the parent starts it anew.
     if (hasDrawn && plan.refusal === undefined && !plan.kept.some(mayUseIds)) return undefined
     children.push([row.step, plan])
     return reopened(row)
@@ -199,7 +198,7 @@ function culpritOf({ reason }: JournalTree, calls: readonly CallRow[]): CallRow[
  * repeating them does no harm:
  * - A failed call, unless the code has caused an effect after receiving that failure. A saga that fell back
  *   to a second card must not charge the first one now.
- * - A sleep or a receive after which the code has only thrown. The code probably used it as a time limit.
+ * - A sleep or a receive after which the code has only thrown. The code probably used it as a timeout.
  */
 function looseEnds(item: JournalTree, calls: readonly CallRow[], first: CallRow | undefined): CallRow[] {
   const withEffect = calls.filter((row) => effectsOf(item, row).length > 0)
@@ -281,8 +280,8 @@ function reopened(row: CallRow): CallRow {
 }
 
 /**
- * Drops each reopened `s.all` or `s.race` that keeps none of the calls in its branches. Its row would only
- * keep the earlier values of `s.id()` and `s.random()` from being renewed.
+ * Drops each reopened `s.all` or `s.race` that keeps none of the calls in its branches. Keeping its row would only
+ * prevent earlier calls of `s.id()` and `s.random()` from getting new values.
  */
 function withoutEmptyGroups(versions: readonly (CallRow | undefined)[]): (CallRow | undefined)[] {
   const isOpenGroup = (row: CallRow): boolean => isGroup(row) && row.stage === STAGE.begun
