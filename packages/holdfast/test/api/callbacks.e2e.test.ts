@@ -144,7 +144,7 @@ describe.each(Object.entries(CALLERS))('a %s', (_name, run) => {
   })
 })
 
-it("does not count the wait for a turn towards a step's time limit", async () => {
+it("does not count the wait for a connection towards a step's timeout", async () => {
   await using shop = await open()
   const released = deferred<void>()
   let running = 0
@@ -168,7 +168,7 @@ it("does not count the wait for a turn towards a step's time limit", async () =>
   expect(await waiting.result()).toBe(1)
 })
 
-it('logs the uncounted attempts of a step that always loses its connection, and ends them', async () => {
+it('logs the uncounted attempts of a step that always loses its connection, and does not retry it forever', async () => {
   await using shop = await open()
   const job = shop.hf.saga('job', (s) =>
     s.transaction('a', (tx) => tx.query('select pg_terminate_backend(pg_backend_pid())'), { retry }),

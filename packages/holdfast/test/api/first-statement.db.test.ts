@@ -56,7 +56,7 @@ it("keeps the driver's error", async () => {
 it.each([
   ['a value that it cannot send', { text: INSERT, values: [{ big: 1n }] }],
   ['a name that another statement has', { name: 'insert', text: 'select $1::int', values: [1] }],
-])('continues inside the transaction after the driver has refused %s', async (_, refused) => {
+])('continues inside the transaction after the driver has rejected %s', async (_, refused) => {
   const run = (id: number, end: () => void) =>
     hf.transaction(async (tx) => {
       await expect(tx.query(refused as pg.QueryConfig)).rejects.toThrow()
@@ -68,7 +68,7 @@ it.each([
   expect(await ids()).toEqual([0, 1])
 })
 
-it.each(['commit', 'select 1; end', '-- ends at a carriage return\rcommit'])('refuses %j', async (text) => {
+it.each(['commit', 'select 1; end', '-- ends at a carriage return\rcommit'])('rejects %j', async (text) => {
   const failed = hf.transaction(async (tx) => {
     await tx.query(INSERT, [1])
     await tx.query(text)

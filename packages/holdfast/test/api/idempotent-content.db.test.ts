@@ -41,7 +41,7 @@ it.each([
   ['an escaped separator', 422, fields('a=1&b=2'), fields('a=1%26b=2')],
   ['white space in text', 422, text('{}'), text('{ }')],
   ['another media type', 422, text('a=1'), fields('a=1')],
-])('answers a retry with %s with %i', async (_, status, first, retry) => {
+])('responds to a retry that has %s with status %i', async (_, status, first, retry) => {
   const key = crypto.randomUUID()
   expect((await route(post(key, first))).status).toBe(200)
   expect((await route(post(key, retry))).status).toBe(status)

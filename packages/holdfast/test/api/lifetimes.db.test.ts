@@ -1,4 +1,4 @@
-/** A row lasts as long as its writer has promised, whichever worker cleans up. */
+/** A row is kept for the retention period that its writer has set, whichever worker cleans up. */
 
 import { holdfast, sagaHandler, silentLog } from 'holdfast'
 import { createReplica } from 'holdfast/replica'
@@ -84,7 +84,7 @@ describe.each(inThisRun(storeKinds))('lifetimes on %s', (kind) => {
     expect(await counts()).toEqual([0, 0, 1])
   })
 
-  it('keeps a deleted record as long as its replica promised at the deletion', async () => {
+  it('keeps a deleted record for the retention that applied when it was deleted', async () => {
     await using db = await freshHoldfast(kind, { log: silentLog })
     const { hf } = db
     const collections = { cart: { merge: 'multi-value' } } as const

@@ -48,7 +48,7 @@ describe.each(inThisRun(storeKinds))('a caller that waits behind others of its p
     expect([await first, await last]).toEqual(['first', 'last'])
   })
 
-  it('gets the lock after a release by force', async () => {
+  it('gets the lock after a forced release', async () => {
     await using db = await freshHoldfast(kind)
     await using locks = createLocks(db.hf)
     await locks.acquire('a', { ttlMs: 3_600_000 })

@@ -59,7 +59,7 @@ const RECORDED: Record<string, Define> = {
 }
 
 describe('a transaction that outlasts the lease', () => {
-  it.each(Object.keys(RECORDED))('spends the attempts of a %s, and says how to split it', async (kind) => {
+  it.each(Object.keys(RECORDED))('uses up the attempts of a %s, and says how to split it', async (kind) => {
     await using on = await open()
     const ended = await on.finish(RECORDED[kind]?.(on.hf, on.long, 2))
     expect(ended).toEqual({ state: 'failed', errors: expect.stringMatching(SPLIT) })
@@ -67,7 +67,7 @@ describe('a transaction that outlasts the lease', () => {
   })
 
   it.each(Object.keys(PAUSES))(
-    'spends the attempts of a job that goes on after hf.transaction, with %s',
+    'uses up the attempts of a job that continues after hf.transaction, with %s',
     async (name) => {
       await using on = await open(PAUSES[name])
       const job = on.hf.job(
@@ -83,7 +83,7 @@ describe('a transaction that outlasts the lease', () => {
     },
   )
 
-  it('spends the attempts of a handler that fails after slow statements', async () => {
+  it('uses up the attempts of a handler that fails after slow statements', async () => {
     await using on = await open(block)
     const topic = on.hf.topic('topic', { events: { n: z.number() }, key: String })
     const n = (tx: OwnTransaction) => on.long(tx).then(() => Promise.reject(new Error('too late')))
@@ -95,7 +95,7 @@ describe('a transaction that outlasts the lease', () => {
   })
 })
 
-describe('correct programs stay right', () => {
+describe('correct programs keep working', () => {
   const COMMITS_ONCE: Record<string, [Pause, Define]> = {
     'the slow statements of a job': [block, RECORDED.job as Define],
     'the slow statements of a step': [block, RECORDED.step as Define],
@@ -132,7 +132,7 @@ describe('correct programs stay right', () => {
     expect(await on.effects()).toBe(1)
   })
 
-  it('lets a request keep its time limit, and costs the job that waits behind it no attempt', async () => {
+  it("does not shorten a request's timeout, and uses up no attempt of a job that waits for it", async () => {
     await using on = await open()
 
     let hasBegun = false

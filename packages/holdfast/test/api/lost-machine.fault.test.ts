@@ -10,7 +10,7 @@ import { freshShop, openShop } from './messages/shop.ts'
 
 const LARGE = `<html>${randomBytes(700_000).toString('base64')}`
 
-/** A proxy that stops to read, and closes nothing, at the first large reply after `isArmed`. */
+/** A proxy that stops reading without closing the connection, at the first large reply after `isArmed`. */
 async function vanishing(url: string, isArmed: () => boolean) {
   const target = new URL(url)
   const sockets: Socket[] = []

@@ -13,7 +13,7 @@ import { freshShop, record } from './messages/shop.ts'
 const TOKEN = 'token_of_a_tenant'
 const headers = { authorization: `Bearer ${TOKEN}` }
 
-/** A shop, and a partner that answers 400 at `/refuse`. */
+/** A shop, and a partner that responds with 400 at `/refuse`. */
 async function shopWithPartner(kind: StoreKind) {
   const warnings: string[] = []
   const warn = (...parts: unknown[]) => void warnings.push(JSON.stringify(parts))
@@ -113,7 +113,7 @@ describe.each(storeKinds)('a response of an HTTP client on %s', (kind) => {
     expect([runs, await effects(), await leaks()]).toEqual([3, [], []])
   })
 
-  it('is refused as an input, a signal or an event', async () => {
+  it('is rejected as an input, a signal or an event', async () => {
     const { hf, post, leaks } = await shopWithPartner(kind)
     const value = { all: [{ request: (await post()).request }] }
     const saga = hf.saga('saga', (s, _: unknown) => s.receive('answer'))

@@ -35,7 +35,7 @@ describe.each(inThisRun(storeKinds))('once on %s', (kind) => {
     expect([await place(), await place(), await debits()]).toEqual([undefined, undefined, 1])
   })
 
-  it('refuses the key with another input, and ignores the order of object keys', async () => {
+  it('rejects the key with another input, and ignores the order of object keys', async () => {
     const place = (input: unknown) => db.hf.once({ idempotencyKey: 'input', input }, (tx) => debit(tx))
     await place({ seats: 2, at: new Date(5) })
     await place({ at: new Date(5), seats: 2 })
@@ -48,7 +48,7 @@ describe.each(inThisRun(storeKinds))('once on %s', (kind) => {
     expect(await debits()).toBe(1)
   })
 
-  it('refuses an input whose data it cannot compare, also as the input of a saga', async () => {
+  it('rejects an input whose data it cannot compare, even as the input of a saga', async () => {
     const hidden = [
       new FormData(),
       new URLSearchParams('a=1'),
@@ -73,12 +73,12 @@ describe.each(inThisRun(storeKinds))('once on %s', (kind) => {
     expect(await debits()).toBe(0)
   })
 
-  it('refuses a scope that is undefined', async () => {
+  it('rejects a scope that is undefined', async () => {
     const request = { scope: undefined as never, idempotencyKey: 'k' }
     await expect(db.hf.once(request, (tx) => debit(tx))).rejects.toThrow('scope')
   })
 
-  it('refuses to run inside another transaction, whose caller could catch its error and commit', async () => {
+  it('throws inside another transaction, whose caller could catch its error and commit', async () => {
     const nested = db.hf.transaction(() => db.hf.once({ idempotencyKey: 'nested' }, (tx) => debit(tx)), {
       timeoutMs: LONG_WAIT_MS,
     })

@@ -18,7 +18,7 @@ it.each<[given: string, meant: string, call: () => unknown]>([
   ['debounce.timeoutMs', 'maxDelayMs', () => job({ debounce: { periodMs: 1, timeoutMs: 2 } })],
   ['onFailure', 'whileRetrying', () => consumer({ onFailure: 'skip' })],
   ['relay.onFailure', 'whileRetrying', () => hf.worker([], { relay: { onFailure: 'skip' } as never })],
-])('answers %s, which belongs to another call, with %s', async (given, meant, call) => {
+])('rejects %s, which is an option of another call, and suggests %s', async (given, meant, call) => {
   await expect(async () => call()).rejects.toThrow(`unknown option "${given}" (use "${meant}")`)
 })
 

@@ -147,7 +147,7 @@ describe('a version conflict', () => {
         await worker.drain()
       },
     ],
-  ])('costs %s no attempt', async (_, run) => {
+  ])('does not use up an attempt of %s', async (_, run) => {
     const stock = taking(3)
     await run(stock.take)
     expect([stock.runs, await stock.items()]).toEqual([4, 99])

@@ -8,7 +8,7 @@ import { freshShop, openShop, record } from './messages/shop.ts'
 it('lets a job, a step and a handler of 11 s finish, so that the next process repeats none', async () => {
   const { hf, url, effects, orders } = await freshShop('postgres')
   const sent: string[] = []
-  // The client takes no signal, as many do.
+  // Like many clients, this one does not accept an abort signal.
   async function send(what: string) {
     sent.push(what)
     await sleep(11_000)
@@ -37,7 +37,7 @@ it('lets a job, a step and a handler of 11 s finish, so that the next process re
   expect(sent.toSorted()).toEqual(['handler', 'job', 'step'])
 })
 
-it('makes no worker claim while another one waits for its work', async () => {
+it('stops all workers from claiming while close() waits for the jobs of one of them', async () => {
   const { hf } = await freshShop('postgres')
   const names = ['mail', 'pdf', 'sync']
   const [begun, mayEnd] = [[] as string[], names.map(() => deferred<void>())]

@@ -1,4 +1,4 @@
-/** A process can have a copy of Holdfast in each bundle. A mistake must be noticed also if it spans two copies. */
+/** A process can have a copy of Holdfast in each bundle. A mistake must be noticed even if it spans two copies. */
 import type * as core from 'holdfast'
 import type * as http from 'holdfast/http'
 import { callStep, sagaStep } from 'holdfast/http'

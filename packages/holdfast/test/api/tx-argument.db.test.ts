@@ -6,7 +6,7 @@ import { expect, it } from 'vitest'
 import { z } from 'zod'
 import { freshHoldfast } from '#support/fresh-holdfast'
 
-it('joins tx, runs alone with hf, and refuses undefined, another hf and hf inside a transaction', async () => {
+it('joins tx, commits by itself with hf, and rejects undefined, another hf and hf inside a transaction', async () => {
   await using main = await freshHoldfast('postgres')
   await using other = await freshHoldfast('sqlite')
   const { hf, query } = main

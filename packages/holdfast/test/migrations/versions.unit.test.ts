@@ -33,7 +33,7 @@ it('keeps every recorded version, up to the one that the code needs', () => {
   )
 })
 
-it('prints SQL that brings SQLite from each version to the same tables, also if it runs twice', () => {
+it('prints SQL that brings SQLite from each version to the same tables, even if it runs twice', () => {
   const upTo = (version: number) => printMigrations(sqlite({ open: never }), migrations.slice(0, version))
   const after = (...applied: number[]) => {
     const database = openSqlite(':memory:')

@@ -65,7 +65,7 @@ describe.each(inThisRun(stores))('on $name', ({ open }) => {
     expect(starts).toBe(0)
   })
 
-  it('refuses to skip the compensation of an applied step whose record is gone', async () => {
+  it('throws instead of skipping the compensation of an applied step whose record is gone', async () => {
     const p = createParticipant(opened.store, 'payment')
     await expect(step(p, call('compensate', { applied: true }))).rejects.toMatchObject({
       code: 'STEP_NOT_TRIED',
@@ -202,14 +202,17 @@ describe.each(inThisRun(stores))('on $name', ({ open }) => {
     ['do', 'compensate'],
     ['try', 'confirm'],
     ['try', 'cancel'],
-  ] as const)('answers a duplicate of each phase with its stored result: %s and %s', async (...phases) => {
-    const p = createParticipant(opened.store, 'default')
-    for (const phase of phases) {
-      await step(p, call(phase), phase)
-      expect(await step(p, call(phase), 'duplicate')).toEqual({ kind: 'repeated', result: { note: phase } })
-    }
-    expect((await applied(opened.store)).toSorted()).toEqual(phases.toSorted())
-  })
+  ] as const)(
+    'responds to a duplicate of each phase with its stored result: %s and %s',
+    async (...phases) => {
+      const p = createParticipant(opened.store, 'default')
+      for (const phase of phases) {
+        await step(p, call(phase), phase)
+        expect(await step(p, call(phase), 'duplicate')).toEqual({ kind: 'repeated', result: { note: phase } })
+      }
+      expect((await applied(opened.store)).toSorted()).toEqual(phases.toSorted())
+    },
+  )
 
   it('rejects an older epoch at every step of the saga, even for a duplicate', async () => {
     const p = createParticipant(opened.store, 'default')

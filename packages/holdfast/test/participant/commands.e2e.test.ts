@@ -192,7 +192,7 @@ describe.each(storeKinds)('a declined command on %s', (kind) => {
   })
 
   it.each(['first', 'copy'])(
-    'loses to a duplicate with the id "%s" that has succeeded in between',
+    'is not recorded as refused if a duplicate with the id "%s" has succeeded in between',
     async (id) => {
       const shop = await openShop(kind)
       const bank = shop.payments.consumer('bank', shop.handlersOf('bank', { onCharge: refusingOnce() }))
@@ -302,7 +302,7 @@ describe.each(storeKinds)('two consumers of a command on %s', (kind) => {
       expect([await effects(), await deadLetters()]).toEqual([both('stock'), []])
     })
 
-    it('are repaired as the reference says, whichever of them has failed', async () => {
+    it('can be repaired with the SQL in the reference, whichever of them has failed', async () => {
       const shop = await openShop(kind, { refundsOn })
       const { order, drain, consumer, effects, deadLetters } = shop
       const first = await order('a')

@@ -24,7 +24,7 @@ it('keeps foreign JSON unchanged, also through the journal', async () => {
   expect(decodeResult(encodeResult('result', await receive(JSON.stringify(value)), 100_000))).toEqual(value)
 })
 
-it('decodes announced tags, including a cycle', async () => {
+it('decodes tagged values if the response declares them, including a cycle', async () => {
   const order = { at: new Date(5), lines: [] as object[] }
   order.lines.push({ order })
   expect(await receive(encodeResult('result', order, 1_000), TAGGED)).toEqual(order)
@@ -34,7 +34,7 @@ it.each([
   ['references that expand', JSON.stringify(doubling), TAGGED],
   ['references that expand before their cycle', JSON.stringify([...doubling, reference(0)]), TAGGED],
   ['an integer that would be rounded', '9007199254740993', {}],
-])('refuses %s', async (_, json, headers) => {
+])('rejects %s', async (_, json, headers) => {
   await expect(receive(json, headers).then(() => 'accepted')).rejects.toMatchObject({
     code: 'STEP_ANSWER_INVALID',
   })

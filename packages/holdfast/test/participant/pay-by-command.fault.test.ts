@@ -27,7 +27,7 @@ const CRASHES = {
 }
 
 describeWith(await natsServer(), 'a saga that pays by command over NATS', (url) => {
-  it('charges and refunds exactly while both services are killed and messages are duplicated', async () => {
+  it('charges and refunds exactly once while both services are killed and messages are duplicated', async () => {
     await using shop = await freshHoldfast('postgres')
     await using bank = await freshHoldfast('postgres')
     await bank.query('create table ledger (id text, cents integer, n serial)')

@@ -6,7 +6,7 @@ import { type ListenClient, NotificationListener } from '../../src/store/listene
 it.each([
   ['its own test', (mark: string) => mark, true],
   ['the test of another process, as behind a proxy that pools transactions', () => 'another', false],
-])('decides whether LISTEN works after it has heard %s', async (_, heard, isWorking) => {
+])('decides whether LISTEN works after it has received %s', async (_, heard, isWorking) => {
   const clock = manualClock()
   const client = Object.assign(new EventEmitter(), { query: async () => {}, end: async () => {} })
   const listener = new NotificationListener({

@@ -78,7 +78,7 @@ describe('failpoints', () => {
   })
 
   it.each(['a', 'a=', 'a=explode', 'a=kill@0', 'a=kill@x', '=kill', 'a=pause'])(
-    'refuses %j, and arms nothing',
+    'rejects %j, and arms nothing',
     (text) => {
       expect(() => armFailpointsFromEnv(`b=throw,${text}`)).toThrow(text)
       expect(() => failpoint('b')).not.toThrow()
@@ -94,7 +94,7 @@ describe('failpoints', () => {
     [{ skip: -1 }, 'skip'],
     [{ times: 1.5 }, 'times'],
     [{ at: 1 }, 'at'],
-  ])('refuses the options %j', (options, text) => {
+  ])('rejects the options %j', (options, text) => {
     expect(() => failpoints.arm('a', 'throw', options as ArmOptions)).toThrow(text)
   })
 })

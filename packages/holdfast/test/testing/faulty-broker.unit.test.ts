@@ -105,7 +105,7 @@ describe('faultyBroker', () => {
     [{ maxDelayMs: -1 }, 'maxDelayMs'],
     [{ reorderWithin: 'topics' }, 'reorderWithin'],
     [{ drop: 1 }, 'drop'],
-  ])('refuses the options %j', (options, text) => {
+  ])('rejects the options %j', (options, text) => {
     expect(() => faultyBroker(memoryBroker(), options as FaultyBrokerOptions)).toThrow(text)
   })
 })

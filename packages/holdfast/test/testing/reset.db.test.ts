@@ -110,7 +110,7 @@ describe.each(storeKinds)('reset on %s', (kind) => {
     await reset(shop.hf, shop.name)
   })
 
-  it('is the way out after a team has emptied every table itself', async () => {
+  it('restores a working store after the application has emptied every table itself', async () => {
     await using shop = await openShop(kind)
     await shop.runTest(1)
     for (const name of await shop.tables()) await shop.query(`delete from ${name}`)

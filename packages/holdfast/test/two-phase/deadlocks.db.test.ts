@@ -133,31 +133,34 @@ it('follows a cycle through an ordinary transaction, and retries the step of a s
   expect(await balances(eu, us)).toEqual([101, 100])
 })
 
-it.for(['apart', 'in a participant'])('ends a cycle of deferred triggers, with the log %s', async (place) => {
-  const [eu, us] = [await openBank(), await openBank()]
-  for (const bank of [eu, us]) {
-    await bank.query('create table credit (amount integer)')
-    await bank.query(`create function book() returns trigger language plpgsql as
+it.for(['apart', 'in a participant'])(
+  'breaks a deadlock between deferred triggers, with the log %s',
+  async (place) => {
+    const [eu, us] = [await openBank(), await openBank()]
+    for (const bank of [eu, us]) {
+      await bank.query('create table credit (amount integer)')
+      await bank.query(`create function book() returns trigger language plpgsql as
       'begin update account set balance = balance + new.amount where id = 1; return null; end'`)
-    await bank.query(
-      'create constraint trigger book after insert on credit initially deferred for each row execute function book()',
-    )
-  }
-  const log = place === 'apart' ? await openBank() : eu
-  const both = createTwoPhase(log.hf, { eu: eu.hf, us: us.hf })
-  const meet = meeting(2)
-  const began = deferred<void>()
-  const transfer = (from: 'eu' | 'us', to: 'eu' | 'us', amount: number) =>
-    both.transaction(async (tx) => {
-      await add(tx[from], -amount)
-      await tx[to].execute(`insert into credit values (${amount})`)
-      began.resolve()
-      await meet()
-    })
-  await Promise.all([transfer('eu', 'us', 10), began.promise.then(() => transfer('us', 'eu', 3))])
-  expect(await balances(eu, us)).toEqual([93, 107])
-  expect((await both.prepared()).branches).toEqual([])
-})
+      await bank.query(
+        'create constraint trigger book after insert on credit initially deferred for each row execute function book()',
+      )
+    }
+    const log = place === 'apart' ? await openBank() : eu
+    const both = createTwoPhase(log.hf, { eu: eu.hf, us: us.hf })
+    const meet = meeting(2)
+    const began = deferred<void>()
+    const transfer = (from: 'eu' | 'us', to: 'eu' | 'us', amount: number) =>
+      both.transaction(async (tx) => {
+        await add(tx[from], -amount)
+        await tx[to].execute(`insert into credit values (${amount})`)
+        began.resolve()
+        await meet()
+      })
+    await Promise.all([transfer('eu', 'us', 10), began.promise.then(() => transfer('us', 'eu', 3))])
+    expect(await balances(eu, us)).toEqual([93, 107])
+    expect((await both.prepared()).branches).toEqual([])
+  },
+)
 
 it('completes opposite transfers if the log is on SQLite', async () => {
   const [eu, us] = [await openBank('sqlite'), await openBank()]
@@ -194,7 +197,7 @@ it("keeps the team's application_name in front of the label, and takes no snapsh
 it('commits nothing of a victim whose callback returns before the cancellation is confirmed', async () => {
   const eu = await openBank()
   const us = await openBank()
-  // A real cycle cannot force this order, so the test takes the monitor's part.
+  // A real cycle cannot force this order, so the test acts as the monitor.
   const watch = vi.spyOn(WaitMonitor.prototype, 'watch')
   onTestFinished(() => watch.mockRestore())
   const transfer = createTwoPhase(eu.hf, { eu: eu.hf, us: us.hf }).transaction(

@@ -105,7 +105,7 @@ describeWith(etcd, 'two-phase commit on a Patroni cluster', (etcdUrl) => {
       orders: ['finished', 'half', 'revived', 'safe'],
       payments: ['revived', 'safe'],
     })
-    // "half" has committed nowhere that survived, so it is rolled back.
+    // No commit of "half" has survived the failover, so it is rolled back.
     expect(await lostRows(ordersAndLog, 'payments')).toEqual(['finished'])
     expect(await ordersAndLog.rows()).toEqual({ orders: ['safe'], payments: ['finished', 'safe'] })
     // The receipt of one branch proves the lost decision, so the other branch commits.

@@ -9,7 +9,7 @@ type Entry = { amount: number; receipt: string }
 
 const range = (from: number, length: number) => Array.from({ length }, (_, index) => from + index)
 
-it('moves money once per key, through deadlocks, repeats and kills', async () => {
+it('moves money once per key, despite deadlocks, repeated requests and kills', async () => {
   const [eu, us] = [await openBank(), await openBank()]
   for (const bank of [eu, us]) await bank.query('create table entry (amount integer, receipt text)')
   const answers: Entry[] = []

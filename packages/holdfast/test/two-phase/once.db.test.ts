@@ -69,7 +69,7 @@ it.for(['up', 'down'])(
   },
 )
 
-it('has the rules of hf.once, and is named by the errors that refuse nesting', async () => {
+it('follows the rules of hf.once, and is suggested by the errors for nested calls', async () => {
   const [eu, us] = [await openBank(), await openBank()]
   const both = createTwoPhase(eu.hf, { eu: eu.hf, us: us.hf })
   const ways = /twoPhase\.once.*s\.twoPhase/

@@ -18,7 +18,7 @@ describeWith(await pgbouncerServer(), 'a pooler in transaction mode', (proxy) =>
     { max: 1, otherClients: 0 },
     { max: 1, otherClients: 3 },
     { max: 10, otherClients: 3 },
-  ])('is refused with a pool of $max and $otherClients other clients', async ({ max, otherClients }) => {
+  ])('is rejected with a pool of $max and $otherClients other clients', async ({ max, otherClients }) => {
     const [eu, us] = [await openBank(), await openBank()]
     const others = through(proxy, us, 3).pool
     let isBusy = true

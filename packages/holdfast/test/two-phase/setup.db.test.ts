@@ -14,7 +14,7 @@ import { postgres, sqlite } from '#support/store-engines'
 import { migrations } from '../../src/migrations/index.ts'
 import { migrate } from '../../src/store/migrations/migration-runner.ts'
 
-it('max_prepared_transactions = 0 is refused by check, and by the first transaction', async () => {
+it('max_prepared_transactions = 0 is rejected by check, and by the first transaction', async () => {
   await using server = await startPostgres({ max_prepared_transactions: '0' })
   await using database = await freshPool()
   const log = postgres(database.pool)
@@ -38,7 +38,7 @@ it('max_prepared_transactions = 0 is refused by check, and by the first transact
   await pool.end()
 })
 
-it('a proxy that pools by transaction is refused; a direct connection is not', async () => {
+it('a proxy that pools by transaction is rejected; a direct connection is not', async () => {
   await using database = await freshPool()
   const log = postgres(database.pool)
   await migrate(log, migrations)

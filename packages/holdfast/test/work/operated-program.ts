@@ -1,12 +1,12 @@
 /**
- * Runs the programs of program.ts through the public API, with what real code has:
+ * Runs the programs of program.ts through the public API, with these traits of real code:
  * - Each run of a step returns a new value, and the next step depends on it.
  * - A loop pays the sellers that a step has returned, with one repeated step name.
  * - Plain steps name their effect with `s.id()`, and fail in a call of Holdfast after that effect.
  * - A job commits several transactions, in another order in each attempt.
  *
- * Each effect is a row of the table `ledger`, under its business subject. A completed saga returns the effects that
- * its code believes in, so that a test can compare the two.
+ * Each effect is a row of the table `ledger`, under its business subject. A completed saga returns the effects that its
+ * code expects to have happened, so that a test can compare the two.
  */
 import { createHash } from 'node:crypto'
 import { type Holdfast, HoldfastError, type OwnTransaction, type SagaContext, sql } from 'holdfast'
@@ -81,7 +81,7 @@ interface Chain {
   readonly s: SagaContext
   readonly basis: string
   readonly isForward: boolean
-  /** True if other chains use the same `s`. A call of theirs that a retry keeps would keep this chain's ids too. */
+  /** True if other chains use the same `s`. If a retry keeps one of their calls, it keeps this chain's ids too. */
   readonly isShared?: boolean
 }
 
@@ -226,7 +226,7 @@ export function defineProgram({ own, other, both, isDown }: World) {
         )
       case 'tcc': {
         const token = await s.tcc(node.name, {
-          // An operator can make a saga compensate that has confirmed.
+          // An operator can force a saga to compensate even after it has confirmed.
           try: (context) =>
             provide(s.sagaId, entryOf(context, node.name, basis, false)).then(() => context.idempotencyKey),
           confirm() {},
@@ -268,7 +268,7 @@ export function defineProgram({ own, other, both, isDown }: World) {
           basis,
           false,
         )
-        // The job believes in the write that it has asked for, whatever result it gets.
+        // Record the subject that the job has asked to write, even if the transaction returns another one's result.
         beliefs.push({
           ...(await transaction(subject, (tx) => write(tx, id, entry).then(() => entry))),
           subject,

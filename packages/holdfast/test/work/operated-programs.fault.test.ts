@@ -1,6 +1,6 @@
 /**
- * Runs random saga programs through outages, time limits and cancellations, while an operator retries, rewinds, skips
- * and compensates them. See operated-program.ts for the programs, and programs.fault.test.ts for the variables.
+ * Runs random saga programs through outages, timeouts and cancellations, while an operator retries, rewinds, skips and
+ * compensates them. See operated-program.ts for the programs, and programs.fault.test.ts for the variables.
  * @module-tag slow
  */
 
@@ -40,7 +40,7 @@ interface Scene {
 }
 
 it.for(storeKinds)(
-  `${PROGRAMS} programs from seed ${SEED} have the effects that their code believes in, on %s`,
+  `${PROGRAMS} programs from seed ${SEED} have the effects that match the outcomes that their code saw, on %s`,
   { timeout: 240_000 + PROGRAMS * 1_500 },
   async (kind) => {
     const situations = new Set<string>()
@@ -82,7 +82,7 @@ class Life {
   readonly #history: string[] = []
   /** The effects for which the operator has taken the responsibility. */
   readonly #writtenOff = new Set<string>()
-  /** True from an accepted cancellation until the operator lets the saga go back. */
+  /** True from an accepted cancellation until the operator retries the saga. */
   #isCancelled = false
   #wasAsked = false
 
@@ -103,7 +103,7 @@ class Life {
     const { nodes, steps } = makeOperatedProgram(this.#seed, world.both !== undefined)
     down.set(id, this.#pick(steps)?.name)
     const limit = random() < 0.2 && { totalTimeoutMs: 1 + Math.floor(random() * 300) }
-    // Each signal is accepted once, so a saga that loses one does not end. An overdue saga refuses signals.
+    // Each signal is accepted once, so a saga that loses one does not end. An overdue saga rejects signals.
     const unsent = new Set(nodes.filter(({ kind }) => kind === 'receive').map(({ name }) => name))
     const handle = await web.transaction(async (tx) => {
       const started = await program.start(tx, this.#seed, { id, ...limit })

@@ -4,7 +4,7 @@ import { holdfast } from 'holdfast'
 import { createTwoPhase } from 'holdfast/two-phase'
 import type { ProgramStores } from './program.ts'
 
-/** Each address is an argument for `holdfast`. */
+/** Each connection string is an argument for `holdfast`. */
 export interface ProgramAddresses {
   readonly own: string
   readonly other: string

@@ -50,7 +50,7 @@ async function waitBehindProxy() {
   return { near: near.store, far, link, outcome, failTwice }
 }
 
-it('outlasts lost connections', async () => {
+it('keeps waiting for a result after connections are lost', async () => {
   const { near, link, outcome, failTwice } = await waitBehindProxy()
   link.elapsedMs = 29_999
   await failTwice()
@@ -59,7 +59,7 @@ it('outlasts lost connections', async () => {
   expect(await outcome).toBe('done')
 })
 
-it('gives up after 30 seconds without an answer', async () => {
+it('throws after 30 seconds without a response', async () => {
   const { link, outcome } = await waitBehindProxy()
   link.elapsedMs = 30_000
   expect(await outcome).toBe('STORE_UNAVAILABLE')

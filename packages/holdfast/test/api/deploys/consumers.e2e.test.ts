@@ -33,7 +33,7 @@ function setUp({ hf, orders, ...shop }: ReturnType<typeof openShop>) {
 }
 
 describe.each(inThisRun(storeKinds))('the life cycle of a consumer on %s', (kind) => {
-  it('removes all waiting work, and a consumer that returns repeats nothing', async () => {
+  it("deletes a removed consumer's pending work, and repeats nothing if it is deployed again", async () => {
     const { hf, url, admin, drain, publish, effects } = setUp(await freshShop(kind))
     await publish('fails in crm')
     await publish('handled')
@@ -71,7 +71,7 @@ describe.each(inThisRun(storeKinds))('the life cycle of a consumer on %s', (kind
     expect(await admin.workers()).toMatchObject([{ name: 'leads', formerNames: ['crm', 'sales'] }])
   })
 
-  it('lets a different consumer have a former name only after its release', async () => {
+  it('lets another consumer reuse a former name only after that name is released', async () => {
     const warn = vi.fn()
     const { hf, url, admin, drain, consumer, publish, effects } = setUp(
       await freshShop(kind, { log: { ...silentLog, warn } }),
@@ -98,7 +98,7 @@ describe.each(inThisRun(storeKinds))('the life cycle of a consumer on %s', (kind
     expect(await effects()).toEqual(['a', 'a'])
   })
 
-  it('loses an event at its own maxRetentionMs, also behind an event that is kept longer', async () => {
+  it('deletes an event after its own maxRetentionMs, even if an earlier event is kept longer', async () => {
     const { hf, admin, drain, publish, effects } = setUp(await freshShop(kind))
     await drain('crm')
     await publish('kept')
@@ -117,7 +117,7 @@ describe.each(inThisRun(storeKinds))('the life cycle of a consumer on %s', (kind
     expect(await effects()).toEqual(['kept', '86400000'])
   })
 
-  it('refuses both actions if a process has started since their preview', async () => {
+  it('skips a removal and a rename if the consumer has started since the preview', async () => {
     const { hf, admin, drain, consumer } = setUp(await freshShop(kind))
     await drain('crm')
     const plans = [await admin.plan(remove, by), await admin.plan(rename('crm', 'sales'), by)]

@@ -80,7 +80,7 @@ describe.each(storeKinds)('the crash count of a saga on %s', (kind) => {
     expect(found).toEqual([])
   })
 
-  it.each(['step', 'transaction'])('starts again once a runner survives an attempt of a %s', async (what) => {
+  it.each(['step', 'transaction'])('is reset once a runner survives an attempt of a %s', async (what) => {
     const { hf } = await freshShop(kind)
     let attempts = 0
     const retry = { initialDelayMs: 1 }

@@ -56,8 +56,8 @@ describe.each(inThisRun(storeKinds))('on %s', (kind) => {
     return seen
   }
 
-  describe('waiting work', () => {
-    it('gets a new default as a job, a saga, a child, the run of a schedule and in onFailure', async () => {
+  describe('pending work', () => {
+    it('gets a new schema default in jobs, sagas, children, scheduled runs and onFailure', async () => {
       const { admin, seen, version } = await openVersions()
       const old = version(OLD)
       await old.job.start(old.hf, { cents: 1 })
@@ -74,7 +74,7 @@ describe.each(inThisRun(storeKinds))('on %s', (kind) => {
       expect(seen.slice(4)).toEqual([{ failed: { cents: 5, quantity: 1 } }])
     })
 
-    it('gets it between two attempts, and keeps a generated value from then on', async () => {
+    it('gets a new default between two attempts, and keeps a generated value from then on', async () => {
       const { admin, seen, version } = await openVersions()
       const old = version(OLD, { failsFirst: true })
       await old.job.start(old.hf, { cents: 1 })
@@ -91,7 +91,7 @@ describe.each(inThisRun(storeKinds))('on %s', (kind) => {
       expect((await admin.workItem('b'))?.state).toBe('completed')
     })
 
-    it('keeps its input as a saga that has begun, even if the new schema would refuse it', async () => {
+    it('keeps its input if it is a saga that has begun, even if the new schema would reject it', async () => {
       const { seen, version } = await openVersions()
       const old = version(OLD)
       const handle = await old.approval.start(old.hf, { cents: 1 })
@@ -287,7 +287,7 @@ describe.each(inThisRun(storeKinds))('on %s', (kind) => {
       },
     )
 
-    it.for(['job', 'saga'] as const)('refuses another input for the id of a converted %s', async (type) => {
+    it.for(['job', 'saga'] as const)('rejects another input for the id of a converted %s', async (type) => {
       const { version } = await openVersions()
       const [old, next] = [version(Euros), version(Renamed)]
       await old[type].start(old.hf, { euros: 30 }, { id: 'a' })
@@ -322,7 +322,7 @@ describe.each(inThisRun(storeKinds))('on %s', (kind) => {
       expect(seen).toEqual([{ n: 30, token: expect.any(Number) }, seen[0]])
     })
 
-    it("passes on an old worker's fallback, which only a saga keeps", async () => {
+    it("uses the fallback value of an old worker's schema, which a saga stores and a job does not", async () => {
       const { seen, version } = await openVersions()
       const old = version(z.enum(['slow']).catch('slow'), { failsFirst: true })
       const next = version(z.enum(['slow', 'express']))
@@ -365,7 +365,7 @@ describe.each(inThisRun(storeKinds))('on %s', (kind) => {
         )
     })
 
-    it('is refused if its input equals only the transformed input of the first', async () => {
+    it('is rejected if its input equals only the transformed input of the first', async () => {
       const { job, hf } = (await openVersions()).version(z.number().transform((euros) => euros * 100))
       await job.start(hf, 5, { id: 'a' })
       expect((await job.start(hf, 5, { id: 'a' })).isNew).toBe(false)
@@ -373,7 +373,7 @@ describe.each(inThisRun(storeKinds))('on %s', (kind) => {
     })
   })
 
-  describe('work whose input the new schema refuses', () => {
+  describe('work whose input the new schema rejects', () => {
     async function refused(type: 'job' | 'saga', options = {}) {
       const world = await openVersions()
       const [old, next] = [world.version(OLD), world.version(REQUIRES_MORE)]
@@ -382,7 +382,7 @@ describe.each(inThisRun(storeKinds))('on %s', (kind) => {
       return { ...world, old, next, handle }
     }
 
-    it.for(['job', 'saga'] as const)('waits as a %s for other code, and shows in status', async (type) => {
+    it.for(['job', 'saga'] as const)('makes a %s wait for other code, and shows in status', async (type) => {
       const { url, admin, seen, old, next } = await refused(type)
       expect(await admin.workItem('a')).toMatchObject({
         state: 'waiting',
@@ -402,7 +402,7 @@ describe.each(inThisRun(storeKinds))('on %s', (kind) => {
       ['job', { ids: ['a'] }],
       ['saga', { ids: ['a'] }],
       ['job', { state: 'waiting' }],
-    ] as const)('runs a %s as it is stored after a retry of %j', async ([type, filter]) => {
+    ] as const)('runs a %s with its stored input after a retry of %j', async ([type, filter]) => {
       const { admin, seen, next, handle } = await refused(type)
       await admin.run({ action: 'work.retry', filter }, ADA)
       await next.worker.drain()
@@ -430,7 +430,7 @@ describe.each(inThisRun(storeKinds))('on %s', (kind) => {
       expect(seen).toEqual([{ cents: 1 }])
     })
 
-    it('still fails at its time limit, and runs onFailure', async () => {
+    it('still fails at its timeout, and runs onFailure', async () => {
       const { seen, next, handle } = await refused('job', { totalTimeoutMs: HOUR })
       await advance(next.worker, 2 * HOUR)
       expect([await handle.state(), seen]).toEqual(['failed', [{ failed: { cents: 1 } }]])

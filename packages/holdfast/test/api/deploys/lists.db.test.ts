@@ -53,7 +53,7 @@ describe.each([
       z.object({ lines: z.array(Line.transform(({ sku }) => ({ sku: `${sku}!` }))) }),
       'a',
     ],
-  ])('takes linear work if the schema %s', async ([, schema, prefix]) => {
+  ])('takes linear time if the schema %s', async ([, schema, prefix]) => {
     /** Each comparison of two items lists the entries of one. */
     async function countVisits(length: number): Promise<number> {
       const entries = vi.spyOn(Object, 'entries')
@@ -92,13 +92,16 @@ describe.each([2, 3, 4])('a schema that reverses a list of %i items', (length) =
     expect(await throughJob(schema, [{ lines }])).toEqual([{ lines: labelled }])
   })
 
-  it.for([throughJob, throughReplica])('leaves each item its own stripped field (%#)', async (through) => {
-    const schema = z
-      .object({ isNewestFirst: z.boolean().optional(), lines: z.array(Line) })
-      .transform((order) => ({
-        isNewestFirst: true,
-        lines: order.isNewestFirst ? order.lines : order.lines.toReversed(),
-      }))
-    expect(await through(schema, { lines })).toEqual({ isNewestFirst: true, lines: lines.toReversed() })
-  })
+  it.for([throughJob, throughReplica])(
+    'keeps each stripped field with its own item (%#)',
+    async (through) => {
+      const schema = z
+        .object({ isNewestFirst: z.boolean().optional(), lines: z.array(Line) })
+        .transform((order) => ({
+          isNewestFirst: true,
+          lines: order.isNewestFirst ? order.lines : order.lines.toReversed(),
+        }))
+      expect(await through(schema, { lines })).toEqual({ isNewestFirst: true, lines: lines.toReversed() })
+    },
+  )
 })

@@ -6,14 +6,14 @@ import { createAdmin } from '../../../src/api/entries/admin.ts'
 import { freshShop } from '../messages/shop.ts'
 import { versionedShop } from './versioned-shop.ts'
 
-it('deploys, rolls back and deploys again under load, with a rename as the only action', async () => {
+it('deploys, rolls back and deploys again under load, with a rename as the only manual step', async () => {
   const { url, hf, effects } = await freshShop('postgres')
   const [admin, web] = [createAdmin(hf), versionedShop(url, 1)]
   const ids: string[] = []
   let isLoading = true
   const load = (async () => {
     for (; isLoading; await sleep(250)) {
-      // The backlog is bounded, so that a slow machine does not fall behind for good.
+      // The backlog is bounded, so that a slow machine does not fall behind permanently.
       const count = Math.min(
         10,
         30 - ids.length + (await effects()).filter((what) => what.startsWith('charge')).length,

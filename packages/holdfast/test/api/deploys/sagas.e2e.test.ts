@@ -50,7 +50,7 @@ describe.each(storeKinds)('sagas in a deploy on %s', (kind) => {
     expect(await status(url)).not.toContain('check fraud')
   })
 
-  it('backs off also after a cancellation and the deadline', async () => {
+  it('keeps backing off after a cancellation and after the deadline', async () => {
     const { admin, old, order } = await mismatched()
     await order.cancel()
     await advance(old.worker, 7_200_000)
@@ -59,7 +59,7 @@ describe.each(storeKinds)('sagas in a deploy on %s', (kind) => {
     expect(Number(dueAtMs) - startedAtMs).toBeGreaterThan(7_200_000 + 299_000)
   })
 
-  it('goes back to a step of a saga whose code never returns', async () => {
+  it('retries a saga from an earlier step if its matching code is never deployed again', async () => {
     const { admin, effects, old, order } = await mismatched()
     const retry = { action: 'work.retry', filter: { ids: ['a'] }, from: 'check fraud' } as const
     expect((await admin.run(retry, by)).skipped).toMatchObject([{ repeats: ['check fraud'] }])
@@ -68,7 +68,7 @@ describe.each(storeKinds)('sagas in a deploy on %s', (kind) => {
     expect([await order.state(), await effects()]).toEqual(['completed', ['charge', 'ship']])
   })
 
-  it('checks completed descendants and failed jobs, and no journal that is final', async () => {
+  it('checks completed descendants and failed jobs, but not sagas that can never be replayed', async () => {
     const { hf } = await freshShop(kind)
     function define(step: string) {
       const leaf = hf.saga('leaf', (s, fails: boolean) =>
@@ -205,7 +205,7 @@ describe.each(storeKinds)('sagas in a deploy on %s', (kind) => {
     },
   )
 
-  it('begins a checkout behind 10,000 bulk jobs, none of which ends', async () => {
+  it('runs a checkout although 10,000 bulk jobs that never finish were started first', async () => {
     const { hf, url } = await freshShop(kind)
     let begun = 0
     const bulk = hf.saga('bulk', (s) => s.step('work', async ({ signal }) => ++begun && aborted(signal)))

@@ -12,8 +12,8 @@ const [HOUR, DAY] = [3_600_000, 86_400_000]
 const dailyIn = (hours: number) => `0 ${new Date(Date.now() + hours * HOUR).getUTCHours()} * * *`
 
 describe.each(inThisRun(storeKinds))('schedules on %s', (kind) => {
-  // A process locks and advances the schedule's row, and the id of a run contains its tick. Either is enough, so
-  // this test takes back the first.
+  // Two things prevent a second run: the schedule's row is locked and advanced, and a run's id contains its tick. This
+  // test rewinds the row, to check that the id alone is enough.
   it('starts no second run for a tick that a process finds due again', async () => {
     const { hf, effects } = await freshShop(kind)
     const { store } = hf[INTERNALS]

@@ -98,7 +98,7 @@ describe.each(storeKinds)('schedules on %s', (kind) => {
     expect(await effects()).toEqual(['first'])
   })
 
-  it('retiring keeps the run of a saga that only looks like a failing function', async () => {
+  it('retiring keeps the run of a saga whose journal resembles that of a failing cron function', async () => {
     const { hf } = await freshShop(kind)
     const retry = { initialDelayMs: DAY, maxDelayMs: DAY }
     const saga = hf.saga('daily', (s, _: Date) =>

@@ -1,4 +1,7 @@
-/** No code of a saga freezes its worker or ends its process. The worker has a process of its own, so that the test survives if it does. */
+/**
+ * A saga's code must never freeze its worker or crash its process. The worker has a process of its own, so that the
+ * test survives if it does.
+ */
 import { expect, it } from 'vitest'
 import { startFixture } from '#support/process'
 import { storeKinds } from '#support/stores'
@@ -12,7 +15,7 @@ async function startWorker(url: string) {
   return worker
 }
 
-it.for(storeKinds)('ends each hurried saga on %s, and its worker goes on', async (kind) => {
+it.for(storeKinds)('ends each carelessly written saga on %s without blocking its worker', async (kind) => {
   const { hf, url } = await freshShop(kind)
   const worker = await startWorker(url)
   for (const saga of defineHurried(hf)) {

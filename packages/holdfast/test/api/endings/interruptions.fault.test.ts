@@ -1,6 +1,6 @@
 /**
- * Crosses the causes that interrupt an attempt with the places where an application's function runs, and with the programs that hurried
- * users write there. Each program saves six items, and is interrupted at the third. See docs/design/endings.md.
+ * Tests every combination of a cause that interrupts an attempt, a kind of callback, and a carelessly written program.
+ * Each program saves six items, and is interrupted at the third. See docs/design/endings.md.
  */
 import { setTimeout as sleep } from 'node:timers/promises'
 import {
@@ -33,7 +33,7 @@ interface Tools {
   unsaved(): Promise<number[]>
   /** An effect outside the database. */
   mail(item: number): Promise<void>
-  /** The first call waits until the cause has struck. */
+  /** The first call waits until the attempt has been interrupted. */
   interruption(): Promise<void>
   /** What the program keeps between its attempts. */
   readonly memory: { branches?: Promise<unknown> }
@@ -70,7 +70,7 @@ const PROGRAMS: Record<string, (tools: Tools) => Promise<unknown>> = {
         if (item === 3) await interruption()
         await save(item)
       } catch {
-        // The application logs the item, and goes on.
+        // The application logs the item, and continues.
       } finally {
         await save(item + 1).catch(ignore)
       }
@@ -165,7 +165,7 @@ function expectedState(place: Place, cause: Cause): string {
   return cause === 'cancellation' && place !== 'pivot' ? 'cancelled' : 'completed'
 }
 
-/** Lets the test decide when the default time limits of the running attempts end. */
+/** Lets the test decide when the default timeouts of the running attempts end. */
 function captureTimeLimits(): () => void {
   const original = globalThis.setTimeout
   const limits: (() => void)[] = []
@@ -192,7 +192,7 @@ async function behindProxy(kind: StoreKind, url: string) {
 }
 
 describe.each(storeKinds)('on %s', (kind) => {
-  // SQLite has no server that could be away.
+  // SQLite has no server that could be unavailable.
   const cases = CAUSES.filter((cause) => cause !== 'outage' || kind === 'postgres').flatMap((cause) =>
     ["the worker's process", 'another process'].map((starter) => ({ cause, starter })),
   )

@@ -127,7 +127,7 @@ describe.each(inThisRun(storeKinds))('on %s', (kind) => {
     })
 
     it.for(CALLS)(
-      'fails the job under alwaysReplay if %s has no id, also if that is caught',
+      'fails the job under alwaysReplay if %s has no id, even if that is caught',
       async (call) => {
         const { jobs, counts } = await billMonths(call, true)
         for (const job of jobs) await expect(job.result()).rejects.toThrow("the job's transaction(name")
@@ -136,7 +136,7 @@ describe.each(inThisRun(storeKinds))('on %s', (kind) => {
     )
 
     it.for([false, true])(
-      'names the idempotency key in a step and for another store, with alwaysReplay %s',
+      'suggests idempotencyKey as the id in a step and for another store, with alwaysReplay %s',
       async (alwaysReplay) => {
         const [{ hf, effects, warningsWith }, other] = [await loggedShop(kind), await freshShop(kind)]
         const start = () =>
@@ -202,7 +202,7 @@ describe.each(inThisRun(storeKinds))('on %s', (kind) => {
     })
   })
 
-  it('needs consent to retry a job whose onFailure has committed, also in bulk and through a parent', async () => {
+  it('requires confirmation to retry a job whose onFailure has committed, even in bulk or through a parent', async () => {
     const { hf, effects } = await freshShop(kind)
     let isDown = true
     async function work(_: unknown, { transaction }: JobContext) {
@@ -258,7 +258,7 @@ describe.each(inThisRun(storeKinds))('on %s', (kind) => {
     await expect(job.result()).rejects.toThrow(/there is no job .* expired.*retentionMs/)
   })
 
-  it('lets no runs overlap if a schedule is removed and set again', async () => {
+  it('does not overlap runs if a schedule is removed and set again', async () => {
     const { hf } = await freshShop(kind)
     const [runs, mayEnd] = [[] as string[], deferred<void>()]
     const sync = hf.job('sync', async (customer: string) => {
@@ -280,7 +280,7 @@ describe.each(inThisRun(storeKinds))('on %s', (kind) => {
     await until(() => runs.filter((customer) => customer === 'acme').length === 2)
   })
 
-  it('refuses a generator as a job', async () => {
+  it('rejects a generator as a job', async () => {
     const { hf } = await freshShop(kind)
     async function* rows() {
       yield 1
@@ -405,10 +405,10 @@ describe('a connection that breaks inside a transaction', () => {
     return [await handle.state(), payments, (await effects()).length]
   }
 
-  it('costs an attempt', async () => expect(await payout(1, 'throws')).toEqual(['failed', 1, 0]))
-  it('fails the attempt although the job goes on', async () =>
+  it('uses up an attempt', async () => expect(await payout(1, 'throws')).toEqual(['failed', 1, 0]))
+  it('fails the attempt even if the job catches the error', async () =>
     expect(await payout(2, 'goes on')).toEqual(['completed', 2, 1]))
-  it('costs none if the job has repeated the transaction', async () =>
+  it('uses up no attempt if the job has repeated the transaction', async () =>
     expect(await payout(1, 'tries again')).toEqual(['completed', 1, 1]))
 })
 

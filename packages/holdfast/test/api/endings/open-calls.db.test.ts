@@ -52,7 +52,7 @@ const WORLDS = inThisRun(storeKinds).flatMap((kind) =>
 )
 
 describe.each(WORLDS)('on $kind, with alwaysReplay $alwaysReplay', ({ kind, alwaysReplay }) => {
-  /** The card loses against a timer, and the saga sends an invoice. Then the bank is back, and the time limit passes. */
+  /** The card loses against a timer, and the saga sends an invoice. Then the bank is back, and the timeout passes. */
   async function invoiced() {
     const world = await openWorld(kind, alwaysReplay)
     const order = await world.begin(async (s) => {
@@ -75,7 +75,7 @@ describe.each(WORLDS)('on $kind, with alwaysReplay $alwaysReplay', ({ kind, alwa
     expect((await details())?.actions).toEqual(expect.arrayContaining(['work.skip', 'work.compensate']))
   })
 
-  it('completes after a skip, which compensates an unknown outcome, although its time limit has passed', async () => {
+  it('completes after a skip, which compensates an unknown outcome, although its timeout has passed', async () => {
     const { handle, act, done, effects, details } = await invoiced()
     expect((await act({ action: 'work.skip' })).warnings).toEqual([
       expect.stringMatching(/"charge".*compensated/),
@@ -102,21 +102,24 @@ describe.each(WORLDS)('on $kind, with alwaysReplay $alwaysReplay', ({ kind, alwa
   it.for([
     ['work.retry', 'completed', ['mail']],
     ['work.skip', 'failed', []],
-  ] as const)('after a deploy that awaits the call, is with %s %s', async ([action, state, expected]) => {
-    const world = await openWorld(kind, alwaysReplay)
-    let awaits = false
-    const { handle, worker, act } = await world.begin(async (s) => {
-      const mail = world.call(s, 'mail')
-      if (awaits) await mail
-    }, 2 * HOUR)
-    expect(await handle.state()).toBe('stuck')
-    ;[awaits, world.isDown] = [true, false]
-    await act({ action })
-    await worker.drain()
-    expect([await handle.state(), world.done]).toEqual([state, expected])
-  })
+  ] as const)(
+    'after a deploy that awaits the call, %s leaves the saga %s',
+    async ([action, state, expected]) => {
+      const world = await openWorld(kind, alwaysReplay)
+      let awaits = false
+      const { handle, worker, act } = await world.begin(async (s) => {
+        const mail = world.call(s, 'mail')
+        if (awaits) await mail
+      }, 2 * HOUR)
+      expect(await handle.state()).toBe('stuck')
+      ;[awaits, world.isDown] = [true, false]
+      await act({ action })
+      await worker.drain()
+      expect([await handle.state(), world.done]).toEqual([state, expected])
+    },
+  )
 
-  it('lets an open child go on, and keeps its effect after a skip', async () => {
+  it('lets an open child continue, and keeps its effect after a skip', async () => {
     const world = await openWorld(kind, alwaysReplay)
     const label = world.hf.saga('label', (s) => s.sleep('print', HOUR).then(() => world.write(s, 'label')))
     const code = (s: SagaContext) =>
@@ -186,7 +189,7 @@ describe.each(inThisRun(storeKinds))('on %s', (kind) => {
     expect(world.done.filter((effect) => !effect.startsWith('undo'))).toEqual([])
   })
 
-  it('gives up one of several open calls by its name, and all without a name', async () => {
+  it('skips one of several open calls by its name, or all of them if no name is given', async () => {
     const world = await openWorld(kind)
     const { handle, act } = await world.begin(async (s) => {
       for (const name of ['a', 'b', 'c']) void world.call(s, name)
@@ -202,7 +205,7 @@ describe.each(inThisRun(storeKinds))('on %s', (kind) => {
     expect([await handle.state(), world.done]).toEqual(['completed', []])
   })
 
-  it('cancels an unfinished child that a skip gives up', async () => {
+  it('cancels an unfinished child that an operator skips', async () => {
     const world = await openWorld(kind)
     const label = world.hf.saga('label', (s) => world.write(s, 'label').then(() => s.receive('printed')))
     const code = (s: SagaContext) =>

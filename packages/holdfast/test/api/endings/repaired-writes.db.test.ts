@@ -1,4 +1,7 @@
-/** A call with `hf` fails in a short outage, and the attempt catches the error. Only the same call can make up for it. */
+/**
+ * A call with `hf` fails in a short outage, and the attempt catches the error. The attempt succeeds only if it repeats
+ * the same call.
+ */
 
 import { describe, expect, it } from 'vitest'
 import { DISTANT_CRON } from '#support/time/distant-cron'
@@ -115,7 +118,7 @@ describe('an attempt that has caught an outage', () => {
   })
 
   it.for(['step', 'compensation', 'onFailure'] as const)(
-    'completes after a repair in %s too',
+    'completes if the write is repeated in %s too',
     async (place) => {
       expect(await mailsAfter(REPAIRED.once as Program, place)).toBe(1)
     },

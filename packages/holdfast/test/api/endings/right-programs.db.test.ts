@@ -1,6 +1,7 @@
 /**
- * Correct programs that resemble faulty ones. Each refusal, wait and repeat of the engine has at least two, from error paths,
- * shared helpers and slow services. If you add such a rule, add its programs first. See docs/design/endings.md.
+ * Correct programs that resemble faulty ones. Each rule by which the engine rejects, delays or repeats work has at
+ * least two, from error paths, shared helpers and slow services. If you add such a rule, add its programs first. See
+ * docs/design/endings.md.
  */
 import { once } from 'node:events'
 import { defineSagaReplies, type JobContext, type SagaContext } from 'holdfast'
@@ -16,7 +17,7 @@ type Shop = Awaited<ReturnType<typeof freshShop>>
 
 const nothing = (): void => {}
 
-/** The services and shared helpers of the programs. `outside` has the effects that no transaction can take back. */
+/** The services and shared helpers of the programs. `outside` has the effects that no transaction can roll back. */
 function openWorld(shop: Shop) {
   const { hf, orders } = shop
   const outside: string[] = []
@@ -37,7 +38,7 @@ function openWorld(shop: Shop) {
     double,
     label,
     others: [mail, double, label, audits],
-    /** A service that answers 503 to its first request. */
+    /** A service that responds with 503 to its first request. */
     flaky(what: string): void {
       const isFirst = !failed.has(what)
       failed.add(what)
@@ -486,7 +487,7 @@ const RULES: Record<string, Record<string, Program>> = {
 
 describe.each(inThisRun(storeKinds))('on %s', (kind) => {
   describe.each(Object.entries(RULES))('although %s', (_, programs) => {
-    it.for(Object.entries(programs))('a program is right that %s', async ([, program]) => {
+    it.for(Object.entries(programs))('gives the right result for a program that %s', async ([, program]) => {
       const world = openWorld(await freshShop(kind))
       const definition = program.define(world)
       const worker = world.hf.worker([definition, ...world.others])
@@ -522,7 +523,7 @@ describe('a correct job still runs twice', () => {
     },
   )
 
-  it('if it has read its signal, and finishes just after its time limit', async () => {
+  it('if it has read its signal, and finishes just after its timeout', async () => {
     const { hf } = await freshShop('postgres')
     let mails = 0
     async function work(_: unknown, { signal }: JobContext) {

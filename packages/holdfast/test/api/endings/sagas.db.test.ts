@@ -33,7 +33,7 @@ describe.each(WORLDS)('on $kind, with alwaysReplay $alwaysReplay', ({ kind, alwa
 
   describe('a call after an abort', () => {
     it.for(['cancellation', 'time-out'])(
-      'is named in the log, the timeline and the error after a %s',
+      'is reported in the log, the timeline and the error after a %s',
       async (cause) => {
         async function code(s: SagaContext) {
           await write(s, 'grant')
@@ -61,14 +61,14 @@ describe.each(WORLDS)('on $kind, with alwaysReplay $alwaysReplay', ({ kind, alwa
       },
     )
 
-    it('is named although the saga has recorded no call', async () => {
+    it('is reported even if the saga has recorded no call', async () => {
       const { handle, worker } = await begin((s) => s.receive('closed').finally(() => write(s, 'revoke')))
       await handle.cancel()
       await worker.drain()
       await expect(handle.result()).rejects.toThrow('"revoke" came after the abort')
     })
 
-    it('ends the loser of a race, and the saga goes on', async () => {
+    it('stops the losing branch of a race, while the saga continues', async () => {
       let rounds = 0
       const { handle, worker, warningsWith } = await begin(async (s) => {
         await s.race('wait', {
@@ -87,7 +87,7 @@ describe.each(WORLDS)('on $kind, with alwaysReplay $alwaysReplay', ({ kind, alwa
   })
 
   describe('a saga that returns', () => {
-    it('fails if a step without a handler has failed before', async () => {
+    it('fails if an earlier step has failed and the code has not handled the error', async () => {
       const { handle, worker, effects } = await begin(async (s) => {
         await write(s, 'reserve')
         void s.step('mail', () => refuse('550'))
@@ -108,7 +108,7 @@ describe.each(WORLDS)('on $kind, with alwaysReplay $alwaysReplay', ({ kind, alwa
       expect(warningsWith('without awaiting a wait')).toEqual([])
     })
 
-    it('names a wait after which code without a handler would have continued', async () => {
+    it('warns if it drops code that was chained to an unawaited sleep', async () => {
       const { handle, effects, warningsWith } = await begin(async (s) => {
         void s.sleep('reminder', 60_000).then(() => write(s, 'reminded'))
       })
@@ -118,7 +118,7 @@ describe.each(WORLDS)('on $kind, with alwaysReplay $alwaysReplay', ({ kind, alwa
   })
 
   describe('a signal', () => {
-    it('is refused while the saga compensates, also if it is stuck there or an operator sends it', async () => {
+    it('is rejected while the saga compensates, even if it is stuck there or an operator sends it', async () => {
       const { hf, handle, worker } = await begin(async (s) => {
         await s.step('reserve', nothing, {
           compensate: () => Promise.reject(new Error('busy')),
@@ -136,7 +136,7 @@ describe.each(WORLDS)('on $kind, with alwaysReplay $alwaysReplay', ({ kind, alwa
       expect([report.ids, report.skipped.length]).toEqual([[], 1])
     })
 
-    it('is refused after a cancellation or a deadline that no worker has seen yet', async () => {
+    it('is rejected after a cancellation or a deadline that no worker has seen yet', async () => {
       const { hf } = await loggedShop(kind)
       const order = hf.saga('order', (s) => s.receive('paid'))
       const cancelled = await order.start(hf, undefined)
@@ -210,7 +210,7 @@ describe.each(WORLDS)('on $kind, with alwaysReplay $alwaysReplay', ({ kind, alwa
     it.for([
       ['the promise of a receive', (s: SagaContext) => s.receive('vote')],
       ['a promise derived from a receive', (s: SagaContext) => s.receive('vote').then(String)],
-    ] as const)('reaches a loop that keeps %s, and was busy when the signal came', async ([, receive]) => {
+    ] as const)('reaches a loop that reuses %s, and was busy when the signal came', async ([, receive]) => {
       const { handle, worker } = await begin(async (s) => {
         const votes: unknown[] = []
         while (votes.length < 2) {
@@ -285,7 +285,7 @@ describe.each(inThisRun(storeKinds))(
       expect([released, timeline?.[0]?.status]).toEqual([['room 7'], 'failed'])
     })
 
-    it('passes its value to the second compensation, if it has outlasted the first', async () => {
+    it('passes its value to the second compensation, if it was still running during the first', async () => {
       const { released } = await bookRoom('cancellation', { abandonTimeoutMs: 10 })
       await until(() => released.length === 2)
       expect(released).toEqual([undefined, 'room 7'])

@@ -26,7 +26,7 @@ export async function loggedShop(kind: StoreKind, options?: HoldfastOptions) {
   return { ...shop, warningsWith: (text: string) => warnings.filter((warning) => warning.includes(text)) }
 }
 
-/** A shop on PostgreSQL whose database can be away for the time of one call. */
+/** A shop on PostgreSQL whose database can be unavailable during one call. */
 export async function unreliableShop() {
   const { url, effects } = await freshShop('postgres')
   const { hostname, port } = new URL(url)
@@ -38,7 +38,7 @@ export async function unreliableShop() {
   onTestFinished(() => proxy.close())
   const shop = openShop(Object.assign(new URL(url), { port: proxy.port }).href)
 
-  /** Makes the call while the database is away, and catches its error. Throws if the call has not failed. */
+  /** Makes the call while the database is unavailable, and catches its error. Throws if the call has not failed. */
   async function failInOutage(call: () => Promise<unknown>): Promise<void> {
     isAway = true
     const outcome = await call().then(

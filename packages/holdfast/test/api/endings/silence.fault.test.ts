@@ -131,7 +131,7 @@ describe.concurrent('a silent connection', () => {
 })
 
 describe.concurrent('a slow statement behind a proxy that loses cancel requests', () => {
-  it('fails a job at its limit, with an error that names both causes', async (test) => {
+  it('fails a job after maxAttempts, with an error that names both causes', async (test) => {
     const { hf } = await open(test, { losesCancelRequests: true })
     let runs = 0
     async function report(): Promise<void> {
@@ -144,7 +144,7 @@ describe.concurrent('a slow statement behind a proxy that loses cancel requests'
     test.expect(runs).toBe(2)
   })
 
-  it('uses up the attempt of a handler from the third time in a row', async (test) => {
+  it("counts as a handler's attempt only from the third time in a row", async (test) => {
     const { handleUntilDead } = await open(test, { losesCancelRequests: true })
     let runs = 0
     await handleUntilDead((tx) => {

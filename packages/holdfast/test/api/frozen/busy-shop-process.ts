@@ -1,4 +1,4 @@
-/** A worker that freezes for good at a failpoint. */
+/** A worker that freezes permanently at a failpoint. */
 import { writeSync } from 'node:fs'
 import { failpoints } from '../../../src/api/testing/index.ts'
 import { busyShop } from './busy-shop.ts'

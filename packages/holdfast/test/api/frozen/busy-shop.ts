@@ -7,7 +7,7 @@ import { Kysely, PostgresDialect, sql as query } from 'kysely'
 import pg from 'pg'
 import * as v from 'valibot'
 
-/** The time limit of callbacks. Their transactions may keep their own rows for this long. */
+/** The timeout of callbacks. Their transactions may keep their own rows for this long. */
 export const CALLBACK_MS = 10_000
 
 export function busyShop(url: string, library: string) {

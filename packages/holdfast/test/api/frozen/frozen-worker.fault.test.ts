@@ -1,4 +1,4 @@
-/** A worker freezes for good, as when its machine is lost. PostgreSQL and the leases have their default settings. */
+/** A worker freezes permanently, as when its machine is lost. PostgreSQL and the leases have their default settings. */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { describe, it } from 'vitest'
 import { freshDatabase } from '#support/postgres'

@@ -144,7 +144,7 @@ describe.each(Object.keys(HOSTS) as (keyof typeof HOSTS)[])('on %s', (host) => {
     expect(calls.rejections).toEqual([])
   })
 
-  it.each(LISTENERS)('the %s handler answers 400 to a body that cannot be parsed', async (listener) => {
+  it.each(LISTENERS)('the %s handler responds with 400 to a body that cannot be parsed', async (listener) => {
     const { send } = await serve(host, listener)
     expect(await send({ body: '{"a":' })).toBe(400)
     if (listener !== 'studio') expect(await send({ method: 'TRACE' })).toBe(400)
@@ -163,7 +163,7 @@ describe.each(Object.keys(HOSTS) as (keyof typeof HOSTS)[])('on %s', (host) => {
   })
 })
 
-it('passes the error of a route to the error handler of Express 4, and answers 500 on node:http', async () => {
+it('passes the error of a route to the error handler of Express 4, and responds with 500 on node:http', async () => {
   const printed = vi.spyOn(console, 'error').mockImplementation(() => {})
   onTestFinished(() => printed.mockRestore())
   const handler = toNodeHandler(() => Promise.reject(new Error('out of stock')))

@@ -123,7 +123,7 @@ describe.each(Object.entries(FRAMEWORKS))('in %s', (name, mount) => {
     expect(await orders()).toBe(1)
   })
 
-  it('refuses a missing key, a large body, and a key with another body or query', async () => {
+  it('rejects a missing key, a large body, and a key with another body or query', async () => {
     await post('reused')
     const refused = [
       await post(undefined),
@@ -167,7 +167,7 @@ describe('called with a Request', () => {
     expect(await orders()).toBe(2)
   })
 
-  it.each(['', '""', '"open', 'a, b', 'two words', 'x'.repeat(256)])('refuses the key %j', async (key) => {
+  it.each(['', '""', '"open', 'a, b', 'two words', 'x'.repeat(256)])('rejects the key %j', async (key) => {
     expect((await placeOrder({ required: false })(request(key))).status).toBe(400)
   })
 

@@ -23,7 +23,7 @@ describe.each(storeKinds)('attempts on %s', (kind) => {
   it.each([
     ['job', 4 * HOUR],
     ['plain step', 15 * MINUTE],
-  ])('of a %s have a default limit of %i ms', async (form, limitMs) => {
+  ])('of a %s have a default timeout of %i ms', async (form, limitMs) => {
     const { hf } = await freshShop(kind)
     const { attempts, work } = stubborn()
     const job = form === 'job' ? hf.job('import', work) : hf.saga('import', (s) => s.step('run', work))
@@ -36,37 +36,40 @@ describe.each(storeKinds)('attempts on %s', (kind) => {
     expect([await handle.result(), attempts.length]).toEqual(['done', 1])
   })
 
-  it.each(['succeeds', 'fails'])('wait for an attempt that has outlived a stop, until it %s', async (end) => {
-    const { hf } = await freshShop(kind)
-    const { attempts, work } = stubborn()
-    const job = hf.job('import', work)
-    const worker = hf.worker([job], { abandonTimeoutMs: 0 })
-    await worker.start()
-    const handle = await job.start(hf, undefined, { id: 'a' })
-    await until(() => attempts.length === 1)
-    await worker.stop({ drainTimeoutMs: 0 })
-    await worker.start()
-    await until(async () => (await createAdmin(hf).workItem('a'))?.state === 'running')
-    // A second job gives the first one time to begin an attempt.
-    const probe = await job.start(hf, undefined)
-    await until(() => attempts.length >= 2)
-    attempts.at(-1)?.finish('probe')
-    expect([await probe.result(), attempts.length]).toEqual(['probe', 2])
-    if (end === 'succeeds') attempts[0]?.finish('first')
-    else {
-      attempts[0]?.fail()
-      await until(() => attempts.length === 3)
-      attempts[2]?.finish('second')
-    }
-    expect([await handle.result(), attempts.length]).toEqual(
-      end === 'succeeds' ? ['first', 2] : ['second', 3],
-    )
-  })
+  it.each(['succeeds', 'fails'])(
+    'wait for an earlier attempt that is still running after a stop, until it %s',
+    async (end) => {
+      const { hf } = await freshShop(kind)
+      const { attempts, work } = stubborn()
+      const job = hf.job('import', work)
+      const worker = hf.worker([job], { abandonTimeoutMs: 0 })
+      await worker.start()
+      const handle = await job.start(hf, undefined, { id: 'a' })
+      await until(() => attempts.length === 1)
+      await worker.stop({ drainTimeoutMs: 0 })
+      await worker.start()
+      await until(async () => (await createAdmin(hf).workItem('a'))?.state === 'running')
+      // A second job gives the first one time to begin an attempt.
+      const probe = await job.start(hf, undefined)
+      await until(() => attempts.length >= 2)
+      attempts.at(-1)?.finish('probe')
+      expect([await probe.result(), attempts.length]).toEqual(['probe', 2])
+      if (end === 'succeeds') attempts[0]?.finish('first')
+      else {
+        attempts[0]?.fail()
+        await until(() => attempts.length === 3)
+        attempts[2]?.finish('second')
+      }
+      expect([await handle.result(), attempts.length]).toEqual(
+        end === 'succeeds' ? ['first', 2] : ['second', 3],
+      )
+    },
+  )
 
   it.each([
     ['before the next attempt', HOUR, 1],
     ['while the next attempt runs', 1, 2],
-  ])('count a success that arrives after its time limit, %s', async (_, initialDelayMs, count) => {
+  ])('count a success that arrives after its timeout, %s', async (_, initialDelayMs, count) => {
     const { hf } = await freshShop(kind)
     const { attempts, work } = stubborn()
     const job = hf.job('import', work, {
@@ -167,12 +170,12 @@ describe.each(storeKinds)('a job on %s', (kind) => {
     { onFailure: 'mail' },
     { concurrencyPerWorker: 0 },
     { uniqueKey: String, debounce: { periodMs: 1 } },
-  ])('is refused at its definition with %o', async (options) => {
+  ])('is rejected at its definition with %o', async (options) => {
     const { hf } = await freshShop(kind)
     expect(() => hf.job('mail', () => {}, options as never)).toThrow(/^hf\.job: /)
   })
 
-  it('runs onFailure after its last attempt, also across a restart, and is retried without a question', async () => {
+  it('runs onFailure after its last attempt, even across a restart, and can be retried without confirmation', async () => {
     const lines: string[] = []
     const note = (...line: unknown[]) => void lines.push(JSON.stringify(line))
     const { url, hf, effects } = await freshShop(kind, { log: { ...silentLog, warn: note, error: note } })
@@ -224,7 +227,7 @@ describe.each(storeKinds)('a job on %s', (kind) => {
     expect([...sent]).toEqual(['ada 7', 'bob 7', 'cy 7'])
   })
 
-  it('runs onFailure after its total time limit, but not after a cancellation', async () => {
+  it('runs onFailure after its total timeout, but not after a cancellation', async () => {
     const { hf } = await freshShop(kind)
     const failures: string[] = []
     const job = hf.job('mail', () => fail(), {
@@ -241,7 +244,7 @@ describe.each(storeKinds)('a job on %s', (kind) => {
     expect(failures.sort()).toEqual(['failing WORK_TIMEOUT', 'waiting WORK_TIMEOUT'])
   })
 
-  it('keeps its limit in each worker, and leaves the other slots to other jobs', async () => {
+  it('respects its concurrency limit in each worker, and leaves the other slots to other jobs', async () => {
     const { url, hf } = await freshShop(kind)
     const running: number[] = [0, 0]
     const finishers: (() => void)[] = []

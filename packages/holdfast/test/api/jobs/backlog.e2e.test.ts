@@ -1,4 +1,4 @@
-/** In a backlog, one statement ends some jobs and claims the next. A trigger counts the writes from outside. */
+/** In a backlog, one statement completes some jobs and claims the next. A trigger counts the writes from outside. */
 import { createHash } from 'node:crypto'
 import { createAdmin } from 'holdfast/admin'
 import { describe, expect, it, onTestFinished } from 'vitest'
@@ -24,7 +24,7 @@ describe('a backlog of jobs', () => {
     ['three kinds', 3, {}, undefined],
     ['three kinds that share ten slots', 3, {}, 10],
   ])(
-    'with %s writes each job twice, and shares commits between ends and claims',
+    'with %s writes each job twice, and shares commits between completions and claims',
     async (_, kinds, options, concurrency) => {
       const { hf } = await freshShop('postgres')
       for (const statement of RECORD_WRITES.split(/;\n/)) await hf.transaction((tx) => tx.execute(statement))
@@ -39,12 +39,13 @@ describe('a backlog of jobs', () => {
         from (select count(*) as n, count(distinct phase) as phases from written group by xid) as commits`),
       )
       expect(counts?.writes).toBe(600)
-      // After a poll, the ends have already left. A slow machine polls more often.
+      // A claim that follows a poll shares no commit with completions, and a slow machine polls more often, so the
+      // exact number varies.
       expect(counts?.shared).toBeGreaterThan(0)
     },
   )
 
-  it('keeps the priorities between kinds that share their slots', async () => {
+  it('respects priorities between kinds that share their slots', async () => {
     const { hf } = await freshShop('postgres')
     const begun: string[] = []
     const [mail, report] = ['mail', 'report'].map((name) =>
@@ -81,7 +82,7 @@ describe('a backlog of jobs', () => {
     expect({ attempts, epochs }).toEqual({ attempts: 100, epochs: [{ epoch: String(2n ** 53n + 1n) }] })
   })
 
-  it('takes no further jobs while the ends of the earlier ones are refused', async () => {
+  it('stops claiming jobs while the database rejects the completions of earlier ones', async () => {
     const { hf } = await freshShop('postgres')
     const run = (statement: string) => hf.transaction((tx) => tx.execute(statement))
     // A sequence counts the attempts, because a rollback does not undo it.
@@ -101,7 +102,7 @@ describe('a backlog of jobs', () => {
     expect(begun).toBe(200)
   })
 
-  it('keeps the place of a due job that has begun, while its row is locked', async () => {
+  it('does not let later jobs of a key overtake a due retry whose row is locked', async () => {
     const { hf } = await freshShop('postgres')
     const [isLocked, mayUnlock] = [deferred<void>(), deferred<void>()]
     const begun: number[] = []
@@ -138,7 +139,7 @@ describe('a backlog of jobs', () => {
     expect(begun.filter((n) => n % 200 === 0)).toEqual([0, 0, 200])
   })
 
-  it('ends its jobs while another process holds the lock of their limit', async () => {
+  it('completes its jobs while another process holds the lock of their limit', async () => {
     const { hf } = await freshShop('postgres')
     const mayEnd = deferred<void>()
     let begun = 0

@@ -156,7 +156,7 @@ it('prepares each recurring statement, unless it is marked to be planned anew', 
   expect([...counts].filter(([, count]) => count >= ROUNDS / 2)).toEqual([])
 })
 
-it('sends the claim that the design note prints', async () => {
+it('sends the claim statement that the design note shows', async () => {
   const { hf, sent } = await open()
   const mail = hf.job('mail', (_: number) => {})
   const handles = await mail.startMany(hf, inputs(3))

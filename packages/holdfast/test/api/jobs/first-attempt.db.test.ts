@@ -30,7 +30,7 @@ function endlessJob({ hf }: Shop) {
 }
 
 describe.each(storeKinds)('the first attempt of a job on %s', (kind) => {
-  it('writes no call if it succeeds, however the job was started', async () => {
+  it('writes no journal row if it succeeds, however the job was started', async () => {
     const shop = await freshShop(kind)
     const { hf } = shop
     const job = hf.job('mail', () => 'sent')

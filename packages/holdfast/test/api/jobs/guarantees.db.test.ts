@@ -62,7 +62,7 @@ describe.each(inThisRun(storeKinds))('a job on %s', (kind) => {
       'has caught the error of a transaction',
       ({ transaction }) => transaction('a', (tx) => aborted(tx.signal)),
     ],
-  ])('has not succeeded if it returns after its time limit, and %s', async ([, wait]) => {
+  ])('has not succeeded if it returns after its timeout, and %s', async ([, wait]) => {
     const { hf } = await freshShop(kind)
     const work = (_: unknown, context: JobContext) => wait(context).catch(() => {})
     const job = hf.job('import', work, { timeoutMs: 50, retry: retry(1) })
@@ -71,7 +71,7 @@ describe.each(inThisRun(storeKinds))('a job on %s', (kind) => {
     expect(await handle.state()).toBe('failed')
   })
 
-  it('waits for an attempt that has outlived a stop, and takes its result', async () => {
+  it('waits for an attempt that is still running after a stop, and uses its result', async () => {
     const { hf } = await freshShop(kind)
     const { work, inputs, begun, finish } = stubborn()
     const job = hf.job('import', work)
@@ -101,7 +101,7 @@ describe.each(inThisRun(storeKinds))('a job on %s', (kind) => {
     expect([whileRunning.isNew, afterCancel.isNew]).toEqual([false, true])
   })
 
-  it('is taken from a worker without a lease, but not just after an outage', async () => {
+  it('is taken over from a worker that has lost its lease, but not right after an outage', async () => {
     const { hf } = await freshShop(kind)
     const { store } = hf[INTERNALS]
     const job = hf.job('import', () => {})
@@ -120,7 +120,7 @@ describe.each(inThisRun(storeKinds))('a job on %s', (kind) => {
     expect(await handle.state()).toBe('completed')
   })
 
-  it('is not started by a list that has a refused start, even if the caller commits', async () => {
+  it('is not started if another item of the same startMany is rejected, even if the caller commits', async () => {
     const { hf } = await freshShop(kind)
     const ran: string[] = []
     const job = hf.job('mail', (to: string) => void ran.push(to))
@@ -153,7 +153,7 @@ describe.each(inThisRun(storeKinds))('a debounced job on %s', (kind) => {
     expect(ran).toEqual(['b'])
   })
 
-  it('gets a successor once it has begun, which waits for its end', async () => {
+  it('is followed by a new job if it is started again after it has begun, and the two do not overlap', async () => {
     const { ran, start, worker } = await indexer({ periodMs: 1 }, { failures: 1 })
     await start('a')
     await worker.drain()

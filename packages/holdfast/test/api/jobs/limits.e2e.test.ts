@@ -1,4 +1,4 @@
-/** The default limits of a worker, and how long a job keeps its place under a limit. */
+/** The default limits of a worker, and how long a job keeps its slot under a limit. */
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { JobOptions } from 'holdfast'
 import { createAdmin } from 'holdfast/admin'
@@ -80,7 +80,7 @@ describe.each(storeKinds)('limits on %s', (kind) => {
     },
   )
 
-  it('an attempt that never ends frees its place at its time limit', async () => {
+  it('an attempt that never ends frees its slot when it times out', async () => {
     const { hf } = await freshShop(kind)
     let begun = 0
     const work = () => (++begun === 1 ? new Promise(() => {}) : undefined)
@@ -93,7 +93,7 @@ describe.each(storeKinds)('limits on %s', (kind) => {
     expect(begun).toBe(2)
   })
 
-  it("a debounced job's wait behind its predecessor does not use up its time limit", async () => {
+  it("a debounced job's wait behind its predecessor does not use up its timeout", async () => {
     const { hf } = await freshShop(kind)
     const indexed: number[] = []
     const reindex = hf.saga(
@@ -115,7 +115,7 @@ describe.each(storeKinds)('limits on %s', (kind) => {
   it.each([
     ['30 days by default', {}, 30],
     ['failureRetentionMs', { failureRetentionMs: 2 * DAY }, 2],
-  ])('work that gave up is kept for %s, however short retentionMs is', async (_, options, days) => {
+  ])('failed work is kept for %s, however short retentionMs is', async (_, options, days) => {
     const { hf } = await freshShop(kind)
     const work = (to: string) => (to === 'bob' ? Promise.reject(new Error('no template')) : undefined)
     const reset = hf.job('reset', work, { retentionMs: 1_000, retry: { maxAttempts: 1 }, ...options })
@@ -187,29 +187,33 @@ it.each(['id', 'uniqueKey'])(
   },
 )
 
-// Work that blocks the event loop runs in one turn of it. The count of such a turn does not depend on the machine.
+// Counts the jobs that compute in one turn of the event loop, because that number does not depend on the machine's
+// speed.
 it.each([
   ['one kind of job', 1, {}],
   ['one kind of job with a large limit', 1, { concurrency: 100 }],
   ['ten kinds of jobs and sagas', 10, {}],
-])('a backlog of %s that computes leaves turns to the renewal of the lease', async (_, count, limits) => {
-  const { hf } = await freshShop('postgres')
-  let [inTurn, most] = [0, 0]
-  function endTurn() {
-    inTurn = 0
-  }
-  async function compute() {
-    await sleep(1)
-    if (inTurn === 0) setImmediate(endTurn)
-    most = Math.max(most, ++inTurn)
-    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 40)
-  }
-  const kinds = inputs(count).map(({ input: n }) =>
-    n % 2 === 0
-      ? hf.job(`mail-${n}`, (_: number) => compute(), limits)
-      : hf.saga(`mail-${n}`, (s, _: number) => s.step('render', compute)),
-  )
-  for (const one of kinds) await one.startMany(hf, inputs(100 / count))
-  expect(await hf.worker(kinds).drain({ timeoutMs: 120_000 })).toBe(true)
-  expect(most).toBeLessThanOrEqual(20)
-})
+])(
+  'a CPU-bound backlog of %s yields to the event loop, so that the lease can be renewed',
+  async (_, count, limits) => {
+    const { hf } = await freshShop('postgres')
+    let [inTurn, most] = [0, 0]
+    function endTurn() {
+      inTurn = 0
+    }
+    async function compute() {
+      await sleep(1)
+      if (inTurn === 0) setImmediate(endTurn)
+      most = Math.max(most, ++inTurn)
+      Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 40)
+    }
+    const kinds = inputs(count).map(({ input: n }) =>
+      n % 2 === 0
+        ? hf.job(`mail-${n}`, (_: number) => compute(), limits)
+        : hf.saga(`mail-${n}`, (s, _: number) => s.step('render', compute)),
+    )
+    for (const one of kinds) await one.startMany(hf, inputs(100 / count))
+    expect(await hf.worker(kinds).drain({ timeoutMs: 120_000 })).toBe(true)
+    expect(most).toBeLessThanOrEqual(20)
+  },
+)

@@ -1,4 +1,4 @@
-/** The first program that comes to mind must give the right result, or be refused before it commits. */
+/** The first program that comes to mind must give the right result, or be rejected before it commits. */
 
 import { drizzle } from 'drizzle-orm/node-postgres'
 import { pgTable, text } from 'drizzle-orm/pg-core'
@@ -69,7 +69,7 @@ describe.each(storeKinds)('on %s', (kind) => {
   })
 
   it.each(['hf', 'tx'])(
-    'a job with uniqueKey cannot lose the successor that it starts in %s',
+    'a job with uniqueKey fails instead of silently losing a successor that it starts in %s',
     async (form) => {
       const { hf } = await freshShop(kind)
       const startNext = (on: typeof hf | OwnTransaction, page: number): Promise<unknown> =>
@@ -88,7 +88,7 @@ describe.each(storeKinds)('on %s', (kind) => {
     },
   )
 
-  it('refuses a timestamp as a delay', async () => {
+  it('rejects a timestamp as a delay', async () => {
     const { hf } = await freshShop(kind)
     const job = hf.job('a', () => {})
     await expect(job.start(hf, undefined, { delayMs: Date.now() + 5_000 })).rejects.toThrow('pass a Date')
@@ -253,7 +253,7 @@ describe.each(storeKinds)('on %s', (kind) => {
     },
   )
 
-  it('lockRows refuses a list, which would lock nothing', async () => {
+  it('lockRows rejects a list, which would lock nothing', async () => {
     const { hf } = await freshShop(kind)
     await expect(hf.transaction((tx) => tx.lockRows('effect', { what: ['a', 'b'] }))).rejects.toThrow(
       'one value',
@@ -294,7 +294,7 @@ describe.each(storeKinds)('on %s', (kind) => {
   })
 })
 
-it('a query of Kysely that was never executed does not pass for a write', async () => {
+it('a Kysely query that was never executed is not mistaken for a write', async () => {
   const { url, effects } = await freshShop('postgres')
   const pool = new pg.Pool({ connectionString: url })
   const db = new Kysely<{ effect: { what: string } }>({ dialect: new PostgresDialect({ pool }) })
@@ -333,7 +333,7 @@ it('a query of Kysely that was never executed does not pass for a write', async 
   expect(await effects()).toEqual([])
 })
 
-it('a list of queries of Drizzle that nobody awaits does not pass for writes', async () => {
+it('a list of unawaited Drizzle queries is not mistaken for writes', async () => {
   const db = drizzle((await freshShop('postgres')).url)
   const hf = withDrizzle(db)
   onTestFinished(() => hf.close().then(() => db.$client.end()))

@@ -117,7 +117,7 @@ describe.each(inThisRun(storeKinds))('a rate on %s', (kind) => {
       ])
   })
 
-  it('reaches the jobs behind a key whose retry holds back a long backlog', async () => {
+  it("runs the jobs of other keys while one key's retry holds back a long backlog", async () => {
     const { hf } = await freshShop(kind)
     const attempts: string[] = []
     function work(receiver: string): void {

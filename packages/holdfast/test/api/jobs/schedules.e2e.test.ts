@@ -69,7 +69,7 @@ describe.each(storeKinds)('schedules at run time on %s', (kind) => {
     ['a time zone', 1, { id: '1', cron: '@daily', timezone: 'Mars/Olympus' }, 'CONFIG_INVALID'],
     ['an id', 1, { id: 7, cron: '@daily' }, 'CONFIG_INVALID'],
     ['an input', 'one', { id: '1', cron: '@daily' }, 'PAYLOAD_INVALID'],
-  ])('refuse %s that is bad, before anything is written', async (_, input, options, code) => {
+  ])('reject %s that is invalid, before anything is written', async (_, input, options, code) => {
     const { hf, admin } = await digests()
     const job = hf.job('count', () => {}, { schema: v.number() })
     const error = await hf.transaction((tx) =>

@@ -35,7 +35,7 @@ describe.each(storeKinds)('a start on %s', (kind) => {
   })
 
   it.each(['one transaction', 'two calls'])(
-    'moves a job that was cancelled before it began, in %s',
+    'reschedules a job that was cancelled before it began, in %s',
     async (form) => {
       const { hf, job, worker, sent } = await scene()
       const first = await job.start(hf, 'old', { id: 'a', delayMs: HOUR })
@@ -52,7 +52,7 @@ describe.each(storeKinds)('a start on %s', (kind) => {
     },
   )
 
-  it('keeps the old job if the move rolls back, and the id of a job that had begun', async () => {
+  it('keeps the old job if rescheduling rolls back, and does not free the id of a job that had begun', async () => {
     const { hf, job, worker, sent } = await scene()
     const failing = hf.job('failing', () => Promise.reject(new Error('down')), {
       retry: { initialDelayMs: HOUR },
@@ -123,7 +123,7 @@ describe.each(storeKinds)('a start on %s', (kind) => {
     ['a NUL', 'a\0'],
     ['401 characters', 'x'.repeat(401)],
     ['a promise', Promise.resolve('a')],
-  ])('refuses a key with %s, and leaves the transaction usable', async (_, key) => {
+  ])('rejects a key with %s, and leaves the transaction usable', async (_, key) => {
     const { hf, job, sent, worker } = await scene({ key: (input: string) => (input === 'bad' ? key : '') })
     await hf.transaction(async (tx) => {
       await expect(async () => job.start(tx, 'bad')).rejects.toThrow(
@@ -135,7 +135,7 @@ describe.each(storeKinds)('a start on %s', (kind) => {
     expect(sent).toEqual(['good'])
   })
 
-  it('is scheduled for the commands too, which say how to run it after a cancellation', async () => {
+  it('shows as scheduled in the CLI, which explains how to run it after a cancellation', async () => {
     const { url, hf, job } = await scene()
     const handle = await job.start(hf, 1, { id: 'a', delayMs: HOUR })
     const printed = async (...args: string[]) => {
@@ -148,7 +148,7 @@ describe.each(storeKinds)('a start on %s', (kind) => {
     expect(await printed('retry', 'a')).toContain('is cancelled, and has made no call; start it again')
   })
 
-  it('takes an instant for every delay, and the past means now', async () => {
+  it('accepts a date instead of a delay, and runs at once if it has passed', async () => {
     const { hf, orders, job, sent } = await scene()
     const on = defineSagaReplies(hf, 'replies')
     const late = (what: string) => () => void sent.push(what)
@@ -182,7 +182,7 @@ describe.each(storeKinds)('a start on %s', (kind) => {
   })
 
   it.each([Number.NaN, new Date(Number.NaN), Number.POSITIVE_INFINITY, '5'])(
-    'refuses the delay %s',
+    'rejects the delay %s',
     async (delayMs) => {
       const { hf, orders, job } = await scene()
       const options = { delayMs } as never
@@ -215,7 +215,7 @@ describe.each(storeKinds)('a start on %s', (kind) => {
     ['CONFIG_INVALID', { input: 'throws' }],
     ['WORK_ID_TAKEN', { input: 'other', id: 'taken' }],
     ['WORK_ID_TAKEN', { input: 'other', id: 'first' }],
-  ])('of many jobs is refused as a whole with %s, even if the caller commits', async (code, bad) => {
+  ])('of many jobs is rejected as a whole with %s, even if the caller commits', async (code, bad) => {
     const key = (input: string) => (input === 'throws' ? JSON.parse('{') : input)
     const { hf, job, admin } = await scene({ schema: v.string(), key })
     await job.start(hf, 'a', { id: 'taken' })
@@ -296,7 +296,7 @@ it('runs a debounced job while overlapping transactions keep its key locked', as
   await until(() => runs.at(-1) === page?.change)
 })
 
-it('moves a job again after waiting for a transaction that has moved it', async () => {
+it('reschedules a job again after waiting for a transaction that has rescheduled it', async () => {
   const { hf } = await freshShop('postgres')
   const sent: string[] = []
   const job = hf.job('remind', (input: string) => void sent.push(input))
@@ -330,7 +330,7 @@ it('moves a job again after waiting for a transaction that has moved it', async 
   expect(sent).toEqual(['second'])
 })
 
-it('takes an instant from SQL', async () => {
+it('accepts a start time from SQL', async () => {
   const { hf } = await freshShop('postgres')
   const sent: string[] = []
   const job = hf.job('remind', (_, { id }) => void sent.push(id))

@@ -1,4 +1,4 @@
-/** Handles, lists, counts and commands say the same about a job, and say it from stored facts. */
+/** Handles, lists, counts and commands report the same state for a job, and derive it from stored columns. */
 import { readFileSync } from 'node:fs'
 import { createAdmin } from 'holdfast/admin'
 import { describe, expect, it } from 'vitest'
@@ -50,7 +50,7 @@ describe.each(storeKinds)('states on %s', (kind) => {
     await worker.stop({ drainTimeoutMs: 0 })
   })
 
-  it('call a job queued once its delay has ended, although no worker exists', async () => {
+  it('report a job as queued once its delay has ended, although no worker exists', async () => {
     const { hf } = await freshShop(kind)
     const handle = await hf.job('mail', () => {}).start(hf, undefined, { delayMs: 50 })
     await until(async () => (await handle.state()) === 'queued')
@@ -74,7 +74,7 @@ describe.each(storeKinds)('states on %s', (kind) => {
     },
   )
 
-  it('show the suspect of a crash', async () => {
+  it('show that a job is suspected of crashing its worker', async () => {
     const { hf } = await freshShop(kind)
     const job = hf.job('resize', (_, { signal }) => aborted(signal))
     await job.start(hf, undefined, { id: 'a' })
@@ -91,7 +91,7 @@ describe.each(storeKinds)('states on %s', (kind) => {
     await worker.stop({ drainTimeoutMs: 0 })
   })
 
-  it('keep the key of a start, although a worker without keys has made an attempt', async () => {
+  it("keep a job's key after an attempt by a worker whose code has no key option", async () => {
     const { hf, url } = await freshShop(kind)
     const [begun, mayEnd] = [[] as string[], deferred<void>()]
     const sync = hf.job(

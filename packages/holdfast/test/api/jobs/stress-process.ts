@@ -1,4 +1,4 @@
-/** A worker of stress.fault.test.ts. SIGTERM stops it in order. */
+/** A worker of stress.fault.test.ts. SIGTERM stops it gracefully. */
 import { holdfast, silentLog } from 'holdfast'
 import { LONG_TTL_MS } from '#support/leases'
 import { defineJobs } from './stress-jobs.ts'

@@ -119,7 +119,7 @@ function faultsOfBegin(
     'has a new idempotency key': earlier.some((other) => other.idempotencyKey !== idempotencyKey),
     'exceeds the limit': kindOf(n) === 'limited' && running.filter(isOfKind).length >= LIMIT,
     'runs beside another job of its key': running.some(isOfKey),
-    // Only the delay of a retry frees the place of a job that has begun.
+    // A job that has begun gives up its key's slot only while it waits for a retry.
     'runs again after a later job of its key':
       earlier.length > 0 && !failsOnce(n) && (begun.findLast(isOfKey)?.n ?? n) !== n,
   }

@@ -27,7 +27,7 @@ function warnings() {
 
 it('lets a handler wait for longer than idle_in_transaction_session_timeout', async () => {
   const shop = await freshShop('postgres')
-  // A stall of this process stops the pings, so the limit is longer than one.
+  // The timeout must exceed any stall of this process, because no pings are sent during a stall.
   const pool = new pg.Pool({ connectionString: shop.url, idle_in_transaction_session_timeout: 7_000 })
   const hf = onPg(pool, { log: silentLog })
   onTestFinished(() => hf.close().then(() => pool.end()))
@@ -57,7 +57,7 @@ it.each<[string, number[], (tx: OwnTransaction) => Promise<unknown>]>([
     [1, 2],
     (tx) => tx.query('set local idle_in_transaction_session_timeout = 1').then(() => sleep(100)),
   ],
-  // The first two losses could have been the network's.
+  // The first two lost connections do not count, because the network could have caused them.
   [
     'always loses its connection',
     [1, 1, 1, 2],
@@ -170,7 +170,7 @@ describe.each(storeKinds)('on %s', (kind) => {
     expect([attempts, await shop.effects()]).toEqual([[1, 2, 2, 2, 2], ['done']])
   })
 
-  it('outlasts an outage, reports it, and logs one line', async () => {
+  it('survives an outage, reports it, and logs one line', async () => {
     const { lines, log } = warnings()
     const shop = await freshShop(kind, { log })
     let [isDown, lastAttempt] = [true, 0]

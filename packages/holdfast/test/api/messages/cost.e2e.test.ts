@@ -30,7 +30,7 @@ it('reads and renews the leases of all sagas and consumers with one statement a 
     expect(count(texts, part), part).toBeLessThan(2 * seconds + 2)
 })
 
-it('needs two round trips for a handler with one statement, and scans no table after a calm time', async () => {
+it('needs two round trips for a handler with one statement, and scans no table after a period of low traffic', async () => {
   const shop = await freshShop('postgres')
   const { hf, orders } = shop
   let handled = 0
@@ -59,7 +59,7 @@ it('needs two round trips for a handler with one statement, and scans no table a
   expect(stats.scanned).toBeLessThan(2_000)
 })
 
-it('wakes the workers of other processes without polls, also after the listener was disconnected', async () => {
+it('wakes the workers of other processes without polls, even after the listener was disconnected', async () => {
   const web = await freshShop('postgres')
   const [mover, reader] = [openShop(web.url), openShop(web.url)]
   for (const [name, { hf, orders }] of Object.entries({ mover, reader }))

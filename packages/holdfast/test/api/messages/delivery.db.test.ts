@@ -14,7 +14,7 @@ import { freshShop, Order, openShop, record } from './shop.ts'
 
 const placed = (tx: OwnTransaction, { id, n }: { id: string; n: number }) => record(tx, `${id}${n}`)
 
-/** A shop whose broker refuses its first batches. `stored` lists the ids of the messages that it has accepted. */
+/** A shop whose broker rejects its first batches. `stored` lists the ids of the messages that it has accepted. */
 async function refusingShop(refusals: number) {
   const broker = memoryBroker()
   const publish = broker.publish.bind(broker)
@@ -30,7 +30,7 @@ async function refusingShop(refusals: number) {
   return { hf, stored, place }
 }
 
-it('sends a refused message again, before the later messages of its key', async () => {
+it('sends a rejected message again, before the later messages of its key', async () => {
   const { hf, stored, place } = await refusingShop(1)
   const worker = hf.worker([], { relay: { retry: retry(2, HOUR) } })
   await place('first')
@@ -77,14 +77,14 @@ it('sends a message that commits after a newer one was sent', async () => {
   expect(await effects()).toEqual(['b1', 'a1'])
 })
 
-it('handles two copies of a message once', async () => {
+it('handles a duplicated message only once', async () => {
   const { hf, orders, effects } = await freshShop('postgres')
   for (const n of [1, 2]) await orders.publish(hf, 'placed', { id: 'a', n }, { id: 'same' })
   await hf.worker([orders.consumer('c', { placed })]).drain()
   expect(await effects()).toEqual(['a1'])
 })
 
-it('refuses the commit of a handler whose partition has a new holder', async () => {
+it('rejects the commit of a handler whose partition has a new holder', async () => {
   const { hf, url, orders, effects } = await freshShop('postgres')
   const [isInside, mayCommit] = [deferred<void>(), deferred<void>()]
   async function pause(tx: OwnTransaction): Promise<void> {

@@ -18,7 +18,7 @@ async function open() {
   return { ...shop, consumer, first: sent[0] as (typeof sent)[0], second: sent[1] as (typeof sent)[0] }
 }
 
-it('takes copies, a copy without its key, and a second publish with the same id for one event', async () => {
+it('treats copies, a copy without its key, and a second publish with the same id as one event', async () => {
   const { consumer, first, second, effects } = await open()
   await consumer.handle({ ...first, id: 'offset 0' })
   await consumer.handle({ ...first, id: 'offset 1', headers: { ...first.headers, via: 'mirror' } })
@@ -27,7 +27,7 @@ it('takes copies, a copy without its key, and a second publish with the same id 
   expect(await effects()).toEqual(['1'])
 })
 
-it('takes a record with another value or key for a new event', async () => {
+it('treats a record as a new event if its value or key differs', async () => {
   const { consumer, first, effects } = await open()
   for (const _ of [1, 2]) {
     await consumer.handle({ ...first, id: 'offset 0' })
@@ -38,7 +38,7 @@ it('takes a record with another value or key for a new event', async () => {
   expect(await effects()).toEqual(['1', '7', '1', '1'])
 })
 
-it.each([undefined, 'e1'])('refuses a derived record whose own id is %s', async (id) => {
+it.each([undefined, 'e1'])('rejects a derived record whose own id is %s', async (id) => {
   const { consumer, first } = await open()
   await expect(consumer.handle({ ...first, id, value: placed(7) })).rejects.toThrow(
     'differs from what Holdfast has sent',
@@ -52,7 +52,7 @@ it('trusts the id of a record without a checksum', async () => {
   expect(await effects()).toEqual(['1'])
 })
 
-it('lets an id from decode decide, and otherwise keeps the id of the record', async () => {
+it('uses the id that decode returns, or else the id of the record', async () => {
   const { hf, first, second, effects } = await open()
   const topic = hf.topic('copies', {
     events: { placed: Order },

@@ -48,7 +48,7 @@ describe.each(inThisRun(storeKinds))('errors on %s', (kind) => {
     expect((await dead()).map((letter) => letter.attempts)).toEqual(attempts > 3 ? [] : [attempts])
   })
 
-  it('handles the events of a batch singly after a final error', async () => {
+  it('handles the events of a batch one by one after a final error', async () => {
     const { hf, orders, effects, place, dead } = await open()
     const sizes: number[] = []
     const consumer = orders.batchConsumer('c', async (tx, events) => {
@@ -99,7 +99,7 @@ describe.each(inThisRun(storeKinds))('errors on %s', (kind) => {
     expect(await dead()).toEqual([])
   })
 
-  it('lets later events pass an unavailable one with onFailure: skip', async () => {
+  it('lets later events overtake one whose service is unavailable, with whileRetrying: skip', async () => {
     const { hf, orders, effects, place } = await open()
     const consumer = orders.consumer(
       'c',

@@ -50,7 +50,7 @@ describe.each(['queue', 'broker'])('through the %s', (route) => {
     await reach(41)
   })
 
-  it('starts again if the sequence is behind, also if it has passed the floor again', async () => {
+  it('resets the floor if the sequence restarts, even if it has already passed the floor again', async () => {
     const { query, publish, arrive, reach } = await setUp()
     await query(`select setval('${OUTBOX}_sequence_seq', 1)`)
     await arrive(await publish(5))
@@ -67,7 +67,7 @@ describe.each(['queue', 'broker'])('through the %s', (route) => {
     await arrive([{ id: 'late' }])
   })
 
-  it('goes back with a restore', async () => {
+  it('lowers the floor after the database is restored', async () => {
     const { url, publish, arrive, reach } = await setUp()
     const goBack = await keepState(url)
     await reach(20)

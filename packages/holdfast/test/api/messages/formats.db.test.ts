@@ -111,7 +111,7 @@ describe.each(inThisRun(storeKinds))('encode and decode on %s', (kind) => {
     expect(await effects()).toEqual(['a bytes'])
   })
 
-  it('relays each topic to its own broker, and parks an unavailable destination without attempts', async () => {
+  it('relays each topic to its own broker, and uses up no attempts while a destination is unavailable', async () => {
     const [company, sent] = [memoryBroker(), [] as string[]]
     let failures = 0
     const handle = ({ key }: { key: string | null }) => {
@@ -177,7 +177,7 @@ it.each([
   [{ encode: () => ({ value: '', subject: 's' }) }, 'unknown field "subject"'],
   [{ encode: () => ({ value: 'x'.repeat(101) }), maxPayloadBytes: 100 }, 'the limit is 100'],
   [{ encode: () => ({ value: '' }), decode: () => ({ type: 'placed', data: {} }) }, '$.id'],
-])('refuses a bad definition before the commit: %j', async (definition, problem) => {
+])('rejects a bad definition before the commit: %j', async (definition, problem) => {
   const { hf } = await freshShop('sqlite')
   const publishing = hf.transaction((tx) =>
     hf.topic('t', { ...common, ...(definition as object) }).publish(tx, 'placed', { id: 'a', n: 1 }),

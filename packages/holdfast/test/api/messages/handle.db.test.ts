@@ -5,7 +5,7 @@ import { freshShop, Order, record } from './shop.ts'
 const placed = { id: 'm1', value: JSON.stringify({ type: 'placed', data: { id: 'a', n: 5 } }) }
 
 describe.each(inThisRun(storeKinds))('consumer.handle on %s', (kind) => {
-  it('runs the handler once for all copies of a record, also if they arrive together', async () => {
+  it('runs the handler once for all copies of a record, even if they arrive together', async () => {
     const { orders, effects } = await freshShop(kind)
     const ledger = orders.consumer('ledger', { placed: (tx, { n }) => record(tx, `${n}`) })
     await Promise.all(Array.from({ length: 8 }, () => ledger.handle(placed)))

@@ -75,7 +75,7 @@ describe.each(inThisRun(storeKinds))('topic.publish on %s', (kind) => {
     expect(await effects()).toEqual([])
   })
 
-  it('refuses the transaction of another holdfast()', async () => {
+  it('rejects the transaction of another holdfast()', async () => {
     const { hf, url } = await freshShop(kind)
     const { orders } = openShop(url)
     await expect(

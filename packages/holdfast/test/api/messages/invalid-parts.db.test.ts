@@ -5,7 +5,7 @@ import { expect, it } from 'vitest'
 import { LONG_WAIT_MS } from '#support/time/limits'
 import { freshShop } from './shop.ts'
 
-it('refuses a broker for a replica that can only publish', async () => {
+it('rejects a broker for a replica that can only publish', async () => {
   const { hf } = await freshShop('sqlite')
   const replica = createReplica(hf, {
     id: 'a',
@@ -17,13 +17,13 @@ it('refuses a broker for a replica that can only publish', async () => {
   await expect(worker.start()).rejects.toThrow(/^replica.replication: .*without subscribe/)
 })
 
-it('refuses a reply address without a saga', async () => {
+it('rejects a reply address without a saga', async () => {
   const { hf } = await freshShop('sqlite')
   const replying = hf.transaction((tx) => replyToSaga(hf, tx, '["replies","","step"]', 1))
   await expect(replying).rejects.toThrow('replyTo must come from the context of sagaHandler')
 })
 
-it('refuses a key that is not a string in the memory broker', async () => {
+it('rejects a key that is not a string in the memory broker', async () => {
   await using broker = memoryBroker()
   const message = { id: 'a', key: 5 as never, topic: 't', headers: {}, payload: '1', publishedAtMs: 1 }
   await expect(

@@ -11,7 +11,7 @@ import { type HoldfastOptions, type OwnTransaction, silentLog, sql } from '../..
 
 export const Order = v.object({ id: v.string(), n: v.number() })
 
-/** Returns the address of an empty database, which is dropped after the test. */
+/** Returns the connection string of an empty database, which is dropped after the test. */
 export function emptyAddress(kind: StoreKind): Promise<string> {
   return freshAddress(kind, 'empty')
 }

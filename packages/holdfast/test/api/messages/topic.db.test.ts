@@ -30,7 +30,7 @@ describe.each(inThisRun(storeKinds))('topics on %s', (kind) => {
     expect(Math.max(...batches)).toBe(7)
   })
 
-  it('refuses before the commit what the consumer could not read, and delivers the rest', async () => {
+  it('rejects events that the consumer could not read before they commit, and delivers the rest', async () => {
     const { hf, effects } = await freshShop(kind)
     const events = {
       date: z.object({ at: z.date() }),
@@ -88,7 +88,7 @@ describe.each(inThisRun(storeKinds))('topics on %s', (kind) => {
     expect(await effects()).toEqual(['paid', 'placed'])
   })
 
-  it('makes a dead letter of data that the schema of the consumer refuses', async () => {
+  it("turns an event into a dead letter if the consumer's schema rejects it", async () => {
     const { hf, orders } = await freshShop(kind)
     const strict = hf.topic('orders', { events: { placed: v.object({ sku: v.string() }) }, key: () => 'k' })
     await hf.transaction((tx) => orders.publish(tx, 'placed', { id: 'a', n: 1 }))
@@ -99,7 +99,7 @@ describe.each(inThisRun(storeKinds))('topics on %s', (kind) => {
   })
 })
 
-it('refuses bad definitions and lists', () => {
+it('rejects bad definitions and lists', () => {
   const { hf, orders } = openShop('sqlite:never-opened.db')
   const consumer = orders.consumer('c', { placed() {} })
   const saga = hf.saga('s', async () => {})
@@ -149,7 +149,7 @@ it('reports all invalid options of a call in one error', async () => {
   expect(error.details.problems).toHaveLength(4)
 })
 
-it('refuses a key or a scope of once that is too long for the table', async () => {
+it('rejects a key or a scope of once that is too long for the table', async () => {
   const { hf } = openShop('sqlite:never-opened.db')
   for (const request of [
     { idempotencyKey: 'k'.repeat(401) },

@@ -89,7 +89,7 @@ describe.each(inThisRun(storeKinds))('hf.saga on %s', (kind) => {
     expect(seen).toStrictEqual(Array(3).fill({ ...row, total: '1.50' }))
   })
 
-  it('runs a child, takes a signal, and continues after the pivot', async () => {
+  it('runs a child, receives a signal, and continues after the pivot', async () => {
     const { hf, effects } = await freshShop(kind)
     const double = hf.saga('double', async (_s, n: bigint) => n * 2n)
     const parent = hf.saga('parent', async (s) => {
@@ -155,7 +155,7 @@ describe.each(inThisRun(storeKinds))('hf.saga on %s', (kind) => {
   })
 })
 
-it('runs neither a late command nor its compensation, and a duplicate only once', async () => {
+it('skips a command and its compensation if they arrive out of order, and runs a duplicate only once', async () => {
   const { hf, orders, effects } = await freshShop('sqlite')
   const handler = sagaHandler(hf, (tx, _order: unknown, { sagaId }) => record(tx, sagaId))
   for (const [saga, phase, epoch] of [
@@ -212,7 +212,7 @@ it('calls a sagaStep, keeps the types of its result, and lets workers prune its 
   expect(await records()).toEqual([])
 })
 
-it('refuses bad definitions, starts and calls', async () => {
+it('rejects bad definitions, starts and calls', async () => {
   const [{ hf, orders }, other] = [await freshShop('sqlite'), await freshShop('sqlite')]
   const foreign = other.hf.saga('foreign', async () => {})
   const calls: [string, (s: SagaContext) => Promise<unknown>][] = [

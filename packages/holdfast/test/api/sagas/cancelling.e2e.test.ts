@@ -1,4 +1,4 @@
-/** The database decides between a cancellation and a point of no return. A time-out is a failure. */
+/** The database decides between a cancellation and a point of no return. A timeout is a failure. */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { type SagaContext, silentLog } from 'holdfast'
 import { createAdmin } from 'holdfast/admin'
@@ -94,7 +94,7 @@ describe.each(storeKinds)('a cancellation on %s', (kind) => {
     await order.result()
   })
 
-  it('holds if the saga was already failing, and an operator retries it', async () => {
+  it('still applies if the saga was already failing, and an operator retries it', async () => {
     const { hf } = await freshShop(kind)
     let charges = 0
     const checkout = hf.saga('checkout', async (s) => {
@@ -114,7 +114,7 @@ describe.each(storeKinds)('a cancellation on %s', (kind) => {
   })
 })
 
-describe.each(storeKinds)('a time-out on %s', (kind) => {
+describe.each(storeKinds)('a timeout on %s', (kind) => {
   async function scene() {
     const errors: string[] = []
     const log = { ...silentLog, error: (...line: unknown[]) => void errors.push(JSON.stringify(line)) }
@@ -122,7 +122,7 @@ describe.each(storeKinds)('a time-out on %s', (kind) => {
     return { ...shop, errors, admin: createAdmin(shop.hf) }
   }
 
-  it('is logged and shown for sagas that only waited, and their retry keeps to the rate', async () => {
+  it('is logged and shown for sagas that only waited, and their retry respects the rate limit', async () => {
     const { hf, url, admin, errors } = await scene()
     let sent = 0
     const mail = hf.saga('mail', (s) => s.step('send', () => void sent++), {

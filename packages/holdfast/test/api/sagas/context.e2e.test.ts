@@ -51,7 +51,7 @@ describe.each(inThisRun(storeKinds))('the async context on %s', (kind) => {
       expect(seen).toEqual(new Set([...handled, `cron ${none}`, `leader ${none}`]))
     })
 
-    it('is the same in all parts of a saga, whether or not the worker had room', async () => {
+    it('is the same in all parts of a saga, whether or not the worker had a free slot', async () => {
       const { hf, orders } = await freshShop(kind, { context: carrier })
       const seen = new Set<string>()
       const see = (name: string, where: string) => void seen.add(`${name} ${where} ${current()}`)
@@ -94,7 +94,7 @@ it('is empty even if Holdfast is first loaded during a request, or a callback en
   )
 })
 
-it('refuses a context that is not JSON, and keeps a saga whose context cannot be restored', async () => {
+it('rejects a context that is not JSON, and keeps a saga whose context cannot be restored', async () => {
   let captured: unknown = 1n
   let restore: ContextCarrier['restore'] = () => {}
   const { hf, orders } = await freshShop('sqlite', {

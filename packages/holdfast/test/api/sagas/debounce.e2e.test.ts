@@ -66,7 +66,7 @@ describe.each(inThisRun(storeKinds))('debounce on %s', (kind) => {
   })
 
   it.each([{}, { concurrencyPerKey: 1, key }])(
-    'keeps one saga behind a saga that waits for a retry, with the limits %o',
+    'queues only one saga behind a saga that waits for a retry, with the limits %o',
     async (limits) => {
       const { hf } = await freshShop(kind)
       const ran: string[] = []
@@ -153,7 +153,7 @@ describe.each(inThisRun(storeKinds))('debounce on %s', (kind) => {
 })
 
 describe('a debounced start and a runner on postgres', () => {
-  it('begins the delay again if the start commits after the runner has picked the saga', async () => {
+  it('restarts the delay if the start commits after the runner has picked the saga', async () => {
     const { hf, url, ran, index, worker } = await setUp('postgres', 1)
     const { id } = await index.start(hf, 'a1')
     const picked = pauseAt('work.picked')
@@ -215,7 +215,7 @@ describe('a debounced start and a runner on postgres', () => {
   })
 })
 
-it('refuses what does not fit debounce, and stores nothing', async () => {
+it('rejects options that conflict with debounce, and stores nothing', async () => {
   const { hf, index } = await setUp('sqlite', MINUTE)
   await expect(index.start(hf, 'a', { id: 'x' })).rejects.toThrow('takes no id or delayMs')
   await expect(index.start(hf, 'a', { delayMs: 0 })).rejects.toThrow('takes no id or delayMs')

@@ -73,8 +73,8 @@ const NEW_VALUE: Record<string, Program> = {
   'an id that is passed to a child': (s, _pay, _ship, child) => s.child('pay', child, s.id()),
 }
 
-describe.each(storeKinds)('drawn values on %s', (kind) => {
-  it.each(Object.entries(NEW_VALUE))('%s does not name a refunded payment again', async (_, program) => {
+describe.each(storeKinds)('the values of s.id() and s.random() after a retry, on %s', (kind) => {
+  it.each(Object.entries(NEW_VALUE))('%s does not reuse the id of a refunded payment', async (_, program) => {
     const { hf } = await freshShop(kind)
     expect(await retryTwice(hf, program)).toMatchObject({
       state: 'completed',
@@ -82,7 +82,7 @@ describe.each(storeKinds)('drawn values on %s', (kind) => {
     })
   })
 
-  it('keeps the values that kept calls have used, from whichever retry they are', async () => {
+  it('keeps the values that retained calls have used, whichever retry generated them', async () => {
     const { hf } = await freshShop(kind)
     const used = new Map<string, Set<unknown>>()
     const use = (name: string, value: unknown) => used.set(name, (used.get(name) ?? new Set()).add(value))
@@ -94,7 +94,7 @@ describe.each(storeKinds)('drawn values on %s', (kind) => {
         const value = `${s.id()} ${s.random()}`
         use(name, value)
         await s.step(name, value, () => {
-          s.id() // a value that is drawn inside a step does not move the others
+          s.id() // an id from inside a step does not change later ids
           if (failing.delete(name))
             throw Object.assign(new Error('no'), { final: true, outcome: 'not-applied' })
         })
@@ -117,7 +117,7 @@ describe.each(storeKinds)('drawn values on %s', (kind) => {
     ])
   })
 
-  it('warns if a compensated call runs again with an id that a kept call has fixed', async () => {
+  it('warns if a compensated call runs again with the same id because a retained call has used it', async () => {
     const { hf } = await freshShop(kind)
     const { warnings } = await retryTwice(hf, async (s, pay, ship) => {
       const name = s.id()

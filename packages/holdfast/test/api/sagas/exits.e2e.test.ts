@@ -101,7 +101,7 @@ describe.each(storeKinds)('an operator on %s', (kind) => {
 
         expect((await admin.workItem(id))?.actions).toContain(exit)
         const request = { action: exit, filter: { ids: [id] }, ...FIELDS[exit] } as ActionRequest
-        // A skip is refused until the worker has parked the saga.
+        // A skip is rejected until the worker has parked the saga.
         await until(async () => (await admin.run(request, ANN)).ids.length === 1)
         for (const ended of [id, 'a'])
           await until(async () => /^(completed|failed|cancelled)\//.test(await stateOf(ended)))
@@ -109,7 +109,7 @@ describe.each(storeKinds)('an operator on %s', (kind) => {
     )
   })
 
-  it('ends a saga that waits for a limit, and one that no worker has ever had', async () => {
+  it('ends a saga that waits for a limit, and one that no worker has ever claimed', async () => {
     const { hf } = await freshShop(kind)
     const limited = hf.saga('limited', async () => {}, { rate: { limit: 1, perMs: 1_000 * HOUR } })
     const [admin, worker] = [createAdmin(hf), hf.worker([limited])]
@@ -144,7 +144,7 @@ describe.each(storeKinds)('an operator on %s', (kind) => {
     expect((await admin.run({ action: 'work.retry', filter, from: 'child' }, ANN)).ids).toEqual([])
   })
 
-  it('tries a failing call now, but not with "retry all" or while an attempt runs', async () => {
+  it('retries a failing call immediately, but not with "retry all" or while an attempt runs', async () => {
     const { hf } = await freshShop(kind)
     const attempts: (() => void)[] = []
     const work = ({ attempt }: { attempt: number }) =>
@@ -183,7 +183,7 @@ describe.each(storeKinds)('an operator on %s', (kind) => {
     expect(await handle.result()).toEqual([1, 2])
   })
 
-  it('corrects a skip without running the step, and accepts what the wrong result has caused', async () => {
+  it("corrects a skipped step's result without running it, and confirms the repeats that this causes", async () => {
     const { hf, effects } = await freshShop(kind)
     let runs = 0
     const order = hf.saga('order', async (s) => {

@@ -14,7 +14,8 @@ const POINTS: [string, Point][] = [
 ]
 
 describe.each(inThisRun(storeKinds))('a saga on %s', (kind) => {
-  // The next attempt reads the step's row first, and would also conflict with it. Either is enough.
+  // Two things prevent a repeat, and either is enough: the next attempt reads the step's row first, and its insert
+  // would conflict with that row.
   it('does not repeat a transaction whose reply to COMMIT was lost', async () => {
     const { hf, effects } = await freshShop(kind)
     onTestFinished(() => failpoints.reset())
@@ -56,7 +57,7 @@ describe.each(inThisRun(storeKinds))('a saga on %s', (kind) => {
     const inWeb = openShop(url).hf.saga('order', async () => {})
     let hasPassed = false
     const order = hf.saga('order', async (s) => {
-      // The worker has already decided to go on when it writes its journal, so only the store can refuse.
+      // The worker has already decided to continue when it writes its journal, so only the store can stop it.
       const cancel = async () => void (await inWeb.get(s.sagaId).cancel())
       const cancelAtNextWrite = () => failpoints.arm('work.journal.before', cancel, { times: 1 })
       await s.step('reserve', () => {})
@@ -69,7 +70,7 @@ describe.each(inThisRun(storeKinds))('a saga on %s', (kind) => {
     expect(hasPassed).toBe(false)
   })
 
-  it.for(POINTS)('refuses a cancellation once its %s has begun', async ([, point]) => {
+  it.for(POINTS)('rejects a cancellation once its %s has begun', async ([, point]) => {
     const { hf, url } = await freshShop(kind)
     const inWeb = openShop(url).hf.saga('order', async () => {})
     const answers: boolean[] = []

@@ -108,7 +108,7 @@ describe.each(inThisRun(storeKinds))('the order of events on %s', (kind) => {
     }
   })
 
-  it('lets a stored signal beat a timer in memory, although no poll has found it', async () => {
+  it('delivers a stored signal before a timer fires, even if no poll has found the signal', async () => {
     const { hf, url } = await freshShop(kind)
     const code = (s: SagaContext) => s.race('wait', { paid, expired })
     const order = hf.saga('order', async (s) => {
@@ -119,7 +119,7 @@ describe.each(inThisRun(storeKinds))('the order of events on %s', (kind) => {
     expect(await order.run(undefined)).toBe('paid')
   })
 
-  it('never runs the code after a call of a branch that has lost', async () => {
+  it('stops the code of a losing branch at its current call', async () => {
     const { hf } = await freshShop(kind)
     const ran: string[] = []
     let isBegun = false
@@ -171,7 +171,7 @@ describe.each(inThisRun(storeKinds))('the order of events on %s', (kind) => {
     expect(released.sort()).toEqual(['0=0', '40=40'])
   })
 
-  it('refuses the outer context in a branch of a race, and a context whose branch has ended', async () => {
+  it('rejects the outer context in a branch of a race, and a context whose branch has ended', async () => {
     const { hf } = await freshShop(kind)
     let effects = 0
     const misuse = hf.saga('misuse', async (s, how: string) => {
@@ -199,7 +199,7 @@ describe.each(inThisRun(storeKinds))('the order of events on %s', (kind) => {
     expect((await checkUpgrade(hf, [version((b) => b.patched('v2') && added(b))])).problems).toEqual([])
   })
 
-  it('goes back to a step inside a branch, and keeps the running child of another', async () => {
+  it('retries from a step inside a branch, and keeps the running child of another', async () => {
     const { hf } = await freshShop(kind)
     const child = hf.saga('child', (s) => s.receive('go') as Promise<string>)
     let isBroken = true

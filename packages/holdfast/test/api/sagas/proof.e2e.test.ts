@@ -19,7 +19,7 @@ const forget = (hf: Holdfast<OwnTransaction>, kind: string) =>
   )
 
 describe.each(inThisRun(storeKinds))('compensation on %s', (kind) => {
-  it('reaches completed children and grandchildren, also after their retention', async () => {
+  it('reaches completed children and grandchildren, even after their retention', async () => {
     const { hf, effects } = await freshShop(kind)
     const brief = { retentionMs: 600_000 }
     const fee = hf.saga('fee', (s) => charge(s, 'fee'), brief)
@@ -67,7 +67,7 @@ describe.each(inThisRun(storeKinds))('compensation on %s', (kind) => {
   })
 
   it.each(['http', 'transaction'])(
-    'is stuck, also after a retry, if the barrier has forgotten a step by %s',
+    'is stuck, even after a retry, if the barrier has lost the record of a step (%s)',
     async (call) => {
       const [{ hf }, bank] = [await freshShop(kind), await freshShop(kind)]
       const [work, compensate] = [

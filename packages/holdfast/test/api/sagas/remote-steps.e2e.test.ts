@@ -103,7 +103,7 @@ describe('the option compensate', () => {
   })
 })
 
-it('gives a request the 60 seconds of its attempt', async () => {
+it("gives a request the attempt's full timeout of 60 seconds", async () => {
   const { run, call } = await openServices()
   using timers = vi.spyOn(globalThis, 'setTimeout')
   let reason: unknown

@@ -43,7 +43,7 @@ describe.each(inThisRun(storeKinds))('a retry on %s', (kind) => {
         await worker.drain()
         return [await handle.state(), ...(await shop.effects())]
       }
-      /** Returns the calls for which a retry is refused. */
+      /** Returns the calls for which a retry is rejected. */
       async function repeats(from?: string): Promise<readonly string[] | undefined> {
         const { ids, skipped } = await admin.run({ ...ONE, from }, ANN)
         expect([ids, await handle.state()]).toEqual([[], 'failed'])
@@ -79,7 +79,7 @@ describe.each(inThisRun(storeKinds))('a retry on %s', (kind) => {
     expect(await retry()).toEqual(['completed'])
   })
 
-  it('stays on the path of a patch from which it continues, if a later call has an unknown outcome', async () => {
+  it('keeps the patched code path if it starts at the patch and a later call has an unknown outcome', async () => {
     const { fail, mail } = await scene()
     const { retry } = await fail(async (s) => s.patched('v2') && mail(s))
     expect(await retry({ from: 'v2' })).toEqual(['completed'])
@@ -102,7 +102,7 @@ describe.each(inThisRun(storeKinds))('a retry on %s', (kind) => {
     expect(await retry({ acceptRepeats: ['pay'] })).toEqual(['completed', 'ada', 'bob', 'cy'])
   })
 
-  it('does not pay a seller twice unasked if a reservation returns further sellers', async () => {
+  it('does not pay a seller twice without confirmation if a repeated reservation returns other sellers', async () => {
     const { admin, fail, isDown, ship } = await scene()
     await fail(async (s) => {
       const sellers = await s.step('reserve', () => (isDown() ? ['bob', 'cy'] : ['ada', 'bob']), {
@@ -176,7 +176,7 @@ describe.each(inThisRun(storeKinds))('a retry on %s', (kind) => {
     expect(await retry()).toEqual(['completed', 'hold', 'free', 'hold'])
   })
 
-  it('takes a late reply, and does not send the command again', async () => {
+  it('accepts a late reply, and does not send the command again', async () => {
     const { hf, orders, fail } = await scene()
     const on = defineSagaReplies(hf, 'replies')
     let address: string | undefined
@@ -231,7 +231,7 @@ describe.each(inThisRun(storeKinds))('a retry on %s', (kind) => {
     expect(await retry()).toEqual(['completed', 'ada', 'book', 'close'])
   })
 
-  it('names the effects of a grandchild behind a call that runs again', async () => {
+  it('lists the effects of a grandchild that would repeat because an earlier call runs again', async () => {
     const { retry, repeats } = await withGrandchild(hold)
     const acceptRepeats = ['outer/inner/book', 'outer/inner/mail']
     expect(await repeats()).toEqual(acceptRepeats)
@@ -246,14 +246,14 @@ describe.each(inThisRun(storeKinds))('a retry on %s', (kind) => {
     ])
   })
 
-  it('goes back to a step of a grandchild', async () => {
+  it('can start from a step of a grandchild', async () => {
     const { retry, repeats } = await withGrandchild((s) => pay(s, 'ada'))
     const [from, acceptRepeats] = ['outer/inner/book', ['outer/inner/book', 'outer/inner/mail']]
     expect(await repeats(from)).toEqual(acceptRepeats)
     expect(await retry({ from, acceptRepeats })).toEqual(['completed', 'ada', 'book', 'book', 'close'])
   })
 
-  it('applies the rule inside a child', async () => {
+  it('applies the same rules inside a child', async () => {
     const { hf, fail, ship } = await scene()
     const child = hf.saga('child', async (s) => {
       await hold(s)
@@ -277,7 +277,7 @@ describe.each(inThisRun(storeKinds))('a retry on %s', (kind) => {
     },
   )
 
-  it('gives a dropped child its signals again, and its new input', async () => {
+  it('gives a restarted child its earlier signals and its new input', async () => {
     const { hf, admin, isDown, ship, effects } = await scene()
     const packing = hf.saga('packing', async (s, shelf: string) => {
       const by = await s.receive('packed')
@@ -315,7 +315,7 @@ describe.each(inThisRun(storeKinds))('a retry on %s', (kind) => {
     expect(await admin.workItem('j/child')).toBeNull()
   })
 
-  it('keeps its id, and the signals from before and after it goes back', async () => {
+  it("keeps the saga's id, and the signals from before and after the retry", async () => {
     const { hf, admin, effects } = await scene()
     let isBroken = true
     const checkout = hf.saga('checkout', async (s) => {
@@ -336,7 +336,7 @@ describe.each(inThisRun(storeKinds))('a retry on %s', (kind) => {
     expect([await order.state(), await effects()]).toEqual(['completed', ['Main St 12 box']])
   })
 
-  it('is refused if the code went on after the failure that ended it', async () => {
+  it('is rejected if the code continued after the failure that ended it', async () => {
     const { url, admin, fail, mail, effects } = await scene()
     const { worker } = await fail((s) => mail(s).finally(() => pay(s, 'bob')))
     const sample = [{ id: 'j', reason: expect.stringMatching(/"bob".*--accept-repeat/), repeats: ['bob'] }]

@@ -39,7 +39,7 @@ it('starts one saga for each committed row of a trigger, with three workers', as
   expect(seen.sort((a, b) => a - b)).toEqual([...Array(250).keys()])
 })
 
-it('fails a saga whose input is refused, and runs it after a deploy and a retry', async () => {
+it('fails a saga whose input is rejected, and runs it after a deploy and a retry', async () => {
   const { hf, url, start, otherProcess } = await open()
   const old = hf.saga('mail', async () => 'ran', { schema: z.object({ to: z.string() }) })
   const id = await start(`'mail', '{"to": 7}'`)
@@ -83,7 +83,7 @@ it('debounces with the last input', async () => {
   expect(seen).toEqual([9])
 })
 
-it('passes a request whose id an open transaction holds', async () => {
+it('starts later requests while an open transaction holds the id of an earlier one', async () => {
   const { hf, start, otherProcess } = await open()
   const seen: unknown[] = []
   const define = (on: typeof hf) => on.saga('mail', (s, n: number) => s.step('send', () => seen.push(n)))
@@ -103,7 +103,7 @@ it('passes a request whose id an open transaction holds', async () => {
   await expect.poll(() => seen).toEqual([2, 1])
 })
 
-it('refuses impossible options at once, and shows an unknown name in status', async () => {
+it('rejects impossible options at once, and shows an unknown name in status', async () => {
   const { url, start } = await open()
   await expect(start(`'mail', priority => 1001`)).rejects.toThrow('priority_is_0_to_1000')
   await expect(start(`'mail', timeout_ms => 5`)).rejects.toThrow('pass total_timeout_ms')
@@ -126,7 +126,7 @@ it('an erasure names a start that still waits for a worker', async () => {
   )
 })
 
-it('an erasure by key names the sagas whose start was refused, until they are erased', async () => {
+it('an erasure by key names the sagas whose start was rejected, until they are erased', async () => {
   const { hf, url, start } = await open()
   const schema = z.object({ to: z.string(), text: z.string() })
   const mail = hf.saga('mail', async () => {}, { schema, key: ({ to }) => to })

@@ -67,7 +67,7 @@ it.each([
   'no answer from postgres://app:p/@hunter2@db/shop?password=hunter2',
 ])('stores no value of %j', (message) => expect(errorJson(fail(message))).not.toContain('hunter2'))
 
-it('leaves addresses without a password alone, and cleans mistyped ones in input', () => {
+it('leaves URLs without a password unchanged, and removes passwords from mistyped ones', () => {
   const plain = 'GET http://shop:8080/users/ada@example.com'
   expect([withoutSecrets(plain), withoutLogins(plain)]).toEqual([plain, plain])
   for (const typed of ['postgres:/app:hunter2@db', 'postgres//app:hunter2@db', 'app:hunter2@db'])
@@ -84,10 +84,10 @@ it.each([
   'POST https://mail.example.com:465/send timed out',
   'no route to [::1]:587',
   'cannot reach api.example.status:443',
-])('takes no port for an HTTP status: %s', (message) => {
+])('does not mistake a port for an HTTP status: %s', (message) => {
   expect(recordError(fail(message)).code).toBeUndefined()
 })
 
-it('finds a status beside a port', () => {
+it('finds a status next to a port', () => {
   expect(recordError(fail('POST https://api.example.com:443/pay: 503')).code).toBe('503')
 })

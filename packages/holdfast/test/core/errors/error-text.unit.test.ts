@@ -15,7 +15,7 @@ it.each([
   'the payment failed - detail: the card has expired',
   'quantity out of range: "12" - choose "1" to "9"',
   'no answer from https://files.example/menu?page=2&keyword=soup',
-])('leaves the sentence %j whole', (sentence) => expect(textOf(sentence)).toBe(sentence))
+])('leaves the sentence %j unchanged', (sentence) => expect(textOf(sentence)).toBe(sentence))
 
 it.each([
   'key',
@@ -27,7 +27,7 @@ it.each([
   'X-Amz-Signature',
   'X-Amz-Security-Token',
   'X-Goog-Credential',
-])('hides the parameter %s of an address', (name) => {
+])('hides the parameter %s of a URL', (name) => {
   const address = `no answer from https://files.example/menu?page=2&${name}=`
   expect(textOf(`${address}hunter2&size=3`)).toBe(`${address}***&size=3`)
 })
@@ -45,11 +45,11 @@ it.each([
   `with "old" as (select * from "account" where "iban" = 'hunter2') select 1 - it failed`,
   'it failed\n - detail: Failing row contains (hunter2).',
   'it failed - detail: Key (iban)=(hunter2) already exists.',
-])('cleans %j inside an error of the application', (message) =>
+])('redacts %j inside an error of the application', (message) =>
   expect(textOf(`could not save: ${message}`)).toBe('could not save: it failed'),
 )
 
-describe('the time of the cleaning', () => {
+describe('the time to redact a text', () => {
   // In quadratic time, each of these texts takes many minutes, far beyond the limit of a test.
   const long = (piece: string) => `unknown address: ${piece.repeat(2_000_000 / piece.length)} - sorry`
 

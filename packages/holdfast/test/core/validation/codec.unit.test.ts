@@ -56,13 +56,13 @@ describe('the codec of stored values', () => {
   })
 
   it.each([[() => {}], [{ save() {} }], [[Symbol('s')]], [{ total: new URL('http://a') }]])(
-    'refuses an input that would change (%#)',
+    'rejects an input that would change (%#)',
     (value) => {
       expect(() => encodeInput('input', value, 100)).toThrow(/cannot be stored|would change its type/)
     },
   )
 
-  it('refuses a value above the limit without expanding it', () => {
+  it('rejects a value above the limit without expanding it', () => {
     let doubled: unknown = 1
     for (let i = 0; i < 60; i++) doubled = [doubled, doubled]
     expect(() => encode(doubled)).toThrow(/more than 100000 bytes/)

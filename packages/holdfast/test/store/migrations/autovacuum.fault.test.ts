@@ -37,7 +37,7 @@ it('changes the table of jobs during an autovacuum, and blocks no writer while i
   onTestFinished(() => pool.end().then(() => server.stop()))
   const store = postgres(pool, { schema: 'holdfast' })
   await migrate(store, migrations)
-  // A slow vacuum stands for that of a large table.
+  // A throttled vacuum simulates the vacuum of a large table.
   await pool.query(`alter table ${JOBS} set (autovacuum_vacuum_cost_delay = 100, autovacuum_vacuum_cost_limit = 1);
     insert into ${JOBS} (id, incarnation, name, phase, started_at_ms) select n, n, 'a', 'completed', 0 from generate_series(1, 20000) as n;
     update ${JOBS} set name = 'b'`)

@@ -10,7 +10,7 @@ import { inThisRun, storeKinds } from '#support/stores'
 const ORDERS = { events: { paid: v.string() }, key: (id: string) => id }
 const REFUSED = { code: 'SCHEMA_VERSION_MISMATCH', details: { found: 2, needed: 1 } }
 
-it.each(inThisRun(storeKinds))('refuses every write to tables that are too new on %s', async (kind) => {
+it.each(inThisRun(storeKinds))('rejects every write to tables that are too new on %s', async (kind) => {
   await using db = await freshHoldfast(kind)
   const prefix = kind === 'postgres' ? 'holdfast.holdfast' : 'holdfast'
   await db.query(`update ${prefix}_schema set version = 2, readable_from = 2`)

@@ -32,7 +32,7 @@ const VALIDITY = "select indisvalid as valid from pg_index where indexrelid::reg
 const BUILDER =
   "from pg_stat_progress_create_index where datname = current_database() and phase = 'waiting for old snapshots'"
 
-it('adds a column and an index to a million rows, through a backup and a kill', async () => {
+it('adds a column and an index to a million rows, despite a running backup and a kill', async () => {
   await using database = await freshPool({}, 'migrated')
   const { pool, url } = database
   await pool.query(`insert into holdfast.holdfast_outbox (name, partition_no, message_id, topic, payload)

@@ -90,7 +90,7 @@ describe('join on PostgreSQL', () => {
     expect(await stored()).toEqual([1, 0])
   })
 
-  it('refuses a client without a transaction', async () => {
+  it('rejects a client without a transaction', async () => {
     const client = await database.pool.connect()
     const failed = join(store, client, publish).finally(() => client.release())
     await expect(failed).rejects.toMatchObject({ code: 'CONFIG_INVALID', outcome: 'not-applied' })

@@ -28,7 +28,7 @@ function sequencesOf<Event>(events: readonly Event[], maxLength = 5): Event[][] 
 const isLater = <Event>(events: Event[], one: Event, other: Event) =>
   events.lastIndexOf(one) > events.lastIndexOf(other)
 
-it('never takes back a decision, and never forgets a callback', () => {
+it("never reverts a session's decision, and always tracks whether its callback has run", () => {
   for (const events of sequencesOf<SessionEvent>(['enter', 'verify', 'doubt', 'return', 'decide'])) {
     const state = events.reduce(nextSessionState, 'begun')
     expect([isDecided(state), hasEntered(state), isCallbackRunning(state)], events.join()).toEqual([
@@ -39,7 +39,7 @@ it('never takes back a decision, and never forgets a callback', () => {
   }
 })
 
-it('lifts each restriction of a gate only by its own event', () => {
+it('lifts each restriction of a gate only on the matching event', () => {
   for (const events of sequencesOf<AccessEvent>(['revoke', 'restore', 'end-branch', 'branch-ended'])) {
     const access = events.reduce(nextAccess, 'free')
     expect([isRevoked(access), isEndingBranch(access)], events.join()).toEqual([

@@ -254,7 +254,7 @@ describe('the error table of PostgreSQL', () => {
   })
 })
 
-it('reports a refused login as unavailability, whatever its SQLSTATE', async () => {
+it('reports a rejected login as unavailability, whatever its SQLSTATE', async () => {
   const error = await failed(login((url) => url.searchParams.set('options', '-c no_such_setting=1')))
   expect(error).toMatchObject({ ...UNAVAILABLE, message: expect.stringContaining('no_such_setting') })
   for (const code of ['XX000', '42501']) {

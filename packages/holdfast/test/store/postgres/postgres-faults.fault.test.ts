@@ -181,7 +181,7 @@ describe('a connection failure around COMMIT', () => {
   })
 
   it.each(['cut', 'cut-after', 'reply lost'] as const)(
-    'settles a lost COMMIT with hf.once: %s',
+    'resolves a lost COMMIT with hf.once: %s',
     async (fault) => {
       const [lossy, sound] = [holdfast(pool.options.connectionString), holdfast(database.url)]
       await sound.migrate()

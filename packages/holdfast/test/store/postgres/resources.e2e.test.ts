@@ -1,4 +1,4 @@
-/** A server that has run out of something says so, and says that it has rolled back. */
+/** If the server runs out of a resource, the error names that resource and reports the rollback. */
 import { holdfast, silentLog, sql } from 'holdfast'
 import { createTwoPhase } from 'holdfast/two-phase'
 import pg from 'pg'

@@ -36,7 +36,7 @@ it.for<[pg.PoolConfig, unknown]>([
 it.for<[pg.PoolConfig, number]>([
   [{}, 10_000],
   [{ connectionTimeoutMillis: 60_000 }, 60_000],
-])('with the options %o, gives up on a connect after %i ms', async ([options, ms]) => {
+])('with the options %o, times out a connection attempt after %i ms', async ([options, ms]) => {
   vi.spyOn(dns, 'lookup').mockImplementation(() => {})
   const destroy = vi.spyOn(Socket.prototype, 'destroy')
   const pool = new pg.Pool({ host: 'primary.test', ...options })

@@ -37,7 +37,7 @@ function watchTurns(count: () => number): () => number {
   }
 }
 
-describe('the event loop turns', () => {
+describe('the event loop is not blocked', () => {
   it('during a cleanup', async () => {
     const rows = 10_000
     await using fresh = await freshHoldfast('sqlite', { once: { retentionMs: 1_000 } })
@@ -121,7 +121,7 @@ it('moves events in larger batches while transactions keep the process busy', as
   expect(publish.mock.calls.length).toBeLessThan(events / 3)
 })
 
-it('keeps the batches of jobs if few transactions fit into a turn', async () => {
+it('still batches job completions if few transactions fit into one event loop turn', async () => {
   await using fresh = await freshHoldfast('sqlite')
   await fresh.query('create table effect (completed integer)')
   const job = fresh.hf.job('job', (_: number, { transaction }) =>
@@ -189,52 +189,55 @@ const setups = sqliteDrivers.flatMap((driver) =>
     .map((library) => ({ library, driver })),
 )
 
-it.each(setups)('never blocks the own connection of $library on $driver', async ({ library, driver }) => {
-  using folder = tempFolder('own')
-  const client: Foreign = openSqlite(folder.file('app.db'), driver)
-  const { hf, root, run } = LIBRARIES[library](client)
-  await hf.migrate()
-  client.exec('pragma busy_timeout = 0; create table effect (what text)')
+it.each(setups)(
+  "never blocks the application's connection with $library on $driver",
+  async ({ library, driver }) => {
+    using folder = tempFolder('own')
+    const client: Foreign = openSqlite(folder.file('app.db'), driver)
+    const { hf, root, run } = LIBRARIES[library](client)
+    await hf.migrate()
+    client.exec('pragma busy_timeout = 0; create table effect (what text)')
 
-  const refusals: unknown[] = []
-  const writeOutside = (): void => {
-    try {
-      run(root, "insert into effect values ('outside')")
-    } catch (error) {
-      refusals.push(error)
+    const refusals: unknown[] = []
+    const writeOutside = (): void => {
+      try {
+        run(root, "insert into effect values ('outside')")
+      } catch (error) {
+        refusals.push(error)
+      }
     }
-  }
-  const topic = hf.topic('topic', { events: { n: z.number() }, key: String })
-  const write = async (tx: Foreign): Promise<void> => {
-    await run(tx, "insert into effect values ('inside')")
-    await run(tx, 'update effect set what = what where 0')
-  }
-  const visit = hf.job('visit', async () => writeOutside())
-  const invoice = hf.job('invoice', (_: undefined, { transaction }) => transaction('write', write))
-  const saga = hf.saga('saga', async (s) => {
-    await s.transaction('write', write)
-    await s.step('visit', writeOutside)
-  })
-  const worker = hf.worker([visit, invoice, saga, topic.consumer('consumer', { n: write })])
-  await worker.start()
-  const request = async (n: number): Promise<void> => {
-    await hf.once({ idempotencyKey: `${n}` }, async (tx) => {
-      await write(tx)
-      await topic.publish(tx, 'n', n)
-      for (const work of [visit, invoice, saga]) await work.start(tx, undefined)
+    const topic = hf.topic('topic', { events: { n: z.number() }, key: String })
+    const write = async (tx: Foreign): Promise<void> => {
+      await run(tx, "insert into effect values ('inside')")
+      await run(tx, 'update effect set what = what where 0')
+    }
+    const visit = hf.job('visit', async () => writeOutside())
+    const invoice = hf.job('invoice', (_: undefined, { transaction }) => transaction('write', write))
+    const saga = hf.saga('saga', async (s) => {
+      await s.transaction('write', write)
+      await s.step('visit', writeOutside)
     })
-    // This code runs while the next request gets the write lock.
-    for (const _ of range(20)) await Promise.resolve().then(writeOutside)
-  }
-  await Promise.all(range(10).map(request))
-  await worker.drain()
-  await hf.close()
+    const worker = hf.worker([visit, invoice, saga, topic.consumer('consumer', { n: write })])
+    await worker.start()
+    const request = async (n: number): Promise<void> => {
+      await hf.once({ idempotencyKey: `${n}` }, async (tx) => {
+        await write(tx)
+        await topic.publish(tx, 'n', n)
+        for (const work of [visit, invoice, saga]) await work.start(tx, undefined)
+      })
+      // This code runs while the next request gets the write lock.
+      for (const _ of range(20)) await Promise.resolve().then(writeOutside)
+    }
+    await Promise.all(range(10).map(request))
+    await worker.drain()
+    await hf.close()
 
-  const counts = client.prepare('select what, count(*) as n from effect group by 1 order by 1').all()
-  client.close()
-  expect(refusals.length).toBe(0)
-  expect(counts).toEqual([
-    { what: 'inside', n: 40 },
-    { what: 'outside', n: 220 },
-  ])
-})
+    const counts = client.prepare('select what, count(*) as n from effect group by 1 order by 1').all()
+    client.close()
+    expect(refusals.length).toBe(0)
+    expect(counts).toEqual([
+      { what: 'inside', n: 40 },
+      { what: 'outside', n: 220 },
+    ])
+  },
+)

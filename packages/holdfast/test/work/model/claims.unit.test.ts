@@ -28,7 +28,7 @@ describe('a saga that moves between processes', () => {
     ['checksEpoch', { duplicate: 1 }, STALE],
     ['checksHolder', { failover: 1 }, STALE],
     ['locksSaga', { drop: 1 }, STALE],
-  ])('needs the rule %s against %j', (rule, faults, problem) => {
+  ])('breaks without the rule %s, given the faults %j', (rule, faults, problem) => {
     expect(problemsOf({ ...PROTOCOL, [rule]: false }, faults)).toContain(problem)
   })
 

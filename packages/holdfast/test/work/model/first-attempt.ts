@@ -9,9 +9,9 @@ export interface FirstAttemptRules {
   readonly releaseAddsRow: boolean
   /** A stop parks the job only before the attempt, or after its outcome is recorded. */
   readonly stopAwaitsOutcome: boolean
-  /** The write that completes the job is refused if a cancellation has committed. */
+  /** The write that completes the job is rejected if a cancellation has committed. */
   readonly endChecksCancellation: boolean
-  /** After that refusal, the run writes the row that it has spared. */
+  /** If that write is rejected, the run writes the call's row, which it had omitted. */
   readonly refusedEndAddsRow: boolean
 }
 

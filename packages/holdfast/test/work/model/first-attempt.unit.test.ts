@@ -23,7 +23,7 @@ describe('the first attempt of a job', () => {
     ['stopAwaitsOutcome', { stop: 1 }, 'the job runs again without a crash or a failure'],
     ['endChecksCancellation', { cancel: 1 }, 'a cancelled job completes'],
     ['refusedEndAddsRow', { cancel: 1 }, 'an attempt leaves no record'],
-  ])('needs the rule %s against %j', (rule, faults, problem) => {
+  ])('breaks without the rule %s, given the faults %j', (rule, faults, problem) => {
     expect(problemsOf({ ...PROTOCOL, [rule]: false }, faults)).toContain(problem)
   })
 })

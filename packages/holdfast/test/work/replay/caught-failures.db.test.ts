@@ -200,7 +200,7 @@ describe.each(inThisRun(stores))('ids and names on $name', ({ open }) => {
 })
 
 describe.each(inThisRun(stores))('sagas that wait, on $name', ({ open }) => {
-  it('a signal does not begin a delayed saga, and a cancellation ends it', async () => {
+  it('a signal does not start a delayed saga early, and a cancellation ends it', async () => {
     await using opened = await open()
     const { store } = opened
     const began = new Set<string>()

@@ -221,7 +221,8 @@ describe.each(inThisRun(stores))('sagas on $name', ({ open }) => {
     await back.cancel()
     await expect(back.result()).rejects.toMatchObject({ code: 'WORK_CANCELLED' })
     expect(log).toEqual(['compensate a'])
-    // The time limit must pass during the second step. If a busy machine has not got there, the next saga gets twice the time.
+    // The timeout must pass during the second step. If a busy machine has not got there, the next saga gets twice the
+    // time.
     for (let totalTimeoutMs = 100, hasGotThere = false; !hasGotThere; totalTimeoutMs *= 2) {
       log.length = 1
       const late = await order.start(store, false, { totalTimeoutMs })

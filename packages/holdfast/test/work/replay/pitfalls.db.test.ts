@@ -77,7 +77,7 @@ describe.each(inThisRun(stores))('pitfalls on $name', ({ open }) => {
     await expect(bad.run(store, undefined)).rejects.toMatchObject({ code: 'WORK_FAILED' })
   })
 
-  it('a step that arrives after its compensation is refused', async () => {
+  it('a step that arrives after its compensation is rejected', async () => {
     await using opened = await open()
     const { store } = opened
     const { store: other } = await opened.second()

@@ -13,7 +13,7 @@ const fail = (message: string) => () => Promise.reject(new Error(message))
 const once = { maxAttempts: 1 }
 
 describe.each(inThisRun(stores))('replays on $name', ({ open }) => {
-  it('receives a signal once if the wait has a time limit', async () => {
+  it('receives a signal once if the wait has a timeout', async () => {
     await using opened = await open()
     const { store } = opened
     const cart = saga('cart', async (s) => {
@@ -84,7 +84,7 @@ describe.each(inThisRun(stores))('replays on $name', ({ open }) => {
     },
   )
 
-  it('refuses to go back in a saga whose refund may have happened', async () => {
+  it('rejects a retry from an earlier step if a refund may have happened', async () => {
     await using opened = await open()
     const { store } = opened
     const order = saga('order', async (s) => {
@@ -100,7 +100,7 @@ describe.each(inThisRun(stores))('replays on $name', ({ open }) => {
     )
   })
 
-  it('does not repeat a caught failure before the step that an operator names', async () => {
+  it('does not repeat an earlier, caught failure when an operator retries from a later step', async () => {
     await using opened = await open()
     const { store } = opened
     const cards: string[] = []

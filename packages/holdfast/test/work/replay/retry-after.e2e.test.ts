@@ -75,7 +75,7 @@ describe.concurrent('Retry-After', () => {
     expect(participant.gapMs('compensate')).toBeGreaterThanOrEqual(990)
   })
 
-  it('wins over maxDelayMs', async () => {
+  it('takes precedence over maxDelayMs', async () => {
     await using participant = await serve((answer) => {
       answer.writeHead(503, { 'retry-after': '1' }).end()
     })

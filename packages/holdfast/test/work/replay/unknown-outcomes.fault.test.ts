@@ -10,7 +10,7 @@ import { quick, startRunner, stores } from '../stores.ts'
 const refused = () => Object.assign(new Error('no connection'), { outcome: 'not-applied' })
 const notApplied = () => Object.assign(new Error('the bank says no'), { outcome: 'not-applied', final: true })
 const never = () => new Promise<void>(() => {})
-/** Ends without an answer when its runner stops, as the attempts of a crashed process do. */
+/** Ends without a response when its runner stops, as the attempts of a crashed process do. */
 const untilCrash = (signal: AbortSignal) =>
   new Promise<void>((_, reject) => signal.addEventListener('abort', () => reject(signal.reason)))
 
@@ -158,7 +158,7 @@ describe.each(stores)('unknown outcomes on $name', ({ open }) => {
     expect(undone).toEqual(['one'])
   })
 
-  it('a cancellation during the pivot is refused, and has no effect even if the pivot fails', async () => {
+  it('a cancellation during the pivot is rejected, and has no effect even if the pivot fails', async () => {
     await using opened = await open()
     const { store } = opened
     const begun = deferred<void>()
@@ -311,7 +311,7 @@ describe.each(stores)('branches, on $name', ({ open }) => {
     await racing.run(store, undefined)
   })
 
-  it('s.race without branches is refused', async () => {
+  it('s.race without branches is rejected', async () => {
     await using opened = await open()
     const { store } = opened
     const racing = saga('racing', (s) => s.race('none', {}))

@@ -57,31 +57,34 @@ describe.each(SETUPS)('a killed worker on $name', ({ kind, isKysely }) => {
   it.each([
     ['in memory', 60_000, 'work.events=kill'],
     ['parked', 0, 'work.claimed=kill@2'],
-  ])('leaves a reply that it has read to the next worker (saga %s)', async (_, parkDelayMs, failpoint) => {
-    await using world = await freshTrips(kind, { isKysely })
-    const { hf, ask, admin } = world
-    const handle = await ask.start(hf, undefined, { id: 'q' })
-    // The process is killed after it reads the reply but before it delivers the reply to the saga.
-    const killed = world.launch({ parkDelayMs, failpoint })
-    await until(async () => (await admin.workItem('q'))?.timeline.length === 1, {
-      what: 'the question to be sent',
-    })
-    if (parkDelayMs === 0)
-      await until(async () => (await admin.workItem('q'))?.waitsFor === 'reply', {
-        what: 'the saga to be parked',
+  ])(
+    'does not lose a reply that it has read but not yet delivered (saga %s)',
+    async (_, parkDelayMs, failpoint) => {
+      await using world = await freshTrips(kind, { isKysely })
+      const { hf, ask, admin } = world
+      const handle = await ask.start(hf, undefined, { id: 'q' })
+      // The process is killed after it reads the reply but before it delivers the reply to the saga.
+      const killed = world.launch({ parkDelayMs, failpoint })
+      await until(async () => (await admin.workItem('q'))?.timeline.length === 1, {
+        what: 'the question to be sent',
       })
-    await world.startWorker(world.answers, world.replies)
-    expect(await killed.exited).toMatchObject({ signal: 'SIGKILL' })
-    expect(await handle.state()).toBe('running')
-    await endLeases(hf, { owner: 'child' })
-    await world.startWorker(ask)
-    expect(await handle.result()).toBe(42)
-    expect(await world.effectsOf('q')).toEqual([['asked'], []])
-    await hf.worker([]).drain()
-    expect(
-      (await admin.events({ key: 'key' }))?.items.filter(({ topic }) => topic === 'questions'),
-    ).toHaveLength(1)
-  })
+      if (parkDelayMs === 0)
+        await until(async () => (await admin.workItem('q'))?.waitsFor === 'reply', {
+          what: 'the saga to be parked',
+        })
+      await world.startWorker(world.answers, world.replies)
+      expect(await killed.exited).toMatchObject({ signal: 'SIGKILL' })
+      expect(await handle.state()).toBe('running')
+      await endLeases(hf, { owner: 'child' })
+      await world.startWorker(ask)
+      expect(await handle.result()).toBe(42)
+      expect(await world.effectsOf('q')).toEqual([['asked'], []])
+      await hf.worker([]).drain()
+      expect(
+        (await admin.events({ key: 'key' }))?.items.filter(({ topic }) => topic === 'questions'),
+      ).toHaveLength(1)
+    },
+  )
 })
 
 it('a saga that crashes every worker becomes stuck, and the other sagas complete', async () => {

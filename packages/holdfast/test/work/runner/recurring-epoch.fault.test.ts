@@ -28,8 +28,9 @@ async function leaseOf(store: Store, id: string): Promise<HeldLease> {
 }
 
 describe.each(stores)('an epoch that is reused by another runner, on $name', ({ open }) => {
-  // The name of the runner's lease and the holder in the saga's row back each other up.
-  it.each(['step', 'transaction'])('refuses the %s of the former runner', async (kind) => {
+  // Two checks protect against this, and either is enough: the name of the runner's lease, and the holder in the saga's
+  // row.
+  it.each(['step', 'transaction'])('rejects the %s of the former runner', async (kind) => {
     await using opened = await open()
     const { store, at } = opened
     const [early, late] = [gate(), gate()]

@@ -17,9 +17,9 @@ import pg from 'pg'
 import * as v from 'valibot'
 
 export interface TripSettings {
-  /** The address of the sagas' database. */
+  /** The connection string of the sagas' database. */
   readonly own: string
-  /** The address of a second database. */
+  /** The connection string of a second database. */
   readonly other: string
   /** If true, steps write through Kysely's `tx`. Needs PostgreSQL. */
   readonly isKysely?: boolean
