@@ -346,7 +346,7 @@ const SUBJECTS: readonly Subject[] = [
     open: () => createAdmin(hf),
     rows: {
       ...Object.fromEntries(
-        'database now delivery gaveUp workGroups workers kinds schedules blockers fences twoPhase replicas'
+        'database overview delivery failures workGroups workers kinds schedules blockers fences twoPhase replicas'
           .split(' ')
           .map((name) => [name, NOTHING]),
       ),

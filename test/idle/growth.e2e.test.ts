@@ -41,7 +41,7 @@ it('names the session of a snapshot that hurts', async () => {
   await using process = new Process(url)
   await using _snapshot = await openSnapshot(url)
   const admin = createAdmin(process.open())
-  const find = async () => (await admin.now()).warnings.find(({ kind }) => kind === 'snapshot')
+  const find = async () => (await admin.overview()).warnings.find(({ kind }) => kind === 'snapshot')
   expect(await find()).toBeUndefined()
   await process.pool.query(LEAVE_DEAD_ROWS)
   expect((await until(find)).found).toMatch(/^session \d+ \(backup\) has kept a snapshot open for/)
@@ -65,7 +65,7 @@ it('names a forgotten transaction that has written, and not the sessions that be
     await client.query('begin isolation level repeatable read; select 1')
   const admin = createAdmin(process.open())
   const { found } = await until(async () =>
-    (await admin.now()).warnings.find(({ kind }) => kind === 'snapshot'),
+    (await admin.overview()).warnings.find(({ kind }) => kind === 'snapshot'),
   )
   expect(found).toMatch(/^session \d+ \(forgotten\)/)
 })
@@ -183,7 +183,7 @@ it.each([1, 3])('lets other keys pass %i busy keys, which keep their order', asy
   )
   await until(() => others === 20)
   expect(seen.length).toBeLessThan(450)
-  expect((await createAdmin(hf).now()).warnings).toEqual([])
+  expect((await createAdmin(hf).overview()).warnings).toEqual([])
   await until(() => seen.length >= 920)
   const byKey = (a: unknown[], b: unknown[]) => String(a[0]).localeCompare(String(b[0]))
   expect(seen.toSorted(byKey)).toEqual(events.toSorted(byKey).map((event) => [...event, 1]))

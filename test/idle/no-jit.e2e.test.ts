@@ -48,7 +48,7 @@ it('compiles nothing for the cleanup and for operators, but still for the applic
   await pool.query(`insert into holdfast.holdfast_work (id, incarnation, name, kind, phase, started_at_ms, ended_at_ms)
     select n, n, 'mail', 'job', 'completed', 1, 1 from generate_series(1, 6000) as n; analyze`)
   const admin = createAdmin(hf)
-  await admin.now()
+  await admin.overview()
   await admin.run({ action: 'work.purge', filter: { all: true } }, { actor: 'ann', dryRun: true })
   await hf.worker([]).drain()
   expect((await pool.query('select from holdfast.holdfast_work')).rowCount).toBe(0)

@@ -245,7 +245,7 @@ class Year {
   }
 
   async #waitingWork(): Promise<Violation[]> {
-    const { queueGroups, parked } = await this.#production.admin.now()
+    const { queueGroups, parked } = await this.#production.admin.overview()
     const sagas = await this.#production.admin.workGroups()
     return [
       ...(queueGroups ?? []).flatMap(({ group, backlog }) => (backlog > 0 ? group : [])),

@@ -11,7 +11,7 @@ type Act = (production: Production, dice: Dice) => Promise<unknown>
 export const ACTIONS: Record<ActionName, Act> = {
   async 'work.retry'(production, dice) {
     // The studio's "Retry all".
-    for (const { kind, name, cause } of (await production.admin.gaveUp())?.groups ?? [])
+    for (const { kind, name, cause } of (await production.admin.failures())?.groups ?? [])
       if (kind === 'work') await actOnSagas(production, { action: 'work.retry', filter: { name, cause } })
     await retryOne(production, dice)
   },

@@ -55,7 +55,7 @@ it('loses, doubles and strands nothing in a rolling deploy and a rollback', {
   const expected = Object.fromEntries(orders.flatMap(effectsOf))
   for (const service of both) {
     await expect.poll(service.effects, { interval: 500, timeout: 180_000 }).toEqual(expected)
-    expect(await status(service.url)).toMatchObject({ gaveUp: [], work: { inFlight: 0, stuck: 0 } })
+    expect(await status(service.url)).toMatchObject({ failures: [], work: { inFlight: 0, stuck: 0 } })
   }
   expect(new Set(orders.map(({ version, is_refused }) => `${version} ${is_refused}`)).size).toBe(4)
 })

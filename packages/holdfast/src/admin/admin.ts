@@ -24,11 +24,11 @@ import type { ResolvedAdmin } from './options.ts'
 import { type BoundedReader, createContext } from './paging/reader.ts'
 import { listBlockers, readDatabase } from './queries/database.ts'
 import { listDeadLetters, showDeadLetter } from './queries/dead-letters.ts'
-import { readGaveUp } from './queries/gave-up.ts'
+import { readFailures } from './queries/failures.ts'
 import { readKinds } from './queries/kinds.ts'
 import { readLocksAndLeases } from './queries/locks.ts'
 import { listMessages, showMessage } from './queries/messages.ts'
-import { readDelivery, readNow } from './queries/now.ts'
+import { readDelivery, readOverview } from './queries/overview.ts'
 import { pageConflicts, readConflict, readReplica } from './queries/replicas.ts'
 import { listSchedules } from './queries/schedules.ts'
 import { readTransactions } from './queries/two-phase.ts'
@@ -48,7 +48,7 @@ export function adminOf(store: Store, options: ResolvedAdmin): Admin {
   ) => context.read((reader) => work(reader, ...given))
   return {
     database: () => readDatabase(store),
-    now: () => readNow(context),
+    overview: () => readOverview(context),
     find: async (text) => find(context, parseTextInput('admin.find', text)),
     delivery: () => readDelivery(store, context.read),
     messages: async (query) => read(listMessages, ...parseQuery('admin.messages', MESSAGES, query)),
@@ -57,7 +57,7 @@ export function adminOf(store: Store, options: ResolvedAdmin): Admin {
       return address === undefined ? null : read(showMessage, address)
     },
     events: async (query) => read(findEvents, ...parseEventQuery(query)),
-    gaveUp: () => readGaveUp(context.read),
+    failures: () => readFailures(context.read),
     deadLetters: async (query) =>
       read(listDeadLetters, ...parseQuery('admin.deadLetters', DEAD_LETTERS, query)),
     deadLetter: async (id) => read(showDeadLetter, parseTextInput('admin.deadLetter', id)),

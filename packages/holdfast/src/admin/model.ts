@@ -3,7 +3,7 @@ import type { DeadLetterDetails, DeadLetterSummary, DeadLetterViewFilter } from 
 import type { Groups, Page, Paging } from './model/lists.ts'
 import type { LocksAndLeases } from './model/locks.ts'
 import type { DeliveryOverview, MessageDetails, MessageQuery, WaitingMessage } from './model/messages.ts'
-import type { FoundItems, Now } from './model/overview.ts'
+import type { FoundItems, Overview } from './model/overview.ts'
 import type { ConflictDetails, ConflictSelection, ConflictSummary, ReplicaView } from './model/replicas.ts'
 import type { TwoPhaseView } from './model/two-phase.ts'
 import type {
@@ -46,7 +46,7 @@ export interface Admin {
   /** Names the database and the schema. */
   database(): Promise<DatabaseView>
   /** Returns the overview for the studio's start page. */
-  now(): Promise<Now>
+  overview(): Promise<Overview>
   /** Finds jobs, sagas, dead letters, waiting messages and locks by id or key. */
   find(text: string): Promise<FoundItems>
 
@@ -65,7 +65,7 @@ export interface Admin {
   }): Promise<RetainedEvents | null>
 
   /** Groups dead letters, and stuck and failed work, by their innermost cause. */
-  gaveUp(): Promise<Groups<FailureGroup> | null>
+  failures(): Promise<Groups<FailureGroup> | null>
   /** Lists dead letters, newest first. */
   deadLetters(query?: Query<DeadLetterViewFilter>): Promise<Page<DeadLetterSummary> | null>
   /** Returns one dead letter with its payload and error. */

@@ -27,7 +27,7 @@ import {
  * @example
  * ```ts
  * const admin = createAdmin(hf)
- * for (const { kind, cause } of (await admin.gaveUp())?.groups ?? [])
+ * for (const { kind, cause } of (await admin.failures())?.groups ?? [])
  *   await admin.run({ action: `${kind}.retry`, filter: { cause } }, { actor: 'ada' })
  * ```
  */

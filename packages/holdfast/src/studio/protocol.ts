@@ -6,13 +6,13 @@ import type { ActionName, Admin } from '../admin/model.ts'
 
 export const READS = [
   'database',
-  'now',
+  'overview',
   'find',
   'delivery',
   'messages',
   'message',
   'events',
-  'gaveUp',
+  'failures',
   'deadLetters',
   'deadLetter',
   'workGroups',

@@ -48,7 +48,7 @@ describe.each(inThisRun(storeKinds))('work that gave up on %s', (kind) => {
     for (let i = 0; i <= 5; i++) await job.start(hf, i, { id: `mail-${i}` })
     await worker.drain()
 
-    const groups = (await admin.now()).gaveUp?.groups ?? []
+    const groups = (await admin.overview()).failures?.groups ?? []
     const reason = expect.stringMatching(/^step "send" failed: connect ECONNREFUSED 127/)
     expect(groups).toMatchObject([{ kind: 'work', name: 'send-mail', count: exactly(5), reason }])
     expect(lines.map((line) => line.includes('ECONNREFUSED'))).toEqual(Array(5).fill(true))
@@ -125,7 +125,7 @@ it('keeps two errors of the database apart, and names the column', async () => {
     for (let n = 0; n < 5; n++) await orders.publish(tx, 'placed', { id: `o${n}`, n })
   })
   await hf.worker([consumer]).drain()
-  expect((await createAdmin(hf).gaveUp())?.groups).toMatchObject([
+  expect((await createAdmin(hf).failures())?.groups).toMatchObject([
     { count: exactly(3), reason: expect.stringContaining('22P02') },
     { count: exactly(2), reason: 'column "tax_rate" of relation "effect" does not exist (42703)' },
   ])
@@ -150,14 +150,14 @@ it('makes one group of one constraint, and neither stores nor logs the parameter
   })
   await hf.worker([consumer]).drain()
   const admin = createAdmin(hf)
-  expect((await admin.gaveUp())?.groups).toMatchObject([
+  expect((await admin.failures())?.groups).toMatchObject([
     { count: exactly(12), reason: expect.stringContaining('"tenant"') },
   ])
   expect((await admin.deadLetters({ filter: { search: 'not-null' } }))?.total).toEqual(exactly(12))
   const { rows } = await pool.query('select reason, error from holdfast.holdfast_dead_letter')
   expect(JSON.stringify([rows, lines])).not.toContain('@example.com')
   const hidden = createAdmin(hf, { redact: () => undefined })
-  expect((await hidden.gaveUp())?.groups[0]?.reason).toBe('the message is hidden (23502)')
+  expect((await hidden.failures())?.groups[0]?.reason).toBe('the message is hidden (23502)')
   expect((await hidden.deadLetters({ filter: { search: 'not-null' } }))?.items).toEqual([])
 })
 
@@ -198,6 +198,6 @@ it.each(storeKinds)('counts a compensation that keeps failing as retrying, on %s
   await checkout.start(hf, undefined)
   await hf.worker([checkout]).start()
   await expect
-    .poll(async () => (await createAdmin(hf).now()).failing)
+    .poll(async () => (await createAdmin(hf).overview()).failing)
     .toMatchObject({ retrying: { value: 1 }, compensating: { value: 1 }, stuck: { value: 0 } })
 })

@@ -155,7 +155,7 @@ describe.each(storeKinds)('on %s', (kind) => {
     await worker.stop()
 
     const admin = createAdmin(hf)
-    expect(await admin.now()).toMatchObject({ usesMessages: false, usesLocks: false, usesSagas: false })
+    expect(await admin.overview()).toMatchObject({ usesMessages: false, usesLocks: false, usesSagas: false })
     const status = await run('status')
     expect(status).toContain('3 done, 3 retried')
     expect(status).not.toMatch(/failed|outbox|saga|message|consumer/)
@@ -163,7 +163,7 @@ describe.each(storeKinds)('on %s', (kind) => {
     expect(await run('workers', 'pause', 'mail')).toBe('paused the job "mail"\n')
 
     await hf.transaction((tx) => orders.publish(tx, 'placed', { id: 'a', n: 1 }))
-    expect(await admin.now()).toMatchObject({ usesMessages: true })
+    expect(await admin.overview()).toMatchObject({ usesMessages: true })
   })
 })
 
@@ -188,7 +188,7 @@ it('reads the overview on one connection, with at most 60 statements, whatever t
   })
   async function measure(): Promise<number> {
     senders.length = 0
-    await createAdmin(hf, PATIENT).now()
+    await createAdmin(hf, PATIENT).overview()
     expect(new Set(senders).size).toBe(1)
     return senders.length
   }

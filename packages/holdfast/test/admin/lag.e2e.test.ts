@@ -293,7 +293,7 @@ describe.each(process.env.HOLDFAST_TEST_SHORT ? (['postgres'] as const) : storeK
     const anHour = (ms: number) => Math.abs(ms - HOUR_MS) < 600_000
     const expected =
       lag === null ? [] : [{ name, why: expect.stringContaining(why), lagMs: expect.toSatisfy(anHour) }]
-    expect((await scene.admin.now()).lags).toMatchObject(expected)
+    expect((await scene.admin.overview()).lags).toMatchObject(expected)
 
     const alert = [...COMMAND.split(' '), '--store', scene.url]
     const { lags, problems } = (await holdfast([...alert, '--json'])).json()
@@ -351,11 +351,11 @@ describe.each(process.env.HOLDFAST_TEST_SHORT ? (['postgres'] as const) : storeK
       timeline: expect.arrayContaining([expect.objectContaining({ error: failure })]),
     })
     const sinceSecondMs = Date.now() - (attempts[1] as number)
-    expect((await admin.now()).lags[0]?.lagMs).toBeGreaterThan(sinceSecondMs)
+    expect((await admin.overview()).lags[0]?.lagMs).toBeGreaterThan(sinceSecondMs)
     expect((await holdfast(['sagas', 'show', 't', '--store', url])).out).toContain('revoked')
     isBroken = false
     await expect(trip.get('t').result()).rejects.toThrow('socket hang up')
-    expect((await admin.now()).lags).toEqual([])
+    expect((await admin.overview()).lags).toEqual([])
   })
 })
 

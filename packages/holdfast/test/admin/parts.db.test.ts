@@ -63,7 +63,7 @@ describe.each(inThisRun(storeKinds))('operations on %s', (kind) => {
     await publish()
     await store.transaction((tx) => outbox.publish(tx, { ...message, delayMs: 600_000 }))
     await shows(/^parked: No consumer/, /^parked/, /^queued: No consumer/, /^delayed: .*delay/)
-    expect(await operations.now()).toMatchObject({
+    expect(await operations.overview()).toMatchObject({
       parked: [{ messages: exactly(2) }],
       outboxes: [{ delayed: exactly(1) }],
       warnings: [{ kind: 'group' }, { kind: 'parked' }],
@@ -79,7 +79,7 @@ describe.each(inThisRun(storeKinds))('operations on %s', (kind) => {
       "'default', i % 16, 'm' || i, 'paid', '1'",
     )
     const operations = adminOf(opened.store)
-    expect(await operations.now()).toMatchObject({
+    expect(await operations.overview()).toMatchObject({
       outboxes: [{ ready: { value: 10_000, isCapped: true } }],
       warnings: [{ found: expect.stringMatching(/^10000\+ messages/) }],
     })
@@ -202,7 +202,7 @@ it('does not blame tables if the locks are in a Redis server that cannot be read
   const client = new Redis({ lazyConnect: true })
   client.disconnect()
   await using locks = locksOn(redisLocks(client), { log })
-  expect(await adminOf(opened.store, { locks }).now()).toMatchObject({
+  expect(await adminOf(opened.store, { locks }).overview()).toMatchObject({
     locks: null,
     warnings: [{ found: expect.stringMatching(/^could not read the status of "lock": .*redis/i) }],
   })

@@ -33,7 +33,7 @@ describe.each(storeKinds)('operations on sagas on %s', (kind) => {
       return s.receive('paid')
     })
     for (const id of ['timer', 'signal', 'child', 'retry-later']) await order.start(store, SECRET, { id })
-    expect((await operations.now()).warnings).toMatchObject([{ kind: 'work' }])
+    expect((await operations.overview()).warnings).toMatchObject([{ kind: 'work' }])
     const parking = await startRunner(store, [order, child])
     const groups = async () =>
       (await operations.workGroups())?.groups.map((g) => `${g.name} ${g.state} ${g.count.value}`)

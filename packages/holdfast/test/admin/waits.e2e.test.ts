@@ -75,7 +75,7 @@ describe.each(inThisRun(storeKinds))('waits on %s', (kind) => {
     await process?.job.start(hf, undefined, { id: 'm' })
     await hf.transaction((tx) => orders.publish(tx, 'placed', { id: 'a', n: 1 }))
     await expect.poll(async () => (await admin.find('a')).messages[0]?.why).toContain('paused')
-    expect(await admin.now()).toMatchObject({
+    expect(await admin.overview()).toMatchObject({
       warnings: [],
       paused: [{ name: 'kitchen', processes: 2 }, { name: 'mail' }],
     })
@@ -106,7 +106,7 @@ describe.each(inThisRun(storeKinds))('waits on %s', (kind) => {
         (log_offset, published_at_ms, appended_at_ms, partition_no, topic, message_id, payload)
         with recursive n (i) as (select 1 union all select i + 1 from n where i < 12000) select i, 0, 0, 0, 'unread', 'm' || i, '1' from n`),
     )
-    const { warnings } = await createAdmin(hf).now()
+    const { warnings } = await createAdmin(hf).overview()
     expect(warnings).toMatchObject([{ kind: 'topic', found: expect.stringMatching(/^10000\+ messages/) }])
   })
 
@@ -117,7 +117,10 @@ describe.each(inThisRun(storeKinds))('waits on %s', (kind) => {
         with recursive n (i) as (select 1 union all select i + 1 from n where i < 12000) select 'invoice:' || i, 1, '[]', 0 from n`),
     )
     await createLocks(hf).acquire('settlement')
-    expect(await createAdmin(hf).now()).toMatchObject({ locks: [{ name: 'settlement' }], locksNote: null })
+    expect(await createAdmin(hf).overview()).toMatchObject({
+      locks: [{ name: 'settlement' }],
+      locksNote: null,
+    })
   })
 })
 
@@ -133,7 +136,7 @@ it('names the session that holds a row lock, and ends only that session', async 
   await hf.transaction((tx) => orders.publish(tx, 'placed', { id: 'a', n: 1 }))
   const admin = createAdmin(hf)
   const blocker = { application: 'forgotten-console', state: 'idle in transaction', waiters: 1 }
-  await expect.poll(async () => (await admin.now()).blockers, { interval: 200 }).toMatchObject([blocker])
+  await expect.poll(async () => (await admin.overview()).blockers, { interval: 200 }).toMatchObject([blocker])
   const [own] = await hf.transaction((tx) => tx.query('select pg_backend_pid()::text as id'))
   const { id } = (await admin.blockers())[0] as { id: string }
   const { ids } = await admin.run({ action: 'sessions.end', filter: { ids: [own?.id as string, id] } }, ANN)

@@ -80,7 +80,7 @@ describe.each(Object.entries(stores))('on %s', (kind, fresh) => {
     expect(json()).toMatchObject({
       outboxes: [],
       leases: [],
-      gaveUp: [],
+      failures: [],
       ok: true,
       rates: { publishedPerSecond: 0 },
     })

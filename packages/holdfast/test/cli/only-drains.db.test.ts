@@ -24,7 +24,7 @@ it.each(storeKinds)(
     async function warningsAfter(minutes: number): Promise<string[]> {
       const lease = `${kind === 'postgres' ? 'holdfast.' : ''}holdfast_lease`
       await query(`update ${lease} set until_ms = until_ms - ${minutes * 60_000} where scope = 'drained'`)
-      const { warnings, usesReplicas, usesTwoPhase } = await createAdmin(hf).now()
+      const { warnings, usesReplicas, usesTwoPhase } = await createAdmin(hf).overview()
       const { out } = await holdfast(['status', '--store', url])
       expect([usesReplicas, usesTwoPhase]).toEqual([false, false])
       expect(out.includes('WARNING')).toBe(warnings.length > 0)

@@ -94,7 +94,7 @@ function expectOrder(id: string | undefined, status: string) {
 }
 
 async function findOrder(id = ''): Promise<void> {
-  await open('now')
+  await open('overview')
   await page.getByLabel('Find an order id').fill(id)
   await page.keyboard.press('Enter')
   await follow(id)
@@ -113,7 +113,7 @@ describe('views', () => {
     'links from "%s" to its list and details, and fits a 360-pixel screen',
     async (link, inList, item, inDetails) => {
       await page.setViewportSize({ width: 360, height: 740 })
-      await open('now')
+      await open('overview')
       for (const [name, text] of [
         ['', 'Longest-held locks'],
         [link, inList],
@@ -146,7 +146,7 @@ describe('views', () => {
   })
 
   it('shows the causes that real libraries report', async () => {
-    await open('now')
+    await open('overview')
     const causes = [
       'ECONNREFUSED',
       'column "tier"',
@@ -158,7 +158,7 @@ describe('views', () => {
   })
 
   it('shows a consumer with its dead letters', async () => {
-    await open('now')
+    await open('overview')
     await follow('mailer consumer of receipts')
     await see('expected number')
     await follow('Dead letters 540')
@@ -196,7 +196,7 @@ describe('views', () => {
 
   it('works by keyboard, in both themes', async () => {
     const background = () => page.evaluate('getComputedStyle(document.body).backgroundColor')
-    await open('now')
+    await open('overview')
     await see('Longest-held locks')
     const light = await background()
     await page.emulateMedia({ colorScheme: 'dark' })
@@ -235,7 +235,7 @@ describe('views', () => {
         `Object.defineProperty(document, 'hidden', { value: ${value}, configurable: true }); document.dispatchEvent(new Event('visibilitychange'))`,
       )
     await page.clock.install()
-    await open('now')
+    await open('overview')
     await page.waitForLoadState('networkidle')
     await see('Longest-held locks')
     await setHidden(true)
@@ -248,9 +248,9 @@ describe('views', () => {
 
   it('shows loading, an error, and stats that are out of date', async () => {
     const cut = deferred<void>()
-    const disconnect = () => page.route(/read=now/, (route) => cut.promise.then(() => route.abort()))
+    const disconnect = () => page.route(/read=overview/, (route) => cut.promise.then(() => route.abort()))
     await disconnect()
-    await open('now')
+    await open('overview')
     await page.getByLabel('Loading').waitFor()
     cut.resolve()
     await see('Could not load this')
@@ -646,7 +646,7 @@ describe('jobs', () => {
 
 it('hides two-phase commit and replicas until the store has used them', async () => {
   const links = page.getByRole('link', { name: /Two-phase|Replicas|In doubt|Conflicts/ })
-  await open('now')
+  await open('overview')
   for (const name of ['Two-phase', 'Replicas'])
     await page.getByRole('navigation').getByRole('link', { name }).waitFor()
   await using fresh = await freshStore('sqlite')

@@ -26,15 +26,15 @@ it('exchanges each token once for a session that is not a cookie, and stops on a
 
   expect(hostname).toBe('127.0.0.1')
   expect((await send(origin)).status).toBe(200)
-  expect((await send(readUrl(origin, 'now'))).status).toBe(403)
-  expect((await send(readUrl(origin, 'now'), as(hash))).status).toBe(403)
+  expect((await send(readUrl(origin, 'overview'))).status).toBe(403)
+  expect((await send(readUrl(origin, 'overview'), as(hash))).status).toBe(403)
   expect((await login('guess')).status).toBe(403)
 
   const session = await login(hash)
   expect(session.headers['set-cookie']).toBeUndefined()
   expect((await login(hash)).status).toBe(403)
   expect((await login((await command.address(1)).hash)).status).toBe(200)
-  expect((await send(readUrl(origin, 'now'), as(session.json()))).status).toBe(200)
+  expect((await send(readUrl(origin, 'overview'), as(session.json()))).status).toBe(200)
   expect((await send(readUrl(origin, 'access'), as(session.json()))).json().allowed).toEqual([])
   expect(await command.stop()).toBe(0)
 

@@ -131,7 +131,7 @@ describe('security', () => {
     async (decision) => {
       const authorize = vi.fn().mockResolvedValueOnce('ada').mockResolvedValue(decision)
       using server = await serve({ authorize })
-      expect((await send(readUrl(server.url, 'now'))).status).toBe(200)
+      expect((await send(readUrl(server.url, 'overview'))).status).toBe(200)
       for (const name of [...READS, 'access'])
         expect((await send(readUrl(server.url, name))).status).toBe(403)
     },
@@ -139,7 +139,7 @@ describe('security', () => {
 
   it('denies access and hides the error if authorize throws', async () => {
     using server = await serve({ authorize: () => Promise.reject(new Error('password')) })
-    expect(await send(readUrl(server.url, 'now'))).toMatchObject({
+    expect(await send(readUrl(server.url, 'overview'))).toMatchObject({
       status: 500,
       text: expect.not.stringContaining('password'),
     })
@@ -190,7 +190,7 @@ describe('security', () => {
 
   it('refuses reads after DNS rebinding and from other origins', async () => {
     using server = await serve()
-    const url = readUrl(server.url, 'now')
+    const url = readUrl(server.url, 'overview')
     for (const host of ['evil.example', '127.0.0.1.evil.example', 'localhost.evil.example'])
       expect((await send(url, { host, 'x-forwarded-host': 'localhost' })).status).toBe(421)
     expect((await send(url, { origin: 'https://evil.example' })).status).toBe(403)
@@ -203,7 +203,7 @@ describe('security', () => {
 
   it('forbids foreign code, framing, sniffing and caching in every reply', async () => {
     using server = await serve()
-    for (const query of ['', '?read=now', '?read=nothing']) {
+    for (const query of ['', '?read=overview', '?read=nothing']) {
       const { headers } = await send(server.url + query)
       expect(headers).toMatchObject({
         'cache-control': 'no-store',
@@ -227,7 +227,9 @@ describe('security', () => {
 it('sends the first view in less than 65 kB', async () => {
   using server = await serve()
   const replies = await Promise.all(
-    ['', '?read=access', '?read=now'].map((query) => send(server.url + query, { 'accept-encoding': 'gzip' })),
+    ['', '?read=access', '?read=overview'].map((query) =>
+      send(server.url + query, { 'accept-encoding': 'gzip' }),
+    ),
   )
   expect(replies.map(({ status }) => status)).toEqual([200, 200, 200])
   expect(Buffer.concat(replies.map(({ bytes }) => bytes)).length).toBeLessThan(65_000)

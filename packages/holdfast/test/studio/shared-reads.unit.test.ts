@@ -21,12 +21,12 @@ it.each([
     nowMs += tookMs
     return jsonReply(200, result)
   })
-  await Promise.all(Array.from({ length: 100 }, () => reads.get('now', read)))
+  await Promise.all(Array.from({ length: 100 }, () => reads.get('overview', read)))
   nowMs += freshMs - 1
-  await reads.get('now', read)
+  await reads.get('overview', read)
   expect(read).toHaveBeenCalledTimes(1)
   nowMs += 1
-  await reads.get('now', read)
+  await reads.get('overview', read)
   expect(read).toHaveBeenCalledTimes(2)
 })
 
@@ -55,8 +55,8 @@ it.each([
 })
 
 it('does not cache the result of a read that began before an action', async () => {
-  const before = reads.get('now', async () => jsonReply(200, 'old'))
+  const before = reads.get('overview', async () => jsonReply(200, 'old'))
   reads.clear()
   await before
-  expect(await reads.get('now', async () => REPLY)).toBe(REPLY)
+  expect(await reads.get('overview', async () => REPLY)).toBe(REPLY)
 })

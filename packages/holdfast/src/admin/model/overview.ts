@@ -6,10 +6,10 @@ import type { DeliveryOverview, WaitingMessage } from './messages.ts'
 import type { BlockingSession, DatabaseView, FailureGroup, WorkerView } from './work.ts'
 import type { ListedWork } from './work-items.ts'
 
-export interface Now extends DeliveryOverview {
+export interface Overview extends DeliveryOverview {
   readonly database: DatabaseView
   /** Dead letters, and stuck and failed work, largest group first. */
-  readonly gaveUp: Groups<FailureGroup> | null
+  readonly failures: Groups<FailureGroup> | null
   /** All work that is ready and makes no progress, longest lag first. */
   readonly lags: readonly Lag[]
   /** Whether a consumer reads from a broker. `lags` does not cover the events that wait there while it runs. */

@@ -59,7 +59,7 @@ export interface WorkerView {
   }
 }
 
-/** How one kind of job, saga or consumer is doing. `Now.lags` has its lag. */
+/** How one kind of job, saga or consumer is doing. `Overview.lags` has its lag. */
 export interface KindView extends WorkerView {
   /**
    * Omits the states without work. Of a consumer, `queued` counts the events in the queue in the database, `retrying` the

@@ -7,7 +7,7 @@
  * - A step that a live worker runs makes progress, unless it has failed before. Retries are no progress.
  * - Every other wait is lag, also a pause and a concurrency limit.
  * - The backlog on a broker is unknown, so its consumer lags for as long as nothing reads for it.
- * - Work that gave up has no lag. gave-up.ts counts it.
+ * - Work that gave up has no lag. failures.ts counts it.
  *
  * Each outbox, consumer and kind of work is read on its own, so that one backlog hides no other.
  */

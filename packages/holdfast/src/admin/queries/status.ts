@@ -16,7 +16,7 @@ import type {
 import { exactReader } from '../paging/reader.ts'
 import { listBlockers } from './database.ts'
 import { readOutboxes, readParkedGroups } from './delivery.ts'
-import { groupFailures } from './gave-up.ts'
+import { groupFailures } from './failures.ts'
 import { readKinds } from './kinds.ts'
 import { readLags } from './lag.ts'
 import { type PreparedStatus, readPrepared, readTwoPhase, type TwoPhaseStatus } from './two-phase.ts'
@@ -43,7 +43,7 @@ export interface Status {
   readonly retried: readonly RetriedGroup[]
   readonly parked: readonly ParkedView[]
   readonly leases: readonly LeaseInfo[]
-  readonly gaveUp: readonly FailureGroup[]
+  readonly failures: readonly FailureGroup[]
   readonly blockers: readonly BlockingSession[]
   readonly paused: readonly WorkerView[]
   readonly twoPhase: readonly TwoPhaseStatus[]
@@ -67,7 +67,7 @@ export async function readStatus(store: Store): Promise<Status> {
     retried: await part(() => readRetried(store)),
     parked: await part(() => readParkedGroups(reader)),
     leases: await part(() => listLeases(store)),
-    gaveUp: [
+    failures: [
       ...(await part(async () => [...(await groupFailures(reader, 'dead-letters')).groups])),
       ...(await part(async () => [...(await groupFailures(reader, 'work')).groups])),
     ].sort((a, b) => b.count.value - a.count.value),

@@ -2,10 +2,10 @@
 import { isHoldfastError } from '../../core/errors/errors.ts'
 import { type Sql, sql } from '../../store/sql/sql.ts'
 import type { Store } from '../../store/store.ts'
-import type { Now } from '../model.ts'
+import type { Overview } from '../model.ts'
 import { TYPE } from './work-types.ts'
 
-type Uses = Pick<Now, 'usesSagas' | 'usesMessages' | 'usesLocks' | 'usesTwoPhase' | 'usesReplicas'>
+type Uses = Pick<Overview, 'usesSagas' | 'usesMessages' | 'usesLocks' | 'usesTwoPhase' | 'usesReplicas'>
 
 /** The tables that show each use, with a condition on their rows `s`. Small tables come first. */
 const EVIDENCE: Readonly<Record<keyof Uses, readonly (readonly [table: string, condition?: Sql])[]>> = {

@@ -4,7 +4,7 @@ import { type Sql, sql } from '../../store/sql/sql.ts'
 import { currentState, statesOf } from '../../work/rows/current-state.ts'
 import { hasEnded } from '../../work/rows/states.ts'
 import { IS_TIMED, inIndex } from '../../work/rows/tables.ts'
-import type { Groups, Now, WorkGroup, WorkState } from '../model.ts'
+import type { Groups, Overview, WorkGroup, WorkState } from '../model.ts'
 import { countGroups, type Group, type Grouping, keyRows, mergeGroups, totalOf } from '../paging/groups.ts'
 import { type BoundedReader, COUNT_MAX, capped } from '../paging/reader.ts'
 
@@ -58,7 +58,7 @@ const MAY_BE_FAILING: Grouping<GroupColumn> = {
   includes: (state) => ['running', 'retrying', 'compensating', 'stuck'].includes(state),
 }
 
-export async function countFailing(reader: BoundedReader): Promise<Now['failing']> {
+export async function countFailing(reader: BoundedReader): Promise<Overview['failing']> {
   const { groups } = await groupWork(reader, MAY_BE_FAILING)
   const inState = (wanted: WorkState) => groups.filter(({ state }) => state === wanted)
   const compensating = await countFailedCompensations(reader, inState('compensating'))

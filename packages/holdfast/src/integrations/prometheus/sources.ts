@@ -4,7 +4,7 @@ import type { Count } from '../../admin/model.ts'
 import { countGroups, type Grouping } from '../../admin/paging/groups.ts'
 import type { BoundedReader } from '../../admin/paging/reader.ts'
 import { BLOCKED, PARKED, READY } from '../../admin/queries/delivery.ts'
-import { FAILURES } from '../../admin/queries/gave-up.ts'
+import { FAILURES } from '../../admin/queries/failures.ts'
 import { readLags } from '../../admin/queries/lag.ts'
 import { readWatchedSchedules } from '../../admin/queries/schedules.ts'
 import { groupWork, UNFINISHED } from '../../admin/queries/work-counts.ts'
@@ -43,8 +43,8 @@ export const GAUGES = {
     help: 'Messages that wait for the retry of a handler, or behind a busy key.',
   },
   deadLetters: { name: 'holdfast.dead_letters', help: 'Stored dead letters.' },
-  gaveUp: {
-    name: 'holdfast.gave_up',
+  failures: {
+    name: 'holdfast.unresolved_failures',
     help: 'Dead letters, and stuck and failed work items, that wait for an operator.',
   },
   work: { name: 'holdfast.work', help: 'Work items that have not ended.' },
@@ -154,16 +154,16 @@ export const SOURCES: readonly Source[] = [
     read: counting({ ...FAILURES['dead-letters'].grouping, columns: ['source'] }, (labels) => labels),
   },
   {
-    name: 'messages_that_gave_up',
-    count: GAUGES.gaveUp,
+    name: 'failed_messages',
+    count: GAUGES.failures,
     read: counting({ ...FAILURES['dead-letters'].grouping, columns: ['topic'] }, ({ topic }) => ({
       kind: 'dead-letters',
       name: topic,
     })),
   },
   {
-    name: 'work_that_gave_up',
-    count: GAUGES.gaveUp,
+    name: 'failed_work',
+    count: GAUGES.failures,
     read: counting(FAILURES.work.grouping, ({ name }) => ({ kind: 'work', name })),
   },
   {

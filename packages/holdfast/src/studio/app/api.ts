@@ -53,7 +53,7 @@ export function isDenied(failure: ApiFailure | undefined): boolean {
 export async function signIn(): Promise<void> {
   const token = /^#token=([\w-]+)/.exec(location.hash)?.[1]
   if (token === undefined) return
-  history.replaceState(null, '', '#/now')
+  history.replaceState(null, '', '#/overview')
   const result = await call<string>({ do: 'login' }, {}, token)
   if (!result.failure) savePreference('session', result.value)
 }

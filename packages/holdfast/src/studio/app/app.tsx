@@ -1,5 +1,5 @@
 import { useLayoutEffect } from 'preact/hooks'
-import type { Count, Now } from '../../admin/model.ts'
+import type { Count, Overview } from '../../admin/model.ts'
 import { hasCappedCount, LARGE_FRESH_MS } from '../protocol.ts'
 import { Actions } from './actions/actions.tsx'
 import { isDenied, selectedStore } from './api.ts'
@@ -18,8 +18,8 @@ import { DeadLetterScreen } from './views/dead-letter.tsx'
 import { DeadLettersScreen } from './views/dead-letters.tsx'
 import { KindScreen } from './views/kind.tsx'
 import { LocksScreen } from './views/locks.tsx'
-import { Overview } from './views/now.tsx'
 import { MessageScreen, OutboxScreen } from './views/outbox.tsx'
+import { OverviewScreen } from './views/overview.tsx'
 import { ConflictScreen, ReplicasScreen } from './views/replicas.tsx'
 import { SchedulesScreen } from './views/schedules.tsx'
 import { SearchScreen } from './views/search.tsx'
@@ -31,12 +31,12 @@ import { WorkScreen } from './views/work-list.tsx'
 export function App() {
   const route = useRoute()
   const access = useRead('access', undefined, 60_000)
-  const now = useRead('now')
-  const database = now.value?.database
+  const overview = useRead('overview')
+  const database = overview.value?.database
   const stores = access.value?.stores
   const label = stores ? `Store ${selectedStore() ?? stores[0]}: ${database?.label ?? ''}` : database?.label
   const { view, params } = route
-  setUses(now.value)
+  setUses(overview.value)
   const title = titleOf(view) ?? params.name ?? 'Search'
   useLayoutEffect(() => {
     document.title = `${title} · ${database?.name ?? 'Holdfast'}`
@@ -46,15 +46,15 @@ export function App() {
     scrollTo(0, 0)
   }, [view, params.id])
 
-  if (isDenied(now.failure)) return <NoPermission />
+  if (isDenied(overview.failure)) return <NoPermission />
   return (
     <Actions allowed={access.value?.allowed ?? []} database={label}>
       <div class="shell">
         <aside>
-          <a class="brand" href={href('now')}>
+          <a class="brand" href={href('overview')}>
             <Icon path="M5 4v8M11 4v8M5 8h6" /> Holdfast
           </a>
-          <Navigation current={view} now={now.value} />
+          <Navigation current={view} overview={overview.value} />
           {access.value && (
             <p class="actor">
               Signed in as <b>{access.value.actor}</b>
@@ -64,19 +64,19 @@ export function App() {
         <header class="top">
           <SearchBox
             label={
-              now.value?.usesSagas || isUsed('outbox')
+              overview.value?.usesSagas || isUsed('outbox')
                 ? 'Find an order id, key or error'
                 : 'Find a job by id, key, input or error'
             }
             value={params.text}
-            hrefFor={(text) => (text ? href('search', { text }) : href('now'))}
+            hrefFor={(text) => (text ? href('search', { text }) : href('overview'))}
           />
           {access.value?.allowed.length === 0 && <Badge>Read-only</Badge>}
           <span
-            class={`live ${now.failure ? 'warn' : 'good'}`}
+            class={`live ${overview.failure ? 'warn' : 'good'}`}
             title={`The page updates every few seconds. Views of large tables update every ${LARGE_FRESH_MS / 1_000} seconds.`}
           >
-            {now.failure ? 'Offline' : describeUpdates(now.value)}
+            {overview.failure ? 'Offline' : describeUpdates(overview.value)}
           </span>
           <button
             type="button"
@@ -89,20 +89,22 @@ export function App() {
           <Keyboard />
         </header>
         <main tabIndex={-1}>
-          {stores && ['now', 'search'].includes(view) && <StoresPanel stores={stores} text={params.text} />}
+          {stores && ['overview', 'search'].includes(view) && (
+            <StoresPanel stores={stores} text={params.text} />
+          )}
           <p class="database">{label}</p>
-          <View route={route} now={now} />
+          <View route={route} overview={overview} />
         </main>
       </div>
     </Actions>
   )
 }
 
-function View({ route: { view, params }, now }: { route: AppRoute; now: Read<Now> }) {
+function View({ route: { view, params }, overview }: { route: AppRoute; overview: Read<Overview> }) {
   const { id } = params
   switch (view) {
-    case 'now':
-      return <Overview read={now} />
+    case 'overview':
+      return <OverviewScreen read={overview} />
     case 'outbox':
       return id ? <MessageScreen id={id} /> : <OutboxScreen params={params} />
     case 'dead-letters':
@@ -110,7 +112,7 @@ function View({ route: { view, params }, now }: { route: AppRoute; now: Read<Now
     case 'work':
       return id ? <WorkItemScreen id={id} /> : <WorkScreen params={params} />
     case 'kind':
-      return <KindScreen params={params} now={now.value} />
+      return <KindScreen params={params} overview={overview.value} />
     case 'schedules':
       return <SchedulesScreen params={params} />
     case 'locks':
@@ -128,8 +130,8 @@ function View({ route: { view, params }, now }: { route: AppRoute; now: Read<Now
   }
 }
 
-function Navigation({ current, now }: { current: string; now: Now | undefined }) {
-  const figures = now && statsOf(now)
+function Navigation({ current, overview }: { current: string; overview: Overview | undefined }) {
+  const figures = overview && statsOf(overview)
   const alerts: Record<string, [Count | null | undefined, string]> = {
     'dead-letters': [figures?.deadLetters, 'Dead letters'],
     work: [figures?.work, 'Needs repair'],

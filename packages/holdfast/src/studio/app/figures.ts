@@ -1,19 +1,29 @@
-import type { Count, FailureGroup, Now } from '../../admin/model.ts'
+import type { Count, FailureGroup, Overview } from '../../admin/model.ts'
 import { sum } from './format.ts'
 
 export type Figures = ReturnType<typeof statsOf>
 
 /** Computes the numbers for the overview. A number is null if its tables are missing or cannot be read. */
-export function statsOf({ lags, failing, outboxes, queueGroups, parked, gaveUp, twoPhase, conflicts }: Now) {
+export function statsOf({
+  lags,
+  failing,
+  outboxes,
+  queueGroups,
+  parked,
+  failures,
+  twoPhase,
+  conflicts,
+}: Overview) {
   const exactly = (value: number): Count => ({ value, isCapped: false })
-  const thatGaveUp = (wanted: FailureGroup['kind']) => {
-    const total = gaveUp && sum(gaveUp.groups.filter(({ kind }) => kind === wanted).map(({ count }) => count))
-    return total && { value: total.value, isCapped: total.isCapped || (gaveUp.hasMore && total.value > 0) }
+  const failuresOf = (wanted: FailureGroup['kind']) => {
+    const total =
+      failures && sum(failures.groups.filter(({ kind }) => kind === wanted).map(({ count }) => count))
+    return total && { value: total.value, isCapped: total.isCapped || (failures.hasMore && total.value > 0) }
   }
   return {
     lagMs: (outboxes ?? queueGroups ?? parked) && exactly(lags[0]?.lagMs ?? 0),
-    deadLetters: thatGaveUp('dead-letters'),
-    work: thatGaveUp('work'),
+    deadLetters: failuresOf('dead-letters'),
+    work: failuresOf('work'),
     retrying: failing?.retrying ?? null,
     // A transaction can count as both `open` and `prepared`, so the sum could be too high. Show the larger
     // count as a lower bound.
@@ -26,6 +36,6 @@ export function statsOf({ lags, failing, outboxes, queueGroups, parked, gaveUp, 
 }
 
 /** Nothing waits in the store, but events may be waiting in a broker. */
-export function isLagUnknown({ lags, hasBrokerConsumers }: Now): boolean {
+export function isLagUnknown({ lags, hasBrokerConsumers }: Overview): boolean {
   return hasBrokerConsumers && lags.length === 0
 }

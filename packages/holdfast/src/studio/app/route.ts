@@ -42,6 +42,6 @@ export function useRoute(): AppRoute {
 }
 
 export function currentRoute(): AppRoute {
-  const [, view = 'now', query] = /^#\/([\w-]+)(.*)/.exec(location.hash) ?? []
+  const [, view = 'overview', query] = /^#\/([\w-]+)(.*)/.exec(location.hash) ?? []
   return { view, params: Object.fromEntries(new URLSearchParams(query)) }
 }

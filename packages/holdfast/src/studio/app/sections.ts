@@ -1,8 +1,8 @@
-import type { Now } from '../../admin/model.ts'
+import type { Overview } from '../../admin/model.ts'
 
 /** The navigation entries. The shortcut is `g` followed by `key`. `icon` is an SVG path in a 16 by 16 box. */
 export const SECTIONS = [
-  { view: 'now', title: 'Overview', key: 'n', icon: 'M1.5 8h3l2-5 3 10 2-5h3' },
+  { view: 'overview', title: 'Overview', key: 'n', icon: 'M1.5 8h3l2-5 3 10 2-5h3' },
   {
     view: 'work',
     title: 'Jobs',
@@ -23,7 +23,7 @@ export const SECTIONS = [
   { view: 'audit', title: 'Audit log', key: 'a', icon: 'M3 2h10v12H3zM6 6h4M6 9.5h4' },
 ] as const
 
-type Uses = Pick<Now, 'usesSagas' | 'usesMessages' | 'usesLocks' | 'usesTwoPhase' | 'usesReplicas'>
+type Uses = Pick<Overview, 'usesSagas' | 'usesMessages' | 'usesLocks' | 'usesTwoPhase' | 'usesReplicas'>
 
 let uses: Partial<Uses> = {}
 

@@ -44,7 +44,7 @@ describe.each(inThisRun(storeKinds))('the life cycle of a consumer on %s', (kind
       'deletes 2 waiting events',
     )
     expect((await admin.run(remove, by)).warnings?.join()).toContain('last consumer of "orders"')
-    expect(await admin.now()).toMatchObject({ warnings: [], parked: [], queueGroups: [] })
+    expect(await admin.overview()).toMatchObject({ warnings: [], parked: [], queueGroups: [] })
     expect(await admin.workers()).toEqual([])
     expect((await admin.audit())?.items).toMatchObject([{ action: remove.action, totals: { done: 1 } }])
     await publish('later')

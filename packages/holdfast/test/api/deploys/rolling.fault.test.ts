@@ -74,6 +74,6 @@ it('deploys, rolls back and deploys again under load, with a rename as the only 
   const found = await effects()
   expect(new Set(found).size).toBe(found.length)
   expect(await all('check')).not.toEqual([])
-  expect((await admin.gaveUp())?.groups).toEqual([])
+  expect((await admin.failures())?.groups).toEqual([])
   expect((await admin.audit())?.items).toHaveLength(1)
 })

@@ -43,7 +43,7 @@ describe.each(storeKinds)('sagas in a deploy on %s', (kind) => {
       waitsFor: 'code',
       why: expect.stringContaining('check fraud'),
     })
-    expect((await admin.now()).warnings.map((warning) => warning.kind)).toContain('mismatch')
+    expect((await admin.overview()).warnings.map((warning) => warning.kind)).toContain('mismatch')
     expect(await status(url)).toContain('patch "check fraud"')
     await next.worker.drain()
     expect([await order.state(), await effects()]).toEqual(['completed', ['charge', 'ship']])

@@ -131,7 +131,7 @@ describe.each(storeKinds)('retries on %s', (kind) => {
     await (saga?.start(hf, undefined) ??
       hf.transaction((tx) => orders.publish(tx, 'placed', { id: 'a', n: 1 })))
     return {
-      gaveUp: async () => (await createAdmin(hf).gaveUp())?.total.value,
+      failures: async () => (await createAdmin(hf).failures())?.total.value,
       after: (ms: number) => advance(worker, ms).then(() => attempts),
     }
   }
@@ -156,9 +156,9 @@ describe.each(storeKinds)('retries on %s', (kind) => {
     ['job', 2 * HOUR, 6 * MINUTE],
     ['step', MINUTE, 5_000],
   ])('of a %s outlast an outage of %i ms by default', async (caller, outageMs, stepMs) => {
-    const { after, gaveUp } = await failing(caller, undefined)
+    const { after, failures } = await failing(caller, undefined)
     for (let ms = 0; ms < outageMs; ms += stepMs) await after(stepMs)
-    expect([await after(0), await gaveUp()]).toEqual([expect.toSatisfy((count) => count > 5), 0])
+    expect([await after(0), await failures()]).toEqual([expect.toSatisfy((count) => count > 5), 0])
   })
 })
 

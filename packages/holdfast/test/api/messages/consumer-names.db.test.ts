@@ -44,7 +44,7 @@ describe.each(inThisRun(storeKinds))('consumers with similar names on %s', (kind
     expect(listed?.sort()).toEqual(CONSUMERS.map((one) => [...one, 1]).sort())
     await publish(10)
     await until(async () => (await effects()).length === 10 * CONSUMERS.length)
-    expect((await admin.now()).warnings).toEqual([])
+    expect((await admin.overview()).warnings).toEqual([])
   })
 
   it('pauses each by its name, and counts its waiting events', async () => {
@@ -65,6 +65,6 @@ describe.each(inThisRun(storeKinds))('consumers with similar names on %s', (kind
         .map(({ name }) => name)
         .sort(),
     ).toEqual(paused.toSorted())
-    expect((await admin.now()).warnings).toEqual([])
+    expect((await admin.overview()).warnings).toEqual([])
   })
 })

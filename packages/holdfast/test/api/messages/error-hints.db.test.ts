@@ -95,7 +95,7 @@ describe.each(inThisRun(storeKinds))('errors on %s', (kind) => {
     await hf
       .worker([define({ old: Order }).consumer('c', { old() {} }, { retry: { isFinal: () => true } })])
       .start()
-    await until(async () => (await admin.now()).warnings.some(({ kind }) => kind === 'handler'))
+    await until(async () => (await admin.overview()).warnings.some(({ kind }) => kind === 'handler'))
     expect(await dead()).toEqual([])
   })
 

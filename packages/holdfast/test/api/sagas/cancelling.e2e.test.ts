@@ -133,7 +133,7 @@ describe.each(storeKinds)('a timeout on %s', (kind) => {
     const worker = hf.worker([mail])
     await advance(worker, 1_300_000)
     expect([sent, errors.length]).toEqual([5, 15])
-    expect((await admin.gaveUp())?.groups).toMatchObject([
+    expect((await admin.failures())?.groups).toMatchObject([
       { count: { value: 15 }, reason: expect.stringContaining('its timeout') },
     ])
     expect((await holdfast(['status', '--max-stuck', '0', '--max-dead', '0', '--store', url])).code).toBe(1)

@@ -120,7 +120,7 @@ async function exitsOfError({ hf }: Connected, error: Error): Promise<Record<str
     'failure of a participant': await answerOf(toNodeHandler(sagaStep(hf, { do: fail }))),
     'refusal of a participant': await answerOf(toNodeHandler(sagaStep(hf, { do: refuse }))),
     route: await answerOf(toNodeHandler(fail)),
-    studio: await answerOf(createStudio(hf, { authorize: fail }), 'now'),
+    studio: await answerOf(createStudio(hf, { authorize: fail }), 'overview'),
     'exception of Thrift': inspect(exceptionOf(error)),
     'error of a command': printed,
   }

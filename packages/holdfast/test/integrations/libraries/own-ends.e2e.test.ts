@@ -64,7 +64,7 @@ it.each(setups)('$version $name on $driver refuses or notices COMMIT and ROLLBAC
   await hf.worker([job, topic.consumer('c', { work }, { retry })]).drain()
   expect(await on.marks()).toEqual(hidden ? ['commit', 'commit'] : [])
   // On SQLite, the claim comes before the handler, so a hidden COMMIT also finishes the event.
-  expect((await createAdmin(hf).gaveUp())?.total.value).toBe(hidden && driver === 'sqlite' ? 3 : 4)
+  expect((await createAdmin(hf).failures())?.total.value).toBe(hidden && driver === 'sqlite' ? 3 : 4)
   expect(await job.get('rollback').state()).toBe(hidden ? 'stuck' : 'failed')
   const { skipped } = await createAdmin(hf).run(
     { action: 'work.retry', filter: { all: true } },

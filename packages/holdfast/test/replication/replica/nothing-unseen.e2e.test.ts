@@ -56,7 +56,7 @@ describe('with a broker', () => {
     const replication = shop.replica.replication({ broker: () => memoryBroker(), pullIntervalMs: 1_000 })
     const worker = shop.hf.worker([replication])
     await worker.start()
-    const warnings = async () => (await createAdmin(shop.hf).now()).warnings.map(({ kind }) => kind)
+    const warnings = async () => (await createAdmin(shop.hf).overview()).warnings.map(({ kind }) => kind)
     await until(() => worker.health().lastError?.includes('peers'))
     expect([worker.health().state, await warnings()]).toEqual(['waiting', ['replica']])
     await office.start(shop, { pullIntervalMs: 200 })

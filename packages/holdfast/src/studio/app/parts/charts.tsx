@@ -13,8 +13,8 @@ export function Bar({ from = 0, to, title }: { from?: number; to: number; title:
 }
 
 /** Draws one column for each minute, with the failed attempts on top. */
-export function Sparkline({ handled, retried, failed: gaveUp }: KindView['recent']) {
-  const failed = gaveUp.map((value, i) => value + (retried[i] ?? 0))
+export function Sparkline({ handled, retried, failed: failedForGood }: KindView['recent']) {
+  const failed = failedForGood.map((value, i) => value + (retried[i] ?? 0))
   const total = (values: readonly number[]) => amount(values.reduce((sum, value) => sum + value, 0))
   const max = Math.max(...handled.map((value, i) => value + (failed[i] ?? 0)))
   if (max === 0) return <>nothing yet</>
@@ -23,7 +23,7 @@ export function Sparkline({ handled, retried, failed: gaveUp }: KindView['recent
     values.map((value, i) => `M${i * 3 + 1} ${24 - from(i)}v${-heightOf(value)}`).join('')
   return (
     <svg class="sparkline" viewBox={`0 0 ${handled.length * 3} 25`} role="img">
-      <title>{`${total(handled)} handled, ${total(retried)} retried, ${total(gaveUp)} failed`}</title>
+      <title>{`${total(handled)} handled, ${total(retried)} retried, ${total(failedForGood)} failed`}</title>
       <path class="base" d={`M0 24.5h${handled.length * 3}`} />
       <path class="busy" d={columns(() => 0, handled)} />
       <path class="bad" d={columns((i) => heightOf(handled[i]), failed)} />

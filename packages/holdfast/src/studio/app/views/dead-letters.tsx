@@ -7,7 +7,7 @@ import { Loaded } from '../parts/states.tsx'
 import { Pager, type Selection, Table } from '../parts/table.tsx'
 import { href, type Params, queryOf } from '../route.ts'
 import { SEARCH_POLL_MS, useRead } from '../use-read.ts'
-import { FailureGroups } from './gave-up.tsx'
+import { FailureGroups } from './failures.tsx'
 
 export function DeadLettersScreen({ params }: { params: Params }) {
   const query = queryOf<DeadLetterViewFilter>(params, [
@@ -19,7 +19,7 @@ export function DeadLettersScreen({ params }: { params: Params }) {
     'search',
   ])
   const deadLetters = useRead('deadLetters', query, params.search ? SEARCH_POLL_MS : undefined)
-  const groups = useRead('gaveUp')
+  const groups = useRead('failures')
   return (
     <>
       <Heading title="Dead letters">

@@ -1,5 +1,5 @@
 import { describeLimits, lagsOf } from '../../../admin/model/kinds.ts'
-import type { KindView, Lag, Now } from '../../../admin/model.ts'
+import type { KindView, Lag, Overview } from '../../../admin/model.ts'
 import { ActionButton } from '../actions/actions.tsx'
 import { amount, capitalized, duration } from '../format.ts'
 import { Facts, Panel } from '../parts/basics.tsx'
@@ -7,7 +7,7 @@ import { Empty, Loaded } from '../parts/states.tsx'
 import { href, type Params } from '../route.ts'
 import { useRead } from '../use-read.ts'
 import { BacklogNotice } from './backlog.tsx'
-import { FailureGroups } from './gave-up.tsx'
+import { FailureGroups } from './failures.tsx'
 import { HistoryPanel } from './history.tsx'
 import { describeType, hrefOfState, sourceOf, Workers } from './kinds.tsx'
 import { MessageTable } from './outbox.tsx'
@@ -15,7 +15,7 @@ import { ScheduleTable } from './schedules.tsx'
 import { WorkList } from './work-list.tsx'
 
 /** The page of one kind of job, saga or consumer. Only a consumer has a topic. */
-export function KindScreen({ params, now }: { params: Params; now: Now | undefined }) {
+export function KindScreen({ params, overview }: { params: Params; overview: Overview | undefined }) {
   const read = useRead('kinds')
   const isNamed = ({ name, formerNames, group, topic }: KindView) =>
     topic === (params.topic ?? null) && [name, group, ...formerNames].includes(params.name ?? '')
@@ -24,7 +24,7 @@ export function KindScreen({ params, now }: { params: Params; now: Now | undefin
       {(kinds) => {
         const kind = kinds.find(isNamed)
         return kind ? (
-          <Details kind={kind} params={params} now={now} />
+          <Details kind={kind} params={params} overview={overview} />
         ) : (
           <Empty title="This store has no work with this name" />
         )
@@ -33,10 +33,18 @@ export function KindScreen({ params, now }: { params: Params; now: Now | undefin
   )
 }
 
-function Details({ kind, params, now }: { kind: KindView; params: Params; now: Now | undefined }) {
+function Details({
+  kind,
+  params,
+  overview,
+}: {
+  kind: KindView
+  params: Params
+  overview: Overview | undefined
+}) {
   const { id, name, formerNames, topic, pausedBy } = kind
-  const lags = lagsOf(kind, now?.lags ?? [])
-  const failures = now?.gaveUp?.groups.filter((group) =>
+  const lags = lagsOf(kind, overview?.lags ?? [])
+  const failures = overview?.failures?.groups.filter((group) =>
     group.type === null ? group.name === topic : topic === null && group.name === name,
   )
   return (

@@ -1,5 +1,5 @@
 /** The parts that show all stores of `createShards`. Every other view shows the store that the URL names. */
-import type { FoundItems, Now } from '../../../admin/model.ts'
+import type { FoundItems, Overview } from '../../../admin/model.ts'
 import { isLagUnknown, statsOf } from '../figures.ts'
 import { amount, duration } from '../format.ts'
 import { Panel } from '../parts/basics.tsx'
@@ -29,17 +29,17 @@ export function StoresPanel({ stores, text }: { stores: readonly string[]; text:
 }
 
 function Summary({ store, text }: { store: string; text: string | undefined }) {
-  const { value, failure } = useRead(text ? 'find' : 'now', text, SEARCH_POLL_MS, store)
+  const { value, failure } = useRead(text ? 'find' : 'overview', text, SEARCH_POLL_MS, store)
   if (failure) return <b>Unavailable: {failure.message}</b>
   return <>{value && ('database' in value ? describeState(value) : describeMatches(value))}</>
 }
 
-function describeState(now: Now): string {
-  const { lagMs } = statsOf(now)
-  if (lagMs === null || now.gaveUp === null) return 'Its tables cannot be read'
-  const warnings = now.warnings.filter(({ level }) => level === 'warning').length
-  const lag = isLagUnknown(now) ? 'unknown' : duration(lagMs.value)
-  return `Failures: ${amount(now.gaveUp.total)} · Lag: ${lag} · Warnings: ${warnings}`
+function describeState(overview: Overview): string {
+  const { lagMs } = statsOf(overview)
+  if (lagMs === null || overview.failures === null) return 'Its tables cannot be read'
+  const warnings = overview.warnings.filter(({ level }) => level === 'warning').length
+  const lag = isLagUnknown(overview) ? 'unknown' : duration(lagMs.value)
+  return `Failures: ${amount(overview.failures.total)} · Lag: ${lag} · Warnings: ${warnings}`
 }
 
 function describeMatches({ work, steps, deadLetters, messages, locks }: FoundItems): string {

@@ -37,7 +37,7 @@ export function describeTwoStores(openBrokers: () => Promise<() => Broker | Prom
       onTestFinished(() => worker.stop())
       const admin = createAdmin(shop.hf)
       const health = () => worker.health().parts[`consumer:${name}/notify`]
-      const taken = async () => (await admin.now()).warnings.filter(({ kind }) => kind === 'group-taken')
+      const taken = async () => (await admin.overview()).warnings.filter(({ kind }) => kind === 'group-taken')
       return {
         ...{ admin, started, warnings, health, taken, close: () => shop.hf.close() },
         has: (ids: string[]) =>

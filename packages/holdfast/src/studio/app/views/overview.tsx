@@ -1,5 +1,5 @@
 import { isNoteworthy, type Lag, USUAL_LAG_MS } from '../../../admin/model/lag.ts'
-import type { BlockingSession, Now, Warning } from '../../../admin/model.ts'
+import type { BlockingSession, Overview, Warning } from '../../../admin/model.ts'
 import { ActionButton } from '../actions/actions.tsx'
 import { type Figures, isLagUnknown, statsOf } from '../figures.ts'
 import { amount, capitalized, duration, formatCounted } from '../format.ts'
@@ -8,7 +8,7 @@ import { Loaded } from '../parts/states.tsx'
 import { Table } from '../parts/table.tsx'
 import { href } from '../route.ts'
 import { type Read, useRead } from '../use-read.ts'
-import { FailureGroups } from './gave-up.tsx'
+import { FailureGroups } from './failures.tsx'
 import { HistoryPanel } from './history.tsx'
 import { hrefOfKind, KindsPanel } from './kinds.tsx'
 import { LockSummary } from './locks.tsx'
@@ -64,7 +64,7 @@ const TILES: readonly {
   },
 ]
 
-export function Overview({ read }: { read: Read<Now> }) {
+export function OverviewScreen({ read }: { read: Read<Overview> }) {
   return (
     <>
       <Heading title="Overview">
@@ -72,13 +72,13 @@ export function Overview({ read }: { read: Read<Now> }) {
         {read.value?.usesMessages && ' To follow one order, search for its id.'}
       </Heading>
       <Loaded read={read}>
-        {(now) => (
+        {(overview) => (
           <>
-            <Tiles now={now} />
-            {now.blockers.map((session) => (
+            <Tiles overview={overview} />
+            {overview.blockers.map((session) => (
               <Blocker key={session.id} session={session} />
             ))}
-            {now.paused.map(({ id, type, name, pausedBy }) => (
+            {overview.paused.map(({ id, type, name, pausedBy }) => (
               <div key={id} class="notice warn">
                 <p>
                   The {type} “{name}” was paused by {pausedBy}.
@@ -86,26 +86,26 @@ export function Overview({ read }: { read: Read<Now> }) {
                 <ActionButton action="workers.resume" filter={{ ids: [id] }} />
               </div>
             ))}
-            {now.warnings.map((warning) => (
+            {overview.warnings.map((warning) => (
               <Notice key={warning.kind + warning.subject} warning={warning} />
             ))}
-            <KindsPanel lags={now.lags} />
-            {now.gaveUp && (
+            <KindsPanel lags={overview.lags} />
+            {overview.failures && (
               <Panel
                 title="Failures"
-                hint={`Failed or stuck work${now.usesMessages ? ' and dead letters' : ''}, by cause`}
+                hint={`Failed or stuck work${overview.usesMessages ? ' and dead letters' : ''}, by cause`}
               >
-                <FailureGroups {...now.gaveUp} />
+                <FailureGroups {...overview.failures} />
               </Panel>
             )}
-            <Lags lags={now.lags.filter(isNoteworthy)} />
-            {Boolean(now.parked?.length) && <FailingMessages state="parked" />}
-            {now.outboxes?.some(({ failing }) => failing > 0) && <FailingMessages state="blocked" />}
+            <Lags lags={overview.lags.filter(isNoteworthy)} />
+            {Boolean(overview.parked?.length) && <FailingMessages state="parked" />}
+            {overview.outboxes?.some(({ failing }) => failing > 0) && <FailingMessages state="blocked" />}
             <HistoryPanel />
-            {now.usesLocks && now.locks && (
+            {overview.usesLocks && overview.locks && (
               <Panel title="Longest-held locks">
-                {now.locksNote && <p class="notice plain">{now.locksNote}</p>}
-                <LockSummary locks={now.locks} />
+                {overview.locksNote && <p class="notice plain">{overview.locksNote}</p>}
+                <LockSummary locks={overview.locks} />
               </Panel>
             )}
           </>
@@ -190,13 +190,13 @@ function Blocker({ session }: { session: BlockingSession }) {
   )
 }
 
-function Tiles({ now }: { now: Now }) {
-  const figures = statsOf(now)
-  const isStuck = Boolean(now.failing?.stuck.value)
-  const compensations = now.failing?.compensating.value ?? 0
-  const onlyCompensations = compensations > 0 && compensations === now.failing?.retrying.value
+function Tiles({ overview }: { overview: Overview }) {
+  const figures = statsOf(overview)
+  const isStuck = Boolean(overview.failing?.stuck.value)
+  const compensations = overview.failing?.compensating.value ?? 0
+  const onlyCompensations = compensations > 0 && compensations === overview.failing?.retrying.value
   const links: Partial<Record<keyof Figures, string>> = {
-    lagMs: now.lags[0] ? hrefOfLag(now.lags[0]) : href(now.usesMessages ? 'outbox' : 'work'),
+    lagMs: overview.lags[0] ? hrefOfLag(overview.lags[0]) : href(overview.usesMessages ? 'outbox' : 'work'),
     work: href('work', { state: isStuck ? 'stuck' : 'failed' }),
     retrying: href('work', { state: onlyCompensations ? 'compensating' : 'retrying' }),
   }
@@ -209,15 +209,15 @@ function Tiles({ now }: { now: Now }) {
       }
     : figures.inDoubt
   const isUnused: Partial<Record<keyof Figures, boolean>> = {
-    inDoubt: !now.usesTwoPhase && !inDoubt?.value,
-    deadLetters: !now.usesMessages,
-    conflicts: !now.usesReplicas,
+    inDoubt: !overview.usesTwoPhase && !inDoubt?.value,
+    deadLetters: !overview.usesMessages,
+    conflicts: !overview.usesReplicas,
   }
   return (
     <div class="tiles">
       {TILES.filter(({ figure }) => !isUnused[figure]).map(
         ({ figure, title, meaning, link, tone, maxUsual = 0 }) => {
-          const isUnknown = figure === 'lagMs' && isLagUnknown(now)
+          const isUnknown = figure === 'lagMs' && isLagUnknown(overview)
           const count = isUnknown ? null : { ...figures, inDoubt }[figure]
           const whyMissing = isUnknown
             ? 'None here; the broker is not measured'
@@ -226,7 +226,7 @@ function Tiles({ now }: { now: Now }) {
           return (
             <a
               key={figure}
-              href={links[figure] ?? link ?? href('now')}
+              href={links[figure] ?? link ?? href('overview')}
               class={`tile ${count && count.value > maxUsual ? tone : 'plain'}`}
             >
               <h2>{title}</h2>

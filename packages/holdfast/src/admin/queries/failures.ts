@@ -33,7 +33,7 @@ export const FAILURES = {
 } as const
 
 /** Returns null if neither dead letters nor work have tables. */
-export async function readGaveUp(read: ReadPart): Promise<Groups<FailureGroup> | null> {
+export async function readFailures(read: ReadPart): Promise<Groups<FailureGroup> | null> {
   const found: Groups<FailureGroup>[] = []
   for (const kind of ['dead-letters', 'work'] as const) {
     const groups = await read((reader) => groupFailures(reader, kind), FAILURES[kind].part)

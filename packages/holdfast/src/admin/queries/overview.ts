@@ -2,11 +2,11 @@ import { errorText } from '../../core/errors/error-text.ts'
 import { type HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
 import { readGroupStats } from '../../messaging/queue/stats.ts'
 import type { Store } from '../../store/store.ts'
-import type { DeliveryOverview, Now, Warning } from '../model.ts'
+import type { DeliveryOverview, Overview, Warning } from '../model.ts'
 import { type BoundedReader, type Context, exactReader, type ReadPart } from '../paging/reader.ts'
 import { listBlockers, readDatabase } from './database.ts'
 import { readOutboxes, readParkedGroups } from './delivery.ts'
-import { readGaveUp } from './gave-up.ts'
+import { readFailures } from './failures.ts'
 import { readLags } from './lag.ts'
 import { listLocks } from './locks.ts'
 import { countConflictsSince } from './replicas.ts'
@@ -23,7 +23,7 @@ const DAY_MS = 86_400_000
  * Reads the overview in one transaction, in which its parts share their reads. If some tables cannot be read, the
  * overview includes a warning about them.
  */
-export async function readNow(context: Context): Promise<Now> {
+export async function readOverview(context: Context): Promise<Overview> {
   const warnings: Warning[] = []
   const unreadable = (subject: string) => (error: unknown) => {
     throwIfFatal(error)
@@ -110,7 +110,7 @@ async function readFigures(read: ReadPart) {
     hasBrokerConsumers: workers.some(({ usesBroker }) => usesBroker),
     failing: await read(countFailing, 'work'),
     lags: await readLags(read),
-    gaveUp: await readGaveUp(read),
+    failures: await readFailures(read),
     conflicts: await read((reader) => countConflictsSince(reader, reader.nowMs - DAY_MS), 'replica'),
   }
 }
