@@ -15,7 +15,7 @@ export function readWorkFacts(store: Store): Promise<WorkFacts | undefined> {
 
 export function judgeWork(facts: WorkFacts | undefined): DoctorFinding[] {
   if (facts === undefined) return []
-  const { inFlight, stuck, unheld, overdue, stuckWork, unsettled = [] } = facts
+  const { inFlight, stuck, unattended, overdue, stuckWork, unsettled = [] } = facts
   const findings: DoctorFinding[] = []
   const [first] = stuckWork
   if (first !== undefined) {
@@ -28,11 +28,11 @@ export function judgeWork(facts: WorkFacts | undefined): DoctorFinding[] {
       ),
     )
   }
-  if (unheld > 0) {
+  if (unattended > 0) {
     findings.push(
       warning(
-        'work-unheld',
-        `work items that no worker runs: ${unheld} of ${inFlight} in flight`,
+        'work-unattended',
+        `work items that no worker runs: ${unattended} of ${inFlight} in flight`,
         'start a worker that includes their definitions, or check its log',
       ),
     )

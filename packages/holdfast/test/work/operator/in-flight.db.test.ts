@@ -28,7 +28,7 @@ const levels = async (store: Store) =>
   judgeWork(await readWorkFacts(store)).map(({ level, check }) => `${level} ${check}`)
 
 describe.each(inThisRun(stores))('readInFlight on $name', ({ open }) => {
-  it('distinguishes running, unheld, overdue and stuck sagas', async () => {
+  it('distinguishes running, unattended, overdue and stuck sagas', async () => {
     await using opened = await open()
     const { store } = opened
     expect(await readInFlight(store)).toEqual({
@@ -36,24 +36,24 @@ describe.each(inThisRun(stores))('readInFlight on $name', ({ open }) => {
       isCapped: false,
       stuck: 0,
       oldestAgeMs: 0,
-      unheld: 0,
+      unattended: 0,
       overdue: 0,
       withoutWorker: [],
       stepMs: undefined,
       stuckWork: [],
     })
     await waits.start(store, undefined, { id: 'w' })
-    expect(await readInFlight(store)).toMatchObject({ inFlight: 1, unheld: 1, overdue: 0 })
-    expect(await levels(store)).toEqual(['warning work-unheld'])
+    expect(await readInFlight(store)).toMatchObject({ inFlight: 1, unattended: 1, overdue: 0 })
+    expect(await levels(store)).toEqual(['warning work-unattended'])
 
     const runner = await startRunner(store, [fine, stuck, waits])
     await fine.run(store, undefined)
     await expect(stuck.run(store, undefined, { id: 's' })).rejects.toThrow(/stuck/)
-    await until(async () => (await readInFlight(store)).unheld === 0, {
+    await until(async () => (await readInFlight(store)).unattended === 0, {
       what: 'the runner to hold all partitions',
     })
     const found = await readInFlight(store)
-    expect(found).toMatchObject({ inFlight: 1, stuck: 1, unheld: 0, overdue: 0 })
+    expect(found).toMatchObject({ inFlight: 1, stuck: 1, unattended: 0, overdue: 0 })
     expect(found.stuckWork).toMatchObject([{ id: 's', name: 'stuck' }])
     expect(found.stuckWork[0]?.why).toContain('the bank says no')
     expect(found.stepMs?.p50).toBeGreaterThanOrEqual(0)
@@ -64,7 +64,7 @@ describe.each(inThisRun(stores))('readInFlight on $name', ({ open }) => {
     const full = await startRunner(store, [fine, waits, busy], { concurrency: 1 })
     await busy.start(store, undefined)
     await fine.start(store, undefined, { id: 'u', priority: 1_000 })
-    await until(async () => (await readInFlight(store)).unheld === 0, {
+    await until(async () => (await readInFlight(store)).unattended === 0, {
       what: 'the runner to hold all partitions',
     })
     expect(await readInFlight(store)).toMatchObject({ inFlight: 3, overdue: 0 })
@@ -78,7 +78,7 @@ describe.each(inThisRun(stores))('readInFlight on $name', ({ open }) => {
     expect(await levels(store)).toEqual(['warning work-stuck', 'warning work-overdue'])
 
     await full.stop({ drainTimeoutMs: 0 })
-    expect(await readInFlight(store)).toMatchObject({ inFlight: 3, unheld: 3, overdue: 0 })
+    expect(await readInFlight(store)).toMatchObject({ inFlight: 3, unattended: 3, overdue: 0 })
   })
 })
 
