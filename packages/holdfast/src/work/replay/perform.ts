@@ -239,7 +239,7 @@ async function attemptUntilSettled(
     policy: spec.doPolicy,
     stores: spec.stores,
     timeoutMs: spec.timeoutMs,
-    signal: isPivot ? run.attempts.dropSignal : branch.signal,
+    signal: isPivot ? run.attempts.unloadSignal : branch.signal,
   }
   const attempted = await attemptWithRetries(run, row, phase, bounds, (context, supervisor) =>
     attemptAndEncode(branch, spec, context, row, supervisor),

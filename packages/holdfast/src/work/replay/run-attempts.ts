@@ -27,7 +27,7 @@ export class RunAttempts {
   readonly #run: Run
   readonly #late = new Set<Attempt>()
   readonly #dropped = new AbortController()
-  #outlasting: readonly Attempt[] = []
+  #runningAtEnd: readonly Attempt[] = []
 
   constructor(run: Run) {
     this.#run = run
@@ -37,7 +37,7 @@ export class RunAttempts {
    * The signal of work that a cancellation must not abort. It aborts if the run is dropped, as after a lost
    * lease.
    */
-  get dropSignal(): AbortSignal {
+  get unloadSignal(): AbortSignal {
     return this.#dropped.signal
   }
 
@@ -45,8 +45,8 @@ export class RunAttempts {
    * The attempts that were still running, within their time limits, when the item ended. The item keeps its
    * slot until they end.
    */
-  get outlasting(): readonly Attempt[] {
-    return this.#outlasting
+  get runningAtEnd(): readonly Attempt[] {
+    return this.#runningAtEnd
   }
 
   /**
@@ -85,13 +85,13 @@ export class RunAttempts {
   }
 
   /**
-   * Sets `outlasting` when the item ends. Pass `includesOpen` if an operator has ended the item, because the
+   * Sets `runningAtEnd` when the item ends. Pass `includesOpen` if an operator has ended the item, because the
    * run may then still be waiting for attempts.
    */
-  noteEnd({ includesOpen }: { readonly includesOpen: boolean }): void {
+  recordRunningAtEnd({ includesOpen }: { readonly includesOpen: boolean }): void {
     const nowMs = this.#run.env.store.clock.monotonic()
     const running = includesOpen ? [...this.open.values(), ...this.#late] : [...this.#late]
-    this.#outlasting = running.filter(({ limitAtMs }) => limitAtMs > nowMs)
+    this.#runningAtEnd = running.filter(({ limitAtMs }) => limitAtMs > nowMs)
   }
 
   /** Aborts every attempt in flight, because this run will not record its outcome. */
