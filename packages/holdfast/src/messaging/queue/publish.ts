@@ -1,6 +1,6 @@
 import { HoldfastError, isHoldfastError, isPermanent } from '../../core/errors/errors.ts'
 import { orAbort } from '../../core/time/abort.ts'
-import { presentAll } from '../../primitives/fence/fence.ts'
+import { checkFences } from '../../primitives/fence/fence.ts'
 import type { BegunTransaction, Store } from '../../store/store.ts'
 import { runSteps } from '../../store/transaction/steps.ts'
 import type { Message, Publisher, PublishResult } from '../broker/broker.ts'
@@ -127,7 +127,7 @@ async function checkRelayEpoch(
   { scope, partition, epoch, owner }: Publisher,
 ): Promise<void> {
   const resource = `relay/${source}/${scope}/${partition}`
-  return runSteps(presentAll(tx, { resource, token: epoch, holder: owner }))
+  return runSteps(checkFences(tx, { resource, token: epoch, holder: owner }))
 }
 
 const STORED: PublishResult = { kind: 'stored' }

@@ -44,10 +44,10 @@ export interface FencedLock {
 /** The holders of the locks that were requested inside a transaction, and whose token has not been used yet. */
 export const unfencedHolders = sharedByCopies('unfencedHolders', () => new Set<string>())
 
-/** Like `presentAll`, but a refused transaction cannot commit, even if the caller catches the error. */
-export function* presentOrDoom(tx: Transaction, given: Parameters<typeof presentAll>[1]): Steps<void> {
+/** Like `checkFences`, but a refused transaction cannot commit, even if the caller catches the error. */
+export function* checkFencesOrAbort(tx: Transaction, given: Parameters<typeof checkFences>[1]): Steps<void> {
   try {
-    yield* presentAll(tx, given)
+    yield* checkFences(tx, given)
   } catch (error) {
     if (isHoldfastError(error, 'STALE_FENCE'))
       (tx as Transaction & Partial<Pick<Scope, 'doom'>>).doom?.(error)
@@ -55,8 +55,8 @@ export function* presentOrDoom(tx: Transaction, given: Parameters<typeof present
   }
 }
 
-/** Presents each token to its fence. @throws STALE_FENCE with outcome `not-applied` */
-export function* presentAll(
+/** Checks and stores each token. @throws STALE_FENCE with outcome `not-applied` */
+export function* checkFences(
   tx: Transaction,
   given: FenceOptions | FencedLock | readonly FencedLock[],
 ): Steps<void> {
@@ -67,16 +67,16 @@ export function* presentAll(
       ...Array.from(given, (lock) => isObject('each lock', lock)),
     )
     // Sort by name, so that two transactions with the same locks cannot deadlock.
-    for (const lock of [...given].sort((a, b) => (a.name < b.name ? -1 : 1))) yield* presentAll(tx, lock)
+    for (const lock of [...given].sort((a, b) => (a.name < b.name ? -1 : 1))) yield* checkFences(tx, lock)
     return
   }
   const options = toFenceOptions('fence', given)
-  yield* wait(channels.fence.trace({ ...options }, () => runSteps(presentOrThrow(tx, options))))
+  yield* wait(channels.fence.trace({ ...options }, () => runSteps(checkFence(tx, options))))
 }
 
-function* presentOrThrow(tx: Transaction, options: FenceOptions): Steps<void> {
+function* checkFence(tx: Transaction, options: FenceOptions): Steps<void> {
   const { resource, token } = options
-  if (yield* present(tx, options)) return
+  if (yield* tryStoreToken(tx, options)) return
   const [row] = yield* query<{ token: string | number | bigint }>(
     tx,
     sql`select token from ${tx.store.table('fence')} where resource = ${resource}`,
@@ -124,17 +124,17 @@ function ofLock(subject: string, { mode, name, token, holder }: FencedLock): Fen
  * row has changed since the snapshot.
  * @see PostgreSQL manual, INSERT, ON CONFLICT Clause
  */
-function* present(tx: Transaction, { resource, token, holder }: FenceOptions): Steps<boolean> {
+function* tryStoreToken(tx: Transaction, { resource, token, holder }: FenceOptions): Steps<boolean> {
   const table = tx.store.table('fence')
   const changed = yield* execute(
     tx,
     sql`
-      insert into ${table} as present (resource, token, holder)
+      insert into ${table} as stored (resource, token, holder)
       values (${resource}, ${token}, ${holder})
       on conflict (resource) do update
       set token = excluded.token, holder = excluded.holder
-      where present.token < excluded.token
-        or (present.token = excluded.token and present.holder = excluded.holder)`,
+      where stored.token < excluded.token
+        or (stored.token = excluded.token and stored.holder = excluded.holder)`,
   )
   return changed === 1
 }
