@@ -81,6 +81,7 @@ const Options = v.object({
  *
  * @throws CONFIG_INVALID
  * @see Cubukcu et al., "Citus: Distributed PostgreSQL for Data-Intensive Applications" (2021)
+ * @experimental
  * @example
  * ```ts
  * const stores = citusStores(process.env.DATABASE_URL, { table: 'orders', open: holdfast })
