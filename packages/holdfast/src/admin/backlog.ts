@@ -22,7 +22,7 @@ const KINDS_MAX = sql.raw('1000')
 export function selectBacklogs({ table, dialect }: Store): Sql {
   const limit = sql.raw(String(BACKLOG_MAX + 1))
   const count = (rows: Sql) => sql`(select count(*) from (select 1 from ${rows} limit ${limit}) as counted)`
-  // Each ORDER BY keeps the planner on its index, also if most rows of the table match.
+  // Each ORDER BY keeps the planner on its index, even if most rows of the table match.
   const ofKind = (state: string, range: Sql) =>
     count(
       sql`${table('work')} as s where s.state = ${sql.raw(`'${state}'`)} and s.name = r.name and ${range}`,
@@ -63,7 +63,7 @@ export interface CountedMinute {
 const RATE_WINDOW_MS = 5 * MINUTE_MS
 /** An older count says nothing about the present. */
 const STALE_MS = 3 * MINUTE_MS
-/** A busy kind always has some due work. It is no backlog if the workers handle that much in this time. */
+/** A busy kind always has some due work. That does not count as a backlog if the workers can finish it within this time. */
 const USUAL_WAIT_MS = 5_000
 
 /**

@@ -41,7 +41,7 @@ interface WorkCounts {
   readonly handled: number
   /** Attempts that have failed, and that another attempt follows. */
   readonly retried: number
-  /** Work that has given up. */
+  /** Work that has failed permanently. */
   readonly failed: number
 }
 
@@ -55,7 +55,7 @@ function add(a: WorkCounts, b: WorkCounts, sign: 1 | -1): WorkCounts {
   }
 }
 
-/** The totals of one part of a worker since its start. `part` is the same object for as long as they only grow. */
+/** The totals of one part of a worker since its start. If the totals restart from zero, `part` is a new object. */
 export interface WorkTotals extends WorkCounts {
   readonly part: object
   readonly scope: string
@@ -91,7 +91,10 @@ export class HistoryWriter {
     return this.#unwritten().length > 0
   }
 
-  /** Call it on the minute. Looking back by half a minute finds the ended minute, also if the store's clock differs. */
+  /**
+   * Call it on the minute. Looking back by half a minute finds the minute that has just ended, even if the
+   * store's clock differs.
+   */
   async closeMinute(signal: AbortSignal): Promise<void> {
     const token = randomUUID()
     const rows = await this.#write({ agoMs: MINUTE_MS / 2, token }, MINUTE_MS / 2, signal)
@@ -103,7 +106,7 @@ export class HistoryWriter {
       })
   }
 
-  /** Adds to the current minute. A worker that ends cannot wait for the next. */
+  /** Adds to the current minute. A worker that is stopping cannot wait for the minute to end. */
   async flush(signal: AbortSignal): Promise<void> {
     await this.#write({ agoMs: 0, token: null }, MINUTE_MS, signal)
   }

@@ -84,7 +84,7 @@ export async function pinRanges(coordinator: Store, pinning: Pinning): Promise<v
   )
 }
 
-/** Deals each worker's shards to its stores in turn. */
+/** Assigns each worker's shards to its stores, round-robin. */
 function dealRanges({ table, schema, storesPerWorker }: Pinning): Sql {
   // `shard` has the range of hashes and the worker of each shard. `turn` is the number of its store on that
   // worker.

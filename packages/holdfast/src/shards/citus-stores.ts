@@ -191,7 +191,10 @@ function withoutWorker(name: string, { log, openBroker, brokers }: Internals): A
 
 const NEXT_NODE_MS = 500
 
-/** Only Citus knows its hash, but every node does. If one is slow or down, the next is asked too, and then first. */
+/**
+ * Any Citus node can compute a key's hash. If one node is slow or down, the next is asked too, and is preferred
+ * from then on.
+ */
 function hasher(nodes: readonly Store[], keyType: string): (key: string) => Promise<number> {
   let order = nodes
   return async (key) => {

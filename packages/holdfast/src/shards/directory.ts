@@ -17,7 +17,7 @@ import { refuseNesting } from '../store/orm/application-tx.ts'
 import { sql } from '../store/sql/sql.ts'
 import type { Store } from '../store/store.ts'
 
-/** A store that takes longer is passed over, until it has answered again. */
+/** A store that takes longer than this is skipped until it responds again. */
 const PATIENCE_MS = 2_000
 
 export class Directory {

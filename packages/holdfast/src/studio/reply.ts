@@ -36,7 +36,7 @@ export function jsonReply(status: number, value: unknown): StudioReply {
   return { status, headers, body: JSON.stringify(value ?? null) }
 }
 
-/** The errors that the request has caused, each with its status. Any other means that the server could not do its part. */
+/** The errors that the request has caused, each with its status. All others are server errors. */
 const CLIENT_ERRORS: ReadonlyMap<string, number> = new Map([
   ['PAYLOAD_INVALID', 400],
   ['NAME_UNKNOWN', 404],

@@ -201,7 +201,10 @@ function sentContent(
   return content
 }
 
-/** An operator may have searched for a value that `redact` hides. A search has no name to ask `redact` about. */
+/**
+ * An operator may have searched for a value that `redact` hides. `redact` cannot check the search text, because
+ * it belongs to no topic or kind of work.
+ */
 function withoutSearchText({ redact }: BoundedReader, target: string): string {
   if (redact === undefined) return target
   const filter = JSON.parse(target) as { search?: string }

@@ -67,7 +67,7 @@ async function refuseRequested(tx: Transaction, id: string): Promise<ItemResult[
   }))
 }
 
-/** Names the inputs that no key finds. A definition computes the key, and only from input that it has accepted. */
+/** Reports the inputs that cannot be found by key. An input only gets its key once its definition has accepted it. */
 async function describeKeyless(tx: Transaction): Promise<string[]> {
   const { table } = tx.store
   const requested = await tx.query<{ name: string }>(

@@ -28,7 +28,7 @@ const NAMED: Readonly<Record<string, keyof typeof PLACES>> = {
 }
 
 /**
- * Tells a misspelled name from a name that has nothing to act on. Call it if an action has matched nothing.
+ * Distinguishes a misspelled name from a valid one that has no matching items. Call it if an action has matched nothing.
  * @throws NAME_UNKNOWN
  */
 export async function requireKnownNames(store: Store, { action, filter }: ActionRequest): Promise<void> {

@@ -1,4 +1,4 @@
-/** The words and the figures of a kind, which the studio and the command line share. */
+/** Formats the labels and statistics of a kind, for both the studio and the command line. */
 import type { Lag } from './lag.ts'
 import type { Backlog, WorkerView } from './work.ts'
 import type { WorkType } from './work-items.ts'

@@ -55,11 +55,14 @@ export interface WorkSummary {
   readonly key: string | null
   readonly state: WorkState
   readonly waitsFor: WorkWait | null
-  /** How many times in a row its worker has crashed while running it. From 2, it is a suspect, and runs with fewer others. */
+  /**
+   * How many times in a row its worker has crashed while running it. After two crashes, it may be their cause,
+   * so fewer such items run together.
+   */
   readonly crashes: number
   /** One sentence that explains the state of the item. */
   readonly why: string
-  /** The error or the obstacle in one line, if something is wrong. Otherwise null. */
+  /** The error, or the reason why the item cannot run, in one line. Otherwise null. */
   readonly problem: string | null
   /** The number of attempts that have begun. For a saga, those of the last call that has had a failure. */
   readonly attempts: number
@@ -73,7 +76,7 @@ export interface WorkSummary {
   readonly dueAtMs: number | null
   readonly parentId: string | null
   readonly cancelRequested: boolean
-  /** The group of the error if the item gave up, otherwise null. */
+  /** The `FailureGroup.cause` of the item if it is stuck or has failed unexpectedly, otherwise null. */
   readonly cause: string | null
 }
 
@@ -83,7 +86,7 @@ export interface ListedWork extends WorkSummary {
 }
 
 export interface AttemptView {
-  /** Counts from 1, also across an operator's retries. */
+  /** Counts from 1, and keeps counting after an operator's retry. */
   readonly number: number
   /** `interrupted`: its worker has stopped or died, and `endedAtMs` is when that was noticed. */
   readonly outcome: 'running' | 'done' | 'failed' | 'interrupted'
@@ -155,7 +158,7 @@ export interface TimelineEntry {
   /** The last 10 of them, oldest first. */
   readonly failedAttempts: readonly AttemptView[]
   readonly error: string | null
-  /** A compensation or a confirmation that succeeds at once records only its end, which is then also its begin. */
+  /** A compensation or a confirmation that succeeds at once records only its end, which then counts as its start too. */
   readonly beganAtMs: number
   readonly settledAtMs: number | null
   readonly dueAtMs: number | null

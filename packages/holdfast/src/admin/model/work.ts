@@ -2,8 +2,8 @@ import type { Count } from './lists.ts'
 import type { WorkState, WorkType } from './work-items.ts'
 
 /**
- * Work that gave up with the same innermost cause: dead letters of one topic, or stuck and failed items of one
- * name. An item that ended with a business refusal has not given up.
+ * Failures with the same innermost cause: dead letters of one topic, or stuck and failed items of one
+ * name. A business refusal does not count as a failure.
  */
 export interface FailureGroup {
   readonly kind: 'dead-letters' | 'work'
@@ -45,7 +45,7 @@ export interface WorkerView {
   readonly topic: string | null
   /** True for a consumer that reads from a broker. Holdfast cannot measure the backlog that waits there. */
   readonly usesBroker: boolean
-  /** The number of processes that have it in their list now. */
+  /** The number of processes whose worker currently runs it. */
   readonly processes: number
   /** The operator who has paused it, or null. */
   readonly pausedBy: string | null

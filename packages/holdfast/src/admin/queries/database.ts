@@ -101,7 +101,10 @@ export async function listBlockers(reader: BoundedReader): Promise<BlockingSessi
   return (await readBlockers(reader)).map(({ seen: _, ...session }) => session)
 }
 
-/** A snapshot hurts if one of Holdfast's tables has this many dead rows, and this many transactions have passed. */
+/**
+ * An old snapshot is reported if one of Holdfast's tables has this many dead rows, and this many transactions
+ * have passed.
+ */
 const HARMFUL = { deadRows: 50_000, transactions: 10_000 }
 
 /**

@@ -1,4 +1,4 @@
-/** Groups the work that gave up. The groups come from indexes, and only one error per group is read. */
+/** Groups dead letters, and stuck and failed work. The groups come from indexes, and only one error per group is read. */
 import { type Sql, sql } from '../../store/sql/sql.ts'
 import type { FailureGroup, Groups } from '../model.ts'
 import { toReason } from '../paging/content.ts'

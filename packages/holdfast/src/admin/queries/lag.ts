@@ -2,12 +2,12 @@
  * The one definition of lag, for `holdfast status`, the studio and the gauge `holdfast_lag_seconds`: the time for
  * which work has been ready without progress.
  *
- * - A wait that the code asked for is no lag: a delay, a sleep, a signal, a reply or a child. The message or the
+ * - A wait that the code asked for does not count as lag: a delay, a sleep, a signal, a reply or a child. The message or the
  *   child has a lag of its own.
- * - A step that a live worker runs makes progress, unless it has failed before. Retries are no progress.
- * - Every other wait is lag, also a pause and a concurrency limit.
+ * - A step that a live worker runs makes progress, unless it has failed before. Retries do not count as progress.
+ * - Every other wait is lag, including a pause and a concurrency limit.
  * - The backlog on a broker is unknown, so its consumer lags for as long as nothing reads for it.
- * - Work that gave up has no lag. failures.ts counts it.
+ * - Work that has failed permanently has no lag. failures.ts counts it.
  *
  * Each outbox, consumer and kind of work is read on its own, so that one backlog hides no other.
  */

@@ -75,7 +75,7 @@ export async function readOverview(context: Context): Promise<Overview> {
   }
 }
 
-/** Every open page polls the overview, so large groups share the rows of one count. */
+/** Every open page polls the overview, so large groups share a single row limit. */
 function sharing(given: BoundedReader): ReadPart {
   const reader = { ...given, maxTotalCount: given.maxCount }
   return (work) => work(reader)

@@ -4,7 +4,7 @@ import type { Transaction } from '../../store/store.ts'
 
 const MAX_COUNT = 1_000
 
-/** The tables that hold work which is still owed, with the condition on their rows. */
+/** The tables that hold unfinished work, with the condition on their rows. */
 const UNFINISHED: readonly (readonly [noun: string, table: string, where?: string])[] = [
   ['event', 'outbox'],
   ['event', 'outbox_later'],

@@ -23,7 +23,7 @@ export const UNFINISHED: Grouping<GroupColumn> = {
   includes: (state) => !hasEnded(state as WorkState),
 }
 
-/** Returns how many of the oldest items of each kind and state a read checks for a fact that no index has. */
+/** Returns how many of the oldest items of each kind and state a read may check for a condition that has no index. */
 export function itemsChecked({ isExact }: BoundedReader): number {
   return isExact ? COUNT_MAX : 100
 }
@@ -103,7 +103,7 @@ async function countDerived(
   groups: readonly Group<GroupColumn>[],
 ): Promise<Group<GroupColumn>[]> {
   const { store, nowMs, maxCount } = reader
-  // The first count has kept the budget of all groups together.
+  // The first count has already applied the row limit that all groups share.
   const max = Math.min(maxCount, ...groups.flatMap(({ count }) => (count.isCapped ? count.value : [])))
   const counted: Group<GroupColumn>[] = []
   for (const [storedStates, state, range] of rangesOf(reader)) {

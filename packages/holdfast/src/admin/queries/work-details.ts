@@ -102,7 +102,7 @@ function actionsOf(
     const decision = tree && decide(tree, { action })
     return decision !== undefined && (!('refusal' in decision) || decision.repeats !== undefined)
   }
-  // A refusal because an attempt is running, or because several calls are failing, does not last.
+  // Still offer an action that is only rejected because an attempt is running, or because several calls are failing.
   const isRetrying = tree !== undefined && state !== 'stuck' && failingCalls(tree).length > 0
   const mayGoBack =
     endedAtMs === null
@@ -144,7 +144,7 @@ function withImpliedCall(calls: Call[], { type, state, endedAtMs }: WorkSummary,
   ]
 }
 
-/** Returns the attempt of a job that runs or has succeeded. Only the job's own row tells of it. */
+/** Returns the attempt of a job that runs or has succeeded. It is only recorded in the job's own row. */
 function currentAttempt(
   { type, state, endedAtMs }: WorkSummary,
   { holder, claimed_at_ms }: DetailsRow,

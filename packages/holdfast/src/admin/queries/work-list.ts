@@ -292,7 +292,7 @@ function rangeOf(
   if (statesOf(stored).every((one) => wanted.includes(one))) return range
   if (stored === 'running' || wanted.includes(stored))
     return sql`${range} and ${store.dialect.isOneOf(currentState(store), 'text', wanted)}`
-  // The few delayed items that are due must not be searched among a million that are not.
+  // Avoid scanning a million delayed items to find the few that are due.
   return sql`id in (
     select id
     from ${store.table('work')}

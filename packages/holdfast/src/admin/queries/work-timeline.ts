@@ -32,13 +32,13 @@ const NOT_RUN_REASON = `its saga or branch had been aborted or had ended; ${NOT_
 
 /** `calls` are oldest first. */
 export function toTimeline(subject: Subject, calls: readonly Call[]): TimelineEntry[] {
-  // A job has no decision of which its operator knows.
+  // A job's decision to compensate is internal, so operators do not see it.
   const shown = calls.filter(({ step }) => step !== '' || subject.item.type === 'saga')
   const timeline = shown.map((call) => toCallEntry(subject, call))
   for (const call of calls.toReversed()) {
     const entry = toReversalEntry(subject, call)
     if (entry === undefined) continue
-    // Runners estimate the time, so an entry must not pass its own call.
+    // Runners only estimate the store's time, so make sure that an entry is not sorted before its own call.
     const own = timeline.findIndex(({ step }) => step === call.step)
     const next = timeline.findIndex(({ beganAtMs }, i) => i > own && beganAtMs > entry.beganAtMs)
     timeline.splice(next < 0 ? timeline.length : next, 0, entry)

@@ -124,7 +124,7 @@ function ConfirmationStep({
   const { verb, confirmVerb = verb, noun, isRisky } = wordsOf(intent)
   const [result, setResult] = useState<ApiResult<ActionPlan> | undefined>(undefined)
   const [choice, setChoice] = useState<SagaChoice>({})
-  // These stay while the action is planned again, so that no box moves under the operator's pointer.
+  // These stay while the action is planned again, so that no checkbox moves under the operator's pointer.
   const [repeats, setRepeats] = useState<readonly string[]>([])
   useEffect(() => {
     let isCurrent = true
@@ -140,7 +140,7 @@ function ConfirmationStep({
     }
   }, [choice])
   const planned = result?.failure ? undefined : result?.value
-  // A refusal that only asks for consent is shown as its boxes.
+  // If the action only needs the operator's consent, show the checkboxes instead of an error.
   const plan = repeatsOf(intent, planned) === undefined ? planned : undefined
   function chooseStep(chosen: SagaChoice): void {
     setRepeats([])

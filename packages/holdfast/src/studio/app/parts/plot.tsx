@@ -5,7 +5,7 @@ import type { History } from '../../../admin/model.ts'
 type Minute = History['minutes'][number]
 
 const HEIGHT = 132
-/** A young history does not fill the whole width, which would make a minute look like a long time. */
+/** A short history is not stretched to the whole width, because that would make a minute look like a long time. */
 const SPAN_MIN_S = 15 * 60
 const FONT = '11px Inter, system-ui, sans-serif'
 

@@ -9,7 +9,7 @@ import { href } from '../route.ts'
 const filterOf = ({ kind, name, cause }: FailureGroup) =>
   kind === 'work' ? { name, cause } : { topic: name, cause }
 
-/** Lists the work that gave up by its cause, each group with a button that retries it. */
+/** Lists failures by their cause, each group with a button that retries it. */
 export function FailureGroups({
   groups,
   hasMore,

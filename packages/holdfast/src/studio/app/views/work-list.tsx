@@ -35,7 +35,7 @@ export function WorkScreen({ params }: { params: Params }) {
   )
 }
 
-/** With `isOfOneKind`, the name is part of the page, and no filter. */
+/** With `isOfOneKind`, the page belongs to one kind, so its name is not shown as a filter. */
 export function WorkList({
   params,
   kinds,
@@ -60,7 +60,7 @@ export function WorkList({
   const tabs = WORK_STATES.filter(
     (state) => USUAL_STATES.includes(state) || state === params.state || countOf(state).value > 0,
   )
-  // A single page shows all that match, so its rows know better than the kinds.
+  // If all matches fit on one page, its rows are a more exact source than the list of kinds.
   const { items = [], next = null } = work.value ?? {}
   const noun = nounOf(items.length > 0 && next === null && !params.after ? items : selected)
   return (
@@ -106,7 +106,7 @@ export function WorkList({
   )
 }
 
-/** Returns a word that is true of all these types. */
+/** Returns a noun that covers all these types. */
 function nounOf(typed: readonly Pick<KindView, 'type'>[]): string {
   const [only, ...others] = new Set(typed.map(({ type }) => type))
   return only === undefined || only === 'consumer' || others.length > 0 ? 'item' : NOUNS[only]
