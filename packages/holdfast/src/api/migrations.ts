@@ -13,6 +13,7 @@ const Options = v.object({ outsideTransaction: v.optional(flag, false) })
  * With `outsideTransaction`, it returns the steps that cannot run in a transaction, such as `create index
  * concurrently`, or an empty string. Run those afterwards, one statement at a time.
  *
+ * @throws CONFIG_INVALID if an argument or option is invalid
  * @example
  * ```ts
  * await writeFile('migrations/0007_holdfast.sql', await migrationSql(hf))

@@ -17,6 +17,7 @@ const CODING_SUFFIX = /(?:(?:--?|;)(?:gzip|br|brotli|deflate|zstd|compress)){1,3
 
 /**
  * Returns the ETag of a version, for example `"42"`. A timestamp is percent-encoded.
+ * @throws CONFIG_INVALID if an argument is invalid
  * @example
  * ```ts
  * const etag = toEtag('42') // '"42"'
@@ -71,6 +72,7 @@ export function parseIfMatch(header: string | undefined): IfMatch {
  * Weak ETags (`W/"42"`) match too, although RFC 9110 requires strong comparison for `If-Match`. This is
  * necessary because compressing proxies make every ETag weak. It is safe because compression does not change
  * the row's version.
+ * @throws CONFIG_INVALID if an argument is invalid
  * @example
  * ```ts
  * const status = fulfilsIfMatch(parseIfMatch('"41", "42"'), '42') ? 200 : 412

@@ -10,6 +10,7 @@ export const FENCING_HEADER = 'Fencing-Token'
  *
  * The value is an item with parameters (RFC 9651). Name and holder are percent-encoded.
  * @throws CONFIG_INVALID if the lock is not exclusive
+ * @see Kleppmann, "How to do distributed locking" (2016)
  * @example
  * ```ts
  * await fetch('http://billing/invoices/42/close', { method: 'POST', headers: fencingHeader(lock) })

@@ -43,6 +43,8 @@ export function dottedVersion(
 
 /**
  * Returns the order of `a` relative to `b`, in constant time.
+ * @throws CONFIG_INVALID if an argument is invalid
+ * @see Preguiça et al., "Dotted version vectors" (2010)
  * @example
  * ```ts
  * const seen = { past: emptyVector, known: emptyVector }

@@ -61,6 +61,7 @@ export function withStateChecks<S, Kind extends Mergeable<S>>(
 
 /**
  * Returns whether two states are equal, by comparing their canonical JSON.
+ * @throws CONFIG_INVALID if an argument is invalid
  * @example
  * ```ts
  * sameState(gCounter, gCounter.empty, gCounter.increment(gCounter.empty, 'berlin')) // false

@@ -21,6 +21,7 @@ export const LOGICAL_MAX = 0xffff
 
 /**
  * Orders stamps by `wallMs`, then `logical`, then `replica`. Returns 0 only for identical stamps.
+ * @throws PAYLOAD_INVALID if a timestamp is malformed
  * @example
  * ```ts
  * const sorted = [clock.tick(), clock.tick()].sort(compareHlcTimestamps)

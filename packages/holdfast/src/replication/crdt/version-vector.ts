@@ -33,6 +33,7 @@ export const emptyVector: VersionVector = new Map()
 
 /**
  * Returns the order of `a` relative to `b`.
+ * @throws CONFIG_INVALID if a vector is not a Map, for example because it is still encoded
  * @see Parker et al., "Detection of mutual inconsistency in distributed systems" (1983)
  * @example
  * ```ts
@@ -47,6 +48,8 @@ export function compareVectors(a: VersionVector, b: VersionVector): CausalOrder 
 
 /**
  * Returns a vector with the higher count for each replica. The result may be `a` or `b` itself.
+ * @throws CONFIG_INVALID if a vector is not a Map, for example because it is still encoded
+ * @see Parker et al., "Detection of mutual inconsistency in distributed systems" (1983)
  * @example
  * ```ts
  * const both = mergeVectors(incrementVector(emptyVector, 'a'), incrementVector(emptyVector, 'b'))
@@ -63,6 +66,7 @@ export function mergeVectors(a: VersionVector, b: VersionVector): VersionVector 
 
 /**
  * Returns whether the vector includes the event `dot`.
+ * @throws CONFIG_INVALID if an argument is invalid
  * @example
  * ```ts
  * includesDot(incrementVector(emptyVector, 'berlin'), nextDot(emptyVector, 'berlin')) // true
@@ -118,6 +122,7 @@ export function incrementVector(vector: VersionVector, replica: ReplicaId): Vers
 
 /**
  * Returns [replica, count] pairs sorted by replica, so that equal vectors have equal JSON.
+ * @throws CONFIG_INVALID if a vector is not a Map, for example because it is still encoded
  * @example
  * ```ts
  * encodeVector(incrementVector(emptyVector, 'berlin')) // [['berlin', 1]]
