@@ -83,6 +83,7 @@ describe.each(stores)('an epoch that is reused by another runner, on $name', ({ 
       shares: new SlotShares(1, new Map()),
       due: [{ name: 'order', count: 1, sinceMs: 0, crashes: 0 }],
       walks: new Map(),
+      unblocked: new Set<string>(),
       suspects: [],
       maxCount: 1,
       reserve() {},
