@@ -24,7 +24,7 @@ export interface LockContractOptions {
   readonly ttlMs: number
   /** The `ttlMs` of the tests that do not wait for a renewal or an expiry. Default `ttlMs`. */
   readonly longTtlMs?: number
-  /** A `ttlMs` that the lock engine refuses because it is too short. */
+  /** A `ttlMs` that the lock engine rejects because it is too short. */
   readonly tooShortMs: number
   /** How many times each of eight contenders acquires the lock. */
   readonly rounds: number
@@ -98,7 +98,7 @@ export function describeLockContract(
       await next.release()
     })
 
-    it("serves a worker's request after close", async () => {
+    it("still grants a lock to a worker's code after close", async () => {
       const held = await b.acquire(lockName, options)
       await a.tryAcquire(lockName, { ttlMs })
       await a.close()
@@ -261,7 +261,7 @@ export function describeLockContract(
     })
 
     if (endsUnrenewed) {
-      it('grants an expired lock to the next waiter, and refuses a late renewal', async () => {
+      it('grants an expired lock to the next waiter, and rejects a late renewal', async () => {
         const request = requestOf(lockName, shortTtlMs)
         const answer = await a.engine.enqueue(request, { wait: true })
         if (answer.kind !== 'held') throw new Error(answer.kind)
@@ -303,7 +303,7 @@ export function describeLockContract(
       }
     })
 
-    it('bad options are refused', async () => {
+    it('bad options are rejected', async () => {
       for (const bad of [
         { ttlMs: -1 },
         { ttlMs: 0 },

@@ -44,7 +44,7 @@ export function describeOnceContract(
       expect(await debits()).toBe(1)
     })
 
-    it('refuses the key with another input, and ignores the order of object keys', async () => {
+    it('rejects the key with another input, and ignores the order of object keys', async () => {
       await first({ idempotencyKey: key, input: { seats: 2, row: 'a' } })
       await second({ idempotencyKey: key, input: { row: 'a', seats: 2 } })
       for (const input of [{ seats: '2', row: 'a' }, undefined])
@@ -54,7 +54,7 @@ export function describeOnceContract(
       expect(await debits()).toBe(1)
     })
 
-    it('refuses a scope that is missing or empty', async () => {
+    it('rejects a scope that is missing or empty', async () => {
       for (const scope of [null as never, ''])
         await expect(first({ scope, idempotencyKey: key })).rejects.toMatchObject({ code: 'CONFIG_INVALID' })
       expect(await debits()).toBe(0)

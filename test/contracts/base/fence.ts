@@ -10,7 +10,7 @@ export function describeFence({ describe, it, expect }: TestKit, fixture: BaseUn
     const present = (at: Store, token: bigint, holder = 'a', resource = 'account/1') =>
       at.transaction((tx) => fence(tx, { resource, token, holder }))
 
-    it('accepts tokens that do not decrease, and refuses lower ones', async () => {
+    it('accepts tokens that do not decrease, and rejects lower ones', async () => {
       await present(fixture.store, 5n)
       await present(fixture.store, 5n)
       await present(fixture.other, 7n, 'b')
@@ -23,7 +23,7 @@ export function describeFence({ describe, it, expect }: TestKit, fixture: BaseUn
       await present(fixture.store, 1n, 'a', 'account/2')
     })
 
-    it('refuses an equal token from another holder', async () => {
+    it('rejects an equal token from another holder', async () => {
       await present(fixture.store, 5n, 'a')
       expect(await codeOf(present(fixture.other, 5n, 'b'))).toBe('STALE_FENCE')
       await present(fixture.store, 5n, 'a')
@@ -46,7 +46,7 @@ export function describeFence({ describe, it, expect }: TestKit, fixture: BaseUn
       expect(await codeOf(present(fixture.store, -1n))).toBe('CONFIG_INVALID')
     })
 
-    it('blocks a stale holder until the next holder commits, and then refuses it', async () => {
+    it('blocks a stale holder until the next holder commits, and then rejects it', async () => {
       await present(fixture.store, 1n)
       let stale: Promise<unknown> | undefined
       const order: string[] = []

@@ -104,7 +104,7 @@ export function describeIdempotencyRecords({ describe, it, expect }: TestKit, fi
       expect(await record(fixture.store, { ...key, id: 'm2', lease })).toEqual({ kind: 'first' })
     })
 
-    it('refuses the old epoch after a takeover, and stores nothing', async () => {
+    it('rejects the old epoch after a takeover, and stores nothing', async () => {
       const lease = (await acquire(fixture.store, 'a')) as Lease
       await record(fixture.store, { ...key, id: 'done', lease })
       await passTime(fixture.store, 60_001)
@@ -128,7 +128,7 @@ export function describeIdempotencyRecords({ describe, it, expect }: TestKit, fi
       expect(await record(fixture.other, { ...key, id: 'new', lease: next })).toEqual({ kind: 'first' })
     })
 
-    it('a lease that does not exist is refused', async () => {
+    it('a lease that does not exist is rejected', async () => {
       const error = await record(fixture.store, {
         ...key,
         lease: { scope: 's', name: 'none', epoch: 1n },

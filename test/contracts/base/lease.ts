@@ -10,7 +10,7 @@ import { renewLeases } from './keepers.ts'
 
 export function describeLease({ describe, it, expect }: TestKit, fixture: BaseUnderTest): void {
   describe('lease', () => {
-    it('grants epoch 1 to the first owner and refuses other owners', async () => {
+    it('grants epoch 1 to the first owner and rejects other owners', async () => {
       const before = fixture.store.clock.monotonic()
       const lease = await acquire(fixture.store, 'a')
       expect(lease).toMatchObject({

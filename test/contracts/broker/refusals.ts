@@ -22,7 +22,7 @@ export function describeRefusals(fixture: BrokerFixture): void {
     expect(reader.messages.map((m) => m.id)).toEqual(marker.map((m) => m.id))
   })
 
-  it('refuses an invalid message, skips later messages with its key, and stores the rest', async () => {
+  it('rejects an invalid message, skips later messages with its key, and stores the rest', async () => {
     const broker = await fixture.open()
     const topic = randomTopic()
     const reader = await readAll(broker, topic, 'g')

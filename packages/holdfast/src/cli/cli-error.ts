@@ -9,7 +9,7 @@ export class CliError extends Error {
   readonly code: string
   /** Stack frames in the user's files, printed below the message. May be empty. */
   readonly frames: readonly string[]
-  /** A further line of advice, printed below the message. */
+  /** Another line of advice, printed below the message. */
   readonly hint: string | undefined
 
   constructor(

@@ -201,7 +201,9 @@ export class PermutedIds implements IdGenerator {
     return taken
   }
 
-  /** A refused call leaves the reservation running, so that a retry of the caller's transaction finds a block. */
+  /**
+   * A rejected call leaves the reservation running, so that a retry of the caller's transaction finds a block.
+   */
   #awaitBlock(subject: string, atLeast: number): Promise<void> {
     const { store } = this.#options
     const reserved = this.#reserve(atLeast)

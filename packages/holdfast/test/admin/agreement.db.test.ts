@@ -68,7 +68,7 @@ describe.each(inThisRun(storeKinds))('the command line, the studio and the Thrif
     }
   })
 
-  it('all refuse a forged reply', async () => {
+  it('all reject a forged reply', async () => {
     await using db = await freshStore(kind)
     using ends = await frontEnds(db)
     await using server = await serve(db.store, { sagas: [order] })
@@ -95,7 +95,7 @@ describe.each(inThisRun(storeKinds))('the command line, the studio and the Thrif
     expect(await ends.api('locks')).toMatchObject({ locks })
   })
 
-  it('agree on dead letters, also if one is dated in the future', async () => {
+  it('agree on dead letters, even if one is dated in the future', async () => {
     await using db = await freshStore(kind)
     using ends = await frontEnds(db)
     await fillDeadLetters(db.store, 9)

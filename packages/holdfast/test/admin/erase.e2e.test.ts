@@ -188,7 +188,7 @@ describe.each(inThisRun(storeKinds))('erasing on %s', (kind) => {
     expect(await columnsWith(db, ADA)).toEqual([])
   })
 
-  it('says how to reach the copies in a participant, and those of a saga that was deleted', async () => {
+  it('explains how to erase the copies at a participant, even after the saga was deleted', async () => {
     await using shop = await freshHoldfast(kind)
     await using bank = await freshHoldfast(kind)
     const checkout = shop.hf.saga('checkout', (s) => s.transaction('pay', () => ADA, { on: bank.hf }), {
@@ -206,7 +206,7 @@ describe.each(inThisRun(storeKinds))('erasing on %s', (kind) => {
     expect(await columnsWith(bank, ADA)).toEqual([])
   })
 
-  it('also says so for a job whose first attempt has succeeded', async () => {
+  it('gives the same advice for a job that succeeded on its first attempt', async () => {
     await using db = await freshHoldfast(kind)
     const label = db.hf.job('label', () => {}, { key: () => 'ada' })
     await label.start(db.hf, undefined, { id: 'l1' })
@@ -215,7 +215,7 @@ describe.each(inThisRun(storeKinds))('erasing on %s', (kind) => {
     expect(warnings).toContainEqual(expect.stringContaining('holdfast erase --work-id l1'))
   })
 
-  it('names unfinished work, which then finishes with its data', async () => {
+  it('reports unfinished work and keeps its data, so that it can finish', async () => {
     await using db = await freshHoldfast(kind)
     const { hf } = db
     const orders = hf.topic('orders', ORDERS)

@@ -26,7 +26,7 @@ function recordingLog() {
   return { lines, log: { ...silentLog, warn, error: warn } }
 }
 
-describe.each(inThisRun(storeKinds))('work that gave up on %s', (kind) => {
+describe.each(inThisRun(storeKinds))('failed work on %s', (kind) => {
   it('is logged, shown with its innermost cause, and runs again once with one action', async () => {
     const { lines, log } = recordingLog()
     const { hf, url } = await freshShop(kind, { log })
@@ -68,7 +68,7 @@ describe.each(inThisRun(storeKinds))('work that gave up on %s', (kind) => {
   })
 
   it.each(['s.all', 'Promise.all'])(
-    'names the concurrent calls behind a compensated child, with %s',
+    'lists the concurrent calls that followed a compensated child, with %s',
     async (form) => {
       const { hf, effects } = await freshShop(kind)
       let isDown = true
@@ -111,7 +111,7 @@ describe.each(inThisRun(storeKinds))('work that gave up on %s', (kind) => {
   )
 })
 
-it('keeps two errors of the database apart, and names the column', async () => {
+it('groups two different database errors separately, and shows the column', async () => {
   const { hf, orders } = await freshShop('postgres')
   const consumer = orders.consumer(
     'invoices',
@@ -131,7 +131,7 @@ it('keeps two errors of the database apart, and names the column', async () => {
   ])
 })
 
-it('makes one group of one constraint, and neither stores nor logs the parameters of Drizzle', async () => {
+it("groups violations of the same constraint, and neither stores nor logs Drizzle's parameters", async () => {
   const { url } = await freshShop('postgres')
   const pool = new pg.Pool({ connectionString: url })
   const { lines, log } = recordingLog()
@@ -161,7 +161,7 @@ it('makes one group of one constraint, and neither stores nor logs the parameter
   expect((await hidden.deadLetters({ filter: { search: 'not-null' } }))?.items).toEqual([])
 })
 
-it('sends the login of a step’s URL as a header, and shows it nowhere', async () => {
+it('sends the credentials in a step’s URL as a header, and shows it nowhere', async () => {
   const { lines, log } = recordingLog()
   const { hf } = await freshShop('sqlite', { log })
   const logins = new Set<string | undefined>()

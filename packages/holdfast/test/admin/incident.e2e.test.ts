@@ -32,7 +32,7 @@ async function closeMinute({ hf }: Pick<Shop, 'hf'>): Promise<void> {
 }
 
 describe.each(storeKinds)('on %s', (kind) => {
-  it('counts a backlog beyond the limit of the lists, and says where it is heading', async () => {
+  it('counts a backlog that exceeds the list limit, and reports its trend', async () => {
     const shop = await freshShop(kind)
     const { hf, orders, url } = shop
     const { store } = hf[INTERNALS]
@@ -81,7 +81,7 @@ describe.each(storeKinds)('on %s', (kind) => {
     expect(minutes.find(({ backlog }) => backlog !== null)?.backlog).toBe(3)
   })
 
-  it('shows for how long the attempt of a running job has run, and not its age', async () => {
+  it("shows the duration of a running job's current attempt instead of the job's age", async () => {
     const { hf, url } = await freshShop(kind)
     const { store } = hf[INTERNALS]
     const [begun, mayEnd] = [deferred<void>(), deferred<void>()]
@@ -138,7 +138,7 @@ describe.each(storeKinds)('on %s', (kind) => {
     expect(out.match(/^\w+(?= {2}mail)/gm)).toEqual(['failed', 'new', 'old'])
   })
 
-  it('shows only what concerns jobs to someone who has nothing else', async () => {
+  it('hides unused features if the application only has jobs', async () => {
     const { hf, url, orders } = await freshShop(kind)
     const run = async (...argv: string[]) => (await cli([...argv, '--store', url])).out
     const mail = hf.job(

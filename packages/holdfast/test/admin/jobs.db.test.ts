@@ -36,7 +36,7 @@ describe.each(inThisRun(storeKinds))('jobs for operators on %s', (kind) => {
     expect((await admin.work())?.items).toMatchObject([{ state: 'scheduled' }, { state: 'scheduled' }])
   })
 
-  it('repeat finished work whose result could not be stored only if the operator accepts it', async () => {
+  it('are rerun after a result could not be stored only if the operator accepts the repeat', async () => {
     const { hf, cli } = await open()
     let runs = 0
     const report = hf.job('report', () => (++runs === 1 ? 'x'.repeat(17_000_000) : 'short'))
@@ -102,7 +102,7 @@ describe.each(inThisRun(storeKinds))('jobs for operators on %s', (kind) => {
     }
   })
 
-  it('have a history without holes, with their lag, for one day', async () => {
+  it('have a gapless history, including their lag, for one day', async () => {
     const { hf, admin } = await open()
     const run = (text: string) =>
       hf.transaction((tx) =>
@@ -134,7 +134,7 @@ describe.each(inThisRun(storeKinds))('jobs for operators on %s', (kind) => {
     expect(await run("delete from holdfast_history where scope = 'work/other'")).toBe(0)
   })
 
-  it('keep their last ten failed attempts, also across a retry, redacted and erased', async () => {
+  it('keep their last ten failed attempts across a retry, subject to redaction and erasure', async () => {
     const { hf, admin } = await open({ redact: hideCard })
     let calls = 0
     const mail = hf.job(
@@ -198,7 +198,7 @@ describe.each(inThisRun(storeKinds))('jobs for operators on %s', (kind) => {
     ])
   })
 
-  it('can be run before their time, by a command that leaves sagas alone', async () => {
+  it('can be run early, by a command that does not affect sagas', async () => {
     const { hf, admin, cli } = await open()
     const [remind, renew] = [
       hf.job('remind', () => 'sent', { totalTimeoutMs: HOUR_MS }),

@@ -359,7 +359,7 @@ describe.each(process.env.HOLDFAST_TEST_SHORT ? (['postgres'] as const) : storeK
   })
 })
 
-it('an action fails on a name that does not exist, but not on a name without work', async () => {
+it('an action fails for an unknown name, but not for a known name that has no work', async () => {
   const { url, admin, run, consume } = await openScene('sqlite')
   await run(async () => {})
   await consume()

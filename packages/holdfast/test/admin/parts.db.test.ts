@@ -197,7 +197,7 @@ it('recovers only the two-phase transactions that were selected', async () => {
   expect(await world.audit()).toEqual(moved('a', 'b'))
 })
 
-it('does not blame tables if the locks are in a Redis server that cannot be read', async () => {
+it('does not report missing tables if the locks are in a Redis server that cannot be read', async () => {
   await using opened = await freshStore('sqlite')
   const client = new Redis({ lazyConnect: true })
   client.disconnect()

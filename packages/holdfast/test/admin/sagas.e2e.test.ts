@@ -108,53 +108,56 @@ describe.each(storeKinds)('operations on sagas on %s', (kind) => {
     expect(shown?.signals.map(({ received }) => received)).toEqual([false, true, true])
   })
 
-  it.each(['o', 'o'.repeat(200)])('report the dead command or reply of a waiting step (%#)', async (id) => {
-    await using opened = await freshStore(kind)
-    const { store } = opened
-    const operations = adminOf(store)
-    const outbox = createOutbox(store)
-    const order = saga('order', async (s) => {
-      await s.message('notify', commands(outbox, 'answers'), 'notify', 1)
-      await s.message('cook', commands(outbox, 'dishes'), 'cook', 1, { reply: { on: replies() } })
-    })
-    const broken = new Set(['dishes', 'answers'])
-    await using broker = storeQueue(store)
-    const options = { broker, group: 'shop', retry: { maxAttempts: 1 }, log: { warn() {}, error() {} } }
-    await using _kitchen = startConsumer(store, {
-      ...options,
-      topic: 'dishes',
-      handler: (tx, message) =>
-        broken.has('dishes')
-          ? fail()
-          : outbox.publish(tx, replyMessage(replyAddressOf(message.headers) as string, 1)),
-    })
-    await using _answers = startConsumer(store, {
-      ...options,
-      topic: 'answers',
-      handler: (tx, message) => (broken.has('answers') ? fail() : deliverReply(tx, message)),
-    })
-    await using _relay = outbox.relay({ broker })
-    await using _runner = await startRunner(store, [order], { parkDelayMs: 50 })
-    const handle = await order.start(store, undefined, { id })
-    // This dead letter and that of "notify" have the command's key, but the saga does not wait for them.
-    await addDeadLetter(store, 'key')
-    await until(async () => (await operations.deadLetters())?.total.value === 3)
-    for (const [role, topic] of [
-      ['command', 'dishes'],
-      ['reply', 'answers'],
-    ] as const) {
-      await expect
-        .poll(() => operations.workItem(id), { timeout: 20_000 })
-        .toMatchObject({
-          deadLetters: [{ role, topic, step: 'cook' }],
-          actions: ['work.cancel', 'work.abandon'],
-        })
-      broken.delete(topic)
-      await run(operations, { action: 'dead-letters.retry', filter: { topic } })
-    }
-    await handle.result()
-    expect((await operations.workItem(id))?.deadLetters).toEqual([])
-  })
+  it.each(['o', 'o'.repeat(200)])(
+    'report the dead-lettered command or reply of a waiting step (%#)',
+    async (id) => {
+      await using opened = await freshStore(kind)
+      const { store } = opened
+      const operations = adminOf(store)
+      const outbox = createOutbox(store)
+      const order = saga('order', async (s) => {
+        await s.message('notify', commands(outbox, 'answers'), 'notify', 1)
+        await s.message('cook', commands(outbox, 'dishes'), 'cook', 1, { reply: { on: replies() } })
+      })
+      const broken = new Set(['dishes', 'answers'])
+      await using broker = storeQueue(store)
+      const options = { broker, group: 'shop', retry: { maxAttempts: 1 }, log: { warn() {}, error() {} } }
+      await using _kitchen = startConsumer(store, {
+        ...options,
+        topic: 'dishes',
+        handler: (tx, message) =>
+          broken.has('dishes')
+            ? fail()
+            : outbox.publish(tx, replyMessage(replyAddressOf(message.headers) as string, 1)),
+      })
+      await using _answers = startConsumer(store, {
+        ...options,
+        topic: 'answers',
+        handler: (tx, message) => (broken.has('answers') ? fail() : deliverReply(tx, message)),
+      })
+      await using _relay = outbox.relay({ broker })
+      await using _runner = await startRunner(store, [order], { parkDelayMs: 50 })
+      const handle = await order.start(store, undefined, { id })
+      // This dead letter and that of "notify" have the command's key, but the saga does not wait for them.
+      await addDeadLetter(store, 'key')
+      await until(async () => (await operations.deadLetters())?.total.value === 3)
+      for (const [role, topic] of [
+        ['command', 'dishes'],
+        ['reply', 'answers'],
+      ] as const) {
+        await expect
+          .poll(() => operations.workItem(id), { timeout: 20_000 })
+          .toMatchObject({
+            deadLetters: [{ role, topic, step: 'cook' }],
+            actions: ['work.cancel', 'work.abandon'],
+          })
+        broken.delete(topic)
+        await run(operations, { action: 'dead-letters.retry', filter: { topic } })
+      }
+      await handle.result()
+      expect((await operations.workItem(id))?.deadLetters).toEqual([])
+    },
+  )
 
   it('search the message of an error, but not its other JSON fields', async () => {
     await using opened = await freshStore(kind)

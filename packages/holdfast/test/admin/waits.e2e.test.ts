@@ -16,7 +16,7 @@ import { ANN } from './scene.ts'
 const AN_HOUR = { retry: { initialDelayMs: 3_600_000, maxDelayMs: 3_600_000 } }
 
 describe.each(inThisRun(storeKinds))('waits on %s', (kind) => {
-  it('retries a message that blocks its key now, or makes it a dead letter', async () => {
+  it('immediately retries a message that blocks its key, or makes it a dead letter', async () => {
     const { hf, orders, effects } = await freshShop(kind)
     const broken = new Set(['a', 'b'])
     const consumer = orders.consumer(

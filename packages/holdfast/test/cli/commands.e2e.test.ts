@@ -256,7 +256,7 @@ async function migratedDatabase(): Promise<string> {
   return url
 }
 
-it('a sealed store says so in status, and to writers, whose outcome is known', async () => {
+it('a sealed store is shown in status, and rejects writes with the outcome not-applied', async () => {
   const url = await migratedDatabase()
   const hf = connect(url)
   onTestFinished(() => hf.close())

@@ -83,7 +83,7 @@ it('accepts the id that logs print, and prefers an exact id', async () => {
 })
 
 describe('several stores', () => {
-  it('are labeled without their passwords, and one that is down hides no other', async () => {
+  it('are labeled without their passwords, and are still searched if one is down', async () => {
     const payments = await freshShop('postgres')
     const orders = await placeOrders(payments, 'o-1')
     const stores = ['postgres://app:hunter2@127.0.0.1:1/stock', orders, payments.url].flatMap((url) => [

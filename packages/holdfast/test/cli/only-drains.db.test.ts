@@ -6,7 +6,7 @@ import { storeKinds } from '#support/stores'
 import { holdfast } from './run.ts'
 
 it.each(storeKinds)(
-  'asks a team that drains for a worker only when a drain is overdue, on %s',
+  'warns about a missing worker in a drain-only deployment only when a drain is overdue, on %s',
   async (kind) => {
     await using fresh = await freshHoldfast(kind)
     const { hf, url, query } = fresh

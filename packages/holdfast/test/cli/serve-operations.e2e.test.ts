@@ -37,7 +37,7 @@ it('runs other transactions while a service hangs with more calls than the runne
   expect(log()).not.toContain('could not run a step')
 })
 
-it('opens 8 calls for a backlog of steps and events, and finishes begun transactions first', async () => {
+it('limits a backlog of steps and events to 8 concurrent calls, and finishes started transactions first', async () => {
   await using db = await freshHoldfast('postgres')
   const [seen, held] = [[] as string[], [] as (() => void)[]]
   let [open, mostOpen, isHolding] = [0, 0, true]
@@ -68,7 +68,7 @@ it('opens 8 calls for a backlog of steps and events, and finishes begun transact
   expect(seen.indexOf('/steps/b')).toBeLessThan(seen.lastIndexOf('/steps/a') - 8)
 })
 
-it('keeps half of the places for steps while the events of all topics hang', async () => {
+it('reserves half of the concurrency limit for steps while event deliveries hang', async () => {
   await using db = await freshHoldfast('postgres')
   let hanging = 0
   await using shop = await listen(
@@ -87,7 +87,7 @@ it('keeps half of the places for steps while the events of all topics hang', asy
   expect([success?.state, hanging]).toEqual(['completed', 4])
 })
 
-it("counts a call's own time against timeoutMs, but not its wait in the queue of the service", async () => {
+it("applies timeoutMs to a call's processing time, but not to the time that it is queued at the service", async () => {
   await using db = await freshHoldfast('postgres')
   let worker = Promise.resolve()
   await using shop = await listen(
@@ -106,7 +106,7 @@ it("counts a call's own time against timeoutMs, but not its wait in the queue of
   expect(ends[0]?.message).toContain('timeout after 4000 ms')
 })
 
-it('lets a transaction wait for a process whose file has its service', async () => {
+it('lets a transaction wait for a process whose configuration includes its service', async () => {
   await using db = await freshHoldfast('postgres')
   await using loyalty = await listen(createServer((_, response) => response.end('{"result":null}')))
   const old = await serve({ store: db.url })
@@ -118,13 +118,13 @@ it('lets a transaction wait for a process whose file has its service', async () 
   expect(success?.state).toBe('completed')
 })
 
-it('refuses a step with an invalid retry policy', async () => {
+it('rejects a step with an invalid retry policy', async () => {
   const { client } = await serve({})
   for (const retry of [{ maxAttempts: 0 }, { max_attempts: 3 }, { initialDelayMs: 2, maxDelayMs: 1 }, 3])
     expect((await client.call(startWork, start('a', 'shop', { retry }))).invalid?.message).toContain('retry')
 })
 
-it('erases the results of a transaction also from the event at its end, and names its services', async () => {
+it("erases a transaction's results from its final event too, and lists its services", async () => {
   await using db = await freshHoldfast('postgres')
   let events = 0
   await using crm = await listen(
@@ -151,7 +151,7 @@ it('erases the results of a transaction also from the event at its end, and name
   })
 })
 
-it('reports its health and metrics, accepts two tokens, and shows none', async () => {
+it('reports its health and metrics, accepts two tokens, and reveals neither', async () => {
   await using db = await freshHoldfast('postgres')
   await using echo = await listen(
     createServer(({ headers }, response) => {

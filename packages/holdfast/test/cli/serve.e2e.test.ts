@@ -34,7 +34,7 @@ it.each([
   [{ listen: {} }, /listen.token is missing.*"unauthenticated"/s],
   [{ listen: { port: 0 } }, /listen.token is missing/],
   [{ listen: { host: '0.0.0.0', token: 'unauthenticated' } }, /needs a token/],
-])('refuses the configuration %j without showing secrets', async (config, message) => {
+])('rejects the configuration %j without showing secrets', async (config, message) => {
   const { code, err } = await cli(['serve', writeConfig(config).file('holdfast.json')])
   expect(err).toMatch(message)
   expect(err).not.toContain('hunter2')

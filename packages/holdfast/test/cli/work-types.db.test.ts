@@ -31,7 +31,7 @@ describe.each(inThisRun(storeKinds))('on %s', (kind) => {
   it.for([
     ['saga', 'job'],
     ['job', 'saga'],
-  ] as const)('a command for all %ss changes and lists no %s', async ([own, other]) => {
+  ] as const)('a command for all %ss neither changes nor lists a %s', async ([own, other]) => {
     const { run, statesOf } = await openBoth()
     const before = await statesOf(other)
     expect((await run(`${own}s`, 'list')).out).not.toContain(`${other}-`)
@@ -50,7 +50,7 @@ describe.each(inThisRun(storeKinds))('on %s', (kind) => {
     ['saga', 'job'],
     ['job', 'saga'],
   ] as const)(
-    'a command for %ss refuses the id of a %s, and names the right command',
+    'a command for %ss rejects the id of a %s, and names the right command',
     async ([own, other]) => {
       const { run, statesOf } = await openBoth()
       const before = await statesOf('')
@@ -83,7 +83,7 @@ describe.each(inThisRun(storeKinds))('on %s', (kind) => {
     expect((await createAdmin(hf).run(signal, { actor: 'ada' })).ids).toEqual(['saga-scheduled'])
   })
 
-  it('cancels a job through the saga whose child it is', async () => {
+  it('cancels a child job when its parent saga is cancelled', async () => {
     const { hf, job, run } = await openBoth()
     const parent = hf.saga('parent', (s) => s.child('remind', job, false))
     await parent.start(hf, undefined, { id: 'parent' })

@@ -18,7 +18,7 @@ const refusal = (call: string) => ({
 
 describe('ids', () => {
   it.each([{}, { instance: { leased: {} } }])(
-    'refuses a new block at once, and has it for the retry: %j',
+    'throws immediately if a transaction needs a new block, and has the block ready for the retry: %j',
     async (options) => {
       await using fresh = await freshHoldfast('sqlite')
       await using ids = createIdGenerator(fresh.hf, { permutation, ...options })
@@ -29,7 +29,7 @@ describe('ids', () => {
     },
   )
 
-  it('refuses if the transaction takes the lock during the call', async () => {
+  it('throws if the transaction acquires the write lock during the call', async () => {
     await using fresh = await freshHoldfast('sqlite')
     await using ids = createIdGenerator(fresh.hf, { permutation })
     const both = fresh.hf.transaction(
@@ -39,7 +39,7 @@ describe('ids', () => {
     await expect(both).rejects.toMatchObject(refusal('ids.fill'))
   })
 
-  it('refuses in the transaction of a library', async () => {
+  it('throws inside a transaction of a database library', async () => {
     await using fresh = await freshHoldfast('sqlite')
     const db = openSqlite(fresh.url.slice('sqlite:'.length))
     const hf = onSqlite(db, { log: silentLog })
@@ -66,7 +66,7 @@ describe('ids', () => {
     expect(new Set(given).size).toBe(given.length)
   })
 
-  it('works before the first statement, in a reader, on another file, and during another transaction', async () => {
+  it('works before the first statement, in a read-only transaction, on another file, and during another transaction', async () => {
     await using fresh = await freshHoldfast('sqlite')
     await using other = await freshHoldfast('sqlite')
     const { hf } = fresh
@@ -88,7 +88,7 @@ describe('ids', () => {
 })
 
 describe('locks', () => {
-  it('refuses to acquire at once, and leaves no entry behind', async () => {
+  it('throws immediately on acquire, and leaves no queue entry behind', async () => {
     await using fresh = await freshHoldfast('sqlite')
     const locks = createLocks(fresh.hf)
     const calls = {

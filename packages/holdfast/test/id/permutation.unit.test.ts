@@ -95,7 +95,7 @@ describe('permutations', () => {
     },
   )
 
-  it('refuse values that are out of range instead of truncating them', () => {
+  it('reject values that are out of range instead of truncating them', () => {
     for (const bad of [-1n, 2n ** 64n, 1 as unknown as bigint]) {
       for (const [, permutation] of permutations) {
         expect(() => permutation.encode(bad)).toThrow(expect.objectContaining({ code: 'CONFIG_INVALID' }))
@@ -161,7 +161,7 @@ describe('a generator', () => {
     await expect(ids.fill(batch)).rejects.toMatchObject({ code: 'IDS_STOPPED' })
   })
 
-  it('refuses invalid options', () => {
+  it('rejects invalid options', () => {
     expect(() =>
       createIdGenerator(memoryCounter(), {
         instance: 70_000,

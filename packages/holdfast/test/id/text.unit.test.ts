@@ -15,7 +15,7 @@ describe.each([decimal, base62, crockford32])('$name', (text) => {
   it('decodes its own output', () => {
     fc.assert(fc.property(uint64, (id) => text.decode(text.encode(id)) === id))
   })
-  it('refuses wrong lengths, invalid characters and overflow', () => {
+  it('rejects wrong lengths, invalid characters and overflow', () => {
     for (const bad of ['', '-1', ' 1', '1 ', '1.5', '1e3', 'é'.repeat(11), '0x10', 'ORD_1', '9'.repeat(21)])
       expect(() => text.decode(bad)).toThrow(invalid)
     expect(() => text.decode(undefined as unknown as string)).toThrow(invalid)
@@ -23,7 +23,7 @@ describe.each([decimal, base62, crockford32])('$name', (text) => {
 })
 
 describe('overflow', () => {
-  it('is refused, not wrapped', () => {
+  it('is rejected, not wrapped', () => {
     expect(base62.decode('LygHa16AHYF')).toBe(2n ** 64n - 1n)
     expect(() => base62.decode('LygHa16AHYG')).toThrow(invalid)
     expect(() => base62.decode('zzzzzzzzzzz')).toThrow(invalid)
@@ -103,7 +103,7 @@ describe('readId', () => {
     expect(readId('00000000000').text).toBe('base62')
     expect(readId('0000000000000').text).toBe('crockford32')
   })
-  it('refuses digits that are valid in two encodings', () => {
+  it('rejects digits that are valid in two encodings', () => {
     expect(() => readId('12345678901')).toThrow(/specify the encoding/)
     expect(readId('12345678901', 'decimal').id).toBe(12345678901n)
     for (const bad of ['', 'ORD_', '_1', 'ORD_ORD_1', 'hello', '1'.repeat(21), '{}'])
@@ -114,7 +114,7 @@ describe('readId', () => {
 describe('defineIdType', () => {
   const OrderId = defineIdType('ORD', { checkDigit: true })
   const CustomerId = defineIdType('CUS')
-  it('encodes branded text and refuses ids of other types', () => {
+  it('encodes branded text and rejects ids of other types', () => {
     const order = OrderId.encode(42n)
     expect(order).toMatch(/^ORD_0000000000g.$/)
     expect(OrderId.decode(order)).toBe(42n)
@@ -132,7 +132,7 @@ describe('defineIdType', () => {
     expect(CustomerId['~standard'].validate('ORD_00000000007')).toHaveProperty('issues')
     expect(CustomerId['~standard'].validate(7)).toHaveProperty('issues')
   })
-  it('refuses prefixes that could not be read back', () => {
+  it('rejects prefixes that could not be read back', () => {
     for (const prefix of ['', 'O_D', '1A', 'Ä', 'A'.repeat(17)])
       expect(() => defineIdType(prefix)).toThrow(/prefix/)
   })

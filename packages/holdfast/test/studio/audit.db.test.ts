@@ -5,7 +5,7 @@ import { listen, readUrl, send } from './http.ts'
 
 const ADA = { actor: 'ada' }
 
-it('redacts the audit log by the names of the sagas, as on their pages', async () => {
+it("applies each saga's redaction rules to the audit log, as on the saga's page", async () => {
   const { hf } = await freshShop('sqlite')
   const waiting = ['payments', 'parcels'].map((name) => hf.saga(name, (s) => s.receive('never')))
   for (const saga of waiting) await saga.start(hf, undefined, { id: saga.name })
@@ -40,7 +40,7 @@ it('redacts the audit log by the names of the sagas, as on their pages', async (
   expect(JSON.stringify(await admin.audit()).match(/hidden \w+/g)).toHaveLength(4)
 })
 
-it('answers 404 to an action on an unknown name, and logs nothing', async () => {
+it('responds with 404 to an action on an unknown name, and logs nothing', async () => {
   const { hf } = await freshShop('sqlite')
   const logged: unknown[] = []
   const log = { warn: logged.push.bind(logged), error: logged.push.bind(logged) }

@@ -179,7 +179,7 @@ describe('views', () => {
     await see('Epoch')
   })
 
-  it('keeps the filter and the page in the address', async () => {
+  it('keeps the filter and the page in the URL', async () => {
     const keys = () => page.locator('td.id').allTextContents()
     await open('dead-letters')
     await page.getByLabel('Topic', { exact: true }).selectOption('receipts')
@@ -288,7 +288,7 @@ describe('views', () => {
     }
   })
 
-  it('disables actions if it is read-only, and removes the data when the permission ends', async () => {
+  it('disables actions if it is read-only, and removes the data when access is revoked', async () => {
     let actor = 'ada'
     using server = await listen(handlerWith({ readOnly: true, authorize: () => actor }))
     await page.goto(`${server.url}#/work?state=stuck`)
@@ -435,7 +435,7 @@ describe('the dialog of a retry', () => {
   const refuse = (message: string) =>
     Promise.reject(Object.assign(new Error(message), { final: true, outcome: 'not-applied' }))
 
-  it('retries a failed job without a question', async () => {
+  it('retries a failed job without asking for consent', async () => {
     await using fresh = await freshHoldfast('sqlite')
     const { hf } = fresh
     let isBroken = true
@@ -455,7 +455,7 @@ describe('the dialog of a retry', () => {
     expect(await job.result()).toBe('sent')
   })
 
-  it('needs consent to each repeat, and asks again after the first step has changed', async () => {
+  it('requires consent for each repeated step, and asks again if a different first step is chosen', async () => {
     await using fresh = await freshHoldfast('sqlite')
     const { hf } = fresh
     const calls: string[] = []
@@ -519,7 +519,7 @@ describe('jobs', () => {
   }
   const region = (name: string) => page.getByRole('region', { name, exact: true })
 
-  it('leads from a count to its list, and runs a delayed job now', async () => {
+  it('links from a count to its list, and runs a delayed job now', async () => {
     const { worker, later } = await openJobs()
     await region('Work')
       .getByRole('row', { name: /mail job · 3 at once.* 1 handled, 1 retried, 1 failed/ })
@@ -532,7 +532,7 @@ describe('jobs', () => {
     expect(await later.state()).toBe('completed')
   })
 
-  it('finds the job of a customer, and shows each attempt before the folded stack', async () => {
+  it('finds the job of a customer, and shows each attempt before the collapsed stack trace', async () => {
     await openJobs()
     await page.getByLabel('Find a job').fill('acme')
     await page.keyboard.press('Enter')
@@ -564,7 +564,7 @@ describe('jobs', () => {
     await button('Pause').waitFor()
   })
 
-  it('says when a backlog will be gone, and shows the value under the pointer', async () => {
+  it('estimates when a backlog will be cleared, and shows the value under the pointer', async () => {
     const { hf } = await openJobs()
     await hf.transaction(async (tx) => {
       await tx.execute('delete from holdfast_history')
@@ -609,7 +609,7 @@ describe('jobs', () => {
     )
   })
 
-  it('never shows the word saga, in a text or in an address', async () => {
+  it('never shows the word "saga" in text or in a URL', async () => {
     await openJobs()
     const expectNoSaga = async (sign: string) => {
       await see(sign)

@@ -156,7 +156,7 @@ describe('security', () => {
     expect(await isCancelled()).toBe(false)
   })
 
-  it('refuses every action if it is read-only', async () => {
+  it('rejects every action if it is read-only', async () => {
     using server = await serve({ readOnly: true })
     for (const action of ACTIONS)
       for (const step of ['plan', 'act'])
@@ -182,13 +182,13 @@ describe('security', () => {
     [{ origin: undefined }, 403],
     [{ 'sec-fetch-site': 'same-site' }, 403],
     [{ host: 'evil.example', origin: 'http://evil.example' }, 421],
-  ])('refuses an action with %o', async (headers, status) => {
+  ])('rejects an action with %o', async (headers, status) => {
     using server = await serve()
     expect((await send(`${server.url}?do=act`, headers, await planCancel(server.url))).status).toBe(status)
     expect(await isCancelled()).toBe(false)
   })
 
-  it('refuses reads after DNS rebinding and from other origins', async () => {
+  it('rejects reads after DNS rebinding and from other origins', async () => {
     using server = await serve()
     const url = readUrl(server.url, 'overview')
     for (const host of ['evil.example', '127.0.0.1.evil.example', 'localhost.evil.example'])
@@ -196,7 +196,7 @@ describe('security', () => {
     expect((await send(url, { origin: 'https://evil.example' })).status).toBe(403)
   })
 
-  it('refuses an empty filter', async () => {
+  it('rejects an empty filter', async () => {
     using server = await serve()
     expect((await send(`${server.url}?do=plan`, {}, { ...CANCEL, filter: {} })).status).toBe(400)
   })

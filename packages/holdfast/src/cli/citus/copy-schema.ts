@@ -22,7 +22,10 @@ export async function checkCopy(copy: Copy): Promise<void> {
   await Promise.all([dump.ended, restore.ended])
 }
 
-/** The copy appears whole or not at all, also if this process is killed: pg_restore refuses a truncated archive. */
+/**
+ * The copy appears whole or not at all, even if this process is killed: pg_restore rejects a truncated
+ * archive.
+ */
 export async function copySchema(copy: Copy, onBytes: (bytes: number) => void): Promise<void> {
   const { schema, fromUrl, toUrl, env } = copy
   const dump = start('pg_dump', fromUrl, env, [`--schema="${schema}"`, '--format=custom', '--compress=0'])

@@ -90,7 +90,7 @@ export class StoreMove {
     this.#request = request
   }
 
-  /** Returns what `run` would do. @throws CliError if the move is refused */
+  /** Returns what `run` would do. @throws CliError if the move is rejected */
   async preview(): Promise<string[]> {
     const plan = await this.#plan()
     const { move } = plan.store

@@ -63,7 +63,7 @@ const CHECK = 'future-rows'
 const NEAR_MS = 900_000
 const COUNTED_MAX = 1_000
 const NAMED_MAX = 3
-/** The time limit per table. The check often scans the whole table, because few timestamps are indexed. */
+/** The timeout per table. The check often scans the whole table, because few timestamps are indexed. */
 const TIMEOUT_MS = 5_000
 
 /** Returns one finding for each table that has implausible future timestamps or could not be read. */

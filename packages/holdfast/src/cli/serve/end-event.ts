@@ -11,7 +11,7 @@ import { readRefusedStart } from '../../work/rows/refused-start.ts'
 import { type WorkEnd, type WorkRow, workIdentity } from '../../work/rows/rows.ts'
 import { MESSAGE_HEADERS, replyKey } from '../../work/saga/message-step.ts'
 
-/** Larger results are left out, because consumers would refuse the event. */
+/** Larger results are left out, because consumers would reject the event. */
 const MAX_RESULTS_BYTES = 900_000
 
 /** The event's type is the final state. Returns undefined if the transaction has not asked for an event. */
@@ -34,7 +34,7 @@ export function resultsJson(results: readonly string[]): string {
   return `[${results.join(',')}]`
 }
 
-/** A transaction whose steps were refused has an end too. A taken id has the end of its first transaction. */
+/** A transaction whose steps were rejected has an end too. A taken id has the end of its first transaction. */
 function topicOf(input: string | null): string | undefined {
   const refused = readRefusedStart(input)
   if (refused?.takenId !== undefined) return undefined

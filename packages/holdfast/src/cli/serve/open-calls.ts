@@ -3,9 +3,9 @@
  * wait for their turn in the order of their arrival. Events get at most half of the places, because a customer may be
  * waiting for a step.
  *
- * A service with fewer workers than open calls keeps the other calls in its own queue. That wait must not cost an
- * attempt, so a call's time limit starts again whenever the service answers a call that was sent before it.
- * Fewer than `limit` calls are ahead, so no call lasts longer than `limit` times `timeoutMs`.
+ * A service with fewer workers than open calls keeps the other calls in its own queue. That wait must not
+ * cost an attempt, so a call's timeout starts again whenever the service answers a call that was sent before
+ * it. Fewer than `limit` calls are ahead, so no call lasts longer than `limit` times `timeoutMs`.
  */
 import { linkSignals } from '../../core/time/abort.ts'
 import { systemClock } from '../../core/time/clock.ts'
@@ -27,7 +27,7 @@ export class OpenCalls {
   readonly #timeoutMs: number
   readonly #permits: PrioritySemaphore
   readonly #eventPermits: PrioritySemaphore
-  /** For each open call, the function that restarts its time limit. The oldest call comes first. */
+  /** For each open call, the function that restarts its timeout. The oldest call comes first. */
   readonly #restarts: (() => void)[] = []
 
   constructor(limit: number, timeoutMs: number) {

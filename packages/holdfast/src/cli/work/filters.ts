@@ -61,7 +61,7 @@ export interface WorkCommand {
 }
 
 /**
- * Refuses an item that belongs to the other group of commands. `verb` is the second word of the command, such as `cancel`.
+ * Rejects an item that belongs to the other group of commands. `verb` is the second word of the command, such as `cancel`.
  * @throws WORK_STATE with the command to use instead
  */
 export function checkType({ id, type }: { id: string; type: WorkType }, noun: Noun, verb: string): void {

@@ -87,7 +87,7 @@ export class Election {
 /** How long `stop` and `resign` wait for the work before they release the leadership. */
 const DRAIN_TIMEOUT_MS = 5_000
 
-/** The time limit of one `acquire` call. When it expires, the follower moves to the end of the queue. */
+/** The timeout of one `acquire` call. When it expires, the follower moves to the end of the queue. */
 const WAIT_MS = 600_000
 
 /**
@@ -163,7 +163,7 @@ export class Candidate extends BackgroundPart {
     this.#term = term
     const ended = new AbortController()
     const late = aborted(signal, ended.signal).then(() =>
-      // During `stop`, the worker enforces the time limit by firing `aborting`.
+      // During `stop`, the worker enforces the timeout by firing `aborting`.
       Promise.race([
         aborted(life.aborting, ended.signal),
         life.stopping.aborted

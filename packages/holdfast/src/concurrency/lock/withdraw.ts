@@ -4,9 +4,9 @@ import { within } from '../../core/time/timer.ts'
 import type { LockEngine, LockRequest } from './engine.ts'
 import { nonRetryableError } from './errors.ts'
 
-/** The time limit of one request to the engine. */
+/** The timeout of one request to the engine. */
 export const LOCK_REPLY_TIMEOUT_MS = 5_000
-/** The time limit for removing the queue entry of a failed `acquire`. */
+/** The timeout for removing the queue entry of a failed `acquire`. */
 const WITHDRAW_MS = 2_000
 
 /** The state of an `acquire` that ended without the lock. */

@@ -13,7 +13,7 @@ type OwnWorker = Worker & { readonly [DEFINITIONS]: readonly DefinedWork[] }
 
 export interface ModuleWorkers extends Worker {
   /**
-   * Refuses every other worker that runs a definition of the module's worker, now and later. Both would run it, so the
+   * Rejects every other worker that runs a definition of the module's worker, now and later. Both would run it, so the
    * other worker's limits would not hold.
    * @throws CONFIG_INVALID
    */

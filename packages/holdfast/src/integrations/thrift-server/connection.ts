@@ -2,7 +2,7 @@
  * One client connection. It cycles through three states, each with a deadline that the client cannot extend:
  *
  * - reading: the client has `idleTimeoutMs` to start a request, and then `transferTimeoutMs` to complete it.
- * - working: one call runs, with a time limit that the session sets. The server keeps reading the socket to
+ * - working: one call runs, with a timeout that the session sets. The server keeps reading the socket to
  *   notice a disconnect. If another request arrives, reading pauses.
  * - writing: the kernel must accept the reply within `transferTimeoutMs`. So replies cannot accumulate if the
  *   client does not read them.

@@ -28,7 +28,7 @@ const Options = v.object({
   host: v.optional(storedName(253), '127.0.0.1'),
   /**
    * The secret that clients must send, of 16 to 1,000 characters of printable ASCII. During a rotation, pass a
-   * list of the valid tokens. Required, also on loopback: `undefined` is refused, and only `'unauthenticated'` admits
+   * list of the valid tokens. Required, also on loopback: `undefined` is rejected, and only `'unauthenticated'` admits
    * every client.
    */
   token: acceptedTokens,

@@ -1,9 +1,9 @@
 /**
  * Numbers the rows of `outbox` and `outbox_later` on PostgreSQL.
  *
- * Logical replication copies rows, but not sequences. A new row could then collide with a copied one, or overtake
- * it. So the first insert after a server's start raises both sequences above the stored rows. This happens in the
- * column's default, and therefore for every client, without a further statement.
+ * Logical replication copies rows, but not sequences. A new row could then collide with a copied one, or
+ * overtake it. So the first insert after a server's start raises both sequences above the stored rows. This
+ * happens in the column's default, and therefore for every client, without another statement.
  *
  * `outbox_checked` says for which server and table that was done. It is a sequence too, so that it is copied and
  * lost with the other two, and so that no rollback or snapshot hides it.

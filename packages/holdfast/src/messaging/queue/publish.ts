@@ -155,7 +155,7 @@ function isInvalidValue(error: unknown): boolean {
   )
 }
 
-/** Keeps the order: a refused message blocks all later messages with its key, in every topic. */
+/** Keeps the order: a rejected message blocks all later messages with its key, in every topic. */
 class BlockedKeys {
   readonly #first = new Map<string, number>()
 

@@ -7,9 +7,10 @@
  *
  * 1. The transactions that Holdfast opens for a callback would roll back with the lease anyway. They time out
  *    shortly before, while the lease can still record that failure. Other work then keeps its lease too.
- * 2. Other transactions may still commit: `hf.transaction` has its own time limit, and no timer fires between synchronous
- *    statements. The lease is lost then. If the same attempt begins again in this process, it fails without running.
- *    That is not necessary if the transaction has committed with a record, because it is skipped the next time.
+ * 2. Other transactions may still commit: `hf.transaction` has its own timeout, and no timer fires between
+ *    synchronous statements. The lease is lost then. If the same attempt begins again in this process, it
+ *    fails without running. That is not necessary if the transaction has committed with a record, because it
+ *    is skipped the next time.
  *
  * Time counts from the moment at which the transaction has the lock, and it always has half of `ttlMs`. So no
  * work is blamed for its wait behind another transaction, or for a lease that was nearly over.

@@ -19,7 +19,7 @@ export interface FenceOptions {
   readonly resource: string
   /** The fencing token: the epoch of the lease or lock. */
   readonly token: bigint
-  /** The holder of the lease or lock. After accepting a token, the fence refuses it from any other holder. */
+  /** The holder of the lease or lock. After accepting a token, the fence rejects it from any other holder. */
   readonly holder: string
 }
 
@@ -44,7 +44,7 @@ export interface FencedLock {
 /** The holders of the locks that were requested inside a transaction, and whose token has not been used yet. */
 export const unfencedHolders = sharedByCopies('unfencedHolders', () => new Set<string>())
 
-/** Like `checkFences`, but a refused transaction cannot commit, even if the caller catches the error. */
+/** Like `checkFences`, but a rejected transaction cannot commit, even if the caller catches the error. */
 export function* checkFencesOrAbort(tx: Transaction, given: Parameters<typeof checkFences>[1]): Steps<void> {
   try {
     yield* checkFences(tx, given)

@@ -11,7 +11,7 @@ export interface IdempotencyRecordKey {
 }
 
 /**
- * Limits of the idempotency record table's primary key, in characters. MariaDB and MySQL refuse an index
+ * Limits of the idempotency record table's primary key, in characters. MariaDB and MySQL reject an index
  * entry above 3,072 bytes and count 4 bytes per character, so the three limits together must not exceed 768.
  */
 export const IDEMPOTENCY_RECORD_KEY_MAX = { scope: 200, id: 400, phase: 160 } as const

@@ -15,7 +15,7 @@ export interface AcquireOptions {
   /** A label for the owner. Processes never share a lease, even if they use the same label. */
   readonly owner: string
   readonly ttlMs: number
-  /** The time limit, including the wait for open transactions of the former holder. Default: `ttlMs`. */
+  /** The timeout, including the wait for open transactions of the former holder. Default: `ttlMs`. */
   readonly timeoutMs?: number
 }
 

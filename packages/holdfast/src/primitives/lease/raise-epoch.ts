@@ -8,7 +8,7 @@ import type { LeaseRef } from './lease.ts'
  * and changes nothing if `owner` does not hold the lease under `epoch`, or if `seen` is implausible.
  *
  * This is needed after a restore or failover, when the store can issue old epochs again. Other databases
- * would refuse those epochs as stale.
+ * would reject those epochs as stale.
  */
 export async function raiseEpoch(
   store: Store,

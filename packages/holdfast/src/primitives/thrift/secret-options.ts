@@ -32,7 +32,7 @@ export const UNAUTHENTICATED = 'unauthenticated'
 
 /**
  * The token that a server accepts, or several during a rotation. The type allows `undefined`, as a variable of the
- * environment has it, but the value is refused: a missing secret must not open a server.
+ * environment has it, but the value is rejected: a missing secret must not open a server.
  */
 export const acceptedTokens = v.custom<string | readonly string[] | undefined>(
   (value) => {

@@ -5,7 +5,7 @@ import type { RecordChange } from './record-rows.ts'
 import { isTombstone, type RecordId, type RecordState } from './record-state.ts'
 import type { ResolvedReplica } from './replica-options.ts'
 
-/** Publishes the application's event for a collection with the option `changes`. */
+/** Publishes the application's event for a collection with the `changes` option. */
 export type PublishChange = (tx: Transaction, record: RecordId, deleted: boolean) => Promise<void>
 
 export interface ChangeSettings {

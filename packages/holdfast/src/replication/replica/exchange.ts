@@ -15,12 +15,12 @@
  * 5. `done` reports the result. Both sides use it to bound staleness, confirm writes and prune tombstones (progress.ts).
  *
  * Invariant: a direction is recorded as complete only if the receiver has merged every write that the sender had
- * when the exchange started. A refused record makes its direction incomplete. Each side measures the start on its own
+ * when the exchange started. A rejected record makes its direction incomplete. Each side measures the start on its own
  * clock, so this store must read the checksums that it compares after the peer has read its clock.
  *
- * Progress: an exchange visits each bucket once, and only single requests have a time limit. Each page commits, so
- * the exchange after a crash skips the finished buckets. Exchanges start at a random bucket. Otherwise, on a link that
- * keeps breaking, the records that keep changing in the first buckets would starve all others.
+ * Progress: an exchange visits each bucket once, and only single requests have a timeout. Each page commits,
+ * so the exchange after a crash skips the finished buckets. Exchanges start at a random bucket. Otherwise, on
+ * a link that keeps breaking, the records that keep changing in the first buckets would starve all others.
  *
  * The peer's side is in serve-peer.ts.
  * @see Meyer, "Range-based set reconciliation" (2023)
@@ -78,14 +78,14 @@ interface ExchangeSettings extends MergeSettings {
   readonly store: Store
   readonly peer: ReplicaId
   readonly link: PeerLink
-  /** The time limit of each request. */
+  /** The timeout of each request. */
   readonly timeoutMs: number
   readonly signal: AbortSignal
 }
 
 /** A bucket with more local records is split. For fewer, the digests cost less than another request. */
 const LEAF_RECORDS_MAX = 64
-/** Keeps a request below 40 kB. Web frameworks refuse large bodies by default. */
+/** Keeps a request below 40 kB. Web frameworks reject large bodies by default. */
 const REQUEST_DIGESTS_MAX = 4_096
 /** With its last record, a pushed page stays below the 100 kB that Express accepts. */
 const PUSH_BYTES = 28_000
@@ -163,7 +163,9 @@ class Exchange {
     return (await readTotal(store)) === total ? { answer, progress, differing: [] } : this.#compare()
   }
 
-  /** Returns the buckets that still differ. A refused record keeps its bucket among them, and is counted there. */
+  /**
+   * Returns the buckets that still differ. A rejected record keeps its bucket among them, and is counted there.
+   */
   async #mergeRecent({
     answer: { recent, sums },
     differing,

@@ -51,7 +51,9 @@ export async function readRecent(store: Store, peer: ReplicaId): Promise<SentSta
   return readStates(store, peer, keyHashes)
 }
 
-/** Merges the records of a page. A malformed record, or one with a stamp from the future, is logged and refused. */
+/**
+ * Merges the records of a page. A malformed record, or one with a stamp from the future, is logged and rejected.
+ */
 export async function receivePage(
   settings: MergeSettings & { readonly store: Store },
   { peer, states, signal }: { peer: ReplicaId; states: readonly SentState[]; signal?: AbortSignal },

@@ -19,7 +19,7 @@ export interface PeerLink {
 export const REQUEST_BUCKETS_MAX = 256
 /** A page of records ends with the record that reaches this size. */
 export const PAGE_BYTES_MAX = 1_048_576
-/** Pages start at this size, and double while they arrive quickly. A slow link thus meets its time limit. */
+/** Pages start at this size, and double while they arrive quickly. A slow link thus meets its timeout. */
 export const PAGE_BYTES_MIN = 65_536
 /** The maximum size of a request or an answer. */
 export const PEER_MESSAGE_BYTES_MAX = 67_108_864

@@ -57,7 +57,7 @@ interface RecordWrite {
   readonly value: { readonly json: unknown } | undefined
   /** The new write gets a count above this number, so that it does not reuse a pruned or lost count. */
   readonly countFloor: number
-  /** How far a stamp may be ahead of `nowMs` before other members refuse it. Default: no limit. */
+  /** How far a stamp may be ahead of `nowMs` before other members reject it. Default: no limit. */
   readonly maxDriftMs?: number
 }
 
@@ -65,7 +65,7 @@ interface RecordWrite {
  * Returns the state after one write. The new version gets a later stamp than the record's existing versions.
  *
  * As an exception, the stamp of a replaced version is ignored if it is too far in the future. Otherwise all
- * later writes would have future stamps too, and the other members would refuse them.
+ * later writes would have future stamps too, and the other members would reject them.
  */
 export function writeRecord(state: RecordState, write: RecordWrite): RecordState {
   const {

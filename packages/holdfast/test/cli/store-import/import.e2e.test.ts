@@ -92,7 +92,7 @@ it('rejects unfinished two-phase commits, and continues the log after their reco
   expect(await after.decisions({ finished: true })).toMatchObject([{ decision: 'commit' }])
 })
 
-it('rejects every write of a forgotten process, and names the move', async () => {
+it('rejects every write of a process that still uses the file, and says where the store has moved', async () => {
   const { file, target, run } = await prepareImport()
   await file.query('create virtual table search using fts5(body)')
   await file.hf.transaction((tx) => record(tx, 'before'))
@@ -156,7 +156,7 @@ it('commits nothing if the row counts differ', async () => {
   expect((await run()).json()).toMatchObject({ tables: { holdfast_work: 1 } })
 })
 
-it('limits a page by its rows and its bytes, and skips no key that a number would round', async () => {
+it('limits the rows and bytes of a page, and skips no row whose key exceeds 2^53', async () => {
   const { file, run } = await prepareImport()
   const upTo = (last: number) =>
     `with recursive n(i) as (select 1 union all select i + 1 from n where i < ${last})`

@@ -39,7 +39,7 @@ describe.each(inThisRun(storeKinds))('locks.close on %s', (kind) => {
     return { result, signal: await entered.promise, proceed: () => gate.resolve() }
   }
 
-  it('refuses waiting and new calls, and releases the locks of acquire at once', async () => {
+  it('rejects waiting and new calls, and immediately releases locks that were taken with acquire', async () => {
     await staying.acquire('theirs')
     const held = await locks.acquire('held')
     const running = await begin('running')
@@ -59,7 +59,7 @@ describe.each(inThisRun(storeKinds))('locks.close on %s', (kind) => {
     expect(await staying.list()).toMatchObject([{ name: 'theirs', waiters: [] }])
   })
 
-  it('lets a running callback keep its further locks, and take new ones', async () => {
+  it('lets a running callback keep its nested locks and acquire new ones', async () => {
     const [entered, gate] = [deferred<void>(), deferred<void>()]
     const result = locks.withLock('outer', async () => {
       const forgotten = await locks.acquire('forgotten')
@@ -75,7 +75,7 @@ describe.each(inThisRun(storeKinds))('locks.close on %s', (kind) => {
     expect(await staying.list()).toEqual([])
   })
 
-  it('refuses a call that a callback has left behind', async () => {
+  it('rejects a call from a callback that has already returned', async () => {
     const gate = deferred<void>()
     const { late } = await locks.withLock('a', () => ({ late: gate.promise.then(() => locks.acquire('b')) }))
     await locks.close()
@@ -83,7 +83,7 @@ describe.each(inThisRun(storeKinds))('locks.close on %s', (kind) => {
     await expect(late).rejects.toMatchObject(REFUSED)
   })
 
-  it('does not wait for the callbacks that call it, and leaves them their locks', async () => {
+  it('does not wait for callbacks that call it, or release their locks', async () => {
     const closeInside = (name: string) => begin(name, () => locks.close().then(() => isHeld(name)))
     const both = [await closeInside('a'), await closeInside('b')]
     for (const { proceed } of both) proceed()
@@ -100,7 +100,7 @@ describe.each(inThisRun(storeKinds))('locks.close on %s', (kind) => {
     await result
   })
 
-  it('serves the jobs and handlers of a worker that is draining', async () => {
+  it('still grants locks to the jobs and handlers of a worker that is shutting down', async () => {
     const gate = deferred<void>()
     const [begun, locked]: [string[], string[]] = [[], []]
     async function work(name: string): Promise<void> {
@@ -130,7 +130,7 @@ describe.each(inThisRun(storeKinds))('locks.close on %s', (kind) => {
     await work()
   }
 
-  it('leaves a job its lock, however the job has acquired it', async () => {
+  it('does not release the lock of a running job, whichever method acquired it', async () => {
     const ways: ((work: Work) => Promise<void>)[] = [
       (work) => holding(locks.acquire('a'), work),
       (work) => holding(locks.tryAcquire('b'), work),
@@ -160,7 +160,7 @@ describe.each(inThisRun(storeKinds))('locks.close on %s', (kind) => {
     expect(await staying.list()).toEqual([])
   })
 
-  it('releases the locks that a job never releases, but only after its function has ended', async () => {
+  it('releases locks that a job forgot to release, but only after the job has returned', async () => {
     const [entered, gate] = [deferred<void>(), deferred<void>()]
     const ended = db.hf.job('ended', async () => void (await locks.acquire('ended')))
     const slow = db.hf.job('slow', async () => {
@@ -194,7 +194,7 @@ describe.each(inThisRun(storeKinds))('locks.close on %s', (kind) => {
     expect(await handle.result()).toBe(false)
   })
 
-  it('leaves a leader its term until its worker stops', async () => {
+  it('lets a leader keep leading until its worker stops', async () => {
     const terms: AbortSignal[] = []
     const lead = ({ signal }: { signal: AbortSignal }) => {
       terms.push(signal)

@@ -28,7 +28,7 @@ describe.each(inThisRun(stores))('on $name', ({ open }) => {
     )
   })
 
-  it('logs no error if the work ends with the abort of its term', async () => {
+  it('logs no error if the work is aborted because its term has ended', async () => {
     const write = vi.fn()
     const locks = locksOn(store, { log: { warn: write, error: write } })
     const candidate = campaign(locks, 'reports', ({ signal }) => sleep(600_000, undefined, { signal }))
@@ -53,7 +53,7 @@ describe.each(inThisRun(stores))('on $name', ({ open }) => {
     await until(() => follower.health().state === 'working')
   })
 
-  it('creates a distinct owner even if the label is the owner of another keeper', async () => {
+  it('gets a unique owner name even if its label equals the name of another lease owner', async () => {
     const options = { scope: 's', names: ['0'], onGained: () => {}, autostart: false }
     await using first = keepLeases(store, options)
     await using second = keepLeases(store, { ...options, owner: first.owner })

@@ -10,7 +10,7 @@ const LONG = { ttlMs: 600_000 }
 
 describe.each(inThisRun(storeKinds))('locks after %s is restored from a backup', (kind) => {
   it.each(['new', 'used'])(
-    'fences accept the next holder of a %s lock name and refuse the former holder',
+    'fences accept the next holder of a %s lock name and reject the former holder',
     async (name) => {
       await using opened = await freshStore(kind)
       await using elsewhere = await freshStore('sqlite')

@@ -40,7 +40,7 @@ describe.each(storeKinds)('a waiter on %s', (kind) => {
     }
   }
 
-  it('asks again within one turn when it is next, however long it has waited', async () => {
+  it('polls quickly once it is next in line, no matter how long it has waited', async () => {
     await using lock = await open(9)
     const { engine, clock, store, last, ahead } = lock
     const TURN_MS = 10
@@ -54,7 +54,7 @@ describe.each(storeKinds)('a waiter on %s', (kind) => {
     expect((reply as { pollInMs: number }).pollInMs).toBeLessThan(TURN_MS)
   })
 
-  it('gets the lock with a read, which does not extend its deadline', async () => {
+  it('learns that it holds the lock from a read, which does not extend its deadline', async () => {
     await using lock = await open(2)
     const { engine, clock, last, ahead } = lock
     for (const holder of ahead) await engine.release(holder)
@@ -65,7 +65,7 @@ describe.each(storeKinds)('a waiter on %s', (kind) => {
     expect(reply.kind === 'held' && reply.validUntilMs).toBeLessThanOrEqual(TTL_MS)
   })
 
-  it('does not overtake an expired holder with a read, because its renewal may be committing', async () => {
+  it('does not treat the holder as expired after only a read, because a renewal may be about to commit', async () => {
     await using lock = await open(2)
     await passTime(lock.store, TTL_MS + 1)
     expect(await lock.engine.enqueue(lock.last, POLL)).toMatchObject({ kind: 'waiting' })

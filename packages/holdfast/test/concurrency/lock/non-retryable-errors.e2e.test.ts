@@ -100,7 +100,7 @@ describeWith(installed('redis-server'), 'acquire on Redis', () => {
     await expectNoRetry(redisLocks(closed), /closed/)
   })
 
-  it('is repeated by a candidate until an operator has fixed the cause', async () => {
+  it('is retried by an election candidate until an operator has fixed the cause', async () => {
     const client = connect(await forThisTest(ownRedis()))
     await client.call('acl', 'setuser', 'default', '-@scripting')
     const log = { ...silentLog, warn: vi.fn() }
@@ -111,7 +111,7 @@ describeWith(installed('redis-server'), 'acquire on Redis', () => {
     await until(() => candidate.term)
   })
 
-  it('works on a cluster with the default prefix, and names the remedy for other prefixes', async () => {
+  it('works on a cluster with the default prefix, and explains the fix for other prefixes', async () => {
     const busPorts = await freePorts(2)
     const urls: string[] = []
     for (const port of busPorts)
@@ -184,7 +184,7 @@ describeWith(await zookeeperServer(), 'acquire on ZooKeeper', (url) => {
       /create that node/,
     ))
 
-  it('fails without a retry if the login is refused', async () => {
+  it('fails without a retry if the login is rejected', async () => {
     const engine = zookeeperLocks(() => {
       const client = open()
       client.addAuthInfo('unknown-scheme', Buffer.from('ann'))

@@ -35,11 +35,11 @@ it.each([
   expect(pollsPerTurn).toBeLessThan(25)
 })
 
-it('finds its pace again after a holder has kept the lock for a minute', () => {
+it('speeds up its polls again after a holder has kept the lock for a minute', () => {
   expect(simulate(8, 3, 60_000).used).toBeGreaterThan(0.7)
 })
 
-it('polls five times a second behind a holder that stays', () => {
+it('polls five times a second while the holder keeps the lock', () => {
   const pace = new PollPace(0)
   let polls = 0
   for (let nowMs = 0; nowMs < 60_000; nowMs += pace.next(1, nowMs)) polls++

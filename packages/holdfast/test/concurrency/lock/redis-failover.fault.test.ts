@@ -1,6 +1,6 @@
 /**
  * If Redis fails over before the latest acquisition has reached the replica, a lock can have two holders. The
- * second holder has the higher token. After the second holder has written, the fence refuses the first
+ * second holder has the higher token. After the second holder has written, the fence rejects the first
  * holder.
  * @module-tag slow
  */

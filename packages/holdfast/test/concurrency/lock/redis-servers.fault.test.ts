@@ -110,7 +110,7 @@ describeWith(installed, 'Redis', () => {
     },
   )
 
-  it('names the remedy if the address leads to a replica, in the log of the locks', async () => {
+  it('logs how to fix a connection string that points to a replica', async () => {
     const client = clientOf((await start('--replicaof', '127.0.0.1', '1')).url)
     await using opened = await freshHoldfast('sqlite')
     const log = { warn: vi.fn(), error: vi.fn() }

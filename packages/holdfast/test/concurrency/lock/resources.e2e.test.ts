@@ -31,7 +31,7 @@ it.each([1, 10])('requests, renews and releases locks while transactions fill a 
 })
 
 function itDoesNotLeakRefusals(open: () => Promise<LockEngine>): void {
-  it('a refused tryAcquire does not leak its holder in a Map or Set', async () => {
+  it('a failed tryAcquire does not leak its holder in a Map or Set', async () => {
     const [engine, name] = [await open(), randomUUID()]
     await using locks = locksOn(engine, { owner: 'refused' })
     for (let i = 0; i < 2; i++) await engine.enqueue(request(name), { wait: true })

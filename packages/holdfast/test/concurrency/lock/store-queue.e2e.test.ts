@@ -42,7 +42,7 @@ describe.each(inThisRun(storeKinds))('a lock on %s', (kind) => {
     expect(await storedHolders(store, name)).toEqual([])
   })
 
-  it('renews only the entry of the caller, and keeps all ages', async () => {
+  it("renews only the caller's entry, and preserves the age of every entry", async () => {
     const [one, two] = [request(name), request(name)]
     const times = async () => {
       const { holders = [], waiters = [] } = (await a.show(name)) ?? {}

@@ -75,7 +75,7 @@ function itRecovers(open: () => Promise<ClockFixture>): void {
   })
 
   it.each(['free', 'expired'])(
-    'a clock that was behind does not move the token of a lock ahead (%s)',
+    'correcting a clock that was behind does not push the token into the future (%s)',
     async (state) => {
       await using fixture = await open()
       const first = await nextToken(fixture.engine)

@@ -102,7 +102,7 @@ describeWith(await zookeeperServer(), 'ZooKeeper', (url) => {
     })
   })
 
-  it('refuses a ttlMs below the negotiated session timeout, even on the first request', async () => {
+  it('rejects a ttlMs below the negotiated session timeout, even on the first request', async () => {
     const fresh = zookeeperLocks(() => zookeeper.createClient(url, { sessionTimeout: 10 }))
     await using locks = locksOn(fresh)
     await expect(locks.acquire('x', { ttlMs: 50 })).rejects.toMatchObject({ code: 'CONFIG_INVALID' })

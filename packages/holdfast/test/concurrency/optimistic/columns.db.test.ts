@@ -145,7 +145,7 @@ it.each<[StoreKind, string, GivenVersion, string, ...string[]]>([
     afterInSqlite('old.version'),
   ],
 ])(
-  '%s refuses %s, and commits no write if the error is caught',
+  '%s rejects %s, and commits no write if the error is caught',
   async (database, _, expected, ...definition) => {
     const { store, table, update } = await tableWith(database, ...definition)
     const errors: unknown[] = []
@@ -178,7 +178,7 @@ it.each<[StoreKind, string, string]>([
   })
 })
 
-it('undoes only the refused update in a synchronous transaction', async () => {
+it('undoes only the rejected update in a synchronous transaction', async () => {
   const { store, table } = await tableWith('sqlite', 'integer default 1', SECOND_ROW)
   const db = openSqlite(opened.sqlite.at)
   const hf = holdfast(db)

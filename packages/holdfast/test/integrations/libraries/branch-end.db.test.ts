@@ -7,10 +7,10 @@ import { connect, createTables, freshPlace, setups } from './setups.ts'
 
 afterEach(() => failpoints.reset())
 
-// On pg, the ended scope refuses the statement. On Kysely, the gate of the connection and the guard of the
+// On pg, the ended scope rejects the statement. On Kysely, the gate of the connection and the guard of the
 // library's transaction back each other up.
 it.each(setups.filter(({ name, driver }) => ['pg', 'kysely'].includes(name) && driver === 'pg'))(
-  'a statement of $name does not commit by itself after its branch has prepared',
+  'a late statement of $name does not autocommit after its branch has been prepared',
   async (setup) => {
     await using here = await freshPlace(setup)
     await using there = await freshPlace(setup)

@@ -29,7 +29,7 @@ it('guards a transaction of Kysely, and recognizes its database', async () => {
   await hf.close()
 })
 
-it('gives a connection one guard for all copies of Holdfast, and refuses a copy with other guards', async () => {
+it('shares one guard per connection between copies of Holdfast, and rejects an incompatible copy', async () => {
   await using place = await freshPlace(PG)
   await using on = await connect(PG, place.at, 1)
   await createTables(on)

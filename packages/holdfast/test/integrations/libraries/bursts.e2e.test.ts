@@ -62,7 +62,7 @@ describe.each(setups.filter(hasServer))('$version $name on $driver', (setup) => 
     for (const [what, burst] of Object.entries(bursts)) {
       await burst()
       expected += KEYS.length
-      // A deadlock would last until the callbacks' time limit.
+      // A deadlock would last until the callbacks' timeout.
       await until(async () => (await on.marks()).length >= expected, { what, deadlineMs: 25_000 })
     }
     expect(await on.marks()).toHaveLength(expected)

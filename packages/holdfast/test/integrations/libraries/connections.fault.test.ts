@@ -74,7 +74,7 @@ describe.each(setups.filter(hasServer))('$version $name on $driver', (setup) => 
   const allWritten = (expected: string[]) =>
     expect.poll(async () => (await marks()).sort(), { timeout: 40_000 }).toEqual(expected)
 
-  it('applies each step and handler once although the server ends all connections', async () => {
+  it('applies each step and handler once even if the server closes all connections', async () => {
     await using on = await connect(setup, place.at, 10)
     const cutsIn = new Set(['step 3', 'step 15', 'handler 5', 'handler 12'])
     let cutting: Promise<unknown> = Promise.resolve()
@@ -170,7 +170,7 @@ describe.each(setups.filter(hasServer))('$version $name on $driver', (setup) => 
     }
   })
 
-  it('cancels a statement that is blocked at the time limit', async () => {
+  it('cancels a statement that is still blocked when the timeout expires', async () => {
     await using on = await connect(setup, place.at, 2)
     await on.hf.transaction(() => {})
     await observer.query('begin; lock table item')
@@ -209,7 +209,7 @@ describe.each(setups.filter(hasServer))('$version $name on $driver', (setup) => 
     expect([await a.marks(), await b.marks()]).toEqual([['kept'], ['kept']])
   })
 
-  it('commits, rolls back and ends a deadlock as a branch of a two-phase commit', async () => {
+  it('commits, rolls back and resolves a deadlock as a branch of a two-phase commit', async () => {
     await using elsewhere = await freshPlace(setup)
     await using a = await connect(setup, place.at, 4)
     await using b = await connect(setup, elsewhere.at, 4)
@@ -250,7 +250,7 @@ describe.each(setups.filter(hasServer))('$version $name on $driver', (setup) => 
 const builtIn = setups.filter((setup) => hasServer(setup) && setup.name !== 'custom')
 
 describe.each(builtIn)('a branch of a two-phase commit on $version $name with $driver', (setup) => {
-  describe.each(['without', 'with'])('%s the option transaction', (option) => {
+  describe.each(['without', 'with'])('%s the `transaction` option', (option) => {
     async function openParticipants() {
       const [here, there] = [await freshDatabase('migrated'), await freshDatabase('migrated')]
       const log = await connect(setup, here.url, 4)
@@ -268,7 +268,7 @@ describe.each(builtIn)('a branch of a two-phase commit on $version $name with $d
     const places = ['directly', 'in a savepoint']
     if (setup.name === 'postgres.js') places.push('from a file', 'after a savepoint')
 
-    it.each(places)('undoes or refuses the statements that its work did not await, %s', async (where) => {
+    it.each(places)('undoes or rejects the statements that its work did not await, %s', async (where) => {
       const { log, branch, twoPhase } = await openParticipants()
       const folder = tempFolder('branch')
       onTestFinished(() => folder.remove())
@@ -295,7 +295,7 @@ describe.each(builtIn)('a branch of a two-phase commit on $version $name with $d
             forgotten = Promise.allSettled([keepWriting(inner)])
           })
       })
-      // A nested transaction rolls back when its statement is refused, which can fail the branch first.
+      // A nested transaction rolls back when its statement is rejected, which can fail the branch first.
       const code =
         where === 'in a savepoint' ? /CONSTRAINT_VIOLATED|TRANSACTION_STATE/ : /CONSTRAINT_VIOLATED/
       await expect(transfer).rejects.toMatchObject({ code: expect.stringMatching(code) })
@@ -318,7 +318,7 @@ describe.each(builtIn)('a branch of a two-phase commit on $version $name with $d
     }
 
     it.each(Object.entries(undoings))(
-      'commits together with the others, whenever such a statement %s',
+      'stays atomic with the other branches, no matter when an unawaited statement %s',
       async (_, undo) => {
         const { log, branch, twoPhase } = await openParticipants()
         const committed: string[] = []

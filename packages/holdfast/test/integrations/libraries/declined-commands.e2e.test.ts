@@ -7,7 +7,7 @@ import { connect, createTables, freshPlace, setups } from './setups.ts'
 // PGlite takes seconds to start, so only the project `libraries` includes it.
 const cases = setups.filter(({ version, driver }) => version !== 'root' || driver !== 'pglite')
 
-it.each(cases)('a declined command leaves no write of $version $name on $driver', async (setup) => {
+it.each(cases)('a declined command rolls back its writes with $version $name on $driver', async (setup) => {
   await using place = await freshPlace(setup)
   await using on = await connect(setup, place.at, undefined)
   const { hf, db } = on

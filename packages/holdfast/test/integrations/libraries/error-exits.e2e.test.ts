@@ -132,39 +132,42 @@ const textOf = (shown: unknown) =>
 // PGlite takes seconds to start, so only the project `libraries` includes it.
 const cases = setups.filter(({ version, driver }) => version !== 'root' || driver !== 'pglite')
 
-it.each(cases)('no exit shows a value or a password with $version $name on $driver', async (setup) => {
-  const logs: unknown[] = []
-  const write = (...parts: unknown[]) => void logs.push(parts)
-  const log: Logger = { debug: write, info: write, warn: write, error: write }
-  const spies = [vi.spyOn(console, 'warn'), vi.spyOn(console, 'error')].map((spy) =>
-    spy.mockImplementation(write),
-  )
-  onTestFinished(() => void spies.map((spy) => spy.mockRestore()))
-  await using place = await freshPlace(setup)
-  await using on = await connect(setup, place.at, undefined, { log })
-  await on.hf.migrate()
-  await on.db.raw(on.db.root, 'create table item (id integer primary key check (id < 1000))')
-  const failures = failuresOf(on)
+it.each(cases)(
+  'no error output reveals a value or a password with $version $name on $driver',
+  async (setup) => {
+    const logs: unknown[] = []
+    const write = (...parts: unknown[]) => void logs.push(parts)
+    const log: Logger = { debug: write, info: write, warn: write, error: write }
+    const spies = [vi.spyOn(console, 'warn'), vi.spyOn(console, 'error')].map((spy) =>
+      spy.mockImplementation(write),
+    )
+    onTestFinished(() => void spies.map((spy) => spy.mockRestore()))
+    await using place = await freshPlace(setup)
+    await using on = await connect(setup, place.at, undefined, { log })
+    await on.hf.migrate()
+    await on.db.raw(on.db.root, 'create table item (id integer primary key check (id < 1000))')
+    const failures = failuresOf(on)
 
-  const shown = Object.entries(await exitsOfWork(on, failures))
-  for (const failure of failures) {
-    let thrown!: Error
-    const caught: Foreign = await on.hf
-      .transaction((tx) =>
-        failure(tx).catch((error) => {
-          thrown = error
-          throw error
-        }),
-      )
-      .catch((error) => error)
-    expect([caught, caught.cause]).toContain(thrown)
-    const { message, stack } = thrown
-    shown.push(...Object.entries(await exitsOfError(on, thrown)))
-    expect(thrown).toMatchObject({ message, stack })
-  }
-  const leaks = [...shown, ['logs', logs] as const].filter(([, text]) => SECRETS.test(textOf(text)))
-  expect(
-    leaks.map(([exit, text]) => `${exit}: ${textOf(text).match(`.{0,200}(?:${SECRETS.source})`)}`),
-  ).toEqual([])
-  expect(textOf(logs)).toContain('https://shop:***@pay.example')
-})
+    const shown = Object.entries(await exitsOfWork(on, failures))
+    for (const failure of failures) {
+      let thrown!: Error
+      const caught: Foreign = await on.hf
+        .transaction((tx) =>
+          failure(tx).catch((error) => {
+            thrown = error
+            throw error
+          }),
+        )
+        .catch((error) => error)
+      expect([caught, caught.cause]).toContain(thrown)
+      const { message, stack } = thrown
+      shown.push(...Object.entries(await exitsOfError(on, thrown)))
+      expect(thrown).toMatchObject({ message, stack })
+    }
+    const leaks = [...shown, ['logs', logs] as const].filter(([, text]) => SECRETS.test(textOf(text)))
+    expect(
+      leaks.map(([exit, text]) => `${exit}: ${textOf(text).match(`.{0,200}(?:${SECRETS.source})`)}`),
+    ).toEqual([])
+    expect(textOf(logs)).toContain('https://shop:***@pay.example')
+  },
+)

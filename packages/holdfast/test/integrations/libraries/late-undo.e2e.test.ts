@@ -24,7 +24,7 @@ const covered = setups.filter(
 const variants = covered.flatMap((setup) => {
   const options = ['default options']
   if (hasServer(setup)) options.push('the option transaction')
-  // If these do not use the option `pool`, Holdfast cannot follow the replies on their connections.
+  // If these do not use the `pool` option, Holdfast cannot follow the replies on their connections.
   if (hasServer(setup) && /^(kysely|prisma)/.test(setup.name)) options.push('a separate pool')
   return options.map((option) => ({ ...setup, option }))
 })
@@ -68,20 +68,23 @@ describe.each(variants)('$version $name on $driver with $option', (setup) => {
     onTestFinished(() => point.disarm())
   }
 
-  it.each(Object.entries(UNDOS))('keeps a write together with its record after %s', async (name, undo) => {
-    const pay = (also?: (tx: Foreign) => Promise<void>) =>
-      on.hf.once({ idempotencyKey: name }, async (tx) => {
-        await on.mark(tx, name)
-        await also?.(tx)
-        return 'paid'
-      })
-    const [first] = await Promise.allSettled([pay((tx) => forget(undo, tx, 'store.commit.before'))])
-    expect(await on.marks(name)).toEqual(first.status === 'fulfilled' ? [name] : [])
-    expect([await pay(), await on.marks(name)]).toEqual(['paid', [name]])
-  })
+  it.each(Object.entries(UNDOS))(
+    'commits a write and its idempotency record atomically after %s',
+    async (name, undo) => {
+      const pay = (also?: (tx: Foreign) => Promise<void>) =>
+        on.hf.once({ idempotencyKey: name }, async (tx) => {
+          await on.mark(tx, name)
+          await also?.(tx)
+          return 'paid'
+        })
+      const [first] = await Promise.allSettled([pay((tx) => forget(undo, tx, 'store.commit.before'))])
+      expect(await on.marks(name)).toEqual(first.status === 'fulfilled' ? [name] : [])
+      expect([await pay(), await on.marks(name)]).toEqual(['paid', [name]])
+    },
+  )
 
-  it('reports no success if a statement fails while COMMIT is on its way', async () => {
-    // Without the option `pool`, Holdfast does not see the reply to COMMIT.
+  it('does not report success if a statement fails while COMMIT is in flight', async () => {
+    // Without the `pool` option, Holdfast does not see the reply to COMMIT.
     const bare = needsPool(setup) ? on.db.connect({ ...on.options, pool: undefined }) : undefined
     onTestFinished(() => bare?.close())
     for (const [i, hf] of [on.hf, ...(bare ? [bare] : [])].entries()) {
@@ -144,7 +147,7 @@ describe.each(variants)('$version $name on $driver with $option', (setup) => {
     },
   )
 
-  it('keeps an order together with its event if an earlier nested transaction fails late', async () => {
+  it('commits an order and its event atomically if an earlier nested transaction fails late', async () => {
     const topic = on.hf.topic('orders', { events: { placed: z.null(), paid: z.null() }, key: () => 'k' })
     const consumer = topic.consumer(
       'shop',

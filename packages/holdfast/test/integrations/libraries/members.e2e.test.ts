@@ -1,4 +1,4 @@
-/** A library that lacks a member of a guard is refused before any callback runs. */
+/** A library that lacks a member of a guard is rejected before any callback runs. */
 import { expect, it } from 'vitest'
 import type { Foreign } from '#support/foreign'
 import { connect, freshPlace, type Setup, setups } from './setups.ts'
@@ -35,7 +35,7 @@ function renameDepth(source: Foreign): void {
 }
 
 it.each(setups.filter(({ name, driver }) => name in DAMAGES && driver !== 'sqlite' && driver !== 'pglite'))(
-  'refuses $version $name on $driver without a private member',
+  'rejects $version $name on $driver if a required private member is missing',
   async (setup) => {
     await using place = await freshPlace(setup)
     await using on = await connect(setup, place.at, 2)

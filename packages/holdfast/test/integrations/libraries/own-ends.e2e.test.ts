@@ -5,7 +5,7 @@ import { z } from 'zod'
 import type { Foreign } from '#support/foreign'
 import { connect, createTables, freshPlace, setups } from './setups.ts'
 
-it.each(setups)('$version $name on $driver refuses or notices COMMIT and ROLLBACK', async (setup) => {
+it.each(setups)('$version $name on $driver rejects or detects COMMIT and ROLLBACK', async (setup) => {
   await using place = await freshPlace(setup)
   await using on = await connect(setup, place.at, 4)
   await createTables(on)

@@ -36,7 +36,7 @@ const entries = {
   onTypeOrm,
 }
 
-it.each(Object.entries(entries))('%s refuses anything but its library', (_, holdfast) => {
+it.each(Object.entries(entries))('%s rejects anything but its library', (_, holdfast) => {
   for (const db of [undefined, null, 'postgres://localhost', {}, new pg.Client()])
     expect(() => (holdfast as (db: unknown) => unknown)(db)).toThrow(
       expect.objectContaining({ code: 'CONFIG_INVALID' }),
@@ -47,17 +47,17 @@ it.each<[string, () => unknown]>([
   ['Drizzle on a single client', () => onDrizzle(drizzle(new pg.Client()))],
   ['Kysely on MySQL', () => onKysely(new Kysely({ dialect: new MysqlDialect({ pool: {} as never }) }))],
   ['Knex on MySQL', () => onKnex(knex({ client: MYSQL }))],
-])('refuses %s', (_, connect) => {
+])('rejects %s', (_, connect) => {
   expect(connect).toThrow(expect.objectContaining({ code: 'UNSUPPORTED' }))
 })
 
-it('refuses a client as the option pool', () => {
+it('rejects a single client as the `pool` option', () => {
   expect(() => onKnex(knex({ client: 'pg' }), { pool: new pg.Client() as never })).toThrow(
     'must be a pg.Pool',
   )
 })
 
-it('accepts a DataSource before it is initialized, and says so on first use', async () => {
+it('accepts an uninitialized DataSource, and reports the problem on first use', async () => {
   const hf = onTypeOrm(new DataSource({ type: 'postgres' }))
   await expect(hf.transaction(() => {})).rejects.toThrow('TypeORM is not connected')
 })

@@ -7,7 +7,7 @@ import { connect, createTables, freshPlace, setups } from './setups.ts'
 
 const onPg = setups.filter(({ driver, name }) => driver === 'pg' && name !== 'custom')
 
-it.each(onPg)('$version $name checks its transactions without a round trip', async (setup) => {
+it.each(onPg)('$version $name checks its transactions without an extra round trip', async (setup) => {
   await using place = await freshPlace(setup)
   using replies = vi.spyOn(loader(setup.version)('pg').Connection.prototype, 'emit')
   await using on = await connect(setup, place.at, 4)

@@ -29,7 +29,7 @@ async function open(setup: Setup, { onTestFinished }: TestContext, max?: number)
 }
 
 describe.each(setups.filter(hasServer))('$name on $driver ($version)', { concurrent: true }, (setup) => {
-  it('repeats a job that has caught the timeout, and does not count the attempt of a handler', async (test) => {
+  it("reruns a job that caught the timeout, and does not count it as a handler's attempt", async (test) => {
     const { hf, proxy, write, marks, read } = await open(setup, test)
     const job = hf.job('import', () => hf.transaction(write('by job'), { timeoutMs }).catch(() => {}))
     const orders = hf.topic('orders', { events: { placed: v.string() }, key: String })
@@ -95,7 +95,7 @@ describe.each(setups.filter(hasServer))('$name on $driver ($version)', { concurr
     test.expect(proxy.silenced()).toBe(1)
   })
 
-  it('leaves a connection to its next user after a two-phase commit', async (test) => {
+  it('does not disturb the next user of a connection after a two-phase commit', async (test) => {
     await using log = await freshHoldfast('postgres')
     const { hf, db, write, marks } = await open(setup, test, 1)
     await createTwoPhase(log.hf, { bank: hf }).transaction((tx) => write('first')(tx.bank))
@@ -106,7 +106,7 @@ describe.each(setups.filter(hasServer))('$name on $driver ($version)', { concurr
     test.expect(await marks()).toEqual(['first', 'next'])
   })
 
-  it('leaves a connection to its next user after a transaction has timed out and rolled back', async (test) => {
+  it('does not disturb the next user of a connection after a transaction has timed out and rolled back', async (test) => {
     const { hf, db, write, marks } = await open(setup, test, 1)
     const late = hf.transaction(() => sleep(2 * timeoutMs), { timeoutMs })
     await test.expect(late).rejects.toMatchObject({ code: 'TRANSACTION_TIMEOUT' })

@@ -87,38 +87,41 @@ it('runs each definition once, whether it is a field or a provider, and calls no
   await expect.poll(invoices).toEqual([-1, 1])
 })
 
-it.each([true, false])('leaves jobs to the worker in a field, with autostart %s', async (autostart) => {
-  let [running, most, done] = [0, 0, 0]
-  async function convert(): Promise<void> {
-    most = Math.max(most, ++running)
-    await sleep(20)
-    running--
-    done++
-  }
-  const mediaOf = (hf: Hf) => {
-    const [video, audio] = [hf.job('video', convert), hf.job('audio', convert)]
-    const upload = hf.job('upload', (_: undefined, { transaction }) =>
-      transaction('split', async (tx) => {
-        for (const job of [video, audio]) await job.startMany(tx, Array(10).fill({ input: undefined }))
-      }),
-    )
-    return { upload, video, audio, worker: hf.worker([video, audio], { concurrency: 2 }) }
-  }
-  const { app, hf } = await start([provider('media', mediaOf)], { autostart })
-  const media = app.get<ReturnType<typeof mediaOf>>('media')
-  const worker = app.get<Worker>(HOLDFAST_WORKER)
-  await media.upload.start(hf, undefined)
-  if (autostart) await expect.poll(() => done).toBe(20)
-  else await worker.drain()
-  expect([done, most <= 2]).toEqual([20, true])
-  if (!autostart) return
-  await expect.poll(() => worker.health().state).toBe('working')
-  await media.worker.stop()
-  expect(worker.health().state).toBe('stopped')
-})
+it.each([true, false])(
+  "runs jobs only on the provider's own worker if it has one, with autostart %s",
+  async (autostart) => {
+    let [running, most, done] = [0, 0, 0]
+    async function convert(): Promise<void> {
+      most = Math.max(most, ++running)
+      await sleep(20)
+      running--
+      done++
+    }
+    const mediaOf = (hf: Hf) => {
+      const [video, audio] = [hf.job('video', convert), hf.job('audio', convert)]
+      const upload = hf.job('upload', (_: undefined, { transaction }) =>
+        transaction('split', async (tx) => {
+          for (const job of [video, audio]) await job.startMany(tx, Array(10).fill({ input: undefined }))
+        }),
+      )
+      return { upload, video, audio, worker: hf.worker([video, audio], { concurrency: 2 }) }
+    }
+    const { app, hf } = await start([provider('media', mediaOf)], { autostart })
+    const media = app.get<ReturnType<typeof mediaOf>>('media')
+    const worker = app.get<Worker>(HOLDFAST_WORKER)
+    await media.upload.start(hf, undefined)
+    if (autostart) await expect.poll(() => done).toBe(20)
+    else await worker.drain()
+    expect([done, most <= 2]).toEqual([20, true])
+    if (!autostart) return
+    await expect.poll(() => worker.health().state).toBe('working')
+    await media.worker.stop()
+    expect(worker.health().state).toBe('stopped')
+  },
+)
 
 it.each(['constructor', 'onApplicationBootstrap'])(
-  'refuses a hidden worker that starts in %s',
+  'rejects a worker that is not stored in a field and starts in %s',
   async (place) => {
     const hidden = provider('hidden', (hf) => {
       const video = hf.job('video', () => {})
@@ -208,7 +211,7 @@ it('starts after all providers, and finishes its handlers before a provider is d
   expect((await pool.query('select from holdfast.holdfast_outbox')).rowCount).toBe(1)
 })
 
-it('is live but not working until its tables exist, and not live after a part has ended', async () => {
+it('passes isLive but not isWorking until its tables exist, and fails isLive after a part has ended', async () => {
   const { hf } = await open()
   const health = (await create([Billing], HoldfastModule.forRoot({ hf }))).get(HoldfastHealthIndicator)
   await expect
@@ -230,7 +233,7 @@ it('runs nothing with autostart: false, until the worker is drained', async () =
   expect(await invoices()).toEqual([1])
 })
 
-it('finds definitions in arrays, Maps, Sets and object literals, also if they are nested or contain themselves', async () => {
+it('finds definitions in arrays, Maps, Sets and object literals, even if they are nested or contain themselves', async () => {
   const ran: string[] = []
   const jobs = new Map<string, ReturnType<Hf['job']>>()
   function define(hf: Hf, name: string) {

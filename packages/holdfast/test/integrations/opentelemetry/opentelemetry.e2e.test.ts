@@ -232,7 +232,7 @@ it('rolls back if the instrumentation adds comments to statements', async () => 
   expect((await db.pool.query('select n from t')).rows).toEqual([])
 })
 
-it('does not fire a long alarm in the context of a request', async () => {
+it('does not run a long timer in the context of the request that set it', async () => {
   const active = await inSpan('request', () => {
     return new Promise((resolve) => after(store.clock, 1_000, () => resolve(api.trace.getActiveSpan())))
   })

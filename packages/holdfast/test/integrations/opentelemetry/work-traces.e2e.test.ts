@@ -95,7 +95,7 @@ it('continues the trace after a crash, without a span for a replayed step', asyn
   expect(pathsOf(tracing.spans())).toEqual(['request', 'request > saga checkout ship do'])
 })
 
-it('keeps concurrent requests apart, also in onFailure', async () => {
+it('keeps the traces of concurrent requests separate, including in onFailure', async () => {
   await using db = await freshHoldfast('postgres')
   using _tracing = startTracing()
   const traceId = () => api.trace.getActiveSpan()?.spanContext().traceId

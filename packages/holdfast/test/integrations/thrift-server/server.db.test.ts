@@ -23,7 +23,7 @@ import { clientOf, frameOf, LOGIN, rawSocket, serve } from './served.ts'
 
 const sagas = [saga('offered', async () => {})]
 const START = frameOf(startWork, { name: 'offered', id: 'a', inputJson: '{"a":[1,"b"]}' })
-/** A timeout that never expires, because it is longer than the time limit of a test. */
+/** A timeout that never expires, because it is longer than the timeout of a test. */
 const NEVER_MS = 3_000_000
 const idsBy = (fill: () => Promise<void>) => ({ fill, next: fill }) as never
 
@@ -42,7 +42,7 @@ it.each([
   await expect(serve(db.store, options)).rejects.toThrow(message)
 })
 
-it('runs nothing for a client without the token, and allows one guess for each connection', async () => {
+it('runs nothing for a client without the token, and allows one authentication attempt per connection', async () => {
   await using db = await freshStore('sqlite')
   await using server = await serve(db.store, { sagas })
   for (const first of [START, frameOf(authenticate, {}), frameOf(authenticate, { token: 'wrong' })])
@@ -129,7 +129,7 @@ it.each([true, false])('stops with a call in flight (it ends in time: %s)', asyn
   end.resolve()
 })
 
-it('reports a call that hangs as unknown', async () => {
+it('reports an unknown outcome for a call that hangs', async () => {
   await using db = await freshStore('sqlite')
   await using server = await serve(db.store, { callTimeoutMs: 50, ids: idsBy(() => new Promise(() => {})) })
   expect((await (await clientOf(server)).call(nextIds, { count: 1 })).unavailable?.outcome).toBe('unknown')

@@ -15,7 +15,7 @@ const { signal } = new AbortController()
 
 /**
  * Publishes ids such as `'a1 b1 a2'`, whose first letter is the key. Returns one letter per result: s
- * (stored), r (refused) or u (unknown).
+ * (stored), r (rejected) or u (unknown).
  */
 async function publish(
   text: string,
@@ -71,7 +71,7 @@ describe('directBroker', () => {
     expect(most).toBe(2)
   })
 
-  it('refuses a key while its timed-out call is still running, and continues with other keys', async () => {
+  it('rejects a key while its timed-out call is still running, and continues with other keys', async () => {
     const clock = manualClock()
     const seen: string[] = []
     let end = (): void => {}

@@ -92,7 +92,7 @@ describe('a NATS consumer', () => {
     ],
     ['the time, if only another partition had started', 1, { description, opt_start_seq: 111 }, byTime],
     ['a predecessor that has started at a time', 0, { description, ...byTime }, byTime],
-  ])('takes its start from %s', async (_, partition, config, start) => {
+  ])('derives its start position from %s', async (_, partition, config, start) => {
     const server = fakeServer()
     server.consumers.push({
       name: `g_${partition}_aaaaaaaaaaaaaaaa`,
@@ -104,7 +104,7 @@ describe('a NATS consumer', () => {
     expect(server.created[0]).toMatchObject({ ...start, description: config.description })
   })
 
-  it('does not start anew while its predecessor has no leader', async () => {
+  it('fails instead of starting over while the previous consumer has no leader', async () => {
     const server = fakeServer()
     const { list } = server.manager.consumers
     server.manager.consumers.list = () =>

@@ -22,7 +22,7 @@ describeWith(await rabbitmqServer(), 'RabbitMQ', (url) => {
   const publish = (broker: RabbitMqBroker, batch: Message[]) =>
     broker.publish(batch, { signal: new AbortController().signal })
 
-  it('refuses a message that no queue would receive, until a group is declared', async () => {
+  it('rejects a message that no queue would receive, until a group is declared', async () => {
     const broker = await open()
     const topic = randomUUID()
     expect(await publish(broker, [message(topic), message(topic)])).toMatchObject([
@@ -52,7 +52,7 @@ describeWith(await rabbitmqServer(), 'RabbitMQ', (url) => {
     ])
   })
 
-  it('refuses a payload above maxPayloadBytes and stores the other messages', async () => {
+  it('rejects a payload above maxPayloadBytes and stores the other messages', async () => {
     const broker = await open()
     const topic = randomUUID()
     await broker.declare({ topic, group: 'g' })
@@ -63,7 +63,7 @@ describeWith(await rabbitmqServer(), 'RabbitMQ', (url) => {
     ])
   })
 
-  it('refuses one connection for both directions', () => {
+  it('rejects using the same connection for publishing and consuming', () => {
     const connection = new Connection(url)
     cleanups.push(() => connection.close())
     for (const given of [connection, () => connection])

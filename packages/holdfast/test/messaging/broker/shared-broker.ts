@@ -95,7 +95,7 @@ export function describeSharedBroker(url: string): void {
     expect((await effects()).sort()).toEqual(['a', 'b', 'last', 'order', 'x', 'y', 'z'])
   })
 
-  it('waits for a missing topic without delaying others, and follows added partitions from their start', async () => {
+  it('waits for a missing topic without delaying others, and reads new partitions from the beginning', async () => {
     const other = await openOther()
     const { broker, close } = await openBroker(url, { createTopics: false })
     onTestFinished(close)

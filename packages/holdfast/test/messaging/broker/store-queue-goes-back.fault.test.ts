@@ -94,7 +94,7 @@ describe.each(Object.entries(queueDatabases))('store queue on %s after a restore
   })
 
   if (kind === 'PostgreSQL')
-    it('does not store an acknowledgment on another server, which may have lost the effect', async () => {
+    it("does not store an acknowledgment after a server change, which may have lost the handler's commit", async () => {
       const queue = open({ minPollIntervalMs: 60_000, maxPollIntervalMs: 60_000 })
       await publish(queue, 'first', 1)
       const seen: Delivery[] = []

@@ -36,7 +36,7 @@ describe.each(Object.entries(queueDatabases))('store queue on %s', (kind, make) 
     return queue
   }
 
-  it('does not store later messages with the key of a refused message, even in other topics', async () => {
+  it('does not store later messages with the key of a rejected message, even in other topics', async () => {
     const queue = open()
     const of = (id: string, topic: string, key: string, payload = '1'): Message => ({
       id,

@@ -25,7 +25,7 @@ function fixture() {
   return { state, publish }
 }
 
-it('stops waiting for a silent destination until a probe is answered, and keeps the order of keys', async () => {
+it('skips an unresponsive destination until a probe succeeds, and keeps the order of each key', async () => {
   const { state, publish } = fixture()
   expect(await publish('silent a', 'fine b')).toEqual(['unknown', 'stored'])
   state.sent.length = 0
@@ -41,7 +41,7 @@ it('stops waiting for a silent destination until a probe is answered, and keeps 
   expect([await publish('silent a'), await publish('silent a')]).toEqual([['unavailable'], ['stored']])
 })
 
-it('suspends nothing while the broker stores nothing', async () => {
+it('does not suspend a destination if the whole broker is unresponsive', async () => {
   const { publish } = fixture()
   expect([await publish('silent a'), await publish('silent a')]).toEqual([['unknown'], ['unknown']])
 })

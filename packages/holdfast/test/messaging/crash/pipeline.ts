@@ -157,7 +157,7 @@ async function hasRows(hf: typeof shop, sources: readonly string[]): Promise<boo
   return (await hf.transaction((tx) => tx.query(text), { readOnly: true })).length > 0
 }
 
-/** Refuses order 5 of each round at its first attempt in this process. */
+/** Rejects order 5 of each round at its first attempt in this process. */
 function refusingOnce(broker: Broker): Broker {
   const refused = new Set<string>()
   const isRefused = ({ payload, id }: Message) =>

@@ -98,7 +98,7 @@ describe.each(inThisRun(storeKinds))('dead letters on %s', (kind) => {
     expect([...seen].sort()).toEqual(['m0v', 'm1v', 'm2v'])
   })
 
-  it('can be purged in bounded batches; an empty filter is refused', async () => {
+  it('can be purged in bounded batches; an empty filter is rejected', async () => {
     const deadLetterApi = deadLetters(store)
     await store.transaction(async (tx) => {
       for (let i = 0; i < 1_100; i++) {

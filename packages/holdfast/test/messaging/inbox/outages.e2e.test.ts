@@ -234,7 +234,7 @@ describe.each(inThisRun(stores))('the log of a consumer on $name', ({ open }) =>
   it.each([
     ['a handler', { handler: () => Promise.reject(new TypeError('cannot read the total')) }],
     ['a batch handler', { batchHandler: () => Promise.reject(new TypeError('cannot read the total')) }],
-  ])('names topic, id and error if %s fails', async (_, handlers) => {
+  ])('includes the topic, id and error if %s fails', async (_, handlers) => {
     await using opened = await open()
     await using broker = memoryBroker({ partitions: 1 })
     const { log, problems } = memoryLog()

@@ -15,7 +15,7 @@ it.each<[string, unknown, Evidence, string]>([
   ['a lost reply to COMMIT', coded('COMMIT_UNKNOWN'), { hasBegun: true }, 'connection'],
   ['a deferred constraint', coded('CONSTRAINT_VIOLATED'), { hasBegun: true }, 'callback'],
   ['a time limit of the server', coded('STORE_UNAVAILABLE', coded('25P04')), { hasBegun: true }, 'callback'],
-])('blames %s correctly', (_title, error, evidence, cause) => {
+])('identifies the cause of %s', (_title, error, evidence, cause) => {
   expect(blame(error, evidence)).toBe(cause)
 })
 

@@ -5,7 +5,7 @@ import { expect, it } from 'vitest'
 import { freshHoldfast } from '#support/fresh-holdfast'
 import { deferred } from '../../../src/core/time/deferred.ts'
 
-it('refuses the commit of a handler if another holder has the epoch of its lease', async () => {
+it("rejects a handler's commit if its lease has a new owner with the same epoch", async () => {
   await using db = await freshHoldfast('postgres', { log: silentLog })
   const outside = new pg.Pool({ connectionString: db.url })
   await using _outside = { [Symbol.asyncDispose]: () => outside.end() }

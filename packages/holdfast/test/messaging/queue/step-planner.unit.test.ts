@@ -20,7 +20,7 @@ function idlePlanner(role: LoopRole = LEADER) {
   return { planner, step, first }
 }
 
-it('does everything in the first step, and repeats the full check after ten minutes', () => {
+it('runs every task in the first step, and repeats the full check after ten minutes', () => {
   const { step, first } = idlePlanner(FOLLOWER)
   expect(first).toMatchObject({ isMove: true, isSearch: true, isCheck: true, isFull: true })
   expect([step(599_000).isFull, step(600_000).isFull]).toEqual([false, true])
@@ -39,7 +39,7 @@ it.each([
   expect(planner.nextAtMs(false)).toBe(nextAtMs)
 })
 
-it('keeps a request that arrives during a step, and then polls no faster', () => {
+it('serves a request that arrives during a step in the next step, without speeding up its polls', () => {
   const { planner, step } = idlePlanner()
   step(11_000, { read: 1 }, () => planner.request({ isSearch: true }))
   expect(planner.nextAtMs(false)).toBe(11_010)
@@ -47,7 +47,7 @@ it('keeps a request that arrives during a step, and then polls no faster', () =>
   expect(planner.nextAtMs(false)).toBe(12_010)
 })
 
-it('lets a follower move only if the leader is silent, or a delayed message is due', () => {
+it('lets a follower move messages only if the leader has announced no move, or a delayed message is due', () => {
   const { planner, step } = idlePlanner(FOLLOWER)
   planner.heardOfMove(10_900)
   expect(step(11_000, { dueInMs: 100 }).isMove).toBe(false)
@@ -55,13 +55,13 @@ it('lets a follower move only if the leader is silent, or a delayed message is d
   expect(step(12_100)).toMatchObject({ hasDelayed: false, isMove: true })
 })
 
-it('checks early after many moved messages', () => {
+it('runs the next check early after moving many messages', () => {
   const { step } = idlePlanner()
   const checks = [1, 2, 3].map((ms) => step(10_000 + ms, { moved: 128, isMore: true }).isCheck)
   expect(checks).toEqual([false, false, true])
 })
 
-it('backs off after failures, also during a backlog', () => {
+it('backs off after failures, even during a backlog', () => {
   const { planner, step } = idlePlanner()
   planner.failed(10_000, LEADER)
   const firstAtMs = planner.nextAtMs(true)

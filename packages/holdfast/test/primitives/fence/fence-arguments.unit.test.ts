@@ -21,7 +21,7 @@ describe.each(Object.entries(GUARDS))('%s', (_name, show) => {
     [{ ...lock, name: 'a\0b' }],
     [undefined],
     [null],
-  ])('refuses an invalid or non-exclusive lock: case %#', async (given) => {
+  ])('rejects an invalid or non-exclusive lock: case %#', async (given) => {
     await expect(show(given)).rejects.toMatchObject({ code: 'CONFIG_INVALID', outcome: 'not-applied' })
   })
 })

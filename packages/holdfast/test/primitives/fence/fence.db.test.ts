@@ -39,7 +39,7 @@ describe.each(inThisRun(stores))('fence on $name', ({ open }) => {
       (error) => error.code,
     )
 
-  it('refuses a holder once its successor has written, and accepts the successor again', async () => {
+  it('rejects a holder once its successor has written, and accepts the successor again', async () => {
     // The former holder does not notice that it has lost the lock until its next renewal.
     expect(old.isHeld()).toBe(true)
     expect(await codeOf(present(old))).toBe('fulfilled')
@@ -50,7 +50,7 @@ describe.each(inThisRun(stores))('fence on $name', ({ open }) => {
     expect(rows.map((row) => BigInt(row.token))).toEqual([next.token])
   })
 
-  it('refuses an equal token from another holder, which can occur if an engine loses writes', async () => {
+  it('rejects an equal token from another holder, which can occur if an engine loses writes', async () => {
     await present(next)
     expect(
       await codeOf(present({ ...next, mode: 'exclusive', name: next.name, token: next.token, holder: 'b' })),
@@ -64,7 +64,7 @@ describe.each(inThisRun(stores))('fence on $name', ({ open }) => {
     expect(await codeOf(present(next))).toBe('fulfilled')
   })
 
-  it('accepts a list of exclusive locks and refuses a shared lock', async () => {
+  it('accepts a list of exclusive locks and rejects a shared lock', async () => {
     await using set = await locks.acquire(['b', 'a'])
     await store.transaction((tx) => fence(tx, set.locks))
     await using reader = await locks.acquireShared('c')
@@ -76,7 +76,7 @@ describe.each(inThisRun(stores))('fence on $name', ({ open }) => {
     ['no locks', []],
     ['only null', [null]],
     ['null after a lock', [{ mode: 'exclusive', name: 'a', token: 1n, holder: 'h' }, null]],
-  ])('refuses a list with %s', async (_, list) => {
+  ])('rejects a list with %s', async (_, list) => {
     expect(await codeOf(store.transaction((tx) => fence(tx, list as never)))).toBe('CONFIG_INVALID')
   })
 

@@ -17,7 +17,7 @@ const acquire = async (store: Store, owner: string) =>
   (await acquireLease(store, { scope, name: 'a', owner, ttlMs })) as Lease
 
 describe.each(inThisRun(storeKinds))('leases after %s is restored from a backup', (kind) => {
-  it('refuses the former holder if a new holder gets the same epoch', async () => {
+  it('rejects the former holder if a new holder gets the same epoch', async () => {
     await using opened = await freshStore(kind)
     const { store } = opened
     const goBack = await keepStore(opened)

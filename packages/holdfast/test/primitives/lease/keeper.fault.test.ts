@@ -47,7 +47,7 @@ const openers = {
   },
 }
 
-describe.each(Object.keys(openers) as (keyof typeof openers)[])('a keeper of leases on %s', (name) => {
+describe.each(Object.keys(openers) as (keyof typeof openers)[])('a lease keeper on %s', (name) => {
   let opened: Awaited<ReturnType<(typeof openers)['sqlite']>>
   let store: Store
   let keepers: LeaseKeeper[]

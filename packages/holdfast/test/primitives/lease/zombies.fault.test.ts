@@ -131,7 +131,7 @@ describe.each(Object.keys(stores))('zombies on %s', (name) => {
     expect(await written()).toEqual([1])
   })
 
-  it('writeIdempotencyRecord refuses a zombie immediately after the takeover', async () => {
+  it('writeIdempotencyRecord rejects a zombie immediately after the takeover', async () => {
     const { store, start, stop, takeOver } = await open(name)
     const zombie = await start()
     await stop(zombie)

@@ -150,7 +150,7 @@ it.each(['PostgreSQL', 'holdfast migrate'])(
   },
 )
 
-it('ends a relay and a consumer whose broker is closed', async () => {
+it('stops a relay and a consumer whose broker is closed', async () => {
   const { store } = await open(PARTS.relay as Create)
   const [broker, outbox] = [storeQueue(store), createOutbox(store)]
   await using relay = outbox.relay({ broker })

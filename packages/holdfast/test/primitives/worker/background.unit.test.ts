@@ -219,7 +219,7 @@ describe('a background part', () => {
   it.each([
     ['alone', (part: Background) => part],
     ['in a group', (part: Background) => backgroundGroup({ part })],
-  ])('shortens its drain if stop is called again (%s)', async (_how, wrap) => {
+  ])('shortens the drain timeout if stop is called again (%s)', async (_how, wrap) => {
     const part = wrap(start((life) => aborted(life.aborting)))
     const first = part.stop({ drainTimeoutMs: 60_000 })
     void part.stop({ drainTimeoutMs: 100 })
@@ -303,7 +303,7 @@ describe('a group', () => {
     expect(group.health().state).toBe('stopped')
   })
 
-  it('can be stopped after a stop with wrong options', async () => {
+  it('can still be stopped after stop was called with invalid options', async () => {
     const group = backgroundGroup({ relay: start(untilStopped) })
     await expect(group.stop({ drainTimeoutMs: -1 })).rejects.toMatchObject({ code: 'CONFIG_INVALID' })
     await group.stop()

@@ -90,7 +90,7 @@ describe('hybrid clocks', () => {
     })
   })
 
-  it('refuse unknown options, a bad name and a negative drift', () => {
+  it('reject unknown options, a bad name and a negative drift', () => {
     expect(() => createHybridClock({ replica: '', maxDriftMs: -1, drift: 3 } as never)).toThrow(
       /unknown option "drift".*replica must be.*maxDriftMs must be/,
     )
@@ -108,7 +108,7 @@ describe('a malformed stamp', () => {
     [{ logical: 65_536 }],
     [{ replica: '' }],
     [{ replica: undefined }],
-  ])('is refused by clocks, encodeHlcTimestamp and registers: %j', (change) => {
+  ])('is rejected by clocks, encodeHlcTimestamp and registers: %j', (change) => {
     const bad = { wallMs: 7, logical: 0, replica: 'b', ...change } as HlcTimestamp
     const refused = expect.objectContaining({ code: 'PAYLOAD_INVALID' })
     const clock = createHybridClock({ replica: 'a', maxDriftMs: 2 ** 30 })

@@ -109,7 +109,7 @@ describe('the size of a multi-value register', () => {
   })
 })
 
-describe('decode refuses', () => {
+describe('decode rejects', () => {
   const register = multiValue<string>()
   const set = observedRemoveSet<string>()
   it.each([
@@ -131,7 +131,7 @@ describe('decode refuses', () => {
   })
 })
 
-describe('a write refuses a value that cannot be stored', () => {
+describe('a write rejects a value that cannot be stored', () => {
   const cyclic: Record<string, unknown> = {}
   cyclic.self = cyclic
   it.each([1n, undefined, Number.NaN, new Map(), cyclic, 'a\0b', 'x'.repeat(1_048_577)])('%#', (value) => {

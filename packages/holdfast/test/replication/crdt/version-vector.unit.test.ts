@@ -89,7 +89,7 @@ describe('version vectors', () => {
     expect(() => decodeVector(json)).toThrow(expect.objectContaining({ code: 'PAYLOAD_INVALID' }))
   })
 
-  it('refuse an invalid name and a count above 2^53 - 1', () => {
+  it('reject an invalid name and a count above 2^53 - 1', () => {
     expect(() => incrementVector(emptyVector, '')).toThrow(
       expect.objectContaining({ code: 'CONFIG_INVALID' }),
     )

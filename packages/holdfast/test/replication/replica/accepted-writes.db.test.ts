@@ -1,4 +1,4 @@
-/** Natural code around `put` and `update` has the right result, or is refused before anything commits. */
+/** Natural code around `put` and `update` has the right result, or is rejected before anything commits. */
 
 import { setTimeout as sleep } from 'node:timers/promises'
 import { holdfast, silentLog } from 'holdfast'
@@ -30,8 +30,8 @@ async function openBoth<const C extends Collections>(collections: C, kind: Store
   ] as const
 }
 
-describe('a value that merges', () => {
-  it('cannot be put, or be replaced by the result of an earlier read', async () => {
+describe('a mergeable value', () => {
+  it('cannot be written with put, or replaced by the result of an earlier read', async () => {
     const [{ hf, replica }] = await openBoth({ likes, declared: defineCollection(likes) })
     await hf.transaction((tx) => replica.update(tx, 'likes', 'soup', like))
     const { value = pnCounter.empty } = await replica.get('likes', 'soup')
@@ -50,7 +50,7 @@ describe('a value that merges', () => {
     expect(total(await replica.get('likes', 'soup'))).toBe(1)
   })
 
-  it('cannot be merged with a state whose changes may have the same numbers', async () => {
+  it('cannot be merged with a state that may use the same dots for other changes', async () => {
     const [{ hf, replica }] = await openBoth({ cart: { merge: set } })
     await replica.update(hf, 'cart', 'ada', (cart, writer) => set.add(cart, writer, 'soup'))
     await replica.update(hf, 'cart', 'guest', (cart, writer) => set.add(cart, writer, 'tea'))
@@ -66,7 +66,7 @@ describe('a value that merges', () => {
     expect(set.elements((await replica.get('cart', 'ada')).value ?? set.empty)).toEqual(['soup'])
   })
 
-  it('counts the changes of members that pass the same name', async () => {
+  it('keeps the changes of two members that pass the same writer name', async () => {
     const [a, b] = await openBoth({ likes })
     for (const { hf, replica } of [a, b])
       await hf.transaction((tx) => replica.update(tx, 'likes', 'soup', (count) => like(count, 'app')))
@@ -98,7 +98,7 @@ describe('a value that merges', () => {
 })
 
 describe.each(storeKinds)('update on %s', (kind) => {
-  it('adds a writer for each process only on SQLite, and none for a rollback', async () => {
+  it('adds a writer name per process only on SQLite, and none after a rollback', async () => {
     const options = { id: 'a', members, collections: { likes }, maxPayloadBytes: 60 }
     const { hf, url, replica } = await openMember(kind, options)
     for (let start = 0; start < 4; start++) {
@@ -120,7 +120,7 @@ describe.each(storeKinds)('update on %s', (kind) => {
     expect(found.context.length).toBeLessThan(70)
   })
 
-  it('counts each branch of a Promise.all, and runs each function once', async () => {
+  it('applies the update from each branch of a Promise.all, and runs each callback once', async () => {
     const [{ hf, replica }] = await openBoth({ likes, sum: defineCollection<number>(newest) }, kind)
     let calls = 0
     const slowly = async (sum = 0) => (await sleep(2, ++calls)) && sum + 1
@@ -133,7 +133,7 @@ describe.each(storeKinds)('update on %s', (kind) => {
     ])
   })
 
-  it('refuses a function that writes its own record, and leaves no row if the error is caught', async () => {
+  it('rejects a function that writes its own record, and leaves no row if the error is caught', async () => {
     const [{ hf, replica, query }] = await openBoth({ sum: defineCollection<number>(newest) }, kind)
     const selectAll = `select * from ${kind === 'postgres' ? 'holdfast.' : ''}holdfast_replica_record`
     await hf.transaction(async (tx) => {
@@ -148,7 +148,7 @@ describe.each(storeKinds)('update on %s', (kind) => {
 })
 
 describe('update with a schema', () => {
-  it('applies a transform once, and keeps the coercions of a schema without one', async () => {
+  it('applies a transform only once, and keeps coerced values if the schema has no transform', async () => {
     const dish = z.object({ price: z.number().transform((euros) => euros * 100), sold: z.number() })
     const form = z.object({ count: z.coerce.number(), tags: z.array(z.string()).default([]) })
     const text = defineCollection({ ...newest, schema: z.string().transform((digits) => BigInt(digits)) })
@@ -171,7 +171,7 @@ describe('update with a schema', () => {
     expect((await replica.get('form', 'k')).value).toEqual({ count: 6, tags: [] })
   })
 
-  it('refuses the transformed result of a merge function, unless it is one of the versions', async () => {
+  it('rejects a merged value that the schema has transformed, unless it equals one of the versions', async () => {
     const schema = z.number().transform((euros) => euros * 100)
     const amounts = (versions: readonly { value: number | undefined }[]) =>
       versions.map(({ value }) => value ?? 0)
@@ -229,7 +229,7 @@ it('a deletion that wins a conflict leaves a tombstone without the value, and lo
   ])
 })
 
-it('a misspelled collection is refused, or logged by the member that receives it', async () => {
+it('a misspelled collection is rejected, or logged by the member that receives it', async () => {
   const a = await openMember('sqlite', { id: 'a', members, collections: { order: newest } })
   const b = await openMember('sqlite', { id: 'b', members, collections: { orders: newest } })
   const [{ hf, replica }, name] = [a, 'orders' as 'order']
@@ -248,7 +248,7 @@ it('a misspelled collection is refused, or logged by the member that receives it
   expect(a.warnings).toEqual([expect.stringMatching(/has not declared.*"orders"/)])
 })
 
-it('a conflict cannot be taken for a missing record', async () => {
+it('a conflict cannot be mistaken for a missing record', async () => {
   const [a, b] = await openBoth({ allergens: { merge: 'multi-value' } })
   await a.put('allergens', 'soup', ['celery'])
   await b.put('allergens', 'soup', ['milk'])

@@ -29,7 +29,7 @@ async function openBoth<const C extends Collections>(kind: StoreKind, collection
 }
 
 describe('schemas', () => {
-  it('refuse a value that no member could read', async () => {
+  it('reject a value that no member could read', async () => {
     const dates = mergeable<Date>({
       kind: 'latest',
       empty: new Date(0),
@@ -47,7 +47,7 @@ describe('schemas', () => {
     expect((await shop.replica.status()).records).toBe(0)
   })
 
-  it('give each reader their output, and store no stripped field', async () => {
+  it('apply to each read, and keep stripped fields out of the store', async () => {
     const schema = z.object({ at: z.coerce.date(), cents: z.string().transform(BigInt) })
     const { office, shop } = await openBoth('sqlite', {
       booking: { merge: (versions) => versions.at(-1)?.value, schema },
@@ -65,7 +65,7 @@ describe('schemas', () => {
 })
 
 describe.each(storeKinds)('on %s', (kind) => {
-  it('a store refuses a second set in every method', async () => {
+  it('every method throws if the store already belongs to another replica set', async () => {
     const options = { id: 'office', members, collections: { salary: newest } }
     const payroll = await openMember(kind, { ...options, set: 'payroll' })
     const { hf } = payroll
@@ -154,7 +154,7 @@ describe.each(storeKinds)('on %s', (kind) => {
   })
 })
 
-it('a sender outside members is refused, and told why', async () => {
+it('a sender that is not a member is rejected with an explanation', async () => {
   const { office } = await openBoth('sqlite', { order: newest })
   const asked = office.link.ask({ v: 1, set: 'default', from: 'rival', ask: 'sums' }, new AbortController())
   await expect(asked).rejects.toThrow(/HTTP 400.*rival.* is not a member/)
@@ -175,7 +175,7 @@ it('confirmed needs no pull, survives a failed request, and does not count the w
   })
 })
 
-it('a clock that is ahead delays only last-writer-wins', async () => {
+it('a clock that runs ahead delays only last-writer-wins collections', async () => {
   const { office, shop } = await openBoth('sqlite', {
     price: newest,
     sold: { merge: pnCounter },
@@ -195,7 +195,7 @@ it('a clock that is ahead delays only last-writer-wins', async () => {
   expect((await office.replica.staleness()).staleMs).toBeNull()
 })
 
-it('httpPeer follows no redirect, and stops reading at a limit', async () => {
+it('httpPeer does not follow redirects, and limits the size of a response', async () => {
   const ask = (url: string) =>
     httpPeer({ url }).ask({ v: 1, set: 'default', from: 'a', ask: 'sums' }, new AbortController())
   const location = await listen((_, response) => response.end('{}'))
@@ -210,7 +210,7 @@ it('httpPeer follows no redirect, and stops reading at a limit', async () => {
 
 describe('a pull', () => {
   it.each(['is slow', 'breaks after each page'])(
-    'fetches quiet records among changing ones if the link %s',
+    'fetches unchanging records while others keep changing, even if the link %s',
     async (fault) => {
       const { office, shop } = await openBoth('sqlite', { order: newest, sensor: newest })
       const write = (name: 'order' | 'sensor', count: number) =>

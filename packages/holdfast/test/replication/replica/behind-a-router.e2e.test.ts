@@ -37,7 +37,7 @@ describe.each(storeKinds)('with an office on %s', (kind) => {
     for (const { replica } of [office, north, south]) expect((await replica.status()).records).toBe(3)
   })
 
-  it("a member's staleness is the age of the last call of the other shop", async () => {
+  it("a member's staleness is the time since the other shop last synchronized", async () => {
     const { office, north, south, rounds } = await openAll()
     await rounds(2, [north])
     for (const { replica } of [office, north]) expect((await replica.staleness()).staleMs).toBeNull()
@@ -110,8 +110,8 @@ describe.each(storeKinds)('with an office on %s', (kind) => {
   })
 })
 
-describe('a member is not working', () => {
-  it('while nobody calls it', async () => {
+describe('a member is not healthy', () => {
+  it('while no peer contacts it', async () => {
     const [office, north] = [await open('office'), await open('north')]
     const worker = office.hf.worker([office.replica.replication({ pullIntervalMs: 50 })])
     await worker.start()
@@ -121,7 +121,7 @@ describe('a member is not working', () => {
     await until(() => worker.health().state === 'working')
   })
 
-  it('while its peer refuses its writes', async () => {
+  it('while its peer rejects its writes', async () => {
     const [office, north] = [await open('office'), await open('north')]
     {
       using _ahead = vi.spyOn(Date, 'now').mockReturnValue(Date.now() + DAY_MS)

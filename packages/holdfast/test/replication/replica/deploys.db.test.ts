@@ -87,7 +87,7 @@ it('keeps unknown fields with their items if the schema sorts a list', async () 
   expect(await update(visit)).toEqual({ ...ada, visits: 1, ordered: [tea, soup] })
 })
 
-it('keeps them with their items if the schema both normalizes and sorts a list', async () => {
+it('keeps unknown fields with their items if the schema both normalizes and sorts a list', async () => {
   const ordered = z
     .array(Dish.extend({ name: z.string().toUpperCase() }))
     .transform((dishes) => dishes.toSorted((a, b) => b.name.localeCompare(a.name)))
@@ -104,7 +104,7 @@ it('keeps them with their items if the schema both normalizes and sorts a list',
 
 const Initials = z.array(Dish.extend({ name: z.string().transform((name) => name.slice(0, 1)) }))
 
-it('keeps them by position if the schema changes all values of a list, but not its order', async () => {
+it('keeps unknown fields by position if the schema changes all values of a list, but not its order', async () => {
   const { shop, update } = await openBoth(Guest.extend({ ordered: Initials }))
   expect(await update(visit)).toEqual({
     ...ada,
@@ -117,7 +117,7 @@ it('keeps them by position if the schema changes all values of a list, but not i
   expect(shop.warnings).toEqual([])
 })
 
-it('warns instead of guessing if the schema also sorts that list', async () => {
+it('warns instead of guessing if the schema both changes all values of a list and sorts it', async () => {
   const ordered = Initials.transform((dishes) => dishes.toSorted((a, b) => b.name.localeCompare(a.name)))
   const { shop, update } = await openBoth(Guest.extend({ ordered }))
   expect(await update(visit)).toEqual({ ...ada, visits: 1, ordered: [{ name: 't' }, { name: 's' }] })
@@ -167,7 +167,7 @@ it('warns that the records of an undeclared collection get no change events', as
   expect(shop.warnings).toEqual([expect.stringMatching(/no change events.*replica\.list.*"refund"/)])
 })
 
-it('logs why it answers a peer with status 503', async () => {
+it('logs why it responds to a peer with status 503', async () => {
   const { office, shop } = await openBoth()
   expect(await handlePeerRequest(office.replica, '{}')).toMatchObject({ status: 400 })
   expect(office.warnings).toEqual([])

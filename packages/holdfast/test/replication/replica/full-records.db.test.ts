@@ -45,12 +45,15 @@ it('also warns about a plain value that updates have grown', async () => {
   await expect(append()).rejects.toThrow(/the limit is 65536.*several records/)
 })
 
-it.for(storeKinds)('reports a conflict if two first puts meet on %s', async (kind) => {
-  const collections = { cart: { merge: 'multi-value' } } as const
-  const { hf, replica, put } = await openMember(kind, { id: 'shop', members, collections })
-  const ends = await Promise.allSettled([put('cart', 'ada', 'soup'), put('cart', 'ada', 'salad')])
-  const conflict = { code: 'REPLICA_STALE_CONTEXT', message: expect.stringContaining('context of get()') }
-  expect(ends.filter(({ status }) => status === 'rejected')).toMatchObject([{ reason: conflict }])
-  await expect(hf.transaction((tx) => replica.delete(tx, 'cart', 'ada'))).rejects.toMatchObject(conflict)
-  expect((await replica.get('cart', 'ada')).values).toHaveLength(1)
-})
+it.for(storeKinds)(
+  'reports a conflict if two puts create the same record concurrently on %s',
+  async (kind) => {
+    const collections = { cart: { merge: 'multi-value' } } as const
+    const { hf, replica, put } = await openMember(kind, { id: 'shop', members, collections })
+    const ends = await Promise.allSettled([put('cart', 'ada', 'soup'), put('cart', 'ada', 'salad')])
+    const conflict = { code: 'REPLICA_STALE_CONTEXT', message: expect.stringContaining('context of get()') }
+    expect(ends.filter(({ status }) => status === 'rejected')).toMatchObject([{ reason: conflict }])
+    await expect(hf.transaction((tx) => replica.delete(tx, 'cart', 'ada'))).rejects.toMatchObject(conflict)
+    expect((await replica.get('cart', 'ada')).values).toHaveLength(1)
+  },
+)

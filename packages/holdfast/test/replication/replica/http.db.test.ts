@@ -37,7 +37,7 @@ describe('replicas over HTTP', () => {
     await expect(put(berlin, [], there.context)).rejects.toMatchObject({ code: 'REPLICA_BEHIND' })
   })
 
-  it('unauthorized and malformed peer requests are refused', async () => {
+  it('unauthorized and malformed peer requests are rejected', async () => {
     await using opened = await freshHoldfast('sqlite')
     const { app } = open(opened, 'berlin')
     const ask = (body: string, authorization: string) =>

@@ -69,7 +69,9 @@ async function remove(member: Member, key: string): Promise<void> {
   member.known.add({ amount: 0, key, removed: liveUnder(member, key) })
 }
 
-/** Both clients read the counter, and then write it back. A write may be refused, but counts if it is accepted. */
+/**
+ * Both clients read the counter, and then write it back. A write may be rejected, but counts if it is accepted.
+ */
 async function readAndWriteBack(member: Member, amount: number): Promise<void> {
   const { hf, replica } = member
   const { value = pnCounter.empty } = await replica.get('likes', 'k')
@@ -118,7 +120,7 @@ async function backUpOrRestore(member: Member): Promise<number> {
 
 const steps = Number(process.env.HOLDFAST_REPLICA_OPERATIONS ?? 3_000) / 12
 
-it(`every accepted change counts, through restores and links in one direction (HOLDFAST_TEST_SEED=${SEED})`, async () => {
+it(`no accepted change is lost, despite restores and one-way links (HOLDFAST_TEST_SEED=${SEED})`, async () => {
   const random = seededRandom(SEED)
   const pick = <T>(from: readonly T[]): T => from[Math.floor(random() * from.length)] as T
   const office = await open('postgres', 'office')

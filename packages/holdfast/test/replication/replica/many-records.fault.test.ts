@@ -6,7 +6,7 @@ import { openMember } from './http-member.ts'
 
 const RECORDS = 100_000
 
-it(`a new member fetches ${RECORDS} records in a small heap and across a kill, and then only changes`, {
+it(`a new member fetches ${RECORDS} records with little memory and despite a crash, and afterwards only the changes`, {
   timeout: 600_000,
 }, async () => {
   const options = {

@@ -67,7 +67,7 @@ describe.each(inThisRun(storeKinds))('members on %s', (kind) => {
     expect([await b.get(), await c.get()]).toEqual([undefined, undefined])
   })
 
-  it('are known to the command line, also if never reached or retired', async () => {
+  it('are listed by the command line, even if they are retired or were never reached', async () => {
     const [a, b, c] = await openThree()
     await a.pull(b)
     expect((await a.status()).code).toBe(1)
@@ -78,7 +78,7 @@ describe.each(inThisRun(storeKinds))('members on %s', (kind) => {
     expect((await a.status()).code).toBe(0)
   })
 
-  it('leave nothing in the outbox, also of writes before the first start', async () => {
+  it('leave the outbox empty, even after writes that preceded the first start', async () => {
     const [a, b] = [await open('a', ['a', 'b']), await open('b', ['a', 'b'])]
     const backlog = async () => (await a.status()).json().outbox.backlog
     await a.put(0)

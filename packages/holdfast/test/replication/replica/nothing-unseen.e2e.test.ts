@@ -51,7 +51,7 @@ describe('under multi-value', () => {
 })
 
 describe('with a broker', () => {
-  it('a member that never exchanges records is waiting, and shows in the status until it does', async () => {
+  it('a member reports the state waiting and a warning until its first exchange', async () => {
     const [office, shop] = [await open('office'), await open('shop')]
     const replication = shop.replica.replication({ broker: () => memoryBroker(), pullIntervalMs: 1_000 })
     const worker = shop.hf.worker([replication])
@@ -85,7 +85,7 @@ describe('with a broker', () => {
     await until(() => worker.health().state === 'working')
   })
 
-  it('a member starts while its broker does not answer', { timeout: 30_000 }, async () => {
+  it('a member starts while its broker does not respond', { timeout: 30_000 }, async () => {
     const [office, shop] = [await open('office'), await open('shop')]
     const away = () => Promise.reject(new Error('connection refused'))
     const broker = () => Object.assign(memoryBroker(), { partitionsOf: away, publish: away, subscribe: away })
@@ -104,7 +104,7 @@ describe('an unreadable record', () => {
   const withPolicy = <const C extends { merge: unknown }>(id: string, likes: C) =>
     openMember('sqlite', { id, members, collections: { likes: likes as C & { merge: never } } })
 
-  it('is replaced only on request, and keeps the counts that can be read', async () => {
+  it('is replaced only on request, and keeps its readable counter values', async () => {
     const office = await withPolicy('office', { merge: 'last-writer-wins' })
     const { hf, replica, pull } = await openMember('sqlite', {
       id: 'shop',

@@ -137,7 +137,7 @@ describe.each(inThisRun(storeKinds))('a replica on %s', (kind) => {
     }
   })
 
-  // The merge sorts the versions, and the decoder refuses unsorted ones. The two back each other up.
+  // The merge sorts the versions, and the decoder rejects unsorted ones. The two back each other up.
   it('agrees with other replicas even if the merge function is not commutative', async () => {
     await using berlin = await open('berlin')
     await using oslo = await open('oslo')
@@ -176,7 +176,7 @@ describe.each(inThisRun(storeKinds))('a replica on %s', (kind) => {
     }
   })
 
-  it('refuses a stale write or keeps it as a sibling, depending on the collection', async () => {
+  it('rejects a stale write or keeps it as a sibling, depending on the collection', async () => {
     await using berlin = await open('berlin')
     const { store, replica } = berlin
     const first = await store.transaction((tx) => replica.put(tx, 'customer', 'c', { name: '1' }))
@@ -230,7 +230,7 @@ describe.each(inThisRun(storeKinds))('a replica on %s', (kind) => {
     expect(versions).toMatchObject([{ replica: 'berlin' }])
   })
 
-  it('refuses a store that has another id', async () => {
+  it('rejects a store that has another id', async () => {
     await using berlin = await open('berlin')
     await berlin.store.transaction((tx) => berlin.replica.put(tx, 'cart', 'k', []))
     const other = createReplica(hfOn(berlin.store), {
@@ -243,7 +243,7 @@ describe.each(inThisRun(storeKinds))('a replica on %s', (kind) => {
     })
   })
 
-  it('refuses malformed messages and future stamps without changing records', async () => {
+  it('rejects malformed messages and future stamps without changing records', async () => {
     await using berlin = await open('berlin')
     await using paris = await open('paris')
     await berlin.store.transaction((tx) => berlin.replica.put(tx, 'cart', 'k', ['pear']))
@@ -287,7 +287,7 @@ describe('createReplica', () => {
     )
   })
 
-  it('refuses non-JSON values, oversized values and undeclared collections', async () => {
+  it('rejects non-JSON values, oversized values and undeclared collections', async () => {
     await using berlin = await openSite('berlin')
     const { store, replica } = berlin
     const put = (name: string, value: unknown) =>

@@ -86,7 +86,7 @@ describe.each(inThisRun(storeKinds))('a running replica on %s', (kind) => {
     expect((await berlin.replica.staleness()).staleMs).toBeGreaterThanOrEqual(missingMs)
   })
 
-  it('passes writes and progress between two members that nobody calls', async () => {
+  it('passes writes and progress between two members that only connect to a third', async () => {
     await using office = await openSite('berlin', kind)
     await using oslo = await openSite('oslo')
     await using paris = await openSite('paris')
@@ -179,7 +179,7 @@ describe.each(inThisRun(storeKinds))('a running replica on %s', (kind) => {
     await running.done
   })
 
-  it('reports a link that ignores the time limit of a pull', async () => {
+  it('reports a link that ignores the timeout of a pull', async () => {
     await using berlin = await openSite('berlin', kind)
     const ask = (): Promise<never> => new Promise(() => {})
     await using running = startReplication(berlin.replica, { peers: { paris: { ask } }, pullTimeoutMs: 300 })

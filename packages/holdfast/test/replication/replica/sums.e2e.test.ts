@@ -23,7 +23,7 @@ describe.each(storeKinds)('the stored checksums on %s', (kind) => {
     return { a, b, doctor }
   }
 
-  it('let an idle exchange run without the table of records', async () => {
+  it('let an idle exchange run without reading the records', async () => {
     const { a, b } = await openEqual()
     await a.pull(b)
     for (const { query } of [a, b]) await query(`alter table ${prefix}_record rename column digest to hidden`)
@@ -33,7 +33,7 @@ describe.each(storeKinds)('the stored checksums on %s', (kind) => {
     expect([b.traffic.requests, a.warnings, b.warnings]).toEqual([2, [], []])
   })
 
-  it('follow a table that was emptied, and are kept up by the cleanup', async () => {
+  it('stay correct if the table is emptied, and are updated by the cleanup', async () => {
     const { a, b, doctor } = await openEqual()
     await a.query(`${kind === 'postgres' ? 'truncate' : 'delete from'} ${prefix}_record`)
     await a.put('order', 'new', 1)
@@ -44,7 +44,7 @@ describe.each(storeKinds)('the stored checksums on %s', (kind) => {
     expect([(await a.replica.status()).records, (await doctor()).level]).toEqual([26, 'ok'])
   })
 
-  it('are compared with the records by doctor, whose remedy works', async () => {
+  it('are verified by doctor, whose suggested fix repairs them', async () => {
     const { a, b, doctor } = await openEqual()
     await a.hf.worker([]).drain()
     await a.query(`delete from ${prefix}_record where record_key = '7'`)

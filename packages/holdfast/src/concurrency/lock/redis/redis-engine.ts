@@ -51,7 +51,7 @@ const LIST_CONCURRENCY = 100
  *
  * Locks survive a restart if Redis runs with `appendfsync always`. After a failover, the latest grants may be
  * missing, so a lock can have two holders. If the servers' clocks agree, the second holder has the higher
- * token, and `fence` then refuses the first holder. If Redis's wall clock is set forward, locks expire early.
+ * token, and `fence` then rejects the first holder. If Redis's wall clock is set forward, locks expire early.
  * A server that evicts keys can drop a held lock, so the first `acquire` warns of such a server.
  * @throws CONFIG_INVALID if an argument or option is invalid
  * @example

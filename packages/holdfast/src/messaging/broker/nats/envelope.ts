@@ -5,7 +5,7 @@ import { encodeName } from '../names.ts'
 import { type RawHeader, textOf } from '../record.ts'
 import type { NatsHeadersLike, NatsMessageLike } from './nats-client.ts'
 
-/** Holds, as JSON, the headers that NATS would refuse or trim. */
+/** Holds, as JSON, the headers that NATS would reject or trim. */
 const OVERFLOW = 'holdfast-headers'
 /** The driver adds these to each message of this adapter. */
 const ADDED = new Set(['Nats-Msg-Id', 'Nats-Expected-Stream'])

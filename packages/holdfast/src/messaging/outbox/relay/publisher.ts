@@ -195,10 +195,7 @@ export class RelayPublisher {
     return { stored, failures }
   }
 
-  /**
-   * Calls the broker with a time limit. Throws only if `signal` has fired or the batch was
-   * certainly not stored.
-   */
+  /** Calls the broker with a timeout. Throws only if `signal` has fired or the batch was certainly not stored. */
   async #publish(
     { signal, lease, id }: RelayPartition,
     route: Route,

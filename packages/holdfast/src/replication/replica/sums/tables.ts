@@ -41,7 +41,7 @@ end`
   const execute = `execute function ${nameOf('replica_count')}()`
   return [
     ...tables,
-    // A publication of all tables refuses a DELETE on a table that has no identity.
+    // A publication of all tables rejects a DELETE on a table that has no identity.
     `alter table ${table('replica_change')} replica identity full`,
     `create function ${nameOf('replica_count')} () returns trigger language plpgsql as ${quoteBody(body)}`,
     `create trigger holdfast_count after insert or update or delete on ${table('replica_record')}

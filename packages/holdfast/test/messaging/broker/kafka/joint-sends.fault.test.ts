@@ -43,7 +43,7 @@ await describeKafka('calls that share a request', {}, ({ url }) => {
     return { broker, topic, other, produce, publish, reader }
   }
 
-  it('sends one read of the relay in one request', async () => {
+  it('sends all messages from one outbox read in a single request', async () => {
     const { broker, topic, produce, reader } = await setUp()
     const { hf } = await freshShop('sqlite', { broker: () => broker })
     const orders = hf.topic(topic, { events: { placed: Order }, key: ({ id }) => id })
@@ -79,7 +79,7 @@ await describeKafka('calls that share a request', {}, ({ url }) => {
     expect(reader.messages).toEqual([a, b, last])
   })
 
-  it('answers a call while the partition of another is being retried', async () => {
+  it("resolves a call while another call's partition is being retried", async () => {
     const { topic, other, produce, publish } = await setUp()
     const recovered = deferred<void>()
     produce.mockImplementation((...args) => recovered.promise.then(() => send(...args)))
@@ -97,7 +97,7 @@ await describeKafka('calls that share a request', {}, ({ url }) => {
     expect(produce.mock.calls.map((call) => call[3].length)).toEqual([2, 1])
   })
 
-  it('answers a call while the node of another does not reply', async () => {
+  it("resolves a call while another call's node is unresponsive", async () => {
     const { topic, other, produce, publish } = await setUp({ hasTwoNodes: true })
     const recovered = deferred<void>()
     produce.mockImplementation(async (...args) => {
@@ -111,7 +111,7 @@ await describeKafka('calls that share a request', {}, ({ url }) => {
     expect(await slow).toEqual(['stored'])
   })
 
-  it('keeps a refused message and a missing topic from affecting other calls', async () => {
+  it('keeps a rejected message and a missing topic from affecting other calls', async () => {
     const { topic, publish } = await setUp()
     const large = { ...message(topic, 'a'), payload: '1'.repeat(30_000) }
     const calls = [

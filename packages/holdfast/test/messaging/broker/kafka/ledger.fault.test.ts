@@ -3,7 +3,9 @@ import { LEDGER_TIMEOUT, runLedger } from '../ledger/ledger.ts'
 import { describeKafka } from './cluster.ts'
 
 await describeKafka('one node', {}, (node) => {
-  it('loses, doubles and reorders nothing in deploys, a restart and kills', LEDGER_TIMEOUT, () =>
-    runLedger('Kafka', node),
+  it(
+    'does not lose, duplicate or reorder messages during deploys, a restart and crashes',
+    LEDGER_TIMEOUT,
+    () => runLedger('Kafka', node),
   )
 })

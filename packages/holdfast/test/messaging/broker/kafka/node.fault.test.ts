@@ -104,7 +104,7 @@ await describeKafka('one node', { change }, (node) => {
     expect(new Set(received.map(({ address }) => address)).size).toBe(200)
   })
 
-  it('serves twenty consumers with as many connections as one', async () => {
+  it('opens no more connections for twenty consumers than for one', async () => {
     const { connections, Connection } = countConnections()
     await using broker = kafkaBroker(
       { ...driver, Connection },
@@ -123,7 +123,7 @@ await describeKafka('one node', { change }, (node) => {
     expect([before, connections.length]).toEqual([4, 4])
   })
 
-  it('publishes the healthy topic while another has no leader, and uses no attempt', async () => {
+  it('keeps publishing to a healthy topic while another has no leader, without using up attempts', async () => {
     const [good, bad] = [randomTopic(), randomTopic()]
     for (const topic of [good, bad]) await createTopic(url, topic, {})
     let hasLeader = false
@@ -185,7 +185,7 @@ await describeKafka('one node', { change }, (node) => {
     expect([log.warn.mock.calls, log.error.mock.calls]).toEqual([[], []])
   })
 
-  it('permanently refuses an oversized message, and skips later messages with its key', async () => {
+  it('permanently rejects an oversized message, and skips later messages with its key', async () => {
     const { broker, topic } = createFixture()
     const other = randomTopic()
     await createTopic(url, topic, { 'max.message.bytes': '2000' })
@@ -268,7 +268,7 @@ await describeKafka('one node', { change }, (node) => {
     expect(await drain(broker, topic)).toEqual(batch)
   })
 
-  it('names the remedy if the driver cannot decompress a batch', async () => {
+  it('explains the fix if the driver cannot decompress a batch', async () => {
     const { broker, topic } = createFixture()
     await createTopic(url, topic, { 'compression.type': 'snappy' })
     await expect(drain(broker, topic)).rejects.toThrow('needs @platformatic/kafka 2.15')
@@ -326,7 +326,7 @@ await describeKafka('one node', { change }, (node) => {
       const name = topic
       await until(() => driver.findCoordinatorV4.api.async(c, 1, [name]))
       for (const [i, commits] of [true, false, true, false].entries()) {
-        // The coordinator refuses requests until it has written the markers of the previous transaction.
+        // The coordinator rejects requests until it has written the markers of the previous transaction.
         const { producerId, producerEpoch } = await until(() =>
           driver.initProducerIdV4.api.async(c, name, 60_000, -1n, -1),
         )
@@ -418,7 +418,7 @@ await describeKafka('one node', { change }, (node) => {
     ])
   })
 
-  it('closes all sockets to a frozen node, and keeps the order when the node continues', async () => {
+  it('closes all sockets to a frozen node, and keeps the order when the node resumes', async () => {
     const { connections, Connection } = countConnections()
     const limits = { partitions: 1, requestTimeoutMs: 2_000, publishTimeoutMs: 3_000 }
     const [broker, topic] = [open(url, limits), randomTopic()]
@@ -447,18 +447,21 @@ await describeKafka('one node', { change }, (node) => {
     expect(firstsByKey(all)).toEqual(byKey([...first, ...again]))
   })
 
-  it.each(['offsets', 'topic'])('does not start at the end again after the loss of its %s', async (lost) => {
-    const { broker, topic } = createFixture()
-    await fill(broker, topic, 3)
-    expect(await drain(broker, topic, 'latest')).toEqual([])
-    await asOperator(url, async (c) => {
-      if (lost === 'offsets') return driver.deleteGroupsV2.api.async(c, ['g'])
-      await driver.deleteTopicsV6.api.async(c, [{ name: topic }], 30_000)
-      return until(() => createTopic(url, topic, {}).then(() => true))
-    })
-    const batch = await fill(broker, topic, 10)
-    expect(await drain(open(url), topic, 'latest')).toEqual(batch)
-  })
+  it.each(['offsets', 'topic'])(
+    'does not skip to the latest offset again after losing its %s',
+    async (lost) => {
+      const { broker, topic } = createFixture()
+      await fill(broker, topic, 3)
+      expect(await drain(broker, topic, 'latest')).toEqual([])
+      await asOperator(url, async (c) => {
+        if (lost === 'offsets') return driver.deleteGroupsV2.api.async(c, ['g'])
+        await driver.deleteTopicsV6.api.async(c, [{ name: topic }], 30_000)
+        return until(() => createTopic(url, topic, {}).then(() => true))
+      })
+      const batch = await fill(broker, topic, 10)
+      expect(await drain(open(url), topic, 'latest')).toEqual(batch)
+    },
+  )
 
   it('runs the demo', async () => {
     const demo = startDemo(['--broker', url, '--orders', '40', '--only', 'holdfast'])

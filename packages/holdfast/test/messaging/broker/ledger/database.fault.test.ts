@@ -5,7 +5,7 @@ import { holdfast } from '../../../../src/index.ts'
 import { LEDGER_TIMEOUT, runLedger } from './ledger.ts'
 
 it(
-  'a shared database loses, doubles and reorders nothing in deploys, a restart and kills',
+  'a shared database does not lose, duplicate or reorder messages during deploys, a restart and crashes',
   LEDGER_TIMEOUT,
   async () => {
     const { url, start, shutDown, stop } = await startPostgres()

@@ -6,7 +6,9 @@ const server = await ownNats()
 afterAll(() => server?.kill())
 
 describeWith(server ?? { missing: 'nats-server is not installed' }, 'NATS', () => {
-  it('loses, doubles and reorders nothing in deploys, a restart and kills', LEDGER_TIMEOUT, () =>
-    runLedger('NATS', server as OwnServer),
+  it(
+    'does not lose, duplicate or reorder messages during deploys, a restart and crashes',
+    LEDGER_TIMEOUT,
+    () => runLedger('NATS', server as OwnServer),
   )
 })

@@ -6,7 +6,9 @@ const server = await ownRabbitmq()
 afterAll(() => server?.kill())
 
 describeWith(server ?? { missing: 'rabbitmq-server is not installed' }, 'RabbitMQ', () => {
-  it('loses, doubles and reorders nothing in deploys, a restart and kills', LEDGER_TIMEOUT, () =>
-    runLedger('RabbitMQ', server as OwnServer),
+  it(
+    'does not lose, duplicate or reorder messages during deploys, a restart and crashes',
+    LEDGER_TIMEOUT,
+    () => runLedger('RabbitMQ', server as OwnServer),
   )
 })

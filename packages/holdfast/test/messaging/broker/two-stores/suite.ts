@@ -71,7 +71,7 @@ export function describeTwoStores(openBrokers: () => Promise<() => Broker | Prom
     expect(await after.admin.run(TAKE_OVER, { actor: 'ann' })).toMatchObject({ ids: [], skipped: [{}] })
   })
 
-  it('passes the position to a store that takes over, also while the other runs, and back again', async () => {
+  it('moves the position to a store that takes over and back again, even while both are running', async () => {
     const { place, deploy, first, second } = await open()
     const old = deploy(first.url)
     await old.started

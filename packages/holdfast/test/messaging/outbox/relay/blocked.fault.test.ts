@@ -48,7 +48,7 @@ describe.each(storeKinds)('blocked work on %s', (kind) => {
   const emptied = () =>
     until(async () => (await stats()).backlog + (await countRows(store, 'outbox_key_queue')) === 0)
 
-  it('parks the backlog of a refused key, and sends it in order while more messages arrive', async () => {
+  it('parks the backlog of a rejected key, and sends it in order while more messages arrive', async () => {
     let isRefused = true
     const seen: number[] = []
     await publish(3_000, () => ({ key: bad }))
@@ -64,7 +64,7 @@ describe.each(storeKinds)('blocked work on %s', (kind) => {
     expect(seen).toEqual(range(3_300))
   })
 
-  it('sends another topic while thousands of keys are refused', async () => {
+  it('sends another topic while thousands of keys are rejected', async () => {
     await publish(3_000, (n) => ({ topic: 'new', key: neighbor(`k${n}`) }))
     await publish(5, () => ({ key: good }))
     const refuse = ({ topic }: Message) =>

@@ -104,7 +104,7 @@ describe.each(storeKinds)('a relay on %s', (kind) => {
     await until(() => relay.health().state === 'working')
   })
 
-  it('is working again if another process has deleted the messages that it could not publish', async () => {
+  it('becomes healthy again if another process has deleted the messages that it could not publish', async () => {
     await open(kind)
     const publishing: Broker['publish'] = () =>
       Promise.reject(new HoldfastError('BROKER_UNAVAILABLE', { broker: 'dead' }))

@@ -165,7 +165,7 @@ describe.each(storeKinds)('relay on %s', (kind) => {
     expect(seen).toHaveLength(4)
   })
 
-  it('keeps the order of each key when the broker refuses at random', async () => {
+  it('keeps the order of each key when the broker rejects at random', async () => {
     const scenario = fc.record({
       keys: fc.array(fc.integer({ min: 0, max: 4 }), { minLength: 1, maxLength: 60 }),
       failures: fc.array(fc.boolean(), { minLength: 40, maxLength: 40 }),
