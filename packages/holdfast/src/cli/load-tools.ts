@@ -44,7 +44,10 @@ function unloadable(reason: string, cause?: unknown): CliError {
   )
 }
 
-/** A missing dependency of the tools has the same code, and its message has their package in a path. */
+/**
+ * Distinguishes a missing tools package from a missing dependency of it, which has the same error code and
+ * mentions the package only in a path.
+ */
 function isPackageMissing(error: unknown): boolean {
   const { code, message } = (error ?? {}) as { code?: unknown; message?: unknown }
   return (

@@ -12,7 +12,7 @@ export function printCommandError(
   { io, json, verbose }: { readonly io: Io; readonly json: boolean; readonly verbose: boolean },
 ): number {
   const { exitCode, code, outcome, ...described } = describeCommandError(error)
-  // Many messages quote the input, and a mistyped command can put an address anywhere.
+  // Many messages quote the input, and a mistyped command can put a connection string anywhere.
   const message = withoutLogins(described.message)
   const frames = error instanceof CliError ? error.frames : []
   const hint = error instanceof CliError && error.hint !== undefined ? [error.hint] : []

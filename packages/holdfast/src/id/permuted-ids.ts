@@ -143,7 +143,7 @@ export class PermutedIds implements IdGenerator {
     this.#closing ??= this.#close(new HoldfastError('IDS_STOPPED', { reason: 'the generator was closed' }))
     const { store } = this.#options
     if (store === undefined || !isBlockedByCaller(store)) return this.#closing
-    this.#closing.catch(() => {}) // a reservation or a release ends after the caller's transaction
+    this.#closing.catch(() => {}) // do not wait, because a reservation or a release cannot finish before the caller's transaction
     return Promise.resolve()
   }
 
@@ -201,9 +201,7 @@ export class PermutedIds implements IdGenerator {
     return taken
   }
 
-  /**
-   * A rejected call leaves the reservation running, so that a retry of the caller's transaction finds a block.
-   */
+  /** If the call throws, the reservation continues, so that a retry of the caller's transaction finds a block. */
   #awaitBlock(subject: string, atLeast: number): Promise<void> {
     const { store } = this.#options
     const reserved = this.#reserve(atLeast)

@@ -42,7 +42,7 @@ export function parseConsumerScope(scope: string): ConsumerId | undefined {
   return { group: unescapePart(group), topic: unescapePart(topic) }
 }
 
-/** Returns the name as a scope has it. */
+/** Escapes a group or topic name for use in a scope. */
 export function escapePart(name: string): string {
   return name.replaceAll('%', '%25').replaceAll('/', '%2F')
 }

@@ -1,4 +1,4 @@
-/** Copies a schema between two nodes of Citus with the pg_dump and pg_restore of the PATH. */
+/** Copies a schema between two nodes of Citus with the pg_dump and pg_restore on the PATH. */
 import { type ChildProcessWithoutNullStreams, spawn } from 'node:child_process'
 import type { Io } from '../io.ts'
 

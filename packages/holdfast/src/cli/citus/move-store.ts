@@ -16,8 +16,9 @@
  * Every run begins with `settle` too. That finishes a move that was killed after its switch, and undoes one that was
  * killed before. An earlier copy is never reused, because the original may have accepted work since.
  *
- * A lock of the coordinator's session keeps two moves apart. The switch and Citus's moves use the same session, so a
- * move that has lost its lock cannot switch, and a new one waits for the shard that a killed one was moving.
+ * A session lock on the coordinator prevents concurrent moves. The switch and Citus's moves use the same
+ * session, so a move that has lost its lock cannot switch, and a new one waits for the shard that a killed
+ * one was moving.
  */
 
 import { silentLog } from '../../core/diagnostics/log.ts'
@@ -74,7 +75,10 @@ interface Plan {
 }
 
 const LOCK = 7165063410257823n
-/** By then, running processes have seen the switch. A slower one gets errors from the missing schema, as from the seal. */
+/**
+ * The delay before the old copy is dropped, which gives running processes time to see the switch. A slower
+ * process then gets errors about the missing schema instead of the seal.
+ */
 const DROP_DELAY_MS = 3 * FOLLOW_INTERVAL_MS
 /** Citus's recovery runs once a minute by default. */
 const RECOVERY_TIMEOUT_MS = 90_000
@@ -136,7 +140,8 @@ export class StoreMove {
     const cluster: Cluster = JSON.parse(row?.cluster as string)
     const store = cluster.stores.find((one) => one.name === name)
     if (store === undefined) throw usageError(`the cluster has no store "${name}"`)
-    // The store's own worker is always allowed, because a move to it gives up an interrupted move.
+    // The store's own worker is always allowed, because moving there is how an operator abandons an
+    // interrupted move.
     const allowed = cluster.workers.filter((one) => one.takesShards || one.group === store.group)
     const target = allowed.find((one) => printAddress(one) === to)
     if (target === undefined)
@@ -205,7 +210,8 @@ export class StoreMove {
             ${literal(store.address.host)}, ${store.address.port}, ${literal(target.host)}, ${target.port})`)
           await seal(original)
           if (!cluster.workers.some(({ group }) => group === store.group)) return
-          // The target could not know which rows of the copied work are still prepared.
+          // Wait for prepared transactions to finish before copying, because the target could not tell that
+          // the copied work depends on them.
           await requireSchema(original)
           await untilVisible(original, AbortSignal.timeout(RECOVERY_TIMEOUT_MS), silentLog)?.catch(() => {
             throw new Error(
@@ -256,7 +262,7 @@ export class StoreMove {
   }
 }
 
-/** Returns an anchor of the worker that has the most. */
+/** Returns an anchor from the worker that has the most anchors. */
 function spareAnchor({ anchors }: Cluster): CitusShard | undefined {
   const beside = ({ group }: CitusShard) => anchors.filter((other) => other.group === group).length
   return anchors.toSorted((a, b) => beside(b) - beside(a)).find((anchor) => beside(anchor) > 1)

@@ -16,7 +16,7 @@ export function planMoves({ workers, stores }: Cluster): Map<string, CitusWorker
   for (;;) {
     const [emptiest, fullest] = [byLoad()[0], byLoad().at(-1)] as [CitusWorker, CitusWorker]
     if (storesOn(fullest).length - storesOn(emptiest).length <= 1) return moves
-    // Every store's locks wait while the home store moves.
+    // Avoid moving the home store, because the locks of all stores are unavailable while it moves.
     moves.set(storesOn(fullest).findLast(({ isHome }) => !isHome)?.name as string, emptiest)
   }
 }

@@ -122,7 +122,7 @@ async function examine(opened: OpenedStore, plan: Plan): Promise<DoctorFinding[]
   ]
 }
 
-/** A role that cannot read the tables can still read the catalog, which has all of its missing permissions. */
+/** A role that cannot read the tables can still read the catalog, which shows the permissions that it lacks. */
 async function examinePermissions(
   { store }: OpenedStore,
   plan: Plan,

@@ -82,7 +82,7 @@ export const migrateCommand: Command = {
   },
 }
 
-/** A quick step prints nothing into a pipe, because the report lists it. */
+/** If the output is piped, quick steps print no progress, because the final report lists them. */
 function printProgress({ io }: Invocation, { step, state, elapsedMs }: MigrationProgress): void {
   const text = {
     started: 'started',

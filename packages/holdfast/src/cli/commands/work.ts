@@ -38,7 +38,8 @@ const retryCommand: Command = {
     const filterBy = (field: string) =>
       all ? { all } : { ...(cause !== undefined && { cause }), ...(name !== undefined && { [field]: name }) }
     return withAdmin(invocation, async (admin) => {
-      // A name is that of a topic or of a kind of work, and rarely both.
+      // The name usually matches either a topic or a kind of work, so it is only an error if it matches
+      // neither.
       const unknown: ActionReport = { ids: [], skipped: [] }
       const run = (request: ActionRequest) =>
         runAs(invocation, admin, request).catch((error) =>
@@ -75,7 +76,7 @@ const retryCommand: Command = {
   },
 }
 
-/** Names the retried items after the types of the first 200. */
+/** Returns the noun for the retried items, such as "job", based on the types of the first 200. */
 async function nounOf(admin: Admin, ids: readonly string[]): Promise<string> {
   const page = ids.length === 0 ? null : await admin.work({ filter: { ids: ids.slice(0, 200) }, limit: 200 })
   const [only, ...others] = new Set(page?.items.map(({ type }) => NOUNS[type]))

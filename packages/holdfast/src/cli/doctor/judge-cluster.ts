@@ -8,7 +8,10 @@ import {
 import { planMoves } from '../citus/plan-moves.ts'
 import { type DoctorFinding, note, ok, problem, warning } from './finding.ts'
 
-/** Checks the place of one store of `citusStores`. Together, the advice for all stores spreads them evenly. */
+/**
+ * Checks the placement of one store of `citusStores`. Together, the advice for all stores spreads them
+ * evenly.
+ */
 export function judgeCluster(cluster: Cluster, name: string): DoctorFinding[] {
   const store = cluster.stores.find((one) => one.name === name)
   if (store === undefined) return []

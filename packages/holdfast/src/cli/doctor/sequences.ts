@@ -10,7 +10,7 @@ const SEQUENCES = [
   { name: 'outbox_later_id_seq', column: 'id', tables: ['outbox_later'] },
 ]
 
-/** Finds PostgreSQL sequences that are behind their rows, as logical replication leaves them. */
+/** Finds PostgreSQL sequences that are behind their rows, which happens after logical replication. */
 export async function judgeSequences(store: Store): Promise<DoctorFinding[]> {
   const { nameOf } = namesOf(store)
   const findings: DoctorFinding[] = []

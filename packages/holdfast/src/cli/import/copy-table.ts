@@ -87,7 +87,8 @@ async function* readPages(file: Store, { name, columns, key }: SourceTable): Asy
     yield page.map((row) => row.row_values)
     const lastKey = (JSON.parse(last.row_key) as string[]).map((value) => sql`${value}`)
     isUnread = sql`(${listOf(key)}) > (${sql.join(lastKey, ', ')})`
-    // Otherwise, large rows would be measured again for every page before theirs.
+    // Adapt the limit to the page size. Otherwise large rows that do not fit yet would be measured again for
+    // every page.
     limit = Math.min(PAGE_MAX_ROWS, 2 * page.length)
   }
 }

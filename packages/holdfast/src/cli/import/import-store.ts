@@ -9,8 +9,9 @@
  * Invariant: at most one of the two accepts the store's work, because the seal commits before the copy does, and a sealed
  * file goes to no other target.
  *
- * After a crash, the target is either empty or has the seal's row. A repeated command therefore copies everything or
- * nothing. If the commit of a killed command is still on its way, the locks of step 2 wait for it.
+ * After a crash, the target is either empty or has the seal's row. A repeated command therefore copies
+ * everything or nothing. If the commit of a killed command is still in flight, the locks of step 2 wait for
+ * it.
  */
 
 import { readDatabase } from '../../admin/queries/database.ts'
@@ -170,7 +171,8 @@ async function checkTarget(
     if (imported?.id === sealedFor.id && own?.store_id === (await readStoreId(file))) return 'imported'
     if (sealedFor.id !== target.id) throw otherTarget(sealedFor)
   }
-  // A migration writes the first of these rows, and `holdfast route` the second.
+  // These tables can have a row even in an unused store: a migration writes `schema`, and `holdfast route`
+  // writes `queue_head`.
   const isUsed = new Map([
     ['schema', sql`false`],
     ['queue_head', sql`next_offset > 0 or broker is not null`],

@@ -6,11 +6,11 @@
  * `WAITING_MAX` further steps wait for their turn. The later calls of a transaction go first, so that a backlog does
  * not leave all its transactions half done.
  *
- * A step above both limits waits for a permit, and keeps its slot meanwhile. That is right for a fast service:
- * the runner then claims sagas only as fast as the service answers. The service is behind if no step
- * succeeds in the first `SILENCE_MS` of a wait, or if a wait lasts `PERMIT_WAIT_MS`. Such steps are then turned
- * away at once, so that their sagas free their slots and retry later. That ends when no step has been turned away
- * for `SILENCE_MS`.
+ * A step above both limits waits for a permit, and keeps its slot meanwhile. For a fast service, this
+ * provides backpressure: the runner claims sagas only as fast as the service responds. The service counts as
+ * overloaded if no step succeeds in the first `SILENCE_MS` of a wait, or if a wait lasts `PERMIT_WAIT_MS`.
+ * Such steps are then turned away at once, so that their sagas free their slots and retry later. That ends
+ * when no step has been turned away for `SILENCE_MS`.
  *
  * @see Nygard, "Release It!" (2007), the pattern Bulkheads
  */
@@ -25,7 +25,7 @@ const SILENCE_MS = 1_000
 const PERMIT_WAIT_MS = 10_000
 
 export class Bulkhead {
-  /** The most steps that are calling or waiting for their turn. */
+  /** The maximum number of steps that are calling the service or queued for it. */
   readonly limit: number
   readonly #turns: PrioritySemaphore
   readonly #permits: PrioritySemaphore

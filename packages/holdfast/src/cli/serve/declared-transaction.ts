@@ -43,9 +43,15 @@ interface Declared {
 
 const STEPS_MAX = 100
 const MAX_ANSWER_BYTES = 2_000_000
-/** Outages do not count, so a few attempts are enough, and earlier steps are compensated soon. */
+/**
+ * Outages do not use up attempts, so a few are enough. That way, a failing step leads to compensation
+ * quickly.
+ */
 const RETRY = { maxAttempts: 5, initialDelayMs: 200, maxDelayMs: 30_000 }
-/** An attempt includes the wait for its turn, so `OpenCalls` limits the time of the call itself. */
+/**
+ * Effectively unlimited, because an attempt includes the time in the queue. `OpenCalls` applies the real
+ * timeout to the call itself.
+ */
 const ATTEMPT_TIMEOUT_MS = 7 * 86_400_000
 
 const Policy = retryOption({ defaults: RETRY, attemptsLimit: 1_000_000 })
@@ -130,7 +136,7 @@ function asJson(result: unknown): string {
 
 /**
  * Every step is a `tcc` or a plain `step` in the journal, whatever the transport. A running saga therefore
- * survives a change of its service's address, also from HTTP to Thrift.
+ * survives a change of its service's address, even from HTTP to Thrift.
  */
 function runStep<Tx>(
   s: SagaContext<Tx>,
@@ -165,7 +171,8 @@ async function callPhase(
   signal: AbortSignal,
 ): Promise<string> {
   const subject = describeStepCall(call)
-  // During a deploy, other processes have another configuration. The saga waits for one that has the service.
+  // During a deploy, processes have different configurations, so the saga waits for a process that knows the
+  // service.
   if (endpoint === undefined) throw missingHandler(subject, `the configuration has no service "${service}"`)
   const { steps, calls } = endpoint
   const isForward = call.phase === 'do' || call.phase === 'try'

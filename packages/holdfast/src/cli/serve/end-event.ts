@@ -34,7 +34,10 @@ export function resultsJson(results: readonly string[]): string {
   return `[${results.join(',')}]`
 }
 
-/** A transaction whose steps were rejected has an end too. A taken id has the end of its first transaction. */
+/**
+ * Returns the `publishTo` topic, even if the start was rejected as invalid. A start with an id that is
+ * already taken gets no event, because the original transaction publishes its own.
+ */
 function topicOf(input: string | null): string | undefined {
   const refused = readRefusedStart(input)
   if (refused?.takenId !== undefined) return undefined

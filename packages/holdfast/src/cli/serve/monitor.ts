@@ -25,7 +25,7 @@ export interface Monitor {
 }
 
 /**
- * `/health` answers 200 while the process can use its store and its lock engine. A service or another
+ * `/health` returns 200 while the process can use its store and its lock engine. A service or another
  * database that is down does not change the status, because it would take all processes out of a load
  * balancer at once.
  * @throws CliError if the port is in use

@@ -1,7 +1,7 @@
 /**
- * Limits and times the calls that one process has open at one service. Steps and events share the limit, and
- * wait for their turn in the order of their arrival. Events get at most half of the places, because a customer may be
- * waiting for a step.
+ * Applies a concurrency limit and a timeout to one process's calls to one service. Steps and events share the
+ * limit, and wait for their turn in the order of their arrival. Events get at most half of the limit, because
+ * a customer may be waiting for a step.
  *
  * A service with fewer workers than open calls keeps the other calls in its own queue. That wait must not
  * cost an attempt, so a call's timeout starts again whenever the service answers a call that was sent before
@@ -21,7 +21,7 @@ export interface CallLimits {
 }
 
 export class OpenCalls {
-  /** The most calls that deliver events. */
+  /** The maximum number of concurrent calls that deliver events. */
   readonly eventLimit: number
   readonly #limit: number
   readonly #timeoutMs: number
@@ -38,7 +38,7 @@ export class OpenCalls {
     this.#eventPermits = new PrioritySemaphore(this.eventLimit)
   }
 
-  /** Like `run`, within the share of events. */
+  /** Like `run`, but also subject to the lower limit for events. */
   async runEvent<T>(signal: AbortSignal, send: (limits: CallLimits) => Promise<T>): Promise<T> {
     const leave = await takeTurn(this.#eventPermits, 'event', signal)
     return this.run('event', signal, send).finally(leave)

@@ -4,7 +4,10 @@ import { printAge } from '../../core/text/print-age.ts'
 import { hasEnded, WORK_STATES } from '../../work/rows/states.ts'
 import { truncateToLine } from './one-line.ts'
 
-/** Prints what tells the items apart. A line explains the state only if something is wrong, or if an item waits. */
+/**
+ * Prints the columns in which the items differ. An extra line explains an item's state only if it is waiting
+ * or something is wrong.
+ */
 export function printWorkList(work: readonly ListedWork[], nowMs: number): string[] {
   return work.flatMap(
     ({ id, name, state, key, attempts, durationMs, startedAtMs, dueAtMs, inputStart, ...item }) => {

@@ -32,7 +32,8 @@ export function printWorkTimeline(item: WorkDetailsView): string[] {
     ['why', item.why],
   ])
   const isSaga = item.type === 'saga'
-  // The attempts of a job are its only call.
+  // A job has only one call, which its attempts already show, so list only its transactions and
+  // compensations.
   const entries = item.timeline.filter(
     ({ kind }) => isSaga || kind === 'job-transaction' || kind === 'compensate',
   )

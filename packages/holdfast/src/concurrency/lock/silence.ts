@@ -3,9 +3,9 @@ import { type Alarm, after } from '../../core/time/timer.ts'
 
 /**
  * Notices a server that keeps its connection open, but no longer replies. A frozen machine and a network
- * partition both look like this, and the drivers of Redis and ZooKeeper would wait without end.
+ * partition both look like this, and the drivers of Redis and ZooKeeper would wait forever.
  *
- * Calls `onSilence` if requests are open and none was answered for about `silenceMs`, and again after each
+ * Calls `onSilence` if requests are pending and none was answered for about `silenceMs`, and again after each
  * further `silenceMs`. It needs one timer for all requests.
  */
 export class SilenceWatch {

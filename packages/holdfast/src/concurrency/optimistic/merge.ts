@@ -82,7 +82,7 @@ export function mergeFields(
   return Object.fromEntries(changes)
 }
 
-/** A value equals its JSON form, because `base` and `mine` have often been at a client. */
+/** A value equals its JSON form, because `base` and `mine` have often been sent to a client and back. */
 function isSame(a: unknown, b: unknown): boolean {
   const asJson = (value: unknown): unknown =>
     typeof value === 'bigint'
@@ -151,7 +151,7 @@ export async function mergeVersioned<Schema extends RowSchema = undefined>(
   async function mergeOnce(tx: Transaction, attempt: number): Promise<Versioned<RowOf<Schema>>> {
     const current = await runSteps(readRow(tx, table, key, readOptions))
     if (current === undefined) throw new HoldfastError('ROW_NOT_FOUND', { table })
-    // A schema may have transformed a value. If `merge` only passes it on, the stored value must stay.
+    // A schema may have transformed a value. If `merge` returns it unchanged, the stored value must stay.
     const given = readOptions.schema === undefined ? [] : Object.entries(current.row as Row)
     const before = new Map(given.map(([name, value]) => [name, snapshotOf(value)]))
     const merged = Object.entries((await merge(current.row, attempt)) ?? {})
@@ -168,7 +168,10 @@ export async function mergeVersioned<Schema extends RowSchema = undefined>(
 
 const IN_FULL = { depth: null, maxArrayLength: null, maxStringLength: null, sorted: true }
 
-/** Differs after a change in place. Only `toJSON` or `toString` can show the private fields of a class, such as a decimal. */
+/**
+ * Returns a text that changes if the value is mutated. Only `toJSON` or `toString` can show the private
+ * fields of a class, such as a decimal.
+ */
 function snapshotOf(value: unknown): string {
   if (Object(value) !== value) return inspect(value, IN_FULL)
   if (value instanceof Uint8Array) return `bytes ${Buffer.from(value).toString('base64')}`

@@ -38,7 +38,7 @@ function noteBegins(client: { query: unknown }): void {
   watched.add(client)
   const original = originalOf(client, 'query')
   client.query = (...given: unknown[]) => {
-    // The idle limit may already be appended.
+    // The statement that sets the idle timeout may already be appended to BEGIN.
     const clients = /^begin(?:$|; set local )/i.test(String(textOf(given[0]))) ? begun.get() : undefined
     if (clients !== undefined && clients.length < 2) clients.push(client)
     return original(client, given)

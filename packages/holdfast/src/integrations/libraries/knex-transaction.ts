@@ -13,7 +13,7 @@ const library = 'Knex'
 interface KnexClient {
   readonly driverName: string
   acquireConnection(): Promise<PgClient>
-  /** Every statement passes it, also COMMIT. */
+  /** Every statement goes through this method, including COMMIT. */
   _query: Method
   transaction: Method<NestedTransaction>
 }

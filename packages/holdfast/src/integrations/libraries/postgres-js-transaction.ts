@@ -1,4 +1,7 @@
-/** Runs statements on postgres.js, and ends a branch of a two-phase commit there, whose SQL no gate sees. See branch-end.ts. */
+/**
+ * Runs statements on postgres.js, and ends two-phase commit branches on it. Its SQL does not go through a
+ * `CommitGate`. See branch-end.ts.
+ */
 
 import type { AdapterResult, AdapterStatement } from '../../api/adapter/adapter.ts'
 import { HoldfastError } from '../../core/errors/errors.ts'

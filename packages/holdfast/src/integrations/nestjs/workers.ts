@@ -20,7 +20,10 @@ export interface ModuleWorkers extends Worker {
   refuseOthers(): void
 }
 
-/** `found` are the objects in the application's providers. The module's worker gets the definitions that have no worker there. */
+/**
+ * `found` are the objects in the application's providers. The module's worker gets the definitions that none
+ * of the application's own workers runs.
+ */
 export function combineWorkers(
   hf: Holdfast<unknown>,
   found: readonly object[],

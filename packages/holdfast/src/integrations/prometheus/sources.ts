@@ -78,7 +78,7 @@ export interface Source {
   read(reader: BoundedReader): Promise<{
     readonly amounts: readonly Amount[]
     readonly hasMore?: boolean
-    /** The series whose age is unknown, and not 0, unless `amounts` has one. */
+    /** The series whose age is reported as unknown instead of 0 if `amounts` has no value for them. */
     readonly unmeasured?: readonly Labels[]
   }>
 }

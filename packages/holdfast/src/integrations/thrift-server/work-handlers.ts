@@ -36,7 +36,10 @@ export function workHandlers(store: Store, definitions: readonly ResolvedDefinit
     return info as FoundWork
   }
 
-  /** A database that is down delays no other, but the work item is reported as missing only if all have answered. */
+  /**
+   * Searches all databases concurrently for a start request, so that one outage does not delay the result.
+   * The work item is only reported as missing if every database has responded.
+   */
   async function findRequested(id: string, read: () => Promise<FoundWork[]>): Promise<FoundWork[]> {
     const sources = new Set([store, ...definitions.flatMap(({ hooks }) => hooks?.otherStores ?? [])])
     const searches = [...sources].map(async (source) => {

@@ -23,7 +23,7 @@ interface ConnectionOptions {
   readonly address: () => string | undefined
   readonly clock: Clock
   readonly log: Log
-  /** All connections of the broker to one server. An outage of several is logged once. */
+  /** The broker's connections to the same server. If several fail together, the outage is logged only once. */
   readonly siblings?: Set<BrokerConnection> | undefined
 }
 

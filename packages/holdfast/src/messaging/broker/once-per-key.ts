@@ -24,7 +24,7 @@ export class OncePerKey<T> {
   }
 }
 
-/** A publisher uses added partitions after at most this time. */
+/** The longest time until a publisher notices newly added partitions. */
 const METADATA_MS = 10_000
 
 /** Caches what a server reports about each topic. */

@@ -54,10 +54,13 @@ interface Exact {
 /** The lifetime of an event in the queue (queue/retention-header.ts). Other brokers do not receive it. */
 export const RETENTION_HEADER = 'holdfast-retention'
 
-/** The id that a record had on the broker, as JSON, if its message has another (envelope.ts). */
+/**
+ * The header that keeps a record's original id, as JSON, if the message was given a different id
+ * (envelope.ts).
+ */
 export const PRODUCER_ID_HEADER = 'holdfast-producer-id'
 
-/** Returns the id of a message's event, unless `decode` finds another. */
+/** Returns the event id of a message. The topic's `decode` can override it. */
 export function eventIdOf({ id, headers }: Pick<Message, 'id' | 'headers'>): string {
   const given = headers[PRODUCER_ID_HEADER]
   return given === undefined ? id : String(parseJsonOr(given, id))

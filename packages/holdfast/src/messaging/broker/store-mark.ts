@@ -42,7 +42,7 @@ export function claimGroup(
   const own = parseMark(storeMark)
   const owner = parseMark(mark)
   if (own.takeovers > owner.takeovers) return storeMark
-  // After a restore, the store's own number can be the lower one.
+  // Compare only the store ids, because a restore can lower this store's own takeover count.
   if (own.storeId === owner.storeId) return mark
   throw new HoldfastError('GROUP_TAKEN', { topic, group, mark })
 }

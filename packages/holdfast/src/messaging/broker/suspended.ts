@@ -1,9 +1,9 @@
 /**
  * A circuit breaker for destinations that fail slowly, such as a queue or a partition without a leader.
  *
- * A batch is answered only when its slowest destination has answered. A destination that has kept a batch
- * waiting is therefore suspended: its messages get the result `unavailable` immediately. One of them is sent
- * in the background as a probe, and the suspension ends when the broker answers it.
+ * Publishing a batch takes as long as its slowest destination. A destination that has kept a batch waiting is
+ * therefore suspended: its messages get the result `unavailable` immediately. One of them is sent in the
+ * background as a probe, and the suspension ends when the broker answers it.
  *
  * The relay sends the probe's message again, which is an ordinary duplicate. It cannot overtake anything,
  * because only the first message of a key becomes a probe.

@@ -43,7 +43,7 @@ export function matching(
   return sql.join(clauses, ' and ')
 }
 
-/** Counts those of the dead letters that newer messages of their keys have overtaken. */
+/** Counts the matching dead letters for which a newer message with the same key has already been handled. */
 export async function countOvertaken(store: Store, filter: DeadLetterFilter): Promise<number> {
   const [row] = await store.read<{ found: unknown }>(sql`
     select count(*) as found

@@ -6,7 +6,8 @@ import { MESSAGE, NOW } from '../message-columns.ts'
  *
  * `is_overtaken` becomes 1 when the consumer handles a newer message of the key.
  *
- * `error` is an `ErrorRecord` as JSON. `reason` repeats its headline, and `cause` its group.
+ * `error` is an `ErrorRecord` as JSON. `reason` is the error's summary line, and `cause` is the text by which
+ * similar errors are grouped.
  */
 export const deadLetterTables: Ddl = ({ table, index }, { dialect, bigint }) => [
   `create table ${table('dead_letter')} (

@@ -92,7 +92,10 @@ export async function markOvertaken(
 
 const requests = new WeakMap<Store, { readonly atMs: number; readonly rows: Promise<{ source: string }[]> }>()
 
-/** Returns true if an operator has a request for the group. All consumers of a store share the read. */
+/**
+ * Returns true if an operator has requested an action, such as a retry, for the group. All consumers of a
+ * store share the read.
+ */
 export async function hasRequests(store: Store, group: string, maxAgeMs: number): Promise<boolean> {
   const atMs = store.clock.monotonic()
   let last = requests.get(store)

@@ -17,7 +17,10 @@ export interface InFlightMessage {
   error: string | null
   /** Set if an operator has given the message up, or its handler has ended the transaction. It does not run again. */
   abandoned?: Error | undefined
-  /** Consecutive failures that cost no attempt: of the store, of a service, or for missing code. */
+  /**
+   * The number of consecutive failures that did not count as attempts, because the store or a service was
+   * down, or the handler was missing.
+   */
   storeFailures: number
   /** Consecutive attempts that lost their connection although the store was working. */
   losses: number

@@ -66,7 +66,10 @@ interface ParkedKeyQueue {
   failed?: { readonly id: string; readonly state: Partial<InFlightMessage> } | undefined
   /** True if the key queue's first messages may have been in flight during a crash. */
   isSuspect: boolean
-  /** True if the key has not failed. It then needs no turn. */
+  /**
+   * True if the key was parked because of its backlog rather than a failure. The limit on concurrent retries
+   * then does not apply.
+   */
   readonly isBusy?: boolean
   added: number
   /** Set while the key queue waits for the end of its pause. */
@@ -269,7 +272,8 @@ export class Parking {
   #checkLater(waitedMs: number): Alarm {
     return after(this.#options.store.clock, CHECK_MS.withoutKeyQueues, async () => {
       const isDue = this.#keyQueues.size === 0 || waitedMs >= CHECK_MS.withKeyQueues
-      // The check would pass all dead rows, and no snapshot survives a failover.
+      // Skip the check while an old snapshot is open. It would scan all dead rows, and the snapshot shows
+      // that there has been no failover.
       if (isDue && !hasOldSnapshot(this.#options.store))
         await this.#checkKeyQueues().catch((error: unknown) => this.#fail(error))
       if (!this.#closed.signal.aborted)

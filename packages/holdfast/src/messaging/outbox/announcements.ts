@@ -1,6 +1,6 @@
 /**
- * A notice about messages lists the outbox's partitions with new messages. It is empty if a delayed message may
- * be due, and starts with `QUEUE_NOTICE` if the queue has new messages.
+ * The payload of an outbox notification lists the outbox's partitions with new messages. It is empty if a
+ * delayed message may be due, and starts with `QUEUE_NOTICE` if the queue has new messages.
  */
 import type { Log } from '../../core/diagnostics/log.ts'
 import { type Listening, listen } from '../../store/notifications.ts'

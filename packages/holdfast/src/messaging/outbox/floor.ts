@@ -2,13 +2,15 @@
  * While an old snapshot is open, PostgreSQL keeps every deleted row of the outbox. Reads therefore start above a
  * *floor*: a sequence number up to which a partition has no row, and will get none.
  *
- * A transaction locks the table before it draws a number. So the number `drawn` is `settled` when the `writers`
- * that held the lock at that time have ended. A floor rises to `settled`, but stays below the first row.
+ * A transaction locks the table before it gets a sequence number. To find a safe floor, we record the latest
+ * number (`drawn`) and the transactions that hold the lock (`writers`). Once they have all ended, no row can
+ * appear at or below that number, and it becomes `settled`. A floor rises to `settled`, but stays below the
+ * partition's first row.
  *
- * The floors are stored, so a failover or a restore takes them back together with the rows. They count as 0 on
- * another server, in a copied table, and if the sequence was set back. No clock or transaction id is compared.
- * Each change raises `version`, so that the index has the live row at its end.
- * See docs/design/flat-cost.md.
+ * The floors are stored, so a failover or a restore rolls them back together with the rows. They count as 0
+ * on another server, in a copied table, and if the sequence was set back. No clock or transaction id is
+ * compared. Each change raises `version`, so that the index has the live row at its end. See
+ * docs/design/flat-cost.md.
  */
 
 import { type Ddl, quoteBody } from '../../store/migrations/ddl.ts'
@@ -16,7 +18,10 @@ import { literal, type Sql, sql } from '../../store/sql/sql.ts'
 import type { Store, Transaction } from '../../store/store.ts'
 import { ALL_PARTITIONS, OUTBOX_PARTITIONS } from './tables.ts'
 
-/** A read from the very beginning finds rows that were put back by hand. It runs at the start, and this often. */
+/**
+ * How often the outbox is read without a floor, to find rows that were reinserted manually. This also happens
+ * at startup.
+ */
 export const FULL_CHECK_MS = 600_000
 
 export const INDEX_SCANS_ONLY = `language plpgsql
@@ -121,7 +126,8 @@ end`
   writers text[] not null,
   primary key (name, version)
 )`,
-    // Workers have no rights on the sequence. The body names no function or operator that a caller could replace.
+    // Workers have no permissions on the sequence, hence SECURITY DEFINER. That is safe, because the body
+    // uses no function or operator that a caller could override.
     `create function ${drawn} returns bigint language plpgsql security definer as ${quoteBody(lastDrawn)}`,
     `create function ${nameOf('outbox_floors')} (outbox_name text) returns bigint[] stable
 ${INDEX_SCANS_ONLY} as ${quoteBody(read)}`,
@@ -135,7 +141,7 @@ export function isAboveFloor({ table }: Store, outbox: string, partition: Sql): 
   return sql`sequence > (select ${table('outbox_floors')}(${outbox}::text))[${partition} + 1]`
 }
 
-/** Returns true if the floors have reached the last number that was drawn. */
+/** Returns true if the floors have reached the latest assigned sequence number. */
 export async function raiseFloors(
   store: Store,
   outbox: string,

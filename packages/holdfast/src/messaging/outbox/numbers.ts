@@ -73,7 +73,7 @@ end`
     `create sequence ${ofLater} owned by ${later}.id`,
     `create sequence ${checked}`,
     `create function ${catchUp}() returns void ${INDEX_SCANS_ONLY} as ${quoteBody(catchUpBody)}`,
-    // A publisher may have no right but INSERT.
+    // SECURITY DEFINER is needed, because a publisher may only have the INSERT permission.
     `create function ${next}(is_later boolean) returns bigint
 language plpgsql security definer${isQualified ? ' set search_path = pg_catalog, pg_temp' : ''}
 as ${quoteBody(nextBody)}`,

@@ -91,8 +91,8 @@ export const QUEUE_SETTINGS = {
 }
 
 /**
- * The dialects differ in the primary key; see `outboxTables`. `ready_at_ms` is set after a delay or an operator's
- * retry, because the time before is no lag.
+ * The dialects differ in the primary key; see `outboxTables`. `ready_at_ms` is set after a delay or an
+ * operator's retry, because the time until then does not count as lag.
  */
 const OUTBOX = {
   postgres: (table: string) => `create table ${table} (

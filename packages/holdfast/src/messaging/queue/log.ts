@@ -190,7 +190,8 @@ export async function deleteGroup(tx: Transaction, { topic, group }: GroupName):
     where topic = ${topic}
       and group_name = ${group}`)
   if (names > 0) return
-  // The consumers of a shared queue have their names in other databases.
+  // The row may not exist yet, because the consumers of a shared queue register their names in their own
+  // databases.
   await tx.execute(sql`
     insert into ${table('consumer')} (topic, name, group_name, removed_at_offset)
     values (${topic}, ${group}, ${group}, ${first})

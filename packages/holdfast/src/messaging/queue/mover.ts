@@ -19,11 +19,12 @@ interface MoverOptions {
 }
 
 /**
- * Takes the place of the relay while the queue in the database is the route. The queue's loop does the work.
+ * Creates the mover, which replaces the relay while messages go through the queue in the database. The actual
+ * work happens in the queue's loop.
  *
- * Any process may move, so a mover leases no partitions. Its one lease only decides whom a commit wakes. It also
- * joins the outbox's members, which tells `holdfast status` and workers with a broker that it runs.
- * Returns the part without starting it.
+ * Any process may move messages, so a mover leases no partitions. Its single lease only elects the leader,
+ * which is the process that a commit wakes. It also joins the outbox's members, which tells `holdfast status`
+ * and workers with a broker that it runs. Returns the part without starting it.
  */
 export function createMover(
   store: Store,

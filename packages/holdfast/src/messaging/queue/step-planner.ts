@@ -18,9 +18,9 @@ import { collectingMs, type PollBounds, PollInterval } from '../../core/time/pol
 import { RETRY_BACKOFF } from '../../primitives/worker/background.ts'
 import { FULL_CHECK_MS } from '../outbox/floor.ts'
 
-/** The interval between checks. It is shorter than the idle poll, so that each of those is a check. */
+/** The interval between checks. It is shorter than the idle poll, so that every idle poll includes a check. */
 const CHECK_MS = 900
-/** A check raises the floors of the outbox, so it also follows after this many moved messages. */
+/** A check also runs after this many moved messages, because checks raise the floors of the outbox. */
 const CHECK_MESSAGES = 256
 
 export interface LoopRole {
@@ -62,7 +62,7 @@ export class StepPlanner {
   readonly #bounds: PollBounds
   readonly #jitter: Pick<Clock, 'random'>
 
-  // When the next step runs.
+  // The state that determines when the next step runs.
   #polls = new PollInterval()
   #isRequested = true
   #requestedAtMs = 0
@@ -71,7 +71,7 @@ export class StepPlanner {
   #failures = 0
   #isMore = false
 
-  // What it does.
+  // The state that determines what the next step does.
   #isMoveDue = true
   #isSearchDue = true
   #heardOfMoveAtMs = Number.NEGATIVE_INFINITY
@@ -170,7 +170,7 @@ export class StepPlanner {
     if (dueInMs !== null) this.#delayedAtMs = nowMs + dueInMs
     const found = Math.max(read, moved ?? 0)
     this.#pausedUntilMs = startMs + Math.min(collectingMs(found), maxMs)
-    // A poll can be just ahead of a notification. That is no reason to poll faster.
+    // A poll may find a message just before its notification arrives, which is no reason to poll faster.
     const isAnnounced = role.isNotified && (this.#isRequested || startMs - this.#requestedAtMs < maxMs)
     this.#planPoll(isPoll && found > 0 && !isAnnounced, nowMs, role)
   }

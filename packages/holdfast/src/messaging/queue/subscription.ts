@@ -76,7 +76,8 @@ export class QueueSubscription implements Subscription {
     const { groupId, partition, topic, isClaimed, deliver } = this.#options
     this.#isBehind =
       rows.length === limit || rows.reduce((sum, row) => sum + Number(row.bytes), 0) >= READ_BYTES_MAX
-    // An idle subscription must not read the rows that its predecessor has deleted again and again.
+    // After an empty read, skip to the tail. Otherwise an idle subscription would keep scanning the dead rows
+    // that the previous one left.
     if (isWanted && !this.#isBehind && rows.length === 0 && tail > this.#after) this.#after = tail
     const sorted = rows
       .map((row) => ({ row, offset: BigInt(row.log_offset) }))

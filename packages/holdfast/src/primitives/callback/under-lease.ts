@@ -1,19 +1,21 @@
 /**
  * The rule for all work under a lease on SQLite: handlers, jobs, steps and compensations.
  *
- * A transaction holds the only write lock, so nothing can renew the lease until it ends. A lost lease costs
- * no attempt, so work with a long transaction would run again without an end. If a transaction has *starved*
- * the lease, its attempt therefore fails:
+ * A transaction holds the only write lock, so nothing can renew the lease until it ends. Losing a lease does
+ * not use up an attempt, so work with a long transaction would be rerun forever. To prevent that, an attempt
+ * fails if its transaction *starves* the lease by blocking its renewal:
  *
  * 1. The transactions that Holdfast opens for a callback would roll back with the lease anyway. They time out
- *    shortly before, while the lease can still record that failure. Other work then keeps its lease too.
+ *    shortly before, while the lease is still valid and the failure can be recorded. Other work then keeps
+ *    its lease too.
  * 2. Other transactions may still commit: `hf.transaction` has its own timeout, and no timer fires between
  *    synchronous statements. The lease is lost then. If the same attempt begins again in this process, it
  *    fails without running. That is not necessary if the transaction has committed with a record, because it
  *    is skipped the next time.
  *
- * Time counts from the moment at which the transaction has the lock, and it always has half of `ttlMs`. So no
- * work is blamed for its wait behind another transaction, or for a lease that was nearly over.
+ * The time is measured from when the transaction acquires the write lock, and is at least half of `ttlMs`. An
+ * attempt therefore never fails just because it waited for another transaction, or because the lease was
+ * about to expire.
  */
 import { STARVED_LEASE } from '../../core/errors/error-table.ts'
 import { HoldfastError } from '../../core/errors/errors.ts'
@@ -34,12 +36,18 @@ export interface LeasedAttempt {
 
 /** The share of `ttlMs` that is left for recording a failure. */
 const RECORDING_SHARE = 0.05
-/** An attempt does not begin again if it has succeeded, or if another process has taken its work. */
+/**
+ * How long a starved attempt is remembered. It may never start here again, because it has succeeded or
+ * another process has taken over.
+ */
 const REMEMBERED_MS = 3_600_000
 
 interface Starvation {
   readonly error: HoldfastError
-  /** False if a renewal was still in time. The attempt's own outcome was recorded then. */
+  /**
+   * False if the lease was renewed in time after all, in which case the attempt's actual outcome was
+   * recorded.
+   */
   hasLostLease(): boolean
 }
 
@@ -47,7 +55,7 @@ const starvations = new WeakMap<Store, Map<string, Starvation>>()
 
 /**
  * Runs one attempt.
- * @throws TRANSACTION_TIMEOUT by the first rule, and LEASE_LOST by the second
+ * @throws TRANSACTION_TIMEOUT in case 1 at the top of this file, and LEASE_LOST in case 2
  */
 export function underLease<T>(attempt: LeasedAttempt, run: () => Promise<T>): Promise<T> {
   const { store, lease } = attempt

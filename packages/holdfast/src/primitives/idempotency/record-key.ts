@@ -17,8 +17,8 @@ export interface IdempotencyRecordKey {
 export const IDEMPOTENCY_RECORD_KEY_MAX = { scope: 200, id: 400, phase: 160 } as const
 
 /**
- * The scopes of `once` and of `idempotent`. They differ, so that a client cannot take a key of the server. The
- * caller's own scope is the `phase`.
+ * The scopes of `once` and of `idempotent`. They differ, so that a client cannot send a key that collides
+ * with one of the server's. The caller's own scope is the `phase`.
  */
 export const ONCE_SCOPES = { server: 'once', client: 'request' } as const
 

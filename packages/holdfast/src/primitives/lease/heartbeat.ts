@@ -5,8 +5,9 @@
  * Invariants:
  * - An attached lease is taken over only after its heartbeat was deleted. The deletion and a renewal both lock
  *   the row, so a renewal that commits late cannot overlap a takeover.
- * - An id is inserted only once, so an expired lease never returns.
- * - A process takes a new id when one of its keepers ends. Leases that were not released then expire.
+ * - A heartbeat id is inserted only once, so an expired lease never returns.
+ * - A process switches to a new heartbeat when one of its keepers ends. Leases that were not released then
+ *   expire.
  */
 import { type Sql, sql } from '../../store/sql/sql.ts'
 import type { Store, TransactionOptions } from '../../store/store.ts'
@@ -57,7 +58,10 @@ export async function deleteExpiredHeartbeats(store: Store, limits: Limits): Pro
   for (const { id, until_ms } of deleted) await recordEnd(store, id, Number(until_ms), limits)
 }
 
-/** Without this, the leases of a crashed process would seem to have ended at their first renewal. */
+/**
+ * Stores when the leases of an expired heartbeat ended. Their own rows have not changed since their first
+ * renewal, so diagnostics would otherwise report that time.
+ */
 function recordEnd(store: Store, heartbeat: string, atMs: number, limits: Limits): Promise<number> {
   const { table, dialect } = store
   return store.autocommitExecute(

@@ -33,7 +33,10 @@ export async function raiseEpoch(
   return changed === 1
 }
 
-/** No restore loses more takeovers than this. A number near 2^63 would make the lease overflow for good. */
+/**
+ * A restore cannot plausibly lose more takeovers than this. Accepting an epoch near 2^63 would make the lease
+ * overflow permanently.
+ */
 const LOST_EPOCHS_MAX = 1_000_000n
 
 /** Checks an epoch that another service or a broker claims to have seen. */

@@ -27,12 +27,16 @@ export function token(lengthMin: number, lengthMax = LENGTH_MAX) {
   )
 }
 
-/** Opens a server to everyone who reaches its port. The word is too short to be a token. */
+/**
+ * Opens a server to everyone who reaches its port. It cannot be mistaken for a real token, because it is too
+ * short.
+ */
 export const UNAUTHENTICATED = 'unauthenticated'
 
 /**
- * The token that a server accepts, or several during a rotation. The type allows `undefined`, as a variable of the
- * environment has it, but the value is rejected: a missing secret must not open a server.
+ * The token that a server accepts, or several during a rotation. The type allows `undefined`, so that an
+ * environment variable can be passed directly, but that value is rejected: a missing secret must not open a
+ * server.
  */
 export const acceptedTokens = v.custom<string | readonly string[] | undefined>(
   (value) => {

@@ -1,11 +1,12 @@
 /**
  * Counters, sets and multi-value registers number their changes per writer. If two changes get the same name
- * and number, a merge drops one of them. That happens if a `change` function passes another name than it was given,
- * or changes another state than it was given, such as the result of an earlier read.
+ * and number, a merge drops one of them. That happens if a `change` function uses a different writer name or
+ * state from the one it was given, such as the result of an earlier read.
  *
- * `replica.update` therefore *lends* the state to the function. While the loan lasts, the state
- * and all states that are derived from it are changed under the lender's name, and only they are accepted as the result.
- * A merge is not such a state: its other half may use the same names and numbers for other changes, as another record does.
+ * `replica.update` therefore *lends* the state to the function. While the loan lasts, the state and all
+ * states that are derived from it are changed under the lender's name, and only they are accepted as the
+ * result. The result of a merge is not accepted, because the other state, such as that of another record, may
+ * use the same names and numbers for different changes.
  */
 import { checkArguments } from '../../core/validation/arguments.ts'
 import { INTERNALS } from '../../core/validation/private-keys.ts'

@@ -14,7 +14,7 @@ export interface ChangeSettings {
 }
 
 export interface SettledChange extends RecordChange {
-  /** The new state with all concurrent versions, also those that `settle` has removed from `after`. */
+  /** The new state with all concurrent versions, including those that `settle` has removed from `after`. */
   readonly concurrent: RecordState
 }
 

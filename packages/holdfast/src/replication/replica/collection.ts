@@ -59,7 +59,7 @@ export type WrittenValueOf<C extends Collections, Name extends keyof C & string>
   ? Input
   : ValueOf<C, Name>
 
-/** The names of the collections whose values merge. Only `update` can change them. */
+/** The names of the collections that hold mergeable values. Only `update` can change them. */
 export type MergeableName<C extends Collections> = {
   [Name in keyof C & string]: C[Name]['merge'] extends { readonly empty: unknown } ? Name : never
 }[keyof C & string]

@@ -137,7 +137,8 @@ class Exchange {
       hasOurs: hasPushed,
       progress: answer.progress,
     })
-    // Reading the total folds the changes of a large exchange, for which the next one would otherwise have to wait.
+    // After a large exchange, read the total to bring the stored checksums up to date. Otherwise the next
+    // exchange would have to wait for that.
     if (this.#merged > FOLDED_LATER_MAX) await readTotal(store)
     return {
       peer,
@@ -164,7 +165,8 @@ class Exchange {
   }
 
   /**
-   * Returns the buckets that still differ. A rejected record keeps its bucket among them, and is counted there.
+   * Merges the peer's recent changes, and returns the buckets that still differ. A rejected record is not
+   * counted here, because its bucket still differs and will be pulled.
    */
   async #mergeRecent({
     answer: { recent, sums },
@@ -178,7 +180,7 @@ class Exchange {
       : differingBuckets(await readSums(this.#settings.store, topBuckets()), sums)
   }
 
-  /** Yields the small buckets that differ. It works depth first, and so holds one answer per level. */
+  /** Yields the small buckets that differ. It works depth first, and so holds one response per level. */
   async *#descend(differing: readonly DifferingBucket[]): AsyncGenerator<DifferingBucket> {
     const large: Bucket[] = []
     for (const one of differing) {

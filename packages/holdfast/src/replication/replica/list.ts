@@ -33,7 +33,10 @@ export interface ListedRecord<T = unknown> extends FoundRecord<T> {
 
 export interface RecordPage<T = unknown> {
   readonly records: readonly ListedRecord<T>[]
-  /** Pass this as `after` to get the next page. Only the last page has none: a short page need not be the last. */
+  /**
+   * Pass this as `after` to get the next page. It is undefined on the last page. A short page is not
+   * necessarily the last.
+   */
   readonly next: string | undefined
 }
 
@@ -70,7 +73,8 @@ async function readKeys(
   { prefix, after, limit }: v.InferOutput<typeof ListRecordsOptions>,
 ): Promise<{ keys: string[]; next: string | undefined }> {
   const store = 'store' in on ? on.store : on
-  // With two lower bounds, SQLite might start each page at the lower one.
+  // Use only the higher of the two lower bounds. Given both, SQLite might scan from the lower one for every
+  // page.
   const isPastPrefix = Buffer.compare(Buffer.from(after), Buffer.from(prefix)) >= 0
   const start = isPastPrefix ? sql`record_key > ${after}` : sql`record_key >= ${prefix}`
   const rows = await readRows<{ record_key: string; bytes: unknown }>(

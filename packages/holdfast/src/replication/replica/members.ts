@@ -172,8 +172,9 @@ export interface PeerTimes {
 }
 
 /**
- * A stored time normally only increases, but a time in the future is always replaced. The rows are locked in the
- * order of their names, as in `raiseFloors`. Rows without news are skipped, so that the callers of one office rarely share a row.
+ * A stored time normally only increases, but a time in the future is always replaced. The rows are locked in
+ * the order of their names, as in `raiseFloors`. Unchanged rows are skipped, so that peers that call the same
+ * replica rarely contend for a row.
  */
 export async function recordPeerTimes(on: Store | Transaction, peers: readonly PeerTimes[]): Promise<void> {
   const { table, dialect } = 'store' in on ? on.store : on

@@ -27,7 +27,7 @@ export interface IncomingState {
    * pruned since the message was sent.
    */
   readonly sent?: { readonly atMs: number; readonly maxAgeMs?: number | undefined }
-  /** True for a deletion that this store has got in an earlier pull. */
+  /** True for a deletion that this store has received in an earlier pull. */
   readonly isPulledDeletion?: boolean
 }
 
@@ -170,7 +170,8 @@ export async function isTooOld(on: Store | Transaction, sent: IncomingState['sen
   const store = 'store' in on ? on.store : on
   const ageMs = store.clock.now() - sent.atMs
   if (ageMs > (sent.maxAgeMs ?? Infinity)) return true
-  // A process that started later may have stored a shorter age. No tombstone goes within the margin, or without an exchange.
+  // Also check the stored `maxMessageAgeMs`, because a newer process may have lowered it. That is unnecessary
+  // for a very recent message or before the first exchange, because no tombstone can have been pruned.
   if (ageMs <= PRUNE_MARGIN_MS / 2) return false
   const found = await readRows(
     on,

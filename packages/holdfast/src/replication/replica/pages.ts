@@ -25,7 +25,10 @@ interface PageRequest {
   readonly maxBytes: number
 }
 
-/** Returns the next records that `peer` lacks. The fields are those of the answer to `states` (peer-link.ts). */
+/**
+ * Returns the next records that `peer` lacks. The fields are those of the response to `states`
+ * (peer-link.ts).
+ */
 export async function readPage(store: Store, peer: ReplicaId, request: PageRequest) {
   const { keyHashes, ...page } = await planPage(store, request)
   return { ...page, states: await readStates(store, peer, keyHashes) }
@@ -85,7 +88,8 @@ async function planPage(store: Store, { buckets, after = -1, maxBytes }: PageReq
   const keyHashes: number[] = []
   let bytes = 0
   let oversized = 0
-  // One bucket can fill a page, and 256 may not. So each statement reads twice as many buckets as the previous one.
+  // A single bucket may fill a page, or all 256 may be too few. Each statement therefore reads twice as many
+  // buckets as the previous one.
   for (let first = 0; first < buckets.length; first = 2 * first + 1) {
     const found = await readSizes(store, buckets.slice(first, 2 * first + 1), first === 0 ? after : -1)
     for (const { place, keyHash, size } of found) {

@@ -1,4 +1,7 @@
-/** The requests that members send to each other directly, and their answers. exchange.ts explains their order. */
+/**
+ * The requests that members send to each other directly, and their responses. exchange.ts explains their
+ * order.
+ */
 
 import * as v from 'valibot'
 import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
@@ -19,16 +22,19 @@ export interface PeerLink {
 export const REQUEST_BUCKETS_MAX = 256
 /** A page of records ends with the record that reaches this size. */
 export const PAGE_BYTES_MAX = 1_048_576
-/** Pages start at this size, and double while they arrive quickly. A slow link thus meets its timeout. */
+/**
+ * Pages start at this size, and double while they arrive quickly. Requests over a slow link therefore do not
+ * time out.
+ */
 export const PAGE_BYTES_MIN = 65_536
-/** The maximum size of a request or an answer. */
+/** The maximum size of a request or a response. */
 export const PEER_MESSAGE_BYTES_MAX = 67_108_864
 
 const whole = count(0, Number.MAX_SAFE_INTEGER)
 const bucket = v.pipe(v.string(), v.regex(/^[0-9a-f]{2,}$/), v.maxLength(KEY_HASH_DIGITS))
 /** The collection, the key and the encoded state. */
 const record = [storedName(100), storedName(), v.unknown()] as const
-/** The last field is 1 for a deletion that the receiver has got before. */
+/** The last field is 1 for a deletion that the receiver has received before. */
 const state = v.tuple([...record, count(0, 1)])
 export type SentState = v.InferOutput<typeof state>
 
@@ -56,9 +62,9 @@ const Body = v.variant('ask', [
     after: v.optional(whole),
     maxBytes: count(1, PAGE_BYTES_MAX),
   }),
-  /** Asks the receiver to merge a page of records. `atMs` comes from the answer to `sums`. */
+  /** Asks the receiver to merge a page of records. `atMs` comes from the response to `sums`. */
   v.object({ ask: v.literal('push'), states: v.array(state), atMs: whole }),
-  /** Ends an exchange, and says in which directions it was complete. `atMs` comes from the answer to `sums`. */
+  /** Ends an exchange, and says in which directions it was complete. `atMs` comes from the response to `sums`. */
   v.object({ ask: v.literal('done'), atMs: whole, hasPulled: v.boolean(), hasPushed: v.boolean(), progress }),
   /** Asks the receiver to merge and commit one record. `atMs` is the sender's time. */
   v.object({ ask: v.literal('merge'), record: v.tuple(record), atMs: whole }),
@@ -86,7 +92,7 @@ const ANSWERS = {
     /** How many of the buckets are finished. The caller requests the rest again, with `after`. */
     answered: whole,
     after: v.optional(whole),
-    /** The number of records that do not fit into any answer. */
+    /** The number of records that do not fit into any response. */
     oversized: whole,
   }),
   push: v.object({ refused: whole }),

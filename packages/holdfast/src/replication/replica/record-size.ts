@@ -4,7 +4,7 @@ import { HoldfastError } from '../../core/errors/errors.ts'
 import type { RecordId } from './record-state.ts'
 import type { ResolvedReplica } from './replica-options.ts'
 
-/** The state of a value that merges, before an update. */
+/** The state of a mergeable value, before an update. */
 export interface StoredState {
   readonly json: unknown
   /** The number of names that have changed the record. */
@@ -19,7 +19,7 @@ const WRITER_BYTES = 200
 const warned = new Set<string>()
 
 /**
- * Checks the result of an update. Pass `stored` if the value merges.
+ * Checks the result of an update. Pass `stored` if the value is mergeable.
  * @throws PAYLOAD_INVALID if the record is full
  */
 export function checkRecordSize(

@@ -33,7 +33,10 @@ const ReplicationOptions = v.object({
   ),
   /** The average time between two exchanges with a peer. Use the same value at all members. Default 10,000. */
   pullIntervalMs: v.optional(durationMs(), 10_000),
-  /** How long an exchange waits for one answer of the peer. An exchange that makes progress has no limit. Default 300,000. */
+  /**
+   * How long an exchange waits for each response from the peer. An exchange that makes progress has no limit.
+   * Default 300,000.
+   */
   pullTimeoutMs: v.optional(durationMs(), 300_000),
   /** The time between two heartbeats over the broker. Default 5,000. */
   heartbeatIntervalMs: v.optional(durationMs(), 5_000),

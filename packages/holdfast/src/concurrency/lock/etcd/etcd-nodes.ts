@@ -1,5 +1,5 @@
 /**
- * Sends each request to a node of etcd that answers.
+ * Sends each request to a responsive etcd node.
  *
  * `etcd3` picks a random node for each call, so a third of all calls would wait for a frozen node. The engine
  * therefore opens one client per node, with the options of the application's client, and stays with the node
@@ -10,7 +10,7 @@ import type { Clock } from '../../../core/time/clock.ts'
 import { type Alarm, after } from '../../../core/time/timer.ts'
 import type { EtcdLike } from './etcd-client.ts'
 
-/** Leaves time for two more nodes between the renewal of the shortest lease and its deadline. */
+/** Short enough to try two more nodes before the shortest possible lease expires. */
 const HEDGE_DELAY_MS = 400
 
 /** Replaces the driver's retries and circuit breaker, which would block healthy nodes after an election. */
@@ -76,7 +76,8 @@ export class EtcdNodes {
         hedge?.cancel()
         settle()
       }
-      // This goes round more than once, because a follower drops what it has passed on to a frozen leader.
+      // A node may be tried more than once, because a follower loses requests that it has forwarded to a
+      // frozen leader.
       const send = (): void => {
         const node = (first + sent) % length
         const answered = (settle: () => void) =>

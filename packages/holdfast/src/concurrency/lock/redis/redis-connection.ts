@@ -12,7 +12,7 @@ import type { RedisDuplicateLike, RedisLike } from './redis-client.ts'
 import type { Script } from './script.ts'
 
 const SILENCE_MS = 2_000
-/** Limits new connections if the address keeps leading to a replica. */
+/** Limits how often the engine reconnects if the address keeps pointing to a replica. */
 const MIN_CONNECTION_AGE_MS = 500
 /** A call fails after this many new connections. Its caller has given up by then. */
 const MAX_REPEATS = 3
@@ -106,7 +106,7 @@ export class RedisConnection {
     const own = this.#given.duplicate()
     this.#own = own
     this.#movedAtMs = this.#clock.monotonic()
-    own.on('error', () => {}) // the calls report it
+    own.on('error', () => {}) // the failing calls report the error
     own.on('connect', () => own.stream?.unref())
     former?.disconnect()
     for (const call of this.#calls) {

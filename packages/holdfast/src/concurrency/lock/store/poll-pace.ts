@@ -1,9 +1,10 @@
 /**
  * Decides when a waiter that is not notified asks for its lock again.
  *
- * A pause that grows with the waiter's age would leave the lock idle: the next holder is the oldest waiter, so it sleeps
- * longest, and that ages all others. A waiter therefore estimates its turn from the pace at which its queue has moved, and
- * sleeps for half of that time. If the queue does not move, it sleeps for half of the time since its last move.
+ * Ordinary back-off would leave the lock idle: the next holder is the oldest waiter, so it would sleep
+ * longest, and delay everyone behind it. Instead, a waiter estimates its remaining wait from how fast the
+ * queue has moved, and sleeps for half of that time. If the queue has stopped moving, it sleeps for half of
+ * the time since it last moved.
  */
 
 export const POLL_MAX_MS = 200

@@ -5,7 +5,10 @@ import type { LockRequest } from '../engine.ts'
 import { type LockRow, renewAllStatement } from './statements.ts'
 
 const GATHER_MS = 50
-/** An entry with a shorter time to live has no time to wait for others. */
+/**
+ * Entries with a shorter time to live are renewed individually, because they cannot afford to wait for a
+ * batch.
+ */
 const TTL_MIN_MS = 5_000
 
 type Renewed = LockRow & Pick<LockRequest, 'name' | 'holder'>

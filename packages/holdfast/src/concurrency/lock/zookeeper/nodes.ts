@@ -8,8 +8,8 @@ export interface NodeEntry extends QueueEntry {
 }
 
 /**
- * ZooKeeper counts the children of a node in 32 bits. At the end, it repeats the last number or returns negative ones, which
- * say nothing about the order of arrival. Such a node has no place in the queue.
+ * ZooKeeper counts the children of a node in 32 bits. After an overflow, it repeats the last number or
+ * returns negative ones, which say nothing about the order of arrival. Such a node has no place in the queue.
  */
 export function hasOrder({ sequence }: NodeEntry): boolean {
   return sequence >= 0 && sequence < 2 ** 31 - 1

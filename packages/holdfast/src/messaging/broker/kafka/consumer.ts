@@ -36,7 +36,10 @@ import type { KafkaTopics } from './topics.ts'
 
 const COMMIT_AFTER_MS = 100
 const REFRESH_MS = 30_000
-/** A commit overwrites the mark of a store that has taken over. So the mark is read first, if it was last read this long ago. */
+/**
+ * A commit would overwrite the mark of a store that has taken over the group. The mark is therefore checked
+ * before a commit, if the last check is older than this.
+ */
 const MARK_CHECK_MS = 1_000
 
 interface KafkaConsumerContext {

@@ -3,7 +3,8 @@
  *
  * A request can name each partition only once. Groups at the same offset share the reply, and groups at
  * different offsets take turns. The server holds a request until there are records, and a subscription that
- * asks in the meantime must wait. The hold is therefore short after recent records, and grows while idle.
+ * asks in the meantime must wait. The server's maximum wait is therefore short while records are arriving,
+ * and grows while the node is idle.
  */
 import type { Clock } from '../../../core/time/clock.ts'
 import { errorWithCode, isUnreadable, replyIn } from './errors.ts'
@@ -28,7 +29,10 @@ interface Wish extends Position {
 export class Fetcher {
   readonly connection: NodeConnection
   readonly #clock: Clock
-  /** In the order of their turns. The server exceeds the size limit only for the first partition with records. */
+  /**
+   * The pending fetches, in the order in which they are served. The order matters, because the server exceeds
+   * the size limit only for the first partition that has records.
+   */
   readonly #wishes = new Set<Wish>()
   #isRunning = false
   #activeAtMs = 0
@@ -71,7 +75,7 @@ export class Fetcher {
     this.#isRunning = false
   }
 
-  /** Returns one list of equal wishes for each partition. */
+  /** Chooses the fetches for the next request: one list per partition, of fetches that can share a reply. */
   #nextTurns(): [Wish, ...Wish[]][] {
     const turns = new Map<string, [Wish, ...Wish[]]>()
     for (const wish of this.#wishes) {

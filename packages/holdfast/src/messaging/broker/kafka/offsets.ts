@@ -11,7 +11,7 @@ export interface GroupPartition {
 export interface OffsetProgress extends KafkaPosition {
   /** Records below this offset were delivered to a subscriber. */
   readonly delivered: bigint
-  /** Says which store has committed the position (store-mark.ts). */
+  /** Identifies the store that committed the position (store-mark.ts). */
   readonly mark: string | undefined
 }
 
@@ -23,7 +23,7 @@ export async function readProgress(
   return (await readProgresses(cluster, place, [place.partition]))[0]
 }
 
-/** Does the same for several partitions, in one request. */
+/** Like `readProgress`, but reads several partitions in one request. */
 export async function readProgresses(
   cluster: Cluster,
   { group, topic }: Omit<GroupPartition, 'partition'>,

@@ -43,7 +43,7 @@ export class StartPositions {
       if (starts === undefined) {
         const chosen = this.#recorded.get(key) ?? (await choose())
         await this.#record(key, chosen, signal)
-        // If another process has chosen at the same time, the first record counts.
+        // If another process has recorded positions concurrently, the first record wins.
         starts = (await this.#find(key, signal)) ?? chosen
       }
       this.#recorded.set(key, starts)

@@ -48,7 +48,7 @@ export class DueWork {
   nextAtMs = 0
   /** The running check for due messages, if there is one. The promise never rejects. */
   running: Promise<void> | undefined
-  /** Applies to delayed messages. */
+  /** The earliest due time that polls for delayed messages have to read. */
   readonly floor: DueFloor
   readonly #context: RelayContext
   readonly #publisher: RelayPublisher

@@ -20,8 +20,8 @@ const HttpPeerOptions = v.object({
 export type HttpPeerOptions = v.InferInput<typeof HttpPeerOptions>
 
 /**
- * Creates a link that sends each request to the peer as an HTTP POST. It follows no redirect, and reads at most
- * 64 MiB of an answer. If the peer closes the connection, it sends the request once more.
+ * Creates a link that sends each request to the peer as an HTTP POST. It follows no redirect, and reads at
+ * most 64 MiB of a response. If the peer closes the connection, it sends the request once more.
  * @throws CONFIG_INVALID
  * @example
  * ```ts

@@ -4,9 +4,9 @@
  * A trigger appends each change of a digest to `replica_change`, in the writer's transaction. Writers therefore
  * share no row. A reader first *folds* these rows into `replica_sum`.
  *
- * Invariant: in every snapshot, the sums and the unfolded changes add up to the records. A backup is a snapshot, so
- * equal sums prove equal records also after a restore. If the row of the total is missing, the invariant does not
- * apply, and the next reader computes all sums from the records.
+ * Invariant: in every snapshot, the sums and the unfolded changes add up to the records. A backup is a
+ * snapshot, so equal sums prove equal records even after a restore. If the row of the total is missing, the
+ * invariant does not apply, and the next reader computes all sums from the records.
  */
 import type { Sweep } from '../../../primitives/worker/expiry.ts'
 import { replanned } from '../../../store/sql/planner.ts'

@@ -41,7 +41,8 @@ end`
   const execute = `execute function ${nameOf('replica_count')}()`
   return [
     ...tables,
-    // A publication of all tables rejects a DELETE on a table that has no identity.
+    // With logical replication of all tables, PostgreSQL rejects a DELETE on a table that has no replica
+    // identity.
     `alter table ${table('replica_change')} replica identity full`,
     `create function ${nameOf('replica_count')} () returns trigger language plpgsql as ${quoteBody(body)}`,
     `create trigger holdfast_count after insert or update or delete on ${table('replica_record')}
