@@ -85,7 +85,7 @@ def test_commits_and_rolls_back_with_the_caller(kind, stack):
     asyncio.run(main())
 
 
-def test_failed_or_cancelled_work_leaves_nothing(kind, stack):
+def test_failed_or_cancelled_work_is_rolled_back(kind, stack):
     async def main():
         async def cancelled(_):
             await insert(kind, db, 2)

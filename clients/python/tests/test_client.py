@@ -143,7 +143,7 @@ def test_serves_plain_thriftpy2_with_the_idl_of_the_npm_package(server, transpor
             plain.nextIds(2**31 - 1)
 
 
-def test_tells_a_client_with_another_protocol_the_remedy(server):
+def test_tells_a_compact_protocol_client_to_use_the_binary_protocol(server):
     idl = thriftpy2.load(str(DIST / "holdfast.thrift"))
     with client_context(
         idl.Holdfast, "127.0.0.1", server.port, proto_factory=TCompactProtocolFactory()
@@ -291,19 +291,19 @@ with Client("127.0.0.1", {server.port}, token={TOKEN!r}).lock("killed", ttl_ms=2
             check_fence(db, SimpleNamespace(name="killed", token=int(token), holder=holder))
 
 
-def test_a_block_reports_a_lock_that_was_not_renewed(server, client):
+def test_a_with_block_raises_if_its_lock_was_not_renewed(server, client):
     with fails("LOCK_LOST", "unknown"), client.lock("lost", ttl_ms=2_000) as lock, server.paused():
         until(lambda: not lock.is_held())
 
 
-def test_a_block_releases_after_an_error(client):
+def test_a_with_block_releases_its_lock_after_an_error(client):
     with pytest.raises(KeyError), client.lock("block"):
         raise KeyError
     with client.lock("block", wait_timeout_ms=0), fails("LOCK_NOT_ACQUIRED"):
         take(client, "block", wait_timeout_ms=0)
 
 
-def test_a_block_renews_across_a_crash_of_the_server(server):
+def test_a_with_block_keeps_its_lock_across_a_server_crash(server):
     # The module's server replaces the killed one, because on a busy machine a start can outlast the lease.
     hosts = ["127.0.0.1", f"127.0.0.1:{server.port}"]
     with closing(Served(server.store.parent)) as doomed, doomed.client(host=hosts) as client:

@@ -58,7 +58,7 @@ async def refuses_all(writers):
 
 
 @contract(places=LENT)
-async def test_refuses_late_statements_also_during_the_next_call(lib):
+async def test_rejects_late_statements_even_during_the_next_call(lib):
     writers = []
 
     async def first(db):
@@ -176,7 +176,7 @@ async def test_waits_for_a_statement_of_another_thread(lib):
 
 
 @contract(ASYNC)
-async def test_calls_that_overlap_take_turns(lib):
+async def test_overlapping_calls_run_one_at_a_time(lib):
     async def write(db, id):
         await asyncio.sleep(0)
         await lib.insert(db, id)
@@ -237,7 +237,7 @@ async def test_a_once_that_outlives_its_transaction_cannot_touch_the_next(lib):
 
 
 @contract(["psycopg", "psycopg2", "sqlite3"], ["once"])
-async def test_refuses_a_call_of_another_thread_during_once(lib):
+async def test_rejects_a_call_of_another_thread_during_once(lib):
     async def work(db):
         with ThreadPoolExecutor() as threads:
             await refuses_all([threads.submit(lib.api.publish, db, "t", "e", 1, key="k").result])
@@ -261,7 +261,7 @@ async def test_nests_the_librarys_own_transactions(lib):
 
 
 @contract([name for name in ALL if name != "asyncpg"], LENT)
-async def test_refuses_to_end_the_transaction(lib):
+async def test_does_not_let_the_work_end_the_transaction(lib):
     async def work(db):
         await lib.insert(db, 1)
         for end in (db.rollback, db.close):
@@ -275,7 +275,7 @@ async def test_refuses_to_end_the_transaction(lib):
 
 
 @contract(POSTGRES, ["once", "event", "do"])
-async def test_postgres_refuses_a_commit_in_plain_sql(lib):
+async def test_postgres_rejects_a_commit_in_plain_sql(lib):
     async def work(must_commit, db):
         await lib.once(db, "inner", partial(lib.insert, db, 1))
         if must_commit:
@@ -290,7 +290,7 @@ async def test_postgres_refuses_a_commit_in_plain_sql(lib):
 
 
 @contract([name for name in POSTGRES if name not in ("django", "asyncpg")], ["once"])
-async def test_refuses_a_commit_of_the_applications_own_connection(lib):
+async def test_rejects_a_commit_of_the_applications_own_connection(lib):
     async def work(db):
         await lib.insert(db, 1)
         await settle(db.commit())
@@ -303,7 +303,7 @@ async def test_refuses_a_commit_of_the_applications_own_connection(lib):
 
 
 @contract(ASYNC, ["once"])
-async def test_a_task_of_failed_work_can_take_the_same_connection_from_the_pool(lib):
+async def test_a_task_that_outlives_failed_work_can_reacquire_the_same_connection(lib):
     has_ended, tasks = asyncio.Event(), []
 
     async def record(old):
@@ -433,7 +433,7 @@ async def test_a_caught_failure_of_once_restores_objects_and_drops_hooks(lib):
 
 
 @contract(["session"], ["event"])
-async def test_a_lent_session_passes_for_the_session(lib):
+async def test_a_lent_session_behaves_like_the_real_session(lib):
     queries = []
 
     async def work(db):
@@ -507,7 +507,7 @@ async def test_calls_in_a_loop_each_have_their_effect(lib):
 
 
 @contract(["psycopg", "asyncpg"], LENT)
-async def test_all_attempts_share_an_idempotency_key_that_no_other_call_has(lib):
+async def test_the_idempotency_key_is_stable_across_attempts_and_unique_per_call(lib):
     async def work(_):
         keys.append(str(uuid.UUID(lib.context.idempotency_key)))
         raise KeyError

@@ -63,13 +63,13 @@ def test_leaves_out_the_values_of_a_statement(places, caplog, driver, value, pro
     assert str(value) in str(error)
 
 
-def test_leaves_out_the_password_of_an_address(caplog):
+def test_redacts_the_password_in_a_url(caplog):
     logged = log_of(caplog, OSError(f"no answer from https://shop:{PASSWORD}@pay.example/?token={PASSWORD}"))
     assert "https://shop:***@pay.example/?token=***" in logged
 
 
 @pytest.mark.parametrize("name", ["key", "api-key", "accessKey", "X-Amz-Signature", "X-Amz-Security-Token"])
-def test_leaves_out_the_key_of_an_address(caplog, name):
+def test_redacts_an_api_key_in_a_url(caplog, name):
     logged = log_of(caplog, OSError(f"no answer from https://files.example/menu?page=2&{name}={PASSWORD}"))
     assert f"page=2&{name}=***" in logged and PASSWORD not in logged
 
@@ -82,12 +82,12 @@ def test_leaves_out_the_key_of_an_address(caplog, name):
         'quantity out of range: "12" - choose "1" to "9"',
     ],
 )
-def test_leaves_a_sentence_whole(caplog, sentence):
+def test_does_not_redact_ordinary_sentences(caplog, sentence):
     assert sentence in log_of(caplog, ValueError(sentence))
 
 
 @pytest.mark.parametrize("piece", ["a://b:1/", "\nLINE 1: ", "\nDETAIL:  \n[SQL: ", 'value "', "?key", " "])
-def test_cleans_in_linear_time(caplog, piece):
+def test_redacts_in_linear_time(caplog, piece):
     def seconds(size):
         before = time.process_time()
         log_of(caplog, ValueError(piece * (size // len(piece))))
@@ -96,7 +96,7 @@ def test_cleans_in_linear_time(caplog, piece):
     assert seconds(160_000) < max(0.3, 30 * seconds(16_000))
 
 
-def test_has_each_error_of_a_group_and_the_call(caplog):
+def test_logs_each_error_of_a_group_and_identifies_the_call(caplog):
     providers = [ConnectionError(f"provider {n} is down") for n in range(20)]
     logged = log_of(caplog, group_of(*providers[:17], group_of(*providers[17:])))
     assert all(f"ConnectionError: {error}" in logged for error in providers)
@@ -104,7 +104,7 @@ def test_has_each_error_of_a_group_and_the_call(caplog):
 
 
 @on("plain-sqlite3")
-def test_names_the_event(stack, caplog):
+def test_logs_which_event_failed(stack, caplog):
     service = Service("test", stack.connect, token=TOKEN)
     service.on("orders", "placed")(lambda *_: 1 / 0)
     with pytest.raises(IDL.Failed):

@@ -1,4 +1,4 @@
-"""What a stranger, a broken connection and many threads can do to a service."""
+"""Tests a service against untrusted clients, broken connections and many threads."""
 
 import asyncio
 import io
@@ -237,7 +237,7 @@ def charge(port):
     ],
     ids=["structs in structs", "huge lists of nothing"],
 )
-def test_survives_a_hostile_request_of_a_stranger(fields):
+def test_survives_a_malicious_unauthenticated_request(fields):
     request = struct.pack(">Ii12si", 0x80010001, 12, b"holdfastStep", 1) + fields
     with running_service() as port, socket.create_connection(("127.0.0.1", port), timeout=60) as stranger:
         with suppress(ConnectionError):
@@ -247,6 +247,6 @@ def test_survives_a_hostile_request_of_a_stranger(fields):
 
 
 @pytest.mark.parametrize("file", ["clients/python/pyproject.toml", "examples/thriftpy/requirements.txt"])
-def test_allows_no_version_of_thriftpy_that_such_a_request_ends(file):
+def test_excludes_thriftpy_versions_that_a_malicious_request_can_crash(file):
     [wanted] = re.findall(r"thriftpy2([<>=~][^\s\"]*)", (ROOT / file).read_text())
     assert list(SpecifierSet(wanted).filter(["0.5.3", "0.7.0", "0.7.1", "0.7.2"])) == ["0.7.2"]

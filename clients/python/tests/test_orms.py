@@ -118,7 +118,7 @@ def test_a_transfer_does_not_lose_a_deposit_to_its_second_account(stack):
 
 @on("session-psycopg")
 @pytest.mark.parametrize(("conflicts", "runs", "left"), [(3, 4, 99), (100, 10, 100)])
-def test_a_step_runs_again_after_stale_data_but_not_forever(stack, conflicts, runs, left):
+def test_a_step_is_retried_after_stale_data_up_to_a_limit(stack, conflicts, runs, left):
     stack.sql("insert into item values (1, 100, 1)")
     service, reads = Service("test", stack.connect, token=TOKEN), []
 
@@ -170,7 +170,7 @@ def test_django_converts_values_and_updates_only_the_given_instance(dishes):
 
 
 @on("django")
-def test_django_refuses_an_empty_version_from_a_form(dishes):
+def test_django_rejects_an_empty_version_from_a_form(dishes):
     dish = dishes.create()
     for expected in (None, "", str(dish.version)):
         with raises("CONFIG_INVALID", "expected must be an int"):
@@ -179,7 +179,7 @@ def test_django_refuses_an_empty_version_from_a_form(dishes):
 
 
 @on("django")
-def test_django_refuses_a_recreated_row_and_a_deferred_version(dishes):
+def test_django_rejects_a_recreated_row_and_a_deferred_version(dishes):
     old = dishes.create()
     dishes.filter(pk=old.pk).delete()
     dishes.create(id=old.pk)

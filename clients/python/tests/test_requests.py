@@ -29,7 +29,7 @@ def test_saves_a_start_only_with_the_commit(stack):
     assert stack.sql("select id, input, delay_ms from holdfast_work_request") == [("kept", '{"to":"%s?"}', 5)]
 
 
-def test_stores_the_limit_of_the_whole_work_and_names_its_option(stack):
+def test_stores_total_timeout_ms_and_suggests_it_instead_of_timeout_ms(stack):
     with stack.transaction() as db:
         with raises("CONFIG_INVALID") as refused:
             submit(db, [Step("a", "b")], id="a", timeout_ms=5)
@@ -38,7 +38,7 @@ def test_stores_the_limit_of_the_whole_work_and_names_its_option(stack):
     assert stack.sql("select total_timeout_ms from holdfast_work_request") == [(5,)]
 
 
-def test_takes_an_instant_as_a_delay_and_the_past_as_now(stack):
+def test_accepts_a_datetime_as_a_delay_and_treats_the_past_as_no_delay(stack):
     at = datetime.now(timezone.utc).replace(microsecond=0) + timedelta(days=1)
     with stack.transaction() as db:
         start_work(db, "mail", id="future", delay_ms=at)
@@ -83,7 +83,7 @@ def test_works_with_asyncio(stack):
     assert asyncio.run(main()) == stack.sql("select request_id from holdfast_work_request")
 
 
-def test_refuses_a_taken_id_before_the_commit(stack):
+def test_rejects_a_taken_id_before_the_commit(stack):
     def pay(db, card):
         return submit(db, [Step("shop", "charge", card)], id="order-1")
 
@@ -98,7 +98,7 @@ def test_refuses_a_taken_id_before_the_commit(stack):
     assert stack.sql("select count(*) from holdfast_work_request where input like '%2030%'") == [(0,)]
 
 
-def test_gives_an_id_to_one_of_several_concurrent_inputs(stack):
+def test_only_one_of_several_concurrent_starts_with_different_inputs_gets_the_id(stack):
     results = concurrently(stack, lambda db: start_work(db, "mail", uuid.uuid4(), id="one"))
     assert results == ["WORK_ID_TAKEN"] * 3 + ["one"]
 
@@ -114,7 +114,7 @@ def test_accepts_a_uuid_as_a_key_or_an_id(stack):
 
 
 @on("django")
-def test_a_django_test_case_hides_no_missing_atomic(stack):
+def test_detects_a_missing_atomic_inside_a_django_test_case(stack):
     class Case(TestCase):
         databases = {stack.driver}
 

@@ -244,7 +244,7 @@ def test_runs_a_transaction_if_and_only_if_its_start_commits(shop, database):
 
 
 @pytest.mark.parametrize("database", ["file", "other"])
-def test_refuses_a_second_card_under_the_id_of_a_transaction_that_has_ended(shop, database):
+def test_rejects_different_input_under_the_id_of_a_finished_transaction(shop, database):
     def pay(card):
         with shop.connect(getattr(shop, database)) as db, db:
             submit(db, [Step("http", "step", card)], id=id, publish_to="ends")
@@ -255,20 +255,21 @@ def test_refuses_a_second_card_under_the_id_of_a_transaction_that_has_ended(shop
     with raises("WORK_ID_TAKEN"):
         pay("another card")
     pay("refuse")
-    # The repeat waits in the caller's database. After the purge, it would start the first payment again.
+    # Wait until the repeated start has left the caller's database. After the purge, it would start the first
+    # payment again.
     with shop.connect(getattr(shop, database)) as db:
         until(lambda: db.execute("select count(*) from holdfast_work_request").fetchall() == [(0,)])
 
     purge = [*CLI, "sagas", "purge", str(id), "--store", f"sqlite:{shop.file}"]
     subprocess.run(purge, check=True, capture_output=True)
-    if database == "other":  # it does not see the store's cleanup, and remembers the id for as long
+    if database == "other":  # this database cannot see the purge, so it still remembers the id
         with shop.connect(shop.other) as db, db:
             db.execute("update holdfast_idempotency_record set recorded_at_ms = 0")
     pay("another card")
     assert shop.client.result(id, wait_timeout_ms=100_000) == ["another card"]
 
 
-def test_refuses_an_id_that_a_client_has_used_for_other_steps(shop):
+def test_rejects_an_id_that_a_client_has_used_for_other_steps(shop):
     shop.run("by client", Step("http", "step", {"a": 1, "b": 2}))
     with shop.connect() as db, db:
         for _ in range(2):
@@ -320,7 +321,7 @@ def test_publishes_the_end_of_a_transaction_that_is_cancelled_before_it_begins(s
     assert shop.end_of("unbegun")[0] == "cancelled"
 
 
-def test_passes_over_servers_that_are_down_or_frozen(shop):
+def test_skips_servers_that_are_down_or_frozen(shop):
     with socket.create_server(("127.0.0.1", 0)) as frozen:
         hosts = [f"127.0.0.1:{port}" for port in (free_port(), frozen.getsockname()[1], shop.server.port)]
         with Client(hosts, token=TOKEN, timeout_ms=60_000) as client:
@@ -338,7 +339,7 @@ def test_passes_over_servers_that_are_down_or_frozen(shop):
     "steps",
     [[], [Step("http://169.254.169.254", "a")], [Step("http", "../admin")]],
 )
-def test_refuses_steps_that_name_an_address(shop, steps):
+def test_rejects_steps_that_name_an_address_instead_of_a_service(shop, steps):
     with raises("PAYLOAD_INVALID"):
         shop.client.submit(steps, id="refused")
     with raises("WORK_NOT_FOUND"):

@@ -1,4 +1,4 @@
-"""A `Service` on ThriftPy's own servers, and while its database is away."""
+"""A `Service` on ThriftPy's own servers, and while its database is unavailable."""
 
 import asyncio
 import io
@@ -140,7 +140,7 @@ def test_any_failure_to_obtain_a_connection_means_retry_later():
                 call(with_step(Service("test", connect, token=UNAUTHENTICATED)))
 
 
-def test_a_wrong_connection_is_a_failure():
+def test_an_invalid_connection_object_is_a_failure_rather_than_an_outage():
     for connect in (nullcontext, object):
         with pytest.raises(IDL.Failed):
             call(with_step(Service("test", connect, token=UNAUTHENTICATED)))
@@ -193,7 +193,7 @@ def test_a_failed_commit_is_unavailable_only_if_waiting_can_help(stack, at_commi
 
 
 @on("psycopg")
-def test_blames_a_handler_that_loses_its_connection_three_times_in_a_row(stack):
+def test_fails_a_handler_that_loses_its_connection_three_times_in_a_row(stack):
     def work(db, *_):
         stack.insert(db, "(select 1 from pg_terminate_backend(pg_backend_pid()), pg_sleep(60))")
 
@@ -205,7 +205,7 @@ def test_blames_a_handler_that_loses_its_connection_three_times_in_a_row(stack):
 
 
 @on("plain-sqlite3", "session-sqlite3")
-def test_does_not_let_a_retry_confirm_a_handler_that_has_committed_by_itself(stack):
+def test_a_retry_does_not_report_success_after_a_handler_has_committed_by_itself(stack):
     for _ in range(2):
         with pytest.raises(IDL.Failed) as caught:
             call(stack.service(do=lambda db, *_: stack.execute(db, "commit")))
@@ -264,7 +264,7 @@ def test_a_step_has_the_idempotency_key_that_typescript_gives_it():
     assert len(set(keys)) == 4  # a step has either `do` or `try`
 
 
-def test_refuses_definitions_that_cannot_work():
+def test_rejects_definitions_that_cannot_work():
     async def work(*_): ...
 
     service = with_step(Service("test", nullcontext, token=UNAUTHENTICATED))
@@ -390,7 +390,7 @@ def test_only_its_own_refusal_shows_that_an_external_step_had_no_effect(error, a
 
 
 @on("plain-sqlite3")
-def test_each_run_gets_a_fresh_copy(stack):
+def test_each_run_gets_a_fresh_copy_of_its_input(stack):
     service = Service("test", stack.connect, token=TOKEN)
     seen = []
 

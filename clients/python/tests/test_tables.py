@@ -49,7 +49,7 @@ def connect(driver, place):
 def describe(driver, place):
     with connect(driver, place) as db:
         *catalog, schema = [sorted(map(str, db.execute(text))) for text in CATALOG[driver]]
-    # Each store draws its own identity.
+    # Each store generates its own random id.
     return [*catalog, [re.sub(r"'[0-9a-f]{32}'", "an identity", row) for row in schema]]
 
 
@@ -103,7 +103,7 @@ def test_all_tools_create_the_same_tables(driver, places, tmp_path):
         assert describe(driver, place) == expected
 
 
-def test_refuses_tables_that_are_too_new():
+def test_rejects_tables_that_are_too_new():
     with closing(sqlite3.connect(":memory:")) as db:
         migrate(db)
         db.execute("update holdfast_schema set version = 99")

@@ -48,7 +48,7 @@ def test_calls_a_multiplexed_processor(stack, tmp_path):
 
 
 @on("plain-psycopg2")
-def test_runs_a_long_step_on_the_asyncio_server_or_names_the_option_that_cuts_it(stack, tmp_path):
+def test_runs_a_long_step_on_the_asyncio_server_or_reports_its_client_timeout(stack, tmp_path):
     service = aio.Service(
         "test", partial(psycopg.AsyncConnection.connect, stack.place), token=UNAUTHENTICATED
     )

@@ -53,7 +53,7 @@ class Item(orm.declarative_base()):
     n = Column(Integer)
 
 
-def test_refuses_autocommit(stack):
+def test_rejects_autocommit(stack):
     with stack.connect(autocommit=True) as connection:
         for call in CALLS:
             with raises("UNSUPPORTED", "autocommit"):
@@ -83,7 +83,7 @@ def test_accepts_a_transaction_block_on_an_autocommit_connection(stack):
     assert stack.counts("holdfast_outbox") == [1]
 
 
-def test_a_caught_error_leaves_neither_effect_nor_work(stack):
+def test_a_caught_error_rolls_back_both_the_record_and_the_writes(stack):
     def interrupted(_):
         stack.insert(cursor, 2)
         publish(cursor, "t", "e", 1, key="k")
@@ -144,7 +144,7 @@ def wrapping(stack, place, work):
 
 @on("session", "core")
 @pytest.mark.parametrize("place", ["once", "handler", "step"])
-def test_refuses_a_commit_through_sqlalchemy(stack, place):
+def test_rejects_a_commit_through_sqlalchemy(stack, place):
     def transfer(db):
         stack.insert(db, 1)
         if ends:
@@ -167,7 +167,7 @@ def test_refuses_a_commit_through_sqlalchemy(stack, place):
 
 
 @on("session")
-def test_a_session_stays_usable_after_a_refused_commit(stack):
+def test_a_session_stays_usable_after_a_rejected_commit(stack):
     with stack.transaction() as session:
         session.add(Item(id=1))
         with raises("UNSUPPORTED"):
@@ -201,7 +201,7 @@ def test_concurrent_duplicates_run_once(stack):
     assert stack.counts("holdfast_outbox") == [1]
 
 
-def test_keeps_a_refusal_without_its_writes(stack):
+def test_stores_a_refusal_but_rolls_back_its_writes(stack):
     def work(db, *_):
         stack.insert(db, 1)
         raise StepRefusedError("no", details={"left": 0})
@@ -277,7 +277,7 @@ def test_a_session_drops_the_objects_of_failed_work(stack):
     assert stack.counts(*TABLES) == [1, 0, 0, 0]
 
 
-def test_refuses_pipelines(places):
+def test_rejects_pipelines(places):
     with psycopg.connect(places["psycopg"]) as connection, connection.pipeline(), raises("UNSUPPORTED"):
         once(connection, lambda _: None)
 
@@ -305,7 +305,7 @@ def test_stores_the_value_of_a_string_enum(stack):
 
 
 @pytest.mark.parametrize("value", [2**53, float("inf"), {1: 2}, {1}, b"x", Decimal("NaN"), Decimal("1e9999")])
-def test_refuses_a_payload_that_would_change(value):
+def test_rejects_a_payload_that_json_would_change(value):
     with closing(sqlite3.connect(":memory:")) as db, raises("PAYLOAD_INVALID", r"\$\.data\.a\[0\]"):
         publish(db, "t", "e", {"a": [value]}, key="k")
 
@@ -328,7 +328,7 @@ def test_publishes_the_values_of_orms_as_strings(stack):
         assert published(db) == [Event("t", "e", {"row": texts}, str(id), str(id))]
 
 
-def test_refuses_a_reserved_header():
+def test_rejects_a_reserved_header():
     with closing(sqlite3.connect(":memory:")) as db, raises("PAYLOAD_INVALID", "reserved"):
         publish(db, "t", "e", 1, key="k", headers={"holdfast-record": "{}"})
 

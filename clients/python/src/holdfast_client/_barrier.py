@@ -43,7 +43,10 @@ class StepCall:
     phase: StepPhase
     epoch: int
     applied: bool = field(default=False, kw_only=True)
-    """In a compensation: the saga knows that the step succeeded. A missing record raises STEP_NOT_TRIED."""
+    """Set in a compensation if the saga knows that the step succeeded.
+
+    A missing record then raises STEP_NOT_TRIED.
+    """
 
     def __post_init__(self) -> None:
         check(
@@ -104,7 +107,7 @@ class Barrier:
 
     async def run(self, call: StepCall, work: Callable[[StepContext], object]) -> StepOutcome:
         """Runs `work` in the open transaction, unless the call ran before."""
-        async with self._db.savepoint():  # its end fails if the work has ended or broken the transaction
+        async with self._db.savepoint():  # fails on exit if the work has ended or broken the transaction
             verdict = await self._enter(call, None if self._db.is_postgres else UNFINISHED)
             if isinstance(verdict, StepOutcome):
                 if verdict.kind == "nothing":

@@ -36,7 +36,7 @@ _log = logging.getLogger("holdfast")
 class Work:
     """A job or a saga. Completed work has `output`. Failed, cancelled or stuck work has `message`.
 
-    If a step has failed a saga, `step` is its name. A refusal also has `reason` and `details`.
+    If a step caused the saga to fail, `step` is its name. A refusal also has `reason` and `details`.
     """
 
     id: str
@@ -79,8 +79,9 @@ class Calls:
     ) -> None:
         """Starts a distributed transaction. Its steps run in order, and are compensated if one fails.
 
-        Repeating it with the same `id` is harmless. Raises WorkIdTakenError if that id has other steps.
-        The options are those of `holdfast_client.submit`, which starts it together with your own writes.
+        Repeating it with the same `id` is harmless. Raises WorkIdTakenError if the id was used with different
+        steps. The options are those of `holdfast_client.submit`, which starts it together with your own
+        writes.
         """
         await self.start_work(DECLARED, declare(steps, publish_to), id=id, total_timeout_ms=total_timeout_ms)
 
@@ -134,7 +135,7 @@ class Calls:
                 raise failure
             if ms_until(deadline) == 0:
                 raise pending
-            await self._pause(0.25, deadline)  # a crowded server answers without waiting
+            await self._pause(0.25, deadline)  # an overloaded server responds without waiting
 
     @starts_work
     async def start_work(
@@ -214,7 +215,7 @@ class Calls:
         ]
 
     async def decode_id(self, id: str, *, prefix: str | None = None) -> DecodedId:
-        """Reverses `next_ids`. Raises InvalidArgumentError for other text, also for another prefix."""
+        """Reverses `next_ids`. Raises InvalidArgumentError for invalid text or a different prefix."""
         check("decode_id", _is_prefix(prefix))
         start = f"{prefix}_" if prefix else ""
         is_id = isinstance(id, str) and re.fullmatch(start + "[0-9A-Za-z]{11}", id)
@@ -253,7 +254,7 @@ class Calls:
 
 
 def ms_until(deadline: float) -> int:
-    """Returns at most the longest wait that the server accepts, also for an infinite deadline."""
+    """Returns the time left until the deadline, capped at the longest wait that the server accepts."""
     return max(0, math.floor(min((deadline - time.monotonic()) * 1_000, DURATION_MAX_MS)))
 
 

@@ -48,7 +48,7 @@ def is_word(name: str, value: object, length_max: int) -> bool | str:
 
 
 def is_token(value: object, length_min: int) -> bool | str:
-    """An HTTP header cannot carry other characters. The problem never quotes the token."""
+    """An HTTP header cannot carry other characters. The message never quotes the token."""
     is_valid = isinstance(value, str) and re.fullmatch(rf"(?! )[ -~]{{{length_min},1000}}(?<! )", value)
     return bool(is_valid) or (
         f"token must have {length_min} to 1000 characters of printable ASCII,"
@@ -61,7 +61,7 @@ def is_count(name: str, value: object, low: int = 0, high: int = INT64_MAX) -> b
 
 
 def is_delay(name: str, value: object) -> bool | str:
-    """Accepts milliseconds or an instant, up to ten years ahead. The past is valid, and means now."""
+    """Accepts milliseconds or a datetime, up to ten years ahead. A time in the past means no delay."""
     if isinstance(value, datetime):
         if value.utcoffset() is None:
             return f"{name} must be a datetime with a time zone"

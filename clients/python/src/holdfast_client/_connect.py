@@ -1,4 +1,6 @@
-"""Recognizes the application's connection, and derives both public forms of a function from one coroutine."""
+"""Recognizes the application's connection, and derives the sync and async versions of a function from one
+coroutine.
+"""
 
 from __future__ import annotations
 

@@ -55,7 +55,7 @@ class Connections:
         try:
             value = _unwrap(await self._exchange(stream, name, arguments, deadline))
         except BaseException as error:
-            # After an interruption, the reply may still come. After some refusals, the server disconnects.
+            # After an interruption, the reply may still come. After some errors, the server disconnects.
             stream.close()
             if isinstance(error, (*_TRANSPORT_ERRORS, UnavailableError)):
                 self._avoid(stream.address)
@@ -66,7 +66,7 @@ class Connections:
         return value
 
     async def _connect(self, name: str, deadline: float) -> _Stream:
-        """Tries each server until one answers. The call has not been sent, so that repeats nothing."""
+        """Tries each server until one responds. That is safe, because the call has not been sent yet."""
         addresses = self._addresses
         errors: dict[Address, BaseException] = {}
         for index, address in enumerate(addresses):
@@ -89,7 +89,7 @@ class Connections:
         raise _no_reply(name, errors, "not-applied") from errors[addresses[-1]]
 
     def _avoid(self, address: Address) -> None:
-        """Makes a server that has failed the last choice."""
+        """Moves a server that has failed to the end of the list."""
         with self._mutex:
             self._addresses = sorted(self._addresses, key=lambda other: other == address)
 
@@ -206,7 +206,7 @@ class _AsyncStream:
         self._reader, self._writer = await _before(deadline, asyncio.open_connection(host, port, ssl=context))
 
     async def send(self, data: bytes, deadline: float) -> None:
-        self._writer.write(data)  # `receive` limits the time
+        self._writer.write(data)  # `receive` enforces the timeout
 
     async def receive(self, size: int, deadline: float) -> bytes:
         return await _before(deadline, self._reader.readexactly(size))

@@ -1,6 +1,8 @@
-"""Does around a call what Django does around a request. In the thread of another server, nothing else would.
+"""Cleans up Django's connections around a call, as Django does around a request.
 
-A handler can use any alias, also outside the call's transaction or without one. A connection that it has
+Nothing else would do that in the threads of another server.
+
+A handler can use any alias, even outside the call's transaction or without one. A connection that it has
 taken from a pool would otherwise stay with its thread.
 """
 

@@ -1,4 +1,4 @@
-"""Connections of sqlite3, psycopg, psycopg2 and asyncpg, also behind the proxy of a tracer or a pool."""
+"""Connections of sqlite3, psycopg, psycopg2 and asyncpg, even behind the proxy of a tracer or a pool."""
 
 from __future__ import annotations
 
@@ -112,7 +112,7 @@ class Asyncpg(Database):
 
     @asynccontextmanager
     async def transaction(self) -> AsyncIterator[None]:
-        """After a plain BEGIN, asyncpg would refuse the application's nested transactions."""
+        """After a plain BEGIN, asyncpg would reject the application's nested transactions."""
         transaction = self.given.transaction()
         with translated():
             await transaction.start()
@@ -130,7 +130,7 @@ class Asyncpg(Database):
         turn.is_returned = lambda: self.identity is None  # the pool detaches its proxy
 
     async def address(self) -> object:
-        """asyncpg does not tell its database, so each connection counts as another one."""
+        """asyncpg does not expose its database, so each connection is treated as a different database."""
         return id(self.given.get_settings()), self.given.get_server_pid()
 
     async def _execute(self, text: str, values: Sequence[object]) -> Rows:

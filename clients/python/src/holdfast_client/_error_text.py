@@ -1,8 +1,8 @@
-"""The only way in which the error of a handler or a driver reaches the log. TypeScript has error-text.ts.
+"""Logs the errors of handlers and drivers without their secrets, like error-text.ts in TypeScript.
 
 The log gets a copy of the error. The copy has the names of the classes, the frames, the causes and the
-members of groups, so a tracker such as Sentry can group it. It lacks the values of statements, the secrets of
-addresses, and the variables of the frames, which a tracker would send too.
+members of groups, so a tracker such as Sentry can group it. It lacks the values of statements, the secrets in
+URLs, and the variables of the frames, which a tracker would send too.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ _LINE = r"(?:\n|\\n)"
 _QUOTED = r'"(?:(?!\n\[SQL: ).)*"'
 
 # The places where libraries and PostgreSQL quote a value, each with the part that remains. A message can
-# quote a long input of a stranger, so each pattern must take linear time.
+# quote long, untrusted input, so each pattern must take linear time.
 _SECRETS = [
     (re.compile(pattern, re.DOTALL), kept)
     for pattern, kept in [

@@ -1,4 +1,4 @@
-"""Refuses the writes of a lock's former holder."""
+"""Rejects the writes of a lock's former holder."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from .errors import StaleFenceError
 
 
 class FencedLock(Protocol):
-    """A held lock, or any object with these values of one."""
+    """A held lock, or any object with the same attributes."""
 
     @property
     def name(self) -> str: ...

@@ -104,8 +104,8 @@ class Service(_HttpService[Db, object]):
 
     `connect()` returns a context manager with the connection for one call, as `pool.connection` and a
     `sessionmaker` do. Each call runs in one transaction, which Holdfast commits. Callers must send `token`,
-    or one of a list during a rotation. None is refused, because a missing secret must not open the service:
-    pass `UNAUTHENTICATED` to let everyone call who reaches the port.
+    or one of a list during a rotation. None is rejected, because a missing secret must not open the service:
+    pass `UNAUTHENTICATED` to accept calls from anyone who can reach the port.
 
     The service remembers calls for `retention_ms`, which must outlast the longest saga. Keep `name` stable,
     because it identifies these records. PostgreSQL ends a transaction that sends no statement for
@@ -188,7 +188,10 @@ def _read(stream: Any, length: int) -> bytes:
 
 
 def _complete(body: bytes, header: Callable[[str], str | None]) -> bytes:
-    """A step commits once. If it ran with a part of its input, the complete retry would be a duplicate."""
+    """Rejects a truncated body.
+
+    If a step committed with partial input, the retry with the complete input would be skipped as a duplicate.
+    """
     length = _length_of(header)
     if header("content-length") and length is None:
         raise invalid_call("Content-Length must be a whole number")

@@ -22,7 +22,10 @@ EVENT_RETENTION_MS = 7 * 86_400_000
 
 @dataclass(frozen=True)
 class Event:
-    """A published event. `topic` and `id` identify it. `key` only orders, and many events can share it."""
+    """A published event. `topic` and `id` identify it.
+
+    `key` only determines the order, and many events can share it.
+    """
 
     topic: str
     type: str

@@ -1,8 +1,9 @@
 """Lends a connection to the application's function for one transaction.
 
-The function can leave work behind. If one branch of `asyncio.gather` fails, the others go on. By then a
-pool may have handed the connection to another call, whose transaction would commit their writes. So the
-function gets a stand-in, as does every cursor, statement or session that it derives from it.
+The function can leave work behind. If one branch of `asyncio.gather` fails, the others go on. By then a pool
+may have handed the connection to another call, whose transaction would commit their writes. So the function
+gets a proxy (a *stand-in*) for the connection, and for every cursor, statement or session that it derives
+from it.
 
 | state | begins | the stand-ins work for |
 | --- | --- | --- |
@@ -66,7 +67,7 @@ class Loan:
 
     @contextmanager
     def use(self) -> Iterator[None]:
-        # Count first, so that a recall in another thread either waits for this use or refuses it.
+        # Count first, so that a recall in another thread either waits for this use or rejects it.
         with self._in_flight.count():
             if self._state == "ended" or (self._state == "recalled" and current_runner() != self._owner):
                 raise _too_late()
@@ -113,7 +114,7 @@ def in_use(given: object) -> AbstractContextManager[None]:
 
 
 class _StandIn:
-    """Passes for its target in `isinstance`, in comparisons and as a key."""
+    """Behaves like its target in `isinstance`, in comparisons and as a dictionary key."""
 
     _holdfast_target: Any
     _holdfast_loan: Loan

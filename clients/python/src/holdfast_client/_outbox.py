@@ -46,12 +46,11 @@ async def publish(
 ) -> str:
     """Saves an event in your open transaction and returns its id.
 
-    If the transaction commits, the consumers of `topic` receive the event. Otherwise they never do.
-    Events with the same `key` keep their order, except delayed ones. `order="commit"` locks the key until
-    COMMIT. The queue keeps a finished event for `retention_ms`, by default an hour.
-    `delay_ms` can also be an aware `datetime`. The past means now.
-    In `data`, a UUID, a Decimal, a date or a time becomes a string.
-    Raises InvalidArgumentError before it writes.
+    If the transaction commits, the consumers of `topic` receive the event. Otherwise they never do. Events
+    with the same `key` keep their order, except delayed ones. `order="commit"` locks the key until COMMIT.
+    The queue keeps a finished event for `retention_ms`, by default an hour. `delay_ms` can also be an aware
+    `datetime`. A time in the past means no delay. In `data`, a UUID, a Decimal, a date or a time becomes a
+    string. Raises InvalidArgumentError before it writes.
     """
     key, message_id = as_text(key), as_text(uuid.uuid4() if id is None else id)
     check(

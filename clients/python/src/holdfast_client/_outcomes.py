@@ -1,4 +1,4 @@
-"""Decides how a service answers a failed call. docs/reference/participants.md has the table of outcomes.
+"""Decides how a service responds to a failed call. docs/reference/participants.md has the table of outcomes.
 
 The rules are those of outage.ts in TypeScript, and the build generates their lists in errors.json.
 """
@@ -43,10 +43,10 @@ class Outcomes:
         self._losses: dict[str, int] = {}
 
     def for_caller(self, error: Exception, evidence: Evidence) -> HoldfastError:
-        """Returns the error to report. It never reveals the message of an unexpected error, but logs that."""
+        """Returns the error to report. The message of an unexpected error is logged, but never returned."""
         if isinstance(error, HoldfastError) and _is_verdict(error, evidence):
             return error
-        # The caller retries forever after this answer, so use it only for temporary errors.
+        # The caller retries forever after this response, so use it only for temporary errors.
         if self._is_outage(error, evidence):
             message = "%s found its database busy or unavailable, and will be retried"
             log_failure(logging.WARNING, error, message, evidence.subject)
@@ -69,7 +69,7 @@ class Outcomes:
             return False
         if evidence.was_alive or all(code_of(cause) != "STORE_UNAVAILABLE" for cause in causes):
             return is_unavailable
-        # One lost connection is an outage. A handler that loses it every time is to blame.
+        # One lost connection counts as an outage, but repeated losses count as the handler's failure.
         if len(self._losses) >= _LOSSES_KEPT:
             self._losses.clear()
         self._losses[evidence.subject] = losses
@@ -79,7 +79,8 @@ class Outcomes:
 def _is_verdict(error: HoldfastError, evidence: Evidence) -> bool:
     """An error proves "no effect" only for the call that raised it.
 
-    Once the handler has begun, an error can come from any call inside it. Only its own decision counts then.
+    Once the handler has begun, an error can come from any call inside it. From then on, only an error of the
+    class `evidence.decision` is passed on as a verdict.
     """
     if evidence.has_begun:
         return isinstance(error, evidence.decision)

@@ -1,9 +1,10 @@
-"""Refuses a start whose id is taken, before the caller commits. insert-starts.ts has the rules.
+"""Rejects a start whose id is taken, before the caller commits. insert-starts.ts has the rules.
 
-Work stores its input as its schema has changed it, so Python records the hash of the input that it has
-sent. The lock on that record also orders concurrent starts of one id. The record alone does not take the id:
-a request or a work item must still have it. The exception is a database from which `holdfast serve` moves
-transactions to its store. There, the record lasts as long as the store keeps an ended transaction.
+A work item stores its input after the schema has transformed it, so Python separately records a hash of the
+original input. The lock on that record also serializes concurrent starts with the same id. An id is only
+taken while a start request or a work item still has it; the record alone is not enough. The exception is a
+database whose transactions `holdfast serve` runs in another store. There, the record reserves the id for as
+long as that store keeps a finished transaction.
 """
 
 from __future__ import annotations
@@ -71,7 +72,7 @@ async def _is_moved(db: Database, schema: str, name: str) -> bool:
 
 
 def _differs(name: str, input: Any, stored: str | None, is_known: bool) -> bool:
-    """`is_known` means that Python has sent another input. Otherwise, only the stored input can tell."""
+    """`is_known` means that the recorded hash differs. Without it, only the stored input is compared."""
     if stored is None:  # there was no input, or it was erased
         return is_known
     first = _comparable(name, stored)
@@ -90,7 +91,7 @@ def _contradicts(given: Any, stored: Any) -> bool:
 
 
 def _comparable(name: str, text: str) -> Any:
-    """The steps of a transaction have their inputs as text, in which the order of keys must not count."""
+    """Normalizes the order of keys, including inside the step inputs, which are nested JSON text."""
 
     def sort_keys(members: dict[str, Any]) -> dict[str, Any]:
         with suppress(KeyError, TypeError, ValueError):

@@ -3,16 +3,16 @@
 `once` and `handle` run the application's work in a savepoint. A savepoint belongs to the connection, not to
 a task, so its rollback undoes whatever other tasks have written meanwhile, and misses what they write later.
 
-- Holdfast's calls on one connection take turns. A call that has waited for one that failed is refused,
-  because its caller may already be rolling back. Threads do not wait, but are refused.
-- A task that the work has started is *inside* the call. If the work fails, its statements are refused,
-  until the connection has returned to its pool and the task has taken it from there.
-- Any other task is a *bystander*. If one has used the connection and the work fails, the whole transaction
-  is aborted. If one has ended the transaction, the call's own statements are refused.
+- Holdfast's calls on one connection take turns. A call that has waited for one that failed is rejected,
+  because its caller may already be rolling back. Threads do not wait, but are rejected.
+- A task that the work has started is *inside* the call. If the work fails, its statements are rejected, until
+  the connection has returned to its pool and the task has taken it from there.
+- Any other task is a *bystander*. If one has used the connection and the work fails, the whole transaction is
+  aborted. If one has ended the transaction, the call's own statements are rejected.
 
 The work uses the application's own connection, for which Holdfast cannot hand out a stand-in. Each
-asynchronous library therefore reports its statements to `statement`. Threads do not inherit the context
-that tells who is inside, so synchronous libraries do not report.
+asynchronous library therefore reports its statements to `statement`. Threads do not inherit the context that
+marks a task as inside, so synchronous libraries do not report.
 """
 
 from __future__ import annotations
@@ -42,7 +42,7 @@ class Turn:
         """A session's connection is added when it is known."""
         self.is_in_transaction = is_in_transaction
         self.is_returned: Callable[[], bool] = lambda: False
-        """Whether the pool has taken the connection back, and keeps it from the references of this call."""
+        """Whether the pool has taken the connection back and invalidated this call's references to it."""
         self.in_flight = InFlight()
         self.has_bystanders = False
         self.has_lost_transaction = False
@@ -148,7 +148,7 @@ def statement(connection: object) -> Iterator[None]:
 
 
 async def take_from_pool(take: Callable[[], Awaitable[object]]) -> object:
-    """Frees this task from the calls that have ended on the connection that `take` returns."""
+    """Lets this task use the connection that `take` returns, even if an earlier call on it has failed."""
     turns = _inside.get()
     token = _inside.set(tuple(turn for turn in turns if turn in _open))  # the pool may check the connection
     try:

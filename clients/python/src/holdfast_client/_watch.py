@@ -28,7 +28,7 @@ _is_in_sqlalchemy = ContextVar("holdfast_is_in_sqlalchemy", default=False)
 def watch_psycopg(connection: Any) -> None:
     if not isinstance(_member(connection, "lock", "psycopg"), _Lock):
         connection.lock = _Lock(connection)
-    # psycopg's pool hands out the connection itself, so only `getconn` tells a new use from a late one.
+    # psycopg's pool reuses the connection object, so only `getconn` reveals that a new use has begun.
     pool = getattr(connection, "_pool", None)
     if pool is not None and "getconn" not in vars(pool):
         take = pool.getconn
@@ -85,7 +85,7 @@ class _Protocol:
 
 
 def _reporting(target: object, method: Callable[..., Any]) -> Callable[..., Any]:
-    """A flush that has begun may finish, because a refusal in its middle would break the session."""
+    """A flush that has begun may finish, because an error halfway through would break the session."""
 
     @wraps(method)
     def call(*args: Any, **kwargs: Any) -> Any:

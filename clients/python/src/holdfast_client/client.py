@@ -99,7 +99,7 @@ class Client(_BaseClient):
     ) -> LockGuard:
         """Holds an exclusive lock during a `with` block or a decorated function. It is not reentrant.
 
-        A thread renews the lock, also across a restart of the server. Raises LockNotAcquiredError after
+        A thread renews the lock, even across a restart of the server. Raises LockNotAcquiredError after
         `wait_timeout_ms`. Nothing interrupts your code if the lock is lost, so guard writes with
         `check_fence`. Leaving the block then raises LockLostError, unless the block raised an error itself.
         """

@@ -84,7 +84,7 @@ class TransactionStateError(HoldfastError):
 
 
 class TransactionConflictError(HoldfastError):
-    """Another transaction was in the way. Roll back and retry."""
+    """The transaction conflicted with another one. Roll back and retry."""
 
     codes = ("SERIALIZATION_FAILURE", "DEADLOCK", "STORE_BUSY", "LOCK_TIMEOUT", "TRANSACTION_TIMEOUT")
 
@@ -180,7 +180,7 @@ class WorkPendingError(HoldfastError):
 
 
 class WorkStuckError(HoldfastError):
-    """The work waits for an operator, for example because a compensation has given up."""
+    """The work waits for an operator, for example because a compensation has run out of attempts."""
 
     codes = ("WORK_STUCK",)
 

@@ -11,7 +11,7 @@ from .._checks import INT64_MAX, check, is_count
 from ..errors import VersionConflictError
 
 _AS_LOADED: Any = object()
-"""The default of `expected`. An empty field of a form, None, must not select it."""
+"""The default of `expected`. It is not None, because an empty form field must not select the default."""
 
 
 def update_versioned(
