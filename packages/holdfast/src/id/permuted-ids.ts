@@ -143,7 +143,7 @@ export class PermutedIds implements IdGenerator {
     this.#closing ??= this.#close(new HoldfastError('IDS_STOPPED', { reason: 'the generator was closed' }))
     const { store } = this.#options
     if (store === undefined || !isBlockedByCaller(store)) return this.#closing
-    this.#closing.catch(() => {}) // do not wait, because a reservation or a release cannot finish before the caller's transaction
+    this.#closing.catch(() => {}) // not awaited, because closing has to wait for the caller's transaction
     return Promise.resolve()
   }
 

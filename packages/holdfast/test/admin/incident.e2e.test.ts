@@ -21,7 +21,10 @@ type Shop = Awaited<ReturnType<typeof freshShop>>
 const PATIENT = { statementTimeoutMs: 60_000 }
 const items = (length: number) => Array.from({ length }, (_, i) => ({ input: `order ${i}` }))
 
-/** Does what a worker does on the minute. Earlier minutes move back, so that no test waits for one. */
+/**
+ * Records the history, as a worker does every minute. Shifts earlier rows into the past, so that tests need
+ * not wait.
+ */
 async function closeMinute({ hf }: Pick<Shop, 'hf'>): Promise<void> {
   const { store } = hf[INTERNALS]
   for (const shiftMs of [-1e9, 1e9 - MINUTE_MS])
@@ -177,7 +180,7 @@ it('reads the overview on one connection, with at most 60 statements, whatever t
       .then(() => pool.end())
       .then(drop),
   )
-  /** The connection of each statement. The announcement of a start may still be on its way. */
+  /** The connection of each statement. The notification of a start may still be in flight. */
   const senders: object[] = []
   pool.on('connect', (client) => {
     const query = client.query.bind(client) as (...given: unknown[]) => never

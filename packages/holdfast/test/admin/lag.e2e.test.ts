@@ -110,7 +110,7 @@ async function failToRefund({ run }: Scene) {
   )
 }
 
-/** The name of the lagging work and a part of its cause, or null if the wait is no lag. */
+/** The name of the lagging work and a part of its cause, or null if the wait does not count as lag. */
 const WAITS: Record<
   string,
   [lag: [name: string, why: string] | null, arrange: (scene: Scene) => Promise<unknown>]

@@ -1,4 +1,4 @@
-/** `holdfast jobs` and `holdfast sagas` each keep to their own type of work. */
+/** `holdfast jobs` and `holdfast sagas` each affect only their own type of work. */
 import { createAdmin } from 'holdfast/admin'
 import { describe, expect, it } from 'vitest'
 import { inThisRun, storeKinds } from '#support/stores'

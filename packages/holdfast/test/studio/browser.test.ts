@@ -64,7 +64,7 @@ beforeEach(async () => {
 })
 
 afterEach(async ({ task }) => {
-  // A time-out names only what was missing.
+  // A timeout only says what was missing, so print more context.
   if (task.result?.state === 'fail')
     console.error(`The page shows:\n${await page.locator('body').innerText()}`)
   await page.close()

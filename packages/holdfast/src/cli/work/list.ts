@@ -5,7 +5,7 @@ import { hasEnded, WORK_STATES } from '../../work/rows/states.ts'
 import { truncateToLine } from './one-line.ts'
 
 /**
- * Prints the columns in which the items differ. An extra line explains an item's state only if it is waiting
+ * Prints the details that distinguish the items. An extra line explains an item's state only if it is waiting
  * or something is wrong.
  */
 export function printWorkList(work: readonly ListedWork[], nowMs: number): string[] {

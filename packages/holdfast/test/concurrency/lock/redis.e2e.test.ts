@@ -65,7 +65,7 @@ describeWith(await redisServer(), 'Redis', (url) => {
     await locks.withLock('warm', () => {})
     using single = vi.spyOn(client.stream, '_write')
     await Promise.all(Array.from({ length: 50 }, () => locks.withLock('a', () => {})))
-    // Combined writes use `_writev`. Separate ones would be 100.
+    // Combined writes go through `_writev`. Without combining, there would be 100 single writes.
     expect(single.mock.calls.length).toBeLessThan(25)
   })
 

@@ -1,6 +1,7 @@
 /**
- * One node of three is sick but not dead. Healthy holders keep their locks, every kind of request is answered,
- * and a new process can connect. Several clients are used, so that some of them are connected to that node.
+ * One node of three is unresponsive but still running. Healthy holders keep their locks, every kind of
+ * request is answered, and a new process can connect. Several clients are used, so that some of them are
+ * connected to that node.
  * @module-tag slow
  */
 import { setTimeout as sleep } from 'node:timers/promises'
@@ -23,7 +24,7 @@ const FAULTS = {
   'cut off from its peers': (node: ClusterNode) => node.cutFromPeers?.(),
 }
 
-// An election of ZooKeeper can take longer than a session, so its leader is not among these.
+// ZooKeeper's leader is left out, because an election can take longer than a session.
 const CASES: Record<ClusterKind, ['leader' | 'follower', keyof typeof FAULTS][]> = {
   etcd: [
     ['follower', 'frozen'],

@@ -57,7 +57,10 @@ async function openPostgresStores(): Promise<TwoStores> {
   return { stores, url: database.url }
 }
 
-/** A new row takes its token from the clock. Like a real restore, this lasts until the clock has moved on. */
+/**
+ * A new row takes its token from the clock. This function therefore waits for the clock to advance, as it
+ * would during a real restore.
+ */
 async function deleteRow(store: Store, name: string): Promise<void> {
   await store.execute(sql`delete from ${store.table('lock')} where name = ${name}`)
   const deletedAtMs = Date.now()

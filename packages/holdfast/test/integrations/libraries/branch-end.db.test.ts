@@ -8,7 +8,7 @@ import { connect, createTables, freshPlace, setups } from './setups.ts'
 afterEach(() => failpoints.reset())
 
 // On pg, the ended scope rejects the statement. On Kysely, the gate of the connection and the guard of the
-// library's transaction back each other up.
+// library's transaction each reject it independently.
 it.each(setups.filter(({ name, driver }) => ['pg', 'kysely'].includes(name) && driver === 'pg'))(
   'a late statement of $name does not autocommit after its branch has been prepared',
   async (setup) => {

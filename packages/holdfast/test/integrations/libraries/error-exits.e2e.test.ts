@@ -1,4 +1,7 @@
-/** Each library quotes the values of a failed statement in its own way. They leave the process through no exit. */
+/**
+ * Each library quotes the values of a failed statement in its own way. These values must not appear in any
+ * output of the process (an *exit*), such as a log.
+ */
 import { inspect } from 'node:util'
 import * as api from '@opentelemetry/api'
 import { BasicTracerProvider, InMemorySpanExporter, SimpleSpanProcessor } from '@opentelemetry/sdk-trace-base'
@@ -47,7 +50,7 @@ function failuresOf({ db }: Connected): Failure[] {
   return [refused, wrongType, wrapped, address]
 }
 
-/** Lets a job, a saga and a consumer fail, and returns what each exit shows afterwards. */
+/** Lets a job, a saga and a consumer fail, and returns the text of each output afterwards. */
 async function exitsOfWork({ hf }: Connected, failures: Failure[]): Promise<Record<string, unknown>> {
   const retry = { maxAttempts: 2, initialDelayMs: 1 }
   const fail = (tx: Foreign, i: number) => failures[i]?.(tx)
@@ -93,7 +96,7 @@ async function exitsOfWork({ hf }: Connected, failures: Failure[]): Promise<Reco
   }
 }
 
-/** Returns what each exit shows of an error that the application's code throws there. */
+/** Returns the text of each output after the application's code has thrown `error`. */
 async function exitsOfError({ hf }: Connected, error: Error): Promise<Record<string, unknown>> {
   const fail = () => Promise.reject(error)
   const refuse = () =>

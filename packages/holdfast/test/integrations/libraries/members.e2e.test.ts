@@ -1,4 +1,4 @@
-/** A library that lacks a member of a guard is rejected before any callback runs. */
+/** If a library lacks a private member that a guard needs, it is rejected before any callback runs. */
 import { expect, it } from 'vitest'
 import type { Foreign } from '#support/foreign'
 import { connect, freshPlace, type Setup, setups } from './setups.ts'

@@ -43,7 +43,7 @@ async function openProject() {
 it('works with migrate deploy and reset of Prisma', async () => {
   const { hf, url, write, run } = await openProject()
   // The schema engine runs as WebAssembly, which needs no download. Its adapter would split a script at every
-  // semicolon, also inside quotes, and cannot read the catalog's types. The configuration corrects both.
+  // semicolon, even inside quotes, and cannot read the catalog's types. The configuration corrects both.
   write(
     'prisma.config.mjs',
     `import { PrismaPg } from '@prisma/adapter-pg'

@@ -120,7 +120,7 @@ async function nats(url: string): Promise<ForeignClient> {
     hasKeys: false,
     create: async (name, count) => void (await streams.add({ name, subjects: subjectsOf(name, count) })),
     grow: async (name, count) => void (await streams.update(name, { subjects: subjectsOf(name, count) })),
-    // Speaks the protocol, because the JavaScript client cannot send a binary header.
+    // Writes the NATS protocol directly, because the JavaScript client cannot send a binary header.
     async send(topic, records) {
       const before = (await streams.info(topic)).state.last_seq
       const { hostname, port } = new URL(url)

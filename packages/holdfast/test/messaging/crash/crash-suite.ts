@@ -193,7 +193,8 @@ export function describeCrashes(kind: Kind): void {
     )
 
     it('applies a message twice after a crash if there is no idempotency record', async () => {
-      // Only the first commit is surely a payment. The second may be the shop's, which has its records.
+      // Crash at the first commit, which is certainly a payment. The second may belong to the shop, which
+      // still writes idempotency records.
       const found = await crashWithout('idempotency record', 'inbox.consume.committed=kill@1')
       expect(found.paidTwice).not.toEqual([])
     })

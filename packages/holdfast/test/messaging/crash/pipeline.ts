@@ -175,7 +175,7 @@ function refusingOnce(broker: Broker): Broker {
   }
 }
 
-/** Takes away the mechanism that `without` names. */
+/** Disables the mechanism that `without` specifies. */
 function weakened(broker: Broker): Broker {
   async function change(delivery: Delivery): Promise<Delivery> {
     // A new id for every delivery disables the detection of duplicates.

@@ -26,7 +26,8 @@ async function withChangingServer({ store, at }: { store: Store; at: string }): 
 
 const CHANGE_SERVER = "update started set at = at + interval '1 second'"
 
-// A second message would make the relay read the first again, even if its DELETE ignored the change of server.
+// Uses only one message. A second one would make the relay read the first again, and hide a DELETE that
+// ignores the server change.
 it('keeps a message in the outbox if the server changes after its delivery', async () => {
   await using opened = await openStore('postgres')
   await using replaced = openStoreAt(await withChangingServer(opened))

@@ -23,7 +23,7 @@ import type { Store } from '../../../src/store/store.ts'
 
 const names = Array.from({ length: 8 }, (_, i) => `${i}`)
 
-/** No lease with this time expires during a test. */
+/** A time to live that never expires during a test. */
 const NEVER_MS = 600_000
 
 const openers = {

@@ -163,7 +163,8 @@ it('on PostgreSQL, a holder paused in a transaction blocks the takeover until it
   })
   await expect(early).rejects.toMatchObject({ code: 'TRANSACTION_TIMEOUT', outcome: 'not-applied' })
 
-  // The idle limit does the same, at a time that the test cannot choose. See idle-limit.db.test.ts.
+  // The idle timeout would also end the session, but at a time that the test cannot control. See
+  // idle-limit.db.test.ts.
   await store.query(
     "select pg_terminate_backend(pid) from pg_stat_activity where datname = current_database() and state = 'idle in transaction'",
   )

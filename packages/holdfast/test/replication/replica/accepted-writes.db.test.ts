@@ -1,4 +1,4 @@
-/** Natural code around `put` and `update` has the right result, or is rejected before anything commits. */
+/** Typical uses of `put` and `update` either have the right result, or throw before anything commits. */
 
 import { setTimeout as sleep } from 'node:timers/promises'
 import { holdfast, silentLog } from 'holdfast'

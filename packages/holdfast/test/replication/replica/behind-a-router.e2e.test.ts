@@ -51,7 +51,7 @@ describe.each(storeKinds)('with an office on %s', (kind) => {
       const missingMs = Date.now() - writtenAt
       const { staleMs } = await replica.staleness()
       expect(staleMs).toBeGreaterThanOrEqual(missingMs)
-      // A relayed time loses the duration of a request.
+      // A time that was passed on by another member is too old by the duration of a request.
       expect(staleMs).toBeLessThanOrEqual(2 * (Date.now() - startedAt))
     }
   })

@@ -1,6 +1,7 @@
 /**
- * Two shops call their office, which cannot call them. Each member has two clients, and is restored at random.
- * A ledger outside the stores has the accepted operations that each member must know. It uses no vectors or counts.
+ * Two shops call their office, which cannot call them. Each member has two clients, and is restored at
+ * random. A ledger outside the stores tracks the accepted operations that each member must know. It uses no
+ * vectors or counts.
  */
 
 import { mergeable, observedRemoveSet, pnCounter } from 'holdfast/replica'

@@ -35,7 +35,7 @@ it(`a new member fetches ${RECORDS} records with little memory and despite a cra
   await first.kill()
   expect((await shop.replica.status()).records).toBeLessThan(RECORDS)
   const second = start()
-  // The first exchange, before the writes, has already given the shop a staleness.
+  // Wait for an exchange that began after the writes. The staleness is already non-null from the first one.
   await until(async () => Date.now() - writtenAtMs > ((await shop.replica.staleness()).staleMs ?? Infinity))
   await second.kill()
   expect((await shop.replica.status()).records).toBe(RECORDS)

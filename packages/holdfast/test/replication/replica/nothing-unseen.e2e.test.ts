@@ -1,4 +1,4 @@
-/** A write replaces only what its writer has seen, and a member says what it cannot do. */
+/** A write replaces only what its writer has seen, and a member reports the problems that it cannot resolve. */
 
 import { holdfast, silentLog } from 'holdfast'
 import { createAdmin } from 'holdfast/admin'

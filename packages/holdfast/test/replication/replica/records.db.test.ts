@@ -137,7 +137,8 @@ describe.each(inThisRun(storeKinds))('a replica on %s', (kind) => {
     }
   })
 
-  // The merge sorts the versions, and the decoder rejects unsorted ones. The two back each other up.
+  // The merge sorts the versions, and the decoder rejects unsorted ones. Either one is enough to prevent a
+  // disagreement.
   it('agrees with other replicas even if the merge function is not commutative', async () => {
     await using berlin = await open('berlin')
     await using oslo = await open('oslo')

@@ -14,7 +14,7 @@ import type { Command } from './worker-process.ts'
 
 export interface LedgerBroker {
   readonly url: string
-  /** Stops the server in order. */
+  /** Shuts the server down gracefully. */
   stop(): Promise<void>
   start(): Promise<void>
 }
@@ -115,7 +115,8 @@ export async function runLedger(name: string, broker: LedgerBroker): Promise<voi
     // A deploy comes in the middle of a backlog of large events.
     await deploy(null)
     const before = await count('effect')
-    // The relay orders only each key, and a held event ahead of the others could fill a subscription.
+    // Publish the blocking events last. The relay only keeps the order per key, so they could otherwise
+    // overtake the others and fill a subscription's prefetch.
     for (const isHeld of [false, true]) {
       await place(large(HALF_BACKLOG, isHeld))
       await until(() => web.hf.worker([]).drain().then(isRelayed))
@@ -143,7 +144,7 @@ export async function runLedger(name: string, broker: LedgerBroker): Promise<voi
     await settle()
   }
 
-  // A last event of each key arrives behind all repeats.
+  // Publish a final event for each key, which arrives after any duplicates.
   await place(quiet(30), busy(2), large(3))
   await settle()
   const { wanted, ...faults } = await audit()

@@ -1,4 +1,4 @@
-/** Two databases have a consumer of one name. The test file of each broker that can tell runs these. */
+/** Tests two databases that have a consumer with the same name. Runs on every broker that can detect this. */
 import { randomUUID } from 'node:crypto'
 import { inspect } from 'node:util'
 import * as v from 'valibot'
