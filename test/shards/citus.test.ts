@@ -128,7 +128,7 @@ async function whenCommitting(table: string, statement: string): Promise<void> {
 
 testShop(startCluster)
 
-it('commits on one node, stays right while rows move under load, and then says that work is not local', async () => {
+it('commits on one node, stays correct while shards move under load, and then reports that work is no longer local', async () => {
   const { connect, configured, table } = await startCluster()
   const shop = connect('pg')
   await shop.migrate()
@@ -167,7 +167,7 @@ it.each(
     ['pg', 'kysely', 'python'].map((client) => [node, client]),
   ),
 )(
-  'commits no order without its event if %s crashes while another node commits, on %s',
+  'never commits an order without its event if %s crashes while another node commits, on %s',
   async (node, client) => {
     const { table, schema } = await startCluster()
     const at = node === 'the coordinator' ? url : first.url
@@ -204,7 +204,7 @@ it.each([
   ['a step', 'a worker'],
   ['a step', 'the coordinator, without an anchor near the row,'],
   ['a handler behind a broker', 'a worker'],
-])('lets %s of a store on %s wait for a row that another node has only prepared', async (work, node) => {
+])('makes %s of a store on %s wait for a row that another node has only prepared', async (work, node) => {
   const { table, schema } = await startCluster()
   const warnings: string[] = []
   const log = { ...silentLog, warn: (text: string) => void warnings.push(text) }
@@ -244,7 +244,7 @@ it.each([
   expect(found).toEqual([1])
 })
 
-it('serves the other stores if the worker of one has left the cluster', async () => {
+it("keeps serving the other stores if one store's node has left the cluster", async () => {
   const { connect, table, schema } = await startCluster()
   await connect('pg').migrate()
   await query(url, `update holdfast_citus.ranges set groupid = 9999 where store = '${schema}_2'`)
@@ -318,8 +318,8 @@ it('moves the home store and its shards under load, and running processes follow
   await expectOnce([url], table, later)
 })
 
-// The check after the copy backs up the seal: without a seal, the move fails.
-it('finishes or undoes a move that was killed in any step, and never has two open stores', async () => {
+// The check after the copy is a second safeguard: if the seal is missing, the move fails.
+it('finishes or undoes a move that was killed in any step, and never has two unsealed copies', async () => {
   const { connect, table, schema } = await startCluster(2)
   const shop = connect('pg')
   await shop.migrate()
@@ -349,7 +349,7 @@ it('finishes or undoes a move that was killed in any step, and never has two ope
   await expectOnce([url], table, await stopOrdering())
 }, 600_000)
 
-it('refuses a move that cannot succeed, and opens the store again if the copy fails', async () => {
+it('rejects a move that cannot succeed, and unseals the store if the copy fails', async () => {
   const { connect, schema } = await startCluster(2)
   await connect('pg').migrate()
   const name = `${schema}_2`
@@ -376,7 +376,7 @@ it('refuses a move that cannot succeed, and opens the store again if the copy fa
   expect(await copiesOf(name)).toEqual(['open', 'missing'])
 })
 
-it('has room to grow fourfold, keeps shards with their stores in a drain, and names the moves', async () => {
+it('creates four stores per node, keeps shards with their stores when a node is drained, and suggests the moves', async () => {
   const { connect, configured, table, schema } = await startCluster('default', 8)
   const shop = connect('pg')
   await shop.migrate()
@@ -403,7 +403,7 @@ it('has room to grow fourfold, keeps shards with their stores in a drain, and na
   expect(out).toContain(`run: holdfast store move ${schema}_8 --to ${first.address}`)
 })
 
-it('moves no shard to the worker on which its store is open', async () => {
+it('does not move a shard to the node on which its store is running', async () => {
   const { connect, configured, table, schema } = await startCluster()
   await connect('pg').migrate()
   await moveShards(table, first, second)
@@ -418,7 +418,7 @@ it('moves no shard to the worker on which its store is open', async () => {
   expect(await customerOn(table, first)).toBeNull()
 })
 
-it('names a worker without a store', async () => {
+it('doctor reports a node that has no store', async () => {
   const { connect, configured, table, schema } = await startCluster(2)
   await moveShards(table, second, first)
   await connect('pg').migrate()
@@ -429,7 +429,7 @@ it('names a worker without a store', async () => {
   )
 })
 
-it('fetches a store from a worker that has left, and replaces only a store that is lost', async () => {
+it('moves a store off a node that has left the cluster, and replaces a store only if it is lost', async () => {
   const { connect, configured, table, schema } = await startCluster(2)
   const shop = connect('pg')
   await shop.migrate()
@@ -470,7 +470,7 @@ it.each(['enable_schema_based_sharding', 'use_citus_managed_tables'])(
   },
 )
 
-it('refuses tables from before Citus until a migration, and a distributed schema for good', async () => {
+it('rejects tables that predate Citus until they are migrated, and always rejects a distributed schema', async () => {
   const { schema, table } = await startCluster()
   const write = () => open('pg', url, { schema }).once({ idempotencyKey: 'k' }, () => 1)
   const dropTriggers = () => query(url, `drop function ${schema}.holdfast_anchor cascade`)

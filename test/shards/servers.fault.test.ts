@@ -68,7 +68,7 @@ it.each(['has crashed', 'does not answer'])(
   },
 )
 
-it('moves a store to a new server with work in flight, and the original refuses work', async () => {
+it('moves a store to a new server with work in flight, and the original rejects work', async () => {
   const { even, odd, urls } = await startTwo()
   const next = await startServer()
   const old = connect('pg', ...urls)

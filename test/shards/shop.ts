@@ -36,7 +36,7 @@ export const shopIn = (table: string) => (hf: Holdfast<Tx>) => {
   async function run(tx: Tx, text: string, values: unknown[]): Promise<void> {
     await ('executeQuery' in tx ? tx.executeQuery(CompiledQuery.raw(text, values)) : tx.query(text, values))
   }
-  /** Also updates the row of the work before. If that row is not visible yet, the update is lost. */
+  /** Also updates the row that the previous stage wrote. If that row is not visible yet, the update is lost. */
   async function note(tx: Tx, { customer, id }: Order, what: string): Promise<void> {
     const before = EFFECTS[EFFECTS.indexOf(what) - 1]
     const update = `update ${table} set updates = updates + 1 where customer = $1 and id = $2 and what = $3`

@@ -7,7 +7,7 @@ export interface Cluster {
   /** Returns the shop, as a new process would open it. */
   connect(library: Library): Shop
   readonly table: string
-  /** The addresses that together show all rows of the table. */
+  /** The connection strings that together show all rows of the table. */
   readonly readFrom: readonly string[]
   readonly servers: readonly string[]
 }
@@ -21,7 +21,7 @@ export async function crash(url: string): Promise<void> {
 
 export function testShop(startCluster: () => Promise<Cluster>): void {
   it.each(['pg', 'kysely'] as const)(
-    'has each effect once while every server crashes in turn, on %s',
+    'applies each effect once while every server crashes in turn, on %s',
     async (library) => {
       const { connect, table, readFrom, servers } = await startCluster()
       const [web, background] = [connect(library), connect(library)]

@@ -55,7 +55,7 @@ function closed<T extends { close(): Promise<void> }>(resource: T): T {
 }
 
 describe.each(storeKinds)('stores on %s', (kind) => {
-  it('refuse a process whose map disagrees, and accept a further store', async () => {
+  it('reject a process that maps keys differently, and accept an additional store', async () => {
     const [a, b, c] = await databases(kind)
     const open = (stores: Record<string, ReturnType<typeof a>>, map = {}) =>
       closed(createShards({ stores, ...byPrefix, ...map }, nothing))
@@ -77,14 +77,15 @@ describe.each(storeKinds)('stores on %s', (kind) => {
     for (const key of ['a1', 'b1', 'c1']) expect((await grown.of(key)).name).toBe(key[0])
     expect((await open({ a: a(), b: b() }).of('b3')).name).toBe('b')
 
-    // The home store misses this key. It must not record a wrong map, which it would accept the next time.
+    // The home store is down when this key is recorded. It must not later record a wrong mapping, which it
+    // would then trust.
     await open({ a: closed(holdfast(DOWN)), b: b(), c: c() }).of('b4')
     const wrong = () => open({ a: a(), b: b(), c: c() }, { storeOf: () => 'a' })
     await expect(wrong().of('b4')).rejects.toMatchObject(MISMATCH)
     await expect(wrong().of('b4')).rejects.toMatchObject(MISMATCH)
   })
 
-  it('give a new key to only one of the processes that race with different maps', async () => {
+  it('assign a new key only once if processes with different mappings race for it', async () => {
     const [a, b, c] = await databases(kind)
     const rivals = ['a', 'b', 'c'].map((name) =>
       createShards({ stores: { a: a(), b: b(), c: c() }, storeOf: () => name, home: 'a' }, nothing),
@@ -102,7 +103,7 @@ describe.each(storeKinds)('stores on %s', (kind) => {
     }
   })
 
-  it('keep schedules, leaders and locks at home, and run a tenant that is added later', async () => {
+  it('keep schedules, leaders and locks in the home store, and run a tenant that is added later', async () => {
     const [a, b, c] = await databases(kind)
     const seen = new Set<string>()
     const shards = closed(
@@ -138,7 +139,7 @@ describe.each(storeKinds)('a tenant on %s', (kind) => {
     return { shards: closed(shards), handled, place }
   }
 
-  it('whose database was created again stops no other, and works again after its removal', async () => {
+  it('whose database was recreated does not stop other tenants, and works again after `remove`', async () => {
     const [a, b, recreated] = await databases(kind, { log: silentLog })
     await tenants({ a: a(), b: b() }).shards.of('b1')
 
@@ -161,7 +162,7 @@ describe.each(storeKinds)('a tenant on %s', (kind) => {
     await until(() => handled.includes('b1') && worker.health().state === 'working')
   })
 
-  it('is removed only without unfinished work, and then releases its keys and refuses work', async () => {
+  it('is removed only if it has no unfinished work, and then releases its keys and rejects work', async () => {
     const [a, b] = await databases(kind, { log: silentLog })
     const [old, { shards, place }] = [tenants({ a: a(), b: b() }), tenants({ a: a(), b: b() })]
     await old.shards.of('b1')
@@ -183,7 +184,7 @@ describe.each(storeKinds)('a tenant on %s', (kind) => {
     expect((await tenants({ a: a(), b: b() }, { storeOf: () => 'a' }).shards.of('b1')).name).toBe('a')
   })
 
-  it('that cannot be asked for its work is removed only by force', async () => {
+  it('that cannot be checked for unfinished work is removed only by force', async () => {
     const [a, b, c] = await databases(kind, { log: silentLog })
     const before = tenants({ a: a(), b: b(), c: c() }).shards
     for (const key of ['b1', 'c1']) await before.of(key)
@@ -262,7 +263,7 @@ it('lets stores publish to a shared queue under one source, without fencing each
   expect(warnings.filter((text) => text.includes('newer epochs'))).toEqual([])
 })
 
-it('refuses a new key inside a transaction on SQLite, instead of waiting for that transaction', async () => {
+it('rejects a new key inside a transaction on SQLite, instead of waiting for that transaction', async () => {
   const [a] = await databases('sqlite')
   const shards = createShards({ stores: { a: a() }, ...byPrefix }, nothing)
   const { hf } = await shards.of('a1')
@@ -271,7 +272,7 @@ it('refuses a new key inside a transaction on SQLite, instead of waiting for tha
   )
 })
 
-it('shows all stores in the metrics and the studio, also if one is down', async () => {
+it('shows all stores in the metrics and the studio, even if one is down', async () => {
   const [a, b] = await databases('sqlite')
   const stores = { a: a(), b: b(), c: holdfast(DOWN) }
   const shards = closed(
@@ -319,7 +320,7 @@ it('doctor reports swapped and replaced stores, and records nothing', async () =
   )
 })
 
-it('store remove has a preview, and lets a new database take the name', async () => {
+it('store remove supports --dry-run, and lets a new database take over the name', async () => {
   using folder = tempFolder()
   const run = (b: string, ...args: string[]) =>
     runConfigured({ a: `sqlite:${folder.file('a')}`, b: `sqlite:${folder.file(b)}` }, () => args)

@@ -21,7 +21,7 @@ function open(a: string, b: string, store: 'a' | 'b') {
   return shards
 }
 
-it('refuses a map that assigns a known key to another store', async () => {
+it('rejects a map that assigns a known key to another store', async () => {
   const [a, b] = [await database(), await database()]
   await open(a, b, 'a').of('key')
   await expect(open(a, b, 'b').of('key')).rejects.toMatchObject({ code: 'SHARD_MISMATCH' })

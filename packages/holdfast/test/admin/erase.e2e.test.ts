@@ -206,7 +206,7 @@ describe.each(inThisRun(storeKinds))('erasing on %s', (kind) => {
     expect(await columnsWith(bank, ADA)).toEqual([])
   })
 
-  it('gives the same advice for a job that succeeded on its first attempt', async () => {
+  it("explains how to erase a participant's copies for a job that succeeded on its first attempt", async () => {
     await using db = await freshHoldfast(kind)
     const label = db.hf.job('label', () => {}, { key: () => 'ada' })
     await label.start(db.hf, undefined, { id: 'l1' })

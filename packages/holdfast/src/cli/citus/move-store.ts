@@ -1,7 +1,8 @@
 /**
  * Moves a store of `citusStores` to another worker, together with its shards.
  *
- * 1. Citus moves an anchor, if the target has none, and the shards. Work continues, with two-phase commit.
+ * 1. Citus moves the shards, and also an anchor (see citus-sql.ts) if the target has none. Meanwhile, the
+ *    store keeps working by using two-phase commit.
  * 2. A row in `holdfast_citus.moves` records both workers.
  * 3. The store is sealed, and copied. The copy includes the seal.
  * 4. One statement on the coordinator *switches* the store to the target. Processes poll for that.

@@ -24,7 +24,7 @@ export const serveCommand: Command = {
   ],
   async run(invocation) {
     const { io, positionals } = invocation
-    // Other commands do not need the adapters of all brokers.
+    // Import these lazily, because other commands do not need the broker adapters.
     const [{ readServeConfig }, { startServing }] = await Promise.all([
       import('../serve/config.ts'),
       import('../serve/start-serving.ts'),

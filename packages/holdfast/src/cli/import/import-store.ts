@@ -47,7 +47,7 @@ import {
   type SourceTable,
 } from './copy-table.ts'
 
-/** Every other table of the migrations is copied. */
+/** The tables that are not copied. All other tables of the migrations are. */
 export const EXEMPT_TABLES: readonly string[] = [
   // The replicas' checksums. The target's triggers compute them from the copied records.
   'replica_sum',
@@ -83,10 +83,10 @@ export async function importStore(
   } else requireCurrent('the target', version)
 
   const { name, schema } = await readDatabase(to)
-  // Databases that were created from one template have the same store id.
+  // The store id alone is not enough, because databases that were created from one template share it.
   const target = { id: JSON.stringify([await readStoreId(to), name, schema]), label }
   const check = (tx: Transaction) => checkTarget(file, tx, target)
-  // The locks below would stall a target that is in production.
+  // Check without locks first, because the locks below would stall a target that is in production.
   if ((await to.transaction(check, { ...READING, isolation: 'repeatable-read' })) === 'imported')
     return undefined
 

@@ -112,7 +112,7 @@ export function defineDeclaredTransaction<Tx>(
   const hooks: SagaHooks = {
     otherStores,
     outputJson: resultsJson,
-    // A repeated start may have its keys in another order.
+    // Compare a normalized form, because a repeated start may have its keys in another order.
     comparable: (declared: Declared) => ({
       ...declared,
       steps: declared.steps.map(({ inputJson, ...step }) => ({ ...step, input: parseExactJson(inputJson) })),

@@ -25,7 +25,7 @@ export function endEventOf(
   const payload = new EncodedPayload(`{"type":"${end.state}","data":${data}}`, 'publish')
   // The event has a copy of the results. An erasure of the saga finds it by this header.
   const headers = { ...decodeTrace(trace), [MESSAGE_HEADERS.saga]: workIdentity(id, incarnation) }
-  // The journal may send its commit twice. Consumers then recognize the id.
+  // The journal may send its commit twice. Both copies then have this id, so consumers drop the duplicate.
   return { id: randomUUID(), topic, key: replyKey(id), payload, headers }
 }
 

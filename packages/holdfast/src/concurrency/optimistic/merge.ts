@@ -160,7 +160,8 @@ export async function mergeVersioned<Schema extends RowSchema = undefined>(
     )
     if (Object.keys(changes).length === 0) return current
     const update = updateRow(tx, table, key, current.version, changes, { column, kind, timeZone })
-    // Old values with the new version would let the caller overwrite this update without a conflict.
+    // Read the row again. Returning old values with the new version would let the caller overwrite this
+    // update without a conflict.
     const readAgain = () => readRow(tx, table, keyAfter(key, changes), readOptions)
     return (await runSteps(writeChecked(tx, update, readAgain))) ?? current
   }

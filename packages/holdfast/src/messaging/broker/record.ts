@@ -83,7 +83,7 @@ export function contentOf(record: RawRecord, orderKey?: string): MessageContent 
   for (const [name, value] of record.headers) {
     const valueText = value === null ? undefined : textOf(value)
     const isUsable = textOf(name) === name && !isReservedHeader(name)
-    // An object would move a numeric name to the front.
+    // A numeric header name is not plain, because an object would move it to the front.
     isPlain &&= isUsable && valueText !== undefined && !headers.has(name) && !/^\d+$/.test(name)
     if (isUsable) headers.set(name, valueText ?? base64(value) ?? '')
   }

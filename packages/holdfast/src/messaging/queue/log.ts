@@ -107,7 +107,7 @@ interface NewGroup extends GroupName {
   readonly partitions: number
 }
 
-/** A new group may have to copy millions of messages. */
+/** The timeout for registering a group. It is long, because a new group may have to copy millions of messages. */
 export const REGISTER_MS = 300_000
 
 /**

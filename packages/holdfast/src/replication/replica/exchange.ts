@@ -83,7 +83,10 @@ interface ExchangeSettings extends MergeSettings {
   readonly signal: AbortSignal
 }
 
-/** A bucket with more local records is split. For fewer, the digests cost less than another request. */
+/**
+ * A bucket with more local records than this is split. Below that, sending the digests is cheaper than
+ * another request.
+ */
 const LEAF_RECORDS_MAX = 64
 /** Keeps a request below 40 kB. Web frameworks reject large bodies by default. */
 const REQUEST_DIGESTS_MAX = 4_096

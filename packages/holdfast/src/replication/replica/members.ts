@@ -108,7 +108,7 @@ export async function readMembership(store: Store): Promise<StoredSettings | und
   return row && { id: row.replica, ...JSON.parse(row.settings), usesBroker: usesBroker(row.uses_broker) }
 }
 
-/** Until the first start it is unknown whether there is a broker, and changes must be kept for one. */
+/** Defaults to true before the first start, so that changes are kept in case there is a broker. */
 function usesBroker(column: unknown): boolean {
   return Number(column ?? 1) === 1
 }

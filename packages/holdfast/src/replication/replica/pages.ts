@@ -12,7 +12,7 @@ import { type KeyedRow, parseRow, rowBytes } from './record-rows.ts'
 import { type Bucket, listByBucket } from './sums/buckets.ts'
 import { commaList } from './sums/comma-list.ts'
 
-/** The peer merges a page in one transaction. */
+/** Limits the records per page, because the peer merges a page in one transaction. */
 const PAGE_RECORDS_MAX = 500
 /** Leaves room for the rest of the page. */
 const RECORD_BYTES_MAX = PEER_MESSAGE_BYTES_MAX - 4 * PAGE_BYTES_MAX

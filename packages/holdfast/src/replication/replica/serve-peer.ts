@@ -31,7 +31,7 @@ export async function servePeer(replica: LocalReplica, json: unknown): Promise<o
     await replica.claimStore()
     return { replica: id, ...(await answer(replica, question)) }
   } catch (error) {
-    // The peer only learns the error's code.
+    // Log the cause here, because the peer only learns the error's code.
     log.warn('could not answer the request of a peer', { replica: id, peer: from, error })
     throw error
   }

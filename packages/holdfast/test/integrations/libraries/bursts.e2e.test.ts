@@ -19,7 +19,7 @@ describe.each(setups.filter(hasServer))('$version $name on $driver', (setup) => 
     await using place = await freshPlace(setup)
     const larger = poolOf({ load: loader(setup.version), at: place.at, max: undefined })
     onTestFinished(() => larger.end())
-    // Kysely hides its pool, so the guide requires the same one. pg has no second pool.
+    // Kysely hides its pool, so the guide requires passing that same pool to Holdfast. pg has no second pool.
     const options = setup.name === 'kysely' || setup.name === 'pg' ? {} : { pool: larger }
     await using on = await connect(setup, place.at, typeof size === 'number' ? size : undefined, options)
     await createTables(on)

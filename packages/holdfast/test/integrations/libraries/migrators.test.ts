@@ -40,7 +40,7 @@ async function openProject() {
   }
 }
 
-it('works with migrate deploy and reset of Prisma', async () => {
+it("works with Prisma's migrate deploy and migrate reset", async () => {
   const { hf, url, write, run } = await openProject()
   // The schema engine runs as WebAssembly, which needs no download. Its adapter would split a script at every
   // semicolon, even inside quotes, and cannot read the catalog's types. The configuration corrects both.

@@ -57,7 +57,7 @@ it('stores the decimals and bigints of Prisma', async () => {
   expect(stored(rows)).toEqual([{ total: '1.25', n: 7n, at }])
 })
 
-it('stores an entity of TypeORM that refers to itself', async () => {
+it('stores a self-referencing TypeORM entity', async () => {
   const { DataSource, EntitySchema } = load('typeorm')
   class Item {}
   const columns = { id: { type: 'int', primary: true }, at: { type: 'timestamptz' } }
@@ -79,7 +79,7 @@ it('stores a model and a raw result of Sequelize', async () => {
   expect(stored(await sequelize.query(UPDATE))).toMatchObject([[], { rowCount: 1 }])
 })
 
-it('stores an entity of MikroORM with a relation', async () => {
+it('stores a MikroORM entity with a relation', async () => {
   const { MikroORM, EntitySchema } = load('@mikro-orm/postgresql')
   const item: Foreign = new EntitySchema({
     name: 'item',

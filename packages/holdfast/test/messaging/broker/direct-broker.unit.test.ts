@@ -15,7 +15,7 @@ const { signal } = new AbortController()
 
 /**
  * Publishes ids such as `'a1 b1 a2'`, whose first letter is the key. Returns one letter per result: s
- * (stored), r (rejected) or u (unknown).
+ * (stored), r (refused) or u (unknown).
  */
 async function publish(
   text: string,

@@ -15,7 +15,7 @@ import type { PublishResult } from '../broker.ts'
 import { recordBytes } from './envelope.ts'
 import { type ProduceBatch, type RoundEntry, Rounds, resultsOf } from './rounds.ts'
 
-/** A larger call gains little from sharing a request, and its size could make that request fail. */
+/** Larger calls are sent alone, because they gain little from sharing a request, and could make it fail. */
 const JOINABLE_BYTES_MAX = 64 * 1024
 
 /** Called after each round. `failure` says why a batch must be repeated, if any must. */

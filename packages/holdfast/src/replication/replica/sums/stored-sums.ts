@@ -29,7 +29,7 @@ export async function readStoredSums(
   buckets: readonly string[],
 ): Promise<{ records: number; sum: number }[]> {
   const numbers = buckets.map((bucket) => Number.parseInt(`1${bucket}`, 16))
-  // A driver takes much longer to convert thousands of rows than one text.
+  // Aggregate the sums into one text, because drivers are much slower at converting thousands of rows.
   const select = sql`
     select ${commaList(store, sql`bucket || ',' || records || ',' || digests`)} as list
     from ${store.table('replica_sum')}

@@ -5,7 +5,7 @@ import type { ReadyRow } from '../../../../src/messaging/outbox/relay/relay-stat
 
 /**
  * Classifies a batch that is written like `'a+ a! b?'`. Each word is one message. Its first character is the
- * key, or `-` for no key. Its second character is the result: `+` stored, `!` rejected, `?` unknown.
+ * key, or `-` for no key. Its second character is the result: `+` stored, `!` refused, `?` unknown.
  */
 function classify(text: string): string {
   const parts = text.split(' ')
