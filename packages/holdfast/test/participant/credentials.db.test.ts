@@ -82,14 +82,24 @@ it('does not use up an attempt if the function exceeds the timeout', async () =>
   await expect(order.result()).rejects.toMatchObject({ code: 'WORK_CANCELLED' })
 })
 
-it.each([[undefined], ['secret\n'], [new Headers({ a: 'secret' })], [{ a: undefined }]])(
-  'sends nothing, and does not quote the value, if the function returns %o',
-  async (value) => {
-    const get = () => value as never
-    const expected = { ...WAITS, message: expect.stringMatching(/^(?!.*secret).*its result must be/s) }
-    await expect(callStep('http://127.0.0.1:1', { ...CALL, headers: get })).rejects.toMatchObject(expected)
-    await expect(callThriftStep('thrift://127.0.0.1:1/a', { ...CALL, token: get })).rejects.toMatchObject(
-      expected,
-    )
-  },
-)
+it.each([
+  [undefined],
+  ['secret\n'],
+  [new Headers({ a: 'secret' })],
+  [{ a: undefined }],
+  [{ a: 'secret\nmore' }],
+])('sends nothing, and does not quote the value, if the function returns %o', async (value) => {
+  const get = () => value as never
+  const expected = { ...WAITS, message: expect.stringMatching(/^(?!.*secret).*its result must be/s) }
+  await expect(callStep('http://127.0.0.1:1', { ...CALL, headers: get })).rejects.toMatchObject(expected)
+  await expect(callThriftStep('thrift://127.0.0.1:1/a', { ...CALL, token: get })).rejects.toMatchObject(
+    expected,
+  )
+})
+
+it('rejects a promise of headers, which would send none', async () => {
+  const headers = Promise.resolve({ authorization: 'secret' }) as never
+  await expect(callStep('http://127.0.0.1:1', { ...CALL, headers })).rejects.toMatchObject({
+    code: 'CONFIG_INVALID',
+  })
+})
