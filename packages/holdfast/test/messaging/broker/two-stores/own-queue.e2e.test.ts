@@ -83,6 +83,23 @@ describe.each(storeKinds)('a monolith on %s', (kind) => {
   })
 })
 
+it('does not remove a consumer that has moved while the old store still retries one of its events', async () => {
+  const { monolith, service } = await open('postgres')
+  const own = monolith.billing(() => Promise.reject(new Error('the tax service is down')))()
+  await monolith.place('retrying')
+  const isListed = async () => (await monolith.command('messages list')).out.includes('retrying')
+  await until(isListed)
+  await own.stop()
+  const extracted = service.billing()()
+  await service.reports('GROUP_TAKEN')
+  await service.command('consumers take-over billing')
+  await extracted.started
+
+  const { code, out } = await monolith.command('consumers remove billing')
+  expect([code, await isListed()]).toEqual([1, true])
+  expect(out).toContain('still retrying')
+})
+
 it('hands over a running consumer, finishes its failed events in the old store, and takes it back', async () => {
   const { monolith, service } = await open('postgres')
   let isFixed = false
