@@ -104,7 +104,7 @@ export function describeIdempotencyRecords({ describe, it, expect }: TestKit, fi
       expect(await record(fixture.store, { ...key, id: 'm2', lease })).toEqual({ kind: 'first' })
     })
 
-    it('rejects the old epoch after a takeover, and stores nothing', async () => {
+    it('rejects the old epoch after another owner has acquired the lease, and stores nothing', async () => {
       const lease = (await acquire(fixture.store, 'a')) as Lease
       await record(fixture.store, { ...key, id: 'done', lease })
       await passTime(fixture.store, 60_001)
@@ -137,7 +137,7 @@ export function describeIdempotencyRecords({ describe, it, expect }: TestKit, fi
       expect(await stored()).toEqual([])
     })
 
-    it('blocks a takeover until the transaction ends, but does not block renewals', async () => {
+    it('keeps other owners from acquiring the lease until the transaction ends, but does not block renewals', async () => {
       const lease = (await acquire(fixture.store, 'a')) as Lease
       let takeOver: Promise<Lease | undefined> | undefined
       const order: string[] = []

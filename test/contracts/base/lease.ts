@@ -31,7 +31,7 @@ export function describeLease({ describe, it, expect }: TestKit, fixture: BaseUn
       expect(await acquire(fixture.store, 'a')).toMatchObject({ epoch: 1n })
     })
 
-    it('raises the epoch on each takeover of an expired lease, even for the same owner', async () => {
+    it('raises the epoch each time an expired lease is acquired, even by the same owner', async () => {
       await acquire(fixture.store, 'a')
       await passTime(fixture.store, 60_001)
       expect(await acquire(fixture.other, 'b')).toMatchObject({

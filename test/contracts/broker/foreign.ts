@@ -64,7 +64,7 @@ export function describeForeign(fixture: BrokerFixture): void {
     }
   })
 
-  it('gives equal records different ids that a redelivery repeats, and keeps their order', async () => {
+  it('gives identical records distinct ids that stay the same on redelivery, and keeps their order', async () => {
     const { other, topic, broker } = await setUp()
     await other.send(
       topic,

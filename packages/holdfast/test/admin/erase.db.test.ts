@@ -10,7 +10,7 @@ const ANN = { actor: 'ann' }
 const ORDERS = { events: { placed: v.string() }, key: String }
 
 describe.each(inThisRun(storeKinds))('erasing on %s', (kind) => {
-  it('removes the result of one scope, and does not run its work again', async () => {
+  it('removes the hf.once results of one scope, so that a repeated call throws instead of running again', async () => {
     await using db = await freshHoldfast(kind)
     const place = (scope: string, result: string) => db.hf.once({ scope, idempotencyKey: 'k' }, () => result)
     for (const scope of ['ada', 'bob']) await place(scope, 'first')
@@ -19,7 +19,7 @@ describe.each(inThisRun(storeKinds))('erasing on %s', (kind) => {
     expect(await place('bob', 'second')).toBe('first')
   })
 
-  it('skips the duplicate of an erased message', async () => {
+  it('does not cause a later duplicate of the erased message to be handled', async () => {
     await using db = await freshHoldfast(kind)
     const { hf } = db
     const orders = hf.topic('orders', ORDERS)

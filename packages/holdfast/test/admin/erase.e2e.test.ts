@@ -36,7 +36,7 @@ describe.each(inThisRun(storeKinds))('erasing on %s', (kind) => {
     return found.sort()
   }
 
-  it('leaves no trace of one person, keeps the other, and repeats nothing', async () => {
+  it('removes all data of one person, keeps the data of another person, and causes no work to run twice', async () => {
     await using db = await freshHoldfast(kind, { log: silentLog })
     await using bank = await freshHoldfast(kind)
     const { hf } = db
@@ -157,7 +157,7 @@ describe.each(inThisRun(storeKinds))('erasing on %s', (kind) => {
     expect(await columnsWith(db, ADA)).toEqual([])
   })
 
-  it('keeps a dead letter, and the result that its refund needs', async () => {
+  it('keeps a dead-lettered refund command, and the step result that the refund needs', async () => {
     await using db = await freshHoldfast(kind, { log: silentLog })
     const { hf } = db
     const admin = createAdmin(hf)

@@ -27,7 +27,7 @@ function recordingLog() {
 }
 
 describe.each(inThisRun(storeKinds))('failed work on %s', (kind) => {
-  it('is logged, shown with its innermost cause, and runs again once with one action', async () => {
+  it('is logged and shown with its root cause, and a bulk retry runs each item once more', async () => {
     const { lines, log } = recordingLog()
     const { hf, url } = await freshShop(kind, { log })
     let provider: string | undefined = await closedUrl()
@@ -68,7 +68,7 @@ describe.each(inThisRun(storeKinds))('failed work on %s', (kind) => {
   })
 
   it.each(['s.all', 'Promise.all'])(
-    'lists the concurrent calls that followed a compensated child, with %s',
+    'asks the operator to accept repeating the calls that ran in %s after a child saga that was compensated',
     async (form) => {
       const { hf, effects } = await freshShop(kind)
       let isDown = true
@@ -161,7 +161,7 @@ it("groups violations of the same constraint, and neither stores nor logs Drizzl
   expect((await hidden.deadLetters({ filter: { search: 'not-null' } }))?.items).toEqual([])
 })
 
-it('sends the credentials in a step’s URL as a header, and shows it nowhere', async () => {
+it("sends the credentials in a step's URL as a header, and keeps them out of logs and saga details", async () => {
   const { lines, log } = recordingLog()
   const { hf } = await freshShop('sqlite', { log })
   const logins = new Set<string | undefined>()

@@ -34,7 +34,7 @@ async function closeMinute({ hf }: Pick<Shop, 'hf'>): Promise<void> {
   ]).closeMinute(new AbortController().signal)
 }
 
-describe.each(storeKinds)('on %s', (kind) => {
+describe.each(storeKinds)('the admin API during an incident, on %s', (kind) => {
   it('counts a backlog that exceeds the list limit, and reports its trend', async () => {
     const shop = await freshShop(kind)
     const { hf, orders, url } = shop
@@ -68,7 +68,7 @@ describe.each(storeKinds)('on %s', (kind) => {
     expect((await cli(['status', '--store', url])).out).toMatch(/job mail .*8889, gone in \d+ min/)
   })
 
-  it('counts once a minute, however many processes record that minute', async () => {
+  it('records the backlog size once per minute, even if several processes write the history', async () => {
     const shop = await freshShop(kind)
     const mail = shop.hf.job('mail', (_: string) => {})
     await shop.hf.worker([mail]).drain()
@@ -104,7 +104,7 @@ describe.each(storeKinds)('on %s', (kind) => {
     expect((await cli(['jobs', 'list', '--store', url])).out).toMatch(/1 attempt, running for 1\d min/)
   })
 
-  it('searches failed jobs first, and continues a search to its end', async () => {
+  it('lists failed jobs first in a search, and finds the remaining matches on later pages', async () => {
     const { hf, url } = await freshShop(kind)
     const { store } = hf[INTERNALS]
     const mail = hf.job('mail', (_: string) => Promise.reject(new Error('no')), { retry: { maxAttempts: 1 } })

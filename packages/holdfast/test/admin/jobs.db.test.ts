@@ -17,7 +17,7 @@ const fail = (message: string) => (): never => {
 }
 const total = (values: readonly number[] = []) => values.reduce((sum, value) => sum + value, 0)
 
-describe.each(inThisRun(storeKinds))('jobs for operators on %s', (kind) => {
+describe.each(inThisRun(storeKinds))('jobs in the admin API on %s', (kind) => {
   async function open(options?: AdminOptions) {
     const shop = await freshShop(kind)
     const cli = (line: string) => holdfast([...line.split(' '), '--store', shop.url])
@@ -176,7 +176,7 @@ describe.each(inThisRun(storeKinds))('jobs for operators on %s', (kind) => {
     expect(JSON.stringify(await createAdmin(hf).workItem(job.id))).not.toContain('secret')
   })
 
-  it('record an attempt that a stop has interrupted', async () => {
+  it('show an attempt as interrupted if its worker was stopped', async () => {
     const { hf, admin } = await open()
     let calls = 0
     const slow = hf.job(
@@ -198,7 +198,7 @@ describe.each(inThisRun(storeKinds))('jobs for operators on %s', (kind) => {
     ])
   })
 
-  it('can be run early, by a command that does not affect sagas', async () => {
+  it('can be run before their delay ends with "jobs run", which does not affect sagas', async () => {
     const { hf, admin, cli } = await open()
     const [remind, renew] = [
       hf.job('remind', () => 'sent', { totalTimeoutMs: HOUR_MS }),

@@ -14,7 +14,7 @@ import { ANN, exactly, fill, finish, hideCard, run } from './scene.ts'
 const log = { warn() {}, error() {} }
 afterEach(() => failpoints.reset())
 
-describe.each(inThisRun(storeKinds))('operations on %s', (kind) => {
+describe.each(inThisRun(storeKinds))('admin operations on %s', (kind) => {
   it('explain why a message waits at each stage from the outbox to the inbox', async () => {
     await using opened = await freshStore(kind)
     const { store } = opened
@@ -95,7 +95,7 @@ describe.each(inThisRun(storeKinds))('operations on %s', (kind) => {
     ])
   })
 
-  it('release only the holder that the operator saw', async () => {
+  it('do not release a lock if its holder has changed since the operator saw it', async () => {
     await using opened = await freshStore(kind)
     await using locks = locksOn(opened.store, { log })
     const operations = adminOf(opened.store)
@@ -115,34 +115,37 @@ describe.each(inThisRun(storeKinds))('operations on %s', (kind) => {
     expect(await locks.list()).toEqual([])
   })
 
-  it.each([false, true])('release only the holders in the plan (`locks` option set: %s)', async (isGiven) => {
-    await using opened = await freshStore(kind)
-    await using locks = locksOn(opened.store, { log })
-    const operations = adminOf(opened.store, isGiven ? { locks } : {})
-    const action = 'locks.release'
-    const share = (name: string) => locks.acquireShared(name)
-    for (const name of ['order a', 'order a', 'order b', 'menu']) await share(name)
-    const replaced = await share('order c')
-    const plan = await operations.plan({ action, filter: { search: 'order ' } }, ANN)
-    expect(plan.count).toEqual(exactly(3))
-    await replaced.release()
-    for (const name of ['order b', 'order c', 'order d']) await share(name)
-    expect((await finish(operations, plan)).map(({ outcome }) => outcome)).toEqual([
-      'done',
-      'done',
-      'skipped',
-    ])
-    expect((await locks.list()).flatMap(({ name, holders }) => holders.map(() => name))).toEqual([
-      'menu',
-      'order b',
-      'order c',
-      'order d',
-    ])
-    for (const filter of [{}, { search: ' ' }, { name: '' }])
-      await expect(operations.plan({ action, filter }, ANN)).rejects.toMatchObject({
-        code: 'CONFIG_INVALID',
-      })
-  })
+  it.each([false, true])(
+    'release only the lock holders that existed when the action was planned (`locks` option set: %s)',
+    async (isGiven) => {
+      await using opened = await freshStore(kind)
+      await using locks = locksOn(opened.store, { log })
+      const operations = adminOf(opened.store, isGiven ? { locks } : {})
+      const action = 'locks.release'
+      const share = (name: string) => locks.acquireShared(name)
+      for (const name of ['order a', 'order a', 'order b', 'menu']) await share(name)
+      const replaced = await share('order c')
+      const plan = await operations.plan({ action, filter: { search: 'order ' } }, ANN)
+      expect(plan.count).toEqual(exactly(3))
+      await replaced.release()
+      for (const name of ['order b', 'order c', 'order d']) await share(name)
+      expect((await finish(operations, plan)).map(({ outcome }) => outcome)).toEqual([
+        'done',
+        'done',
+        'skipped',
+      ])
+      expect((await locks.list()).flatMap(({ name, holders }) => holders.map(() => name))).toEqual([
+        'menu',
+        'order b',
+        'order c',
+        'order d',
+      ])
+      for (const filter of [{}, { search: ' ' }, { name: '' }])
+        await expect(operations.plan({ action, filter }, ANN)).rejects.toMatchObject({
+          code: 'CONFIG_INVALID',
+        })
+    },
+  )
 
   it('show a conflict with redacted values', async () => {
     await using here = await freshStore(kind)

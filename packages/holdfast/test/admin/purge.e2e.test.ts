@@ -6,8 +6,8 @@ import { storeKinds } from '#support/stores'
 const JOBS = 10_600
 const ANN = { actor: 'ann' }
 
-describe.each(storeKinds)('on %s', (kind) => {
-  it('purges more jobs than a plan can list, but none that has ended since the plan', async () => {
+describe.each(storeKinds)('a bulk purge on %s', (kind) => {
+  it('deletes more jobs than its preview can list, but none that finished after the preview', async () => {
     await using db = await freshHoldfast(kind)
     const { hf } = db
     const table = kind === 'postgres' ? 'holdfast.holdfast_work' : 'holdfast_work'

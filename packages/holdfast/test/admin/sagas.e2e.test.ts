@@ -83,7 +83,7 @@ describe.each(storeKinds)('operations on sagas on %s', (kind) => {
     await expect(order.get(store, 'retry').result()).rejects.toMatchObject({ code: 'WORK_CANCELLED' })
   })
 
-  it('report a reply as received even if its call is too old for the timeline', async () => {
+  it('report a reply as received even if the timeline is truncated and no longer shows its step', async () => {
     await using opened = await freshStore(kind)
     const { store } = opened
     const operations = adminOf(store)

@@ -15,7 +15,7 @@ import { ANN } from './scene.ts'
 
 const AN_HOUR = { retry: { initialDelayMs: 3_600_000, maxDelayMs: 3_600_000 } }
 
-describe.each(inThisRun(storeKinds))('waits on %s', (kind) => {
+describe.each(inThisRun(storeKinds))('the admin API for waiting work on %s', (kind) => {
   it('immediately retries a message that blocks its key, or makes it a dead letter', async () => {
     const { hf, orders, effects } = await freshShop(kind)
     const broken = new Set(['a', 'b'])

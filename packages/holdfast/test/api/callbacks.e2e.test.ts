@@ -101,7 +101,7 @@ const CALLERS: Record<string, (scene: Scene) => Promise<unknown>> = {
   },
 }
 
-it('lets every callback exceed the default limit of 30 s, and wait for longer than the server allows', async () => {
+it('lets every kind of callback with a long timeout stay idle in its transaction for more than the default 30 s', async () => {
   const found = await Promise.all(
     Object.entries(CALLERS).map(async ([name, run]) => {
       await using shop = await open()
@@ -121,7 +121,7 @@ it('lets every callback exceed the default limit of 30 s, and wait for longer th
 })
 
 describe.each(Object.entries(CALLERS))('a %s', (_name, run) => {
-  it('leaves connections to the application during a backlog, and cannot write without tx', async () => {
+  it('leaves two pool connections free for the application during a backlog, and cannot write without tx', async () => {
     await using shop = await open()
     await using other = await open()
     const released = deferred<void>()
@@ -168,7 +168,7 @@ it("does not count the wait for a connection towards a step's timeout", async ()
   expect(await waiting.result()).toBe(1)
 })
 
-it('logs the uncounted attempts of a step that always loses its connection, and does not retry it forever', async () => {
+it('retries a step that always loses its connection twice without counting an attempt, logs this, and then fails it', async () => {
   await using shop = await open()
   const job = shop.hf.saga('job', (s) =>
     s.transaction('a', (tx) => tx.query('select pg_terminate_backend(pg_backend_pid())'), { retry }),
@@ -178,7 +178,7 @@ it('logs the uncounted attempts of a step that always loses its connection, and 
   expect(shop.warnings.filter((text) => text.includes('without counting'))).toHaveLength(2)
 })
 
-it('runs each callback once as its tenant, with the SQL of the guide', async () => {
+it("runs each callback once under its tenant's database role, using the SQL from the tenants guide", async () => {
   await using shop = await open()
   const page = readFileSync(new URL('../../../../docs/how-to/tenants.md', import.meta.url), 'utf8')
   await shop.pool.query(

@@ -37,7 +37,7 @@ it.each([
   ['a named statement', [{ name: 'insert', text: INSERT, values: [1] }]],
   ['a statement with further options', [{ text: INSERT, values: [1], rowMode: 'array' }]],
   ['a text without values', ['insert into item values (1)']],
-])('rolls back %s', async (_, given) => {
+])('rolls back the first statement of a failed transaction if it is %s', async (_, given) => {
   const failed = hf.transaction(async (tx) => {
     await tx.query(...(given as [string]))
     throw new Error('undo')
@@ -46,7 +46,7 @@ it.each([
   expect(await ids()).toEqual([0])
 })
 
-it("keeps the driver's error", async () => {
+it("throws the driver's original error if the first statement of a transaction fails", async () => {
   const failed = hf.transaction(async (tx) => {
     await expect(tx.query(INSERT, [0])).rejects.toBeInstanceOf(pg.DatabaseError)
   })
@@ -56,23 +56,29 @@ it("keeps the driver's error", async () => {
 it.each([
   ['a value that it cannot send', { text: INSERT, values: [{ big: 1n }] }],
   ['a name that another statement has', { name: 'insert', text: 'select $1::int', values: [1] }],
-])('continues inside the transaction after the driver has rejected %s', async (_, refused) => {
-  const run = (id: number, end: () => void) =>
-    hf.transaction(async (tx) => {
-      await expect(tx.query(refused as pg.QueryConfig)).rejects.toThrow()
-      await tx.query(INSERT, [id])
-      end()
-    })
-  await run(1, () => {})
-  await expect(run(2, () => expect.unreachable('undo'))).rejects.toThrow('undo')
-  expect(await ids()).toEqual([0, 1])
-})
+])(
+  'keeps later statements inside the transaction if the driver rejects the first statement for %s',
+  async (_, refused) => {
+    const run = (id: number, end: () => void) =>
+      hf.transaction(async (tx) => {
+        await expect(tx.query(refused as pg.QueryConfig)).rejects.toThrow()
+        await tx.query(INSERT, [id])
+        end()
+      })
+    await run(1, () => {})
+    await expect(run(2, () => expect.unreachable('undo'))).rejects.toThrow('undo')
+    expect(await ids()).toEqual([0, 1])
+  },
+)
 
-it.each(['commit', 'select 1; end', '-- ends at a carriage return\rcommit'])('rejects %j', async (text) => {
-  const failed = hf.transaction(async (tx) => {
-    await tx.query(INSERT, [1])
-    await tx.query(text)
-  })
-  await expect(failed).rejects.toThrow('tx ends when its callback returns or throws')
-  expect(await ids()).toEqual([0])
-})
+it.each(['commit', 'select 1; end', '-- ends at a carriage return\rcommit'])(
+  'rejects the statement %j, which would end the transaction inside its callback',
+  async (text) => {
+    const failed = hf.transaction(async (tx) => {
+      await tx.query(INSERT, [1])
+      await tx.query(text)
+    })
+    await expect(failed).rejects.toThrow('tx ends when its callback returns or throws')
+    expect(await ids()).toEqual([0])
+  },
+)

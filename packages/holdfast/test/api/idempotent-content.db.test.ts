@@ -47,7 +47,7 @@ it.each([
   expect((await route(post(key, retry))).status).toBe(status)
 })
 
-it('keeps the keys of clients apart from those of the server', async () => {
+it("does not confuse a client's Idempotency-Key with the same key in the server's own hf.once call", async () => {
   await route(post('invoice', json('{}')))
   expect(await db.hf.once({ scope: 'ada', idempotencyKey: 'invoice' }, () => 'billed')).toBe('billed')
 })

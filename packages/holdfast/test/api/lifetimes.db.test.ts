@@ -19,7 +19,7 @@ function strangerOf({ url }: FreshHoldfast) {
   return hf.worker([])
 }
 
-describe.each(inThisRun(storeKinds))('lifetimes on %s', (kind) => {
+describe.each(inThisRun(storeKinds))('retention on %s', (kind) => {
   const prefix = kind === 'postgres' ? 'holdfast.holdfast' : 'holdfast'
   const count = async (db: FreshHoldfast, rows: string) =>
     (await db.query(`select 1 from ${prefix}_${rows}`)).length

@@ -132,7 +132,7 @@ describe('correct programs keep working', () => {
     expect(await on.effects()).toBe(1)
   })
 
-  it("does not shorten a request's timeout, and uses up no attempt of a job that waits for it", async () => {
+  it('lets a request run a long transaction, and a job that is blocked by it does not use up an attempt', async () => {
     await using on = await open()
 
     let hasBegun = false

@@ -40,19 +40,22 @@ async function vanishing(url: string, isArmed: () => boolean) {
 it.for([
   { claim: 'first claim', begunBefore: 0 },
   { claim: 'claim in a backlog', begunBefore: 1 },
-])('blocks no other worker if it vanishes during its $claim', async ({ begunBefore }) => {
-  const { hf, url } = await freshShop('postgres')
-  const begun = { doomed: 0, mail: 0, other: 0 }
-  const { network, doomed } = await vanishing(url, () => begun.doomed >= begunBefore)
-  const limit = { concurrency: 20 }
-  const mail = hf.job('mail', (_: string) => void begun.mail++, limit)
-  const other = hf.job('other', () => void begun.other++)
-  await mail.startMany(hf, Array(30).fill({ input: LARGE }))
-  void doomed.hf.worker([doomed.hf.job('mail', () => void begun.doomed++, limit)]).start()
-  await until(() => network.isLost)
+])(
+  'a worker whose machine disappears during its $claim does not block other workers',
+  async ({ begunBefore }) => {
+    const { hf, url } = await freshShop('postgres')
+    const begun = { doomed: 0, mail: 0, other: 0 }
+    const { network, doomed } = await vanishing(url, () => begun.doomed >= begunBefore)
+    const limit = { concurrency: 20 }
+    const mail = hf.job('mail', (_: string) => void begun.mail++, limit)
+    const other = hf.job('other', () => void begun.other++)
+    await mail.startMany(hf, Array(30).fill({ input: LARGE }))
+    void doomed.hf.worker([doomed.hf.job('mail', () => void begun.doomed++, limit)]).start()
+    await until(() => network.isLost)
 
-  await other.start(hf, undefined)
-  void hf.worker([mail, other]).start()
-  await until(() => begun.mail >= 10 && begun.other === 1, { deadlineMs: 60_000 })
-  expect(begun.other).toBe(1)
-})
+    await other.start(hf, undefined)
+    void hf.worker([mail, other]).start()
+    await until(() => begun.mail >= 10 && begun.other === 1, { deadlineMs: 60_000 })
+    expect(begun.other).toBe(1)
+  },
+)

@@ -45,23 +45,30 @@ async function shopWithPartner(kind: StoreKind) {
   return { ...shop, url, post, partner, warnings, leaks }
 }
 
-describe.each(storeKinds)('a response of an HTTP client on %s', (kind) => {
-  it.each([false, true])('is dropped by a job, which completes (replayed: %s)', async (alwaysReplay) => {
-    const { hf, url, post, partner, warnings, leaks } = await shopWithPartner(kind)
-    const clients: (() => unknown)[] = [() => post(), () => post('/', 'fetch'), () => fetch(url, { headers })]
-    const webhook = hf.job('webhook', (client: number) => clients[client]?.())
-    const jobs = await Promise.all([0, 1, 2].map((client) => webhook.start(hf, client)))
-    await hf.worker([webhook], { alwaysReplay }).drain()
+describe.each(storeKinds)("an HTTP client's response object, which cannot be stored, on %s", (kind) => {
+  it.each([false, true])(
+    'is dropped if a job returns it, and the job still completes (replayed: %s)',
+    async (alwaysReplay) => {
+      const { hf, url, post, partner, warnings, leaks } = await shopWithPartner(kind)
+      const clients: (() => unknown)[] = [
+        () => post(),
+        () => post('/', 'fetch'),
+        () => fetch(url, { headers }),
+      ]
+      const webhook = hf.job('webhook', (client: number) => clients[client]?.())
+      const jobs = await Promise.all([0, 1, 2].map((client) => webhook.start(hf, client)))
+      await hf.worker([webhook], { alwaysReplay }).drain()
 
-    expect(await leaks()).toEqual([])
-    expect(partner.calls).toBe(alwaysReplay ? 6 : 3) // a replayed job runs again after its end
-    for (const job of jobs) {
-      expect(await job.state()).toBe('completed')
-      await expect(job.result()).rejects.toMatchObject({ code: 'RESULT_DROPPED', outcome: 'applied' })
-    }
-    await expect(jobs[0]?.result()).rejects.toThrow(/\$\.request.*ClientRequest/)
-    expect(warnings).toEqual([expect.stringMatching(/return only the fields that you need.*webhook/)])
-  })
+      expect(await leaks()).toEqual([])
+      expect(partner.calls).toBe(alwaysReplay ? 6 : 3) // a replayed job runs again after its end
+      for (const job of jobs) {
+        expect(await job.state()).toBe('completed')
+        await expect(job.result()).rejects.toMatchObject({ code: 'RESULT_DROPPED', outcome: 'applied' })
+      }
+      await expect(jobs[0]?.result()).rejects.toThrow(/\$\.request.*ClientRequest/)
+      expect(warnings).toEqual([expect.stringMatching(/return only the fields that you need.*webhook/)])
+    },
+  )
 
   it('is reported as dropped to the parent of the job, which can continue or compensate', async () => {
     const { hf, post, partner, leaks } = await shopWithPartner(kind)
@@ -81,7 +88,7 @@ describe.each(storeKinds)('a response of an HTTP client on %s', (kind) => {
     expect([partner.calls, undone, await leaks()]).toEqual([4, [undefined], []])
   })
 
-  it('stops a saga after a plain step, whose effect counts', async () => {
+  it('makes a saga stuck if a step returns it, and that step can still be compensated', async () => {
     const { hf, post, partner, leaks } = await shopWithPartner(kind)
     let refunds = 0
     const pay = hf.saga('pay', (s) => s.step('charge', () => post(), { compensate: () => void refunds++ }))

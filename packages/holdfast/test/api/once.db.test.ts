@@ -7,7 +7,7 @@ import { LONG_WAIT_MS } from '#support/time/limits'
 import { describeOnceContract, onceIn } from '../../../../test/contracts/once.ts'
 import { failpoints } from '../../src/api/testing/failpoints.ts'
 
-describe.each(inThisRun(storeKinds))('once on %s', (kind) => {
+describe.each(inThisRun(storeKinds))('hf.once on %s', (kind) => {
   let db: FreshHoldfast
   beforeAll(async () => {
     db = await freshHoldfast(kind, { once: { retentionMs: 3_600_000 } })
@@ -23,7 +23,7 @@ describe.each(inThisRun(storeKinds))('once on %s', (kind) => {
 
   describeOnceContract('TypeScript', () => ({ callers: [onceIn(db.hf), onceIn(db.hf)], debits }))
 
-  it('replays a row with a date, a bigint and bytes', async () => {
+  it('returns the stored result to a repeated call, including dates, bigints and bytes', async () => {
     const row = { at: new Date(5), cents: 2n ** 60n, pdf: Buffer.from('x'), note: null }
     const place = () => db.hf.once({ idempotencyKey: 'row' }, (tx) => debit(tx).then(() => row))
     expect([await place(), await place()]).toStrictEqual([row, row])

@@ -22,7 +22,7 @@ it.each<[given: string, meant: string, call: () => unknown]>([
   await expect(async () => call()).rejects.toThrow(`unknown option "${given}" (use "${meant}")`)
 })
 
-it('suggests no name that has another meaning', () => {
+it('the error for an unknown option does not suggest a similar name that means something else', () => {
   expect(() => job({ retry: { timeoutMs: 1 } })).toThrow('unknown option "retry.timeoutMs" (known: ')
   expect(() => consumer({ onFailure() {} })).toThrow('unknown option "onFailure" (known: ')
 })

@@ -53,7 +53,7 @@ async function roundTrips(act: () => Promise<unknown>, pattern = /insert into ef
   return (await until(() => uses.find((use) => pattern.test(use.join())))).length
 }
 
-it('needs three round trips for once with a write and an event, and four with a start', async () => {
+it('hf.once needs three round trips for a write and an event, and four if it also starts a job', async () => {
   const [out, job] = [topicOf('out'), hf.job('later', () => {})]
   const run = (hasStart: boolean) => () =>
     hf.once(request(), async (tx) => {
@@ -85,26 +85,29 @@ it("needs two round trips for a handler or a job's transaction that publishes, a
 it.each([
   ['publish', 'insert', 'holdfast_outbox'],
   ['once', 'update', 'holdfast_idempotency_record'],
-])('names %s if its write fails, commits nothing, and works afterwards', async (call, event, table) => {
-  const out = topicOf('out')
-  const run = () =>
-    hf.once(request(), async (tx) => {
-      await write(tx)
-      await out.publish(tx, 'made', 1)
-      return 'done'
-    })
-  await database.pool.query(`
+])(
+  'if the queued write of %s fails, the error names that call, nothing commits, and later transactions work',
+  async (call, event, table) => {
+    const out = topicOf('out')
+    const run = () =>
+      hf.once(request(), async (tx) => {
+        await write(tx)
+        await out.publish(tx, 'made', 1)
+        return 'done'
+      })
+    await database.pool.query(`
     create function refuse() returns trigger language plpgsql as 'begin raise exception ''no''; end';
     create trigger refuse before ${event} on ${table} for each row execute function refuse()`)
-  // The second time, some of the statements are prepared, and the server has skipped the others.
-  for (const _ of [1, 2])
-    await expect(run()).rejects.toMatchObject({
-      code: 'STATEMENT_FAILED',
-      outcome: 'not-applied',
-      message: expect.stringContaining(`the statement of ${call} (P0001)`),
-    })
-  expect([await count('effect'), await count('holdfast_outbox')]).toEqual([0, 0])
-  await database.pool.query(`drop trigger refuse on ${table}`)
-  expect([await run(), await run()]).toEqual(['done', 'done'])
-  expect([await count('effect'), await count('holdfast_outbox')]).toEqual([2, 2])
-})
+    // The second time, some of the statements are prepared, and the server has skipped the others.
+    for (const _ of [1, 2])
+      await expect(run()).rejects.toMatchObject({
+        code: 'STATEMENT_FAILED',
+        outcome: 'not-applied',
+        message: expect.stringContaining(`the statement of ${call} (P0001)`),
+      })
+    expect([await count('effect'), await count('holdfast_outbox')]).toEqual([0, 0])
+    await database.pool.query(`drop trigger refuse on ${table}`)
+    expect([await run(), await run()]).toEqual(['done', 'done'])
+    expect([await count('effect'), await count('holdfast_outbox')]).toEqual([2, 2])
+  },
+)

@@ -29,12 +29,12 @@ function feeTaker() {
   return { take, booked }
 }
 
-describe.each(inThisRun(storeKinds))('on %s, each run gets a fresh copy', (kind) => {
+describe.each(inThisRun(storeKinds))('on %s, each rerun of a callback gets a fresh copy', (kind) => {
   it.for([
     ['do', 'compensate'],
     ['try', 'confirm'],
     ['try', 'cancel'],
-  ])('in the phases %s and %s of sagaStep', async (phases) => {
+  ])('of its input in the phases %s and %s of sagaStep', async (phases) => {
     const { hf } = await freshShop(kind)
     const [first, second] = [feeTaker(), feeTaker()]
     function begin(_tx: unknown, payment: Payment) {

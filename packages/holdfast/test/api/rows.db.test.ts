@@ -50,7 +50,7 @@ it('reads a version outside a transaction in one round trip', async () => {
   expect(trips).toHaveLength(1)
 })
 
-it('lets the callbacks of mergeVersioned and of a replica wait for as long as that of a transaction', async () => {
+it('gives the callbacks of mergeVersioned and replica.update the same idle timeout as a transaction callback', async () => {
   const replica = createReplica(db.hf, {
     id: 'here',
     members: ['here'],
@@ -72,19 +72,22 @@ it.each([
   ['timestamp(3)', 'utc', "now() at time zone 'utc'"],
   ['timestamp(3)', undefined, 'now()'],
   ['timestamptz', 'utc', 'now()'],
-] as const)('keeps a %s version with the timeZone %s at %s', async (type, timeZone, now) => {
-  const run = (text: string) => rival.transaction((tx) => tx.query(text))
-  await run('drop table if exists note')
-  await run(`create table note as select 1 as id, '' as body, (${now} - interval '1 day')::${type} as at`)
-  await mergeVersioned(rival, 'note', { id: 1 }, () => ({ body: 'new' }), {
-    column: 'at',
-    kind: 'timestamp',
-    ...(timeZone && { timeZone }),
-  })
-  expect(await run(`select round(extract(epoch from at - (${now})) / 3600)::int as hours from note`)).toEqual(
-    [{ hours: 0 }],
-  )
-})
+] as const)(
+  'mergeVersioned sets a %s version column, with the timeZone option %s, to %s',
+  async (type, timeZone, now) => {
+    const run = (text: string) => rival.transaction((tx) => tx.query(text))
+    await run('drop table if exists note')
+    await run(`create table note as select 1 as id, '' as body, (${now} - interval '1 day')::${type} as at`)
+    await mergeVersioned(rival, 'note', { id: 1 }, () => ({ body: 'new' }), {
+      column: 'at',
+      kind: 'timestamp',
+      ...(timeZone && { timeZone }),
+    })
+    expect(
+      await run(`select round(extract(epoch from at - (${now})) / 3600)::int as hours from note`),
+    ).toEqual([{ hours: 0 }])
+  },
+)
 
 describe('a version conflict', () => {
   const ONCE = { retry: { maxAttempts: 1 } }
@@ -162,7 +165,7 @@ describe('a version conflict', () => {
   it.each<[string, (take: Take) => Promise<unknown>]>([
     ['an external step', (take) => runSaga((s) => s.step('take', () => take(), ONCE))],
     ['hf.transaction', (take) => db.hf.transaction(take).catch(() => {})],
-  ])('does not repeat %s', async (_, run) => {
+  ])('does not cause an automatic rerun of %s', async (_, run) => {
     const stock = taking(1)
     await run(stock.take)
     expect([stock.runs, await stock.items()]).toEqual([1, 100])

@@ -17,8 +17,8 @@ beforeAll(async () => {
     export { createReplica, pnCounter } from 'holdfast/replica'`)
 })
 
-describe.each(storeKinds)('on %s', (kind) => {
-  it('both copies count in one transaction', async () => {
+describe.each(storeKinds)('two copies of the Holdfast package in one process, on %s', (kind) => {
+  it('both can increment the same replicated counter in one transaction', async () => {
     const { hf } = await freshShop(kind)
     const member = { id: 'a', members: ['a', 'b'] }
     const ours = createReplica(hf, { ...member, collections: { likes: { merge: pnCounter } } })
@@ -32,7 +32,7 @@ describe.each(storeKinds)('on %s', (kind) => {
     expect(pnCounter.total((await ours.get('likes', 'soup')).value ?? pnCounter.empty)).toBe(11n)
   })
 
-  it('a job cannot skip a call by sending it through the other copy', async () => {
+  it('a job that sends two different calls under one step name fails, even if each goes through a different copy', async () => {
     const [{ hf }, payments] = [await freshShop(kind), await freshShop(kind)]
     const route = sagaStep(payments.hf, { do: (tx, what) => record(tx, String(what)) })
     const send: typeof fetch = (url, init) => route(new Request(url, init))

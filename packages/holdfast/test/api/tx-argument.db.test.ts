@@ -6,7 +6,7 @@ import { expect, it } from 'vitest'
 import { z } from 'zod'
 import { freshHoldfast } from '#support/fresh-holdfast'
 
-it('joins tx, commits by itself with hf, and rejects undefined, another hf and hf inside a transaction', async () => {
+it('a write joins the transaction if given tx and autocommits if given hf, but rejects undefined, another hf, or hf inside a transaction', async () => {
   await using main = await freshHoldfast('postgres')
   await using other = await freshHoldfast('sqlite')
   const { hf, query } = main

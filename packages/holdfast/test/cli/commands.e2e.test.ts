@@ -22,7 +22,7 @@ const stores = {
   postgres: () => freshDatabase(),
 } as const
 
-describe.each(Object.entries(stores))('on %s', (kind, fresh) => {
+describe.each(Object.entries(stores))('the command line on %s', (kind, fresh) => {
   let store: string
   let drop: () => Promise<void>
   beforeAll(async () => {

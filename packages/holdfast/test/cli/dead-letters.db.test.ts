@@ -147,7 +147,7 @@ describe.each(inThisRun(storeKinds))('dead letters on %s', (kind) => {
     )
   })
 
-  it('retry marks a dead letter of an inbox only once', async () => {
+  it("retry marks a consumer's dead letter for another attempt, and a second retry changes nothing", async () => {
     expect((await run('dead-letters retry --source inbox/kitchen')).out).toBe(
       'requested a retry of 1 dead letter\n',
     )

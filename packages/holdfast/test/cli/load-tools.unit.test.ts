@@ -15,7 +15,7 @@ function failingImport(specifier: string): () => Promise<never> {
   return () => Promise.reject(Object.assign(new Error(), JSON.parse(output)))
 }
 
-it('lists the tools with their own summaries', () => {
+it("the CLI's summaries of the devtools commands match those in the devtools package", () => {
   expect(TOOL_SUMMARIES).toEqual(Object.fromEntries(toolCommands.map(({ name, summary }) => [name, summary])))
 })
 
@@ -28,7 +28,7 @@ it.each([
   ['hunt --help', 1],
   ['help hunt', 1],
   ['--json race', 1],
-])('"%s" loads the tools %i times', async (line, times) => {
+])('the command "%s" imports the devtools package %i times', async (line, times) => {
   const importTools = vi.fn(async () => ({ toolCommands }))
   await holdfast(line.split(' '), {}, { importTools })
   expect(importTools).toHaveBeenCalledTimes(times)
@@ -46,7 +46,7 @@ it('prints the install line if the package is missing', async () => {
 })
 
 it.each(['holdfast-devtools-parser', './holdfast-devtools/cli.js'])(
-  'reports that %s is missing',
+  'reports the missing module %s without suggesting that the devtools be installed',
   async (name) => {
     const { code, err } = await holdfast(['race'], {}, { importTools: failingImport(name) })
     expect(err).toMatch(/^holdfast: .*Cannot find /)

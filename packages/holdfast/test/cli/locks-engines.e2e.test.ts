@@ -35,7 +35,7 @@ interface Service {
 }
 
 function describeEngine(url: string, prefix: string, connect: () => Service): void {
-  it('lists, shows and releases', async () => {
+  it('the locks command lists, shows and releases a lock', async () => {
     const { engine, close } = connect()
     const locks = locksOn(engine, { owner: 'host:1' })
     const run = (...args: string[]) =>

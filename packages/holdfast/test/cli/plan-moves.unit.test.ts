@@ -9,7 +9,7 @@ it.each([
   { what: 'a drained worker', stores: '11442233', active: [1, 2, 3], after: '11122233' },
   { what: 'more workers than stores', stores: '12', active: [1, 2, 3], after: '12' },
   { what: 'no worker that takes shards', stores: '12', active: [], after: '12' },
-])('spreads the stores over $what', ({ stores, active, after }) => {
+])('planMoves spreads the stores evenly over the Citus workers, given $what', ({ stores, active, after }) => {
   const address = { host: 'db', port: 5432 }
   const groups = [...stores].map(Number)
   const moves = planMoves({

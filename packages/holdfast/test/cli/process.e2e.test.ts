@@ -18,7 +18,7 @@ beforeAll(() => {
 const run = (args: readonly string[], options: ProcessOptions = {}) =>
   runHoldfast(args, { cwd: folder.path, ...options })
 
-it('prints only the result, without warnings', async () => {
+it('the CLI prints only its result, and nothing on stderr', async () => {
   const migrated = await run(['migrate', '--store', store])
   expect(migrated).toEqual({ code: 0, out: expect.stringMatching(/version 1/), err: '' })
   const { code, out, err } = await run(['status', '--json'], { env: { HOLDFAST_STORE: store } })

@@ -8,7 +8,7 @@ import { listen } from '../participant/listen.ts'
 import { serve } from './serving.ts'
 
 it.each(['a new database', 'its store'])(
-  'relays two databases through %s, without a Thrift port',
+  'serve relays the events of two databases through a queue in %s, without opening a Thrift port',
   async (place) => {
     const store = await freshShop('postgres')
     const other = await freshShop('sqlite')

@@ -106,7 +106,7 @@ it("applies timeoutMs to a call's processing time, but not to the time that it i
   expect(ends[0]?.message).toContain('timeout after 4000 ms')
 })
 
-it('lets a transaction wait for a process whose configuration includes its service', async () => {
+it('serve keeps a transaction waiting until a process runs whose configuration includes the required service', async () => {
   await using db = await freshHoldfast('postgres')
   await using loyalty = await listen(createServer((_, response) => response.end('{"result":null}')))
   const old = await serve({ store: db.url })
@@ -124,7 +124,7 @@ it('rejects a step with an invalid retry policy', async () => {
     expect((await client.call(startWork, start('a', 'shop', { retry }))).invalid?.message).toContain('retry')
 })
 
-it("erases a transaction's results from its final event too, and lists its services", async () => {
+it('erasing a transaction of serve also removes its results from its final event, and says how to erase them at its services', async () => {
   await using db = await freshHoldfast('postgres')
   let events = 0
   await using crm = await listen(

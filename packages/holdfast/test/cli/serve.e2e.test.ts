@@ -47,7 +47,7 @@ for (const [scheme, server] of [
   ['zookeeper', await zookeeperServer()],
 ] as const)
   describeWith(server, `with locks in ${scheme}`, (url) => {
-    it('shares its locks with other processes, and decodes its ids', async () => {
+    it('serve grants locks that other processes can see, and decodes the ids that it has generated', async () => {
       const locks = `${scheme}://${url.replace(/^\w+:\/\//, '')}`
       const { client, stop } = await serve({ locks, ids: { key: '0123456789abcdef' } })
       const name = randomUUID()

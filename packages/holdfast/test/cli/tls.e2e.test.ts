@@ -146,7 +146,7 @@ it.for([
   ['etcds://a?certFile=a.crt', 'certFile and keyFile together'],
   ['etcds://a?caFile=missing.crt', 'cannot read missing.crt'],
   [`etcds://a?caFile=${encodeURIComponent(folder.file('empty'))}`, 'not a PEM file'],
-])('rejects a invalid URL before it connects (%#)', async ([url = '', problem = '']) => {
+])('rejects an invalid etcd URL before connecting (%#)', async ([url = '', problem = '']) => {
   writeFileSync(folder.file('empty'), '')
   const { code, err } = await holdfast(['locks', 'list', '--locks', url])
   expect([code, err.replaceAll(/\s+/g, ' ')]).toEqual([64, expect.stringContaining(problem)])

@@ -5,7 +5,7 @@ import { inThisRun, storeKinds } from '#support/stores'
 import { freshShop } from '../api/messages/shop.ts'
 import { holdfast } from './run.ts'
 
-describe.each(inThisRun(storeKinds))('on %s', (kind) => {
+describe.each(inThisRun(storeKinds))('job commands and saga commands on %s', (kind) => {
   /** Of each type, one item is scheduled, one has completed, and one has failed. */
   async function openBoth() {
     const { url, hf } = await freshShop(kind)

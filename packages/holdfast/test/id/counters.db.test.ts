@@ -58,7 +58,7 @@ for (const { name, open } of stores) {
     let names = 0
     describeCounter(() => ({ hf: hfOn(opened.store), name: `c${names++}` }))
 
-    it('leases a different number to each generator, and the next holder continues its sequence', async () => {
+    it('leases a different instance number to each generator, and the next holder of a number continues its sequence', async () => {
       const { store } = opened
       const make = () =>
         createIdGenerator(hfOn(store), {

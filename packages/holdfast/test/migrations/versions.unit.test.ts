@@ -21,11 +21,11 @@ const versions = [postgres({ connect: never }), sqlite({ open: never })].flatMap
   })),
 )
 
-it.each(versions)('keeps the SQL of $file', async ({ file, text }) => {
+it.each(versions)('the migration SQL still matches the snapshot $file', async ({ file, text }) => {
   await expect(text).toMatchFileSnapshot(`versions/${file}`)
 })
 
-it('keeps every recorded version, up to the one that the code needs', () => {
+it('a migration exists for every snapshot, and for every schema version up to the current one', () => {
   const recorded = readdirSync(new URL('versions', import.meta.url))
   expect(versions.map(({ file }) => file)).toEqual(expect.arrayContaining(recorded))
   expect(migrations.map(({ version }) => version)).toEqual(

@@ -51,7 +51,7 @@ function useStore(open: () => Promise<StoreAt>): { readonly store: Store } {
   }
 }
 
-describe.each(inThisRun(stores))('on $name', ({ open }) => {
+describe.each(inThisRun(stores))("a participant's barrier on $name", ({ open }) => {
   const opened = useStore(open)
 
   it('does not start the work if the call is aborted while it passes the barrier', async () => {
@@ -73,7 +73,7 @@ describe.each(inThisRun(stores))('on $name', ({ open }) => {
     expect(await rows(opened.store)).toEqual([])
   })
 
-  it('keeps the record of work that has ended its own transaction', async () => {
+  it('keeps a step recorded as done if its callback has ended the transaction itself', async () => {
     const p = createParticipant(opened.store, 'payment')
     const ended = new HoldfastError('TRANSACTION_ENDED', undefined)
     await opened.store.transaction((tx) =>
@@ -232,7 +232,7 @@ describe.each(inThisRun(stores))('on $name', ({ open }) => {
     expect(await step(p, call('do', { saga: 'order-2' }))).toMatchObject({ kind: 'done' })
   })
 
-  it('rejects older epochs after advance, which does not record a step', async () => {
+  it('rejects older epochs after advance() has raised the epoch without recording a step', async () => {
     const { store } = opened
     const p = createParticipant(store, 'default')
     await step(p, call('do', { epoch: 1n }))
@@ -329,7 +329,7 @@ describe.each(inThisRun(stores))('on $name', ({ open }) => {
     expect(await step(p, call('do'))).toMatchObject({ kind: 'done' })
   })
 
-  it('keeps the gate row of an active saga when it prunes old steps', async () => {
+  it("still rejects an old epoch of an active saga after the saga's old steps were pruned", async () => {
     const { store } = opened
     const p = createParticipant(store, 'default', 86_400_000)
     await step(p, call('do', { epoch: 5n }))
@@ -342,7 +342,7 @@ describe.each(inThisRun(stores))('on $name', ({ open }) => {
   })
 })
 
-describe('on postgres', () => {
+describe("a participant's barrier on postgres", () => {
   const opened = useStore((stores[1] as (typeof stores)[number]).open)
 
   it('makes a stale attempt wait for a newer attempt, then rejects it', async () => {

@@ -166,7 +166,7 @@ describe.each(storeKinds)('a declined command on %s', (kind) => {
     expect(await handle.result()).toBe('no_money')
   })
 
-  it('makes its saga stuck after the pivot, until an operator accepts that other consumers get it twice', async () => {
+  it('makes its saga stuck after the pivot, until an operator resends the command with --accept-repeat', async () => {
     const { hf, payments, replies, consumer, url, effects } = await openShop(kind)
     const pay = hf.saga('pay', async (s) => {
       const forward = await s.pivot('ship', () => {})
@@ -222,7 +222,7 @@ describe.each(storeKinds)('a declined command on %s', (kind) => {
     expect([await effects(), await deadLetters()]).toEqual([['bank charges a', 'bank charges c'], []])
   })
 
-  it('cannot be imitated by a reply', async () => {
+  it('cannot be faked by a successful reply whose data looks like a refusal', async () => {
     const { order, drain, consumer, admin } = await openShop(kind)
     await order('a')
     await drain(consumer('bank', { onCharge: () => ({ $holdfast: 'refusal', value: { reason: 'no' } }) }))
@@ -282,17 +282,20 @@ describe.each(storeKinds)('two consumers of a command on %s', (kind) => {
   it.each([
     ['declined', { onCharge: refuse }],
     ['compensated', {}],
-  ])('report the missing option even if the first has %s the command', async (_, setup) => {
-    const { order, drain, consumer, deadLetters } = await openShop(kind)
-    const handle = await order('a')
-    await drain(consumer('stock', setup))
-    await handle.cancel()
-    await drain(consumer('stock', setup), consumer('billing'))
-    expect(await deadLetters()).toEqual([NAMES_THE_OPTION, NAMES_THE_OPTION])
-  })
+  ])(
+    'report the missing `participant` option even if the first consumer has %s the command',
+    async (_, setup) => {
+      const { order, drain, consumer, deadLetters } = await openShop(kind)
+      const handle = await order('a')
+      await drain(consumer('stock', setup))
+      await handle.cancel()
+      await drain(consumer('stock', setup), consumer('billing'))
+      expect(await deadLetters()).toEqual([NAMES_THE_OPTION, NAMES_THE_OPTION])
+    },
+  )
 
   describe.each(['payments', 'refunds'])('with compensations on the topic "%s"', (refundsOn) => {
-    it('refund an order from before the deploy that has added the second', async () => {
+    it('refund an order that was placed before the second consumer was deployed', async () => {
       const { order, drain, workerOf, consumer, effects, deadLetters } = await openShop(kind, { refundsOn })
       const handle = await order('a')
       await drain(consumer('stock'))
@@ -302,7 +305,7 @@ describe.each(storeKinds)('two consumers of a command on %s', (kind) => {
       expect([await effects(), await deadLetters()]).toEqual([both('stock'), []])
     })
 
-    it('can be repaired with the SQL in the reference, whichever of them has failed', async () => {
+    it('that lacked the `participant` option can be repaired with the SQL in the reference, whichever of them failed', async () => {
       const shop = await openShop(kind, { refundsOn })
       const { order, drain, consumer, effects, deadLetters } = shop
       const first = await order('a')
@@ -331,7 +334,7 @@ describe.each(storeKinds)('two consumers of a command on %s', (kind) => {
     })
   })
 
-  it('do not hide that the record of one of them has expired', async () => {
+  it("still create a dead letter for a compensation if one consumer's record of the step has expired", async () => {
     const { order, drain, workerOf, consumer, deadLetters } = await openShop(kind)
     const work = [...consumer('stock', { retentionMs: DAY_MS }), ...consumer('billing', BILLING)]
     const handle = await order('a')
@@ -342,7 +345,7 @@ describe.each(storeKinds)('two consumers of a command on %s', (kind) => {
     expect(await deadLetters()).toEqual([expect.stringContaining('no record that the step succeeded')])
   })
 
-  it('lose no refund if the option is set on the existing consumer by mistake', async () => {
+  it('lose no refund if the `participant` option is set on the existing consumer by mistake', async () => {
     const { order, drain, consumer, effects } = await openShop(kind, { hasReply: false })
     const handle = await order('a')
     await drain(consumer('stock'))

@@ -23,7 +23,7 @@ async function openBank() {
   return { send, refunds, warn }
 }
 
-it('refunds with the raw input and one warning if the schema now rejects it', async () => {
+it('a compensation runs with the raw input and logs one warning if the schema now rejects that input', async () => {
   const { send, refunds, warn } = await openBank()
   await send('do', Cents)
   for (const _ of ['first', 'duplicate']) await send('compensate', z.string())
@@ -44,7 +44,7 @@ it.each([new Error('no exchange rate'), new HoldfastError('STEP_REFUSED', { reas
   },
 )
 
-it('ignores an error of the schema if there is nothing to refund', async () => {
+it('a compensation ignores an error from the input schema if its step never ran', async () => {
   const { send, refunds } = await openBank()
   const schema = throwing(new Error('a bug'))
   await expect(send('do', schema)).rejects.toMatchObject({ code: 'STEP_UNANSWERED' })

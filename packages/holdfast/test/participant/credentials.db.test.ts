@@ -62,7 +62,7 @@ it.each(['http', 'thrift'])(
   },
 )
 
-it('does not use up an attempt if the function exceeds the timeout', async () => {
+it('an HTTP step does not use up an attempt if its headers function times out', async () => {
   await using shop = await freshHoldfast('sqlite')
   let requests = 0
   const checkout = shop.hf.saga('checkout', (s) =>
@@ -88,16 +88,19 @@ it.each([
   [new Headers({ a: 'secret' })],
   [{ a: undefined }],
   [{ a: 'secret\nmore' }],
-])('sends nothing, and does not quote the value, if the function returns %o', async (value) => {
-  const get = () => value as never
-  const expected = { ...WAITS, message: expect.stringMatching(/^(?!.*secret).*its result must be/s) }
-  await expect(callStep('http://127.0.0.1:1', { ...CALL, headers: get })).rejects.toMatchObject(expected)
-  await expect(callThriftStep('thrift://127.0.0.1:1/a', { ...CALL, token: get })).rejects.toMatchObject(
-    expected,
-  )
-})
+])(
+  'a remote step sends nothing, and keeps the value out of its error, if the headers or token function returns %o',
+  async (value) => {
+    const get = () => value as never
+    const expected = { ...WAITS, message: expect.stringMatching(/^(?!.*secret).*its result must be/s) }
+    await expect(callStep('http://127.0.0.1:1', { ...CALL, headers: get })).rejects.toMatchObject(expected)
+    await expect(callThriftStep('thrift://127.0.0.1:1/a', { ...CALL, token: get })).rejects.toMatchObject(
+      expected,
+    )
+  },
+)
 
-it('rejects a promise of headers, which would send none', async () => {
+it('callStep rejects a promise as its headers option, because no headers would be sent', async () => {
   const headers = Promise.resolve({ authorization: 'secret' }) as never
   await expect(callStep('http://127.0.0.1:1', { ...CALL, headers })).rejects.toMatchObject({
     code: 'CONFIG_INVALID',

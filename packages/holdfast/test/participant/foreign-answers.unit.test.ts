@@ -19,7 +19,7 @@ async function receive(json: string | null, headers = {}): Promise<unknown> {
   return (await callStep('http://a', { saga: 's', step: 's', phase: 'do', epoch: 1n, fetch })).result
 }
 
-it('keeps foreign JSON unchanged, also through the journal', async () => {
+it('keeps plain JSON from a service that does not use Holdfast unchanged, even after it is stored in the journal', async () => {
   const value = { doubling, _parsers: 1, rows: 2, at: { $holdfast: 'Date', value: null } }
   expect(decodeResult(encodeResult('result', await receive(JSON.stringify(value)), 100_000))).toEqual(value)
 })
@@ -34,7 +34,7 @@ it.each([
   ['references that expand', JSON.stringify(doubling), TAGGED],
   ['references that expand before their cycle', JSON.stringify([...doubling, reference(0)]), TAGGED],
   ['an integer that would be rounded', '9007199254740993', {}],
-])('rejects %s', async (_, json, headers) => {
+])("rejects a participant's response that contains %s", async (_, json, headers) => {
   await expect(receive(json, headers).then(() => 'accepted')).rejects.toMatchObject({
     code: 'STEP_ANSWER_INVALID',
   })
@@ -73,7 +73,7 @@ it('does not fail a call because the Thrift server has closed a pooled connectio
     })
 })
 
-it('finds the text of a member in any JSON', () => {
+it('memberText extracts the raw text of a top-level property from any JSON object', () => {
   fc.assert(
     fc.property(fc.json(), fc.json(), (other, result) => {
       const json = ` {"a":${other}, "r\\u0065sult" : ${result} ,"z":{"result":${other}}}`

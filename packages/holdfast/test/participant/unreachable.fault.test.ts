@@ -136,15 +136,18 @@ describe.each(['http', 'thrift'])('a step over %s', (kind) => {
     ],
   ])('waits while %s', (_, outage, cause) => expectToOutlast(kind, outage, cause))
 
-  itOnLinux('waits while the first address of its host is silent, and the second refuses', async () => {
-    const [port = 0] = await freePorts(1)
-    await silence(port)
-    const order = await startOrder(`${kind}://bank.test:${port}/charge`)
-    await order.expectToWait(/connect E\w+ 127\.0\.0\.2/)
-    const bank = bankOver(kind)
-    await listenInTest(createServer(bank.serve), port)
-    expect([await order.end(), bank.calls()]).toEqual(['completed', 1])
-  })
+  itOnLinux(
+    'waits while one IP address of its host does not respond and the other refuses connections',
+    async () => {
+      const [port = 0] = await freePorts(1)
+      await silence(port)
+      const order = await startOrder(`${kind}://bank.test:${port}/charge`)
+      await order.expectToWait(/connect E\w+ 127\.0\.0\.2/)
+      const bank = bankOver(kind)
+      await listenInTest(createServer(bank.serve), port)
+      expect([await order.end(), bank.calls()]).toEqual(['completed', 1])
+    },
+  )
 
   itOnLinux('waits if its timeout passes before there is a connection', async () => {
     const [port = 0] = await freePorts(1)

@@ -12,7 +12,7 @@ const messageOf = (failing: Promise<unknown>): Promise<string> =>
     (error) => error.message,
   )
 
-describe.each(['postgres', 'sqlite'] as const)('on %s', (kind) => {
+describe.each(['postgres', 'sqlite'] as const)('database error messages on %s', (kind) => {
   it("shows the database's text only if it quotes no value", async () => {
     await using fresh = await freshHoldfast(kind)
     await fresh.query('create table item (id integer primary key)')

@@ -6,18 +6,21 @@ import { type ListenClient, NotificationListener } from '../../src/store/listene
 it.each([
   ['its own test', (mark: string) => mark, true],
   ['the test of another process, as behind a proxy that pools transactions', () => 'another', false],
-])('decides whether LISTEN works after it has received %s', async (_, heard, isWorking) => {
-  const clock = manualClock()
-  const client = Object.assign(new EventEmitter(), { query: async () => {}, end: async () => {} })
-  const listener = new NotificationListener({
-    clock,
-    open: async () => client as unknown as ListenClient,
-    listen: 'listen holdfast',
-    sendTest: async (mark) => client.emit('notification', { payload: `test ""\n${heard(mark)}` }),
-    onNotification() {},
-  })
-  listener.start()
-  await clock.advance(1)
-  expect(listener.working).toBe(isWorking)
-  await listener.stop()
-})
+])(
+  'the listener uses a test notification to detect whether LISTEN works (received: %s)',
+  async (_, heard, isWorking) => {
+    const clock = manualClock()
+    const client = Object.assign(new EventEmitter(), { query: async () => {}, end: async () => {} })
+    const listener = new NotificationListener({
+      clock,
+      open: async () => client as unknown as ListenClient,
+      listen: 'listen holdfast',
+      sendTest: async (mark) => client.emit('notification', { payload: `test ""\n${heard(mark)}` }),
+      onNotification() {},
+    })
+    listener.start()
+    await clock.advance(1)
+    expect(listener.working).toBe(isWorking)
+    await listener.stop()
+  },
+)

@@ -100,7 +100,7 @@ async function findOrder(id = ''): Promise<void> {
   await follow(id)
 }
 
-describe('views', () => {
+describe('the views of the studio', () => {
   it.each([
     ['Lag', 'analytics', 'order-10', '"orderId"'],
     ['Dead letters', 'there are no couriers', 'order-', 'Why the message is invalid'],
@@ -300,7 +300,7 @@ describe('views', () => {
   })
 })
 
-describe('actions', () => {
+describe('actions in the studio', () => {
   it('finds a stuck order, names the cause and retries it', async () => {
     const [id] = night.orders.stuckAfterPivot
     await findOrder(id)
@@ -359,12 +359,15 @@ describe('actions', () => {
     ['work?state=stuck', 'Retry', 3, 'sagas', 'stuckCompensating', 'cancelled'],
     ['work?waitsFor=retry', 'Cancel', 2, 'sagas', 'retrying', 'cancelled'],
     ['dead-letters?topic=dispatch', 'Retry', 2, 'dead letters', 'withoutCourier', 'delivered'],
-  ] as const)('acts on all that match %s: %s', async (route, verb, count, noun, kind, status) => {
-    await open(route)
-    await button(verb === 'Cancel' ? `Cancel all matching ${noun}` : verb).click()
-    await confirm(`${verb} ${count} ${noun}`, count)
-    for (const id of night.orders[kind]) await expectOrder(id, status)
-  })
+  ] as const)(
+    'applies a bulk action to everything that matches %s: %s',
+    async (route, verb, count, noun, kind, status) => {
+      await open(route)
+      await button(verb === 'Cancel' ? `Cancel all matching ${noun}` : verb).click()
+      await confirm(`${verb} ${count} ${noun}`, count)
+      for (const id of night.orders[kind]) await expectOrder(id, status)
+    },
+  )
 
   it('signals a saga, and purges it after its end', async () => {
     await open('work?id=refund-1')
@@ -381,7 +384,7 @@ describe('actions', () => {
     expect(await rowsIn("holdfast.holdfast_work where id = 'refund-1'")).toBe(0)
   })
 
-  it('purges only with a filter, counts first, stops between batches and continues', async () => {
+  it('requires a filter for a purge, shows the count first, and can stop between batches and resume', async () => {
     await open('dead-letters')
     await see('Select rows or set a filter')
     expect(await button('Purge').count()).toBe(0)
@@ -493,7 +496,7 @@ describe('the dialog of a retry', () => {
   })
 })
 
-describe('jobs', () => {
+describe('jobs in the studio', () => {
   async function openJobs(options: Partial<StudioOptions> = {}) {
     const fresh = await freshHoldfast('sqlite')
     const { hf } = fresh

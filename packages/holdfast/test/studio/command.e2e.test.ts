@@ -13,7 +13,7 @@ import { listen, readUrl, send } from './http.ts'
 
 const as = (secret: string) => ({ [SESSION_HEADER]: secret.replace('#token=', '') })
 
-it('exchanges each token once for a session that is not a cookie, and stops on a signal', async ({
+it('the studio command accepts each login token once, uses no session cookie, and exits cleanly on a signal', async ({
   onTestFinished,
 }) => {
   const folder = tempFolder('studio')

@@ -39,7 +39,7 @@ async function planCancel(url: string, headers: HeaderValues = {}) {
   return { id: reply.json().id, action: CANCEL.action }
 }
 
-describe('mounting', () => {
+describe('mounting the studio', () => {
   // Each `authorize` uses a framework-specific member, to prove that it receives the framework's request.
   const forExpress = () => studio(store, { authorize: (request: express.Request) => request.get('x-user') })
   const forHono = () => studio(store, { authorize: (c: Context) => c.req.header('x-user') })
@@ -90,7 +90,7 @@ describe('mounting', () => {
     },
   }
 
-  it.each(Object.entries(frameworks))('serves, reads and acts in %s', async (_, mount) => {
+  it.each(Object.entries(frameworks))('serves the page, data and actions in %s', async (_, mount) => {
     using server = await listen(await mount())
     const url = server.url + PATH
     for (const address of [url, `${url}/`]) {
@@ -121,7 +121,7 @@ describe('mounting', () => {
   })
 })
 
-describe('security', () => {
+describe('the security of the studio', () => {
   it('does not start without authorize', () => {
     expect(() => studio(store, {} as never)).toThrow(/authorize must be a function/)
   })
@@ -145,7 +145,7 @@ describe('security', () => {
     })
   })
 
-  it('authorizes each batch, and does not run a plan under another action', async () => {
+  it('authorizes each batch of a bulk action, and rejects a plan whose action was changed', async () => {
     let denied = ''
     using server = await serve({ authorize: (_, action) => action !== denied && 'ada' })
     const plan = await planCancel(server.url)

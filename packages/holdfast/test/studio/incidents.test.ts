@@ -65,7 +65,7 @@ async function provider() {
   }
 }
 
-it('a provider is down after the point of no return', async () => {
+it('the studio shows and retries a saga that is stuck because a provider was down after the pivot', async () => {
   const [shop, carrier] = [await freshShop('postgres'), await provider()]
   const order = shop.hf.saga('order', async (s) => {
     const forward = await s.pivot('charge', () => 'charged')
@@ -81,7 +81,7 @@ it('a provider is down after the point of no return', async () => {
   expect(carrier.received).toEqual(['/ship'])
 })
 
-it('a refund keeps failing, and is solved before its saga is stuck', async () => {
+it('the studio shows why a refund keeps failing while its saga is still retrying it', async () => {
   const [shop, bank] = [await freshShop('postgres'), await provider()]
   const order = shop.hf.saga('order', async (s) => {
     await s.step('charge', () => 'charged', { compensate: () => bank.call('refund') })
@@ -100,7 +100,7 @@ it('a refund keeps failing, and is solved before its saga is stuck', async () =>
   expect(bank.received).toEqual(['/refund'])
 })
 
-it('a column was renamed', async () => {
+it('the studio shows that a renamed column has caused dead letters, and retries them', async () => {
   const shop = await freshShop('postgres')
   const { hf, orders } = shop
   await hf.transaction((tx) => tx.execute('alter table effect rename what to which'))
@@ -118,7 +118,7 @@ it('a column was renamed', async () => {
   await expect.poll(async () => (await shop.effects()).sort()).toEqual(['a', 'b', 'c'])
 })
 
-it('a bad message blocks its key', async () => {
+it('the studio shows an invalid message that blocks its key, and moves it to the dead letters', async () => {
   const shop = await freshShop('postgres')
   const { hf, orders } = shop
   const Positive = z.object({ n: z.number().positive() })
@@ -135,7 +135,7 @@ it('a bad message blocks its key', async () => {
   await expect.poll(shop.effects).toEqual(['2'])
 })
 
-it('300 jobs have run out of attempts', async () => {
+it('the studio shows why 300 sagas have run out of attempts, and retries them all', async () => {
   const [shop, mailer] = [await freshShop('postgres'), await provider()]
   const job = shop.hf.saga('send-mail', (s, i: number) => s.step('send', () => mailer.call(`${i}`), ONCE))
   await shop.hf.transaction(async (tx) => {
@@ -154,7 +154,7 @@ it('300 jobs have run out of attempts', async () => {
   expect(mailer.received).toHaveLength(300)
 })
 
-it('an idle session holds a row lock', async () => {
+it('the studio shows an idle session whose row lock blocks a handler, and ends that session', async () => {
   const shop = await freshShop('postgres')
   const { hf, orders, url } = shop
   await hf.transaction((tx) => record(tx, 'before'))
@@ -171,7 +171,7 @@ it('an idle session holds a row lock', async () => {
   await expect.poll(shop.effects).toEqual(['after'])
 })
 
-it('a lock hangs after 12,000 other names were used', async () => {
+it('the studio finds and releases a hung lock among 12,000 lock names that are no longer in use', async () => {
   const shop = await freshShop('postgres')
   const { hf } = shop
   await hf.transaction((tx) =>

@@ -47,7 +47,7 @@ it('limits the number of running reads and of waiting reads', async () => {
 it.each([
   [READ_LIMITS.maxEntries + 1, 1],
   [2, READ_LIMITS.maxSize / 2],
-])('drops the oldest of %d results of size %d', async (count, size) => {
+])("the studio's cache evicts its oldest entry after %d results of size %d", async (count, size) => {
   for (let key = 0; key < count; key++)
     await reads.get(`${key}`, async () => jsonReply(200, 'x'.repeat(size)))
   expect((await reads.get('1', async () => REPLY)) === REPLY).toBe(false)

@@ -67,7 +67,7 @@ describe.each(storeKinds)('reset on %s', (kind) => {
     await shop.runTest(3)
   })
 
-  it('undoes advance, and lets a generator keep its leased instance', async () => {
+  it('sets the clock back after advance(), and lets an id generator keep its leased instance number', async () => {
     await using shop = await openShop(kind)
     await advance(shop.worker, 86_400_000)
     await reset(shop.hf, shop.name)

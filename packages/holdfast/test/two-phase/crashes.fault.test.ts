@@ -44,16 +44,19 @@ describe('the coordinator is killed', () => {
   })
 
   // One transaction hangs at each failpoint when the process dies.
-  it.each(['apart', 'orders'] as const)('at every failpoint (log: %s)', async (place) => {
-    await using world = await openWorld(place)
-    const { signal } = await start(world, 'crash', POINTS).exited
-    expect(signal).toBe('SIGKILL')
-    await recoverAll(world)
-    expect(await world.audit()).toEqual(decided(POINTS))
-  })
+  it.each(['apart', 'orders'] as const)(
+    'recovery keeps the transaction atomic after a kill at any failpoint (log: %s)',
+    async (place) => {
+      await using world = await openWorld(place)
+      const { signal } = await start(world, 'crash', POINTS).exited
+      expect(signal).toBe('SIGKILL')
+      await recoverAll(world)
+      expect(await world.audit()).toEqual(decided(POINTS))
+    },
+  )
 
   // SQLite allows only one writer at a time, so each failpoint needs a separate process.
-  it('at every failpoint, with SQLite as the last resource', async () => {
+  it('recovery keeps the transaction atomic after a kill at any failpoint, with SQLite as the last resource', async () => {
     await using world = await openWorld('sqlite')
     for (const point of POINTS) {
       const { signal } = await start(world, 'crash', [point]).exited
@@ -147,18 +150,21 @@ describe('the coordinator is paused while recovery runs', () => {
   it.each([
     ['two-phase.prepared', 'TWO_PHASE_ABORTED', []],
     ['two-phase.decided', 'committed', ['stopped']],
-  ] as const)('stopped by SIGSTOP at %s', async (point, ended, ids) => {
-    await using world = await openWorld('apart')
-    const child = start(world, 'stop', [point])
-    await until(() => isStopped(child.pid), { intervalMs: 50 })
-    const twoPhase = world.coordinator()
-    expect(await twoPhase.recover({ inDoubtTimeoutMs: 0 })).toMatchObject({ pending: [], waiting: 0 })
-    expect(await world.audit()).toEqual(moved(...ids))
-    child.thaw()
-    expect(await child.line((line) => line.ended !== undefined)).toEqual({ ended })
-    await child.exited
-    expect(await world.audit()).toEqual(moved(...ids))
-  })
+  ] as const)(
+    'the coordinator reports the same outcome as recovery after SIGSTOP at %s',
+    async (point, ended, ids) => {
+      await using world = await openWorld('apart')
+      const child = start(world, 'stop', [point])
+      await until(() => isStopped(child.pid), { intervalMs: 50 })
+      const twoPhase = world.coordinator()
+      expect(await twoPhase.recover({ inDoubtTimeoutMs: 0 })).toMatchObject({ pending: [], waiting: 0 })
+      expect(await world.audit()).toEqual(moved(...ids))
+      child.thaw()
+      expect(await child.line((line) => line.ended !== undefined)).toEqual({ ended })
+      await child.exited
+      expect(await world.audit()).toEqual(moved(...ids))
+    },
+  )
 })
 
 async function untilRolledBack(world: World): Promise<void> {

@@ -22,7 +22,7 @@ function untilWaiting(bank: Bank, count: number): Promise<void> {
   return expect.poll(() => bank.query(waiting)).toHaveLength(count)
 }
 
-it('retries one transaction of a cycle over three databases and three ordinary roles', async () => {
+it('breaks a deadlock across three databases and three non-superuser roles by retrying only one transaction', async () => {
   const banks = [await openBank(), await openBank(), await openBank()] as const
   async function openInstance() {
     const role = `teller_${randomBytes(6).toString('hex')}`
@@ -59,7 +59,7 @@ it('retries one transaction of a cycle over three databases and three ordinary r
   expect(Object.values(runs).filter((count) => count > 1)).toHaveLength(1)
 })
 
-it('aborts the younger transaction, and spares one that only queues between the two', async () => {
+it('breaks a deadlock by aborting the younger transaction, and not a third one that merely waits for the same row', async () => {
   const [eu, us] = [await openBank(), await openBank()]
   const both = createTwoPhase(eu.hf, { eu: eu.hf, us: us.hf })
   const noRetry = { retry: { maxAttempts: 1 } }
@@ -85,7 +85,7 @@ it('aborts the younger transaction, and spares one that only queues between the 
   expect(await balances(eu, us)).toEqual([90, 1_110])
 })
 
-it('lets transactions wait for each other and for a report, however often it checks', async () => {
+it('the deadlock detector aborts nothing if transactions merely wait for each other and for a slow transaction', async () => {
   const [eu, us] = [await openBank(), await openBank()]
   const url = new URL(us.url)
   let checks = 0
@@ -111,7 +111,7 @@ it('lets transactions wait for each other and for a report, however often it che
   expect(await balances(eu, us)).toEqual([97, 103])
 })
 
-it('follows a cycle through an ordinary transaction, and retries the step of a saga', async () => {
+it('detects a deadlock that includes a single-database transaction, and retries the saga step that it aborts', async () => {
   const [eu, us] = [await openBank(), await openBank()]
   const both = createTwoPhase(eu.hf, { eu: eu.hf, us: us.hf })
   const meet = meeting(3)
@@ -162,7 +162,7 @@ it.for(['apart', 'in a participant'])(
   },
 )
 
-it('completes opposite transfers if the log is on SQLite', async () => {
+it('completes two concurrent transfers in opposite directions if the decision log is on SQLite', async () => {
   const [eu, us] = [await openBank('sqlite'), await openBank()]
   const both = createTwoPhase(eu.hf, { eu: eu.hf, us: us.hf })
   const meet = meeting(2)
@@ -177,7 +177,7 @@ it('completes opposite transfers if the log is on SQLite', async () => {
   expect(await balances(eu, us)).toEqual([93, 107])
 })
 
-it("keeps the team's application_name in front of the label, and takes no snapshot for it", async () => {
+it('appends a transaction label to the existing application_name, and still lets the callback set the isolation level', async () => {
   const [eu, us] = [await openBank(), await openBank()]
   await eu.query(`alter database ${new URL(eu.url).pathname.slice(1)} set application_name = 'billing'`)
   const named = { eu: connect(eu.url), us: connect(`${us.url}?application_name=ada's-${'x'.repeat(57)}`) }
@@ -194,7 +194,7 @@ it("keeps the team's application_name in front of the label, and takes no snapsh
   expect(await named.us.transaction(nameIn)).toMatch(/^ada's-x+$/)
 })
 
-it('commits nothing of a victim whose callback returns before the cancellation is confirmed', async () => {
+it('a deadlock victim commits nothing, even if its callback returns before the server confirms the cancellation', async () => {
   const eu = await openBank()
   const us = await openBank()
   // A real cycle cannot force this order, so the test acts as the monitor.
@@ -211,7 +211,7 @@ it('commits nothing of a victim whose callback returns before the cancellation i
   expect(await balances(eu, us)).toEqual([100, 100])
 })
 
-it('does not retry a victim whose commit may have succeeded', async () => {
+it('does not retry a deadlock victim whose commit may have succeeded', async () => {
   const eu = await openBank()
   const us = await openBank()
   const watch = vi.spyOn(WaitMonitor.prototype, 'watch')

@@ -58,7 +58,7 @@ async function node(): Promise<
   }
 }
 
-describe.each(['apart', 'orders'] as const)('log: %s', (place) => {
+describe.each(['apart', 'orders'] as const)('two-phase commit (decision log: %s)', (place) => {
   it.each(place === 'apart' ? (['orders', 'payments', 'log'] as const) : (['orders', 'payments'] as const))(
     'an outage of %s in any phase does not block other databases or break atomicity',
     async (victim) => {

@@ -25,7 +25,7 @@ it.for([
   ['decided', 'sqlite', [89, 111]],
   ['undecided', 'sqlite', [99, 101]],
 ] as const)(
-  'a waiting call recovers the %s branch and warns, with the log on %s',
+  'a transaction that is blocked by an abandoned, %s branch recovers it and warns, with the decision log on %s',
   async ([state, kind, after]) => {
     const options = state === 'undecided' ? { recovery: { inDoubtTimeoutMs: 1_500 } } : {}
     const { eu, us, transfer } = await abandon(state, kind, options)
@@ -35,7 +35,7 @@ it.for([
   },
 )
 
-it('a waiting call leaves a branch alone whose coordinator may still decide', async () => {
+it('a blocked transaction does not recover a prepared branch whose coordinator may still decide', async () => {
   const { eu, both } = await abandon('undecided')
   const giveUp = new AbortController()
   let passes = 0
@@ -45,7 +45,7 @@ it('a waiting call leaves a branch alone whose coordinator may still decide', as
   expect(eu.warnings).toEqual([])
 })
 
-it('drain runs a pass, and returns false if a branch is left', async () => {
+it('worker.drain() runs recovery once, and returns false if a prepared branch remains', async () => {
   const { eu, us, both } = await abandon('decided')
   const worker = eu.hf.worker([both.recovery])
   failpoints.arm('two-phase.recover.ending', 'throw', { times: 1 })
@@ -55,7 +55,7 @@ it('drain runs a pass, and returns false if a branch is left', async () => {
   expect(await balances(eu, us)).toEqual([90, 110])
 })
 
-it('names the option that tells two coordinators in one worker apart', async () => {
+it('a worker that is given the recovery of two unnamed coordinators throws, and suggests the `name` option', async () => {
   const { hf } = await openBank('sqlite')
   const recoveries = [createTwoPhase(hf, { a: hf }).recovery, createTwoPhase(hf, { b: hf }).recovery]
   expect(() => hf.worker(recoveries)).toThrow(/listed twice.*option name/)

@@ -16,7 +16,7 @@ async function move(tx: Record<'eu' | 'us', OwnTransaction>) {
 afterEach(() => failpoints.reset())
 
 it.for(['a participant', 'SQLite', 'not a participant', 'omitted by only'])(
-  'moves the money once for five requests with one key, if the log is %s',
+  'twoPhase.once runs a transfer only once for five requests with the same key, if the decision log is %s',
   async (place) => {
     const [eu, us] = [await openBank(place === 'SQLite' ? 'sqlite' : 'postgres'), await openBank()]
     const log = ['a participant', 'SQLite'].includes(place) ? eu : await openBank()
@@ -38,7 +38,7 @@ it.for(['a participant', 'SQLite', 'not a participant', 'omitted by only'])(
 )
 
 it.for(['up', 'down'])(
-  'can be repeated after TWO_PHASE_IN_DOUBT, if COMMIT is lost on its way %s',
+  'twoPhase.once can safely be repeated after TWO_PHASE_IN_DOUBT, if COMMIT or its reply is lost (direction: %s)',
   async (way) => {
     const [eu, us] = [await openBank(), await openBank()]
     const url = new URL(eu.url)
@@ -69,7 +69,7 @@ it.for(['up', 'down'])(
   },
 )
 
-it('follows the rules of hf.once, and is suggested by the errors for nested calls', async () => {
+it('twoPhase.once behaves like hf.once, and the errors for nesting hf.once and a two-phase commit suggest it', async () => {
   const [eu, us] = [await openBank(), await openBank()]
   const both = createTwoPhase(eu.hf, { eu: eu.hf, us: us.hf })
   const ways = /twoPhase\.once.*s\.twoPhase/

@@ -18,26 +18,29 @@ describeWith(await pgbouncerServer(), 'a pooler in transaction mode', (proxy) =>
     { max: 1, otherClients: 0 },
     { max: 1, otherClients: 3 },
     { max: 10, otherClients: 3 },
-  ])('is rejected with a pool of $max and $otherClients other clients', async ({ max, otherClients }) => {
-    const [eu, us] = [await openBank(), await openBank()]
-    const others = through(proxy, us, 3).pool
-    let isBusy = true
-    const load = Array.from({ length: otherClients }, async () => {
-      while (isBusy) await others.query('select pg_sleep(random() / 200)')
-    })
-    const ends: unknown[] = []
-    for (let instance = 0; instance < 15; instance++) {
-      const both = createTwoPhase(eu.hf, { eu: eu.hf, us: through(proxy, us, max).hf })
-      ends.push(
-        ...(await Promise.all([both.check().catch(String), both.transaction(() => {}).catch(String)])),
-      )
-    }
-    isBusy = false
-    await Promise.all(load)
-    expect(ends).toEqual(Array(30).fill(expect.stringContaining('pools by transaction')))
-  })
+  ])(
+    'is rejected for a participant, with a pool size of $max and $otherClients other clients',
+    async ({ max, otherClients }) => {
+      const [eu, us] = [await openBank(), await openBank()]
+      const others = through(proxy, us, 3).pool
+      let isBusy = true
+      const load = Array.from({ length: otherClients }, async () => {
+        while (isBusy) await others.query('select pg_sleep(random() / 200)')
+      })
+      const ends: unknown[] = []
+      for (let instance = 0; instance < 15; instance++) {
+        const both = createTwoPhase(eu.hf, { eu: eu.hf, us: through(proxy, us, max).hf })
+        ends.push(
+          ...(await Promise.all([both.check().catch(String), both.transaction(() => {}).catch(String)])),
+        )
+      }
+      isBusy = false
+      await Promise.all(load)
+      expect(ends).toEqual(Array(30).fill(expect.stringContaining('pools by transaction')))
+    },
+  )
 
-  it('is accepted in front of the log', async () => {
+  it('is accepted for the database that holds the decision log', async () => {
     const [eu, us] = [await openBank(), await openBank()]
     const { hf } = through(proxy, eu, 10)
     await createTwoPhase(hf, { eu: hf, us: us.hf }).transaction(async (tx) => {

@@ -11,7 +11,7 @@ import { move, NOTHING, openWorld, type World } from './world.ts'
 afterEach(() => failpoints.reset())
 
 it.each(['apart', 'orders'] as const)(
-  'a paused coordinator still finds the abort after two recovery passes (log: %s)',
+  'a paused coordinator still sees that its transaction was aborted, even after two overlapping recovery passes (log: %s)',
   async (place) => {
     await using world = await openWorld(place)
     const [first, second] = [world.coordinator(), world.coordinator()]
@@ -38,7 +38,7 @@ it.each(['apart', 'orders'] as const)(
   },
 )
 
-it('recovery inserts its abort again if the conflicting decision has been deleted', async () => {
+it('recovery tries again to store its abort decision if the decision that it conflicted with has been deleted', async () => {
   await using world = await openWorld('apart')
   const gid = await leavePrepared(world)
   let deleted = false
@@ -70,7 +70,7 @@ it('recovery inserts its abort again if the conflicting decision has been delete
   expect(await world.audit()).toEqual(NOTHING)
 })
 
-it('recovery follows a commit that is stored between its read and its insert', async () => {
+it('recovery commits the branches if a commit decision is stored just before it tries to store an abort decision', async () => {
   await using world = await openWorld('apart')
   const gid = await leavePrepared(world)
   const waiting =

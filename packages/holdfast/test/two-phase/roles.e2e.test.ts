@@ -53,27 +53,27 @@ async function setUp() {
 
 const COMMITTED = { balances: [90, 110], prepared: 0 }
 
-it("commits the branch of a tenant's role, and leaves the connection with its own role", async () => {
+it("commits a branch that runs under a tenant's role, and then restores the connection's original role", async () => {
   const { login, us, both, transfer, state } = await setUp()
   await both.transaction(transfer)
   expect(await state()).toEqual(COMMITTED)
   expect(await us.role()).toBe(login)
 })
 
-it('commits it once for an idempotency key', async () => {
+it("commits a branch that runs under a tenant's role only once per idempotency key", async () => {
   const { both, transfer, state } = await setUp()
   for (const _ of [1, 2]) await both.once({ scope: 'transfer', idempotencyKey: '1' }, transfer)
   expect(await state()).toEqual(COMMITTED)
 })
 
-it('rolls it back if the transaction fails after it has prepared', async () => {
+it("rolls back a branch that runs under a tenant's role if the transaction fails after PREPARE", async () => {
   const { both, transfer, state } = await setUp()
   failpoints.arm('two-phase.prepared', () => Promise.reject(new Error('undone')))
   await expect(both.transaction(transfer)).rejects.toThrow('undone')
   expect(await state()).toEqual({ balances: [100, 100], prepared: 0 })
 })
 
-it('names the missing grant, with which recovery then finishes the branch', async () => {
+it("recovery reports the GRANT that it needs for another role's branch, and finishes the branch once it is granted", async () => {
   const { banks, grant, both, transferHalf, state } = await setUp()
   await transferHalf()
   expect(String((await both.recover()).pending[0]?.error)).toContain(grant)
@@ -82,7 +82,7 @@ it('names the missing grant, with which recovery then finishes the branch', asyn
   expect(await state()).toEqual(COMMITTED)
 })
 
-it('finishes the branch from the command line', async () => {
+it('"two-phase recover" finishes a branch that was prepared under a tenant\'s role', async () => {
   const { banks, grant, eu, us, transferHalf, state } = await setUp()
   await transferHalf()
   await banks[0].query(grant)
@@ -99,7 +99,7 @@ it('restores a role that the application has set for its connection', async () =
   expect([await state(), await us.role()]).toEqual([COMMITTED, usual])
 })
 
-it('discards the connection if it cannot switch back', async () => {
+it('discards a connection whose original role cannot be restored after a two-phase commit', async () => {
   const { banks, login, us, both, transfer, state } = await setUp()
   const { login: usual } = await createLogin([banks[1].url])
   await banks[1].query(`grant ${usual} to ${login}`)
@@ -110,7 +110,7 @@ it('discards the connection if it cannot switch back', async () => {
 })
 
 describeWith(await pgbouncerServer(), 'behind a pooler in transaction mode', (proxy) => {
-  it('does not switch roles, and names the remedy', async () => {
+  it('recovery does not switch roles, and advises connecting directly to the server', async () => {
     const { banks, login, eu, transferHalf, state } = await setUp()
     await transferHalf()
     // The pooler knows only the superuser, so its sessions get the ordinary role from the database.

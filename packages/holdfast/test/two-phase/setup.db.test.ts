@@ -105,7 +105,7 @@ it('suggests "holdfast migrate" if the tables are missing', async () => {
   })
 })
 
-it("names the option pool if a participant's library needs it", () => {
+it("createTwoPhase asks for the `pool` option if a participant's library cannot prepare transactions without it", () => {
   const [log, bank] = [holdfast(postgresJs()), holdfast(postgresJs())]
   expect(() => createTwoPhase(log, { bank })).toThrow(/bank cannot prepare.*option pool/)
 })

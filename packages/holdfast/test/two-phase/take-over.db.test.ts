@@ -7,7 +7,7 @@ import { moved, NOTHING, places, useWorld, type World } from './world.ts'
 
 afterEach(() => failpoints.reset())
 
-describe.each(places)('log: %s', (place) => {
+describe.each(places)('taking over an unfinished two-phase commit (decision log: %s)', (place) => {
   let world: World
   useWorld(place, (opened) => {
     world = opened

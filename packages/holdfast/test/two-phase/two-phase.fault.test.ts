@@ -28,7 +28,7 @@ const BEFORE_THE_DECISION = [
   'two-phase.deciding',
 ]
 
-describe.each(places)('log: %s', (place) => {
+describe.each(places)('two-phase commit (decision log: %s)', (place) => {
   let world: World
   useWorld(place, (opened) => {
     world = opened
@@ -251,7 +251,7 @@ describe('foreign prepared transactions', () => {
   })
 })
 
-it('keeps a commit for the retention of the coordinator that made it', async () => {
+it('keeps a commit decision for the retentionMs of the coordinator that made it, even if another coordinator prunes', async () => {
   await using world = await openWorld('orders')
   await using patient = world.coordinator({ retentionMs: 86_400_000 })
   await move(patient, world, 'a')

@@ -40,7 +40,7 @@ interface Scene {
 }
 
 it.for(storeKinds)(
-  `${PROGRAMS} programs from seed ${SEED} have the effects that match the outcomes that their code saw, on %s`,
+  `the effects of ${PROGRAMS} random sagas from seed ${SEED} match the step outcomes that their code saw, despite operator actions, on %s`,
   { timeout: 240_000 + PROGRAMS * 1_500 },
   async (kind) => {
     const situations = new Set<string>()

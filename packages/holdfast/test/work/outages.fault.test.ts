@@ -61,7 +61,7 @@ async function run(s: SagaContext, tree: Tree): Promise<unknown> {
 }
 
 it.each(storeKinds)(
-  `${PROGRAMS} programs from seed ${SEED} do not depend on where they are parked, on %s`,
+  `${PROGRAMS} random sagas from seed ${SEED} return the same results regardless of when their worker is down, on %s`,
   { timeout: 240_000 + PROGRAMS * 500 },
   async (kind) => {
     const { hf } = await freshShop(kind)

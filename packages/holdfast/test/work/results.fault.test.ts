@@ -50,7 +50,7 @@ async function waitBehindProxy() {
   return { near: near.store, far, link, outcome, failTwice }
 }
 
-it('keeps waiting for a result after connections are lost', async () => {
+it('result() keeps waiting after database connections are lost', async () => {
   const { near, link, outcome, failTwice } = await waitBehindProxy()
   link.elapsedMs = 29_999
   await failTwice()
@@ -59,13 +59,13 @@ it('keeps waiting for a result after connections are lost', async () => {
   expect(await outcome).toBe('done')
 })
 
-it('throws after 30 seconds without a response', async () => {
+it('result() throws STORE_UNAVAILABLE after 30 seconds without a response from the database', async () => {
   const { link, outcome } = await waitBehindProxy()
   link.elapsedMs = 30_000
   expect(await outcome).toBe('STORE_UNAVAILABLE')
 })
 
-it('ends at once if the store closes during an outage', async () => {
+it('result() throws STORE_CLOSED immediately if the store is closed during an outage', async () => {
   const { far, outcome } = await waitBehindProxy()
   await far.close()
   expect(await outcome).toBe('STORE_CLOSED')

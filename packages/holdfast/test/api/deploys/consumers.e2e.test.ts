@@ -55,7 +55,7 @@ describe.each(inThisRun(storeKinds))('the life cycle of a consumer on %s', (kind
     expect((await admin.events({ key: 'later' }))?.items).toEqual([])
   })
 
-  it('continues under each of its names, with its parked events', async () => {
+  it('keeps the position and parked events of a renamed consumer, whether it runs under its old or its new name', async () => {
     const { url, admin, drain, publish, effects } = setUp(await freshShop(kind))
     await publish('a')
     await publish('fails in crm')
@@ -129,7 +129,7 @@ describe.each(inThisRun(storeKinds))('the life cycle of a consumer on %s', (kind
   })
 })
 
-it('keeps the group on a broker after a rename, and removes it from a shared queue', async () => {
+it('a renamed consumer keeps its consumer group in a shared queue, and removing the consumer deletes that group', async () => {
   const shared = setUp(await freshShop('sqlite'))
   const { hf, admin, consumer, publish, effects } = setUp(
     await freshShop('sqlite', { broker: () => databaseBroker(shared.hf) }),
@@ -147,7 +147,7 @@ it('keeps the group on a broker after a rename, and removes it from a shared que
   expect((await shared.admin.delivery()).queueGroups).toEqual([])
 })
 
-it('recognizes a duplicate that `handle` receives under the new name', async () => {
+it('consumer.handle still detects a duplicate after the consumer was renamed', async () => {
   const { admin, consumer, effects } = setUp(await freshShop('sqlite'))
   const event = { id: '1', value: '{"type":"placed","data":{"id":"a","n":1}}' }
   await consumer('crm').handle(event)

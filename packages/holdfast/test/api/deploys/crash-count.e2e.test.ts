@@ -25,24 +25,27 @@ describe.each(storeKinds)('the crash count of a saga on %s', (kind) => {
   const table = `${kind === 'postgres' ? 'holdfast.' : ''}holdfast_work`
   const crashed = `select id from ${table} where crashes > 0`
 
-  it.each(['work.picked', 'work.claimed'])('ignores seven stops at %s', async (point) => {
-    const { hf } = await freshShop(kind)
-    let attempts = 0
-    const job = hf.saga('export', (s) => s.step('write', () => ++attempts))
-    const handle = await job.start(hf, undefined)
-    const worker = hf.worker([job])
-    for (let stops = 0; stops < 7; stops++) {
-      const claiming = delayClaim(point, 100)
-      void worker.start()
-      await claiming
-      await worker.stop({ drainTimeoutMs: stops % 2 })
-    }
-    expect(attempts).toBe(0)
-    await worker.drain()
-    expect([await handle.state(), attempts]).toEqual(['completed', 1])
-  })
+  it.each(['work.picked', 'work.claimed'])(
+    'does not increase if the worker is stopped seven times at the failpoint %s',
+    async (point) => {
+      const { hf } = await freshShop(kind)
+      let attempts = 0
+      const job = hf.saga('export', (s) => s.step('write', () => ++attempts))
+      const handle = await job.start(hf, undefined)
+      const worker = hf.worker([job])
+      for (let stops = 0; stops < 7; stops++) {
+        const claiming = delayClaim(point, 100)
+        void worker.start()
+        await claiming
+        await worker.stop({ drainTimeoutMs: stops % 2 })
+      }
+      expect(attempts).toBe(0)
+      await worker.drain()
+      expect([await handle.state(), attempts]).toEqual(['completed', 1])
+    },
+  )
 
-  it('ignores a stop during the claim of a saga whose step was interrupted before', async () => {
+  it('does not increase if the worker stops while claiming a saga whose step an earlier shutdown interrupted', async () => {
     const { hf } = await freshShop(kind)
     let attempts = 0
     const job = hf.saga('export', (s) => s.step('write', async ({ signal }) => ++attempts && aborted(signal)))
@@ -59,7 +62,7 @@ describe.each(storeKinds)('the crash count of a saga on %s', (kind) => {
     expect([found, attempts]).toEqual([[], 1])
   })
 
-  it('ignores a handover during a claim', async () => {
+  it('does not increase if a second worker joins while the saga is being claimed', async () => {
     const { hf, url } = await freshShop(kind)
     const finish = deferred<void>()
     let begun = 0

@@ -18,7 +18,7 @@ const OLD = z.object({ cents: z.number() })
 const NEW = OLD.extend({ quantity: z.number().default(1) })
 const REQUIRES_MORE = OLD.extend({ currency: z.string() })
 
-describe.each(inThisRun(storeKinds))('on %s', (kind) => {
+describe.each(inThisRun(storeKinds))('a deploy that changes an input schema, on %s', (kind) => {
   /** Returns a function that opens a process with one version of the schema. All versions add their inputs to `seen`. */
   async function openVersions() {
     const { url, hf } = await freshShop(kind)
@@ -74,7 +74,7 @@ describe.each(inThisRun(storeKinds))('on %s', (kind) => {
       expect(seen.slice(4)).toEqual([{ failed: { cents: 5, quantity: 1 } }])
     })
 
-    it('gets a new default between two attempts, and keeps a generated value from then on', async () => {
+    it('gets a schema default that was added between two attempts, and a generated default stays the same in later attempts', async () => {
       const { admin, seen, version } = await openVersions()
       const old = version(OLD, { failsFirst: true })
       await old.job.start(old.hf, { cents: 1 })
@@ -231,7 +231,7 @@ describe.each(inThisRun(storeKinds))('on %s', (kind) => {
     })
   })
 
-  describe('a schema that converts the old form', () => {
+  describe('a new schema that converts inputs from the old format', () => {
     const InEuros = z.object({ v: z.literal(1), amount: z.number() })
     const InCents = z.object({ v: z.literal(2), amount: z.number() })
     const Amount = z.union([InCents, InEuros.transform(({ amount }) => ({ v: 2, amount: amount * 100 }))])
@@ -287,14 +287,17 @@ describe.each(inThisRun(storeKinds))('on %s', (kind) => {
       },
     )
 
-    it.for(['job', 'saga'] as const)('rejects another input for the id of a converted %s', async (type) => {
-      const { version } = await openVersions()
-      const [old, next] = [version(Euros), version(Renamed)]
-      await old[type].start(old.hf, { euros: 30 }, { id: 'a' })
-      await next.worker.drain()
-      for (const other of [{ cents: 30 }, { euros: 3000 }])
-        await expect(next[type].start(next.hf, other, { id: 'a' })).rejects.toThrow('another input')
-    })
+    it.for(['job', 'saga'] as const)(
+      'rejects a start that reuses the id of a converted %s with a different input',
+      async (type) => {
+        const { version } = await openVersions()
+        const [old, next] = [version(Euros), version(Renamed)]
+        await old[type].start(old.hf, { euros: 30 }, { id: 'a' })
+        await next.worker.drain()
+        for (const other of [{ cents: 30 }, { euros: 3000 }])
+          await expect(next[type].start(next.hf, other, { id: 'a' })).rejects.toThrow('another input')
+      },
+    )
 
     it('does not convert again for a saga that is retried before its first call', async () => {
       const { url, admin, seen, version } = await openVersions()
@@ -309,7 +312,7 @@ describe.each(inThisRun(storeKinds))('on %s', (kind) => {
       expect(seen).toEqual([{ cents: 35, tip: 5 }])
     })
 
-    it('keeps a generated default beside a converted field, with an async schema', async () => {
+    it('keeps a generated default the same across attempts if the schema is async and also converts a field', async () => {
       const { seen, version } = await openVersions()
       const old = version(undefined)
       await old.job.start(old.hf, { n: '30' })
@@ -322,7 +325,7 @@ describe.each(inThisRun(storeKinds))('on %s', (kind) => {
       expect(seen).toEqual([{ n: 30, token: expect.any(Number) }, seen[0]])
     })
 
-    it("uses the fallback value of an old worker's schema, which a saga stores and a job does not", async () => {
+    it("applies the fallback value of an old worker's schema permanently to a saga, but only for one attempt to a job", async () => {
       const { seen, version } = await openVersions()
       const old = version(z.enum(['slow']).catch('slow'), { failsFirst: true })
       const next = version(z.enum(['slow', 'express']))
@@ -349,7 +352,7 @@ describe.each(inThisRun(storeKinds))('on %s', (kind) => {
       await expect(next.job.start(next.hf, { cents: 2 }, { id: 'a' })).rejects.toThrow('another input')
     })
 
-    it('is accepted after a new default, although the first schema has already changed the input', async () => {
+    it('is accepted after the schema gains a default, even if the old schema transformed the stored input', async () => {
       const { version } = await openVersions()
       const first = z.object({ to: z.string().trim(), at: z.coerce.date(), copies: z.number().default(1) })
       const [old, next] = [version(first), version(first.extend({ vat: z.number().default(19) }))]
@@ -365,7 +368,7 @@ describe.each(inThisRun(storeKinds))('on %s', (kind) => {
         )
     })
 
-    it('is rejected if its input equals only the transformed input of the first', async () => {
+    it('is rejected if it passes the transformed input of the first start instead of the original input', async () => {
       const { job, hf } = (await openVersions()).version(z.number().transform((euros) => euros * 100))
       await job.start(hf, 5, { id: 'a' })
       expect((await job.start(hf, 5, { id: 'a' })).isNew).toBe(false)
@@ -382,21 +385,24 @@ describe.each(inThisRun(storeKinds))('on %s', (kind) => {
       return { ...world, old, next, handle }
     }
 
-    it.for(['job', 'saga'] as const)('makes a %s wait for other code, and shows in status', async (type) => {
-      const { url, admin, seen, old, next } = await refused(type)
-      expect(await admin.workItem('a')).toMatchObject({
-        state: 'waiting',
-        waitsFor: 'code',
-        why: expect.stringMatching(/\$\.currency.*must not depend on the time or on stored data/),
-      })
-      const status = (await holdfast(['status', '--store', url])).out.replaceAll(/\s+/g, ' ')
-      expect(status).toMatch(new RegExp(`1 ${type} of .* waits for .*\\$\\.currency`))
-      expect((await checkUpgrade(next.hf, [next[type]])).problems).toMatchObject([{ id: 'a' }])
-      expect((await checkUpgrade(old.hf, [old[type]])).problems).toEqual([])
-      expect(seen).toEqual([])
-      await old.worker.drain()
-      expect(seen).toEqual([{ cents: 1 }])
-    })
+    it.for(['job', 'saga'] as const)(
+      'waits for compatible code if it is a %s, and is reported by the status command',
+      async (type) => {
+        const { url, admin, seen, old, next } = await refused(type)
+        expect(await admin.workItem('a')).toMatchObject({
+          state: 'waiting',
+          waitsFor: 'code',
+          why: expect.stringMatching(/\$\.currency.*must not depend on the time or on stored data/),
+        })
+        const status = (await holdfast(['status', '--store', url])).out.replaceAll(/\s+/g, ' ')
+        expect(status).toMatch(new RegExp(`1 ${type} of .* waits for .*\\$\\.currency`))
+        expect((await checkUpgrade(next.hf, [next[type]])).problems).toMatchObject([{ id: 'a' }])
+        expect((await checkUpgrade(old.hf, [old[type]])).problems).toEqual([])
+        expect(seen).toEqual([])
+        await old.worker.drain()
+        expect(seen).toEqual([{ cents: 1 }])
+      },
+    )
 
     it.for([
       ['job', { ids: ['a'] }],
@@ -409,14 +415,14 @@ describe.each(inThisRun(storeKinds))('on %s', (kind) => {
       expect([await handle.state(), seen]).toEqual(['completed', [{ cents: 1 }]])
     })
 
-    it.for(['job', 'saga'] as const)('can be cancelled as a %s', async (type) => {
+    it.for(['job', 'saga'] as const)('can be cancelled if it is a %s', async (type) => {
       const { seen, next, handle } = await refused(type)
       expect(await handle.cancel()).toBe(true)
       await next.worker.drain()
       expect([await handle.state(), seen]).toEqual(['cancelled', []])
     })
 
-    it('can be cancelled between two attempts, and as a child', async () => {
+    it('can be cancelled between two attempts, or by cancelling its parent saga', async () => {
       const { seen, version } = await openVersions()
       const [old, next] = [version(OLD, { failsFirst: true }), version(REQUIRES_MORE)]
       const handles = [await old.job.start(old.hf, { cents: 1 })]
@@ -447,7 +453,7 @@ describe.each(inThisRun(storeKinds))('on %s', (kind) => {
     })
   })
 
-  it('stores nothing that the schema masks', async () => {
+  it('does not store the original value of a field that the schema masks', async () => {
     const { hf } = await freshShop(kind)
     const schema = z.object({ pin: z.string().transform(() => '****') })
     const job = hf.job('pay', () => {}, { schema })

@@ -72,7 +72,7 @@ describe.each([
   })
 })
 
-it('gives each item its own added field, even if its new value is the old value of another', async () => {
+it("adds a new schema field to the right list item, even if an item's transformed value equals another item's stored value", async () => {
   const Doubled = z.object({ n: z.number() }).transform(({ n }) => ({ n: 2 * n, label: `of ${n}` }))
   const stored = [{ n: 1 }, { n: 2 }, { n: 4 }]
   expect(await throughJob(z.array(Doubled), stored)).toEqual(stored.map(({ n }) => ({ n, label: `of ${n}` })))
@@ -87,7 +87,7 @@ describe.each([2, 3, 4])('a schema that reverses a list of %i items', (length) =
     ['of any length', Lines],
     ['of a fixed length', Lines.length(length)],
     ['without duplicates', Lines.refine((all) => new Set(all.map(({ sku }) => sku)).size === all.length)],
-  ])('gives each item its own added field, in a list %s', async ([, list]) => {
+  ])('adds the new field to the right item, in a list %s', async ([, list]) => {
     const schema = z.array(z.object({ lines: list.transform((all) => all.toReversed()) }))
     expect(await throughJob(schema, [{ lines }])).toEqual([{ lines: labelled }])
   })

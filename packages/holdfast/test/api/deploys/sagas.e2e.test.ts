@@ -36,7 +36,7 @@ describe.each(storeKinds)('sagas in a deploy on %s', (kind) => {
     return { url, admin: createAdmin(hf), effects, old, next, order }
   }
 
-  it('shows a mismatch while it lasts, and continues as soon as matching code starts', async () => {
+  it("shows that a saga's journal does not match the deployed code, and resumes the saga once matching code is deployed", async () => {
     const { url, admin, effects, next, order } = await mismatched()
     expect(await admin.workItem('a')).toMatchObject({
       state: 'waiting',
@@ -50,7 +50,7 @@ describe.each(storeKinds)('sagas in a deploy on %s', (kind) => {
     expect(await status(url)).not.toContain('check fraud')
   })
 
-  it('keeps backing off after a cancellation and after the deadline', async () => {
+  it('keeps backing off between replays of a saga that does not match the code, even after it is cancelled or times out', async () => {
     const { admin, old, order } = await mismatched()
     await order.cancel()
     await advance(old.worker, 7_200_000)
@@ -59,7 +59,7 @@ describe.each(storeKinds)('sagas in a deploy on %s', (kind) => {
     expect(Number(dueAtMs) - startedAtMs).toBeGreaterThan(7_200_000 + 299_000)
   })
 
-  it('retries a saga from an earlier step if its matching code is never deployed again', async () => {
+  it('lets an operator retry a saga from an earlier step if the code that matches its journal is gone for good', async () => {
     const { admin, effects, old, order } = await mismatched()
     const retry = { action: 'work.retry', filter: { ids: ['a'] }, from: 'check fraud' } as const
     expect((await admin.run(retry, by)).skipped).toMatchObject([{ repeats: ['check fraud'] }])
@@ -68,7 +68,7 @@ describe.each(storeKinds)('sagas in a deploy on %s', (kind) => {
     expect([await order.state(), await effects()]).toEqual(['completed', ['charge', 'ship']])
   })
 
-  it('checks completed descendants and failed jobs, but not sagas that can never be replayed', async () => {
+  it('checkUpgrade checks failed sagas and the completed children of unfinished sagas, but skips sagas that can never be replayed', async () => {
     const { hf } = await freshShop(kind)
     function define(step: string) {
       const leaf = hf.saga('leaf', (s, fails: boolean) =>
@@ -90,7 +90,7 @@ describe.each(storeKinds)('sagas in a deploy on %s', (kind) => {
     ])
   })
 
-  it('reports no problem for a compensated failure with unchanged code', async () => {
+  it('checkUpgrade reports no problem for a failed and compensated saga whose code has not changed', async () => {
     const { hf } = await freshShop(kind)
     const order = hf.saga('order', async (s) => {
       await s.step('charge', () => {}, { compensate() {} })
@@ -146,7 +146,7 @@ describe.each(storeKinds)('sagas in a deploy on %s', (kind) => {
     },
   )
 
-  it('counts no crash if a drain ends during a step', async () => {
+  it('does not count a crash if drain() is aborted during a step', async () => {
     const { hf } = await freshShop(kind)
     const end = new AbortController()
     const job = hf.saga('export', (s) => s.step('write', () => new Promise(() => end.abort())))
@@ -163,7 +163,7 @@ describe.each(storeKinds)('sagas in a deploy on %s', (kind) => {
     ['with limits', { concurrency: 205, key: (id) => id, concurrencyPerKey: 1 }],
     ['with debounce', { debounce: { key: (id) => id, periodMs: 1 } }],
   ])(
-    'runs new jobs %s while two generations of workers finish long jobs in all partitions',
+    'runs new jobs %s while the workers of two earlier deploys are still finishing long jobs',
     async (_, options) => {
       const { url } = await freshShop(kind)
       const finish = deferred<void>()
@@ -225,7 +225,7 @@ describe.each(storeKinds)('sagas in a deploy on %s', (kind) => {
     await worker.stop({ drainTimeoutMs: 0 })
   })
 
-  it('lets kinds take turns within a priority', async () => {
+  it('alternates between kinds of saga that have the same priority', async () => {
     const { hf } = await freshShop(kind)
     const [gate, order] = [deferred<void>(), [] as string[]]
     const define = (name: string) =>

@@ -14,7 +14,7 @@ const dailyIn = (hours: number) => `0 ${new Date(Date.now() + hours * HOUR).getU
 describe.each(inThisRun(storeKinds))('schedules on %s', (kind) => {
   // Two things prevent a second run: the schedule's row is locked and advanced, and a run's id contains its tick. This
   // test rewinds the row, to check that the id alone is enough.
-  it('starts no second run for a tick that a process finds due again', async () => {
+  it("does not run a tick twice if the schedule's stored next run time moves back to that tick", async () => {
     const { hf, effects } = await freshShop(kind)
     const { store } = hf[INTERNALS]
     const worker = hf.worker([hf.cron('mail', dailyIn(12), (tx) => record(tx, 'mail'))])
@@ -29,15 +29,18 @@ describe.each(inThisRun(storeKinds))('schedules on %s', (kind) => {
   it.each([
     ['expression', dailyIn(3), 'UTC'],
     ['time zone', dailyIn(12), 'Asia/Tokyo'],
-  ])('a changed %s has no ticks before its deploy', async (_, cron, timezone) => {
-    const { hf, effects } = await freshShop(kind)
-    await advance(hf.worker([hf.cron('mail', dailyIn(12), (tx) => record(tx, 'old'))]), 6 * HOUR)
-    const worker = hf.worker([hf.cron('mail', cron, (tx) => record(tx, 'new'), { timezone })])
-    await worker.drain()
-    expect(await effects()).toEqual([])
-    await advance(worker, DAY)
-    expect(await effects()).toEqual(['new'])
-  })
+  ])(
+    'a schedule whose %s has changed does not catch up on ticks from before the deploy',
+    async (_, cron, timezone) => {
+      const { hf, effects } = await freshShop(kind)
+      await advance(hf.worker([hf.cron('mail', dailyIn(12), (tx) => record(tx, 'old'))]), 6 * HOUR)
+      const worker = hf.worker([hf.cron('mail', cron, (tx) => record(tx, 'new'), { timezone })])
+      await worker.drain()
+      expect(await effects()).toEqual([])
+      await advance(worker, DAY)
+      expect(await effects()).toEqual(['new'])
+    },
+  )
 
   it('runs only the latest missed tick after a long run, and after a pause', async () => {
     const { hf } = await freshShop(kind)
@@ -56,7 +59,7 @@ describe.each(inThisRun(storeKinds))('schedules on %s', (kind) => {
   })
 
   it.each(['failed', 'stuck'] as const)(
-    'a %s run blocks no tick, and a retry does not overlap another run',
+    'a %s run does not block later ticks, and cannot be retried while another run is unfinished',
     async (state) => {
       const { hf } = await freshShop(kind)
       const broken = hf.saga('broken', async (s, _: Date) => {

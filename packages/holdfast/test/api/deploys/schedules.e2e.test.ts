@@ -16,7 +16,7 @@ const [HOUR, DAY] = [3_600_000, 86_400_000]
 const dailyIn = (hours: number) => `0 ${new Date(Date.now() + hours * HOUR).getUTCHours()} * * *`
 
 describe.each(storeKinds)('schedules on %s', (kind) => {
-  it('the new expression applies although an old process restarts, and the old one after a rollback', async () => {
+  it('a new cron expression stays in force if an old process restarts, and the old expression applies again after a rollback', async () => {
     const { url } = await freshShop(kind)
     const ticks: number[] = []
     async function start(cron: string) {
@@ -59,7 +59,7 @@ describe.each(storeKinds)('schedules on %s', (kind) => {
   })
 
   it.each([false, true])(
-    'retiring deletes an unfinished run unless it has an effect: %s',
+    'retiring a schedule deletes its unfinished run unless that run has had an effect (has an effect: %s)',
     async (hasEffect) => {
       const { hf } = await freshShop(kind)
       const retry = { initialDelayMs: DAY, maxDelayMs: DAY }
@@ -78,27 +78,30 @@ describe.each(storeKinds)('schedules on %s', (kind) => {
   it.each([
     ['function', 'completed'],
     ['saga', 'queued'],
-  ])('retiring a %s whose worker stopped just after a commit leaves its run %s', async (work, state) => {
-    const { hf, effects } = await freshShop(kind)
-    // Up to its second call, this saga has the same journal as the function.
-    const saga = hf.saga('daily', async (s, _: Date) => {
-      await s.transaction('run', async (tx) => void (await record(tx, 'first')))
-      await s.transaction('more', async (tx) => void (await record(tx, 'second')))
-    })
-    const daily = hf.cron('daily', dailyIn(12), work === 'saga' ? saga : (tx) => record(tx, 'first'))
-    const [worker, admin, filter] = [hf.worker([daily]), createAdmin(hf), { name: 'daily' }]
-    setFailpointHook((name) => (name === 'work.step.recorded' ? new Promise(() => {}) : undefined))
-    onTestFinished(() => setFailpointHook(undefined))
-    await worker.start()
-    await admin.run({ action: 'schedules.run', filter }, by)
-    await until(async () => (await effects()).length > 0)
-    await worker.stop({ drainTimeoutMs: 0 })
-    await admin.run({ action: 'schedules.retire', filter }, by)
-    expect((await admin.work())?.items).toMatchObject([{ state }])
-    expect(await effects()).toEqual(['first'])
-  })
+  ])(
+    'retiring the schedule of a %s whose worker stopped just after a commit leaves its run %s',
+    async (work, state) => {
+      const { hf, effects } = await freshShop(kind)
+      // Up to its second call, this saga has the same journal as the function.
+      const saga = hf.saga('daily', async (s, _: Date) => {
+        await s.transaction('run', async (tx) => void (await record(tx, 'first')))
+        await s.transaction('more', async (tx) => void (await record(tx, 'second')))
+      })
+      const daily = hf.cron('daily', dailyIn(12), work === 'saga' ? saga : (tx) => record(tx, 'first'))
+      const [worker, admin, filter] = [hf.worker([daily]), createAdmin(hf), { name: 'daily' }]
+      setFailpointHook((name) => (name === 'work.step.recorded' ? new Promise(() => {}) : undefined))
+      onTestFinished(() => setFailpointHook(undefined))
+      await worker.start()
+      await admin.run({ action: 'schedules.run', filter }, by)
+      await until(async () => (await effects()).length > 0)
+      await worker.stop({ drainTimeoutMs: 0 })
+      await admin.run({ action: 'schedules.retire', filter }, by)
+      expect((await admin.work())?.items).toMatchObject([{ state }])
+      expect(await effects()).toEqual(['first'])
+    },
+  )
 
-  it('retiring keeps the run of a saga whose journal resembles that of a failing cron function', async () => {
+  it('retiring a schedule keeps a retrying saga run, even if its journal looks like that of a plain cron function', async () => {
     const { hf } = await freshShop(kind)
     const retry = { initialDelayMs: DAY, maxDelayMs: DAY }
     const saga = hf.saga('daily', (s, _: Date) =>

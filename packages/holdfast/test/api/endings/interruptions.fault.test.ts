@@ -191,14 +191,14 @@ async function behindProxy(kind: StoreKind, url: string) {
   return { url: Object.assign(address, { port: String(proxy.port) }).href, proxy }
 }
 
-describe.each(storeKinds)('on %s', (kind) => {
+describe.each(storeKinds)('interrupted work on %s', (kind) => {
   // SQLite has no server that could be unavailable.
   const cases = CAUSES.filter((cause) => cause !== 'outage' || kind === 'postgres').flatMap((cause) =>
     ["the worker's process", 'another process'].map((starter) => ({ cause, starter })),
   )
 
   it.for(cases)(
-    'no work is half done after a $cause, if $starter has started it',
+    'is not left half done after a $cause, if $starter has started it',
     async ({ cause, starter }) => {
       const shop = await freshShop(kind)
       const { url, proxy } = await behindProxy(kind, shop.url)

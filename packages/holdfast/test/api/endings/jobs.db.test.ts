@@ -15,41 +15,44 @@ import { ADA, HOUR, loggedShop, refuse, retry } from './shop.ts'
 
 const range = (length: number) => Array.from({ length }, (_, n) => n)
 
-describe.each(inThisRun(storeKinds))('on %s', (kind) => {
-  describe('a branch that outlives its failed attempt', () => {
+describe.each(inThisRun(storeKinds))('how jobs finish on %s', (kind) => {
+  describe('a Promise.all branch that is still running after its attempt has failed', () => {
     it.for([
       ['in memory', 300],
       ['parked', 3_600_000],
-    ] as const)('records its work while the job is %s', async ([, delayMs]) => {
-      const { hf, effects } = await freshShop(kind)
-      const [mails, failed] = [[] as string[], deferred<void>()]
-      async function send(to: string) {
-        if (to === 'bad') throw new Error('550')
-        await failed.promise
-        mails.push(to)
-      }
-      async function work(users: string[], { transaction, attempt }: JobContext) {
-        if (attempt > 1) await failed.promise.then(() => until(async () => (await effects()).length === 2))
-        const marked = await effects()
-        const open = users.filter((user) => !marked.includes(user))
-        await Promise.all(
-          open.map((user) => send(user).then(() => transaction(user, (tx) => record(tx, user)))),
-        )
-      }
-      const notify = hf.job('notify', work, { retry: retry(2, delayMs) })
-      await hf.worker([notify]).start()
-      const job = await notify.start(hf, ['ada', 'bad', 'bob'])
-      const admin = createAdmin(hf)
-      const retryNow = { action: 'work.retry', filter: { ids: [job.id] } } as const
-      // An operator cannot retry a job that a worker still has in memory.
-      const isParked = async () => (await admin.run(retryNow, { ...ADA, dryRun: true })).ids.length > 0
-      await until(async () => (delayMs > 1_000 ? isParked() : (await admin.workItem(job.id))?.error))
-      failed.resolve()
-      await until(async () => (await effects()).length === 2)
-      if (delayMs > 1_000) await admin.run(retryNow, ADA)
-      await expect(job.result()).rejects.toThrow('550')
-      expect(mails).toEqual(['ada', 'bob'])
-    })
+    ] as const)(
+      'can still commit its transaction while the job waits for a retry (job is %s)',
+      async ([, delayMs]) => {
+        const { hf, effects } = await freshShop(kind)
+        const [mails, failed] = [[] as string[], deferred<void>()]
+        async function send(to: string) {
+          if (to === 'bad') throw new Error('550')
+          await failed.promise
+          mails.push(to)
+        }
+        async function work(users: string[], { transaction, attempt }: JobContext) {
+          if (attempt > 1) await failed.promise.then(() => until(async () => (await effects()).length === 2))
+          const marked = await effects()
+          const open = users.filter((user) => !marked.includes(user))
+          await Promise.all(
+            open.map((user) => send(user).then(() => transaction(user, (tx) => record(tx, user)))),
+          )
+        }
+        const notify = hf.job('notify', work, { retry: retry(2, delayMs) })
+        await hf.worker([notify]).start()
+        const job = await notify.start(hf, ['ada', 'bad', 'bob'])
+        const admin = createAdmin(hf)
+        const retryNow = { action: 'work.retry', filter: { ids: [job.id] } } as const
+        // An operator cannot retry a job that a worker still has in memory.
+        const isParked = async () => (await admin.run(retryNow, { ...ADA, dryRun: true })).ids.length > 0
+        await until(async () => (delayMs > 1_000 ? isParked() : (await admin.workItem(job.id))?.error))
+        failed.resolve()
+        await until(async () => (await effects()).length === 2)
+        if (delayMs > 1_000) await admin.run(retryNow, ADA)
+        await expect(job.result()).rejects.toThrow('550')
+        expect(mails).toEqual(['ada', 'bob'])
+      },
+    )
 
     it.for(['begins', 'is open'])('cannot commit a transaction that %s during onFailure', async (when) => {
       const { hf, effects, warningsWith } = await loggedShop(kind)
@@ -93,7 +96,7 @@ describe.each(inThisRun(storeKinds))('on %s', (kind) => {
     })
   })
 
-  describe('a start or an event with hf inside an attempt', () => {
+  describe('starting work or publishing an event with hf instead of tx during an attempt', () => {
     const CALLS = ['start', 'startMany', 'run', 'publish'] as const
 
     /** Runs two jobs of one kind, whose first attempts make the call and then fail. */
@@ -136,7 +139,7 @@ describe.each(inThisRun(storeKinds))('on %s', (kind) => {
     )
 
     it.for([false, true])(
-      'suggests idempotencyKey as the id in a step and for another store, with alwaysReplay %s',
+      'suggests using idempotencyKey as the id if work is started in another store, with alwaysReplay %s',
       async (alwaysReplay) => {
         const [{ hf, effects, warningsWith }, other] = [await loggedShop(kind), await freshShop(kind)]
         const start = () =>
@@ -179,7 +182,7 @@ describe.each(inThisRun(storeKinds))('on %s', (kind) => {
       expect((await later)?.isNew).toBe(true)
     })
 
-    it('needs no warning with an id, a unique key, a debounce or hf.transaction', async () => {
+    it('logs no warning if the call uses an id, a unique key, debounce or hf.transaction', async () => {
       const { hf, orders, warningsWith } = await loggedShop(kind)
       const ran: string[] = []
       const note = (what: string) => void ran.push(what)
@@ -238,7 +241,7 @@ describe.each(inThisRun(storeKinds))('on %s', (kind) => {
     expect((await effects()).toSorted()).toEqual(['charge', 'charge', 'refund', 'refund'])
   })
 
-  it('tells a retried job that a job which it has started may have expired', async () => {
+  it('explains that retention may have expired if a retried job awaits another job that no longer exists', async () => {
     const { hf } = await freshShop(kind)
     const admin = createAdmin(hf)
     const render = hf.job('render', () => 'invoice.pdf')
@@ -372,7 +375,7 @@ describe.each(inThisRun(storeKinds))('on %s', (kind) => {
       expect([...attempts]).toEqual([1])
     })
 
-    it('interrupts onFailure too', async () => {
+    it('also runs onFailure twice', async () => {
       const { hf, effects } = await freshShop(kind)
       const job = hf.job('import', () => refuse(), {
         onFailure: () => hf.transaction((tx) => record(tx, 'refund')),
@@ -408,29 +411,32 @@ describe('a connection that breaks inside a transaction', () => {
   it('uses up an attempt', async () => expect(await payout(1, 'throws')).toEqual(['failed', 1, 0]))
   it('fails the attempt even if the job catches the error', async () =>
     expect(await payout(2, 'goes on')).toEqual(['completed', 2, 1]))
-  it('uses up no attempt if the job has repeated the transaction', async () =>
+  it('does not use up an attempt if the job retries the transaction itself', async () =>
     expect(await payout(1, 'tries again')).toEqual(['completed', 1, 1]))
 })
 
 it.for([
   ['signal', 'work_signal'],
   ['schedule', 'work_schedule'],
-] as const)('runs a job again that has caught an outage in a %s with hf', async ([call, name]) => {
-  const { hf } = await freshShop('postgres')
-  const table = hf[INTERNALS].store.table(name)
-  const run = (statement: Sql) => hf.transaction((tx) => tx.query(statement))
-  await run(sql`create function away() returns trigger language plpgsql
+] as const)(
+  'retries a job that caught and ignored a connection error from its %s call',
+  async ([call, name]) => {
+    const { hf } = await freshShop('postgres')
+    const table = hf[INTERNALS].store.table(name)
+    const run = (statement: Sql) => hf.transaction((tx) => tx.query(statement))
+    await run(sql`create function away() returns trigger language plpgsql
     as 'begin perform pg_terminate_backend(pg_backend_pid()); return new; end'`)
-  await run(sql`create trigger away before insert on ${table} for each row execute function away()`)
-  const approval = await hf.saga('approval', (s) => s.receive('approved')).start(hf, undefined)
-  const report = hf.job('report', () => {})
-  const calls = {
-    signal: () => approval.signal('approved', true, { id: 'a' }),
-    schedule: () => report.schedule(hf, undefined, { id: 'a', cron: DISTANT_CRON }),
-  }
-  const work = async () => void (await calls[call]().catch(() => run(sql`drop trigger away on ${table}`)))
-  const job = hf.job('approve', work, { retry: retry(2) })
-  await job.start(hf, undefined)
-  await hf.worker([job]).drain()
-  expect(await run(sql`select from ${table}`)).toHaveLength(1)
-})
+    await run(sql`create trigger away before insert on ${table} for each row execute function away()`)
+    const approval = await hf.saga('approval', (s) => s.receive('approved')).start(hf, undefined)
+    const report = hf.job('report', () => {})
+    const calls = {
+      signal: () => approval.signal('approved', true, { id: 'a' }),
+      schedule: () => report.schedule(hf, undefined, { id: 'a', cron: DISTANT_CRON }),
+    }
+    const work = async () => void (await calls[call]().catch(() => run(sql`drop trigger away on ${table}`)))
+    const job = hf.job('approve', work, { retry: retry(2) })
+    await job.start(hf, undefined)
+    await hf.worker([job]).drain()
+    expect(await run(sql`select from ${table}`)).toHaveLength(1)
+  },
+)

@@ -51,234 +51,245 @@ const WORLDS = inThisRun(storeKinds).flatMap((kind) =>
   [false, true].map((alwaysReplay) => ({ kind, alwaysReplay })),
 )
 
-describe.each(WORLDS)('on $kind, with alwaysReplay $alwaysReplay', ({ kind, alwaysReplay }) => {
-  /** The card loses against a timer, and the saga sends an invoice. Then the bank is back, and the timeout passes. */
-  async function invoiced() {
-    const world = await openWorld(kind, alwaysReplay)
-    const order = await world.begin(async (s) => {
-      await Promise.race([world.call(s, 'charge'), s.sleep('patience', 60_000)])
-      await world.write(s, 'invoice')
-      return 'invoice'
-    }, 120_000)
-    world.isDown = false
-    await advance(order.worker, 5 * HOUR)
-    return { ...world, ...order }
-  }
-
-  it('is stuck, names the call and the remedies, and begins no further attempt', async () => {
-    const { handle, done, effects, details } = await invoiced()
-    await expect(handle.result()).rejects.toMatchObject({
-      code: 'WORK_STUCK',
-      message: expect.stringMatching(/"charge".*s\.race.*s\.all.*allSettled/),
-    })
-    expect([done, await effects()]).toEqual([[], ['invoice']])
-    expect((await details())?.actions).toEqual(expect.arrayContaining(['work.skip', 'work.compensate']))
-  })
-
-  it('completes after a skip, which compensates an unknown outcome, although its timeout has passed', async () => {
-    const { handle, act, done, effects, details } = await invoiced()
-    expect((await act({ action: 'work.skip' })).warnings).toEqual([
-      expect.stringMatching(/"charge".*compensated/),
-    ])
-    expect([await handle.result(), done, await effects()]).toEqual(['invoice', ['undo charge'], ['invoice']])
-    expect((await details())?.timeline).toContainEqual(
-      expect.objectContaining({ step: 'charge', status: 'skipped' }),
-    )
-  })
-
-  it('is undone by compensate', async () => {
-    const { handle, act, done, effects } = await invoiced()
-    await act({ action: 'work.compensate' })
-    expect([await handle.state(), done]).toEqual(['cancelled', ['undo charge']])
-    expect(await effects()).toEqual(['invoice', 'undo invoice'])
-  })
-
-  it('is stuck again after a retry with the same code', async () => {
-    const { handle, act, done } = await invoiced()
-    await act({ action: 'work.retry' })
-    expect([await handle.state(), done]).toEqual(['stuck', []])
-  })
-
-  it.for([
-    ['work.retry', 'completed', ['mail']],
-    ['work.skip', 'failed', []],
-  ] as const)(
-    'after a deploy that awaits the call, %s leaves the saga %s',
-    async ([action, state, expected]) => {
+describe.each(WORLDS)(
+  'a saga that returns while one of its calls is unfinished, on $kind, with alwaysReplay $alwaysReplay',
+  ({ kind, alwaysReplay }) => {
+    /** The card loses against a timer, and the saga sends an invoice. Then the bank is back, and the timeout passes. */
+    async function invoiced() {
       const world = await openWorld(kind, alwaysReplay)
-      let awaits = false
-      const { handle, worker, act } = await world.begin(async (s) => {
-        const mail = world.call(s, 'mail')
-        if (awaits) await mail
-      }, 2 * HOUR)
-      expect(await handle.state()).toBe('stuck')
-      ;[awaits, world.isDown] = [true, false]
-      await act({ action })
-      await worker.drain()
-      expect([await handle.state(), world.done]).toEqual([state, expected])
-    },
-  )
-
-  it('lets an open child continue, and keeps its effect after a skip', async () => {
-    const world = await openWorld(kind, alwaysReplay)
-    const label = world.hf.saga('label', (s) => s.sleep('print', HOUR).then(() => world.write(s, 'label')))
-    const code = (s: SagaContext) =>
-      Promise.race([s.child('label', label, undefined), s.sleep('soon', 60_000)])
-    const { handle, worker, act } = await world.begin(code, 120_000, [label])
-    expect(await handle.state()).toBe('stuck')
-    await advance(worker, HOUR)
-    expect([await handle.state(), await world.effects()]).toEqual(['stuck', ['label']])
-    await act({ action: 'work.skip' })
-    expect([await handle.state(), await world.effects()]).toEqual(['completed', ['label']])
-  })
-})
-
-describe.each(inThisRun(storeKinds))('on %s', (kind) => {
-  type World = Awaited<ReturnType<typeof openWorld>>
-  const PROGRAMS: [string, string, (s: SagaContext, world: World) => Promise<unknown>][] = [
-    ['a step without await', 'mail', async (s, { call }) => void call(s, 'mail')],
-    ['a transaction without await', 'mail', async (s, { write }) => void write(s, 'mail')],
-    [
-      'the sibling of a failed call in Promise.all',
-      'hotel',
-      (s, { call }) =>
-        Promise.all([call(s, 'hotel'), s.step('flight', () => refuse())]).catch(() => 'no trip'),
-    ],
-    [
-      'the loser of Promise.any',
-      'sms',
-      (s, { call }) => Promise.any([call(s, 'sms'), s.step('other', nothing)]),
-    ],
-    [
-      'a step in a branch that has returned',
-      'both/one/mail',
-      (s, { call }) => s.all('both', { one: async (b) => void call(b, 'mail'), two: (b) => b.sleep('a', 1) }),
-    ],
-    [
-      'a step after the pivot',
-      'mail',
-      async (s, { done }) => {
-        const after = await s.pivot('charge', nothing)
-        void after.step('mail', () => void done.push('mail'))
-      },
-    ],
-    [
-      'a message whose reply has lost against a timer',
-      'ask',
-      (s, { hf, orders }) => {
-        const reply = { on: defineSagaReplies(hf, 'replies') }
-        return Promise.race([
-          s.message('ask', orders, 'placed', { id: 'a', n: 1 }, { reply }),
-          s.sleep('a', 1),
-        ])
-      },
-    ],
-  ]
-
-  it.for(PROGRAMS)('is stuck with %s, until a skip', async ([, step, program]) => {
-    const world = await openWorld(kind)
-    const { handle, worker, act } = await world.begin((s) => program(s, world))
-    world.isDown = false
-    await advance(worker, 5 * HOUR)
-    await expect(handle.result()).rejects.toMatchObject({
-      code: 'WORK_STUCK',
-      message: expect.stringContaining(`"${step}"`),
-    })
-    await act({ action: 'work.skip' })
-    expect([await handle.state(), await world.effects()]).toEqual(['completed', []])
-    expect(world.done.filter((effect) => !effect.startsWith('undo'))).toEqual([])
-  })
-
-  it('skips one of several open calls by its name, or all of them if no name is given', async () => {
-    const world = await openWorld(kind)
-    const { handle, act } = await world.begin(async (s) => {
-      for (const name of ['a', 'b', 'c']) void world.call(s, name)
-    })
-    world.isDown = false
-    for (const wrong of [{ step: 'd' }, { step: 'a', result: 1 }])
-      expect((await act({ action: 'work.skip', ...wrong })).skipped).toHaveLength(1)
-    await act({ action: 'work.skip', step: 'b' })
-    await expect(handle.result()).rejects.toThrow('"a", "c"')
-    const { code, err } = await holdfast(['sagas', 'skip', 'order', '--store', world.url])
-    expect([code, err]).toEqual([0, expect.stringMatching(/"a".*\n.*"c"/)])
-    await act({ action: 'work.retry' })
-    expect([await handle.state(), world.done]).toEqual(['completed', []])
-  })
-
-  it('cancels an unfinished child that an operator skips', async () => {
-    const world = await openWorld(kind)
-    const label = world.hf.saga('label', (s) => world.write(s, 'label').then(() => s.receive('printed')))
-    const code = (s: SagaContext) =>
-      Promise.race([s.child('label', label, undefined), s.sleep('soon', 60_000)])
-    const { handle, act } = await world.begin(code, 120_000, [label])
-    expect((await act({ action: 'work.skip' })).warnings).toEqual([expect.stringContaining('cancelled')])
-    expect([await handle.state(), await world.effects()]).toEqual(['completed', ['label', 'undo label']])
-  })
-
-  it('does not compensate an open transaction that has never committed', async () => {
-    const world = await openWorld(kind)
-    const { handle, act } = await world.begin(async (s) => {
-      const options = { retry: retry(5, HOUR), compensate: () => void world.done.push('undo') }
-      const failing = s.transaction('reserve', () => Promise.reject(new Error('busy')), options)
-      await Promise.race([failing, s.sleep('soon', 60_000)])
-    }, 120_000)
-    await act({ action: 'work.compensate' })
-    expect([await handle.state(), world.done]).toEqual(['cancelled', []])
-  })
-
-  describe('an attempt in flight', () => {
-    /** Returns when the saga has returned, while the attempt of "charge" is running. */
-    async function returnDuring(attempt: (signal: AbortSignal) => Promise<unknown>) {
-      const { hf, done } = await openWorld(kind)
-      const hasReturned = deferred<void>()
-      let attempts = 0
-      const order = hf.saga('order', async (s) => {
-        const hasBegun = deferred<void>()
-        const charge = s.step(
-          'charge',
-          ({ signal }) => {
-            attempts += 1
-            hasBegun.resolve()
-            return attempt(signal)
-          },
-          { retry: retry(5), compensate: () => void done.push('refund') },
-        )
-        const next = charge.then(() => s.step('receipt', () => void done.push('receipt')))
-        await Promise.race([next, s.step('patience', () => hasBegun.promise)])
-        hasReturned.resolve()
-      })
-      await hf.worker([order]).start()
-      const handle = await order.start(hf, undefined, { id: 'order' })
-      await hasReturned.promise
-      return { admin: createAdmin(hf), handle, done, attempts: () => attempts }
+      const order = await world.begin(async (s) => {
+        await Promise.race([world.call(s, 'charge'), s.sleep('patience', 60_000)])
+        await world.write(s, 'invoice')
+        return 'invoice'
+      }, 120_000)
+      world.isDown = false
+      await advance(order.worker, 5 * HOUR)
+      return { ...world, ...order }
     }
 
-    it('ends and is recorded, and keeps its effect after a skip', async () => {
-      const answer = deferred<string>()
-      const { admin, handle, done, attempts } = await returnDuring(() => answer.promise)
-      expect(await handle.state()).toBe('running')
-      answer.resolve('paid')
-      await expect(handle.result()).rejects.toMatchObject({ code: 'WORK_STUCK' })
-      expect((await admin.workItem('order'))?.timeline[0]).toMatchObject({ step: 'charge', status: 'done' })
-      const { warnings } = await admin.run({ action: 'work.skip', filter: { ids: ['order'] } }, ADA)
-      expect(warnings).toEqual([expect.stringContaining('keeps its effect')])
-      await until(async () => (await handle.state()) === 'completed')
-      expect([attempts(), done]).toEqual([1, []])
+    it('becomes stuck with an error that names the call and the possible fixes, and does not retry the call', async () => {
+      const { handle, done, effects, details } = await invoiced()
+      await expect(handle.result()).rejects.toMatchObject({
+        code: 'WORK_STUCK',
+        message: expect.stringMatching(/"charge".*s\.race.*s\.all.*allSettled/),
+      })
+      expect([done, await effects()]).toEqual([[], ['invoice']])
+      expect((await details())?.actions).toEqual(expect.arrayContaining(['work.skip', 'work.compensate']))
     })
 
-    it('is not retried if it fails', async () => {
-      const answer = deferred<string>()
-      const { admin, handle, attempts } = await returnDuring(() => answer.promise)
-      answer.reject(new Error('503'))
-      await expect(handle.result()).rejects.toMatchObject({ code: 'WORK_STUCK' })
-      expect([attempts(), (await admin.workItem('order'))?.timeline[0]?.attempts]).toEqual([1, 1])
+    it('completes even after its timeout if an operator skips the call, which is compensated because its outcome is unknown', async () => {
+      const { handle, act, done, effects, details } = await invoiced()
+      expect((await act({ action: 'work.skip' })).warnings).toEqual([
+        expect.stringMatching(/"charge".*compensated/),
+      ])
+      expect([await handle.result(), done, await effects()]).toEqual([
+        'invoice',
+        ['undo charge'],
+        ['invoice'],
+      ])
+      expect((await details())?.timeline).toContainEqual(
+        expect.objectContaining({ step: 'charge', status: 'skipped' }),
+      )
     })
 
-    it('is aborted and compensated after a cancellation', async () => {
-      const { handle, done } = await returnDuring(aborted)
-      await handle.cancel()
-      await expect(handle.result()).rejects.toMatchObject({ code: 'WORK_CANCELLED' })
-      expect(done).toEqual(['refund'])
+    it('is undone if an operator compensates it', async () => {
+      const { handle, act, done, effects } = await invoiced()
+      await act({ action: 'work.compensate' })
+      expect([await handle.state(), done]).toEqual(['cancelled', ['undo charge']])
+      expect(await effects()).toEqual(['invoice', 'undo invoice'])
     })
-  })
-})
+
+    it('is stuck again after a retry with the same code', async () => {
+      const { handle, act, done } = await invoiced()
+      await act({ action: 'work.retry' })
+      expect([await handle.state(), done]).toEqual(['stuck', []])
+    })
+
+    it.for([
+      ['work.retry', 'completed', ['mail']],
+      ['work.skip', 'failed', []],
+    ] as const)(
+      'after a deploy that awaits the call, %s leaves the saga %s',
+      async ([action, state, expected]) => {
+        const world = await openWorld(kind, alwaysReplay)
+        let awaits = false
+        const { handle, worker, act } = await world.begin(async (s) => {
+          const mail = world.call(s, 'mail')
+          if (awaits) await mail
+        }, 2 * HOUR)
+        expect(await handle.state()).toBe('stuck')
+        ;[awaits, world.isDown] = [true, false]
+        await act({ action })
+        await worker.drain()
+        expect([await handle.state(), world.done]).toEqual([state, expected])
+      },
+    )
+
+    it("lets an unfinished child saga continue, and keeps the child's effect after an operator skips the call", async () => {
+      const world = await openWorld(kind, alwaysReplay)
+      const label = world.hf.saga('label', (s) => s.sleep('print', HOUR).then(() => world.write(s, 'label')))
+      const code = (s: SagaContext) =>
+        Promise.race([s.child('label', label, undefined), s.sleep('soon', 60_000)])
+      const { handle, worker, act } = await world.begin(code, 120_000, [label])
+      expect(await handle.state()).toBe('stuck')
+      await advance(worker, HOUR)
+      expect([await handle.state(), await world.effects()]).toEqual(['stuck', ['label']])
+      await act({ action: 'work.skip' })
+      expect([await handle.state(), await world.effects()]).toEqual(['completed', ['label']])
+    })
+  },
+)
+
+describe.each(inThisRun(storeKinds))(
+  'a saga that returns while one of its calls is unfinished, on %s',
+  (kind) => {
+    type World = Awaited<ReturnType<typeof openWorld>>
+    const PROGRAMS: [string, string, (s: SagaContext, world: World) => Promise<unknown>][] = [
+      ['a step without await', 'mail', async (s, { call }) => void call(s, 'mail')],
+      ['a transaction without await', 'mail', async (s, { write }) => void write(s, 'mail')],
+      [
+        'the sibling of a failed call in Promise.all',
+        'hotel',
+        (s, { call }) =>
+          Promise.all([call(s, 'hotel'), s.step('flight', () => refuse())]).catch(() => 'no trip'),
+      ],
+      [
+        'the loser of Promise.any',
+        'sms',
+        (s, { call }) => Promise.any([call(s, 'sms'), s.step('other', nothing)]),
+      ],
+      [
+        'a step in a branch that has returned',
+        'both/one/mail',
+        (s, { call }) =>
+          s.all('both', { one: async (b) => void call(b, 'mail'), two: (b) => b.sleep('a', 1) }),
+      ],
+      [
+        'a step after the pivot',
+        'mail',
+        async (s, { done }) => {
+          const after = await s.pivot('charge', nothing)
+          void after.step('mail', () => void done.push('mail'))
+        },
+      ],
+      [
+        'a message whose reply has lost against a timer',
+        'ask',
+        (s, { hf, orders }) => {
+          const reply = { on: defineSagaReplies(hf, 'replies') }
+          return Promise.race([
+            s.message('ask', orders, 'placed', { id: 'a', n: 1 }, { reply }),
+            s.sleep('a', 1),
+          ])
+        },
+      ],
+    ]
+
+    it.for(PROGRAMS)('is stuck with %s, until an operator skips the call', async ([, step, program]) => {
+      const world = await openWorld(kind)
+      const { handle, worker, act } = await world.begin((s) => program(s, world))
+      world.isDown = false
+      await advance(worker, 5 * HOUR)
+      await expect(handle.result()).rejects.toMatchObject({
+        code: 'WORK_STUCK',
+        message: expect.stringContaining(`"${step}"`),
+      })
+      await act({ action: 'work.skip' })
+      expect([await handle.state(), await world.effects()]).toEqual(['completed', []])
+      expect(world.done.filter((effect) => !effect.startsWith('undo'))).toEqual([])
+    })
+
+    it('lets an operator skip one unfinished call by name, or all of them if no name is given', async () => {
+      const world = await openWorld(kind)
+      const { handle, act } = await world.begin(async (s) => {
+        for (const name of ['a', 'b', 'c']) void world.call(s, name)
+      })
+      world.isDown = false
+      for (const wrong of [{ step: 'd' }, { step: 'a', result: 1 }])
+        expect((await act({ action: 'work.skip', ...wrong })).skipped).toHaveLength(1)
+      await act({ action: 'work.skip', step: 'b' })
+      await expect(handle.result()).rejects.toThrow('"a", "c"')
+      const { code, err } = await holdfast(['sagas', 'skip', 'order', '--store', world.url])
+      expect([code, err]).toEqual([0, expect.stringMatching(/"a".*\n.*"c"/)])
+      await act({ action: 'work.retry' })
+      expect([await handle.state(), world.done]).toEqual(['completed', []])
+    })
+
+    it('cancels an unfinished child that an operator skips', async () => {
+      const world = await openWorld(kind)
+      const label = world.hf.saga('label', (s) => world.write(s, 'label').then(() => s.receive('printed')))
+      const code = (s: SagaContext) =>
+        Promise.race([s.child('label', label, undefined), s.sleep('soon', 60_000)])
+      const { handle, act } = await world.begin(code, 120_000, [label])
+      expect((await act({ action: 'work.skip' })).warnings).toEqual([expect.stringContaining('cancelled')])
+      expect([await handle.state(), await world.effects()]).toEqual(['completed', ['label', 'undo label']])
+    })
+
+    it('does not compensate an open transaction that has never committed', async () => {
+      const world = await openWorld(kind)
+      const { handle, act } = await world.begin(async (s) => {
+        const options = { retry: retry(5, HOUR), compensate: () => void world.done.push('undo') }
+        const failing = s.transaction('reserve', () => Promise.reject(new Error('busy')), options)
+        await Promise.race([failing, s.sleep('soon', 60_000)])
+      }, 120_000)
+      await act({ action: 'work.compensate' })
+      expect([await handle.state(), world.done]).toEqual(['cancelled', []])
+    })
+
+    describe('a step attempt that is still running when the saga returns', () => {
+      /** Returns when the saga has returned, while the attempt of "charge" is running. */
+      async function returnDuring(attempt: (signal: AbortSignal) => Promise<unknown>) {
+        const { hf, done } = await openWorld(kind)
+        const hasReturned = deferred<void>()
+        let attempts = 0
+        const order = hf.saga('order', async (s) => {
+          const hasBegun = deferred<void>()
+          const charge = s.step(
+            'charge',
+            ({ signal }) => {
+              attempts += 1
+              hasBegun.resolve()
+              return attempt(signal)
+            },
+            { retry: retry(5), compensate: () => void done.push('refund') },
+          )
+          const next = charge.then(() => s.step('receipt', () => void done.push('receipt')))
+          await Promise.race([next, s.step('patience', () => hasBegun.promise)])
+          hasReturned.resolve()
+        })
+        await hf.worker([order]).start()
+        const handle = await order.start(hf, undefined, { id: 'order' })
+        await hasReturned.promise
+        return { admin: createAdmin(hf), handle, done, attempts: () => attempts }
+      }
+
+      it('finishes and is recorded, and keeps its effect if an operator skips the step', async () => {
+        const answer = deferred<string>()
+        const { admin, handle, done, attempts } = await returnDuring(() => answer.promise)
+        expect(await handle.state()).toBe('running')
+        answer.resolve('paid')
+        await expect(handle.result()).rejects.toMatchObject({ code: 'WORK_STUCK' })
+        expect((await admin.workItem('order'))?.timeline[0]).toMatchObject({ step: 'charge', status: 'done' })
+        const { warnings } = await admin.run({ action: 'work.skip', filter: { ids: ['order'] } }, ADA)
+        expect(warnings).toEqual([expect.stringContaining('keeps its effect')])
+        await until(async () => (await handle.state()) === 'completed')
+        expect([attempts(), done]).toEqual([1, []])
+      })
+
+      it('is not retried if it fails', async () => {
+        const answer = deferred<string>()
+        const { admin, handle, attempts } = await returnDuring(() => answer.promise)
+        answer.reject(new Error('503'))
+        await expect(handle.result()).rejects.toMatchObject({ code: 'WORK_STUCK' })
+        expect([attempts(), (await admin.workItem('order'))?.timeline[0]?.attempts]).toEqual([1, 1])
+      })
+
+      it('is aborted and compensated after a cancellation', async () => {
+        const { handle, done } = await returnDuring(aborted)
+        await handle.cancel()
+        await expect(handle.result()).rejects.toMatchObject({ code: 'WORK_CANCELLED' })
+        expect(done).toEqual(['refund'])
+      })
+    })
+  },
+)

@@ -112,8 +112,8 @@ async function mailsAfter(program: Program, place: 'job' | 'step' | 'compensatio
   return mails
 }
 
-describe('an attempt that has caught an outage', () => {
-  it.for(Object.entries(REPAIRED))('completes after it has repeated %s', async ([, program]) => {
+describe('a job attempt that catches the error from a database outage', () => {
+  it.for(Object.entries(REPAIRED))('completes if it then retries %s', async ([, program]) => {
     expect(await mailsAfter(program)).toBe(1)
   })
 
@@ -124,7 +124,7 @@ describe('an attempt that has caught an outage', () => {
     },
   )
 
-  it.for(Object.entries(SKIPPED))('runs again after %s', async ([, program]) => {
+  it.for(Object.entries(SKIPPED))('is retried after %s', async ([, program]) => {
     expect(await mailsAfter(program)).toBe(2)
   })
 })

@@ -485,7 +485,7 @@ const RULES: Record<string, Record<string, Program>> = {
   },
 }
 
-describe.each(inThisRun(storeKinds))('on %s', (kind) => {
+describe.each(inThisRun(storeKinds))('correctly written programs on %s', (kind) => {
   describe.each(Object.entries(RULES))('although %s', (_, programs) => {
     it.for(Object.entries(programs))('gives the right result for a program that %s', async ([, program]) => {
       const world = openWorld(await freshShop(kind))

@@ -53,7 +53,7 @@ async function open({ onTestFinished }: TestContext, options?: { losesCancelRequ
   return { hf, proxy, counts, handleUntilDead }
 }
 
-describe.concurrent('a silent connection', () => {
+describe.concurrent('a database connection that stops responding', () => {
   it.for<[string, (hf: Holdfast<OwnTransaction>, job: JobContext<OwnTransaction>) => Promise<unknown>]>([
     ['hf.once', (hf) => hf.once(key, write, { timeoutMs })],
     ['hf.transaction', (hf) => hf.transaction(write, { timeoutMs })],
@@ -75,7 +75,7 @@ describe.concurrent('a silent connection', () => {
     ['PREPARE', 'bank', /prepare transaction/],
     ['the decision', 'shop', /insert into \S+holdfast_two_phase\b/],
   ] as const)(
-    'does not let a job skip a two-phase commit that it has stopped at %s',
+    'does not let a job complete without its two-phase commit, if the connection hangs at %s',
     async ([, side, at], test) => {
       const sides = { shop: await open(test), bank: await open(test) }
       const { shop, bank } = sides
@@ -123,7 +123,7 @@ describe.concurrent('a silent connection', () => {
     test.expect(await counts()).toEqual({ rows: 0, silenced: 1 })
   })
 
-  it('uses up the attempt of a handler if it belongs to another database', async (test) => {
+  it("uses up a handler's attempt if the connection is to a database other than the handler's own", async (test) => {
     const [own, other] = [await open(test), await open(test)]
     await own.handleUntilDead(() => other.hf.transaction(write, { timeoutMs }))
     test.expect(await other.counts()).toEqual({ rows: 0, silenced: 1 })
@@ -144,7 +144,7 @@ describe.concurrent('a slow statement behind a proxy that loses cancel requests'
     test.expect(runs).toBe(2)
   })
 
-  it("counts as a handler's attempt only from the third time in a row", async (test) => {
+  it("uses up a handler's attempt only once it has timed out three times in a row", async (test) => {
     const { handleUntilDead } = await open(test, { losesCancelRequests: true })
     let runs = 0
     await handleUntilDead((tx) => {
@@ -155,7 +155,7 @@ describe.concurrent('a slow statement behind a proxy that loses cancel requests'
   })
 })
 
-it('completes a job whose callback computes until the server has ended its transaction', async (test) => {
+it('a job can catch TRANSACTION_TIMEOUT and complete if its own CPU-bound callback caused the timeout', async (test) => {
   const { hf } = await open(test)
   async function compute(tx: OwnTransaction): Promise<void> {
     await tx.query('select pg_sleep(0.05)')

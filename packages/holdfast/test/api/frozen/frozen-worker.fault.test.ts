@@ -32,7 +32,7 @@ const TAKEOVER_MS = 40_000
 
 describe.concurrent('after a worker has frozen', () => {
   it.for(process.env.HOLDFAST_TEST_SHORT ? WITH_LOCKS : [...WITH_LOCKS, ...OTHERS])(
-    'with %s at %s (after %i passes), another one finishes all work',
+    'another worker finishes all work (library: %s, failpoint: %s, skipped hits: %i)',
     { timeout: 120_000 },
     async ([library, failpoint, skip], { expect }) => {
       const { url, drop } = await freshDatabase('migrated')

@@ -135,7 +135,7 @@ const requests = fc.record(
   { requiredKeys: [] },
 )
 
-describe.each(Object.keys(HOSTS) as (keyof typeof HOSTS)[])('on %s', (host) => {
+describe.each(Object.keys(HOSTS) as (keyof typeof HOSTS)[])('hostile HTTP requests on %s', (host) => {
   it.each(LISTENERS)('no request makes the %s handler reject', async (listener) => {
     const { send, calls, settled } = await serve(host, listener)
     for (const request of fc.sample(requests, 100)) await send(request)

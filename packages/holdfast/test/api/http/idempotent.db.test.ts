@@ -98,7 +98,7 @@ function init(key: string | undefined, dish = 'soup', more: Record<string, strin
   return { method: 'POST', headers, body: JSON.stringify({ dish }) }
 }
 
-describe.each(Object.entries(FRAMEWORKS))('in %s', (name, mount) => {
+describe.each(Object.entries(FRAMEWORKS))('an idempotent route in %s', (name, mount) => {
   let url: string
   beforeAll(async () => {
     const server = (await mount(placeOrder())).listen(0, '127.0.0.1')
@@ -147,7 +147,7 @@ describe.each(Object.entries(FRAMEWORKS))('in %s', (name, mount) => {
 })
 
 // Next.js calls an exported route with a Request, as these tests do.
-describe('called with a Request', () => {
+describe('an idempotent route that is called with a Request', () => {
   const request = (...given: Parameters<typeof init>) =>
     new Request('https://shop.test/orders', init(...given))
 

@@ -37,7 +37,7 @@ describe.each(storeKinds)('attempts on %s', (kind) => {
   })
 
   it.each(['succeeds', 'fails'])(
-    'wait for an earlier attempt that is still running after a stop, until it %s',
+    'do not begin while an attempt from before a worker restart is still running, but wait until it %s',
     async (end) => {
       const { hf } = await freshShop(kind)
       const { attempts, work } = stubborn()
@@ -87,7 +87,7 @@ describe.each(storeKinds)('attempts on %s', (kind) => {
     expect([await handle.result(), attempts.length]).toEqual(['late', count])
   })
 
-  it('of a compensation wait for an earlier one too', async () => {
+  it('of a compensation do not begin while an attempt from before a worker restart is still running', async () => {
     const { hf } = await freshShop(kind)
     const { attempts, work } = stubborn()
     const order = hf.saga('order', (s) => s.step('pay', () => {}, { compensate: work }).then(() => fail()))

@@ -24,7 +24,7 @@ describe('a backlog of jobs', () => {
     ['three kinds', 3, {}, undefined],
     ['three kinds that share ten slots', 3, {}, 10],
   ])(
-    'with %s writes each job twice, and shares commits between completions and claims',
+    "with %s updates each job's row only twice, and commits completions together with new claims",
     async (_, kinds, options, concurrency) => {
       const { hf } = await freshShop('postgres')
       for (const statement of RECORD_WRITES.split(/;\n/)) await hf.transaction((tx) => tx.execute(statement))
@@ -68,7 +68,7 @@ describe('a backlog of jobs', () => {
     expect(begun).toEqual([...Array(60).fill('mail'), ...Array(60).fill('report')])
   })
 
-  it('keeps epochs that a JSON number would round', async () => {
+  it('runs each job once and keeps its epoch exact if the epoch exceeds 2^53', async () => {
     const { hf } = await freshShop('postgres')
     let attempts = 0
     const job = hf.job('mail', (_: number) => void attempts++)
@@ -139,7 +139,7 @@ describe('a backlog of jobs', () => {
     expect(begun.filter((n) => n % 200 === 0)).toEqual([0, 0, 200])
   })
 
-  it('completes its jobs while another process holds the lock of their limit', async () => {
+  it('completes running jobs while another process holds the advisory lock for their concurrency limit', async () => {
     const { hf } = await freshShop('postgres')
     const mayEnd = deferred<void>()
     let begun = 0

@@ -40,7 +40,7 @@ async function open() {
   return { hf, pool, sent, untilTheEnd: released.promise }
 }
 
-it('runs 100 sagas of a kind at a time, and 10 jobs', async () => {
+it('by default, a worker runs up to 100 sagas or 10 jobs of one kind at a time', async () => {
   const { hf, untilTheEnd } = await open()
   const running = { jobs: 0, sagas: 0 }
   const call = (what: keyof typeof running) => {
@@ -56,7 +56,7 @@ it('runs 100 sagas of a kind at a time, and 10 jobs', async () => {
   expect(running).toEqual({ jobs: 10, sagas: 100 })
 })
 
-it('lets idle kinds reserve at most two connections together', async () => {
+it('reserves at most two connections in total for job kinds that have no work', async () => {
   const { hf, untilTheEnd } = await open()
   let transactions = 0
   const busy = hf.job('import', (_: number, { transaction }) =>
@@ -71,7 +71,7 @@ it('lets idle kinds reserve at most two connections together', async () => {
 })
 
 it.for(['a rate', 'a slot, and have a schedule'])(
-  'claims no plain job in a transaction while others wait for %s',
+  'claims unlimited jobs without a transaction, even while jobs of another kind wait for %s',
   async (cause) => {
     const { hf, sent, untilTheEnd } = await open()
     let [done, begun] = [0, 0]
@@ -98,7 +98,7 @@ it.for(['a rate', 'a slot, and have a schedule'])(
   },
 )
 
-it('prepares each recurring statement, unless it is marked to be planned anew', async () => {
+it('uses a prepared statement for every recurring query, unless the query is marked with REPLAN', async () => {
   const { hf, sent } = await open()
   const ROUNDS = 12
   const locks = createLocks(hf)

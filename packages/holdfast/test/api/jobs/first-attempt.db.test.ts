@@ -50,7 +50,7 @@ describe.each(storeKinds)('the first attempt of a job on %s', (kind) => {
     expect(details?.latestAttempts[0]?.beganAtMs).toBeGreaterThanOrEqual(Number(details?.startedAtMs))
   })
 
-  it('counts as an effect if an operator runs the completed job again', async () => {
+  it('triggers the warning about repeated effects if an operator reruns the completed job', async () => {
     const { hf } = await freshShop(kind)
     const keys: string[] = []
     const job = hf.job('mail', (_, { idempotencyKey }) => void keys.push(idempotencyKey))
@@ -108,33 +108,36 @@ describe.each(storeKinds)('the first attempt of a job on %s', (kind) => {
     expect(await callsOf(shop)).toEqual([{ step: 'run', outcome: 'failed' }])
   })
 
-  it.each(['succeeds', 'fails'])('is not repeated if it %s during a stop', async (end) => {
-    // Restoring the context takes time, in which the stop must not park the job.
-    const context = {
-      capture: () => 'tenant',
-      restore: (_: unknown, run: () => Promise<unknown>) => sleep(5).then(run),
-    }
-    const { hf } = await freshShop(kind, { context })
-    const [attempts, mayEnd] = [[] as number[], deferred<void>()]
-    const job = hf.job('mail', async (_, { attempt }) => {
-      attempts.push(attempt)
-      await mayEnd.promise
-      if (end === 'fails' && attempts.length === 1) throw new Error('the mailbox is full')
-    })
-    const handle = await job.start(hf)
-    const worker = hf.worker([job])
-    await worker.start()
-    await until(() => attempts.length === 1)
-    const stopped = worker.stop()
-    await until(() => worker.health().state !== 'working')
-    mayEnd.resolve()
-    await stopped
-    await worker.start()
-    await handle.result()
-    expect(attempts).toEqual(end === 'fails' ? [1, 2] : [1])
-  })
+  it.each(['succeeds', 'fails'])(
+    'is recorded, and not run again, if it %s while the worker is stopping',
+    async (end) => {
+      // Restoring the context takes time, in which the stop must not park the job.
+      const context = {
+        capture: () => 'tenant',
+        restore: (_: unknown, run: () => Promise<unknown>) => sleep(5).then(run),
+      }
+      const { hf } = await freshShop(kind, { context })
+      const [attempts, mayEnd] = [[] as number[], deferred<void>()]
+      const job = hf.job('mail', async (_, { attempt }) => {
+        attempts.push(attempt)
+        await mayEnd.promise
+        if (end === 'fails' && attempts.length === 1) throw new Error('the mailbox is full')
+      })
+      const handle = await job.start(hf)
+      const worker = hf.worker([job])
+      await worker.start()
+      await until(() => attempts.length === 1)
+      const stopped = worker.stop()
+      await until(() => worker.health().state !== 'working')
+      mayEnd.resolve()
+      await stopped
+      await worker.start()
+      await handle.result()
+      expect(attempts).toEqual(end === 'fails' ? [1, 2] : [1])
+    },
+  )
 
-  it('is recorded if a cancellation commits just before its end', async () => {
+  it('is recorded in the journal if the job is cancelled just before its result is stored', async () => {
     const shop = await freshShop(kind)
     let attempts = 0
     const job = shop.hf.job('mail', () => ++attempts)

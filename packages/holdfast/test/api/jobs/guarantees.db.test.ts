@@ -71,7 +71,7 @@ describe.each(inThisRun(storeKinds))('a job on %s', (kind) => {
     expect(await handle.state()).toBe('failed')
   })
 
-  it('waits for an attempt that is still running after a stop, and uses its result', async () => {
+  it('waits for an attempt that is still running after a worker restart, and uses its result', async () => {
     const { hf } = await freshShop(kind)
     const { work, inputs, begun, finish } = stubborn()
     const job = hf.job('import', work)
@@ -162,7 +162,7 @@ describe.each(inThisRun(storeKinds))('a debounced job on %s', (kind) => {
     expect(ran).toEqual(['a', 'a', 'b'])
   })
 
-  it('is due after maxDelayMs, and later starts leave its row alone', async () => {
+  it('becomes due after maxDelayMs, and later starts no longer change the due job', async () => {
     const { hf, ran, start, worker } = await indexer({ periodMs: HOUR, maxDelayMs: 2 * HOUR })
     await start('a')
     await advance(hf.worker([]), 3 * HOUR)

@@ -46,7 +46,7 @@ describe.each(storeKinds)('limits on %s', (kind) => {
     ['concurrencyPerWorker', { concurrencyPerWorker: 1 }],
   ]
   it.each(ENDINGS.flatMap((ending) => LIMITS.map(([name, limits]) => [name, ending, limits] as const)))(
-    '%s holds after a %s, until the attempt has ended',
+    '%s is still enforced after a %s, until the aborted attempt has actually returned',
     async (name, ending, limits) => {
       const { hf, url } = await freshShop(kind)
       const [events, mayEnd] = [[] as string[], deferred<void>()]

@@ -23,24 +23,27 @@ const through =
   (url, init) =>
     route(new Request(url, init))
 
-describe.each(storeKinds)('on %s', (kind) => {
-  it.each(['job', 'step'])('a %s cannot skip a write by passing its key to once twice', async (form) => {
-    const { hf, effects } = await freshShop(kind)
-    async function work({ idempotencyKey }: { idempotencyKey: string }) {
-      await hf.once({ idempotencyKey }, () => Promise.reject(new Error('busy'))).catch(() => {})
-      await hf.once({ idempotencyKey }, (tx) => record(tx, 'first'))
-      await hf.once({ idempotencyKey, scope: 'other' }, (tx) => record(tx, 'other'))
-      await hf.once({ idempotencyKey }, (tx) => record(tx, 'second'))
-    }
-    const definition =
-      form === 'job' ? hf.job('a', (_, context) => work(context)) : hf.saga('a', (s) => s.step('a', work))
-    await hf.worker([definition]).start()
-    await expect(definition.run()).rejects.toThrow('has already used its idempotencyKey')
-    expect(await effects()).toEqual(['first', 'other'])
-  })
+describe.each(storeKinds)('safeguards against common mistakes on %s', (kind) => {
+  it.each(['job', 'step'])(
+    'a %s that passes its idempotency key to hf.once twice fails instead of silently skipping the second write',
+    async (form) => {
+      const { hf, effects } = await freshShop(kind)
+      async function work({ idempotencyKey }: { idempotencyKey: string }) {
+        await hf.once({ idempotencyKey }, () => Promise.reject(new Error('busy'))).catch(() => {})
+        await hf.once({ idempotencyKey }, (tx) => record(tx, 'first'))
+        await hf.once({ idempotencyKey, scope: 'other' }, (tx) => record(tx, 'other'))
+        await hf.once({ idempotencyKey }, (tx) => record(tx, 'second'))
+      }
+      const definition =
+        form === 'job' ? hf.job('a', (_, context) => work(context)) : hf.saga('a', (s) => s.step('a', work))
+      await hf.worker([definition]).start()
+      await expect(definition.run()).rejects.toThrow('has already used its idempotencyKey')
+      expect(await effects()).toEqual(['first', 'other'])
+    },
+  )
 
   it.each(['its id', 'another key', 'an input'])(
-    'a job cannot skip a write by calling once twice with %s',
+    'a job that calls hf.once twice with %s fails instead of silently skipping the second write',
     async (form) => {
       const { hf, effects } = await freshShop(kind)
       const job = hf.job('a', async (_, { id }) => {
@@ -57,7 +60,7 @@ describe.each(storeKinds)('on %s', (kind) => {
     },
   )
 
-  it('a job can skip the duplicates of a list with once', async () => {
+  it('a job can use hf.once to skip duplicate items in a list', async () => {
     const { hf, effects } = await freshShop(kind)
     const job = hf.job('a', async () => {
       for (const input of ['a', 'b', 'a'])
@@ -115,7 +118,7 @@ describe.each(storeKinds)('on %s', (kind) => {
     expect((await send('approved')).warnings).toBeUndefined()
   })
 
-  it("a compensation cannot skip its refund by passing its step's key to once", async () => {
+  it("a compensation that reuses its step's key in hf.once becomes stuck instead of silently skipping the refund", async () => {
     const { hf } = await freshShop(kind)
     const pay = hf.saga('pay', async (s) => {
       await s.step(
@@ -132,7 +135,7 @@ describe.each(storeKinds)('on %s', (kind) => {
     await expect(pay.run()).rejects.toMatchObject({ code: 'WORK_STUCK' })
   })
 
-  it("a job's call of once is still recorded when an operator retries it on the last day", async () => {
+  it('hf.once in a job does not run again if an operator retries the job on the last day of its retention', async () => {
     const { hf, effects } = await freshShop(kind)
     let isDown = true
     const job = hf.job('a', async (_, { idempotencyKey }) => {
@@ -192,23 +195,26 @@ describe.each(storeKinds)('on %s', (kind) => {
   it.each([
     ['another input', 'http://shop/reserve', 'jam'],
     ['another route', 'http://shop/charge', 'tea'],
-  ])('a step cannot skip a call by repeating callStep with %s', async (_, url, input) => {
-    const { hf, effects } = await freshShop(kind)
-    const fetch = through(sagaStep(hf, { do: (tx, item) => record(tx, String(item)) }))
-    const order = hf.saga('order', (s) =>
-      s.step('items', async ({ caller, step, epoch }) => {
-        const call = { saga: caller, step, epoch, phase: 'do', input: 'tea', fetch } as const
-        for (const _repeat of [1, 2]) await callStep('http://shop/reserve', call)
-        await callStep(url, { ...call, step: 'own name', input: 'rum' })
-        await callStep(url, { ...call, input })
-      }),
-    )
-    await hf.worker([order]).start()
-    await expect(order.run()).rejects.toThrow('its own step name')
-    expect(await effects()).toEqual(['tea', 'rum'])
-  })
+  ])(
+    'a step that repeats callStep under the same name with %s fails instead of silently skipping the call',
+    async (_, url, input) => {
+      const { hf, effects } = await freshShop(kind)
+      const fetch = through(sagaStep(hf, { do: (tx, item) => record(tx, String(item)) }))
+      const order = hf.saga('order', (s) =>
+        s.step('items', async ({ caller, step, epoch }) => {
+          const call = { saga: caller, step, epoch, phase: 'do', input: 'tea', fetch } as const
+          for (const _repeat of [1, 2]) await callStep('http://shop/reserve', call)
+          await callStep(url, { ...call, step: 'own name', input: 'rum' })
+          await callStep(url, { ...call, input })
+        }),
+      )
+      await hf.worker([order]).start()
+      await expect(order.run()).rejects.toThrow('its own step name')
+      expect(await effects()).toEqual(['tea', 'rum'])
+    },
+  )
 
-  it("a participant does not pass on another step's refusal as its own", async () => {
+  it('a participant reports an unknown outcome, not a refusal, if a step that it calls is refused', async () => {
     const [outer, inner] = [await freshShop(kind), await freshShop('sqlite')]
     const call = (route: (request: Request) => Promise<Response>) =>
       callStep('http://shop/a', { saga: 's', step: 'a', phase: 'do', epoch: 1n, fetch: through(route) })
@@ -260,7 +266,7 @@ describe.each(storeKinds)('on %s', (kind) => {
     )
   })
 
-  it('mergeVersioned does not store a transformed value that was only passed on', async () => {
+  it('mergeVersioned does not write back a column that the schema transformed but the callback left unchanged', async () => {
     const { hf } = await freshShop(kind)
     await hf.transaction(async (tx) => {
       await tx.execute('create table dish (id text primary key, name text, price integer, version integer)')

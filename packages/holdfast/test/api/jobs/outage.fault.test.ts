@@ -15,7 +15,9 @@ async function behindProxy(url: string) {
   return { proxy, hf: openShop(address.href).hf }
 }
 
-it('moves no running job to another live worker, and counts no crash', { timeout: 120_000 }, async () => {
+it('after a database outage, running jobs stay with their workers and no crash is counted', {
+  timeout: 120_000,
+}, async () => {
   const { hf, url } = await freshShop('postgres')
   const [begun, mayEnd] = [[] as number[], deferred<void>()]
   onTestFinished(() => mayEnd.resolve())
@@ -53,7 +55,7 @@ it('moves no running job to another live worker, and counts no crash', { timeout
   expect(begun).toHaveLength(15)
 })
 
-it('does not report `working` while a claim waits for a lock', async () => {
+it('a worker reports `waiting` instead of `working` while a table lock keeps it from claiming jobs', async () => {
   const { hf } = await freshShop('postgres')
   const worker = hf.worker([hf.job('mail', () => {})])
   await worker.start()

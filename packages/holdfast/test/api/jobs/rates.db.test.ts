@@ -11,7 +11,7 @@ const QUICKLY = { initialDelayMs: 1, maxDelayMs: 1 }
 const inputs = (length: number) => Array.from({ length }, (_, input) => ({ input }))
 const perHour = (limit: number) => ({ limit, perMs: HOUR })
 
-describe.each(inThisRun(storeKinds))('a rate on %s', (kind) => {
+describe.each(inThisRun(storeKinds))('a rate limit on %s', (kind) => {
   it.for([
     ['rate', { rate: perHour(5) }, 5],
     ['ratePerKey', { ratePerKey: perHour(2) }, 8],
@@ -132,7 +132,7 @@ describe.each(inThisRun(storeKinds))('a rate on %s', (kind) => {
     expect(attempts).toEqual(['down', 'healthy', 'down'])
   })
 
-  it('holds across workers, and counts an attempt that a stop has interrupted', async () => {
+  it('applies across workers, and counts an attempt that a shutdown has interrupted', async () => {
     const { hf, url } = await freshShop(kind)
     let calls = 0
     const define = (one: typeof hf) =>
@@ -176,7 +176,7 @@ describe.each(inThisRun(storeKinds))('a rate on %s', (kind) => {
     expect([reports, await failing.state()]).toEqual([[1, 2], 'failed'])
   })
 
-  it('counts only the start of a saga', async () => {
+  it('counts only the start of a saga, and not its steps or retries', async () => {
     const { hf } = await freshShop(kind)
     let completed = 0
     const order = hf.saga(

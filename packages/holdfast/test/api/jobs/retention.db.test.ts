@@ -5,7 +5,7 @@ import { inThisRun, storeKinds } from '#support/stores'
 
 const DAY_MS = 86_400_000
 
-describe.each(inThisRun(storeKinds))('on %s', (kind) => {
+describe.each(inThisRun(storeKinds))('default retention on %s', (kind) => {
   it('keeps a completed job without an id for one day, and other work for 30 days', async () => {
     await using db = await freshHoldfast(kind, { log: silentLog })
     const { hf } = db

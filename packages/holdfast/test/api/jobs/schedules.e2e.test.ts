@@ -39,7 +39,7 @@ describe.each(storeKinds)('schedules at run time on %s', (kind) => {
     expect(sent).toEqual(['ada', 'eve'])
   })
 
-  it('keep a due tick if only the input changes, and have no earlier ticks under a new expression', async () => {
+  it('still run a due tick if only their input changes, and do not catch up on past ticks if their expression changes', async () => {
     const { hf, sent, digest, worker } = await digests()
     for (const id of ['same', 'moved']) await digest.schedule(hf, 'old', { id, cron: dailyIn(12) })
     await advance(hf.worker([]), 14 * HOUR)
@@ -49,7 +49,7 @@ describe.each(storeKinds)('schedules at run time on %s', (kind) => {
     expect(sent).toEqual(['same'])
   })
 
-  it('use their time zone, and have ids of their own for each job', async () => {
+  it('use their time zone, and can have the same id for different jobs', async () => {
     const { hf, digest, admin } = await digests()
     await digest.schedule(hf, 'ada', { id: '1', cron: '0 9 * * *', timezone: 'Asia/Tokyo' })
     await hf.job('invoice', () => {}).schedule(hf, undefined, { id: '1', cron: '0 9 * * *' })

@@ -16,7 +16,7 @@ const HOUR = 3_600_000
 const inHours = (hours: number) => new Date(Date.now() + hours * HOUR)
 const range = (length: number) => Array.from({ length }, (_, i) => i)
 
-describe.each(storeKinds)('a start on %s', (kind) => {
+describe.each(storeKinds)('starting a job on %s', (kind) => {
   async function scene(options?: object) {
     const shop = await freshShop(kind)
     const sent: unknown[] = []
@@ -192,7 +192,7 @@ describe.each(storeKinds)('a start on %s', (kind) => {
     },
   )
 
-  it('of many jobs follows the rules of a single start', async () => {
+  it('with startMany handles ids and delays in the same way as a single start', async () => {
     const { hf, job, worker, sent } = await scene()
     await job.start(hf, 'old', { id: 'old' })
     await (await job.start(hf, 'cancelled', { id: 'moved', delayMs: HOUR })).cancel()
@@ -215,17 +215,20 @@ describe.each(storeKinds)('a start on %s', (kind) => {
     ['CONFIG_INVALID', { input: 'throws' }],
     ['WORK_ID_TAKEN', { input: 'other', id: 'taken' }],
     ['WORK_ID_TAKEN', { input: 'other', id: 'first' }],
-  ])('of many jobs is rejected as a whole with %s, even if the caller commits', async (code, bad) => {
-    const key = (input: string) => (input === 'throws' ? JSON.parse('{') : input)
-    const { hf, job, admin } = await scene({ schema: v.string(), key })
-    await job.start(hf, 'a', { id: 'taken' })
-    const items = [{ input: 'a', id: 'first' }, { input: 'b' }, bad, { input: 'c' }]
-    const error = await hf.transaction((tx) => job.startMany(tx, items).catch((thrown) => thrown))
-    expect(error).toMatchObject({ code, message: expect.stringContaining('at index 2') })
-    expect((await admin.work())?.total.value).toBe(1)
-  })
+  ])(
+    'with startMany stores no job if one item fails with %s, even if the caller commits',
+    async (code, bad) => {
+      const key = (input: string) => (input === 'throws' ? JSON.parse('{') : input)
+      const { hf, job, admin } = await scene({ schema: v.string(), key })
+      await job.start(hf, 'a', { id: 'taken' })
+      const items = [{ input: 'a', id: 'first' }, { input: 'b' }, bad, { input: 'c' }]
+      const error = await hf.transaction((tx) => job.startMany(tx, items).catch((thrown) => thrown))
+      expect(error).toMatchObject({ code, message: expect.stringContaining('at index 2') })
+      expect((await admin.work())?.total.value).toBe(1)
+    },
+  )
 
-  it('of many debounced jobs keeps the last input of each key', async () => {
+  it('with startMany and debounce keeps the last input of each key', async () => {
     const { hf, job, worker, sent } = await scene({
       debounce: { key: (text: string) => text[0], periodMs: 1_000 },
     })

@@ -95,7 +95,7 @@ it('does not count an attempt whose connection an operator has ended', async () 
   expect([await shop.effects(), await deadLetters(shop)]).toEqual([['done'], []])
 })
 
-it('does not count a failure after another process has taken the message over', async () => {
+it("ignores a handler's late failure if another process has already handled the message", async () => {
   const shop = await freshShop('postgres')
   const next = openShop(shop.url)
   const [begun, resumed] = [deferred<void>(), deferred<void>()]
@@ -115,7 +115,7 @@ it('does not count a failure after another process has taken the message over', 
   expect([await shop.effects(), await deadLetters(shop)]).toEqual([['next'], []])
 })
 
-it('does not report an outage again for an attempt that began before its end', async () => {
+it('a consumer that has recovered does not report a new outage if an attempt from before the recovery fails late', async () => {
   const { lines, log } = warnings()
   const shop = await freshShop('postgres', { log })
   const [begun, resumed] = [deferred<void>(), deferred<void>()]
@@ -145,7 +145,7 @@ it('does not report an outage again for an attempt that began before its end', a
   expect([lines, worker.health().state]).toEqual([[line, line], 'waiting'])
 })
 
-describe.each(storeKinds)('on %s', (kind) => {
+describe.each(storeKinds)('a consumer on %s', (kind) => {
   it('does not count the attempts that deploys interrupt', async () => {
     const shop = await freshShop(kind)
     const attempts: number[] = []
@@ -170,7 +170,7 @@ describe.each(storeKinds)('on %s', (kind) => {
     expect([attempts, await shop.effects()]).toEqual([[1, 2, 2, 2, 2], ['done']])
   })
 
-  it('survives an outage, reports it, and logs one line', async () => {
+  it('keeps retrying while a service that its handler calls is down, reports this in its health, and logs one warning', async () => {
     const { lines, log } = warnings()
     const shop = await freshShop(kind, { log })
     let [isDown, lastAttempt] = [true, 0]

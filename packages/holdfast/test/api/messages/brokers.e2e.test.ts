@@ -9,7 +9,7 @@ describeWith(await rabbitmqServer(), 'RabbitMQ', moves)
 describeWith(await natsServer(), 'NATS', moves)
 
 function moves(url: string): void {
-  it('keeps events for a consumer that is deployed after the move', async () => {
+  it('keeps events for a consumer that is deployed only after the switch from the database queue to the broker', async () => {
     const { broker, close } = await openBroker(url)
     onTestFinished(close)
     const old = await freshShop('sqlite')

@@ -10,7 +10,7 @@ import { failpoints } from '../../../src/api/testing/failpoints.ts'
 const definition = { events: { due: z.string() }, key: (id: string) => id }
 
 describe.each(storeKinds)('topic.cancel on %s', (kind) => {
-  it('cancels with the transaction, and says whether it was in time', async () => {
+  it('cancels a delayed event only if the transaction commits, and returns whether the event was still pending', async () => {
     await using fresh = await freshHoldfast(kind)
     const { hf } = fresh
     const topic = hf.topic('reminders', definition)
@@ -34,7 +34,7 @@ describe.each(storeKinds)('topic.cancel on %s', (kind) => {
     expect(await cancel('b')).toBe(false)
   })
 
-  it('follows the savepoints of the transaction that has published the event', async () => {
+  it('works across nested transactions, and is undone if its nested transaction rolls back', async () => {
     await using fresh = await freshHoldfast(kind)
     const { hf } = fresh
     const topic = hf.topic('reminders', definition)
@@ -52,7 +52,7 @@ describe.each(storeKinds)('topic.cancel on %s', (kind) => {
   })
 })
 
-it("is too late in a library's transaction while a worker moves the event", async () => {
+it('topic.cancel in a pg transaction returns false if a worker is already moving the event to the queue', async () => {
   const database = await freshPool({}, 'migrated')
   const hf = holdfast(database.pool)
   const moving = failpoints.arm('outbox.relay.moving', 'pause')

@@ -37,7 +37,7 @@ describe.each(inThisRun(storeKinds))('consumers with similar names on %s', (kind
     return { hf, effects, consumers, publish, admin: createAdmin(hf) }
   }
 
-  it('gives each all events of its topic, and lists it', async () => {
+  it('each receive all events of their topic, and are listed separately', async () => {
     const { hf, effects, consumers, publish, admin } = await open()
     await hf.worker(consumers).start()
     const listed = (await admin.workers())?.map(({ name, topic, processes }) => [name, topic, processes])
@@ -47,7 +47,7 @@ describe.each(inThisRun(storeKinds))('consumers with similar names on %s', (kind
     expect((await admin.overview()).warnings).toEqual([])
   })
 
-  it('pauses each by its name, and counts its waiting events', async () => {
+  it('are paused separately by name, and each has its own count of waiting events', async () => {
     const { hf, effects, consumers, publish, admin } = await open()
     await hf.worker(consumers).drain()
     const paused = ['billing', 'mail', 'billing%2Fshop']

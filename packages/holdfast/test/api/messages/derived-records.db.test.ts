@@ -18,7 +18,7 @@ async function open() {
   return { ...shop, consumer, first: sent[0] as (typeof sent)[0], second: sent[1] as (typeof sent)[0] }
 }
 
-it('treats copies, a copy without its key, and a second publish with the same id as one event', async () => {
+it('treats copies of a record as one event, even if a copy lacks the key or the same id was published twice', async () => {
   const { consumer, first, second, effects } = await open()
   await consumer.handle({ ...first, id: 'offset 0' })
   await consumer.handle({ ...first, id: 'offset 1', headers: { ...first.headers, via: 'mirror' } })
@@ -38,14 +38,17 @@ it('treats a record as a new event if its value or key differs', async () => {
   expect(await effects()).toEqual(['1', '7', '1', '1'])
 })
 
-it.each([undefined, 'e1'])('rejects a derived record whose own id is %s', async (id) => {
-  const { consumer, first } = await open()
-  await expect(consumer.handle({ ...first, id, value: placed(7) })).rejects.toThrow(
-    'differs from what Holdfast has sent',
-  )
-})
+it.each([undefined, 'e1'])(
+  'rejects a modified copy of a Holdfast record if the id passed with the copy is %s',
+  async (id) => {
+    const { consumer, first } = await open()
+    await expect(consumer.handle({ ...first, id, value: placed(7) })).rejects.toThrow(
+      'differs from what Holdfast has sent',
+    )
+  },
+)
 
-it('trusts the id of a record without a checksum', async () => {
+it('detects duplicates by the holdfast-id header alone if a record has no checksum', async () => {
   const { consumer, effects } = await open()
   for (const n of [1, 2])
     await consumer.handle({ id: `offset ${n}`, value: placed(n), headers: { 'holdfast-id': 'e1' } })

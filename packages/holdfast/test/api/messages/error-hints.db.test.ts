@@ -87,7 +87,7 @@ describe.each(inThisRun(storeKinds))('errors on %s', (kind) => {
     expect(await effects()).toEqual(['done'])
   })
 
-  it('lets an undeclared type wait for a deploy, although isFinal accepts every error', async () => {
+  it('keeps retrying an event of an undeclared type until a deploy, even if isFinal returns true for every error', async () => {
     const { hf, admin, dead } = await open()
     const define = (events: Record<string, typeof Order>) =>
       hf.topic('news', { events, key: (data) => v.parse(Order, data).id })

@@ -10,7 +10,7 @@ const [OUTBOX, FLOOR] = ['holdfast.holdfast_outbox', 'holdfast.holdfast_outbox_f
 const INSERT_COPY = `insert into ${OUTBOX} (name, partition_no, message_id, topic, message_key, payload, headers)
   select name, partition_no, 'late', topic, message_key, payload, headers from sample`
 
-describe.each(['queue', 'broker'])('through the %s', (route) => {
+describe.each(['queue', 'broker'])('the outbox floor, when events travel through the %s', (route) => {
   async function setUp() {
     const { hf, orders, url } = await freshShop(
       'postgres',
@@ -33,24 +33,27 @@ describe.each(['queue', 'broker'])('through the %s', (route) => {
     return { url, query, publish, arrive, floor, reach }
   }
 
-  it.each(['open', 'prepared'])('waits for a transaction that is still %s', async (state) => {
-    const { url, query, publish, arrive, floor, reach } = await setUp()
-    const late = new pg.Client(url)
-    await late.connect()
-    onTestFinished(() => late.end())
-    await late.query(`begin; ${INSERT_COPY}`)
-    if (state === 'prepared') await late.query(`prepare transaction 'floor ${route}'`)
-    for (let round = 0; round < 4; round++) {
-      await arrive(await publish(5))
-      await query("select holdfast.holdfast_outbox_raise_floors('default', false)")
-    }
-    expect(await floor()).toBe(20)
-    await late.query(state === 'prepared' ? `commit prepared 'floor ${route}'` : 'commit')
-    await arrive([{ id: 'late' }])
-    await reach(41)
-  })
+  it.each(['open', 'prepared'])(
+    'does not advance past an event whose transaction is still %s',
+    async (state) => {
+      const { url, query, publish, arrive, floor, reach } = await setUp()
+      const late = new pg.Client(url)
+      await late.connect()
+      onTestFinished(() => late.end())
+      await late.query(`begin; ${INSERT_COPY}`)
+      if (state === 'prepared') await late.query(`prepare transaction 'floor ${route}'`)
+      for (let round = 0; round < 4; round++) {
+        await arrive(await publish(5))
+        await query("select holdfast.holdfast_outbox_raise_floors('default', false)")
+      }
+      expect(await floor()).toBe(20)
+      await late.query(state === 'prepared' ? `commit prepared 'floor ${route}'` : 'commit')
+      await arrive([{ id: 'late' }])
+      await reach(41)
+    },
+  )
 
-  it('resets the floor if the sequence restarts, even if it has already passed the floor again', async () => {
+  it('is reset if the sequence restarts, even if the sequence has already passed the floor again', async () => {
     const { query, publish, arrive, reach } = await setUp()
     await query(`select setval('${OUTBOX}_sequence_seq', 1)`)
     await arrive(await publish(5))
@@ -59,7 +62,7 @@ describe.each(['queue', 'broker'])('through the %s', (route) => {
     await arrive(await publish(30))
   })
 
-  it('ignores the floor of another server', async () => {
+  it('is ignored if it was stored by another database server', async () => {
     const { query, arrive } = await setUp()
     await query(
       `with copied as (${INSERT_COPY}) update ${FLOOR} set era = 'other', floors = array_fill(21, array[16])`,
@@ -67,7 +70,7 @@ describe.each(['queue', 'broker'])('through the %s', (route) => {
     await arrive([{ id: 'late' }])
   })
 
-  it('lowers the floor after the database is restored', async () => {
+  it('is lowered after the database is restored', async () => {
     const { url, publish, arrive, reach } = await setUp()
     const goBack = await keepState(url)
     await reach(20)

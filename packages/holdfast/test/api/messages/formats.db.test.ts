@@ -156,7 +156,7 @@ it('does not round a large integer, and delivers a large number unchanged', asyn
   expect(await effects()).toEqual(['bigint 1234567890123456789', `number ${1e20}`])
 })
 
-it('deletes the old records of a consumer that does not subscribe', async () => {
+it('prunes the expired inbox records of a consumer with subscribe: false', async () => {
   const { hf, orders, effects } = await freshShop('sqlite')
   const consumer = orders.consumer('c', { placed: (tx, { id }) => record(tx, id) }, { subscribe: false })
   const value = '{"type":"placed","data":{"id":"handled","n":1}}'
@@ -177,10 +177,13 @@ it.each([
   [{ encode: () => ({ value: '', subject: 's' }) }, 'unknown field "subject"'],
   [{ encode: () => ({ value: 'x'.repeat(101) }), maxPayloadBytes: 100 }, 'the limit is 100'],
   [{ encode: () => ({ value: '' }), decode: () => ({ type: 'placed', data: {} }) }, '$.id'],
-])('rejects a bad definition before the commit: %j', async (definition, problem) => {
-  const { hf } = await freshShop('sqlite')
-  const publishing = hf.transaction((tx) =>
-    hf.topic('t', { ...common, ...(definition as object) }).publish(tx, 'placed', { id: 'a', n: 1 }),
-  )
-  await expect(publishing).rejects.toThrow(problem)
-})
+])(
+  'publishing fails before the commit if the topic definition is invalid: %j',
+  async (definition, problem) => {
+    const { hf } = await freshShop('sqlite')
+    const publishing = hf.transaction((tx) =>
+      hf.topic('t', { ...common, ...(definition as object) }).publish(tx, 'placed', { id: 'a', n: 1 }),
+    )
+    await expect(publishing).rejects.toThrow(problem)
+  },
+)

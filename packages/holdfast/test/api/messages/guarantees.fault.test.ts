@@ -99,7 +99,7 @@ describe.each(inThisRun(storeKinds))('the queue on %s', (kind) => {
     expect((await shop.effects()).slice(20)).toEqual(range(120).map((n) => `bad${n}`))
   })
 
-  it('gives a late consumer the retained messages, and skips a repeated id', async () => {
+  it('delivers retained messages to a consumer that is added later, and skips a duplicate id', async () => {
     const shop = await freshShop(kind)
     const { hf, orders } = shop
     const repeat = () =>
@@ -119,7 +119,7 @@ describe.each(inThisRun(storeKinds))('the queue on %s', (kind) => {
     expect(await shop.effects()).toEqual(['a1', 'a2', 'a1', 'a2'])
   })
 
-  it('moves and reads large messages in bounded steps', async () => {
+  it('delivers large messages in order and in small batches', async () => {
     const { hf } = await freshShop(kind)
     const topic = hf.topic('large', { events: { placed: Order }, key: () => 'k' })
     for (const n of range(20))

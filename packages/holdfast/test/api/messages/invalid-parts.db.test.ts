@@ -5,7 +5,7 @@ import { expect, it } from 'vitest'
 import { LONG_WAIT_MS } from '#support/time/limits'
 import { freshShop } from './shop.ts'
 
-it('rejects a broker for a replica that can only publish', async () => {
+it('replication rejects a broker that has no subscribe method', async () => {
   const { hf } = await freshShop('sqlite')
   const replica = createReplica(hf, {
     id: 'a',
@@ -17,7 +17,7 @@ it('rejects a broker for a replica that can only publish', async () => {
   await expect(worker.start()).rejects.toThrow(/^replica.replication: .*without subscribe/)
 })
 
-it('rejects a reply address without a saga', async () => {
+it('replyToSaga rejects a reply address that has no saga id', async () => {
   const { hf } = await freshShop('sqlite')
   const replying = hf.transaction((tx) => replyToSaga(hf, tx, '["replies","","step"]', 1))
   await expect(replying).rejects.toThrow('replyTo must come from the context of sagaHandler')

@@ -13,30 +13,33 @@ it.each([
   ['migrate', 'public'],
   ['migrationSql', undefined],
   ['migrationSql', `it's "$holdfast$" \\`],
-])('%s grants nothing under default privileges, with the schema %s', async (way, schema) => {
-  await using database = await freshPool()
-  const { pool } = database
-  const role = `anon_${randomBytes(4).toString('hex')}`
-  await pool.query(`create role ${role}; alter default privileges grant all on schemas to ${role}, public;
+])(
+  '%s grants other roles no access despite ALTER DEFAULT PRIVILEGES, with the schema %s',
+  async (way, schema) => {
+    await using database = await freshPool()
+    const { pool } = database
+    const role = `anon_${randomBytes(4).toString('hex')}`
+    await pool.query(`create role ${role}; alter default privileges grant all on schemas to ${role}, public;
     alter default privileges grant all on tables to ${role}, public;
     alter default privileges in schema public grant all on sequences to ${role}`)
-  const { hf } = openShop(database.url, { schema })
-  if (way === 'migrate') await hf.migrate()
-  else await pool.query(await migrationSql(hf))
-  const grants = async () => (await pool.query(GRANTS, [schema ?? 'holdfast'])).rows
-  expect(await grants()).toEqual([])
-  expect(await migrationSql(hf, { outsideTransaction: true })).toBe('')
+    const { hf } = openShop(database.url, { schema })
+    if (way === 'migrate') await hf.migrate()
+    else await pool.query(await migrationSql(hf))
+    const grants = async () => (await pool.query(GRANTS, [schema ?? 'holdfast'])).rows
+    expect(await grants()).toEqual([])
+    expect(await migrationSql(hf, { outsideTransaction: true })).toBe('')
 
-  const outbox = `"${(schema ?? 'holdfast').replaceAll('"', '""')}".holdfast_outbox`
-  await pool.query(`grant insert on ${outbox} to ${role}`)
-  await hf.migrate()
-  await pool.query(await migrationSql(hf))
-  expect(await grants()).toHaveLength(1)
-  await hf.close()
-  await pool.query(`drop owned by ${role}; drop role ${role}`)
-})
+    const outbox = `"${(schema ?? 'holdfast').replaceAll('"', '""')}".holdfast_outbox`
+    await pool.query(`grant insert on ${outbox} to ${role}`)
+    await hf.migrate()
+    await pool.query(await migrationSql(hf))
+    expect(await grants()).toHaveLength(1)
+    await hf.close()
+    await pool.query(`drop owned by ${role}; drop role ${role}`)
+  },
+)
 
-it('delivers after a test suite has emptied the schema public, and with any search path', async () => {
+it('delivers events after a test suite has emptied the `public` schema, and with an empty search_path', async () => {
   const first = await freshShop('postgres')
   await first.hf.transaction(async (tx) => {
     const tables = await tx.query(`select tablename from pg_tables where schemaname = 'public'`)

@@ -34,7 +34,7 @@ it.each<[string, StandardSchemaV1, unknown]>([
   ['a schema that keeps all fields', v.looseObject({}), ROW],
   ['a renamed field', BOTH.transform(({ n, hash }) => ({ n, other: hash })), ROW],
   ['a result with private fields', BOTH.transform(({ hash }) => ({ n: new Opaque(hash) })), ROW],
-])('stores what the schema needs with %s', async (_, schema, data) => {
+])('publish stores only the event fields that the schema needs, with %s', async (_, schema, data) => {
   const definition = { events: { e: schema }, key: () => 'k' }
   const encoded = db.hf.topic('t', { ...definition, encode: (event) => ({ value: JSON.stringify(event) }) })
   for (const topic of [db.hf.topic('t', definition), encoded]) {

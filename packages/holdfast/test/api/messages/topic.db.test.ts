@@ -99,7 +99,7 @@ describe.each(inThisRun(storeKinds))('topics on %s', (kind) => {
   })
 })
 
-it('rejects bad definitions and lists', () => {
+it('rejects invalid arguments when topics, consumers and workers are defined', () => {
   const { hf, orders } = openShop('sqlite:never-opened.db')
   const consumer = orders.consumer('c', { placed() {} })
   const saga = hf.saga('s', async () => {})
@@ -149,7 +149,7 @@ it('reports all invalid options of a call in one error', async () => {
   expect(error.details.problems).toHaveLength(4)
 })
 
-it('rejects a key or a scope of once that is too long for the table', async () => {
+it('hf.once rejects a key or a scope that is too long to store', async () => {
   const { hf } = openShop('sqlite:never-opened.db')
   for (const request of [
     { idempotencyKey: 'k'.repeat(401) },
@@ -158,7 +158,7 @@ it('rejects a key or a scope of once that is too long for the table', async () =
     await expect(hf.once(request, () => {})).rejects.toThrow(/^hf.once: (idempotencyKey|scope) must/)
 })
 
-it('does not suggest an option that SQLite cannot use', () => {
+it('does not suggest a PostgreSQL-only option as the fix for a misspelled option on SQLite', () => {
   const open = (options: object) => () => openShop('sqlite:never-opened.db', options)
   expect(open({ schema: 'a' })).toThrow('holdfast: the option schema needs PostgreSQL')
   expect(open({ shema: 'a' })).toThrow(/^holdfast: unknown option "shema" \(known: once, /)

@@ -12,7 +12,7 @@ import { emptyAddress, freshShop, Order, openShop, record } from './shop.ts'
 const DAY_MS = 86_400_000
 
 describe.each(storeKinds)('a worker on %s', (kind) => {
-  it('drains retries and chains of work, and advances sleeps, delays, schedules and retention', async () => {
+  it('runs retries and follow-up work in drain(), and fast-forwards sleeps, delays, schedules and retention in advance()', async () => {
     const { hf, orders, effects } = await freshShop(kind)
     const hold = hf.saga('hold', async (s) => {
       await s.transaction('hold', (tx) => record(tx, 'held'))
@@ -67,7 +67,7 @@ describe.each(storeKinds)('a worker on %s', (kind) => {
     expect(await effects()).toEqual(['done'])
   })
 
-  it('waits for missing tables after start, but not in drain', async () => {
+  it('waits for missing tables in start(), but throws in drain()', async () => {
     const { hf, orders } = openShop(await emptyAddress(kind))
     const worker = hf.worker([orders.consumer('c', { placed() {} })])
     await expect(worker.drain()).rejects.toMatchObject({ code: 'SCHEMA_VERSION_MISMATCH' })
@@ -80,7 +80,7 @@ describe.each(storeKinds)('a worker on %s', (kind) => {
     expect(worker.health().state).toBe('stopped')
   })
 
-  it('repeats nothing after the queue is tuned, or passed as a broker', async () => {
+  it('handles no event twice after the queue options change, or after its own database is configured as the broker', async () => {
     const { hf, url, orders, effects } = await freshShop(kind)
     const billing = (topic: typeof orders) =>
       topic.consumer('billing', { placed: (tx, { n }) => record(tx, `${n}`) })
@@ -166,7 +166,7 @@ describe.each(storeKinds)('a worker on %s', (kind) => {
     await has(`billing k5 ${rounds - 1}`)
   })
 
-  it('warns of unread events that stay behind, and lets another service read them', async () => {
+  it('warns if unread events remain in the database queue after a switch to a broker, and lets another service read them', async () => {
     const old = await freshShop(kind)
     const shared = await freshShop(kind)
     const payments = await freshShop(kind, { broker: () => databaseBroker(old.hf) })
@@ -201,7 +201,7 @@ describe.each(storeKinds)('a worker on %s', (kind) => {
     expect(await payments.effects()).toEqual(['charge', 'refund'])
   })
 
-  it('rejects the append of an old relay that has missed the move', async () => {
+  it('keeps events in the outbox if its relay still targets the database queue after the switch to a broker', async () => {
     const { hf, orders, effects } = await freshShop(kind)
     const table = (name: string) => `${kind === 'sqlite' ? '' : 'holdfast.'}holdfast_${name}`
     const worker = hf.worker([orders.consumer('c', { placed: (tx) => record(tx, 'handled') })])
@@ -214,7 +214,7 @@ describe.each(storeKinds)('a worker on %s', (kind) => {
   })
 })
 
-it('skips nothing on the broker for a consumer that started with from: latest', async () => {
+it('a consumer with from: latest misses no event during the switch from the database queue to a broker', async () => {
   const [old, shared] = [await freshShop('sqlite'), await freshShop('sqlite')]
   // Like Kafka and NATS, this broker does not know a group before its first subscription.
   const { prepareGroup: _, ...broker } = databaseBroker(shared.hf)
@@ -228,7 +228,7 @@ it('skips nothing on the broker for a consumer that started with from: latest', 
   expect(await old.effects()).toEqual(['a'])
 })
 
-it('drains and advances on the single session of PGlite', async () => {
+it('drain() and advance() work on PGlite, which has only one session', async () => {
   const db = new PGlite()
   const hf = onPglite(db)
   onTestFinished(() => hf.close().then(() => db.close()))
@@ -260,7 +260,7 @@ it('carries events through a queue in another database', async () => {
   await until(async () => (await billing.effects()).join() === 'a')
 })
 
-it('rejects start and stops if a retry cannot fix the error', async () => {
+it('worker.start() throws and the worker stops after a startup error that retrying cannot fix', async () => {
   const { hf, orders } = await freshShop('sqlite', { broker: () => directBroker({ handle() {} }) })
   const worker = hf.worker([orders.consumer('c', { placed() {} })])
   await expect(worker.start()).rejects.toMatchObject({ code: 'UNSUPPORTED' })

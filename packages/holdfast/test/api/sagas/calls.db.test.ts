@@ -60,7 +60,7 @@ describe.each(inThisRun(storeKinds))('hf.saga on %s', (kind) => {
     ])
   })
 
-  it('gives the first run, a replay and the compensation the same row', async () => {
+  it('passes an identical step result to the first run, a replay and the compensation', async () => {
     const { hf } = await freshShop(kind)
     const row = { id: 7n, at: new Date(5), receipt: Buffer.from('ok') }
     const seen: unknown[] = []
@@ -253,7 +253,7 @@ it('rejects bad definitions, starts and calls', async () => {
   expect(() => hf.cron('c', '@daily', foreign as never)).toThrow('same hf')
 })
 
-it('infers the transaction of each database', () => {
+it('infers the type of tx from the database on which a step runs', () => {
   type Both = TwoPhaseCoordinator<{ a: Holdfast<'a'>; b: Holdfast<'b'> }>
   const code = async (
     s: SagaContext<'a'>,

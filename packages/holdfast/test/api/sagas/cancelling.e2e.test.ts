@@ -18,7 +18,7 @@ const POINTS: Record<string, Ending> = {
 }
 
 describe.each(storeKinds)('a cancellation on %s', (kind) => {
-  it.each(Object.keys(POINTS))('wins if it commits just before the %s', async (point) => {
+  it.each(Object.keys(POINTS))("takes effect if it commits just before the saga's %s", async (point) => {
     const { hf, url } = await freshShop(kind)
     const web = openShop(url).hf
     const [passed, compensated] = [new Set<string>(), new Map<string, unknown>()]

@@ -51,7 +51,7 @@ describe.each(inThisRun(storeKinds))('the async context on %s', (kind) => {
       expect(seen).toEqual(new Set([...handled, `cron ${none}`, `leader ${none}`]))
     })
 
-    it('is the same in all parts of a saga, whether or not the worker had a free slot', async () => {
+    it("is the same in a saga's code, steps, compensations, children and message handlers, whether or not the worker had a free slot", async () => {
       const { hf, orders } = await freshShop(kind, { context: carrier })
       const seen = new Set<string>()
       const see = (name: string, where: string) => void seen.add(`${name} ${where} ${current()}`)

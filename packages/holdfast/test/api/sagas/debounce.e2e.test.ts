@@ -84,7 +84,7 @@ describe.each(inThisRun(storeKinds))('debounce on %s', (kind) => {
     },
   )
 
-  it('does not give an input to a saga that was cancelled', async () => {
+  it('starts a new saga instead of updating the input of a cancelled one', async () => {
     const { hf, ran, index, worker } = await setUp(kind, MINUTE)
     const cancelled = await index.start(hf, 'a1')
     await cancelled.cancel()
@@ -93,7 +93,7 @@ describe.each(inThisRun(storeKinds))('debounce on %s', (kind) => {
     expect([await cancelled.state(), ran]).toEqual(['cancelled', ['a2']])
   })
 
-  it('starts a new saga if the runner has claimed the saga, but not run it yet', async () => {
+  it('starts a new saga if the runner has already claimed the pending one, even if it has not begun', async () => {
     const { hf, ran, index, worker } = await setUp(kind, 1)
     await index.start(hf, 'a1')
     const claimed = pauseAt('work.claimed')
@@ -145,7 +145,7 @@ describe.each(inThisRun(storeKinds))('debounce on %s', (kind) => {
     expect(overlaps).toBe(0)
   })
 
-  it('keeps one saga if many first starts race', async () => {
+  it('creates only one saga if many concurrent starts use a new key', async () => {
     const { hf, index } = await setUp(kind, MINUTE)
     const handles = await Promise.all(Array.from({ length: 20 }, (_, i) => index.start(hf, `a${i}`)))
     expect(new Set(handles.map(({ id }) => id)).size).toBe(1)
@@ -170,7 +170,7 @@ describe('a debounced start and a runner on postgres', () => {
     expect(ran).toEqual(['a2'])
   })
 
-  it('runs other keys while a start is uncommitted, and then runs its input', async () => {
+  it("runs other keys while a start is uncommitted, and uses that start's input once it commits", async () => {
     const { hf, ran, index, worker } = await setUp('postgres', 1)
     await index.start(hf, 'a1')
     const outside = AsyncLocalStorage.snapshot()

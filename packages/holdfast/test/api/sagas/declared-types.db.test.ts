@@ -10,7 +10,7 @@ const signals = {
   withdrawn: z.undefined(),
 }
 
-describe.each(storeKinds)('on %s', (kind) => {
+describe.each(storeKinds)('declared schemas and types on %s', (kind) => {
   it("a start takes the schema's input, and the code gets its output", async () => {
     const { hf } = await freshShop(kind)
     const schema = z.object({
@@ -108,7 +108,7 @@ describe.each(storeKinds)('on %s', (kind) => {
 })
 
 it.each(["jsonb_build_object('n', 1)", "json_build_object('n', 1)", `'{"n": 1}'`, '$1'])(
-  'holdfast_start takes %s',
+  'the SQL function holdfast_start accepts %s as its input',
   async (input) => {
     const { hf } = await freshShop('postgres')
     const job = hf.job('index', ({ n }: { n: number }) => n)

@@ -82,7 +82,7 @@ describe.each(storeKinds)('the values of s.id() and s.random() after a retry, on
     })
   })
 
-  it('keeps the values that retained calls have used, whichever retry generated them', async () => {
+  it('stay the same for calls that are not repeated, across several retries', async () => {
     const { hf } = await freshShop(kind)
     const used = new Map<string, Set<unknown>>()
     const use = (name: string, value: unknown) => used.set(name, (used.get(name) ?? new Set()).add(value))
@@ -117,7 +117,7 @@ describe.each(storeKinds)('the values of s.id() and s.random() after a retry, on
     ])
   })
 
-  it('warns if a compensated call runs again with the same id because a retained call has used it', async () => {
+  it('cause a warning if a compensated step must reuse its id, because a step that is not repeated used the same id', async () => {
     const { hf } = await freshShop(kind)
     const { warnings } = await retryTwice(hf, async (s, pay, ship) => {
       const name = s.id()

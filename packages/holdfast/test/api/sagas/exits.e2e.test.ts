@@ -67,7 +67,7 @@ const FIELDS: Partial<Record<WorkAction, object>> = {
 describe.each(storeKinds)('an operator on %s', (kind) => {
   describe.each(['parent', 'child'])('ends a %s', (role) => {
     it.each(STATES.map((row) => [row[0], row[2], row] as const))(
-      'from %s with %s',
+      'that is in the state %s, using the action %s',
       async (state, exit, row) => {
         const [, code, , deploy] = row
         const { hf, orders } = await freshShop(kind)
@@ -183,7 +183,7 @@ describe.each(storeKinds)('an operator on %s', (kind) => {
     expect(await handle.result()).toEqual([1, 2])
   })
 
-  it("corrects a skipped step's result without running it, and confirms the repeats that this causes", async () => {
+  it("can correct a skipped step's result without running the step, after accepting that later steps are repeated", async () => {
     const { hf, effects } = await freshShop(kind)
     let runs = 0
     const order = hf.saga('order', async (s) => {

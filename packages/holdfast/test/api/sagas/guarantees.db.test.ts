@@ -35,7 +35,7 @@ describe.each(inThisRun(storeKinds))('a saga on %s', (kind) => {
     expect(await effects()).toEqual(['charge'])
   })
 
-  it('repeats a transaction that was not compensated only if the operator names it', async () => {
+  it('repeats an uncompensated transaction in a retry only if the operator lists it in acceptRepeats', async () => {
     const { hf, effects } = await freshShop(kind)
     const order = hf.saga('order', async (s) => {
       await s.transaction('charge', (tx) => record(tx, 'charge'))

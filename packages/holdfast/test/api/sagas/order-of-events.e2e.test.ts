@@ -50,7 +50,7 @@ describe.each(inThisRun(storeKinds))('the order of events on %s', (kind) => {
     },
   )
 
-  it('lets the earlier event win after an outage', async () => {
+  it('lets the earlier signal or timer win a race, even if no worker was running when they occurred', async () => {
     const { hf } = await freshShop(kind)
     const programs: Record<string, (s: SagaContext) => Promise<unknown>> = {
       'signal first': (s) => s.race('wait', { paid, expired }),
@@ -171,7 +171,7 @@ describe.each(inThisRun(storeKinds))('the order of events on %s', (kind) => {
     expect(released.sort()).toEqual(['0=0', '40=40'])
   })
 
-  it('rejects the outer context in a branch of a race, and a context whose branch has ended', async () => {
+  it("throws if a branch of s.race uses the outer saga context, or if a branch's context is used after the branch has ended", async () => {
     const { hf } = await freshShop(kind)
     let effects = 0
     const misuse = hf.saga('misuse', async (s, how: string) => {
@@ -185,7 +185,7 @@ describe.each(inThisRun(storeKinds))('the order of events on %s', (kind) => {
     expect(effects).toBe(0)
   })
 
-  it('reports new code that cannot repeat the recorded order', async () => {
+  it('checkUpgrade reports new code that cannot replay the calls in their recorded order', async () => {
     const { hf } = await freshShop(kind)
     const version = (extra: (b: SagaContext) => unknown) =>
       hf.saga('order', async (s) => {

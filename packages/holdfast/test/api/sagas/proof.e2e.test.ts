@@ -19,7 +19,7 @@ const forget = (hf: Holdfast<OwnTransaction>, kind: string) =>
   )
 
 describe.each(inThisRun(storeKinds))('compensation on %s', (kind) => {
-  it('reaches completed children and grandchildren, even after their retention', async () => {
+  it('undoes completed children and grandchildren, even after their own retention has expired', async () => {
     const { hf, effects } = await freshShop(kind)
     const brief = { retentionMs: 600_000 }
     const fee = hf.saga('fee', (s) => charge(s, 'fee'), brief)

@@ -17,7 +17,7 @@ const pay = (s: SagaContext, name: string) => s.transaction(name, (tx) => record
 const hold = (s: SagaContext) =>
   s.transaction('hold', (tx) => record(tx, 'hold'), { compensate: (tx) => record(tx, 'free') })
 
-describe.each(inThisRun(storeKinds))('a retry on %s', (kind) => {
+describe.each(inThisRun(storeKinds))("an operator's retry of a saga on %s", (kind) => {
   async function scene() {
     const shop = await freshShop(kind)
     const admin = createAdmin(shop.hf)
@@ -63,7 +63,7 @@ describe.each(inThisRun(storeKinds))('a retry on %s', (kind) => {
     }
   }
 
-  it('presents the same key to a participant whose replies were lost', async () => {
+  it('sends the same idempotency key to a participant whose replies were lost', async () => {
     const { hf, fail, failIfDown } = await scene()
     const route = sagaStep(hf, { do: (tx) => record(tx, 'charge') })
     const fetch: typeof globalThis.fetch = (url, init) => route(new Request(url, init)).finally(failIfDown)
@@ -73,7 +73,7 @@ describe.each(inThisRun(storeKinds))('a retry on %s', (kind) => {
     expect(await retry()).toEqual(['completed', 'charge'])
   })
 
-  it('runs a step again whose error the code has replaced', async () => {
+  it('reruns the failed step even if the saga caught its error and threw a different one', async () => {
     const { fail, mail } = await scene()
     const { retry } = await fail((s) => mail(s).catch(() => Promise.reject(new Error('no invoice'))))
     expect(await retry()).toEqual(['completed'])
@@ -85,7 +85,7 @@ describe.each(inThisRun(storeKinds))('a retry on %s', (kind) => {
     expect(await retry({ from: 'v2' })).toEqual(['completed'])
   })
 
-  it('does not skip a payout after the claim of the payouts has run again', async () => {
+  it('skips no payout if the repeated step that lists the payouts returns a different list', async () => {
     const { fail, isDown, effects } = await scene()
     const { retry, repeats } = await fail(async (s) => {
       const open = await s.step('claim', () => (isDown() ? ['ada', 'bob', 'cy'] : ['bob', 'cy']), {
@@ -117,7 +117,7 @@ describe.each(inThisRun(storeKinds))('a retry on %s', (kind) => {
     await expect(admin.run({ ...RETRY, acceptRepeats: ['pay', 'pay#2'] }, ANN)).rejects.toThrow('by its ids')
   })
 
-  it('does not keep a ticket for a seat that was released', async () => {
+  it('reruns a step that used the result of a compensated step, instead of keeping its outdated result', async () => {
     const { fail, isDown, ship } = await scene()
     const { retry, repeats } = await fail(async (s) => {
       const seat = await s.step('reserve', () => (isDown() ? 1 : 2), { compensate() {} })
@@ -129,13 +129,13 @@ describe.each(inThisRun(storeKinds))('a retry on %s', (kind) => {
     expect(await retry({ acceptRepeats: ['render'] })).toEqual(['completed', 'seat 2'])
   })
 
-  it('keeps the result of a call that began before the repeated one had ended', async () => {
+  it('does not repeat a call that ran concurrently with a repeated step', async () => {
     const { fail, ship } = await scene()
     const { retry } = await fail((s) => Promise.all([hold(s), pay(s, 'bob')]).then(() => ship(s)))
     expect((await retry()).sort()).toEqual(['bob', 'completed', 'free', 'hold', 'hold'])
   })
 
-  it('keeps a caught failure that has led to an effect', async () => {
+  it('does not repeat a failed step if the saga caught its error and ran a fallback step', async () => {
     const { fail, ship, failIfDown } = await scene()
     const { retry } = await fail(async (s) => {
       const card = s.transaction('card', async (tx) => record(tx, 'card').then(failIfDown), ONCE)
@@ -336,7 +336,7 @@ describe.each(inThisRun(storeKinds))('a retry on %s', (kind) => {
     expect([await order.state(), await effects()]).toEqual(['completed', ['Main St 12 box']])
   })
 
-  it('is rejected if the code continued after the failure that ended it', async () => {
+  it('is rejected without --accept-repeat if a finally block ran another step after the failure', async () => {
     const { url, admin, fail, mail, effects } = await scene()
     const { worker } = await fail((s) => mail(s).finally(() => pay(s, 'bob')))
     const sample = [{ id: 'j', reason: expect.stringMatching(/"bob".*--accept-repeat/), repeats: ['bob'] }]

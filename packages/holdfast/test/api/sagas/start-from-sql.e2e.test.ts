@@ -39,7 +39,7 @@ it('starts one saga for each committed row of a trigger, with three workers', as
   expect(seen.sort((a, b) => a - b)).toEqual([...Array(250).keys()])
 })
 
-it('fails a saga whose input is rejected, and runs it after a deploy and a retry', async () => {
+it('a saga that is started from SQL with an invalid input fails, and can be retried after a deploy fixes the schema', async () => {
   const { hf, url, start, otherProcess } = await open()
   const old = hf.saga('mail', async () => 'ran', { schema: z.object({ to: z.string() }) })
   const id = await start(`'mail', '{"to": 7}'`)
@@ -61,7 +61,7 @@ it('fails a saga whose input is rejected, and runs it after a deploy and a retry
   expect(await mail.get(id).result()).toEqual({ to: '7' })
 })
 
-it('ignores a repeated id, and shows an id with another input as a failure', async () => {
+it('holdfast_start ignores a duplicate, and status reports a failure if an id is reused with a different input', async () => {
   const { hf, url, start } = await open()
   const seen: unknown[] = []
   const mail = hf.saga('mail', (s, to: number) => s.step('send', () => seen.push(to)))
@@ -72,7 +72,7 @@ it('ignores a repeated id, and shows an id with another input as a failure', asy
   expect((await cli(['status', '--store', url, '--json'])).out).toContain('another name or input')
 })
 
-it('debounces with the last input', async () => {
+it('several holdfast_start calls for a debounced saga run it once, with the last input', async () => {
   const { hf, client } = await open()
   const seen: unknown[] = []
   const index = hf.saga('index', (s, n: number) => s.step('run', () => seen.push(n)), {
@@ -83,7 +83,7 @@ it('debounces with the last input', async () => {
   expect(seen).toEqual([9])
 })
 
-it('starts later requests while an open transaction holds the id of an earlier one', async () => {
+it('a start from SQL whose id is locked by an open transaction does not block later starts', async () => {
   const { hf, start, otherProcess } = await open()
   const seen: unknown[] = []
   const define = (on: typeof hf) => on.saga('mail', (s, n: number) => s.step('send', () => seen.push(n)))
@@ -103,7 +103,7 @@ it('starts later requests while an open transaction holds the id of an earlier o
   await expect.poll(() => seen).toEqual([2, 1])
 })
 
-it('rejects impossible options at once, and shows an unknown name in status', async () => {
+it('holdfast_start rejects invalid options immediately, and status reports a start with an unknown name', async () => {
   const { url, start } = await open()
   await expect(start(`'mail', priority => 1001`)).rejects.toThrow('priority_is_0_to_1000')
   await expect(start(`'mail', timeout_ms => 5`)).rejects.toThrow('pass total_timeout_ms')
@@ -114,7 +114,7 @@ it('rejects impossible options at once, and shows an unknown name in status', as
   await until(async () => (await cli(['status', '--store', url, '--max-lag', '1ms'])).code === 1)
 })
 
-it('an erasure names a start that still waits for a worker', async () => {
+it('the erase command reports that it kept a start from SQL that no worker has processed yet', async () => {
   const { url, start } = await open()
   const id = await start(`'mail', '{"to": "ada"}'`)
   expect(await cli(['erase', '--work-id', id, '--store', url])).toMatchObject({
@@ -126,7 +126,7 @@ it('an erasure names a start that still waits for a worker', async () => {
   )
 })
 
-it('an erasure by key names the sagas whose start was rejected, until they are erased', async () => {
+it('erasing by key warns about rejected starts from SQL, which have no key, until they are erased by id', async () => {
   const { hf, url, start } = await open()
   const schema = z.object({ to: z.string(), text: z.string() })
   const mail = hf.saga('mail', async () => {}, { schema, key: ({ to }) => to })
@@ -138,7 +138,7 @@ it('an erasure by key names the sagas whose start was rejected, until they are e
   expect(await erase('--work-key', 'ada')).not.toContain('refused')
 })
 
-it('needs exactly the permissions that the guide grants', async () => {
+it('holdfast_start needs exactly the permissions that the guide grants', async () => {
   const guide = readFileSync(new URL('../../../../../docs/how-to/start-from-sql.md', import.meta.url), 'utf8')
   const grants = guide.match(/^grant .*$/gm) ?? []
   await using fresh = await freshHoldfast('postgres')

@@ -14,7 +14,7 @@ const SAMPLES: Record<string, string> = {
 /** Check constraints limit these columns. */
 const SMALL = ['delay_ms', 'total_timeout_ms']
 
-it('copies every column of every table exactly, unless the table is exempt', async () => {
+it('store import copies every column of every table exactly, except for tables that it deliberately skips', async () => {
   const { file, target, run } = await prepareImport()
   await target.hf.migrate()
   const columns = (await target.query(`

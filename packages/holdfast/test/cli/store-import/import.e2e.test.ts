@@ -39,7 +39,7 @@ it.each<[string, string, (sides: Import) => Promise<unknown>]>([
     'NUL',
     ({ file }) => file.query("insert into holdfast_fence values ('a', 1, 'b' || char(0))"),
   ],
-])('rejects %s, and changes neither side', async (_, text, spoil) => {
+])('store import rejects %s, and changes neither database', async (_, text, spoil) => {
   const sides = await prepareImport()
   const { file, target, run } = sides
   await target.hf.migrate()
@@ -50,7 +50,7 @@ it.each<[string, string, (sides: Import) => Promise<unknown>]>([
   await file.mail.start(file.hf, 'the file is still open')
 })
 
-it('accepts a target that was only inspected, and keeps the order of jobs and the checksums of a replica', async () => {
+it('store import accepts a migrated but unused target, and preserves the order of jobs and the checksums of a replica', async () => {
   const { file, target, run, finish } = await prepareImport()
   for (const command of ['migrate', 'status', 'doctor', 'route'])
     await holdfast([command, '--store', target.url])
@@ -70,7 +70,7 @@ it('accepts a target that was only inspected, and keeps the order of jobs and th
   expect(await finish()).toEqual(names)
 })
 
-it('rejects unfinished two-phase commits, and continues the log after their recovery', async () => {
+it('store import fails while a two-phase commit is unfinished, and copies the decision log after recovery', async () => {
   const { file, target, run } = await prepareImport()
   const [bank, stock] = [await freshShop('postgres'), await freshShop('postgres')]
   const participants = { bank: bank.hf, stock: stock.hf }
@@ -92,7 +92,7 @@ it('rejects unfinished two-phase commits, and continues the log after their reco
   expect(await after.decisions({ finished: true })).toMatchObject([{ decision: 'commit' }])
 })
 
-it('rejects every write of a process that still uses the file, and says where the store has moved', async () => {
+it('after store import, every write to the old SQLite file fails with an error that says where the store has moved', async () => {
   const { file, target, run } = await prepareImport()
   await file.query('create virtual table search using fts5(body)')
   await file.hf.transaction((tx) => record(tx, 'before'))
@@ -119,7 +119,7 @@ it('rejects every write of a process that still uses the file, and says where th
     })
 })
 
-it('reopens the file only with --force, and then rejects the outdated target', async () => {
+it('store unseal requires --force, and a later import rejects the old target, which is now out of date', async () => {
   const { file, run } = await prepareImport()
   await run()
   const unseal = ['store', 'unseal', '--store', file.url]
@@ -136,14 +136,14 @@ it('reopens the file only with --force, and then rejects the outdated target', a
   expect(await run()).toMatchObject(rejection('another target'))
 })
 
-it('imports once if several commands run at the same time', async () => {
+it('store import copies the data only once if several commands run at the same time', async () => {
   const { target, run } = await prepareImport()
   await target.hf.migrate()
   const outcomes = await Promise.all([run(), run(), run((await freshShop('postgres')).url)])
   expect(outcomes.filter((outcome) => outcome.json().wasAlreadyImported === false)).toHaveLength(1)
 })
 
-it('commits nothing if the row counts differ', async () => {
+it('store import commits nothing if the row counts of source and target differ', async () => {
   const { file, target, run } = await prepareImport()
   await file.mail.start(file.hf, 'ada')
   await target.hf.migrate()
@@ -156,7 +156,7 @@ it('commits nothing if the row counts differ', async () => {
   expect((await run()).json()).toMatchObject({ tables: { holdfast_work: 1 } })
 })
 
-it('limits the rows and bytes of a page, and skips no row whose key exceeds 2^53', async () => {
+it('store import limits the rows and bytes of each batch, and skips no row whose key exceeds 2^53', async () => {
   const { file, run } = await prepareImport()
   const upTo = (last: number) =>
     `with recursive n(i) as (select 1 union all select i + 1 from n where i < ${last})`

@@ -7,7 +7,7 @@ import { prepareImport } from './importing.ts'
 
 const points = failpointNames.filter((name) => name.startsWith('store.import.'))
 
-it.each(points)('finishes the move after a crash at %s', async (point) => {
+it.each(points)('store import finishes when it is run again after a crash at %s', async (point) => {
   const { file, target, run, finish } = await prepareImport()
   await file.mail.start(file.hf, 'ada')
   const args = [point, 'store', 'import', file.url, '--store', target.url]

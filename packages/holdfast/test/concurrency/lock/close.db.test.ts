@@ -83,7 +83,7 @@ describe.each(inThisRun(storeKinds))('locks.close on %s', (kind) => {
     await expect(late).rejects.toMatchObject(REFUSED)
   })
 
-  it('does not wait for callbacks that call it, or release their locks', async () => {
+  it('neither waits for a lock callback nor releases its lock if that callback is the caller of close', async () => {
     const closeInside = (name: string) => begin(name, () => locks.close().then(() => isHeld(name)))
     const both = [await closeInside('a'), await closeInside('b')]
     for (const { proceed } of both) proceed()

@@ -10,7 +10,7 @@ import { storeLocks } from '../../../src/concurrency/lock/store/store-engine.ts'
 import type { Store } from '../../../src/store/store.ts'
 import { stores } from '../../messaging/inbox/stores.ts'
 
-describe.each(inThisRun(stores))('on $name', ({ open }) => {
+describe.each(inThisRun(stores))('leader election on $name', ({ open }) => {
   let opened: Awaited<ReturnType<typeof open>>
   let store: Store
   beforeEach(async () => {
@@ -53,7 +53,7 @@ describe.each(inThisRun(stores))('on $name', ({ open }) => {
     await until(() => follower.health().state === 'working')
   })
 
-  it('gets a unique owner name even if its label equals the name of another lease owner', async () => {
+  it("a lease keeper gets a unique owner name even if its label equals another owner's name", async () => {
     const options = { scope: 's', names: ['0'], onGained: () => {}, autostart: false }
     await using first = keepLeases(store, options)
     await using second = keepLeases(store, { ...options, owner: first.owner })

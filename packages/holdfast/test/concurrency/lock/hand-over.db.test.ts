@@ -54,7 +54,7 @@ describe.each(storeKinds)('a waiter on %s', (kind) => {
     expect((reply as { pollInMs: number }).pollInMs).toBeLessThan(TURN_MS)
   })
 
-  it('learns that it holds the lock from a read, which does not extend its deadline', async () => {
+  it('finds out with a read-only poll that it now holds the lock, and that poll does not extend the expiry', async () => {
     await using lock = await open(2)
     const { engine, clock, last, ahead } = lock
     for (const holder of ahead) await engine.release(holder)
@@ -65,7 +65,7 @@ describe.each(storeKinds)('a waiter on %s', (kind) => {
     expect(reply.kind === 'held' && reply.validUntilMs).toBeLessThanOrEqual(TTL_MS)
   })
 
-  it('does not treat the holder as expired after only a read, because a renewal may be about to commit', async () => {
+  it('does not take an apparently expired lock in a read-only poll, because the holder may be about to commit a renewal', async () => {
     await using lock = await open(2)
     await passTime(lock.store, TTL_MS + 1)
     expect(await lock.engine.enqueue(lock.last, POLL)).toMatchObject({ kind: 'waiting' })

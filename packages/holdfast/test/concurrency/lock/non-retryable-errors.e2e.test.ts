@@ -100,7 +100,7 @@ describeWith(installed('redis-server'), 'acquire on Redis', () => {
     await expectNoRetry(redisLocks(closed), /closed/)
   })
 
-  it('is retried by an election candidate until an operator has fixed the cause', async () => {
+  it('an election candidate keeps retrying after a permission error until an operator has fixed it', async () => {
     const client = connect(await forThisTest(ownRedis()))
     await client.call('acl', 'setuser', 'default', '-@scripting')
     const log = { ...silentLog, warn: vi.fn() }

@@ -29,11 +29,14 @@ it.each([
   [8, 3],
   [32, 3],
   [8, 50],
-])('keeps a lock in use while %i processes each work for %i ms', (processes, workMs) => {
-  const { used, pollsPerTurn } = simulate(processes, workMs)
-  expect(used).toBeGreaterThan(0.7)
-  expect(pollsPerTurn).toBeLessThan(25)
-})
+])(
+  'waiters poll often enough to keep a lock busy most of the time if %i processes each hold it for %i ms',
+  (processes, workMs) => {
+    const { used, pollsPerTurn } = simulate(processes, workMs)
+    expect(used).toBeGreaterThan(0.7)
+    expect(pollsPerTurn).toBeLessThan(25)
+  },
+)
 
 it('speeds up its polls again after a holder has kept the lock for a minute', () => {
   expect(simulate(8, 3, 60_000).used).toBeGreaterThan(0.7)

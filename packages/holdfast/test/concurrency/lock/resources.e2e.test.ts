@@ -43,7 +43,7 @@ function itDoesNotLeakRefusals(open: () => Promise<LockEngine>): void {
   })
 }
 
-describe('the store', () =>
+describe('locks in the store', () =>
   itDoesNotLeakRefusals(async () => {
     const opened = await freshStore('sqlite')
     onTestFinished(async () => opened[Symbol.asyncDispose]())

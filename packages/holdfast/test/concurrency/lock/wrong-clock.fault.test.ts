@@ -42,7 +42,7 @@ function itRecovers(open: () => Promise<ClockFixture>): void {
     ['tryAcquireShared', 1],
     ['tryAcquireShared', 3],
   ] as const)(
-    '%s succeeds after the deadlines of %i killed callers, and not before',
+    '%s succeeds only after the lock requests of %i killed callers have expired',
     async (method, killed) => {
       await using fixture = await open()
       await using locks = locksOn(fixture.engine)
@@ -87,7 +87,7 @@ function itRecovers(open: () => Promise<ClockFixture>): void {
     },
   )
 
-  it('tokens still grow, even if the server then loses writes', async () => {
+  it('fencing tokens keep increasing, even if the server then loses writes', async () => {
     await using fixture = await open()
     const first = await nextToken(fixture.engine)
     await fixture.wasAhead()
@@ -105,7 +105,7 @@ function itRecovers(open: () => Promise<ClockFixture>): void {
 describe.each(storeKinds)('after the clock of %s was wrong', (kind) => {
   itRecovers(() => storeFixture(kind))
 
-  it('the clock catches up with the tokens', async () => {
+  it('fencing tokens follow the clock again once it has passed the tokens that were issued too high', async () => {
     await using fixture = await storeFixture(kind)
     const first = await nextToken(fixture.engine)
     // Simulate a token that was issued three hours ago, while the clock was an hour ahead.
@@ -126,7 +126,7 @@ describe.each(storeKinds)('after the clock of %s was wrong', (kind) => {
     expect(await acquire('long', 'next', 400)).toBeUndefined()
   })
 
-  it('keepLeases takes over the leases and the share of a killed member', async () => {
+  it('keepLeases acquires the leases of a killed member, and no longer reserves any for it', async () => {
     await using fixture = await storeFixture(kind)
     const { store } = fixture
     await acquireLease(store, { scope: 's', name: 'a', owner: 'killed', ttlMs })

@@ -92,7 +92,7 @@ it.each<[StoreKind, 'counter' | 'timestamp', string, ...string[]]>([
   }
 })
 
-it("stores the session's local time in a column without a time zone", async () => {
+it("a versioned update stores the session's local time if the version column has no time zone", async () => {
   const { store, table, update } = await tableWith('postgres', "timestamp default '2020-01-01'")
   const rows = await store.transaction(async (tx) => {
     await update(tx, '2020-01-01 00:00:00')
@@ -209,9 +209,12 @@ it.each([
   ['a second update in one transaction', 'timestamptz', INSTANT],
   ['a version from the future', 'timestamptz', '2999-01-01 00:00:00'],
   ['whole seconds', 'timestamptz(0)', INSTANT],
-])('does not retry a now() trigger for %s', async (_, type, first) => {
-  const { store, update } = await tableWith('postgres', `${type} default '${first}'`, SETS_NOW)
-  await expect(store.transaction(async (tx) => update(tx, await update(tx, first)))).rejects.toMatchObject({
-    code: 'CONFIG_INVALID',
-  })
-})
+])(
+  'throws CONFIG_INVALID instead of retrying if a now() trigger cannot increase the version, given %s',
+  async (_, type, first) => {
+    const { store, update } = await tableWith('postgres', `${type} default '${first}'`, SETS_NOW)
+    await expect(store.transaction(async (tx) => update(tx, await update(tx, first)))).rejects.toMatchObject({
+      code: 'CONFIG_INVALID',
+    })
+  },
+)

@@ -82,7 +82,7 @@ describe('entity tags', () => {
   })
 
   it.each(['-gzip', '--gzip', ';gzip', '-br', '-zstd', '-deflate', '-gzip-br'])(
-    'ignores the suffix %s of a proxy, but not of a version',
+    'ignores the suffix %s if a proxy has appended it, but not if it belongs to the version',
     (suffix) => {
       for (const version of [42n, -1n, '2024-05-06 07:08:09-05', `a${suffix}`, 'a-'])
         expect(fulfilsIfMatch(parseIfMatch(`${toEtag(version).slice(0, -1)}${suffix}"`), version)).toBe(true)

@@ -7,7 +7,7 @@ import { parseHttpAddress, withoutLogins, withoutSecrets } from '../../../src/co
 const fail = (message: string, fields = {}) => Object.assign(new Error(message), fields)
 const groups = (errors: unknown[]) => new Set(errors.map((error) => recordError(error).group)).size
 
-describe('groups', () => {
+describe('error groups', () => {
   it.each([
     ['a field', [410, 503].map((status) => fail('request failed', { status }))],
     [
@@ -35,7 +35,7 @@ describe('groups', () => {
   })
 })
 
-it('keeps the record of a step when the saga fails with its restored error', () => {
+it("keeps the group and root cause of a step's stored error when the saga fails with that error", () => {
   const record = recordError(
     new TypeError('fetch failed', { cause: fail('connect ECONNREFUSED', { code: 'ECONNREFUSED' }) }),
   )
@@ -65,7 +65,9 @@ it.each([
   '\nInvalid `prisma.user.create()` invocation:\n\n{ data: { password: "hunter2" } }\n\nArgument `name` is missing.',
   'no answer from https://shop:hunter2@pay.example/charge',
   'no answer from postgres://app:p/@hunter2@db/shop?password=hunter2',
-])('stores no value of %j', (message) => expect(errorJson(fail(message))).not.toContain('hunter2'))
+])('removes sensitive values before storing the error message %j', (message) =>
+  expect(errorJson(fail(message))).not.toContain('hunter2'),
+)
 
 it('leaves URLs without a password unchanged, and removes passwords from mistyped ones', () => {
   const plain = 'GET http://shop:8080/users/ada@example.com'
@@ -88,6 +90,6 @@ it.each([
   expect(recordError(fail(message)).code).toBeUndefined()
 })
 
-it('finds a status next to a port', () => {
+it('finds the HTTP status in an error message that also contains a port number', () => {
   expect(recordError(fail('POST https://api.example.com:443/pay: 503')).code).toBe('503')
 })

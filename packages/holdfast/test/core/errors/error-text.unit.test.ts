@@ -15,7 +15,9 @@ it.each([
   'the payment failed - detail: the card has expired',
   'quantity out of range: "12" - choose "1" to "9"',
   'no answer from https://files.example/menu?page=2&keyword=soup',
-])('leaves the sentence %j unchanged', (sentence) => expect(textOf(sentence)).toBe(sentence))
+])('does not redact the error message %j, which only resembles SQL', (sentence) =>
+  expect(textOf(sentence)).toBe(sentence),
+)
 
 it.each([
   'key',

@@ -25,13 +25,13 @@ it.each<[string, unknown]>([
   ['an object whose toString throws', { toString: fail }],
   ['an object without a prototype', Object.create(null)],
   ['a function whose toString throws', Object.assign(() => {}, { toString: fail })],
-])('returns a substitute for %s', (_, thrown) => {
+])('toInspectable returns a substitute error for %s', (_, thrown) => {
   expect(toInspectable(thrown)).toBeInstanceOf(Error)
   expect(toInspectable(thrown) === thrown).toBe(false) // `not.toBe` would inspect the value and throw
   expect(errorText(thrown)).toMatch(/^the thrown value cannot be inspected/)
 })
 
-it('returns all other values unchanged', () => {
+it('toInspectable returns a thrown value unchanged if it can be inspected safely', () => {
   const circular = new Error('a')
   circular.cause = circular
   for (const thrown of [circular, undefined, null, 1n, Symbol('s'), 'text', { code: 'A' }, () => 1])

@@ -52,7 +52,7 @@ describe('PollInterval', () => {
     for (const [i, ms] of slow.slice(1).entries()) expect(ms - (slow[i] as number)).toBeCloseTo(bounds.maxMs)
   })
 
-  it('starts at the beginning of the idle phase', () => {
+  it('uses the shortest idle interval if its very first poll finds nothing', () => {
     const interval = new PollInterval()
     interval.recordPoll(false, 1_000_000, bounds)
     expect(interval.pauseMs).toBe(LINGER_MS / IDLE_DIVISOR)

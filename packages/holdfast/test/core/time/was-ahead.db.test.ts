@@ -138,7 +138,7 @@ describe.each(inThisRun(storeKinds))('after a clock was ahead, on %s', (kind) =>
     expect(work).toHaveBeenCalledTimes(2)
   })
 
-  it('a pull with a future timestamp does not confirm writes, and is replaced or deleted', async () => {
+  it("a replica's pull with a future timestamp confirms no writes, and that timestamp is later replaced or deleted", async () => {
     const { replica } = siteOf('berlin', opened)
     const pulled = (from: string, atMs: number) => replica.answer(pulledBy(from, atMs))
     for (const from of ['oslo', 'paris']) await pulled(from, Date.now() + HOUR_MS)

@@ -56,7 +56,7 @@ describe('the codec of stored values', () => {
   })
 
   it.each([[() => {}], [{ save() {} }], [[Symbol('s')]], [{ total: new URL('http://a') }]])(
-    'rejects an input that would change (%#)',
+    'rejects an input that would not survive encoding and decoding unchanged (%#)',
     (value) => {
       expect(() => encodeInput('input', value, 100)).toThrow(/cannot be stored|would change its type/)
     },

@@ -42,7 +42,7 @@ describe.each(Object.entries(SCHEMAS))('a schema of %s', (_library, schema) => {
   })
 })
 
-it('does not call a field missing if a transformation creates it', () => {
+it("does not report an invalid field as missing if the schema's transform creates that field", () => {
   const schema = z
     .object({ price: z.number(), count: z.number() })
     .transform(({ price, count }) => ({ total: price * count }))

@@ -9,7 +9,7 @@ import { connect, createTables, freshPlace, type Setup } from './setups.ts'
 const PG: Setup = { version: 'root', name: 'pg', driver: 'pg' }
 const EVENTS = { events: { paid: z.number() }, key: String }
 
-it('guards a transaction of Kysely, and recognizes its database', async () => {
+it('a bundled copy of Holdfast detects the Kysely dialect, and rejects statements after their transaction has ended', async () => {
   const { holdfast, Kysely, PostgresDialect } = await bundled<Foreign>(
     "export { holdfast } from 'holdfast/kysely'; export { Kysely, PostgresDialect } from 'kysely'",
   )
@@ -29,7 +29,7 @@ it('guards a transaction of Kysely, and recognizes its database', async () => {
   await hf.close()
 })
 
-it('shares one guard per connection between copies of Holdfast, and rejects an incompatible copy', async () => {
+it('two copies of Holdfast share one query wrapper per connection, and an incompatible copy is rejected', async () => {
   await using place = await freshPlace(PG)
   await using on = await connect(PG, place.at, 1)
   await createTables(on)

@@ -22,7 +22,7 @@ it('does not resolve if PostgreSQL answers COMMIT with ROLLBACK', async () => {
   expect(await effects()).toEqual([])
 })
 
-it('notices a COMMIT that it cannot intercept', async () => {
+it('throws TRANSACTION_ENDED if the callback sends its own COMMIT through postgres.js', async () => {
   const { hf, effects } = await onPostgresJs()
   const paid = hf.transaction(async (tx) => {
     await tx`insert into effect (what) values ('paid')`

@@ -40,7 +40,7 @@ async function openProject() {
   }
 }
 
-it("works with Prisma's migrate deploy and migrate reset", async () => {
+it("migrationSql works with Prisma's migrate deploy and migrate reset", async () => {
   const { hf, url, write, run } = await openProject()
   // The schema engine runs as WebAssembly, which needs no download. Its adapter would split a script at every
   // semicolon, even inside quotes, and cannot read the catalog's types. The configuration corrects both.
@@ -79,7 +79,7 @@ it("works with Prisma's migrate deploy and migrate reset", async () => {
   ).toHaveLength(1)
 })
 
-it('works with drizzle-kit, also as a second migration', async () => {
+it('migrationSql works as a drizzle-kit migration, even if a second migration repeats it', async () => {
   const { hf, url, write, run } = await openProject()
   write('schema.js', '')
   write(

@@ -36,18 +36,21 @@ const entries = {
   onTypeOrm,
 }
 
-it.each(Object.entries(entries))('%s rejects anything but its library', (_, holdfast) => {
-  for (const db of [undefined, null, 'postgres://localhost', {}, new pg.Client()])
-    expect(() => (holdfast as (db: unknown) => unknown)(db)).toThrow(
-      expect.objectContaining({ code: 'CONFIG_INVALID' }),
-    )
-})
+it.each(Object.entries(entries))(
+  'the %s adapter rejects any argument that is not a database object of its library',
+  (_, holdfast) => {
+    for (const db of [undefined, null, 'postgres://localhost', {}, new pg.Client()])
+      expect(() => (holdfast as (db: unknown) => unknown)(db)).toThrow(
+        expect.objectContaining({ code: 'CONFIG_INVALID' }),
+      )
+  },
+)
 
 it.each<[string, () => unknown]>([
   ['Drizzle on a single client', () => onDrizzle(drizzle(new pg.Client()))],
   ['Kysely on MySQL', () => onKysely(new Kysely({ dialect: new MysqlDialect({ pool: {} as never }) }))],
   ['Knex on MySQL', () => onKnex(knex({ client: MYSQL }))],
-])('rejects %s', (_, connect) => {
+])('throws UNSUPPORTED for %s', (_, connect) => {
   expect(connect).toThrow(expect.objectContaining({ code: 'UNSUPPORTED' }))
 })
 

@@ -29,7 +29,7 @@ async function open(setup: Setup, { onTestFinished }: TestContext, max?: number)
 }
 
 describe.each(setups.filter(hasServer))('$name on $driver ($version)', { concurrent: true }, (setup) => {
-  it("reruns a job that caught the timeout, and does not count it as a handler's attempt", async (test) => {
+  it('after a connection hangs, retries a job even if it caught the timeout, and retries a handler without using up an attempt', async (test) => {
     const { hf, proxy, write, marks, read } = await open(setup, test)
     const job = hf.job('import', () => hf.transaction(write('by job'), { timeoutMs }).catch(() => {}))
     const orders = hf.topic('orders', { events: { placed: v.string() }, key: String })

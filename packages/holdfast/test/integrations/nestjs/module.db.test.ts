@@ -135,7 +135,7 @@ it.each(['constructor', 'onApplicationBootstrap'])(
   },
 )
 
-it('refuses to start with two consumers of one name, a second import, an unknown option or no pool', async () => {
+it('HoldfastModule fails to start with duplicate consumer names, a second import, an unknown option or no pool', async () => {
   const { hf, pool } = await open()
   const root = (options: object = {}) => HoldfastModule.forRoot({ hf, ...options })
   await expect(create([Billing, provider('again', billing)], root())).rejects.toThrow('listed twice')
@@ -145,7 +145,7 @@ it('refuses to start with two consumers of one name, a second import, an unknown
   await expect(create([], root({ hf: withoutPool }))).rejects.toThrow('need the option pool')
 })
 
-it('writes once through a service that finds its transaction in the context', async () => {
+it('a handler writes exactly once through a service that gets its transaction from AsyncLocalStorage', async () => {
   const { pool, invoices } = await open()
   type Schema = { invoice: { id: number } }
   const db = new Kysely<Schema>({ dialect: new PostgresDialect({ pool }) })
@@ -180,7 +180,7 @@ it('writes once through a service that finds its transaction in the context', as
   await expect.poll(async () => (await app.get<Worker>(HOLDFAST_WORKER).drain()) && invoices()).toEqual(ids)
 })
 
-it('starts after all providers, and finishes its handlers before a provider is destroyed', async () => {
+it('the worker starts after all NestJS providers, and finishes its handlers before any provider is destroyed', async () => {
   const events: string[] = []
   const [entered, closing] = [deferred<void>(), deferred<void>()]
   const slow = provider('slow', (hf) =>
@@ -211,7 +211,7 @@ it('starts after all providers, and finishes its handlers before a provider is d
   expect((await pool.query('select from holdfast.holdfast_outbox')).rowCount).toBe(1)
 })
 
-it('passes isLive but not isWorking until its tables exist, and fails isLive after a part has ended', async () => {
+it('the health indicator is live but not working until the tables exist, and no longer live after the store is closed', async () => {
   const { hf } = await open()
   const health = (await create([Billing], HoldfastModule.forRoot({ hf }))).get(HoldfastHealthIndicator)
   await expect

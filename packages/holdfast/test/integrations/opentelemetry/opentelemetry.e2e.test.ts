@@ -97,7 +97,7 @@ function publish(headers: Record<string, string> = {}) {
 
 const CREATED = 'request > holdfast transaction > create t'
 
-it('traces application work but not polling, even if a request started the background parts', async () => {
+it('traces application work but not polling, even if the background tasks were started during a traced request', async () => {
   await using broker = storeQueue(store, { partitions: 2 })
   await using locks = locksOn(store)
   const trip = saga('trip', (s) => s.transaction('book', (tx) => tx.execute('select 2')))

@@ -37,7 +37,7 @@ it.each([
   [{ token: '' }, /token must be/],
   [{ token: 'hunter2' }, /^(?!.*hunter2).*token must be/s],
   [{ tls: { cert: '', key: '' } }, /PEM/],
-])('refuses to start with %j', async (options, message) => {
+])('the Thrift server fails to start with the options %j', async (options, message) => {
   await using db = await freshStore('sqlite', { isMigrated: false })
   await expect(serve(db.store, options)).rejects.toThrow(message)
 })
@@ -50,7 +50,7 @@ it('runs nothing for a client without the token, and allows one authentication a
   expect(await sagaOperations(db.store).count()).toBe(0)
 })
 
-it('hides other sagas, and rejects forged replies and integers that would be rounded', async () => {
+it('the Thrift server hides sagas that it does not expose, and rejects forged replies and integers that would be rounded', async () => {
   await using db = await freshStore('sqlite')
   await using server = await serve(db.store, { sagas })
   const client = await clientOf(server)

@@ -66,7 +66,7 @@ describe('a NATS consumer', () => {
     expect(lost.length).toBe(1)
   })
 
-  it('reads the whole stream if its predecessor is ahead of the stream', async () => {
+  it("reads the whole stream if the previous consumer's position is past the end of the stream", async () => {
     const server = fakeServer()
     server.consumers.push({ name: 'g_0_aaaaaaaaaaaaaaaa', created: '2026-01-01T00:00:00Z', ...at(120, 130) })
     await open(server)
@@ -113,7 +113,7 @@ describe('a NATS consumer', () => {
     expect(server.created).toEqual([])
   })
 
-  it('reads the whole stream if a publisher rewinds its predecessor and refills the stream during the check', async () => {
+  it('reads the whole stream if a publisher resets the previous consumer and refills the stream while this one is starting', async () => {
     const server = fakeServer()
     server.consumers = [{ name: 'g_0_aaaaaaaaaaaaaaaa', created: '2026-01-01T00:00:00.1Z', ...at(40, 40) }]
     server.manager.streams.info = async () => {

@@ -45,7 +45,7 @@ describeWith(own ?? { missing: 'it is not installed' }, 'a truncated NATS stream
   }
 
   it.each(['running', 'new', 'distant'])(
-    'delivers all messages that a %s publisher sends afterwards',
+    'after NATS has lost its latest messages, delivers all new messages from a %s publisher',
     async (topic) => {
       const unaware = topic === 'distant' ? await connectUnaware() : undefined
       let broker = unaware?.broker ?? (await connect())

@@ -94,7 +94,7 @@ describe.each(Object.entries(queueDatabases))('store queue on %s after a restore
   })
 
   if (kind === 'PostgreSQL')
-    it("does not store an acknowledgment after a server change, which may have lost the handler's commit", async () => {
+    it("discards an acknowledgment after a failover, because the handler's commit may have been lost", async () => {
       const queue = open({ minPollIntervalMs: 60_000, maxPollIntervalMs: 60_000 })
       await publish(queue, 'first', 1)
       const seen: Delivery[] = []
@@ -144,7 +144,7 @@ describe.each(Object.entries(queueDatabases))('store queue on %s after a restore
     expect((await until(() => held[100])).message.id).toBe('fresh0')
   })
 
-  it('does not acknowledge for a group that was registered after the restore', async () => {
+  it('does not apply an acknowledgment from before the restore to a consumer group that was created after it', async () => {
     const [publisher, consumer] = [open(), open({ ackIntervalMs: 600_000 })]
     await publish(publisher, 'first', 1)
     const goBack = await keepState(url)
@@ -160,7 +160,7 @@ describe.each(Object.entries(queueDatabases))('store queue on %s after a restore
     expect((await publisher.stats()).groups).toMatchObject([{ group: 'other', backlog: 1 }])
   })
 
-  it('does not delete new messages at the offsets of old ones', async () => {
+  it('does not prune new messages that reuse the offsets of lost ones', async () => {
     const publisher = open()
     await publisher.declare({ topic: 't', group: 'g' })
     const goBack = await keepState(url)

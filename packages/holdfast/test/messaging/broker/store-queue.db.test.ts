@@ -70,7 +70,7 @@ describe.each(Object.entries(queueDatabases))('store queue on %s', (kind, make) 
     expect(await storedIds()).toEqual(['1', '2', '3'])
   })
 
-  it('refuses to read for a group that has a different number of partitions', async () => {
+  it('rejects a subscription if its group was declared with a different number of partitions', async () => {
     await open().declare({ topic: 't', group: 'g' })
     await expect(
       open({ partitions: 4 }).subscribe({ topic: 't', group: 'g', partition: 0, prefetch: 1 }, () => {}),

@@ -28,7 +28,7 @@ const CHANGE_SERVER = "update started set at = at + interval '1 second'"
 
 // Uses only one message. A second one would make the relay read the first again, and hide a DELETE that
 // ignores the server change.
-it('keeps a message in the outbox if the server changes after its delivery', async () => {
+it('the relay sends a message again if the database fails over right after its delivery', async () => {
   await using opened = await openStore('postgres')
   await using replaced = openStoreAt(await withChangingServer(opened))
   const { store } = replaced
@@ -48,7 +48,7 @@ it('keeps a message in the outbox if the server changes after its delivery', asy
 })
 
 it.each([1, 2])(
-  'publishes a message again, in order, if the server changes during attempt %i',
+  'the relay publishes a message again, in order, if the database fails over during attempt %i',
   async (attempt) => {
     await using opened = await openStore('postgres')
     await using replaced = openStoreAt(await withChangingServer(opened))

@@ -20,7 +20,7 @@ function idlePlanner(role: LoopRole = LEADER) {
   return { planner, step, first }
 }
 
-it('runs every task in the first step, and repeats the full check after ten minutes', () => {
+it('the queue planner schedules every task in its first step, and repeats the full check after ten minutes', () => {
   const { step, first } = idlePlanner(FOLLOWER)
   expect(first).toMatchObject({ isMove: true, isSearch: true, isCheck: true, isFull: true })
   expect([step(599_000).isFull, step(600_000).isFull]).toEqual([false, true])
@@ -33,13 +33,16 @@ it.each([
   ['a backlog', { moved: 64, isMore: true }, 0],
   ['another mover', { moved: null }, 11_010],
   ['a delayed message', { dueInMs: 300 }, 11_300],
-])('plans the next step after a poll that finds %s', (_found, result, nextAtMs) => {
-  const { planner, step } = idlePlanner()
-  step(11_000, result)
-  expect(planner.nextAtMs(false)).toBe(nextAtMs)
-})
+])(
+  'the queue planner chooses the time of its next step after a poll that finds %s',
+  (_found, result, nextAtMs) => {
+    const { planner, step } = idlePlanner()
+    step(11_000, result)
+    expect(planner.nextAtMs(false)).toBe(nextAtMs)
+  },
+)
 
-it('serves a request that arrives during a step in the next step, without speeding up its polls', () => {
+it('the queue planner defers a request that arrives mid-step to the next step, without polling faster afterwards', () => {
   const { planner, step } = idlePlanner()
   step(11_000, { read: 1 }, () => planner.request({ isSearch: true }))
   expect(planner.nextAtMs(false)).toBe(11_010)
@@ -47,7 +50,7 @@ it('serves a request that arrives during a step in the next step, without speedi
   expect(planner.nextAtMs(false)).toBe(12_010)
 })
 
-it('lets a follower move messages only if the leader has announced no move, or a delayed message is due', () => {
+it('a worker that is not the leader moves messages to the queue only if the leader has not announced doing so, or a delayed message is due', () => {
   const { planner, step } = idlePlanner(FOLLOWER)
   planner.heardOfMove(10_900)
   expect(step(11_000, { dueInMs: 100 }).isMove).toBe(false)
@@ -55,13 +58,13 @@ it('lets a follower move messages only if the leader has announced no move, or a
   expect(step(12_100)).toMatchObject({ hasDelayed: false, isMove: true })
 })
 
-it('runs the next check early after moving many messages', () => {
+it('the queue planner runs its periodic check early after many messages were moved to the queue', () => {
   const { step } = idlePlanner()
   const checks = [1, 2, 3].map((ms) => step(10_000 + ms, { moved: 128, isMore: true }).isCheck)
   expect(checks).toEqual([false, false, true])
 })
 
-it('backs off after failures, even during a backlog', () => {
+it('the queue planner backs off after failures, even during a backlog', () => {
   const { planner, step } = idlePlanner()
   planner.failed(10_000, LEADER)
   const firstAtMs = planner.nextAtMs(true)

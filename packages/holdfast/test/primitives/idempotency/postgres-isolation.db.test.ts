@@ -33,7 +33,7 @@ describe('idempotency records under a lease on PostgreSQL', () => {
   const levels: Isolation[] = ['read-committed', 'repeatable-read', 'serializable']
   for (const isolation of levels) {
     for (const renewals of [0, 1, 3]) {
-      it(`${isolation}: rejects an idempotency record if ${renewals} renewals and a takeover follow its snapshot`, async () => {
+      it(`${isolation}: rejects an idempotency record if, after its snapshot, the lease was renewed ${renewals} times and got a new owner`, async () => {
         const lease = await acquire('a')
         let attempts = 0
         const failed = store.transaction(
@@ -76,7 +76,7 @@ describe('idempotency records under a lease on PostgreSQL', () => {
       expect(attempts).toBe(1)
     })
 
-    it(`${isolation}: an idempotency record of the old epoch waits for a concurrent takeover and is then rejected`, async () => {
+    it(`${isolation}: an idempotency record of the old epoch waits while a new owner acquires the lease, and is then rejected`, async () => {
       const lease = await acquire('a')
       await releaseLeases(store, [lease])
       const taker = await database.pool.connect()

@@ -26,7 +26,7 @@ it('returns leases sorted by name, whatever the order of the rows', async () => 
   expect(leases.map(({ name }) => name)).toEqual(['a', 'b', 'c'])
 })
 
-it('delays a takeover by at most one time to live if the clock of the store was set back', async () => {
+it('a lease expires at most one ttlMs late if the clock of the store was set back', async () => {
   const options = { scope: 'ahead', name: 'a', ttlMs: 60_000 }
   const moveEnd = (ms: number) =>
     db.pool.query(`update holdfast_lease set until_ms = until_ms + ${ms} where scope = 'ahead'`)

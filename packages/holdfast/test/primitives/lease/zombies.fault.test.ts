@@ -99,7 +99,7 @@ async function open(name: string) {
   return { store, written, start, freeze, stop, takeOver, ended, present }
 }
 
-describe.each(Object.keys(stores))('zombies on %s', (name) => {
+describe.each(Object.keys(stores))('a paused process that has lost its lease (a zombie), on %s', (name) => {
   it('a zombie sees that its lease is lost as soon as it resumes', async () => {
     const { start, stop, takeOver } = await open(name)
     const zombie = await start()
@@ -131,7 +131,7 @@ describe.each(Object.keys(stores))('zombies on %s', (name) => {
     expect(await written()).toEqual([1])
   })
 
-  it('writeIdempotencyRecord rejects a zombie immediately after the takeover', async () => {
+  it('writeIdempotencyRecord rejects a zombie as soon as another process has acquired its lease', async () => {
     const { store, start, stop, takeOver } = await open(name)
     const zombie = await start()
     await stop(zombie)
@@ -147,7 +147,7 @@ describe.each(Object.keys(stores))('zombies on %s', (name) => {
   })
 })
 
-it('on PostgreSQL, a holder paused in a transaction blocks the takeover until its session ends', async () => {
+it('on PostgreSQL, nobody can acquire the lease of a holder that is paused in a transaction until its session ends', async () => {
   const { store, start, freeze, takeOver, ended, written } = await open('postgres')
   const zombie = await start()
   zombie.send('inside')
@@ -176,7 +176,7 @@ it('on PostgreSQL, a holder paused in a transaction blocks the takeover until it
   expect(await store.query(sql`select id from ${store.table('idempotency_record')}`)).toEqual([])
 })
 
-it('on PostgreSQL, a holder that resumes its transaction commits before the waiting takeover', async () => {
+it('on PostgreSQL, a paused holder that resumes its transaction commits before the next holder gets the lease', async () => {
   const { store, start, freeze, takeOver, ended, written } = await open('postgres')
   const slow = await start()
   slow.send('inside')

@@ -40,7 +40,7 @@ const isSettled = (promise: Promise<unknown>): Promise<boolean> =>
     new Promise<boolean>((r) => setImmediate(r, false)),
   ])
 
-describe('a background part', () => {
+describe('a background task, such as a relay', () => {
   it('starts when its database becomes available, and logs periodic warnings until then', async () => {
     let isAvailable = false
     const part = start(async (life) => {
@@ -85,7 +85,7 @@ describe('a background part', () => {
     await part.stop()
   })
 
-  it('is waiting while one of its activities fails, and working again afterwards', async () => {
+  it('reports `waiting` while one of its operations keeps failing, and `working` once that operation succeeds', async () => {
     let reading!: ReturnType<Life['activity']>
     let renewing!: ReturnType<Life['activity']>
     const part = start(async (life) => {
@@ -108,7 +108,7 @@ describe('a background part', () => {
     await part.stop()
   })
 
-  it('logs one line for activities with the same name, and ignores an activity that has ended', async () => {
+  it('logs one warning if the same operation fails for several partitions, and recovers once each has succeeded or ended', async () => {
     let partitions!: ReturnType<Life['activity']>[]
     const part = start(async (life) => {
       partitions = [0, 1, 2].map(() => life.activity('read a partition'))
@@ -178,7 +178,7 @@ describe('a background part', () => {
     await part.stop()
   })
 
-  it('does not wait for the activities of a run that has ended', async () => {
+  it('reports `working` after a restart, even if an operation was failing before the restart', async () => {
     let runs = 0
     const part = start(async (life) => {
       life.started()
@@ -191,7 +191,7 @@ describe('a background part', () => {
     await part.stop()
   })
 
-  it('does not become ready when a failing activity ends during shutdown', async () => {
+  it('does not become ready just because a failing operation ends during shutdown', async () => {
     const part = start(async (life) => {
       const reading = life.activity('read a partition')
       reading.failed(UNAVAILABLE)
@@ -275,11 +275,11 @@ describe('periodic work', () => {
   })
 })
 
-describe('a group', () => {
+describe('a group of background tasks', () => {
   const part = (state: { run: (life: Life) => Promise<void> }): Background =>
     create((life) => state.run(life))
 
-  it('starts all parts, reports the worst state, and stops in reverse order', async () => {
+  it('starts all tasks, reports the worst of their states, and stops them in reverse order', async () => {
     const stops: string[] = []
     const run = (name: string) => async (life: Life) => {
       if (name !== 'late') life.started()
@@ -310,14 +310,14 @@ describe('a group', () => {
     expect(group.health().state).toBe('stopped')
   })
 
-  it('stops the other parts if one part fails to stop', async () => {
+  it('stops the other tasks if one task fails to stop', async () => {
     const relay = start(untilStopped)
     const own = Object.assign(start(untilStopped), { stop: () => Promise.reject(UNAVAILABLE) })
     await expect(backgroundGroup({ relay, own }).stop()).rejects.toBe(UNAVAILABLE)
     expect(relay.health().state).toBe('stopped')
   })
 
-  it('has failed if one part has failed', async () => {
+  it('has failed if one task has failed', async () => {
     const closed = new HoldfastError('STORE_CLOSED', undefined)
     const fail = async () => {
       throw closed

@@ -75,18 +75,18 @@ describe('the observed-remove set', () => {
 })
 
 describe('counters', () => {
-  it('allow a total above 2^53, but not the count of a single replica', () => {
+  it('allow the total to exceed 2^53, but throw if the count of a single replica would', () => {
     const most = Number.MAX_SAFE_INTEGER
     const state = gCounter.increment(gCounter.increment(gCounter.empty, 'a', most), 'b', most)
     expect(gCounter.total(state)).toBe(2n * BigInt(most))
     expect(() => gCounter.increment(state, 'a')).toThrow(/would exceed 2\^53 - 1/)
   })
 
-  it.each([0, -1, 1.5, Number.NaN, Number.POSITIVE_INFINITY, 2 ** 53])('refuse to grow by %d', (by) => {
+  it.each([0, -1, 1.5, Number.NaN, Number.POSITIVE_INFINITY, 2 ** 53])('reject an increment of %d', (by) => {
     expect(() => gCounter.increment(gCounter.empty, 'a', by)).toThrow(/whole number/)
   })
 
-  it.each([0, 0.5, Number.NaN, Number.NEGATIVE_INFINITY])('refuse to add %d', (by) => {
+  it.each([0, 0.5, Number.NaN, Number.NEGATIVE_INFINITY])('reject an addition of %d', (by) => {
     expect(() => pnCounter.add(pnCounter.empty, 'a', by)).toThrow(/whole number/)
   })
 })

@@ -50,7 +50,7 @@ describe('a mergeable value', () => {
     expect(total(await replica.get('likes', 'soup'))).toBe(1)
   })
 
-  it('cannot be merged with a state that may use the same dots for other changes', async () => {
+  it('cannot be merged with another state inside update, because both may use the same ids for different changes', async () => {
     const [{ hf, replica }] = await openBoth({ cart: { merge: set } })
     await replica.update(hf, 'cart', 'ada', (cart, writer) => set.add(cart, writer, 'soup'))
     await replica.update(hf, 'cart', 'guest', (cart, writer) => set.add(cart, writer, 'tea'))
@@ -98,7 +98,7 @@ describe('a mergeable value', () => {
 })
 
 describe.each(storeKinds)('update on %s', (kind) => {
-  it('adds a writer name per process only on SQLite, and none after a rollback', async () => {
+  it('adds one counter entry per process on SQLite but shares one on PostgreSQL, and adds none after a rollback', async () => {
     const options = { id: 'a', members, collections: { likes }, maxPayloadBytes: 60 }
     const { hf, url, replica } = await openMember(kind, options)
     for (let start = 0; start < 4; start++) {

@@ -64,7 +64,7 @@ describe('schemas', () => {
   })
 })
 
-describe.each(storeKinds)('on %s', (kind) => {
+describe.each(storeKinds)('a replica on %s', (kind) => {
   it('every method throws if the store already belongs to another replica set', async () => {
     const options = { id: 'office', members, collections: { salary: newest } }
     const payroll = await openMember(kind, { ...options, set: 'payroll' })
@@ -161,7 +161,7 @@ it('a sender that is not a member is rejected with an explanation', async () => 
   expect((await office.replica.staleness()).peers).toMatchObject([{ replica: 'shop' }])
 })
 
-it('confirmed needs no pull, survives a failed request, and does not count the wrong member', async () => {
+it('replica.confirmed() works without a pull, retries a failed request, and ignores a response from the wrong member', async () => {
   const options = { members: [...members, 'kiosk'], collections: { order: newest } }
   const office = await openMember('sqlite', { id: 'office', ...options })
   const shop = await openMember('sqlite', { id: 'shop', ...options })
@@ -210,7 +210,7 @@ it('httpPeer does not follow redirects, and limits the size of a response', asyn
 
 describe('a pull', () => {
   it.each(['is slow', 'breaks after each page'])(
-    'fetches unchanging records while others keep changing, even if the link %s',
+    'eventually fetches every record even if some records keep changing and the link %s',
     async (fault) => {
       const { office, shop } = await openBoth('sqlite', { order: newest, sensor: newest })
       const write = (name: 'order' | 'sensor', count: number) =>

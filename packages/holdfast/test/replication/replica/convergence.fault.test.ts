@@ -37,7 +37,7 @@ describe(`three replicas with network partitions and delayed, duplicated and reo
   })
 })
 
-it(`members that pull, confirm, prune, join and get lost agree with the model (HOLDFAST_TEST_SEED=${SEED})`, async () => {
+it(`replicas agree with the model while members pull, confirm, prune, join and fail permanently (HOLDFAST_TEST_SEED=${SEED})`, async () => {
   const report = await runMembershipCampaign({ seed: SEED, operations: Math.ceil(operations / 3) })
   expect(report.findings).toEqual([])
   for (const [name, count] of Object.entries(report.counts)) expect(count, name).toBeGreaterThan(0)

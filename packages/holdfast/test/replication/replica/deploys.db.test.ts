@@ -47,14 +47,17 @@ it.for<[string, unknown]>([
   ['a transform', Guest.extend({ visits: z.number().transform((visits) => visits * 2) })],
   ['a random default', Guest.extend({ id: z.string().default(() => crypto.randomUUID()) })],
   ['v.object', v.object({ visits: v.number() })],
-])('an update keeps the fields that its member does not know, with %s', async ([, schema]) => {
-  const { shop, update } = await openBoth(schema)
-  const updated = await update((guest) => ({ ...visit(guest), password: 'undeclared' }))
-  expect(updated).toMatchObject({ ...ada, visits: 1 })
-  expect(updated).not.toHaveProperty('password')
-  expect((await shop.replica.get('guest', 'ada')).value).not.toHaveProperty('allergy')
-  expect(shop.warnings).toEqual([])
-})
+])(
+  "an update keeps the fields that the replica's older schema does not declare, with %s",
+  async ([, schema]) => {
+    const { shop, update } = await openBoth(schema)
+    const updated = await update((guest) => ({ ...visit(guest), password: 'undeclared' }))
+    expect(updated).toMatchObject({ ...ada, visits: 1 })
+    expect(updated).not.toHaveProperty('password')
+    expect((await shop.replica.get('guest', 'ada')).value).not.toHaveProperty('allergy')
+    expect(shop.warnings).toEqual([])
+  },
+)
 
 it.for<[string, (guest: Foreign) => unknown, object]>([
   ['clones the value', (guest) => structuredClone(guest), {}],
@@ -75,11 +78,14 @@ it.for<[string, (guest: Foreign) => unknown, object]>([
   ],
   ['overwrites an unknown field', (guest) => ({ ...guest, allergy: 'undeclared' }), {}],
   ['builds a new object', (guest) => ({ ...guest, home: { city: 'Graz' } }), { home: { city: 'Graz' } }],
-])('unknown fields stay with their object if the function %s', async ([, change, changed]) => {
-  const { shop, update } = await openBoth()
-  expect(await update(change)).toEqual({ ...ada, ...changed })
-  expect(shop.warnings).toEqual([])
-})
+])(
+  'fields that the schema does not declare stay with their object if the update callback %s',
+  async ([, change, changed]) => {
+    const { shop, update } = await openBoth()
+    expect(await update(change)).toEqual({ ...ada, ...changed })
+    expect(shop.warnings).toEqual([])
+  },
+)
 
 it('keeps unknown fields with their items if the schema sorts a list', async () => {
   const ordered = z.array(Dish).transform((dishes) => dishes.toSorted((a, b) => b.name.localeCompare(a.name)))

@@ -121,7 +121,7 @@ async function backUpOrRestore(member: Member): Promise<number> {
 
 const steps = Number(process.env.HOLDFAST_REPLICA_OPERATIONS ?? 3_000) / 12
 
-it(`no accepted change is lost despite restores and links in one direction (HOLDFAST_TEST_SEED=${SEED})`, async () => {
+it(`replicas lose no accepted change despite restores from backups and one-way connections (HOLDFAST_TEST_SEED=${SEED})`, async () => {
   const random = seededRandom(SEED)
   const pick = <T>(from: readonly T[]): T => from[Math.floor(random() * from.length)] as T
   const office = await open('postgres', 'office')

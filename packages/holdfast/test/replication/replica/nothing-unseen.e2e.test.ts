@@ -13,7 +13,7 @@ const members = ['office', 'shop']
 const collections = { allergens: { merge: 'multi-value' }, price: { merge: 'last-writer-wins' } } as const
 const open = (id: string) => openMember('sqlite', { id, members, collections })
 
-describe('under multi-value', () => {
+describe('a collection with the multi-value merge policy', () => {
   it('put and delete of an existing record need a context', async () => {
     const [office, shop] = [await open('office'), await open('shop')]
     const { hf, replica } = shop

@@ -74,7 +74,7 @@ describe('a record', () => {
     )
   })
 
-  it('has equal states if the contexts are equal', () => {
+  it('has the same versions on any two replicas whose causal contexts are equal', () => {
     fc.assert(
       fc.property(steps, (all) => {
         const texts = new Map<string, string>()
@@ -92,7 +92,7 @@ describe('a record', () => {
     fc.assert(fc.property(steps, (all) => play(all).every(({ alive }) => alive.length <= REPLICAS.length)))
   })
 
-  it('uses a count above the highest pruned count', () => {
+  it('numbers a new write higher than any write that has been pruned', () => {
     const state = writeRecord(recordState.empty, {
       replica: 'a',
       nowMs: 1,

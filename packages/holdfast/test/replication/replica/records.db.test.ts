@@ -92,7 +92,7 @@ describe.each(inThisRun(storeKinds))('a replica on %s', (kind) => {
     expect((await berlin.replica.get('cart', 'k')).value).toEqual(['pear', 'plum'])
   })
 
-  it('refuses to replace a multi-value record without a context', async () => {
+  it('rejects a put that would replace a multi-value record without a context', async () => {
     await using berlin = await open('berlin')
     const put = (item: string) =>
       berlin.store.transaction((tx) => berlin.replica.put(tx, 'cart', 'k', [item]))
@@ -101,7 +101,7 @@ describe.each(inThisRun(storeKinds))('a replica on %s', (kind) => {
     expect((await berlin.replica.get('cart', 'k')).values).toEqual([['pear']])
   })
 
-  it('refuses to update a record with several values, and keeps all of them', async () => {
+  it('rejects an update of a record that has siblings, and keeps all of them', async () => {
     await using berlin = await open('berlin')
     await using paris = await open('paris')
     const add = ({ store, replica }: Site, item: string) =>

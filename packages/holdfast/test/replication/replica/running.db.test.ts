@@ -86,7 +86,7 @@ describe.each(inThisRun(storeKinds))('a running replica on %s', (kind) => {
     expect((await berlin.replica.staleness()).staleMs).toBeGreaterThanOrEqual(missingMs)
   })
 
-  it('passes writes and progress between two members that only connect to a third', async () => {
+  it('forwards writes and synchronization progress between two members that are not directly connected', async () => {
     await using office = await openSite('berlin', kind)
     await using oslo = await openSite('oslo')
     await using paris = await openSite('paris')
@@ -227,7 +227,7 @@ describe.each(inThisRun(storeKinds))('a running replica on %s', (kind) => {
     },
   )
 
-  it('a context that includes the deletion and pruned writes creates the record again', async () => {
+  it("recreates a deleted record if the write's context includes the deletion, even if it also includes pruned writes", async () => {
     await using berlin = await openSite('berlin', kind)
     const { store, replica } = berlin
     const record = { collection: 'customer', key: 'k' }

@@ -8,7 +8,7 @@ import { freshHoldfast } from '#support/fresh-holdfast'
 import { until } from '#support/wait'
 import { holdfast } from '../../cli/run.ts'
 
-it('keeps signals and their order after a move, and doctor prints the remedy for events', async () => {
+it('after a database move has reset the sequences, signals keep their order, and doctor prints SQL that repairs the sequences for events', async () => {
   await using db = await freshHoldfast('postgres')
   const { hf } = db
   const orders = hf.topic('orders', { events: { paid: v.number() }, key: () => 'k' })
@@ -42,7 +42,7 @@ it('keeps signals and their order after a move, and doctor prints the remedy for
 })
 
 it.each(['outbox', 'outbox_parked'])(
-  'events keep their order without the remedy, if one waits in %s',
+  'after a database move has reset the sequences, events keep their order without a repair if one is waiting in %s',
   async (table) => {
     await using db = await freshHoldfast('postgres', { broker: () => memoryBroker() })
     const { hf } = db

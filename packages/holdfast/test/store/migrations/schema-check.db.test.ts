@@ -34,7 +34,7 @@ it.each(inThisRun(storeKinds))('rejects every write to tables that are too new o
   for (const write of writes) await write()
 })
 
-it("checks in the application's own transaction, without a second connection", async () => {
+it("checks the schema version in the application's own transaction, without a second connection", async () => {
   await using database = await freshPool({ max: 1 }, 'migrated')
   const orders = onPg(database.pool).topic('orders', ORDERS)
   const client = await database.pool.connect()

@@ -28,7 +28,7 @@ function sequencesOf<Event>(events: readonly Event[], maxLength = 5): Event[][] 
 const isLater = <Event>(events: Event[], one: Event, other: Event) =>
   events.lastIndexOf(one) > events.lastIndexOf(other)
 
-it("never reverts a session's decision, and always tracks whether its callback has run", () => {
+it('for any sequence of events, a decided transaction session stays decided, and knows whether its callback has run', () => {
   for (const events of sequencesOf<SessionEvent>(['enter', 'verify', 'doubt', 'return', 'decide'])) {
     const state = events.reduce(nextSessionState, 'begun')
     expect([isDecided(state), hasEntered(state), isCallbackRunning(state)], events.join()).toEqual([
@@ -39,7 +39,7 @@ it("never reverts a session's decision, and always tracks whether its callback h
   }
 })
 
-it('lifts each restriction of a gate only on the matching event', () => {
+it('for any sequence of events, each restriction on access to a connection is lifted only by its matching event', () => {
   for (const events of sequencesOf<AccessEvent>(['revoke', 'restore', 'end-branch', 'branch-ended'])) {
     const access = events.reduce(nextAccess, 'free')
     expect([isRevoked(access), isEndingBranch(access)], events.join()).toEqual([
@@ -60,6 +60,6 @@ it.each<[PhaseEvent[], boolean]>([
   [['begin', 'delay-commit', 'found-open'], true],
   [['begin', 'refuse-commit', 'savepoint'], true],
   [['begin', 'refuse-commit', 'end', 'begin'], false],
-])('after %j, a transaction is over: %s', (events, expected) => {
+])('tracks whether a transaction has ended after the events %j (expected: %s)', (events, expected) => {
   expect(isOver(events.reduce(nextPhase, 'unknown'))).toBe(expected)
 })

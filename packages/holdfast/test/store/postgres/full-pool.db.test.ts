@@ -27,7 +27,7 @@ async function fullPool(options: pg.PoolConfig = {}) {
   return { pool, held, release, store: postgres(pool), [Symbol.asyncDispose]: end }
 }
 
-it('runs the urgent statements of all stores on one connection outside a full pool', async () => {
+it('if the pool is full, all stores share one extra connection for statements with `urgent: true`', async () => {
   await using full = await fullPool()
   const rows = await Promise.all(
     Array.from({ length: 12 }, () => postgres(full.pool).autocommit(PID, URGENT)),

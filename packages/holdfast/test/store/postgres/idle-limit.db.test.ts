@@ -25,7 +25,7 @@ it.each([
   [8_000, '5s', '8s'],
   [700, '700ms', '700ms'],
 ])(
-  "with the session's limit at %i ms, Holdfast's transactions get %s and callbacks get %s",
+  "if the session's idle-in-transaction timeout is %i ms, internal transactions use %s and application callbacks use %s",
   async (ms, own, callback) => {
     const { hf, store } = await open({ idle_in_transaction_session_timeout: ms })
     expect(await store.transaction((tx) => tx.query(SHOW))).toEqual([{ value: own }])
@@ -36,13 +36,13 @@ it.each([
   },
 )
 
-it('ends with the transaction, and lets a callback begin with SET TRANSACTION', async () => {
+it('the idle timeout applies only to the current transaction, and a callback can still begin with SET TRANSACTION', async () => {
   const { hf, pool } = await open()
   await hf.transaction((tx) => tx.query('set transaction isolation level serializable'))
   expect((await pool.query(SHOW)).rows).toEqual([{ value: '0' }])
 })
 
-it('also limits the wait for a client that does not read its reply', async () => {
+it('sets tcp_user_timeout for each transaction, so that a client that stops reading also times out', async () => {
   const { hf, store, pool } = await open()
   await hf.migrate()
   const show = "select current_setting('tcp_user_timeout') as value"

@@ -368,7 +368,7 @@ describe('the pool', () => {
     await pool.end()
   })
 
-  it('reserves its last connection for urgent transactions', async () => {
+  it('reserves its last connection for transactions with `urgent: true`', async () => {
     const pool = new pg.Pool({ connectionString: database.url, max: 4 })
     const store = postgres(pool)
     let open = (): void => {}

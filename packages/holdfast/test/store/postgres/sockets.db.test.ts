@@ -67,7 +67,7 @@ it('does not limit the wait for a login or for a busy pool', async () => {
   await until(() => proxy.connections === 0)
 })
 
-it('reports a connection that the system has aborted as an outage', async () => {
+it('reports ECONNABORTED on a connection as STORE_UNAVAILABLE', async () => {
   await using database = await freshPool({}, 'migrated')
   let socket: Socket
   database.pool.on('acquire', (client: Foreign) => (socket = client.connection.stream))

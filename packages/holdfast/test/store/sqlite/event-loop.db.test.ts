@@ -89,7 +89,7 @@ describe('the event loop is not blocked', () => {
     },
   }
 
-  it.each(Object.keys(LOOPS))('within 10 ms and one transaction, during %s', async (name) => {
+  it.each(Object.keys(LOOPS))('for longer than 10 ms plus one transaction, during %s', async (name) => {
     await using fresh = await freshHoldfast('sqlite')
     let done = 0
     const largest = watchTurns(() => done)
@@ -136,7 +136,7 @@ it('still batches job completions if few transactions fit into one event loop tu
   expect((await fresh.query('select distinct completed from effect')).length).toBeLessThanOrEqual(30)
 })
 
-it('runs transactions and starts under fake timers', async () => {
+it('can start jobs and run transactions while fake timers are active', async () => {
   await using fresh = await freshHoldfast('sqlite')
   const job = fresh.hf.job('job', () => {})
   vi.useFakeTimers()

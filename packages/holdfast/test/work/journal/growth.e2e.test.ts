@@ -32,7 +32,7 @@ describe.each(stores)('costs on $name', ({ open }) => {
     expect(runner.stats().commits).toBe(commits)
   })
 
-  it("three steps need 4 commits of the journal after a start in the caller's transaction, and leave nothing unsettled", async () => {
+  it("a three-step saga that is started in the caller's transaction needs 4 journal commits, and leaves no call unfinished", async () => {
     await using opened = await open()
     const { store } = opened
     const three = saga('three', async (s) => {

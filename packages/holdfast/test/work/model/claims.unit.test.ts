@@ -32,13 +32,13 @@ describe('a saga that moves between processes', () => {
     expect(problemsOf({ ...PROTOCOL, [rule]: false }, faults)).toContain(problem)
   })
 
-  it('needs a lock on the lease for a start, which has no row to lock', () => {
+  it('must lock the lease when it starts, because the saga has no row to lock yet', () => {
     expect(problemsOf({ ...PROTOCOL, locksLease: ['park', 'call', 'end'] }, { pause: 1 })).toEqual([
       'a start commits after it was reported as failed',
     ])
   })
 
-  it("needs the lock on the saga for a job's transaction, which does not lock the lease", () => {
+  it("must have its row locked by a job's transaction, because that transaction does not lock the lease", () => {
     const withoutLock = { ...PROTOCOL, locksSaga: false }
     expect(problemsOf(withoutLock, { pause: 1 })).toContain(STALE)
     const locksLease = [...PROTOCOL.locksLease, 'transaction'] as const

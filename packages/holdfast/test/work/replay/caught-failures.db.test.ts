@@ -131,7 +131,7 @@ describe.each(inThisRun(stores))('ids and names on $name', ({ open }) => {
       { on: database(other) },
     )
 
-  it('a saga whose id is used again charges again', async () => {
+  it('a new saga that reuses the id of a purged saga runs its steps again', async () => {
     await using opened = await open()
     const { store } = opened
     const { store: bank } = await opened.second()

@@ -23,25 +23,28 @@ function replacing(store: Store, parts: Partial<Store>): Store {
 }
 
 describe.each(inThisRun(stores))('overlapping work on $name', ({ open }) => {
-  it.each(['fails', 'succeeds'])('compensates again if an attempt of an earlier run %s late', async (end) => {
-    await using opened = await open()
-    const { store } = opened
-    const slow = gate()
-    let refunds = 0
-    const late = () => slow.pass().then(() => end === 'fails' && noReply())
-    const pay = saga('pay', (s) =>
-      s.step('charge', ({ attempt }) => (attempt === 1 ? late() : noReply()), {
-        timeoutMs: 20,
-        retry: { maxAttempts: 2, initialDelayMs: 300 },
-        compensate: () => ++refunds,
-      }),
-    )
-    await using _runner = await startRunner(store, [pay], { abandonTimeoutMs: 20 })
-    await expect(pay.run(store, undefined)).rejects.toMatchObject({ code: 'WORK_FAILED' })
-    expect(refunds).toBe(1)
-    slow.open()
-    await until(() => refunds === 2)
-  })
+  it.each(['fails', 'succeeds'])(
+    'compensates a step again if a timed-out attempt %s after the first compensation',
+    async (end) => {
+      await using opened = await open()
+      const { store } = opened
+      const slow = gate()
+      let refunds = 0
+      const late = () => slow.pass().then(() => end === 'fails' && noReply())
+      const pay = saga('pay', (s) =>
+        s.step('charge', ({ attempt }) => (attempt === 1 ? late() : noReply()), {
+          timeoutMs: 20,
+          retry: { maxAttempts: 2, initialDelayMs: 300 },
+          compensate: () => ++refunds,
+        }),
+      )
+      await using _runner = await startRunner(store, [pay], { abandonTimeoutMs: 20 })
+      await expect(pay.run(store, undefined)).rejects.toMatchObject({ code: 'WORK_FAILED' })
+      expect(refunds).toBe(1)
+      slow.open()
+      await until(() => refunds === 2)
+    },
+  )
 
   it('compensates completed steps in reverse order despite compensateLater', async () => {
     await using opened = await open()

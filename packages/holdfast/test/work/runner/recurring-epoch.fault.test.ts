@@ -27,7 +27,7 @@ async function leaseOf(store: Store, id: string): Promise<HeldLease> {
   return { ...row, epoch: BigInt(row?.epoch ?? 0) } as HeldLease
 }
 
-describe.each(stores)('an epoch that is reused by another runner, on $name', ({ open }) => {
+describe.each(stores)('a new runner gets the same epoch as the former runner, on $name', ({ open }) => {
   // Two checks protect against this, and either is enough: the name of the runner's lease, and the holder in the saga's
   // row.
   it.each(['step', 'transaction'])('rejects the %s of the former runner', async (kind) => {

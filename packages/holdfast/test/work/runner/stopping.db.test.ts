@@ -15,7 +15,7 @@ const aborted = (signal: AbortSignal) =>
   new Promise<unknown>((resolve) => signal.addEventListener('abort', () => resolve(signal.reason)))
 
 describe.each(inThisRun(stores))('stopping a saga on $name', ({ open }) => {
-  it('does not keep the process alive for the code of a saga that has left memory', async () => {
+  it('leaves no timer that keeps the process alive after a stuck saga was unloaded from memory', async () => {
     await using opened = await open()
     const { store } = opened
     const job = saga('job', async (s) => {

@@ -38,12 +38,12 @@ const PAUSE_POINTS = [
   ['trip.send', 'before an HTTP request'],
 ] as const
 
-describe.each(storeKinds)('a zombie on %s', (name) => {
+describe.each(storeKinds)('a runner that resumes after losing its lease, on %s', (name) => {
   const holdsTheFile = (pausePoint: string) => name === 'sqlite' && /participant/.test(pausePoint)
 
   // A paused SQLite writer keeps the file locked, so no other runner could take over.
   it.for(PAUSE_POINTS.filter(([pausePoint]) => !holdsTheFile(pausePoint)))(
-    'changes nothing after a takeover if it was paused at %s (%s)',
+    'changes nothing once another runner has its saga, if it was paused at %s (%s)',
     async ([pausePoint]) => {
       await Promise.all([runZombie(pausePoint, 'finished'), runZombie(pausePoint, 'undid')])
     },

@@ -3,7 +3,7 @@ import { it } from 'vitest'
 import { followGuide } from '../../../../../../test/docs/follow-guide.ts'
 import { describeKafka, hostOf } from './cluster.ts'
 
-await describeKafka('the guide', {}, ({ url }) => {
+await describeKafka('the Kafka guide', {}, ({ url }) => {
   const packages = ['libsql', 'zod', '@platformatic/kafka']
   it('prints the output that it shows', () =>
     followGuide({ page: 'brokers/kafka', packages, env: { KAFKA_BROKERS: hostOf(url) } }))

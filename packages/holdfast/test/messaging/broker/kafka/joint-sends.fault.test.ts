@@ -15,7 +15,7 @@ import { createTopic, describeKafka, hostOf, open } from './cluster.ts'
 const NOT_ENOUGH_REPLICAS = 19
 const send = driver.produceV9.api.async
 
-await describeKafka('calls that share a request', {}, ({ url }) => {
+await describeKafka('publish calls that share one Kafka request', {}, ({ url }) => {
   /** Creates two topics. With `hasTwoNodes`, the leader of `other` has a second address, and so its own connection. */
   async function setUp({ hasTwoNodes = false } = {}) {
     const [topic, other] = [randomTopic(), randomTopic()]

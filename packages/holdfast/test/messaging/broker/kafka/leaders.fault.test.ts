@@ -10,7 +10,7 @@ import { readAll } from '../../../../../../test/contracts/broker/read.ts'
 import type { Message } from '../../../../src/messaging/broker/broker.ts'
 import { asOperator, describeKafka, open, whileFrozen } from './cluster.ts'
 
-await describeKafka('three nodes', { nodes: 3 }, (...nodes) => {
+await describeKafka('Kafka with three nodes', { nodes: 3 }, (...nodes) => {
   it('loses nothing and keeps the order if the leader is frozen, and then killed ten times in a row', {
     timeout: 900_000,
   }, async () => {

@@ -83,7 +83,7 @@ function countConnections() {
 
 const change = () => ({ 'log.cleaner.backoff.ms': 200 })
 
-await describeKafka('one node', { change }, (node) => {
+await describeKafka('Kafka with one node', { change }, (node) => {
   const { url } = node
   const createFixture = () => ({ broker: open(url), topic: randomTopic() })
 
@@ -448,7 +448,7 @@ await describeKafka('one node', { change }, (node) => {
   })
 
   it.each(['offsets', 'topic'])(
-    'does not skip to the latest offset again after losing its %s',
+    'a consumer group with from: latest skips no messages after Kafka has lost its %s',
     async (lost) => {
       const { broker, topic } = createFixture()
       await fill(broker, topic, 3)

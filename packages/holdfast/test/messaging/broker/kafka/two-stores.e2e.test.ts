@@ -3,6 +3,6 @@ import { openBroker } from '../open-broker.ts'
 import { describeTwoStores } from '../two-stores/suite.ts'
 import { describeKafka } from './cluster.ts'
 
-await describeKafka('one node', {}, ({ url }) => {
+await describeKafka('Kafka with one node', {}, ({ url }) => {
   describeTwoStores(async () => async () => (await openBroker(url)).broker)
 })

@@ -15,7 +15,7 @@ async function open() {
   return { queueUrl: queue.url, deploy: (queueUrl: string) => openService(url, openShop(queueUrl).hf) }
 }
 
-it('rejects a different queue until the route is reset', async () => {
+it('a service that is pointed at a different queue reports ROUTE_CHANGED until "route --reset" is run', async () => {
   const { deploy } = await open()
   const service = deploy((await freshShop('postgres')).url)
   service.billing()()
@@ -46,7 +46,7 @@ it.each<[string, (url: string) => Promise<string>]>([
       return imported
     },
   ],
-])('accepts the same queue %s', async (_, move) => {
+])('a service recognizes its queue database as the same one %s', async (_, move) => {
   const { queueUrl, deploy } = await open()
   const service = deploy(await move(queueUrl))
   service.billing()()

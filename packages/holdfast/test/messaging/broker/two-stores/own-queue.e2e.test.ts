@@ -31,7 +31,7 @@ describe.each(storeKinds)('a monolith on %s', (kind) => {
     await service.has([])
   })
 
-  it('keeps the backlog if it removes its consumer before a takeover has taken effect', async () => {
+  it('keeps a consumer\'s backlog if it removes the consumer after "consumers take-over", but before the new service starts', async () => {
     const { monolith, service } = await open(kind)
     const own = monolith.billing()()
     await own.started
@@ -83,7 +83,7 @@ describe.each(storeKinds)('a monolith on %s', (kind) => {
   })
 })
 
-it('does not remove a consumer that has moved while the old store still retries one of its events', async () => {
+it('"consumers remove" fails for a consumer that has moved to another store, as long as the old store is retrying one of its events', async () => {
   const { monolith, service } = await open('postgres')
   const own = monolith.billing(() => Promise.reject(new Error('the tax service is down')))()
   await monolith.place('retrying')
@@ -100,7 +100,7 @@ it('does not remove a consumer that has moved while the old store still retries 
   expect(out).toContain('still retrying')
 })
 
-it('hands over a running consumer, finishes its failed events in the old store, and takes it back', async () => {
+it('a running consumer can move to another store and back, and its failed events are still retried in the old store', async () => {
   const { monolith, service } = await open('postgres')
   let isFixed = false
   await monolith.billing(async (tx, id) => {

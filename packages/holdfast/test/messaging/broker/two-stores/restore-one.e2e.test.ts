@@ -13,7 +13,7 @@ import { openSqlite } from '#support/sqlite'
 import { emptyAddress, freshShop, openShop, record } from '../../../api/messages/shop.ts'
 
 describeWith(await natsServer(), 'NATS', (servers) => {
-  it('recovers the effects that a restored service has lost, and repeats none in another service', async () => {
+  it('a service that was restored from a backup handles its lost events again, without repeating effects in another service', async () => {
     const connection = await connect({ servers })
     onTestFinished(() => connection.close())
     // The server forgets ids at once, so that only the inbox can recognize a duplicate.

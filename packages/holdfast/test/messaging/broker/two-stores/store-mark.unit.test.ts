@@ -13,7 +13,7 @@ it.each([
   ['a restore from before its takeover', 'b.0', ['b.1'], 'b.1'],
   ['the first of two simultaneous starts', 'a.0', ['a.0', 'b.0'], 'a.0'],
   ['a subscriber without a store', undefined, ['a.0'], 'a.0'],
-])('accepts %s', (_, own, found, stored) => {
+])('the ownership check for consumer groups accepts %s', (_, own, found, stored) => {
   expect(claim(own, ...found)).toBe(stored)
 })
 
@@ -22,7 +22,7 @@ it.each([
   ['a store that was taken over', 'a.0', ['a.0', 'b.1'], 'b.1'],
   ['a store that was taken back', 'b.1', ['a.2'], 'a.2'],
   ['the second of two simultaneous starts', 'b.0', ['a.0', 'b.0'], 'a.0'],
-])('rejects %s', (_, own, found, mark) => {
+])('the ownership check for consumer groups rejects %s', (_, own, found, mark) => {
   expect(() => claim(own, ...found)).toThrow(
     expect.objectContaining({ code: 'GROUP_TAKEN', details: expect.objectContaining({ mark }) }),
   )

@@ -71,7 +71,7 @@ export function describeTwoStores(openBrokers: () => Promise<() => Broker | Prom
     expect(await after.admin.run(TAKE_OVER, { actor: 'ann' })).toMatchObject({ ids: [], skipped: [{}] })
   })
 
-  it('moves the position to a store that takes over and back again, even while both are running', async () => {
+  it('a consumer group can move to another store and back with its position, even while both stores run the consumer', async () => {
     const { place, deploy, first, second } = await open()
     const old = deploy(first.url)
     await old.started
@@ -90,7 +90,7 @@ export function describeTwoStores(openBrokers: () => Promise<() => Broker | Prom
     await deploy(second.url).isRejected()
   })
 
-  it('accepts a store that was restored elsewhere, from a backup before its first start', async () => {
+  it("a store that was restored elsewhere keeps its consumer group, even if the backup predates the consumer's first start", async () => {
     const { place, deploy, first } = await open()
     const restored = await emptyAddress('sqlite')
     const file = openSqlite(first.url.slice('sqlite:'.length))

@@ -145,7 +145,7 @@ describe.each(storeKinds)('relay on %s', (kind) => {
     expect(store.clock.monotonic() - beganMs).toBeGreaterThan(LINGER_MS)
   })
 
-  it('finds both ready and delayed messages with the probe of an idle relay', async () => {
+  it('finds both ready and delayed messages from another process while it is idle', async () => {
     await using other = await openStoreAt(at)
     const seen: string[] = []
     await using relay = createOutbox(store).relay({
