@@ -33,7 +33,7 @@ export function selectBacklogs({ table, dialect }: Store): Sql {
     ${ofKind('queued', all)} + ${ofKind('retrying', all)} + ${ofKind('scheduled', due)} +
       ${ofKind('waiting', due)}`
   const pending = sql`${table('queue_pending')} where group_id = g.id order by partition_no, log_offset`
-  // The three parts count the items of each kind of work, the queued messages of each group, and the parked
+  // The three queries count the items of each kind of work, the queued messages of each group, and the parked
   // messages.
   return sql`
     select scope, sum(n) as backlog
@@ -59,9 +59,9 @@ export interface CountedMinute {
   readonly handled: number
 }
 
-/** The rate is an average over at most this time. */
+/** A backlog's rate of change is averaged over at most this time. */
 const RATE_WINDOW_MS = 5 * MINUTE_MS
-/** An older count says nothing about the present. */
+/** A backlog count that is older than this is ignored as out of date. */
 const STALE_MS = 3 * MINUTE_MS
 /** A busy kind always has some due work. That does not count as a backlog if the workers can finish it within this time. */
 const USUAL_WAIT_MS = 5_000

@@ -3,9 +3,9 @@
  * add their counts to the rows of a minute with one statement. A row belongs to one kind of work, whose
  * `WorkerView.id` is its `scope`.
  *
- * A kind has a row only for the minutes in which it had work. The row of the scope `ALL` is written in any case, and so
- * tells an idle minute from one without a worker. The first process that closes a minute puts its token into that row, and then
- * counts the backlog for the whole store.
+ * A kind has a row only for the minutes in which it had work. The row of the scope `ALL` is always written,
+ * which distinguishes an idle minute from one in which no worker ran. At the end of a minute, each process
+ * tries to write its own token into that row. The first to do so counts the backlog for the whole store.
  */
 
 import { randomUUID } from 'node:crypto'
@@ -26,7 +26,7 @@ import type { BoundedReader } from './paging/reader.ts'
 const KEPT_MS = 1_440 * MINUTE_MS
 const RECENT_MINUTES = 30
 const ALL = ''
-/** The tables without an index on the time are sampled. */
+/** How many rows are read to estimate the lag in a table that has no index on its timestamp. */
 const SAMPLE = sql.raw('1000')
 const COUNT_TIMEOUT_MS = 30_000
 
@@ -55,16 +55,22 @@ function add(a: WorkCounts, b: WorkCounts, sign: 1 | -1): WorkCounts {
   }
 }
 
-/** The totals of one part of a worker since its start. If the totals restart from zero, `part` is a new object. */
+/**
+ * The totals of one component of a worker, such as a consumer or the runner, since it started. If the totals
+ * restart from zero, `part` is a new object.
+ */
 export interface WorkTotals extends WorkCounts {
   readonly part: object
   readonly scope: string
 }
 
 interface Minute {
-  /** Selects the minute, counted back from the store's time. */
+  /** The write goes to the minute that was current this many milliseconds ago, on the store's clock. */
   readonly agoMs: number
-  /** Claims the count of the minute's backlog, unless another process has done so. Null makes no claim. */
+  /**
+   * The first process to store its token for a minute counts that minute's backlog. Null if this process
+   * should not count.
+   */
   readonly token: string | null
 }
 
@@ -92,8 +98,8 @@ export class HistoryWriter {
   }
 
   /**
-   * Call it on the minute. Looking back by half a minute finds the minute that has just ended, even if the
-   * store's clock differs.
+   * Writes the counts of the minute that has just ended, so call it at each full minute. It looks back by 30
+   * seconds, which finds the right minute even if the store's clock differs a little.
    */
   async closeMinute(signal: AbortSignal): Promise<void> {
     const token = randomUUID()
@@ -106,12 +112,18 @@ export class HistoryWriter {
       })
   }
 
-  /** Adds to the current minute. A worker that is stopping cannot wait for the minute to end. */
+  /**
+   * Adds the unwritten counts to the current minute, because a worker that is stopping cannot wait for the
+   * minute to end.
+   */
   async flush(signal: AbortSignal): Promise<void> {
     await this.#write({ agoMs: 0, token: null }, MINUTE_MS, signal)
   }
 
-  /** Without new counts, writes nothing within `quietMs` after another write of this process. */
+  /**
+   * Skips the write if there are no new counts and this process has already written within the last
+   * `quietMs`.
+   */
   async #write(minute: Minute, quietMs: number, signal: AbortSignal): Promise<WrittenRow[]> {
     const store = this.#store
     const added = this.#unwritten()
@@ -192,7 +204,10 @@ function addToHistory(store: Store, added: readonly WorkTotals[], { agoMs, token
     returning at_ms, counted_by`
 }
 
-/** Locks in the same order as `addToHistory`, and only after the count. The total in `ALL` marks the minute as counted. */
+/**
+ * Counts the backlogs, and stores them in the minute's rows. It locks these rows only after counting, and in
+ * the same order as `addToHistory`. A total in the `ALL` row marks the minute as counted.
+ */
 function addBacklogs(store: Store, atMs: number): Sql {
   return sql`
     insert into ${store.table('history')} as h (at_ms, scope, handled, retried, failed, longest_wait, backlog)
@@ -211,11 +226,14 @@ function addBacklogs(store: Store, atMs: number): Sql {
     set backlog = excluded.backlog`
 }
 
-/** Selects since when work is due, with its scope. Messages in an outbox belong to no kind. */
+/**
+ * Selects the times at which waiting work became due, each with the scope of its kind. Messages in an outbox
+ * belong to no kind.
+ */
 function selectWaiting(store: Store, now: Sql): Sql {
   const { table } = store
-  // The parts sample the queue, the due work items, the consumers' parked messages, the outbox, and its
-  // blocked messages.
+  // The queries of this union sample the queue, the due work items, the consumers' parked messages, the
+  // outbox, and its blocked messages.
   return sql`
     select
       ${consumerIdSql.scope(sql`g.group_name`, sql`g.topic`)} as scope,
@@ -307,7 +325,7 @@ export async function readHistory(reader: BoundedReader, { id = ALL }: HistoryQu
   return { minutes, nowMs }
 }
 
-/** Returns null if nobody has counted in that minute. */
+/** Returns a kind's backlog in one minute, or null if no worker counted the backlog in that minute. */
 function backlogIn(all: HistoryRow | undefined, own: HistoryRow | undefined): number | null {
   return all === undefined || all.backlog === null ? null : Number(own?.backlog ?? 0)
 }

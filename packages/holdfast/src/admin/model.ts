@@ -57,7 +57,10 @@ export interface Admin {
   /** Returns one waiting message with its payload. */
   message(id: string): Promise<MessageDetails | null>
 
-  /** Finds the events of a key that the queue in the database retains, also the handled ones. */
+  /**
+   * Finds the events with a given key that the database queue still retains, including those that were
+   * already handled.
+   */
   events(query: {
     readonly key: string
     /** The `next` value of the previous page. Default: the first page. */

@@ -12,7 +12,7 @@ import { INTERNALS } from '../core/validation/private-keys.ts'
 import type { Store } from '../store/store.ts'
 import type { Redact } from './model.ts'
 
-/** A result of `holdfast(db)`, as far as an operator needs it. */
+/** The members of a `holdfast(db)` object that the admin API needs. */
 export interface AdminDatabase {
   readonly [INTERNALS]: { readonly store: Store }
 }

@@ -184,7 +184,10 @@ export async function listAudit(reader: BoundedReader, request: PageRequest): Pr
   return { ...page, items }
 }
 
-/** Redacts the value under the name of each item that received it. If one name hides it, it is hidden. */
+/**
+ * Redacts the signal payload or step result that an action has sent. Calls `redact` once for each kind of
+ * work that received the value, and hides the value if any of these calls does.
+ */
 function sentContent(
   reader: BoundedReader,
   sent: string,
@@ -192,7 +195,7 @@ function sentContent(
 ): Content {
   const kind = row.action_name === 'work.skip' ? 'result' : 'signal'
   if (reader.redact === undefined) return toContent(reader, sent, { kind, name: '' })
-  // The names are missing if no item has matched, or if the filter is too long to show.
+  // `workNames` is missing if the action matched no item, or if its filter is too long to show.
   const { workNames = [] } = JSON.parse(row.target) as { workNames?: string[] }
   let content: Content =
     workNames.length === 0 ? { text: null, withheld: 'redacted' } : { text: sent, withheld: null }

@@ -26,7 +26,10 @@ const WAITING = {
   dead_letter: 'is a dead letter; retry or purge it with "holdfast dead-letters"',
 }
 
-/** Searches all tables in one statement, so that a message cannot move past the search. */
+/**
+ * Searches all message tables in one statement. Separate statements could miss a message that moves from one
+ * table to another.
+ */
 export async function findMessages(tx: Transaction, where: Sql): Promise<StoredMessage[]> {
   const { table } = tx.store
   const from = (name: string, place: string, obstacle: Sql): Sql =>

@@ -27,7 +27,8 @@ const ABSENT = 'absent'
 const IDS_PER_SEARCH = 200
 
 export async function selectWork(tx: Transaction, { workId, workKey }: EraseFilter): Promise<Selected> {
-  // A request can become an item at any time, so read the requests first.
+  // A worker can turn a start request into a work item at any time. Read the requests before the items, so
+  // that such a start is not missed.
   const refused = workId === undefined ? [] : await refuseRequested(tx, workId)
   const warnings = workKey === undefined ? [] : await describeKeyless(tx)
   const family = await findFamily(tx, workId, workKey)
@@ -94,7 +95,10 @@ function withUnfinished(messages: readonly StoredMessage[]): Set<string | undefi
   return new Set(messages.filter(({ obstacle }) => obstacle !== undefined).map(({ workId }) => workId))
 }
 
-/** Names the copies that this erasure cannot find. Only an item's own row has its key, and the copies have its id. */
+/**
+ * Describes the copies of the data that this erasure cannot find. Copies are stored under the item's id, and
+ * only the item's own row links that id to its key.
+ */
 async function describeUnreached(
   tx: Transaction,
   key: string | undefined,
@@ -137,7 +141,7 @@ async function describeUnreached(
   ]
 }
 
-/** Finds the matching items and their descendants, which got their data. */
+/** Finds the matching work items and their descendants, because a parent passes its data to its children. */
 async function findFamily(
   tx: Transaction,
   id: string | undefined,
@@ -174,7 +178,8 @@ export async function eraseWork(tx: Transaction, items: readonly Item[]): Promis
     select id
     from above
   )`
-  // A retry of an ancestor would need the data. It locks the ancestor's row too.
+  // Lock the ancestors too, because a concurrent retry of an ancestor would need the data that is being
+  // erased. A retry takes the same row lock.
   await tx.query(sql`
     select 1
     from ${table('work')}
@@ -304,7 +309,10 @@ function among(tx: Transaction, column: string, values: readonly string[]): Sql 
   return tx.store.dialect.isOneOf(sql.ident(column), 'text', values)
 }
 
-/** May match further rows, so the caller checks each one. */
+/**
+ * Returns an SQL condition that `column` contains one of `texts`. It can have false positives, so the caller
+ * must check each row.
+ */
 function contains(column: string, texts: readonly string[]): Sql {
   const patterns = texts.map((text) => `%${text.replace(/[\\%]/g, '_')}%`)
   return sql`(${sql.join(

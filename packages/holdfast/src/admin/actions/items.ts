@@ -16,10 +16,15 @@ export type Item = readonly [id: string, seen: string]
 export interface Selected {
   readonly items: Item[]
   readonly note: string | null
-  /** The matching items that the action would refuse. They are not among `items`. */
+  /**
+   * The items that match the filter, but to which the action cannot be applied. They are not among `items`.
+   */
   readonly refused?: readonly ItemResult[]
   readonly warnings?: readonly string[]
-  /** The names of the selected work items, under which `redact` sees the value that the action sends them. */
+  /**
+   * The names of the selected kinds of work. If the action sends a value, such as a signal's payload,
+   * `redact` checks it under each of these names.
+   */
   readonly workNames?: readonly string[]
 }
 

@@ -36,7 +36,8 @@ export async function requireKnownNames(store: Store, { action, filter }: Action
   if (ids !== undefined) return // the caller reports each id that has not matched
   const kind = NAMED[action.split('.')[0] as string]
   if (name !== undefined && kind !== undefined) await requireKnown(store, kind, name)
-  // An erasure runs in every database, and most have only some topics.
+  // An erasure accepts an unknown topic, because operators run it against every database, and most databases
+  // have only some of the topics.
   if (topic !== undefined && action !== 'data.erase') await requireKnown(store, 'topic', topic)
 }
 

@@ -1,4 +1,7 @@
-/** The actions that end a wait, or start one: on failing messages, workers, sessions, fences and decisions. */
+/**
+ * The actions that unblock or pause work. They apply to failing messages, workers, blocking database
+ * sessions, fences and the decisions of two-phase commits.
+ */
 import { randomUUID } from 'node:crypto'
 import { parseError } from '../../core/error-record.ts'
 import { outboxOf } from '../../messaging/dead-letters/source.ts'
@@ -71,7 +74,10 @@ export function failingMessages(
   }
 }
 
-/** Only the holder of a partition may move its parked messages, so it carries out the request. */
+/**
+ * Stores the operator's request for the consumer to carry out, because only the holder of a partition may
+ * move its parked messages.
+ */
 async function askConsumer(
   store: Store,
   [, scope, topic, , , id]: MessageAddress,
@@ -126,7 +132,7 @@ async function changeBlocked(
   return isChanged
 }
 
-/** Pauses in the name of `actor`, or resumes if it is null. */
+/** Returns the targets that pause workers on behalf of `actor`, or resume them if `actor` is null. */
 export function workers(
   { store, read }: Context,
   { ids, name }: { readonly ids?: readonly string[]; readonly name?: string },
@@ -154,7 +160,10 @@ export function workers(
   return { ...targets, labels }
 }
 
-/** Ends only sessions that block others, and only in the transaction that the operator has seen. */
+/**
+ * Ends a database session only if it blocks others, and is still in the transaction that the operator saw in
+ * the preview.
+ */
 export function sessions({ store, read }: Context, ids: readonly string[]): Targets {
   return oneByOne(
     async () =>

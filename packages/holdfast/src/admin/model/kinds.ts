@@ -15,7 +15,10 @@ export function lagsOf({ type, name, group, topic }: WorkerView, lags: readonly 
   )
 }
 
-/** Returns phrases such as `2 per key`. Omits the limit of a worker if the overall limit is reached first. */
+/**
+ * Describes a kind's limits with phrases such as `2 per key`. Omits the limit per worker if the limit across
+ * all workers is always reached first.
+ */
 export function describeLimits({ limits }: WorkerView, printDuration: (ms: number) => string): string[] {
   const {
     concurrency = Infinity,

@@ -15,7 +15,7 @@ export interface Lag {
   readonly why: string
   /** True if the work is being retried. */
   readonly isFailing: boolean
-  /** The list of messages that contains the work, or null. */
+  /** If the lagging work is a message, the state under which `Admin.messages` lists it. Otherwise null. */
   readonly messages: MessageState | null
   /** The id of the work item that has waited longest, or null. */
   readonly workId: string | null

@@ -15,7 +15,10 @@ export interface Page<Item> {
   readonly items: readonly Item[]
   /** Null on the last page. A page of a search can be empty, and still have a next one. */
   readonly next: string | null
-  /** The number of matches on all pages together. Until a search has reached its end, it is capped at those found so far. */
+  /**
+   * The number of matches on all pages together. Until a search has reached its last page, this counts only
+   * the matches so far, and `isCapped` is true.
+   */
   readonly total: Count
   /** A notice for the operator if only some rows were searched, otherwise null. */
   readonly note: string | null

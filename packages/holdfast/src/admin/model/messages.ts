@@ -11,9 +11,9 @@ export interface DeliveryOverview {
 export interface OutboxView {
   readonly name: string
   readonly ready: Count
-  /** Messages that the broker refused, and later messages with the same key. */
+  /** Messages that the broker rejected, and later messages with the same key. */
   readonly blocked: Count
-  /** How many messages the broker refused. Unlike `blocked`, excludes the messages waiting behind them. */
+  /** How many messages the broker rejected. Unlike `blocked`, excludes the messages waiting behind them. */
   readonly failing: number
   readonly delayed: Count
   /** The lag: the age of the oldest ready or blocked message. */
@@ -38,7 +38,7 @@ export interface ParkedView {
 /**
  * The reason why a message waits:
  * - `ready`: it is in an outbox and waits for the relay.
- * - `blocked`: the broker refused this message, or an earlier one with the same key.
+ * - `blocked`: the broker rejected this message, or an earlier one with the same key.
  * - `delayed`: it was published with a delay.
  * - `queued`: it is in the store queue and waits for a consumer group.
  * - `parked`: a consumer failed on this message or on an earlier one with the same key, or the key is busy.

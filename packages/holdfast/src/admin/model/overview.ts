@@ -12,7 +12,10 @@ export interface Overview extends DeliveryOverview {
   readonly failures: Groups<FailureGroup> | null
   /** All work that is ready and makes no progress, longest lag first. */
   readonly lags: readonly Lag[]
-  /** Whether a consumer reads from a broker. `lags` does not cover the events that wait there while it runs. */
+  /**
+   * Whether any consumer reads from a broker. While such a consumer is running, `lags` does not cover the
+   * events that wait in the broker.
+   */
   readonly hasBrokerConsumers: boolean
   readonly blockers: readonly BlockingSession[]
   readonly paused: readonly WorkerView[]

@@ -32,10 +32,10 @@ export interface WorkSelection {
   /** The minimum time since the start of the item. Default: any age. */
   readonly olderThanMs?: number
   /**
-   * Text to find in the id, key, reason or input. The other filters apply first. A list has exact ids and
-   * keys first, then failed, stuck and retrying work, and then the rest. One page searches at most 10,000
-   * rows of each, or 2,500 with `redact`, and its `next` continues the search. An action searches only the
-   * oldest rows. Default: none.
+   * Text to find in the id, key, reason or input. The other filters apply first. Results come in three
+   * groups: exact matches of an id or key, then failed, stuck and retrying work, and then the rest. One page
+   * searches at most 10,000 rows of each group, or 2,500 with `redact`, and its `next` cursor continues the
+   * search. In the filter of an action, only the oldest rows are searched. Default: none.
    */
   readonly search?: string
 }
@@ -56,8 +56,8 @@ export interface WorkSummary {
   readonly state: WorkState
   readonly waitsFor: WorkWait | null
   /**
-   * How many times in a row its worker has crashed while running it. After two crashes, it may be their cause,
-   * so fewer such items run together.
+   * How many times in a row a worker has crashed while running this item. After two crashes, the item is
+   * suspected of causing them, and a worker limits how many suspects it runs together.
    */
   readonly crashes: number
   /** One sentence that explains the state of the item. */
@@ -155,10 +155,13 @@ export interface TimelineEntry {
   readonly status: 'begun' | 'failing' | 'done' | 'refused' | 'failed' | 'skipped' | 'not-run' | 'decided'
   /** The number of failed attempts. */
   readonly attempts: number
-  /** The last 10 of them, oldest first. */
+  /** The last 10 failed attempts, oldest first. */
   readonly failedAttempts: readonly AttemptView[]
   readonly error: string | null
-  /** A compensation or a confirmation that succeeds at once records only its end, which then counts as its start too. */
+  /**
+   * When the call began. If a compensation or confirmation succeeds at its first attempt, only its end time
+   * is recorded, and is reported here too.
+   */
   readonly beganAtMs: number
   readonly settledAtMs: number | null
   readonly dueAtMs: number | null

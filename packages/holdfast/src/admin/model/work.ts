@@ -19,7 +19,7 @@ export interface FailureGroup {
   readonly oldestAgeMs: number
 }
 
-/** Names the tables that are shown. It contains no password. */
+/** Identifies the database and schema that the operator is looking at. It contains no password. */
 export interface DatabaseView {
   /** The name of the database, or the path of the file. */
   readonly name: string
@@ -38,7 +38,7 @@ export interface WorkerView {
   readonly type: WorkType | 'consumer'
   /** The consumer group, or the name of the work. */
   readonly name: string
-  /** The earlier names of a renamed consumer. `id`, metrics and brokers keep the first. */
+  /** The earlier names of a renamed consumer. `id`, metrics and brokers continue to use its original name. */
   readonly formerNames: readonly string[]
   /** The name under which brokers, metrics and dead letters know a consumer. Null for a kind of work. */
   readonly group: string | null
@@ -49,7 +49,10 @@ export interface WorkerView {
   readonly processes: number
   /** The operator who has paused it, or null. */
   readonly pausedBy: string | null
-  /** The limits of the worker that has started last. Empty for a consumer. */
+  /**
+   * The kind's concurrency and rate limits, as configured in the most recently started worker. Empty for a
+   * consumer.
+   */
   readonly limits: {
     readonly concurrency?: number
     readonly concurrencyPerKey?: number
@@ -62,13 +65,16 @@ export interface WorkerView {
 /** How one kind of job, saga or consumer is doing. `Overview.lags` has its lag. */
 export interface KindView extends WorkerView {
   /**
-   * Omits the states without work. Of a consumer, `queued` counts the events in the queue in the database, `retrying` the
-   * parked events, and `failed` the dead letters.
+   * The number of items in each state, omitting empty states. For a consumer, `queued` counts the events in
+   * the queue in the database, `retrying` the parked events, and `failed` the dead letters.
    */
   readonly counts: Readonly<Partial<Record<WorkState, Count>>>
   /** One number for each of the last 30 minutes, oldest first. See `History`. */
   readonly recent: Readonly<Record<'handled' | 'retried' | 'failed', readonly number[]>>
-  /** Null if the workers keep up, or if none has counted in the last three minutes. */
+  /**
+   * The kind's backlog. Null if the workers keep up, or if no worker has counted it in the last three
+   * minutes.
+   */
   readonly backlog: Backlog | null
 }
 

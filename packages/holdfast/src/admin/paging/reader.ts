@@ -21,12 +21,17 @@ export interface BoundedReader {
   readonly isExact?: boolean
 }
 
-/** Like `Context.read`. `part`, such as `outbox`, names the read in the warnings of the overview. */
+/**
+ * Like `Context.read`, for one section of the overview. If the read fails, the overview's warning calls that
+ * section `part`, such as `outbox`.
+ */
 export type ReadPart = <T>(work: (reader: BoundedReader) => Promise<T>, part: string) => Promise<T | null>
 
 export interface Context extends ResolvedAdmin {
   readonly store: Store
-  /** Runs `work` in a read-only transaction with a time limit. Returns null if the database was never migrated. */
+  /**
+   * Runs `work` in a read-only transaction with a timeout. Returns null if the database was never migrated.
+   */
   read<T>(work: (reader: BoundedReader) => Promise<T>): Promise<T | null>
 }
 
@@ -58,7 +63,10 @@ export function createContext(store: Store, options: ResolvedAdmin): Context {
   }
 }
 
-/** The parts of one view often ask the same question. Returns a store that sends each such read once. */
+/**
+ * Returns a store that sends identical reads only once, because the sections of one view often run the same
+ * query.
+ */
 function withoutRepeats(store: Store): Store {
   const answers = new Map<string, readonly unknown[]>()
   const read: Store['read'] = async (statement, values) => {
@@ -105,7 +113,7 @@ function settings({ dialect }: Store, timeoutMs: number): Sql {
 
 /**
  * Returns a store that runs its reads and transactions inside `tx`. Functions that expect a `Store` then
- * share the time limit and the row locks of `tx`.
+ * share the timeout and the row locks of `tx`.
  */
 export function storeIn(tx: BegunTransaction): Store {
   const query: Store['query'] = (statement, values) =>
@@ -121,7 +129,10 @@ export async function exactReader(store: Store): Promise<BoundedReader> {
 
 const cappedReaders = new WeakMap<BoundedReader, BoundedReader>()
 
-/** Limits the counts of an exact reader too. Use it for work items, of which millions can wait while nothing is wrong. */
+/**
+ * Returns a reader whose counts stop at a row limit, even if `reader` is exact. Use it for work items,
+ * because a healthy store can have millions of them waiting.
+ */
 export function withCappedCounts(reader: BoundedReader): BoundedReader {
   if (!reader.isExact) return reader
   const limited = cappedReaders.get(reader) ?? { ...reader, isExact: false, maxCount: COUNT_MAX }
@@ -151,7 +162,10 @@ export function unionOf(selects: readonly Sql[]): Sql {
   )
 }
 
-/** Makes PostgreSQL compare the text, and change its case, byte by byte. That is several times faster, and what SQLite does. */
+/**
+ * Makes PostgreSQL compare the text, and change its case, byte by byte. That is several times faster, and
+ * matches the behavior of SQLite.
+ */
 export function bytewise({ dialect }: Store, text: Sql): Sql {
   return dialect.name === 'postgres' ? sql`((${text}) collate "C")` : text
 }

@@ -30,11 +30,14 @@ export interface TextSearch {
   readonly text: string
   /** The columns that are searched without redaction. */
   readonly plain: readonly string[]
-  /** Those of `plain` that have an index. */
+  /** The columns in `plain` that have an index. */
   readonly keys?: readonly string[]
   /** The index ranges in which one of `keys` equals the text. A list shows their rows first. */
   readonly exact?: readonly Sql[]
-  /** Divides the ranges of the scan into the parts that a list searches one after another. Default: one part. */
+  /**
+   * Divides the scan's index ranges into groups that are searched one after another, such as failed work
+   * before all other work. Default: a single group.
+   */
   readonly parts?: readonly (readonly Sql[])[]
   /** Selects the headline of the row's error. */
   readonly error: Sql
@@ -49,7 +52,10 @@ export interface TextSearch {
 export interface PageRequest {
   readonly after?: ScanPosition | undefined
   readonly limit: number
-  /** Only for a search: the part in which it continues, and the number of matches on earlier pages. */
+  /**
+   * Where a text search continues: the number of the current group of rows (see `parts`), and the number of
+   * matches on earlier pages.
+   */
   readonly progress?: { readonly part: number; readonly found: number } | undefined
 }
 

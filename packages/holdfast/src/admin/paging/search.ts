@@ -1,6 +1,7 @@
 /**
  * Searches a list for a text. No index helps with that, so each request searches a window of rows, and its cursor continues
- * behind that window. The exact matches come first, and then each of the scan's parts.
+ * after that window. The exact matches come first, followed by each group of index ranges in the scan's
+ * `parts`.
  *
  * If `redact` is set, the text is redacted first and searched in this process. Searching the raw text would let an operator
  * guess a secret from the results or the response time.
@@ -26,7 +27,7 @@ const WINDOW_BYTES_MAX = 16 * 1024 * 1024
 const REDACTED_ROWS_MAX = 2_500
 
 interface Searched {
-  /** In the order of the scan. */
+  /** The matching rows, in the order of the scan. */
   readonly matches: readonly PositionedRow[]
   /** The last row that was searched, if further rows follow. */
   readonly end: ScanPosition | undefined
@@ -73,7 +74,10 @@ export async function readPage<Row extends PositionedRow>(
   }
 }
 
-/** Searches window after window, each with a statement of its own. For the command line, whose user can wait. */
+/**
+ * Searches all rows, with one statement for each window of rows. This can take long, so it is meant for the
+ * command line.
+ */
 export async function searchToEnd(
   reader: BoundedReader,
   scan: Scan,
@@ -93,7 +97,10 @@ export async function searchToEnd(
   return { ids: [...ids], note: noteOf(search, skipped, false) }
 }
 
-/** Returns a scan of the exact matches, and of the matches in the first window. An action works on that. */
+/**
+ * Narrows a scan to the rows that a bulk action with a search text applies to: the exact matches, and the
+ * matches in the first window of rows.
+ */
 export async function applySearch(
   reader: BoundedReader,
   scan: Scan,
@@ -133,7 +140,10 @@ function lastPart({ parts }: TextSearch): number {
   return parts?.length ?? 1
 }
 
-/** Part 0 has the exact matches, which the other parts therefore leave out. */
+/**
+ * Searches the group of rows with the number `part`. Group 0 has the exact matches, so the other groups
+ * exclude them.
+ */
 async function searchPart(
   reader: BoundedReader,
   scan: Scan,
@@ -189,8 +199,9 @@ async function searchWindow(
 }
 
 /**
- * A window ends at its limit of rows, or with the row that exceeds its limit of bytes. Without `redact`, the database
- * searches, and returns only the matches, the rows that are too large, and the last row.
+ * Selects the next window of rows to search, which is limited both in rows and in bytes. The row that exceeds
+ * the byte limit is still included. Without `redact`, the database searches, and returns only the matches,
+ * the rows that are too large, and the last row.
  */
 function selectWindow(
   reader: BoundedReader,
@@ -206,7 +217,8 @@ function selectWindow(
     " || ' ' || ",
   )
   const isExact = sql.join([sql`1 = 0`, ...keys.map((one) => sql`${sql.raw(one)} = ${text}`)], ' or ')
-  // The expressions stay outside the ranges, because each copy would be planned again.
+  // The subquery of each index range selects only plain columns. If it had the search expressions, the
+  // database would plan them again for every range.
   const columns = sql.names(
     [...new Set([...plain, ...errorColumns, name, kind])].filter((one) => one !== 'id'),
   )

@@ -13,7 +13,10 @@ import type { BoundedReader } from '../paging/reader.ts'
 interface AbsentConsumer extends ConsumerId {
   /** The current name, which differs from the group after a rename. */
   readonly name: string
-  /** For how long no process has run the consumer. It is 0 while one does, and between two timely drains. */
+  /**
+   * For how long no process has run the consumer. It is 0 while a process runs it, and between calls of
+   * `drain` as long as the next call is not overdue.
+   */
   readonly stoppedMs: number
   /** For how long the broker has rejected the consumer with GROUP_TAKEN, or 0. */
   readonly rejectedMs: number
@@ -22,7 +25,8 @@ interface AbsentConsumer extends ConsumerId {
 export async function readAbsentConsumers({ store, nowMs }: BoundedReader): Promise<AbsentConsumer[]> {
   const { table, dialect } = store
   const scope = consumerIdSql.scope(sql`c.group_name`, sql`c.topic`)
-  // While a process runs, this time is in the future.
+  // The time at which the consumer's last lease expires. It is in the future while a process runs the
+  // consumer.
   const lastLeaseEnd = sql`
     select max(${dialect.greatest}(${leaseEnd(store)}, coalesce(vacated_at_ms, 0)))
     from ${table('lease')}

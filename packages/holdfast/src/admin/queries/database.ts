@@ -1,4 +1,4 @@
-/** Asks the database about itself. */
+/** Queries the database's own state: its name, blocking sessions and old snapshots. */
 
 import { printAge } from '../../core/text/print-age.ts'
 import { withoutSecrets } from '../../core/text/secrets.ts'
@@ -109,8 +109,8 @@ const HARMFUL = { deadRows: 50_000, transactions: 10_000 }
 
 /**
  * Names the session whose snapshot keeps PostgreSQL from removing the dead rows of Holdfast's tables.
- * While a transaction that has written stays open, every later snapshot is as old as it. Among sessions of the
- * same age, this names that writer, or else the one that began first.
+ * An open transaction that has written makes every later snapshot look equally old. So if several sessions
+ * have the same age, this reports the one that has written, or else the one that began first.
  */
 export async function findOldSnapshot({ store }: BoundedReader) {
   if (store.dialect.name !== 'postgres') return []

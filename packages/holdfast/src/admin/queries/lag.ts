@@ -35,7 +35,7 @@ import { summarizeWork } from './work-summaries.ts'
 import { readTypes } from './work-types.ts'
 import { readPausedScopes } from './workers.ts'
 
-/** Each read, with the part of Holdfast whose tables it needs. */
+/** The functions that read lags, each with the name of the Holdfast feature whose tables it needs. */
 const PARTS = {
   outbox: ofOutboxes,
   queue: async (reader: BoundedReader) => [...(await ofQueue(reader)), ...(await ofAbsentConsumers(reader))],
@@ -51,7 +51,10 @@ const PARTS = {
 
 export const CONSUMER_STOPPED = 'No process is running the consumer, so any new events stay in the broker'
 
-/** Returns the lags, longest first. `read` can skip a part that it cannot read by returning null. */
+/**
+ * Returns the lags, longest first. If the tables of one feature are unreadable, `read` can return null to
+ * skip that feature.
+ */
 export async function readLags(
   read: (work: (reader: BoundedReader) => Promise<Lag[]>, part: string) => Promise<Lag[] | null>,
 ): Promise<Lag[]> {
@@ -112,7 +115,10 @@ async function ofOutboxes(reader: BoundedReader): Promise<Lag[]> {
   return [...lags, ...blocked.values()]
 }
 
-/** Returns the first parked message of each partition. Its fields are null if it has none. */
+/**
+ * Returns the first parked message of each partition. The fields are null if the partition has no such
+ * message.
+ */
 async function readFirstBlocked(
   reader: BoundedReader,
   keys: readonly Readonly<Record<'name' | 'partition_no', string>>[],
@@ -242,7 +248,8 @@ async function ofWork(reader: BoundedReader): Promise<Lag[]> {
   const failure = dialect.name === 'postgres' ? sql`cast(c.failure as json)` : sql`c.failure`
 
   const waiting = await readEarliest(reader, [
-    // An event sets `poll_at_ms` to 0, so woken items must not crowd out those that are due by their time.
+    // Read the items that are due by their time separately from those that an event has woken. Woken items
+    // have `poll_at_ms = 0`, so they would sort first and hide the others.
     ...selectEarliest(
       reader,
       kinds,
@@ -253,7 +260,7 @@ async function ofWork(reader: BoundedReader): Promise<Lag[]> {
         limit 1`,
       sql`s.name = g.name and ${inIndex('poll')} and s.poll_at_ms = 0 limit ${limit}`,
     ),
-    // A signal wakes its item only when a runner reads it.
+    // Unread signals count as lag too, because a signal makes its item due only once a runner has read it.
     ...selectEarliest(
       reader,
       kinds,
@@ -280,7 +287,8 @@ async function ofWork(reader: BoundedReader): Promise<Lag[]> {
       sql`s.mismatched_at_ms`,
       sql`s.name = g.name and ${inIndex('mismatched')} and waits_for = 'code' limit ${limit}`,
     ),
-    // A held item is ready since its runner's lease ended. If the lease is gone, its last call is the best guess.
+    // An item that a dead runner still holds has been ready since that runner's lease expired. If the lease
+    // was deleted, use the time of the item's last call as an estimate.
     ...selectEarliest(
       reader,
       kinds,
@@ -310,7 +318,8 @@ async function ofWork(reader: BoundedReader): Promise<Lag[]> {
   )`
   const failing = await readEarliest(reader, [
     ...selectEarliest(reader, inState('retrying', 'running', 'compensating'), failingSince, oldest),
-    // Among queued items, only a woken one can have failed. The others may be a large backlog.
+    // A queued item can have a failed attempt only if it was woken. Skip the other queued items, which may be
+    // a large backlog.
     ...selectEarliest(
       reader,
       inState('queued'),

@@ -27,7 +27,10 @@ export async function findEventsWithoutHandler({ store, nowMs }: BoundedReader):
   return rows.map((row) => toWait(row, 'event', `"${row.name}"`, nowMs))
 }
 
-/** An item that waits for a retry is in memory at first, so it can also be stored as running. */
+/**
+ * The stored states in which an item may be waiting for a retry. They include `running`, because the item
+ * stays in its runner's memory during a short delay.
+ */
 const MAY_RETRY = ['retrying', 'running', 'compensating']
 
 /** Checks the oldest items of each kind and state, so that one backlog hides no other. */
@@ -106,7 +109,10 @@ export const START_REQUESTS: Grouping<'name'> = {
   time: 'requested_at_ms',
 }
 
-/** A worker with the definition finds a request within about a second. */
+/**
+ * A start request is reported after this time. A worker that has its definition normally picks it up within
+ * about a second.
+ */
 const OVERDUE_MS = 10_000
 
 export async function findWaitingStarts(reader: BoundedReader): Promise<Wait[]> {
@@ -123,7 +129,8 @@ export async function findWaitingStarts(reader: BoundedReader): Promise<Wait[]> 
   )
   return groups.flatMap(({ key: { name }, count, oldestAgeMs }): Wait[] => {
     const hasRunner = running.some((runner) => runner.name === name)
-    // `holdfast serve` also takes its transactions from databases in which it has no runner.
+    // Requests named `transaction` get the same grace period without a runner, because `holdfast serve` also
+    // collects them from databases in which it has none.
     if ((hasRunner || name === 'transaction') && oldestAgeMs < OVERDUE_MS) return []
     const starts = plural(`${count.value}${count.isCapped ? '+' : ''}`, 'requested start')
     return [

@@ -20,8 +20,8 @@ import { readWorkers } from './workers.ts'
 const DAY_MS = 86_400_000
 
 /**
- * Reads the overview in one transaction, in which its parts share their reads. If some tables cannot be read, the
- * overview includes a warning about them.
+ * Reads the overview in one transaction, so that its sections can share identical queries. If some tables
+ * cannot be read, the overview includes a warning about them.
  */
 export async function readOverview(context: Context): Promise<Overview> {
   const warnings: Warning[] = []
@@ -37,7 +37,8 @@ export async function readOverview(context: Context): Promise<Overview> {
     })
     return null
   }
-  // Another engine may be slow to answer, so the transaction does not wait for it.
+  // Read the locks of an external engine, such as Redis, before the transaction begins, because that engine
+  // may respond slowly.
   const external = context.locks && (await listLocks(context).catch(unreadable('lock')))
   const readAll = async (read: ReadPart, store: Store) => ({
     ...(await readFigures(read)),
@@ -51,7 +52,8 @@ export async function readOverview(context: Context): Promise<Overview> {
     uses: await readUses(reader.store),
     nowMs: reader.nowMs,
   })
-  // An error ends the transaction, so each part then gets its own.
+  // The fallback after an error, which aborts the shared transaction: read each section of the overview in
+  // its own transaction.
   const readApart = async () => ({
     ...(await readAll((one, part) => context.read(one).catch(unreadable(part)), context.store)),
     uses: await usesOrAll(context.read(({ store }) => readUses(store))),

@@ -29,7 +29,10 @@ export async function readReplica(reader: BoundedReader): Promise<ReplicaView | 
   }
 }
 
-/** Finds a replica that has stopped exchanging records, or has never begun. A broker does not replace exchanges. */
+/**
+ * Warns if this replica has stopped exchanging records directly with its peers, or has never begun. It needs
+ * these exchanges even if changes also travel through a broker.
+ */
 export async function findIsolatedReplica({ store }: BoundedReader): Promise<Warning[]> {
   const known = await readMembership(store)
   const isolatedMs = known && (await readIsolatedMs(store, known))

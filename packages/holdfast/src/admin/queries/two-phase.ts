@@ -13,7 +13,7 @@ export interface TwoPhaseStatus {
   readonly log: string
   /** The number of commit or abort decisions that at least one participant might not have applied yet. */
   readonly open: number
-  /** The number of open decisions of which a database has lost its part. */
+  /** The number of open decisions for which a participant has lost its share of the transaction. */
   readonly lost: number
   readonly oldestAgeMs: number
 }

@@ -1,4 +1,7 @@
-/** Finds out which capabilities a store has used, so that the studio and `status` can leave out the others. */
+/**
+ * Finds out which features, such as sagas or locks, a store has used, so that the studio and `status` can
+ * leave out the others.
+ */
 import { isHoldfastError } from '../../core/errors/errors.ts'
 import { type Sql, sql } from '../../store/sql/sql.ts'
 import type { Store } from '../../store/store.ts'
@@ -7,7 +10,10 @@ import { TYPE } from './work-types.ts'
 
 type Uses = Pick<Overview, 'usesSagas' | 'usesMessages' | 'usesLocks' | 'usesTwoPhase' | 'usesReplicas'>
 
-/** The tables that show each use, with a condition on their rows `s`. Small tables come first. */
+/**
+ * For each feature, the tables whose rows show that it was used, with an optional condition on the alias `s`.
+ * Small tables come first.
+ */
 const EVIDENCE: Readonly<Record<keyof Uses, readonly (readonly [table: string, condition?: Sql])[]>> = {
   usesSagas: [['work_runner', sql`owner = '' and ${TYPE} = 'saga'`]],
   usesMessages: [
@@ -37,7 +43,10 @@ export async function readUses(store: Store): Promise<Uses> {
   return usesOf((i) => Number(row?.[`use_${i}`]) === 1)
 }
 
-/** Hides nothing if a table is missing or cannot be read. Other reads report that table. */
+/**
+ * Treats every feature as used if a table is missing or unreadable, so that no page is hidden. Other queries
+ * report the problem with that table.
+ */
 export async function usesOrAll(reading: Promise<Uses | null>): Promise<Uses> {
   const uses = await reading.catch((error: unknown) => {
     if (!isHoldfastError(error) || error.code === 'STORE_UNAVAILABLE') throw error

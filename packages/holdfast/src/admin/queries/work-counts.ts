@@ -52,7 +52,10 @@ export async function groupWork(
   }
 }
 
-/** An item that spends a short delay in memory is stored as running. */
+/**
+ * Groups the items that may be waiting for a retry. During a short retry delay, an item stays in its runner's
+ * memory, and its stored state is still `running`.
+ */
 const MAY_BE_FAILING: Grouping<GroupColumn> = {
   ...BY_STORED_STATE,
   includes: (state) => ['running', 'retrying', 'compensating', 'stuck'].includes(state),
@@ -141,7 +144,10 @@ async function countDerived(
   return counted
 }
 
-/** Returns the index ranges of a group `g`, each with the stored states that have it, and the current state of its rows. */
+/**
+ * Returns the index ranges in which the items of a group `g` are counted. Each entry also has the stored
+ * states to which the range applies, and the current state of the rows in it.
+ */
 function rangesOf({ store, nowMs }: BoundedReader): [stored: WorkState[], state: Sql, range: Sql][] {
   const timed = (when: Sql) => sql`and ${IS_TIMED} and ${when} order by poll_at_ms`
   return [

@@ -123,7 +123,10 @@ function actionsOf(
   return (Object.keys(applies) as WorkAction[]).filter((action) => applies[action])
 }
 
-/** Adds the call of a job whose first attempt runs or has succeeded, because it has no row. `calls` are newest first. */
+/**
+ * Adds a job's call to `calls` if its first attempt is running or has succeeded, because the journal has no
+ * row for such a call. `calls` are newest first.
+ */
 function withImpliedCall(calls: Call[], { type, state, endedAtMs }: WorkSummary, row: DetailsRow): Call[] {
   const isStored = calls.some(({ position }) => position === JOB_CALL.position)
   if (type !== 'job' || isStored || (state !== 'running' && state !== 'completed')) return calls
@@ -164,7 +167,9 @@ function currentAttempt(
   ]
 }
 
-/** The command line reads whole journals and values. */
+/**
+ * Returns the row limit for a read. `limit` does not apply to the command line, which shows whole journals.
+ */
 function limitOf({ isExact, maxCount }: BoundedReader, limit: number): number {
   return isExact ? maxCount : limit
 }

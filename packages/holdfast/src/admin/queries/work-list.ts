@@ -50,7 +50,10 @@ export async function findWorkIds(
   return readPage(reader, await scanList(reader, filter), sql`name`, request)
 }
 
-/** An operator usually looks for work that is in trouble, which any number of completed jobs must not hide. */
+/**
+ * A search reads these states first, because operators usually look for failing work, and many completed jobs
+ * could otherwise hide it.
+ */
 export const TROUBLED: readonly WorkState[] = ['stuck', 'failed', 'retrying']
 const UNTROUBLED = WORK_STATES.filter((state) => !TROUBLED.includes(state))
 
@@ -94,7 +97,10 @@ export async function listWorkById(
 }
 
 const INPUT_START = 120
-/** `redact` needs a whole input, and a list has up to 200. */
+/**
+ * The size limit of an input that a list passes to `redact`. It is low, because `redact` needs the whole
+ * input and a page has up to 200 of them.
+ */
 const REDACTED_BYTES_MAX = 16_384
 
 async function withInputStarts(reader: BoundedReader, work: readonly WorkSummary[]): Promise<ListedWork[]> {
@@ -260,14 +266,16 @@ async function findRanges(
     ...BY_STORED_STATE,
     includes: (stored) => mayMatch(stored as WorkState),
   })
-  // The ranges of other types must not be read to their end.
+  // Skip the kinds whose type the filter excludes. Otherwise the query would scan all their rows without
+  // finding a match.
   const typeOf = await readTypes(reader, types ? keys.map((one) => one.name) : [])
   const ranges = keys
     .filter((one) => one.name === (name ?? one.name) && (types?.includes(typeOf(one.name)) ?? true))
     .map((one) =>
       allOf(
         rangeOf(reader, one.state as WorkState, one.name, wanted),
-        // The stored state `retrying` implies its wait, so the index alone can count it.
+        // Every item stored as `retrying` waits for a retry. Omit the condition for that state, so that an
+        // index-only scan can count its rows.
         waitsFor && one.state !== 'retrying' && isSelected(reader, { waitsFor }),
         types && isSelected(reader, { types }),
       ),

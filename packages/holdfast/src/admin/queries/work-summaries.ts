@@ -192,7 +192,10 @@ function measure(row: SummaryRow, nowMs: number): Pick<WorkSummary, 'attempts' |
   return { attempts, durationMs: Math.max(0, durationMs) }
 }
 
-/** An attempt that does not fail leaves no record. It began with the claim, or after a delay that was spent in memory. */
+/**
+ * Derives when a job's current attempt began, because only failed attempts are recorded. It began when the
+ * job was claimed, or at the end of a retry delay during which the job stayed in memory.
+ */
 export function beginOfAttempt(
   claimedAtMs: number,
   previous: FailedAttempt | undefined,

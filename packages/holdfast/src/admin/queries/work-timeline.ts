@@ -117,7 +117,8 @@ function toReversalEntry(subject: Subject, call: Call): TimelineEntry | undefine
   const failure = stage === STAGE.settled ? currentFailure(subject, call) : null
   const isDone = stage > STAGE.settled
   if (!isDone && failure === null && failures.length === 0) return undefined
-  // A job's `onFailure` is the compensation of its decision. It does not run after a cancellation.
+  // The journal records a job's `onFailure` as the compensation of the row `#compensate`. `onFailure` does
+  // not run after a cancellation.
   const isOnFailure = call.kind === 'compensate'
   if (isOnFailure && parseObject<CompensationCause>(call.result).kind === 'cancelled') return undefined
   const settledAtMs = numberOrNull(call.finished_at_ms)

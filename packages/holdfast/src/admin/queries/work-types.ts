@@ -5,7 +5,7 @@ import type { WorkType } from '../model.ts'
 import { keyRows } from '../paging/groups.ts'
 import type { BoundedReader } from '../paging/reader.ts'
 
-/** Translates the column `kind`. */
+/** Converts a value of the `kind` column to a `WorkType`. */
 export function typeOf(kind: string | null | undefined): WorkType {
   return kind === 'job' || kind === 'schedule' ? kind : 'saga'
 }
@@ -14,8 +14,8 @@ export function typeOf(kind: string | null | undefined): WorkType {
 export const TYPE = sql`(case when s.kind in ('job', 'schedule') then s.kind else 'saga' end)`
 
 /**
- * Returns a function that looks up the type of one of these names. A name that no worker has run has the type
- * of one of its rows.
+ * Returns a function that looks up the type of one of these names. If no worker has run that kind, the type
+ * is read from one of its work items.
  */
 export async function readTypes(
   reader: BoundedReader,

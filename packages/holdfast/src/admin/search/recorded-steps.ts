@@ -36,7 +36,10 @@ export async function findRecordedSteps(
   return { steps: steps.sort((a, b) => a.atMs - b.atMs || rank(a) - rank(b)), hasMore: found.hasMore }
 }
 
-/** Needs one index search for each participant. In byte order, `0` follows `/`. */
+/**
+ * Lists the participants' scopes, with one index lookup for each. `0` ends the range, because it follows `/`
+ * in byte order.
+ */
 async function readScopes({ store }: BoundedReader): Promise<string[]> {
   const next = (after: Sql) => sql`(
     select scope
@@ -80,7 +83,10 @@ function readRange({ store }: BoundedReader, scope: string, range: Sql): Promise
     limit ${ROWS_MAX + 1}`)
 }
 
-/** Returns undefined for a row that records no call, such as the saga's gate. */
+/**
+ * Returns undefined for a row that records no call, such as the row on which a participant checks the saga's
+ * epoch.
+ */
 function toStep(reader: BoundedReader, row: StepRow, all: readonly StepRow[]): RecordedStep | undefined {
   const slash = row.phase.lastIndexOf('/')
   const step = row.phase.slice(0, slash)

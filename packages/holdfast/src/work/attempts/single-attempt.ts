@@ -116,7 +116,7 @@ export class RunningStep {
     return this.#subject.idempotencyKey
   }
 
-  /** In a compensation, a confirmation or a cancellation, the key of its step. */
+  /** During a compensation, confirmation or cancellation, the idempotency key of the original step. */
   get stepKey(): string | undefined {
     const { caller, step, phase } = this.#subject
     return forwardOf(phase) === phase ? undefined : idempotencyKey(caller, step, 'do')
@@ -266,7 +266,8 @@ export class SingleAttempt<T> {
       )
         throw error
       const { reason } = this.signal
-      // The time has run out while connecting to a participant. That is an outage, which uses up no attempt.
+      // The attempt timed out while it was connecting to a participant. That is treated as an outage, which
+      // does not count towards `maxAttempts`.
       if (
         isHoldfastError(reason, 'STEP_TIMEOUT') &&
         isHoldfastError(error, 'STEP_UNANSWERED') &&

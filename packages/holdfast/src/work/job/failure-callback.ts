@@ -21,7 +21,8 @@ const TIMEOUT_MS = 900_000
 export function registerFailureCallback(run: WorkRun): void {
   const { code } = run.env.definition
   const onFailure = typeof code === 'function' ? undefined : code.onFailure
-  // A job whose requested start was refused has no valid input, so `onFailure` does not run for it.
+  // If the definition has rejected a start request from SQL or Python, the job has no valid input, so
+  // `onFailure` does not run.
   if (onFailure === undefined || readRefusedStart(run.row.input) !== undefined) return
   run.replay.reversals.set('#compensate', {
     policy: COMPENSATION_RETRY,

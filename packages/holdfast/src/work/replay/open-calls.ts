@@ -20,7 +20,8 @@ const LISTED_MAX = 100
 
 /**
  * Call it when the saga's function has returned. Lets the attempts in flight end, and makes the saga stuck if
- * a call is open. No further attempt begins meanwhile, because the timeline is closed.
+ * a call is open. No further attempt begins meanwhile, because the saga's `Timeline` is closed and admits no
+ * new attempts.
  */
 export async function refuseOpenCalls(run: WorkRun): Promise<void> {
   const openCalls = (): string[] => [...run.sagaCalls.promises.open].filter((step) => !isGivenUp(run, step))

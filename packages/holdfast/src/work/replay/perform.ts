@@ -76,8 +76,8 @@ function stepSchema(maxAttempts: number, timeoutMs: number) {
 }
 
 /**
- * The options of transactions and of calls to participants. These calls are short, and their outages use up no attempt,
- * so they need fewer attempts and less time than plain steps.
+ * The options of transactions and of calls to participants. These calls are short, and a failure during an
+ * outage does not count towards `maxAttempts`, so they need fewer attempts and less time than plain steps.
  */
 export const CallSchema = stepSchema(5, 60_000)
 /**
@@ -166,8 +166,8 @@ export async function compensateFirst(
   rows: readonly CallRow[],
   options = { includeSucceeded: false },
 ): Promise<void> {
-  // In a replay, first let the timeline release its stored events. One of them may be a cancellation that
-  // aborts the branch.
+  // In a replay, first wait until the saga's stored events have been processed. One of them may be a
+  // cancellation that aborts the branch.
   if (call.row !== undefined && !isDelivered(call) && owesCompensation(run, rows, options))
     await run.replay.turn({ atMs: CAUGHT_UP, signal })
   if (!signal.aborted && !(await compensateCalls(run, rows, options))) await never()
@@ -201,8 +201,8 @@ async function recordBegin(
 }
 
 /**
- * Resolves when a new call is allowed to begin. By default, that is after the timeline has released all
- * stored events. A call without an effect, such as a sleep, passes `REPLAYED`, and waits only for the end of
+ * Resolves when a new call is allowed to begin. By default, that is after all stored events of the saga have
+ * been processed. A call without an effect, such as a sleep, passes `REPLAYED`, and waits only for the end of
  * the replay. Throws the abort reason if the branch was aborted.
  */
 export async function mayBegin({ run, signal }: BranchPosition, after = CAUGHT_UP): Promise<void> {

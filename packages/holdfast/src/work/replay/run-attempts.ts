@@ -7,7 +7,7 @@ import type { Reversal } from './reversal.ts'
 import type { RunActivity } from './run-activity.ts'
 import type { RunEnvironment } from './run-environment.ts'
 
-/** What this part uses of its `WorkRun`. */
+/** The members of `WorkRun` that this file needs. */
 interface Run {
   readonly env: RunEnvironment
   readonly logFields: LogFields
@@ -42,8 +42,8 @@ export class RunAttempts {
   }
 
   /**
-   * The attempts that were still running, within their time limits, when the item ended. The item keeps its
-   * slot until they end.
+   * The attempts that were still running, within their timeouts, when the item ended. The item keeps its slot
+   * until they end.
    */
   get runningAtEnd(): readonly Attempt[] {
     return this.#runningAtEnd

@@ -42,8 +42,8 @@ export function callValues(incarnation: number, row: CallRow): SqlValue[] {
 }
 
 /**
- * Returns an INSERT of call rows. `from` is the SQL after FROM. It has the alias `g` and the columns `CALL`,
- * and ends with a WHERE clause.
+ * Returns an INSERT of call rows. `from` is the SQL after FROM, which must define the alias `g` with the
+ * columns in `CALL`, and end with a WHERE clause.
  */
 export function insertCallsFrom({ table }: Store, from: Sql): Sql {
   return sql`insert into ${table('work_call')} as current (${CALL_NAMES}) select ${CALL_COLUMNS} from ${from}`
@@ -105,7 +105,7 @@ export async function recordJobAttempts(tx: Transaction, items: readonly Identif
   const { table, dialect } = tx.store
   const { position, kind, step } = JOB_CALL
   const ids = items.map(({ id }) => id)
-  // A job whose requested start was refused gets no row, because its code does not run.
+  // A job whose start request from SQL or Python was rejected gets no row, because its code does not run.
   const prefixLength = sql.raw(String(REFUSED_START_PREFIX.length))
   const isRefused = sql`substr(coalesce(input, ''), 1, ${prefixLength}) = ${REFUSED_START_PREFIX}`
   const anyCall = sql`

@@ -27,9 +27,12 @@ export interface KeptDraws extends Readonly<Record<Drawn, Prefix>> {
 }
 
 interface Prefix {
-  /** For the path of each branch, how many of its first values stay. */
+  /** For the path of each branch, how many of its first generated values stay the same after the retry. */
   readonly counts: Readonly<Record<string, number>>
-  /** The names of the calls of `s.all` and `s.race` in whose branches all values stay. */
+  /**
+   * The names of the calls of `s.all` and `s.race` in whose branches all generated values stay the same after
+   * the retry.
+   */
   readonly groups: readonly string[]
 }
 
@@ -38,7 +41,8 @@ export function readKeptDraws(calls: readonly CallRow[]): KeptDraws[] {
 }
 
 /**
- * Returns the former identity that seeds this value, or undefined if the value is new since the latest retry.
+ * Returns the seed for a result of `s.id()` or `s.random()` that an operator's retry has kept, which is the
+ * saga's identity before that retry. Returns undefined if the value is new since the latest retry.
  */
 export function seedOf(
   retries: readonly KeptDraws[],
@@ -94,8 +98,9 @@ function prefixOf(calls: readonly CallRow[], users: readonly CallRow[]): Prefix 
   )
   const counts: Record<string, number> = {}
   /**
-   * `users` are the kept calls that may have used a value. For each branch, this has the number of the last
-   * outcome that the code had received when it made such a call there, or in a nested branch.
+   * `users` are the calls that survive the retry and may have used a generated value. For each branch,
+   * `received` has the number of the last outcome that the code had received when it made such a call in that
+   * branch or a nested one.
    */
   const received = new Map<string, number>()
   for (const user of users)

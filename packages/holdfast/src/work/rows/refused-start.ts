@@ -1,5 +1,5 @@
 /**
- * SQL and Python can request a start that the definition later refuses. An item is still created, so that it
+ * SQL and Python can request a start that the definition later rejects. An item is still created, so that it
  * can fail visibly. This is the content of its column `input`. See start-requests.ts.
  */
 
@@ -9,15 +9,15 @@ export interface RefusedStart {
   /** The requested id, if it belongs to another item. */
   readonly takenId?: string
   /**
-   * The options of the request that a definition can refuse. They are checked again if an operator retries
+   * The options of the request that a definition can reject. They are checked again if an operator retries
    * the item.
    */
   readonly options: { readonly id?: string | undefined; readonly delayMs?: number | undefined }
 }
 
 /**
- * Marks the input of a refused start. The codec escapes the key `$holdfast` in the application's objects, so
- * no real input begins like this.
+ * Marks the input of a rejected start request. The codec escapes the key `$holdfast` in the application's
+ * objects, so no real input begins like this.
  */
 export const REFUSED_START_PREFIX = '{"$holdfast":"refused start","value":'
 

@@ -84,7 +84,10 @@ const UNLESS_TAKEN = sql.raw(`on conflict (id) do update set incarnation = curre
   where current.incarnation = excluded.incarnation
   returning id, incarnation, started_at_ms`)
 
-/** `rows` has the alias `g` and the columns `START`. */
+/**
+ * Returns an INSERT of new items. `rows` must be a table expression with the alias `g` and the columns in
+ * `START`.
+ */
 export function insertStartsFrom(store: Store, rows: Sql): Sql {
   return sql`
     insert into ${store.table('work')} as current (${START_NAMES})
@@ -110,8 +113,8 @@ export function* insertUnlessTaken(tx: Transaction, items: readonly NewItem[]): 
   const { store } = tx
   const inserted = new Map<NewItem, number>()
   const isSorted = items.length > 1 && items.some(({ isNamed, uniqueKey }) => isNamed || uniqueKey !== null)
-  // Rows with equal times and places run in the order in which they are stored. That is the order of their
-  // inserts on SQLite, but PostgreSQL puts rows into the gaps that deleted rows have left.
+  // Items with the same due time and the same `place` run in the order in which they are stored. That is the
+  // order of their inserts on SQLite, but PostgreSQL puts rows into the gaps that deleted rows have left.
   const needsPlaces = isSorted || store.dialect.name === 'postgres'
   const places = new Map(items.map((item, place) => [item, needsPlaces ? place : 0]))
   let nowMs: number | null = null

@@ -55,7 +55,10 @@ export class PollPlanner {
     return this.#registeredEpoch === undefined
   }
 
-  /** `leaseEpoch` is that of the lease that the runner holds now, if any. */
+  /**
+   * True if the runner has registered its kinds under the lease that it holds now, whose epoch is
+   * `leaseEpoch`.
+   */
   isLive(leaseEpoch: bigint | undefined): boolean {
     return !this.isNew && this.#registeredEpoch === leaseEpoch
   }
@@ -67,7 +70,9 @@ export class PollPlanner {
 
   // --- events ----------------------------------------------------------------------------------------------
 
-  /** Makes the next poll sweep. Call it if an item might have left memory without being released. */
+  /**
+   * Requests a sweep after the next poll. Call it if an item might have left memory without being released.
+   */
   sweepSoon(): void {
     this.#sweepAtMs = 0
   }
@@ -81,7 +86,10 @@ export class PollPlanner {
     this.#wasClockSetBack = true
   }
 
-  /** Records that the repairs *register* and *wake* are done under this lease. The runner is then live. */
+  /**
+   * Records that the runner has registered its kinds and woken their waiting items under this lease. `isLive`
+   * then returns true.
+   */
   woke(leaseEpoch: bigint): void {
     this.#registeredEpoch = leaseEpoch
     this.#wasClockSetBack = false

@@ -1,4 +1,4 @@
-/** A runner's part in the starts that SQL or Python have requested. See start-requests.ts. */
+/** How a runner handles the starts that SQL or Python have requested. See start-requests.ts. */
 import { HoldfastError } from '../../core/errors/errors.ts'
 import { sql } from '../../store/sql/sql.ts'
 import type { ResolvedDefinition } from '../definition/definition.ts'
@@ -8,8 +8,8 @@ import type { RefusedStart } from '../rows/refused-start.ts'
 import { checkRequest } from '../start/start-requests.ts'
 
 /**
- * Runs in place of the code of an item whose requested start was refused, and throws the reason for that
- * refusal. The definition may accept the request by now, as when an operator retries the item after a deploy.
+ * Runs in place of the code of an item whose start request the definition has rejected, and throws the
+ * reason. The definition may accept the request by now, as when an operator retries the item after a deploy.
  * The item then gets the checked input, and is parked so that it begins like a new item, under its limits.
  */
 export async function runRefusedStart(

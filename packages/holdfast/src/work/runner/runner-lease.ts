@@ -55,9 +55,9 @@ export class RunnerLease {
   }
 
   /**
-   * True if the store has been silent for so long that the leases of live runners may have expired, and for a
-   * short time afterwards. This runner then releases no items of other runners, so that those have time to
-   * acquire their leases again.
+   * True if the store has been unreachable for so long that the leases of live runners may have expired, and
+   * for a short time afterwards. This runner then releases no items of other runners, so that those have time
+   * to acquire their leases again.
    */
   get isAfterOutage(): boolean {
     const nowMs = this.#store.clock.monotonic()

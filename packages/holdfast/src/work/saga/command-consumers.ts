@@ -36,7 +36,8 @@ export interface Command {
 }
 
 /**
- * Records that `consumer` handles the command, and returns the command as it must pass the barrier.
+ * Records that `consumer` handles the command, and returns the command in the form in which to pass it to the
+ * barrier.
  * @throws CONFIG_INVALID if another consumer has handled it with the same barrier
  */
 export async function claimCommand(
@@ -69,7 +70,8 @@ interface Claim {
 }
 
 /**
- * A consumer compensates in the barrier in which it has handled the command, even if its option has changed since.
+ * A compensation uses the same barrier as the consumer used for the command, even if the consumer's
+ * `participant` option has changed since.
  *
  * `applied` makes a barrier report a lost record. But the saga only knows that *some* consumer has replied, so
  * the flag is cleared if the claims show that nothing was lost: this participant may have declined the command,
@@ -97,7 +99,7 @@ function scopeOf({ step, phase }: StepCall): string {
   return `command/${step}/${phase}`
 }
 
-/** Reads the claims of all participants for a compensation and for its command. */
+/** Reads the records of which consumer has handled a compensation and its command, for all participants. */
 async function readClaims(tx: Transaction, { call }: Command): Promise<Claim[]> {
   const forward = scopeOf({ ...call, phase: 'do' })
   const rows = await tx.query<{ scope: string; phase: string; result: string; age_ms: unknown }>(sql`
@@ -113,7 +115,10 @@ async function readClaims(tx: Transaction, { call }: Command): Promise<Claim[]> 
   }))
 }
 
-/** Returns the consumer that came first. The update changes nothing, but it waits for a concurrent claim and returns its row. */
+/**
+ * Records the consumer of a command, and returns the consumer that was recorded first. On a conflict, the
+ * update changes nothing, but it waits for the concurrent insert and returns its row.
+ */
 async function insertClaim(
   tx: Transaction,
   { call, participant, retentionMs }: Command,

@@ -73,8 +73,8 @@ function readInTransit(store: Store, { topic, group }: ReplyRoute, key: string) 
     select log_offset
     from ${table('queue_pending')}
     where group_id = (select id from ${groupRow})`
-  // The parts read the outbox, the messages that are pending for the group, and all retained messages if the
-  // group does not exist yet.
+  // The queries of this union read the outbox, the messages that are pending for the group, and all retained
+  // messages if the group does not exist yet.
   return store.read<{
     message_id: string
     headers: string | null

@@ -164,7 +164,10 @@ const WITHOUT_EFFECT: ReadonlySet<CallKind> = new Set([
 
 // --- the cut -----------------------------------------------------------------------------------------------
 
-/** Returns the number of the first delivery that must happen again, or Infinity. */
+/**
+ * Returns the *cut*, the point from which a retry runs the saga again: the `deliveryOrder` of the first
+ * outcome that the code must receive anew, or Infinity.
+ */
 function findCut(
   item: JournalTree,
   calls: readonly CallRow[],
@@ -174,9 +177,9 @@ function findCut(
   const enclosing = calls.filter((row) => first !== undefined && isUnder(first, row))
   const chosen = first === undefined ? culpritOf(item, calls) : [first, ...forced, ...enclosing]
   let cut = firstDelivery([...chosen, ...looseEnds(item, calls, first)])
-  // The code relies on the effect of each success that it has received. So move the cut back before any
-  // success that was compensated, until none is left. The losers of a race do not count, unless the cut makes
-  // that race run again.
+  // The code relies on the effect of each success that it has received. So move the restart point (the cut)
+  // back before any success that was compensated, until none is left. The losers of a race do not count,
+  // unless the cut makes that race run again.
   for (;;) {
     const races = decidedBefore(cut, calls, forced).filter(({ kind }) => kind === 'race')
     const reversed = calls.filter(
@@ -221,8 +224,8 @@ function deliveredAfter(made: readonly CallRow[], rows: readonly CallRow[]): Cal
 
 /**
  * Returns the calls of `s.all` and `s.race` that keep their decision: the branch that has won, or has failed
- * first. That holds if the call was delivered before the cut. For a race, it is enough that everything in its
- * branches happened before the cut.
+ * first. That holds if the call returned to the code before `cut`, the point from which the retry runs the
+ * saga again. For a race, it is enough that everything in its branches happened before the cut.
  */
 function decidedBefore(cut: number, calls: readonly CallRow[], forced: ReadonlySet<CallRow>): CallRow[] {
   return calls.filter((group) => {
@@ -239,8 +242,8 @@ function decidedBefore(cut: number, calls: readonly CallRow[], forced: ReadonlyS
 // --- calls at the cut --------------------------------------------------------------------------------------
 
 /**
- * Decides about a call that was made before the cut, but not delivered before it. Returns the row with which
- * the call continues, or undefined if the row is dropped and the call is made anew.
+ * Handles a call that was still open at the cut, the point from which the retry runs the saga again. Returns
+ * the row with which the call continues, or undefined if the row is dropped and the call is made anew.
  */
 function atTheCut(item: JournalTree, row: CallRow, isForced: boolean): CallRow | undefined {
   // The item waits for matching code, and the new code may not make this call at all. A kept row would be
@@ -280,8 +283,9 @@ function reopened(row: CallRow): CallRow {
 }
 
 /**
- * Drops each reopened `s.all` or `s.race` that keeps none of the calls in its branches. Keeping its row would only
- * prevent earlier calls of `s.id()` and `s.random()` from getting new values.
+ * Drops the row of each `s.all` or `s.race` that runs again, if the retry keeps none of the calls in its
+ * branches. Keeping that row would only prevent earlier calls of `s.id()` and `s.random()` from getting new
+ * values.
  */
 function withoutEmptyGroups(versions: readonly (CallRow | undefined)[]): (CallRow | undefined)[] {
   const isOpenGroup = (row: CallRow): boolean => isGroup(row) && row.stage === STAGE.begun
