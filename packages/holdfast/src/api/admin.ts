@@ -71,7 +71,7 @@ export async function checkUpgrade(
   return checkSagas(internalsOf('checkUpgrade', hf).store, definitionsIn('checkUpgrade', definitions))
 }
 
-/** Returns the engine's form of each definition. @throws CONFIG_INVALID */
+/** Converts public definitions to their internal form, `ResolvedDefinition`. @throws CONFIG_INVALID */
 export function definitionsIn(subject: string, definitions: readonly WorkDefinition[]): ResolvedDefinition[] {
   checkArguments(subject, isList('the list', definitions))
   const resolved = definitions.flatMap((definition) => definition?.[WORK]?.definition ?? [])

@@ -22,8 +22,9 @@ export interface ClientRecord {
    */
   readonly id?: string | undefined
   /**
-   * Omit it if your client has no keys. Null means that the record's key is empty, so a record that Holdfast has
-   * sent with a key would count as changed, and its repeat as a new event.
+   * The record's key. Omit it if your client does not expose keys, and do not pass null instead. Null means
+   * that the key is empty, so a record that Holdfast has sent with a key would look modified, and its
+   * duplicate would be handled as a new event.
    */
   readonly key?: string | Uint8Array | null | undefined
   readonly value: string | Uint8Array | null

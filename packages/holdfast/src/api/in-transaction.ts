@@ -7,7 +7,7 @@ import { type AnyHoldfast, internalsOf } from './internals.ts'
 type Options = Pick<CallOptions, 'hasCallback' | 'mayLackTables' | 'mayRunAlone'>
 
 /**
- * Runs a function of the engines in the application's transaction `tx`.
+ * Runs one of Holdfast's internal functions in the application's transaction `tx`.
  * @throws CONFIG_INVALID if `tx` is not an open transaction on the database of `hf`
  */
 export function inTransactionOf<T>(

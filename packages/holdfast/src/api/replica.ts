@@ -224,7 +224,10 @@ export function createReplica<Tx, const C extends Collections>(
   /** The links of the latest call of `replication`. */
   let links: Readonly<Record<ReplicaId, PeerLink>> = {}
 
-  /** Checks the store's set after the read, because another set may claim an empty store at any time before. */
+  /**
+   * Checks that the store belongs to this replica set. The check follows the read, because another set could
+   * claim an empty store just before the read.
+   */
   function checked<T>(reading: Promise<T>, on: Store | Transaction = store): Promise<T> {
     return reading.then(async (result) => {
       await local.checkStore(on)
@@ -276,7 +279,8 @@ export function createReplica<Tx, const C extends Collections>(
         checkArguments(
           'replica.put',
           value !== undefined || 'value is undefined; use delete() to remove a record',
-          // Two callers that have read the same state would give their changes the same number.
+          // A `Mergeable` cannot be written with `put`, because two callers that have read the same state
+          // would give their changes the same number.
           !isMergeable(collection.merge) || 'a value that merges cannot be put; change it with update()',
         )
         return putIn(
@@ -296,7 +300,8 @@ export function createReplica<Tx, const C extends Collections>(
       }),
     delete: (tx, name, key, given) =>
       writeIn('replica.delete', tx, { collection: name, key }, (open, collection) => {
-        // A new state would reuse this replica's counts, so that merges would drop its later writes.
+        // A `Mergeable` cannot be deleted. If it were created again, this replica's counters would restart,
+        // and merges would drop its later writes.
         checkArguments(
           'replica.delete',
           !isMergeable(collection.merge) ||

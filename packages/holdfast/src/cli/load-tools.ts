@@ -10,7 +10,10 @@ export const TOOL_SUMMARIES: Readonly<Record<string, string>> = {
   race: 'run your functions in every interleaving, and show the one that fails',
 }
 
-/** Not a literal in `import`, so that this package compiles before the tools, and bundlers leave them out. */
+/**
+ * The module name is kept in a constant instead of in the `import`, so that this package compiles before the
+ * tools do, and bundlers leave them out.
+ */
 const TOOLS = 'holdfast-devtools/cli'
 
 export const importToolCommands: ImportTools = () => import(TOOLS)

@@ -21,7 +21,9 @@ export function printAddress({ host, port }: Address): string {
   return `${host.includes(':') ? `[${host}]` : host}:${port}`
 }
 
-/** Workers accept the database, the login and the settings of the coordinator. */
+/**
+ * Builds the connection string of a Citus worker, with the database, login and settings of the coordinator.
+ */
 export function urlOf(coordinatorUrl: string, address: Address): string {
   return Object.assign(new URL(coordinatorUrl), { host: printAddress(address) }).href
 }
@@ -41,8 +43,9 @@ const CREATE_TABLES = [
 ]
 
 /**
- * A shard with a store's rows stays on the store's worker. If it has left, it can go anywhere but back: see
- * move-store.ts. Any other shard can go anywhere.
+ * Tells Citus's rebalancer whether a shard may be placed on a node. A shard with the keys of a store must
+ * stay on that store's worker. If it is already elsewhere, it may go to any node except that worker (see
+ * move-store.ts). Other shards may go anywhere.
  */
 const SHARD_ALLOWED = `select coalesce(bool_or((n.nodeid = node_id) = (placed.groupid = r.groupid)), true)
   from pg_dist_shard shard join pg_dist_partition own using (logicalrelid)
@@ -53,7 +56,10 @@ const SHARD_ALLOWED = `select coalesce(bool_or((n.nodeid = node_id) = (placed.gr
   join pg_dist_node n on n.groupid = r.groupid and n.noderole = 'primary'
   where shard.shardid = shard_id and own.partmethod = 'h'`
 
-/** The strategy is otherwise that of Citus, `by_disk_size`. Only a superuser can add it. */
+/**
+ * Adds a rebalance strategy that equals Citus's `by_disk_size`, except for the rule in `SHARD_ALLOWED`. Only
+ * a superuser can add it.
+ */
 const CREATE_STRATEGY = [
   `if to_regproc('holdfast_citus.shard_allowed_on_node') is null then
   create function holdfast_citus.shard_allowed_on_node(shard_id bigint, node_id integer) returns boolean
@@ -72,7 +78,10 @@ interface Pinning {
   readonly storesPerWorker: number
 }
 
-/** Creates the tables, and fills them once. The advisory lock of the anchors serializes concurrent migrations. */
+/**
+ * Creates the catalog tables on the coordinator, and fills them once. The advisory lock that
+ * `createAnchorsSql` takes serializes concurrent migrations.
+ */
 export async function pinRanges(coordinator: Store, pinning: Pinning): Promise<void> {
   const create = `do ${quoteBody(withCitusSettings([...CREATE_TABLES, ...CREATE_STRATEGY]))}`
   await coordinator.transaction(
@@ -107,7 +116,10 @@ function dealRanges({ table, schema, storesPerWorker }: Pinning): Sql {
     where not exists (select from holdfast_citus.ranges where prefix = ${schema})`
 }
 
-/** Each migration repeats this, because the table may be renamed, and a worker may get another address. */
+/**
+ * Records each store's distributed table and the address of its Citus worker. Each migration repeats this,
+ * because the table may be renamed, and the address may change.
+ */
 function noteStores({ table, schema }: Pinning): Sql {
   return sql`
     insert into holdfast_citus.stores

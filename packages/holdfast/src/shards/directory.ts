@@ -1,8 +1,10 @@
 /**
- * Records which store has which key, so that a process with another map is refused before it writes.
+ * Records which store has which key, so that a process whose `storeOf` maps keys differently is rejected
+ * before it writes.
  *
  * A record in the key's own store cannot stop a process that looks elsewhere, and a central one would stop every
- * new key while it is down. So each fact is written to two stores: the one that it concerns, and a witness.
+ * new key while it is down. So each fact is written to two stores: the one that it concerns, and a second
+ * one, the *witness*.
  *
  * - If the store concerned has the fact, no other store is asked.
  * - Otherwise all stores are read. While one of them is down, one record of each older fact is still found.
@@ -25,12 +27,18 @@ export class Directory {
   /** The stores that did not answer in time, and whether a statement still waits for them. */
   readonly #silent = new Map<Store, { isAsked: boolean }>()
 
-  /** `stores` returns them in the order of insertion. */
+  /**
+   * `stores` returns the stores in the order in which new facts are written: the home store first, then by
+   * name.
+   */
   constructor(stores: () => readonly Store[]) {
     this.#stores = stores
   }
 
-  /** Returns the recorded value, and records `proposed` if none exists. Only a failure of `own` rejects. */
+  /**
+   * Returns the recorded value, and records `proposed` if none exists. Throws if the store `own` fails, but
+   * tolerates failures of the other stores.
+   */
   async agree(own: Store, subject: string, proposed: string): Promise<string> {
     const known = await readFact(own, subject)
     if (known !== undefined) return known

@@ -168,7 +168,8 @@ function currentAttempt(
 }
 
 /**
- * Returns the row limit for a read. `limit` does not apply to the command line, which shows whole journals.
+ * Returns the limit in rows or bytes for a read. `limit` does not apply to the command line, which shows
+ * whole journals.
  */
 function limitOf({ isExact, maxCount }: BoundedReader, limit: number): number {
   return isExact ? maxCount : limit

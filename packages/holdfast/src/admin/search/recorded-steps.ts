@@ -37,8 +37,8 @@ export async function findRecordedSteps(
 }
 
 /**
- * Lists the participants' scopes, with one index lookup for each. `0` ends the range, because it follows `/`
- * in byte order.
+ * Lists the participants' scopes, with one index lookup for each. `participant0` ends the range, because `0`
+ * follows `/` in byte order.
  */
 async function readScopes({ store }: BoundedReader): Promise<string[]> {
   const next = (after: Sql) => sql`(

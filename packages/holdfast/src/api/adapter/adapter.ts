@@ -84,7 +84,10 @@ export interface Ends {
   transaction(): boolean
 }
 
-/** An adapter of this package. Unlike a public one, it can delay the COMMIT of the application (gate.ts). */
+/**
+ * A built-in adapter. Unlike an adapter passed to `fromAdapter`, it can delay the application's COMMIT (see
+ * gate.ts).
+ */
 export interface BuiltInAdapter<Tx>
   extends Omit<Adapter<Tx>, 'isTransaction' | 'transaction' | 'query' | 'maxConnections'> {
   /** The library's root object. */
@@ -99,7 +102,10 @@ export interface BuiltInAdapter<Tx>
    * @throws CONFIG_INVALID if the transaction has ended
    */
   find(tx: object): DetectedTransaction | undefined
-  /** Returns the object whose methods could end the transaction without passing its gate. See refuse-ends.ts. */
+  /**
+   * Returns the object whose methods could end the transaction without going through its `CommitGate`. See
+   * refuse-ends.ts.
+   */
   readonly handleOf?: (tx: Tx) => unknown
   /** Returns the `pg` client of `tx` or a promise of it, which saves two round trips. See reply-watch.ts. */
   readonly clientOf?: (tx: Tx) => unknown
@@ -123,7 +129,10 @@ export interface BuiltInAdapter<Tx>
    * It is a stand-in that ends with the callback, or `tx` itself, changed so that it ends with the transaction.
    */
   guard?(tx: Tx, ends: Ends): Tx
-  /** Makes `tx` reject all but the statements of branch-end.ts. Needed if the gate does not see the library's SQL. */
+  /**
+   * Makes `tx` reject all statements except those that end a two-phase branch (see branch-end.ts). Needed if
+   * the `CommitGate` does not see the library's SQL.
+   */
   endBranch?(tx: Tx): void | Promise<void>
   /** Makes the library forget the nested transactions that the callback has left open. */
   abandonNested?(tx: Tx): void
@@ -131,7 +140,9 @@ export interface BuiltInAdapter<Tx>
   readonly open?: (() => SqliteDatabaseLike) | undefined
   /** Builds the library's transaction on a guarded connection of the store (borrowed-client.ts). */
   readonly lend?: ((client: object) => Tx | Promise<Tx>) | undefined
-  /** Closes the connection under a callback that still runs. This costs too much for every rollback. */
+  /**
+   * Closes the connection while a callback is still running. That is too expensive to do for every rollback.
+   */
   disconnect?(tx: Tx): void
   /** The code that adds the option `pool`, for the error message. */
   readonly poolExample?: string

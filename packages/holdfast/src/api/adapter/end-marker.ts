@@ -10,8 +10,9 @@ import { READ_MARK } from './server-link.ts'
 type Run = (text: string) => Promise<StatementResult>
 
 /**
- * If Holdfast watches the connection's replies, they show the end of the transaction instead of the setting. The
- * statement is sent either way, so that this rejects if the transaction has failed or its connection is lost.
+ * Checks whether the callback has ended the transaction. Uses the connection's replies if Holdfast watches
+ * them, and otherwise the local setting. The statement is sent either way, so that this rejects if the
+ * transaction has failed or its connection is lost.
  */
 export async function hasEndedOnPostgres(
   run: Run,
@@ -23,7 +24,10 @@ export async function hasEndedOnPostgres(
 
 export const SET_SQLITE_MARKER = 'savepoint holdfast_mark'
 
-/** This works only once per transaction, because SQLite can only look for a savepoint by releasing it. */
+/**
+ * Checks whether the callback has ended the transaction. This works only once per transaction, because SQLite
+ * can only look for a savepoint by releasing it.
+ */
 export async function hasEndedOnSqlite(run: Run): Promise<boolean> {
   try {
     await run('release holdfast_mark')

@@ -106,7 +106,10 @@ export function isPool(pool: unknown): boolean {
 
 const pools = new WeakMap<object, SizedPool>()
 
-/** Describes the pool of `root`. Each `holdfast(root)` gets the same object, so that all share one budget. */
+/**
+ * Describes the pool of `root`. Each `holdfast(root)` gets the same object, so that all share one connection
+ * limit.
+ */
 export function poolWithSize(root: object, max: number | string | undefined): SizedPool | undefined {
   if (!pools.has(root) && Number(max) >= 1) pools.set(root, { options: { max: Number(max) } })
   return pools.get(root)

@@ -263,7 +263,7 @@ export class StoreMove {
   }
 }
 
-/** Returns an anchor from the worker that has the most anchors. */
+/** Returns an anchor shard (see citus-sql.ts) from the Citus worker that has the most of them. */
 function spareAnchor({ anchors }: Cluster): CitusShard | undefined {
   const beside = ({ group }: CitusShard) => anchors.filter((other) => other.group === group).length
   return anchors.toSorted((a, b) => beside(b) - beside(a)).find((anchor) => beside(anchor) > 1)
@@ -290,7 +290,7 @@ async function refuseObstacles(original: Store, target: Store, to: string): Prom
 async function stateOf(store: Store): Promise<'missing' | 'sealed' | 'open'> {
   if (await readSeal(store)) return 'sealed'
   const rows = await store.read(sql`select 1 from pg_namespace where nspname = ${store.schema ?? ''}`)
-  // A restore may have committed since the first read.
+  // Read the seal again, because pg_restore may have committed the copy since the first read.
   return rows.length === 0 ? 'missing' : (await readSeal(store)) ? 'sealed' : 'open'
 }
 

@@ -52,7 +52,10 @@ export const workerCommand: Command = {
   },
 }
 
-/** Returns the error of a part that has failed, so that the process exits and its supervisor notices. */
+/**
+ * Runs the worker until the process gets a signal. If one of the worker's components fails, returns its
+ * error, so that the process exits and its supervisor notices.
+ */
 async function runUntilSignal(config: Config, io: Io): Promise<string | undefined> {
   const { worker } = config
   const ended = deferred<string | undefined>()

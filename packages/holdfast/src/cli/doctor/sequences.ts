@@ -27,7 +27,8 @@ export async function judgeSequences(store: Store): Promise<DoctorFinding[]> {
           'sequences',
           `${store.tableName(name)} is behind its table; ` +
             'Holdfast corrects that only at the first publish after the server has started',
-          // A publish may correct the sequence first. The remedy must not set it back.
+          // The suggested statement has a WHERE clause, so that it cannot lower a sequence that a publish has
+          // corrected in the meantime.
           `run as its owner: select setval(${literal(nameOf(name))}, ` +
             `${row.highest}) from ${nameOf(name)} where last_value <= ${row.highest};`,
         ),

@@ -52,9 +52,9 @@ export const EXEMPT_TABLES: readonly string[] = [
   // The replicas' checksums. The target's triggers compute them from the copied records.
   'replica_sum',
   'replica_change',
-  // Only SQLite has it. On PostgreSQL, a replica derives its writer's name from the server.
+  // Only SQLite has this table. On PostgreSQL, a replica derives its writer's name from the server.
   'replica_epoch',
-  // Only PostgreSQL has it. It is a cache, which relays fill.
+  // Only PostgreSQL has this table. It is a cache, which relays fill.
   'outbox_floor',
 ]
 
@@ -167,7 +167,8 @@ async function checkTarget(
   const sealedFor = await readFileSeal(file)
   if (sealedFor !== undefined) {
     const [own] = await tx.query(sql`select store_id from ${tx.store.table('schema')}`)
-    // Another file may have been imported after a crash of this file's import.
+    // Compare the store ids too. If this file's import crashed, another file may have been imported into the
+    // target since.
     if (imported?.id === sealedFor.id && own?.store_id === (await readStoreId(file))) return 'imported'
     if (sealedFor.id !== target.id) throw otherTarget(sealedFor)
   }

@@ -12,7 +12,7 @@ import { usageError } from '../cli-error.ts'
 import type { ServeConfig } from './config.ts'
 
 export interface MonitoredDatabase {
-  /** Its place in the configuration, such as `databases[0]`. */
+  /** Where the database appears in the configuration, such as `databases[0]`. */
   readonly name: string
   readonly hf: AnyHoldfast
   readonly worker: { health(): Health }

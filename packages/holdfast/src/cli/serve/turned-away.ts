@@ -1,4 +1,7 @@
-/** A step that a bulkhead turns away is part of a backlog. It retries like any step, but is not worth a warning. */
+/**
+ * If a service is overloaded, bulkhead.ts rejects further steps for it. They are retried like any step, but
+ * log no warning, because they are merely a backlog.
+ */
 import { consoleLog, withExpectedAsDebug } from '../../core/diagnostics/log.ts'
 import { notCalled } from '../../participant/unanswered.ts'
 

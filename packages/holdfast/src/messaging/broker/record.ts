@@ -83,7 +83,8 @@ export function contentOf(record: RawRecord, orderKey?: string): MessageContent 
   for (const [name, value] of record.headers) {
     const valueText = value === null ? undefined : textOf(value)
     const isUsable = textOf(name) === name && !isReservedHeader(name)
-    // A numeric header name is not plain, because an object would move it to the front.
+    // A plain object cannot keep the order of headers with numeric names, because it moves such keys to the
+    // front.
     isPlain &&= isUsable && valueText !== undefined && !headers.has(name) && !/^\d+$/.test(name)
     if (isUsable) headers.set(name, valueText ?? base64(value) ?? '')
   }

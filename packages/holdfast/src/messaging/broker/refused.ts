@@ -10,7 +10,10 @@ export function refusedPermanently(
   return { ...refused(broker, reason, options), isFinal: true }
 }
 
-/** Refuses a message temporarily. A retry may succeed, for example after the queue is created. */
+/**
+ * Returns the result for a message that the broker has rejected for now. A retry may succeed, for example
+ * after the queue is created.
+ */
 export function refused(
   broker: string,
   reason: string,

@@ -4,9 +4,10 @@
  * A store's leases decide which process reads a partition, but the broker keeps the position under the group's name alone. Two
  * stores with a consumer of one name would each advance it, and each would miss what the other has handled.
  *
- * A consumer therefore stores a *mark* with the position: `<store id>.<takeovers>`. The position belongs to the store whose mark
- * has the most takeovers. An operator passes it on by giving another store a higher number (inbox/takeover.ts), so two stores
- * cannot take it from each other in turn. A position without a mark is new, or another program has left it.
+ * A consumer therefore stores a *mark* with the position: `<store id>.<takeovers>`. `takeovers` is a counter,
+ * and the position belongs to the store with the highest one. An operator transfers the position by giving
+ * another store a higher number (inbox/takeover.ts), so two stores cannot take it from each other in turn. A
+ * position without a mark is new, or another program has left it.
  * Any store may adopt it.
  */
 import { HoldfastError } from '../../core/errors/errors.ts'
@@ -27,8 +28,9 @@ export function parseMark(mark: string): StoreMark {
 }
 
 /**
- * Returns the mark that the subscriber must store with the position. `found` has the group's marks on the broker. If several have
- * the same number, two stores have started at once, and the first in the list wins.
+ * Returns the ownership mark that the subscriber must store with the group's position. `found` has the marks
+ * that are already on the broker. If several have the same counter, two stores have started at once, and the
+ * first in the list wins.
  * @throws GROUP_TAKEN if the position belongs to another store
  */
 export function claimGroup(
@@ -42,7 +44,7 @@ export function claimGroup(
   const own = parseMark(storeMark)
   const owner = parseMark(mark)
   if (own.takeovers > owner.takeovers) return storeMark
-  // Compare only the store ids, because a restore can lower this store's own takeover count.
+  // Compare only the store ids, because a restore can lower the counter in this store's own mark.
   if (own.storeId === owner.storeId) return mark
   throw new HoldfastError('GROUP_TAKEN', { topic, group, mark })
 }

@@ -62,7 +62,8 @@ export class SuspendedDestinations {
 
   async #sendProbe(message: Message, destination: string, suspension: Suspension): Promise<void> {
     suspension.isProbing = true
-    // If the whole broker is down, the relay must see that error. It then pauses instead of parking.
+    // If the whole broker is down, the relay must see that error, so that it pauses instead of parking
+    // messages.
     const [result] = await this.#probe([message]).catch(() => [])
     suspension.isProbing = false
     if (result?.kind === 'unknown' || result?.kind === 'unavailable') suspension.error = result.error

@@ -40,7 +40,7 @@ export interface Consumer extends Background {
   stats(): ConsumerStats
 }
 
-/** How long the handlers of a partition may finish when it moves to another running process. */
+/** How long running handlers have to finish when their partition moves to another running process. */
 const HANDOVER_MS = 10_000
 
 /**

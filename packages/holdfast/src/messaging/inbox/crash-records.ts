@@ -70,8 +70,9 @@ const COLUMNS = [
 ] as const
 
 /**
- * Counts a start, and returns the number of starts that have not ended. Returns undefined instead if an earlier
- * start has not ended, unless the message runs alone.
+ * Records that the handler is about to start on a message, and returns how many of its attempts have started
+ * without ending. If an earlier attempt never ended, returns undefined instead, unless the message is being
+ * run with no other handler.
  */
 export async function countStart(
   tx: Transaction,

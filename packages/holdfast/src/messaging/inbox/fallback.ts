@@ -30,14 +30,17 @@ export async function runOrFallBack<T>(transaction: (fallback?: Fallback) => Pro
   }
 }
 
-/** The application or its library may have wrapped the error. */
+/**
+ * Returns the fallback of an error or of one of its causes, because the application or its library may have
+ * wrapped the error.
+ */
 function fallbackOf(thrown: unknown): Fallback | undefined {
   for (
     let error = thrown, depth = 0;
     error instanceof Error && depth < DEPTH_MAX;
     error = error.cause, depth++
   ) {
-    // Some of the handler's writes may have committed.
+    // Do not run a fallback after such an error, because some of the handler's writes may have committed.
     if (mustNotRunAgain(error as unknown)) return undefined
     if (FALLBACK in error) return error[FALLBACK] as Fallback
   }

@@ -4,8 +4,8 @@ import { sql } from '../../store/sql/sql.ts'
 import type { Transaction } from '../../store/store.ts'
 
 /**
- * Checks the lease and prevents a takeover until COMMIT. The check includes the owner, because epochs can
- * repeat after a restore or a failover.
+ * Checks the lease and keeps other processes from acquiring it until COMMIT. The check includes the owner,
+ * because epochs can repeat after a restore or a failover.
  *
  * The returned lease is valid only until the database server restarts or fails over. Messages that were read
  * from the old server therefore cannot take effect on the new server.

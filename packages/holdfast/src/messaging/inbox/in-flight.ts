@@ -15,7 +15,10 @@ export interface InFlightMessage {
   attempt: number
   /** The last error in this process. If the message is parked, the error is stored for operators. */
   error: string | null
-  /** Set if an operator has given the message up, or its handler has ended the transaction. It does not run again. */
+  /**
+   * Set if the message must not be handled again, because an operator has made it a dead letter, or because
+   * its handler has committed or rolled back the transaction itself.
+   */
   abandoned?: Error | undefined
   /**
    * The number of consecutive failures that did not count as attempts, because the store or a service was

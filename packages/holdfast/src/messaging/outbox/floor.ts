@@ -136,7 +136,7 @@ ${INDEX_SCANS_ONLY} as ${quoteBody(raise)}`,
   ]
 }
 
-/** PostgreSQL: a condition for the rows of `outbox`. */
+/** PostgreSQL: returns the condition that a row of `outbox` lies above the floor of its partition. */
 export function isAboveFloor({ table }: Store, outbox: string, partition: Sql): Sql {
   return sql`sequence > (select ${table('outbox_floors')}(${outbox}::text))[${partition} + 1]`
 }
@@ -154,7 +154,10 @@ export async function raiseFloors(
   return (await store.autocommit(raise, { signal }))[0]?.is_done === true
 }
 
-/** Call it first in a transaction that inserts rows with old sequence numbers. */
+/**
+ * Resets the floors of the outbox. Call it first in a transaction that inserts rows with old sequence
+ * numbers.
+ */
 export async function dropFloors(tx: Transaction): Promise<void> {
   if (tx.store.dialect.name !== 'postgres') return
   await tx.execute(sql`lock table ${tx.store.table('outbox_floor')} in exclusive mode`)

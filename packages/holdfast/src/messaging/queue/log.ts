@@ -1,4 +1,7 @@
-/** Changes the log and the groups. tables.ts explains the locks. */
+/**
+ * The statements that append messages to the queue's log, and that add and delete consumer groups. tables.ts
+ * explains the locks.
+ */
 
 import { randomInt } from 'node:crypto'
 import { failpoint } from '../../core/diagnostics/failpoint.ts'
@@ -13,7 +16,7 @@ import { OUTBOX_PARTITIONS } from '../outbox/tables.ts'
 import { serverChanged } from './origin-verifier.ts'
 import { retentionOf } from './retention-header.ts'
 
-/** Locks the head until COMMIT, and reserves `count` offsets. Returns the first of them. */
+/** Locks the `queue_head` row until COMMIT, and reserves `count` offsets. Returns the first of them. */
 export async function reserveOffsets(tx: Transaction, count: number) {
   const { dialect, table } = tx.store
   const [row] = await tx.query<{ next_offset: string; now_ms: string; server_run: number }>(sql`
@@ -29,7 +32,10 @@ export async function reserveOffsets(tx: Transaction, count: number) {
   return { first, nowMs: BigInt(row?.now_ms ?? 0), serverRun: Number(row?.server_run) }
 }
 
-/** Gives each matching group a pending row for each matching message. `where` can use `m` and `g`. */
+/**
+ * Gives each matching group a pending row for each matching message. `where` can use the aliases `m` for the
+ * message and `g` for the group.
+ */
 export function addPending({ table }: Store, where: Sql): Sql {
   return replanned(sql`
     insert into ${table('queue_pending')} (group_id, log_offset, appended_at_ms, partition_no)
@@ -140,7 +146,10 @@ export async function registerGroup(store: Store, wanted: NewGroup, signal: Abor
   })
 }
 
-/** Copies the retained messages before it locks the head, so that the copy does not stop the queue. */
+/**
+ * Creates a group. Adds the retained messages to its backlog before it locks the `queue_head` row, so that
+ * copying them does not stop the queue.
+ */
 async function insertGroup(tx: Transaction, { topic, group, from, partitions }: NewGroup): Promise<bigint> {
   const { store } = tx
   const id = BigInt(randomInt(2 ** 47))
@@ -171,7 +180,7 @@ async function insertGroup(tx: Transaction, { topic, group, from, partitions }: 
 
 /**
  * Deletes a group, and stores the offset at which it resumes if it returns. Deletes the backlog before it locks
- * the head, so that a long backlog does not stop the queue. Needs the lock of the topic.
+ * the `queue_head` row, so that a long backlog does not stop the queue. Needs the lock of the topic.
  */
 export async function deleteGroup(tx: Transaction, { topic, group }: GroupName): Promise<void> {
   const { table } = tx.store

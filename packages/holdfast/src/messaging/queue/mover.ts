@@ -24,7 +24,7 @@ interface MoverOptions {
  *
  * Any process may move messages, so a mover leases no partitions. Its single lease only elects the leader,
  * which is the process that a commit wakes. It also joins the outbox's members, which tells `holdfast status`
- * and workers with a broker that it runs. Returns the part without starting it.
+ * and workers with a broker that it runs. The returned mover has not started yet.
  */
 export function createMover(
   store: Store,

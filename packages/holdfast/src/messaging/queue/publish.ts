@@ -108,7 +108,8 @@ export async function publishBatch(
         await append(tx, messages, serverRun)
       }
       await target.store.transaction(appendFenced, {
-        // After waiting for the head's lock, the transaction must see new groups.
+        // After waiting for the lock on `queue_head`, the transaction must see the groups that were created
+        // meanwhile.
         isolation: 'read-committed',
         timeoutMs: leftMs(),
         signal: call.signal,

@@ -13,7 +13,7 @@ export interface EventRetention {
 
 export const EVENT_RETENTION_MS = 3_600_000
 
-/** The defaults need no header. */
+/** Returns the header that carries a topic's retention, or undefined if the topic uses the defaults. */
 export function retentionHeader({ retentionMs, maxRetentionMs }: EventRetention) {
   if (retentionMs === EVENT_RETENTION_MS && maxRetentionMs === undefined) return undefined
   return { [RETENTION_HEADER]: `${retentionMs},${maxRetentionMs ?? ''}` }

@@ -18,15 +18,24 @@ import { collectingMs, type PollBounds, PollInterval } from '../../core/time/pol
 import { RETRY_BACKOFF } from '../../primitives/worker/background.ts'
 import { FULL_CHECK_MS } from '../outbox/floor.ts'
 
-/** The interval between checks. It is shorter than the idle poll, so that every idle poll includes a check. */
+/**
+ * The interval between checks for delayed messages and lost commits. It is shorter than the idle poll
+ * interval, so that every idle poll includes a check.
+ */
 const CHECK_MS = 900
-/** A check also runs after this many moved messages, because checks raise the floors of the outbox. */
+/**
+ * The periodic check also runs after this many messages have moved to the queue, because that check raises
+ * the floors of the outbox.
+ */
 const CHECK_MESSAGES = 256
 
 export interface LoopRole {
   /** True if notifications arrive. */
   readonly isNotified: boolean
-  /** True if the loop leaves the moves to a leader, whose notifications it receives. */
+  /**
+   * True if another process, the leader, moves messages from the outbox, and this loop receives its
+   * notifications.
+   */
   readonly isFollowing: boolean
   readonly hasMover: boolean
 }
@@ -43,7 +52,10 @@ export interface StepTasks {
   readonly isMove: boolean
   readonly isSearch: boolean
   readonly isCheck: boolean
-  /** True if the check ignores all remembered positions. */
+  /**
+   * True if the check for delayed messages and lost commits must read from the start, ignoring all remembered
+   * positions.
+   */
   readonly isFull: boolean
 }
 
@@ -115,13 +127,16 @@ export class StepPlanner {
     this.#polls.nextAtMs += byMs
   }
 
-  /** Makes a poll with a check due immediately. */
+  /** Makes the loop poll immediately, including the check for delayed messages and lost commits. */
   pollNow(): void {
     this.#checkAtMs = 0
     this.#polls.pollNow()
   }
 
-  /** `isHungry` means that a subscription has more messages to read, and room for them. */
+  /**
+   * Returns the time of the loop's next step. `isHungry` means that a subscription has more messages to read,
+   * and room for them.
+   */
   nextAtMs(isHungry: boolean): number {
     if (this.#isBacklog(isHungry)) return 0
     const wantedAtMs = this.#isRequested ? 0 : Math.min(this.#polls.nextAtMs, this.#delayedAtMs)

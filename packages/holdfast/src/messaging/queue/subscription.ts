@@ -49,7 +49,10 @@ export class QueueSubscription implements Subscription {
     return this.#done.promise
   }
 
-  /** The bytes are checked before each read, so the unsettled messages can reach twice the limit. */
+  /**
+   * Where the next read starts, and how many messages it may return. The byte limit is only checked before
+   * each read, so the unsettled messages can reach twice that limit.
+   */
   get position(): ReadPosition {
     const { groupId, partition, topic, prefetch } = this.#options
     const limit = this.#unsettledBytes >= READ_BYTES_MAX ? 0 : Math.min(prefetch - this.#unsettled, LIMIT_MAX)

@@ -29,7 +29,10 @@ import type { Evidence } from './blame.ts'
 export interface LeasedAttempt {
   readonly store: Store
   readonly lease: HeldLease | undefined
-  /** Identifies the work and the number of its attempt. It is called only if a lease was starved. */
+  /**
+   * Identifies the work and the number of its attempt. It is called only if a transaction has blocked the
+   * renewal of a lease.
+   */
   key(): string
   readonly evidence?: Evidence
 }
@@ -37,8 +40,8 @@ export interface LeasedAttempt {
 /** The share of `ttlMs` that is left for recording a failure. */
 const RECORDING_SHARE = 0.05
 /**
- * How long a starved attempt is remembered. It may never start here again, because it has succeeded or
- * another process has taken over.
+ * How long this process remembers an attempt that has blocked the renewal of its lease. It may never start
+ * here again, because it has succeeded or another process has taken over.
  */
 const REMEMBERED_MS = 3_600_000
 

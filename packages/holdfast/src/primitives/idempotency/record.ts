@@ -7,7 +7,7 @@ import { RECORD_RETENTION_MS } from './tables.ts'
 export interface IdempotencyRecordOptions extends IdempotencyRecordKey {
   /**
    * Set this to make the call fail if your lease was taken over. Recording a new idempotency record also
-   * blocks takeovers until the transaction ends.
+   * keeps other processes from acquiring the lease until the transaction ends.
    */
   readonly lease?: LeaseEpoch
   /** The earliest age at which the record is deleted. Default: 7 days. */

@@ -23,12 +23,12 @@ export interface AcquireOptions {
  * Acquires the lease. Returns undefined while another owner holds it.
  *
  * Guarantee: at most one owner holds a lease that has not expired, according to the store's clock. Each
- * takeover of an expired or released lease raises the epoch, even if the owner is the same. If the owner
+ * acquisition of an expired or released lease raises the epoch, even if the owner is the same. If the owner
  * still holds the lease, the call renews it and keeps the epoch. It is therefore safe to repeat a call whose
  * reply was lost.
  *
- * On PostgreSQL, a takeover waits up to `timeoutMs` if the former holder has written an idempotency record in
- * a transaction that is still open.
+ * On PostgreSQL, acquiring the lease waits up to `timeoutMs` if the former holder has written an idempotency
+ * record in a transaction that is still open.
  * @throws TRANSACTION_TIMEOUT if that transaction stays open
  * @throws COMMIT_UNKNOWN: the lease may be held until it expires
  */
@@ -108,7 +108,7 @@ function renewOwn(tx: Transaction, { scope, names, owner, ttlMs }: LeaseGrant): 
 }
 
 /**
- * Locks the expired leases before their takeover, and returns their names.
+ * Locks the expired leases before this owner takes them over, and returns their names.
  *
  * On PostgreSQL, FOR UPDATE makes the takeover wait for the former holder's transactions, which lock the row
  * FOR KEY SHARE. A plain UPDATE would not wait, because it only locks FOR NO KEY UPDATE. After the wait,

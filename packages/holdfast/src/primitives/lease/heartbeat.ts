@@ -48,7 +48,7 @@ export function unlockedHeartbeats({ table, dialect }: Store, where: Sql): Sql {
 
 type Limits = Pick<TransactionOptions, 'timeoutMs' | 'urgent' | 'signal'>
 
-/** Deletes the heartbeats that have expired, which frees their leases for a takeover. */
+/** Deletes the heartbeats that have expired, which lets other processes acquire their leases. */
 export async function deleteExpiredHeartbeats(store: Store, limits: Limits): Promise<void> {
   const expired = unlockedHeartbeats(store, sql`until_ms <= ${store.dialect.nowMs}`)
   const deleted = await store.autocommit<{ id: string; until_ms: unknown }>(

@@ -2,7 +2,7 @@ import { HoldfastError } from '../../core/errors/errors.ts'
 import type { Lease, LeaseRef } from './lease.ts'
 import { LeaseDeadline, type LeaseDeadlines } from './lease-deadline.ts'
 
-/** A lease that a keeper holds and renews. */
+/** A lease that this process holds, and that `KeptLeases` renews. */
 export interface HeldLease extends LeaseRef {
   readonly owner: string
   readonly ttlMs: number

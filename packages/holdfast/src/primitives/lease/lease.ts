@@ -4,7 +4,7 @@ import { ROUNDING_MS } from './lease-deadline.ts'
 export interface LeaseRef {
   readonly scope: string
   readonly name: string
-  /** Starts at 1 and increases with each takeover. */
+  /** Starts at 1, and increases each time that the lease is acquired anew. */
   readonly epoch: bigint
 }
 

@@ -34,7 +34,7 @@ export async function raiseEpoch(
 }
 
 /**
- * A restore cannot plausibly lose more takeovers than this. Accepting an epoch near 2^63 would make the lease
+ * A restore cannot plausibly lose more epochs than this. Accepting an epoch near 2^63 would make the lease
  * overflow permanently.
  */
 const LOST_EPOCHS_MAX = 1_000_000n

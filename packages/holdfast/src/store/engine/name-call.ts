@@ -1,7 +1,10 @@
 import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
 import type { Statement } from './engine.ts'
 
-/** A queued write fails after its call has returned, so only the error itself can say which call that was. */
+/**
+ * Adds to an error the name of the public function that queued the failed write. The write fails after that
+ * function has returned, so nothing else shows where it came from.
+ */
 export function nameCall(error: unknown, write: Statement | undefined): unknown {
   if (write?.call === undefined || !isHoldfastError(error, 'STATEMENT_FAILED')) return error
   return new HoldfastError('STATEMENT_FAILED', { ...error.details, call: write.call }, { cause: error.cause })

@@ -19,12 +19,20 @@ import type { Dialect } from '../sql/dialect.ts'
 
 const ROUND_MS = 10
 const COLLECT_MS = 100
-/** An unused immediate is not free, so a round has only a few more than recent rounds have used. */
+/**
+ * The limits on how many immediates are scheduled for one turn of the event loop. Unused ones cost time, so
+ * only a few more are scheduled than recent turns have needed.
+ */
 const IMMEDIATES = { min: 2, max: 256 }
 
-/** `batchPauseMs` is 0 while rounds take less than this share of the time, and reaches `maxMs` if they take all of it. */
+/**
+ * `batchPauseMs` is 0 while SQLite transactions take less than `fromShare` of the process's time, and reaches
+ * `maxMs` if they take all of it.
+ */
 const BATCH_PAUSE = { fromShare: 0.2, maxMs: 200 }
-/** That share is an exponential moving average with this time constant. */
+/**
+ * The share of time spent in SQLite transactions is an exponential moving average with this time constant.
+ */
 const DECAY_MS = 200
 
 const waiting: (() => void)[] = []
@@ -39,8 +47,9 @@ export function ownCallback(): Promise<void> {
 }
 
 /**
- * Like `setImmediate`, for code that collects the work of one turn. While `expectsMore`, it waits up to `COLLECT_MS` for the
- * transactions that did not fit into their round. Otherwise a slow disk would cause small batches, and so even more commits.
+ * Like `setImmediate`, for code that collects the work of one turn of the event loop. While `expectsMore`
+ * returns true, it waits up to `COLLECT_MS` for the transactions that did not get to run in that turn.
+ * Otherwise a slow disk would cause small batches, and so even more commits.
  */
 export function afterTurn(callback: () => void, expectsMore: () => boolean): void {
   const untilMs = performance.now() + COLLECT_MS
@@ -53,8 +62,8 @@ export function afterTurn(callback: () => void, expectsMore: () => boolean): voi
 
 /**
  * Returns the least time between two batches of a loop that moves messages, unless it has a backlog. It is 0 unless transactions on
- * SQLite keep this process busy. The loop gets its turn in every round, so its batches would otherwise have only a message or two,
- * and cost more than the work that they serve.
+ * SQLite keep this process busy. The loop runs in every turn of the event loop, so its batches would
+ * otherwise have only a message or two, and cost more than the work that they serve.
  */
 export function batchPauseMs({ singleWriter }: Pick<Dialect, 'singleWriter'>): number {
   if (!singleWriter) return 0
@@ -90,6 +99,7 @@ function scheduleRound(): void {
     if (waiting.length > 0) scheduleRound()
   }
   hasRound = true
-  // Fake timers replace every `setImmediate`, also that of this module, but not `scheduler.yield`.
+  // Use `scheduler.yield`, because the fake timers of a test replace every `setImmediate`, even the one in
+  // `node:timers/promises`.
   for (let n = 0; n < left; n++) void timers.scheduler.yield().then(admitOne)
 }

@@ -7,7 +7,10 @@
  */
 import { literal } from '../sql/sql.ts'
 
-/** The time beyond `deadlock_timeout` in which a cancelled vacuum must end. One that prevents wraparound is never cancelled. */
+/**
+ * How much longer than `deadlock_timeout` the migration waits for a cancelled autovacuum to end. PostgreSQL
+ * never cancels a vacuum that prevents wraparound.
+ */
 const MARGIN_MS = 4_000
 
 /** Returns a PL/pgSQL block. `tables` is a query for the oids of the tables. The caller must set `lock_timeout` afterwards. */
@@ -22,7 +25,10 @@ end loop;
 end`
 }
 
-/** Returns a query for those of the quoted names that are tables now, and for the tables of those that are indexes. */
+/**
+ * Returns a query for the existing tables that these quoted names refer to. The name of an index stands for
+ * its table.
+ */
 export function tablesOf(names: readonly string[]): string {
   return `select distinct coalesce(i.indrelid, c.oid)
   from unnest(array[${names.map(literal).join(', ')}]::text[]) as name

@@ -20,7 +20,10 @@ const LOCAL_DDL = {
   use_citus_managed_tables: 'off',
 }
 
-/** Returns a PL/pgSQL block that changes settings of Citus only for `statements`. They may run in a team's migration. */
+/**
+ * Returns a PL/pgSQL block that changes settings of Citus only for `statements`. The block may run inside the
+ * application's own migration, whose other statements must not be affected.
+ */
 export function withCitusSettings(statements: readonly string[], settings: object = LOCAL_DDL): string {
   const wanted = `json_each_text(${literal(JSON.stringify(settings))})`
   return `declare former_settings json := (
@@ -36,7 +39,10 @@ perform set_config('citus.' || key, value, true) from json_each_text(former_sett
 end`
 }
 
-/** Creates the anchors of the cluster. Run it on the coordinator, which has no shard of a distributed table. */
+/**
+ * Creates the cluster's *anchors*, the shards that Holdfast's trigger writes to in order to force two-phase
+ * commit. Run it on the coordinator, which has no shard of a distributed table.
+ */
 export function createAnchorsSql(): string {
   const create = (name: string) => [
     `create table holdfast_citus.${name} (k integer)`,
@@ -68,8 +74,9 @@ export const LOCAL_ANCHORS = `pg_dist_shard join pg_dist_placement using (shardi
   where logicalrelid in (to_regclass('holdfast_citus.anchor'), to_regclass('holdfast_citus.coordinator_anchor'))`
 
 /**
- * The rebalancer may move the shard at any time, so the count of scans must prove that the DELETE ran here.
- * Otherwise a DELETE on all shards forces two-phase commit.
+ * The body of the trigger, which runs an empty DELETE on a shard of this node. The rebalancer may move that
+ * shard at any time, so the trigger checks the scan count to see whether the DELETE ran locally. If not, it
+ * runs a DELETE on all shards, which forces two-phase commit.
  */
 const ANCHOR = `declare
   anchor regclass;

@@ -62,7 +62,10 @@ export function buildDdl(store: Store, ddl: Ddl, names = namesOf(store)): readon
   return ddl(names, SYNTAX[store.dialect.name])
 }
 
-/** The name of the schema is part of the body, and could contain any fixed delimiter. */
+/**
+ * Dollar-quotes the body of a function or block, with a delimiter that does not occur in it. A fixed
+ * delimiter could occur in the name of the schema, which is part of the body.
+ */
 export function quoteBody(body: string): string {
   let tag = 'holdfast'
   while (body.includes(`$${tag}$`)) tag += '_'

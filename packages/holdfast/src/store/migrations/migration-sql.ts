@@ -30,10 +30,13 @@ export interface Migration {
 /** Slow work that PostgreSQL does outside a transaction. It can be killed at any time, and run again. */
 export interface OutsideStep {
   readonly name: string
-  /** An SQL condition. The catalog is the only record of the step, so a kill cannot make the record wrong. */
+  /**
+   * An SQL condition that is true once the step is done. It reads the catalog instead of a separate record,
+   * which a killed migration could leave out of date.
+   */
   readonly isDone: string
   readonly statements: readonly string[]
-  /** Does the same in a transaction, for a database that has only one writer. */
+  /** The SQL that performs this step inside a transaction, for a database that has only one writer. */
   readonly blocking: string
 }
 
@@ -56,9 +59,9 @@ export function concurrentIndex(
   const isBuilding = `exists (select from pg_locks join pg_stat_activity using (pid)
   where relation = to_regclass(${literal(table(on))}) and datname = current_database()
     and mode = 'ShareUpdateExclusiveLock' and usesysid is not null)`
-  // A killed build leaves an invalid index. A running build has one too, but still holds its lock on the table. That
-  // build waits for this transaction, so waiting for it would be a deadlock. Its session has a user, which
-  // distinguishes it from autovacuum.
+  // Drops the invalid index that a killed build has left. A running build has an invalid index too, but still
+  // holds its lock on the table. That build waits for this transaction, so waiting for its lock would
+  // deadlock. Unlike autovacuum, the session of a build has a user.
   const dropInvalid = block([
     `if ${isValid} is not false then return; end if`,
     `if not ${isBuilding} then ${endAutovacuumSql(tablesOf([table(on)]))}; end if`,

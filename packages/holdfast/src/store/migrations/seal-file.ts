@@ -9,7 +9,7 @@ import type { Store, Transaction } from '../store.ts'
 
 /** The database to which a file moves. */
 export interface ImportTarget {
-  /** Does not depend on the spelling of the connection string. */
+  /** Identifies the target database, however its connection string is spelled. */
   readonly id: string
   /** Names the target in messages. It has no password. */
   readonly label: string
@@ -43,7 +43,10 @@ export async function unsealFile(tx: Transaction): Promise<void> {
   await tx.execute(sql`delete from ${table('placement')} where subject = ${SUBJECT}`)
 }
 
-/** Returns the target of a sealed file. The import copies this row, so in PostgreSQL it proves that the import has committed. */
+/**
+ * Returns the database into which a sealed SQLite file is being imported. The import copies this row too, so
+ * finding it in PostgreSQL proves that the import has committed.
+ */
 export async function readImportTarget(tx: Transaction): Promise<ImportTarget | undefined> {
   const [row] = await tx.query<{ value: string }>(
     sql`select value from ${tx.store.table('placement')} where subject = ${SUBJECT}`,

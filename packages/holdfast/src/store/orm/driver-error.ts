@@ -23,7 +23,10 @@ const MAX_DEPTH = 6
 /** The codes and names with which postgres.js, Prisma and Sequelize report a lost connection. */
 const LOST =
   /^(?:CONNECTION_(?:CLOSED|ENDED|DESTROYED)|CANCEL_UNANSWERED|P10(?:01|17)|ConnectionClosed|DatabaseNotReachable|SequelizeConnection\w*Error)$/
-/** TypeORM has no code for that, and its errors have the names of their classes, which a bundler changes. */
+/**
+ * TypeORM has no error code for a lost connection, so match its message. The error's name is unreliable,
+ * because bundlers rename classes.
+ */
 const LOST_IN_TYPEORM = /^Query runner already released/
 
 /**

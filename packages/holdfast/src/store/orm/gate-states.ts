@@ -17,10 +17,10 @@ export type PhaseEvent =
   | 'begin'
   | 'savepoint'
   | 'end'
-  /** The driver or the server reports the status. */
+  /** The driver or the server has reported whether a transaction is open. */
   | 'found-open'
   | 'found-idle'
-  /** A BEGIN or its end may have passed unseen. */
+  /** Holdfast may have missed a BEGIN, COMMIT or ROLLBACK. */
   | 'lose-track'
   | 'delay-commit'
   | 'refuse-commit'

@@ -3,7 +3,7 @@ import { CommitGate } from './gate.ts'
 import type { LibraryLink } from './link.ts'
 import type { Method } from './members.ts'
 
-/** The part of a link that one transaction shares with its savepoints. */
+/** The members of `LibraryLink` that a transaction shares with its savepoints. */
 type Watched = Required<Pick<LibraryLink, 'gate' | 'afterCommit'>>
 
 type Methods = Record<string, Method>
@@ -63,7 +63,8 @@ export function watchCallbacks(
   const methods = target as Methods
   const original = methods[method] as Method<Promise<unknown>>
   methods[method] = function (this: unknown, ...given: unknown[]) {
-    // The gate passes before the library sends COMMIT, so the hooks wait for the library's promise.
+    // The `CommitGate` finishes before the library sends COMMIT, so the hooks must wait for the library's
+    // promise instead.
     const afterCommit = (hook: () => void) => void ended.then(hook, () => {})
     const shared = { gate: new CommitGate(), afterCommit }
     const ended: Promise<unknown> = original.apply(

@@ -48,7 +48,7 @@ export function watch<Name extends string>(
 
   function sendAndFollow(given: unknown[]): unknown {
     const { lateUndo } = gate
-    // SQLite continues a transaction after a failed statement.
+    // Watch for failed statements only on PostgreSQL, because SQLite can still commit after one.
     if (dialect !== 'postgres' || !lateUndo?.isWatching()) return direct(...given)
     const callback = given.at(-1)
     if (typeof callback !== 'function') {

@@ -6,7 +6,7 @@
  *    and a branch in `api/open-url.ts`. Add its name to `DialectName`.
  * 2. Define the tables. Add the database to `store/migrations/ddl.ts`. In `migration-sql.ts`,
  *    extend `versionSql`; `migrate` assumes transactional DDL. Then
- *    review the `tables.ts` of each capability (`migrations/index.ts` lists them). Several have SQL for each
+ *    review the `tables.ts` of each feature (`migrations/index.ts` lists them). Several have SQL for each
  *    database.
  * 3. Extend the code that inspects SQL text: `store/sql/strip-quoted.ts` (quotes and comments) and
  *    `store/sql/forbidden-statements.ts`.
@@ -14,13 +14,13 @@
  * 5. Extend the code that tests `dialect.name`. The compiler reports few of these places, and most would
  *    send PostgreSQL's or SQLite's SQL to a third database. Find them with
  *    `git grep -E "dialect(\.name)? [!=]==|\[dialect\]"`.
- * 6. Review the SQL that capabilities write directly. It uses syntax that PostgreSQL and SQLite share but
+ * 6. Review the SQL that the features write directly. It uses syntax that PostgreSQL and SQLite share but
  *    MySQL lacks: RETURNING, ON CONFLICT, partial indexes and primary keys of type `text`.
  * 7. Accept the new connection string in `cli/open-store.ts`, and extend the commands that test its `kind` (`doctor`,
  *    `locks` and `race`).
  * 8. Add the entry point to `exports` and `typesVersions` in package.json and to scripts/check-imports.mjs.
  *    Declare the driver as an optional peer dependency.
- * 9. Run the store contract (test/store/contract.db.test.ts) and the capabilities' tests on the database.
+ * 9. Run the store contract (test/store/contract.db.test.ts) and the features' tests on the database.
  *
  * `race/` and `hunt/` intercept drivers directly, so supporting a database there is separate work.
  */
@@ -123,8 +123,8 @@ export interface Dialect {
   /** The suffix that locks the selected rows until the transaction ends. Empty if `singleWriter` is true. */
   forUpdate(options?: { skipLocked?: boolean }): Sql
   /**
-   * Append this to a SELECT to block deletes and key changes of its rows, for example to prevent the takeover
-   * of a lease. Other updates are still allowed. Empty if `singleWriter` is true.
+   * Append this to a SELECT to block deletes and key changes of its rows, for example to keep another process
+   * from acquiring a lease. Other updates are still allowed. Empty if `singleWriter` is true.
    */
   readonly forKeyShare: Sql
   /** Like `forKeyShare`, but blocks every update. */

@@ -1,4 +1,7 @@
-/** Finds out whether a store is safe on Citus. migrations/citus-sql.ts explains the anchors. */
+/**
+ * Finds out whether a store is safe on Citus. migrations/citus-sql.ts explains the trigger that this
+ * requires.
+ */
 import { compileSql, literal } from '../sql/sql.ts'
 import type { Store } from '../store.ts'
 
@@ -14,8 +17,9 @@ export function tablesOf(store: Store): string {
 }
 
 /**
- * Selects the tables that lack the anchor trigger. Receipts are exempt: Citus rejects PREPARE TRANSACTION after the
- * trigger has run, and also after the distributed writes that would need it.
+ * Selects the tables that lack the trigger that forces two-phase commit (see citus-sql.ts). The table of
+ * two-phase receipts is exempt: Citus rejects PREPARE TRANSACTION after the trigger has run, and also after
+ * the distributed writes that would need it.
  */
 export function unanchored(store: Store): string {
   return `${tablesOf(store)} and c.relname <> ${literal(store.tableName('two_phase_receipt'))}

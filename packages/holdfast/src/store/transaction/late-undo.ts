@@ -9,11 +9,14 @@ import type { Control } from '../sql/control.ts'
 export class LateUndo {
   /** Returns true from the callback's return until the end of Holdfast's transaction. */
   readonly isWatching: () => boolean
-  /** The late statements in flight. These promises never reject. */
+  /** The statements in flight that were sent after the callback had returned. These promises never reject. */
   readonly running = new Set<Promise<unknown>>()
   #undone: Error | undefined
   #failed: Error | undefined
-  /** The savepoints that follow Holdfast's last write, each with the failure that preceded it. */
+  /**
+   * The savepoints that were created after Holdfast's last write, so that a rollback to them is harmless.
+   * Each maps to the error, if any, that was recorded before it.
+   */
   #harmless: Map<string | undefined, Error | undefined> | undefined
 
   constructor(isWatching: () => boolean) {
@@ -30,7 +33,7 @@ export class LateUndo {
     this.#harmless = new Map()
   }
 
-  /** Call it before another write. */
+  /** Reverses `allowSavepoints`. Call it before Holdfast writes again. */
   forbidSavepoints(): void {
     this.#harmless = undefined
   }
@@ -43,7 +46,10 @@ export class LateUndo {
     else if (kind === 'rollback-to' || kind === 'rollback') this.#undone ??= lateUndoError()
   }
 
-  /** Notes if a late statement fails. Ignores lazy promises, because a listener would start them. */
+  /**
+   * Records the failure of a statement that was sent after the callback had returned. Ignores lazy promises,
+   * because attaching a handler would start them.
+   */
   follow(sent: unknown): void {
     if (!this.isWatching() || !(sent instanceof Promise) || sent.constructor !== Promise) return
     const finish = (): void => void this.running.delete(followed)

@@ -189,7 +189,7 @@ function hasHash(makeText: () => string | null, hash: string | null): boolean {
 }
 
 /**
- * Throws the error for a refused start. First deletes the items that the same call has inserted, because the
+ * Throws the error for a rejected start. First deletes the items that the same call has inserted, because the
  * application may catch the error and commit.
  */
 function* refuse(

@@ -35,7 +35,7 @@ export interface DirectBrokerOptions {
   readonly concurrencyPerBatch?: number | undefined
   /**
    * The timeout for one asynchronous call of `handle`. When it expires, `signal` is aborted and the message
-   * counts as refused. Messages with the same key still wait for that call to end. Default 10,000.
+   * counts as rejected. Messages with the same key still wait for that call to end. Default 10,000.
    */
   readonly timeoutMs?: number | undefined
   /** The source of time, for tests. Default: the system's clock. */

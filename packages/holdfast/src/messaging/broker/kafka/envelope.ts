@@ -24,7 +24,8 @@ export function toKafka(message: Message, topic: string, partitions: number): Ne
 function encodeHeaders(headers: readonly RawHeader[]): NewRecord['headers'] {
   const encoded = new Map<Buffer, Buffer | null>()
   for (const [name, value] of headers) {
-    // A name can occur twice, and then needs a second buffer as its key.
+    // The map's keys are buffers. If a header name occurs twice, give it a second buffer, so that both
+    // entries stay.
     const shared = ENCODED_NAMES.get(name)
     encoded.set(shared === undefined || encoded.has(shared) ? Buffer.from(name) : shared, toBuffer(value))
   }

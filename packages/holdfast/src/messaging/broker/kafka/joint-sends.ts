@@ -18,7 +18,7 @@ import { type ProduceBatch, type RoundEntry, Rounds, resultsOf } from './rounds.
 /** Larger calls are sent alone, because they gain little from sharing a request, and could make it fail. */
 const JOINABLE_BYTES_MAX = 64 * 1024
 
-/** Called after each round. `failure` says why a batch must be repeated, if any must. */
+/** Called after each round of produce requests. If a batch must be sent again, `failure` is the reason. */
 export type OnRound = (failure: unknown) => void
 
 /** Sends the entries and sets their results. Resolves with the error that ended it early, if any. Never rejects. */
@@ -39,7 +39,10 @@ export class JointSends {
     this.#deliver = deliver
   }
 
-  /** Sends entries of `joinableBatches` whose partitions `node` leads, and sets all their results. */
+  /**
+   * Sends entries to `node`, and sets their results. The entries must come from `joinableBatches`, and `node`
+   * must be the leader of their partitions.
+   */
   async send(node: string, given: readonly RoundEntry[], signal: AbortSignal): Promise<void> {
     const calls = this.#collected.get(node) ?? this.#collect(node)
     // The prefix keeps a failed message from holding back another call's messages with the same key.
@@ -93,8 +96,8 @@ export class JointSends {
 }
 
 /**
- * Returns the batches of a call if it is small and fits into one round. Each key is then in only one batch, so
- * the batches can be sent independently without changing its order.
+ * Returns the batches of a `publish` call if the call is small, and all its batches can be sent at once. Each
+ * key is then in only one batch, so the batches can be sent independently without changing its order.
  */
 export function joinableBatches(entries: readonly RoundEntry[]): ProduceBatch[] | undefined {
   let bytes = 0

@@ -76,7 +76,10 @@ export class Producer {
     }
   }
 
-  /** A partition without a known leader forms a group of its own. */
+  /**
+   * Groups the entries by the node that leads their partition. A partition without a known leader forms its
+   * own group.
+   */
   async #groupByLeader(batches: readonly ProduceBatch[]): Promise<Map<string, RoundEntry[]>> {
     const parts = new Map<string, RoundEntry[]>()
     await Promise.all(
@@ -89,7 +92,10 @@ export class Producer {
     return parts
   }
 
-  /** Sends rounds under one identity. See `Deliver`. */
+  /**
+   * Sends the entries in as many rounds of requests as they need, all under one producer identity. See
+   * `Deliver`.
+   */
   async #deliver(entries: readonly RoundEntry[], signal: AbortSignal, onRound?: OnRound): Promise<unknown> {
     const rounds = new Rounds(entries)
     this.#idle = this.#idle.filter(({ issuedOver }) => !issuedOver.isClosed)

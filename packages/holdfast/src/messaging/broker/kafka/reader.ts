@@ -159,7 +159,9 @@ function anchorOf(topicId: string, batch: RecordBatch): string {
   return placeOf(topicId, batch) + batch.crc
 }
 
-/** The part of the anchor that stays the same if compaction rewrites the batch. */
+/**
+ * Returns the fields of a batch's fingerprint (`anchor`) that stay the same if compaction rewrites the batch.
+ */
 function placeOf(topicId: string, { firstOffset, partitionLeaderEpoch }: RecordBatch): string {
   return `${topicId}/${firstOffset}/${partitionLeaderEpoch}/`
 }

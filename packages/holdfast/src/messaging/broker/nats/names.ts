@@ -3,7 +3,7 @@ import { encodeName } from '../names.ts'
 import { partitionOfMessage } from '../partition.ts'
 import type { NatsStreamInfo } from './nats-client.ts'
 
-/** Returns the name unchanged, unless a stream cannot have it. `=` is the escape character. */
+/** Converts a name to a valid stream name. A valid name stays unchanged, and others are escaped with `=`. */
 export function streamName(name: string): string {
   return /^[^\s\p{C}.*>/\\=]+$/u.test(name) && Buffer.byteLength(name) <= 200 ? name : encodeName(name, 200)
 }

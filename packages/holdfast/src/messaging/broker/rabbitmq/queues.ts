@@ -17,7 +17,10 @@ const ARGUMENTS = {
   'x-delivery-limit': 1_000_000_000,
 } as const
 
-/** Colons inside the two parts are encoded, so names cannot collide. RabbitMQ allows 255 bytes. */
+/**
+ * Returns the default queue name, `EXCHANGE:GROUP`, within RabbitMQ's limit of 255 bytes. Colons in either
+ * name are encoded, so two pairs cannot collide.
+ */
 export function defaultQueue(exchange: string, group: string): string {
   return `${encodeName(exchange, 160, '.')}:${encodeName(group, 90, '.')}`
 }

@@ -20,7 +20,8 @@
  * before they change its messages. Without the lock, `storeRetry` could delete a key queue that looks empty
  * while `park` adds a message to it. That message would never be published.
  *
- * All of this state is in the store, so a relay has nothing to rebuild after a takeover or a restore.
+ * All of this state is in the store, so a relay has nothing to rebuild when it takes over a partition, or
+ * after a restore.
  */
 import { failpoint } from '../../../core/diagnostics/failpoint.ts'
 import { errorJson } from '../../../core/error-record.ts'

@@ -7,8 +7,8 @@ import type { OutboxRowIdentity } from './relay-statements.ts'
 import type { BatchLimit } from './unanswered-publishes.ts'
 
 /**
- * A route publishes messages of one partition, one batch at a time. Each partition has one route for new
- * messages and one for retries.
+ * The state of one stream of batches, which are published one at a time. Each partition has one for new
+ * messages and one for retries. It is unrelated to the store's route in queue/route.ts.
  */
 export interface Route extends BatchLimit {
   readonly publishing: Activity
@@ -114,7 +114,9 @@ function createRoute(life: Life): Route {
   }
 }
 
-/** Resets the failure state. Called when the route has no more messages to publish. */
+/**
+ * Resets the failure state of a partition's new messages or of its retries, once none are left to publish.
+ */
 export function clearRouteFailures({ publishing, storing }: Route): void {
   for (const activity of [publishing, storing]) if (activity.failures > 0) activity.ended()
 }

@@ -32,7 +32,7 @@ import { limitBatch, recordAnswered, recordUnanswered } from './unanswered-publi
 const REPLY_MS = 30_000
 
 /**
- * The minimum interval between warnings about refused messages. Without it, a missing queue would cause one
+ * The minimum interval between warnings about rejected messages. Without it, a missing queue would cause one
  * warning per message.
  */
 const LOG_AGAIN_MS = 30_000

@@ -48,7 +48,7 @@ export function limitBatch<T extends Identified>(limit: BatchLimit, rows: readon
   return rows.slice(0, Math.min(together, limit.maxBatch))
 }
 
-/** Records that the broker has stored or refused every message of a batch. Doubles the batch limit. */
+/** Records that the broker has stored or rejected every message of a batch. Doubles the batch limit. */
 export function recordAnswered(limit: BatchLimit, rows: readonly Identified[]): void {
   limit.maxBatch = limit.maxBatch > 10_000 ? Number.POSITIVE_INFINITY : limit.maxBatch * 2
   if (limit.suspects.size > 0) for (const row of rows) limit.suspects.delete(row.message_id)
