@@ -4,7 +4,7 @@ import { isTooSlow } from '../store/engine/server-refusal.ts'
 
 /**
  * Before the handler has begun, these errors mean that the database is busy, read-only or not yet migrated.
- * Afterwards, they are the handler's own.
+ * Afterwards, they count as failures of the handler.
  * @public The build copies this list into the Python package.
  */
 export const OUTAGES_BEFORE_HANDLER: readonly string[] = [
@@ -20,7 +20,8 @@ export const OUTAGES_BEFORE_HANDLER: readonly string[] = [
 export function isOutage(error: unknown, evidence: Evidence, losses: LostConnections, key: string): boolean {
   const code = isHoldfastError(error) ? error.code : ''
   if (code === 'TRANSACTION_ENDED') return false // a retry could report its partial commit as a success
-  // A time limit closes the connection too, and a busy SQLite file does not.
+  // The state of the connection is misleading in two cases: a timeout closes it although the handler is at
+  // fault, and a busy SQLite file leaves it open although the store is.
   const cause = code === 'TRANSACTION_TIMEOUT' && evidence.hasBegun ? 'callback' : blame(error, evidence)
   const losesOften = losses.record(key, cause === 'connection' && code !== 'STORE_BUSY')
   if (cause === 'connection') return !losesOften

@@ -13,7 +13,10 @@ export interface StepAnswer {
   /** Valid JSON, exactly as the participant wrote it. */
   readonly resultJson: string
   readonly repeated: boolean
-  /** True if the participant has announced the tags of Holdfast's codec. In other JSON, they are data. */
+  /**
+   * True if the participant has declared that its result uses the `$holdfast` tags of Holdfast's codec.
+   * Otherwise such keys are ordinary data.
+   */
   readonly isTagged: boolean
 }
 

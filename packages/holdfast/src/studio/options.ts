@@ -18,7 +18,7 @@ export interface StudioOptions<Request = IncomingMessage> extends AdminOptions {
    * Default: none.
    */
   readonly origins?: readonly string[] | undefined
-  /** Refuses all actions. Default false. */
+  /** Rejects all actions. Default false. */
   readonly readOnly?: boolean | undefined
   /** Receives the errors of failed requests. Default: the console. */
   readonly log?: Logger | undefined

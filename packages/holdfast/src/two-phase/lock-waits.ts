@@ -46,7 +46,8 @@ export async function readLockWaits(
 ): Promise<LockWait[]> {
   const replies = await Promise.all(stores.map((store) => selectWaits(store).catch(onError)))
   const rows = replies.flatMap((reply) => reply ?? [])
-  // A prepared branch has lost its label. It is part of a cycle only if another of its attempt's branches waits.
+  // A prepared branch has no session, and so no label in `application_name`. It is part of a cycle only if
+  // another of its attempt's branches waits.
   const waiting = rows.flatMap((row) => labelIn(row.waiter_name) ?? [])
   const labelsById = new Map(waiting.map((label) => [label.slice(-ID_LENGTH), label]))
   const labelOfBranch = (gid: string) => labelsById.get(parseGid(gid)?.id.slice(-ID_LENGTH) ?? '')

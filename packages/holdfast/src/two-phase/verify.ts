@@ -93,7 +93,8 @@ export async function verifyFinished(witness: Witness, beforeMs: number): Promis
 /** Restores the lost decisions of the newest page of receipts that precede `before`. Returns that page. */
 export async function verifyReceipts(witness: Witness, before: TransactionKey): Promise<TransactionKey[]> {
   const { logStore, log, participant, listing, limits } = witness
-  // A receipt commits after its decision, so read it first.
+  // Read the receipts before the decisions. A receipt commits after its decision, so each receipt's decision
+  // is then visible.
   const page = await listReceipts(witness, before, PAGE, limits)
   if (page.length === 0) return page
   const filter = { ids: page.map(({ id }) => id), finished: true, limit: PAGE }

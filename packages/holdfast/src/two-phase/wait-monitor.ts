@@ -16,7 +16,7 @@ import { cancelLockWait, type LockWait, readLockWaits } from './lock-waits.ts'
 
 const MIN_INTERVAL_MS = 20
 const MAX_INTERVAL_MS = 500
-/** Between these limits, the interval is this share of the time since the last deadlock. */
+/** The interval between checks is this share of the time since the last deadlock, within the limits above. */
 const INTERVAL_SHARE = 0.1
 
 const RECOVERY_INTERVAL_MS = 1_000

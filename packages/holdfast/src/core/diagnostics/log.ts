@@ -111,12 +111,15 @@ function takesFieldsFirst(methods: Readonly<Record<string, unknown>>): boolean {
   return typeof methods.bindings === 'function' || typeof methods.addSerializers === 'function'
 }
 
-/** Winston has `verbose` too, but also `info`. */
+/** Detects the logger of NestJS, which has `verbose` but no `info`. Winston has both. */
 function isNest(methods: Readonly<Record<string, unknown>>): boolean {
   return typeof methods.verbose === 'function' && methods.info === undefined
 }
 
-/** By convention, a message says so if Holdfast retries the failed work by itself. */
+/**
+ * True if a log message says that Holdfast will retry the failed work by itself. By convention, all such
+ * messages say so.
+ */
 function announcesRetry(message: string): boolean {
   return message.includes('; retrying')
 }

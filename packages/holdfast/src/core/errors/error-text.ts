@@ -84,12 +84,15 @@ const QUOTED_VALUES: readonly (readonly [RegExp, string])[] = [
   [/(value )"[^"]*"( is out of range for type)/, '$1"***"$2'],
 ]
 
-/** The start of any statement. Only for errors of a driver. */
+/** Matches the start of any SQL statement. Use it only on the errors of a driver. */
 const ANY_STATEMENT = /^\s*(?:insert|update|delete|select|with|merge|replace|call)\b/i
 /** The first words of a statement, at the start of a message or after the words of a wrapper. A sentence can have them too. */
 const FIRST_WORDS =
   /(?<=^|: )(?:insert into |delete from |select |update \S{1,200}(?: as \S{1,200})? set |with .{1,200}? as [\w ]{0,20}\()/i
-/** What follows those words in a statement with values, and not in a sentence. */
+/**
+ * Matches the SQL syntax that follows `FIRST_WORDS` in a statement with values, but not in an English
+ * sentence.
+ */
 const SYNTAX =
   /\bvalues ?\(|\) select |["`*)] from ["`(]|\b(?:set|where|join|having) .{1,200}?(?:[=<>]|\b(?:in \(|i?like '|between ))/is
 

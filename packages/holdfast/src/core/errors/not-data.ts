@@ -5,7 +5,7 @@
 import { Stream } from 'node:stream'
 import { isError } from './thrown.ts'
 
-/** These keep their stream in a private field. */
+/** The web classes that keep their stream in a private field, and so must be recognized by name. */
 const WEB_STREAMS = /^(?:Request|Response|(?:Readable|Writable|Transform)Stream)$/
 
 /**

@@ -17,7 +17,7 @@ const MOVES: readonly Move[] = [
   (index, length) => (index + 1) % length,
 ]
 
-/** The same part of several values. */
+/** The values at the same path in the stored input and in several outputs of the schema. */
 type Sample = readonly [
   stored: unknown,
   output: unknown,
@@ -26,7 +26,9 @@ type Sample = readonly [
   ...probes: unknown[],
 ]
 
-/** Applies the schema up to six times. Never rejects. */
+/**
+ * Finds the lists in `stored` whose order the schema keeps, by applying it up to six times. Never rejects.
+ */
 export async function findOrderedLists(schema: StandardSchemaV1, stored: unknown): Promise<OrderedLists> {
   const lists = listsIn(stored)
   if (lists.length === 0) return true
@@ -110,7 +112,7 @@ function hasSwappedPair(output: unknown, probe: unknown, seen: Set<unknown>): bo
   )
 }
 
-/** Returns the lists of several objects, at any depth. */
+/** Returns all lists in `value` that contain several objects, at any depth. */
 function listsIn(value: unknown): unknown[][] {
   const found = new Set([value])
   // A Set also iterates over the members that are added meanwhile.

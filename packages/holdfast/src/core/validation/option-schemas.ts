@@ -43,7 +43,7 @@ export function resolveOptions<Schema extends OptionsSchema>(
   return fail(subject, [...problems, ...(result.issues ?? []).map((issue) => problemOf(issue, schema))])
 }
 
-/** Returns the default of each option, for a part that Holdfast sets up itself. */
+/** Returns the default of each option, for a component that Holdfast sets up itself. */
 export function defaultsOf<Schema extends OptionsSchema>(schema: Schema): v.InferOutput<Schema> {
   return v.parse(schema, {})
 }
@@ -160,7 +160,10 @@ export function durationMs({
   )
 }
 
-/** As a duration this is 31 years, and as a timestamp the year 2001. */
+/**
+ * A delay from this value on is probably a timestamp passed by mistake. As a duration it is 31 years, and as
+ * a timestamp the year 2001.
+ */
 const TIMESTAMP_MIN_MS = 1e12
 
 /**

@@ -88,7 +88,10 @@ const ending = sharedByCopies('postgresJs.ending', () => new WeakSet<object>())
 const scopesOf = sharedByCopies('postgresJs.scopesOf', () => new WeakMap<object, Scopes>())
 const queryClasses = sharedByCopies('postgresJs.queryClasses', () => new WeakSet<object>())
 
-/** A savepoint sends its ROLLBACK TO directly. So a branch must wait for it. */
+/**
+ * Tracks open savepoints. postgres.js sends their ROLLBACK TO in a way that Holdfast cannot intercept, so a
+ * two-phase branch must wait for them before it ends.
+ */
 export function trackSavepoints<Tx extends object>(tx: Tx): Tx {
   if (!scopesOf.has(tx)) track(tx as Scope, { all: [], runningSavepoints: new Set() })
   return tx

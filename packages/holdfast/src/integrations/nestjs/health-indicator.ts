@@ -13,7 +13,7 @@ export class HoldfastHealthIndicator {
   }
 
   /**
-   * Use this method for a liveness probe. It reports `down` only if a part of the worker has failed
+   * Use this method for a liveness probe. It reports `down` only if a component of the worker has failed
    * permanently. During an outage it reports `up`, because restarting the process would not help.
    */
   isLive(key = 'holdfast'): IndicatorResult {
@@ -22,7 +22,7 @@ export class HoldfastHealthIndicator {
   }
 
   /**
-   * Use this method for a startup probe or an alert. It reports `up` only while all parts of the worker
+   * Use this method for a startup probe or an alert. It reports `up` only while all components of the worker
    * are working.
    */
   isWorking(key = 'holdfast'): IndicatorResult {

@@ -83,7 +83,10 @@ export function combineWorkers(
   }
 }
 
-/** The parts of the application's first worker are named `worker 2: …`, and so on. */
+/**
+ * Combines the health of all workers. The entries of the application's first worker are named `worker 2: …`,
+ * and so on.
+ */
 function healthOf(workers: readonly Worker[]): GroupHealth {
   const parts = workers.flatMap((worker, index) =>
     Object.entries(worker.health().parts).map(([name, part]) => [

@@ -63,7 +63,7 @@ export const GAUGES = {
   },
 } satisfies Record<string, Gauge>
 
-/** A part of a gauge. Parts with equal labels are added up. */
+/** One contribution to a gauge's value. Amounts with equal labels are added up. */
 export interface Amount {
   readonly labels: Labels
   readonly count: Count

@@ -2,8 +2,8 @@ const WINDOW_MS = 30_000
 const WARNINGS_MAX = 3
 
 /**
- * Limits how often the failures of an activity are logged. A persistent failure is logged immediately, and
- * then once per `WINDOW_MS`. An intermittent failure is logged at most `WARNINGS_MAX` times per window.
+ * Limits how often the failures of one recurring task are logged. A persistent failure is logged immediately,
+ * and then once per `WINDOW_MS`. An intermittent failure is logged at most `WARNINGS_MAX` times per window.
  */
 export class FailureLogLimiter {
   #windowEndMs = Number.NEGATIVE_INFINITY
@@ -21,7 +21,7 @@ export class FailureLogLimiter {
     return true
   }
 
-  /** Returns whether to log that the activity works again. True only if its failure was logged. */
+  /** Returns whether to log that the task works again. True only if its failure was logged. */
   recovered(): boolean {
     const shouldLog = this.#isLastLineWarning
     this.#isLastLineWarning = false

@@ -9,11 +9,11 @@ export interface BackgroundGroup<Name extends string = string> extends Backgroun
   health(): GroupHealth<Name>
 }
 
-/** A group reports the worst state among its parts. */
+/** A group reports the worst state among its background workers. */
 const WORST_FIRST: readonly HealthState[] = ['failed', 'stopped', 'starting', 'waiting', 'working']
 
 /**
- * Combines several background parts into one. `start` starts all parts without waiting for `ready`. `stop`
+ * Combines several background workers into one. `start` starts them all without waiting for `ready`. `stop`
  * stops them in reverse order, so list a relay before the consumers that publish through it.
  */
 export function backgroundGroup<Name extends string>(

@@ -10,9 +10,9 @@ export type HealthState = 'starting' | 'working' | 'waiting' | 'failed' | 'stopp
 
 export interface Health {
   readonly state: HealthState
-  /** The time at which the background part entered this state. */
+  /** The time at which the background worker entered this state. */
   readonly since: Date
   readonly lastSuccess: Date | undefined
-  /** The code and message of the last failure. Remains set after the part has recovered. */
+  /** The code and message of the last failure. Remains set after the worker has recovered. */
   readonly lastError: string | undefined
 }

@@ -3,7 +3,7 @@ import { linkSignals } from '../../core/time/abort.ts'
 import type { Life } from './background.ts'
 
 /**
- * Runs the tasks of one background part concurrently. If a task throws, the other tasks are aborted
+ * Runs the tasks of one background worker concurrently. If a task throws, the other tasks are aborted
  * immediately. Always waits until all tasks have ended.
  * @throws the first error
  */

@@ -1,4 +1,7 @@
-/** The live dots of each key of a set. All keys share one context (see live-dots.ts). */
+/**
+ * For each key of a set, the ids (*dots*) of the writes that have not been removed. All keys share one
+ * context (see live-dots.ts).
+ */
 import { HoldfastError } from '../../core/errors/errors.ts'
 import { isName } from '../../core/validation/arguments.ts'
 import { malformedState, readPairs } from './decode.ts'

@@ -28,13 +28,17 @@ export function requiredBy({ past, own }: ClientContext): VersionVector {
 
 /**
  * Returns the context of a client that has read `state`. A record can have many writers, and a context must fit into
- * a header. The live dots suffice, because a store that has a write also has all that this write has replaced.
+ * a header. So it lists only the writes of the current versions. That is enough, because a store that knows a
+ * write also knows those that it has replaced.
  */
 export function contextOf({ alive }: RecordState): ClientContext {
   return { past: new Map(alive.map(({ replica, count }) => [replica, count])) }
 }
 
-/** Returns the context of the client whose write `dot` has led to `state`. That write has replaced all that it had seen. */
+/**
+ * Returns the context of the client whose write `dot` has led to `state`. That write has replaced all
+ * versions that the client had seen.
+ */
 export function contextAfter({ alive }: RecordState, dot: Dot): ClientContext {
   const hasGap = alive.some(({ replica, count }) => replica === dot.replica && count < dot.count)
   return hasGap ? { past: emptyVector, own: dot } : { past: withDot(emptyVector, dot) }

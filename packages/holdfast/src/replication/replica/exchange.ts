@@ -152,7 +152,9 @@ class Exchange {
     }
   }
 
-  /** Without `total`, the peer returns its checksums in any case. */
+  /**
+   * Asks the peer for its checksums. If `total` is given, the peer omits them if its own total is the same.
+   */
   async #compare(total?: number): Promise<Comparison> {
     const { store, options } = this.#settings
     const answer = await this.#ask({ ask: 'sums', total })

@@ -144,8 +144,9 @@ async function mergeUnlocked(
 }
 
 /**
- * A deletion is a write like any other, unless this store has had it and pruned it. Otherwise two members would
- * keep restoring each other's pruned rows. The floors show whether a restore has lost it instead.
+ * True if this store has already received this deletion and pruned it. Such a deletion is not merged again,
+ * or two members would keep restoring each other's pruned rows. The highest pruned counts, `floors`,
+ * distinguish a pruned deletion from one that a restore has lost.
  */
 function wasPruned({ isPulledDeletion, state }: IncomingState, floors: VersionVector): boolean {
   return (

@@ -14,7 +14,7 @@ import { commaList } from './sums/comma-list.ts'
 
 /** Limits the records per page, because the peer merges a page in one transaction. */
 const PAGE_RECORDS_MAX = 500
-/** Leaves room for the rest of the page. */
+/** The maximum size of one record in a page. It leaves room in the message for the page's other records. */
 const RECORD_BYTES_MAX = PEER_MESSAGE_BYTES_MAX - 4 * PAGE_BYTES_MAX
 
 interface PageRequest {

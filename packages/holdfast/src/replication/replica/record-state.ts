@@ -46,7 +46,7 @@ export interface RecordId {
 
 interface RecordWrite {
   readonly replica: ReplicaId
-  /** The name in the dot of the write. Default: `replica`. */
+  /** The writer's name in the id (dot) of this write. Default: `replica`. */
   readonly writer?: ReplicaId
   readonly nowMs: number
   /** The writes that the writer has seen. Default: all stored writes. */

@@ -39,7 +39,10 @@ const NEEDS: Readonly<Record<string, keyof Uses>> = {
   replicas: 'usesReplicas',
 }
 
-/** False for the section of a capability that this store has never used. Its address still works. */
+/**
+ * False for the section of a feature that this store has never used. The section can still be opened by its
+ * URL.
+ */
 export function isUsed(view: string): boolean {
   const needed = NEEDS[view]
   return needed === undefined || uses[needed] === true

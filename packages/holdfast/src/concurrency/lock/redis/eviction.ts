@@ -8,7 +8,7 @@ import type { RedisLike } from './redis-client.ts'
  */
 export async function warnIfEvicting(client: RedisLike, key: string, log: Log): Promise<void> {
   try {
-    // A script reaches the node of the key in a cluster too.
+    // Send INFO through a script, so that a cluster routes it to the node that holds the key.
     const info = String(await client.eval("return redis.call('INFO', 'memory')", 1, key))
     const policy = /^maxmemory_policy:(\S+)/m.exec(info)?.[1] ?? 'noeviction'
     if (policy === 'noeviction' || /^maxmemory:0\s/m.test(info)) return

@@ -17,7 +17,7 @@ export class PollPace {
   readonly #joinedAtMs: number
   #movedAtMs: number
   #blockers = 0
-  /** The number of blockers that have left. */
+  /** The number of earlier entries that have left the lock's queue during this wait. */
   #passed = 0
 
   constructor(nowMs: number) {

@@ -19,7 +19,10 @@ export const STORED_DIGITS = 3
 
 const FOLD_LOCK = 7165063410257823n
 const FOLD_ROWS_MAX = 20_000
-/** A row's `bucket` is the bucket's hex digits after a leading 1, so this is the bucket without digits. */
+/**
+ * The `bucket` value of the checksum over all records. A bucket is stored as a 1 followed by its hex digits,
+ * and the root bucket has no digits.
+ */
 const TOTAL = 1
 const MASK = sql.raw(String(SUM_MASK))
 
@@ -50,12 +53,12 @@ export async function readStoredSums(
 /** Keeps `replica_change` small in a store that nobody asks for its sums. */
 export const changeSweep: Sweep = { candidates: (store) => store.table('replica_change'), sweep: fold }
 
-/** Folds one batch of changes, and returns true if more may be left. */
+/** Adds one batch of rows from `replica_change` to the stored checksums. Returns true if more may be left. */
 function fold(store: Store, signal?: AbortSignal): Promise<boolean> {
   const { table, dialect } = store
   return store.transaction(
     async (tx) => {
-      // Without the lock, a reader could miss the rows that another reader is folding.
+      // Without the lock, a reader could miss the rows that another reader is moving into `replica_sum`.
       if (dialect.lockIds !== undefined) await tx.query(dialect.lockIds([FOLD_LOCK]))
       const [state] = await tx.query<{ has_total: unknown }>(sql`select ${hasTotal(store)} as has_total`)
       if (state?.has_total === null) {

@@ -124,7 +124,8 @@ function ConfirmationStep({
   const { verb, confirmVerb = verb, noun, isRisky } = wordsOf(intent)
   const [result, setResult] = useState<ApiResult<ActionPlan> | undefined>(undefined)
   const [choice, setChoice] = useState<SagaChoice>({})
-  // These stay while the action is planned again, so that no checkbox moves under the operator's pointer.
+  // The names of the calls that may repeat are kept while the action is planned again, so that no checkbox
+  // moves under the operator's pointer.
   const [repeats, setRepeats] = useState<readonly string[]>([])
   useEffect(() => {
     let isCurrent = true
@@ -199,7 +200,10 @@ function ConfirmationStep({
   )
 }
 
-/** Returns the repeats for which a plan needs consent. An operator gives that for one item at a time. */
+/**
+ * Returns the calls that the action may repeat, which the operator must accept first. That is possible only
+ * for one item at a time.
+ */
 function repeatsOf({ filter }: Intent, plan: ActionPlan | undefined): readonly string[] | undefined {
   return 'ids' in filter && filter.ids?.length === 1 ? plan?.refused?.sample[0]?.repeats : undefined
 }

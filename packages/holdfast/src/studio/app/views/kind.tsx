@@ -146,7 +146,10 @@ function Schedules({ kind }: { kind: string }) {
 
 const EVENT_STATES = { queued: 'Queued', retrying: 'Parked', failed: 'Dead letters' } as const
 
-/** Shows the parked events if there are any, because they explain the others. */
+/**
+ * Lists a consumer's waiting events. Shows the parked ones if there are any, because they explain why the
+ * others wait.
+ */
 function Events({ kind, topic }: { kind: KindView; topic: string }) {
   const state = kind.counts.retrying ? 'parked' : 'queued'
   const read = useRead('messages', { filter: { state, source: sourceOf(kind), topic }, limit: 20 })

@@ -141,7 +141,7 @@ function hrefOfLag({ kind, name, topic, messages, workId }: Lag): string {
   return href({ 'two-phase': 'two-phase', schedule: 'schedules', outbox: 'outbox', topic: 'outbox' }[kind])
 }
 
-/** Shows the first message of each key that a consumer or the broker keeps refusing. */
+/** Shows the first message of each key that a consumer or the broker keeps rejecting. */
 function FailingMessages({ state }: { state: 'parked' | 'blocked' }) {
   const failing = useRead('messages', { filter: { state } }).value?.items.filter(
     ({ reason }) => reason !== null,

@@ -13,7 +13,8 @@ import { MessageTable } from './outbox.tsx'
 import { WorkTable } from './work-list.tsx'
 
 export function SearchScreen({ text }: { text: string }) {
-  // An index answers these two at once, so their rows do not wait for the search of the inputs.
+  // The lookups by id and by key use an index, so their results can appear before the slower search of the
+  // inputs has finished.
   const byId = useRead('work', { filter: { ids: [text] } }, SEARCH_POLL_MS).value?.items ?? []
   const byKey = useRead('work', { filter: { key: text }, limit: 20 }, SEARCH_POLL_MS).value?.items ?? []
   const read = useRead('find', text, SEARCH_POLL_MS)

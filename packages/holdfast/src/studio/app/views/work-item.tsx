@@ -119,7 +119,10 @@ function Details({ item }: { item: WorkDetailsView }) {
   )
 }
 
-/** The attempts of a job are its only call, so its timeline has just its transactions and its `onFailure`. */
+/**
+ * Shows the history of an item. A job has a single call, which its attempts already show, so its timeline
+ * lists only its transactions and its `onFailure`.
+ */
 function Story({ item }: { item: WorkDetailsView }) {
   const { type, timeline, latestAttempts, hasEarlierCalls } = item
   const entries =
