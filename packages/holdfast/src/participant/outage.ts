@@ -20,8 +20,8 @@ export const OUTAGES_BEFORE_HANDLER: readonly string[] = [
 export function isOutage(error: unknown, evidence: Evidence, losses: LostConnections, key: string): boolean {
   const code = isHoldfastError(error) ? error.code : ''
   if (code === 'TRANSACTION_ENDED') return false // a retry could report its partial commit as a success
-  // The state of the connection is misleading in two cases: a timeout closes it although the handler is at
-  // fault, and a busy SQLite file leaves it open although the store is.
+  // Two errors must not count as lost connections: a timeout, which closes the connection although the
+  // handler is at fault, and a busy SQLite file, which does not close it.
   const cause = code === 'TRANSACTION_TIMEOUT' && evidence.hasBegun ? 'callback' : blame(error, evidence)
   const losesOften = losses.record(key, cause === 'connection' && code !== 'STORE_BUSY')
   if (cause === 'connection') return !losesOften
