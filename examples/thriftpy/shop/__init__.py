@@ -9,7 +9,12 @@ from psycopg_pool import ConnectionPool
 idl = thriftpy2.load(str(Path(__file__).with_name("shop.thrift")), module_name="shop_thrift")
 
 # Lets psycopg notice a connection that the network has dropped silently.
-TIMEOUTS = {"connect_timeout": 10, "tcp_user_timeout": 15_000, "keepalives_idle": 10, "keepalives_interval": 5}
+TIMEOUTS = {
+    "connect_timeout": 10,
+    "tcp_user_timeout": 15_000,
+    "keepalives_idle": 10,
+    "keepalives_interval": 5,
+}
 
 
 def port_of(service):
