@@ -82,7 +82,7 @@ export function selectStarts({ dialect: { nowMs, greatest } }: Store, from: Sql)
  */
 const UNLESS_TAKEN = sql.raw(`on conflict (id) do update set incarnation = current.incarnation
   where current.incarnation = excluded.incarnation
-  returning id, incarnation, started_at_ms`)
+  returning incarnation`)
 
 /**
  * Returns an INSERT of new items. `rows` must be a table expression with the alias `g` and the columns in
