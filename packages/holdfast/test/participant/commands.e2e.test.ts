@@ -95,6 +95,7 @@ async function openShop(kind: StoreKind, { hasReply = true, refundsOn = 'payment
     admin,
     payments,
     replies,
+    note,
     handlersOf,
     consumer,
     workerOf,
@@ -145,6 +146,29 @@ describe.each(storeKinds)('a declined command on %s', (kind) => {
     await drain(bank)
     expect(await effects()).toEqual(['bank charges a'])
   })
+
+  it.each([{}, { participant: 'bank' }])(
+    'is not refunded by a handler that lacks sagaHandler, while other consumers still get the refund (%j)',
+    async (options) => {
+      const { order, drain, payments, handlersOf, note, admin, effects, deadLetters } = await openShop(kind)
+      const { charge } = handlersOf('bank', { onCharge: refusingOnce(), ...options })
+      const work = [
+        payments.consumer('bank', { charge, refund: (tx, id) => note(tx, `bank refunds ${id}`) }),
+        payments.consumer('audit', { refund: (tx, id) => note(tx, `audit sees ${id}`) }),
+      ]
+      await order('a')
+      await drain(work)
+      expect(await effects()).toEqual(['audit sees a'])
+
+      // The second charge succeeds, so the earlier refusal must not suppress its refund.
+      await admin.run({ action: 'work.retry', filter: { ids: ['a'] }, from: 'charge' }, ANN)
+      await drain(work)
+      await admin.run({ action: 'work.cancel', filter: { ids: ['a'] } }, ANN)
+      await drain(work)
+      expect(await effects()).toEqual(['audit sees a', 'audit sees a', 'bank charges a', 'bank refunds a'])
+      expect(await deadLetters()).toEqual([])
+    },
+  )
 
   it('throws the same error in a replay, so that the saga can try another card', async () => {
     const { hf, payments, replies, consumer, effects } = await openShop(kind)

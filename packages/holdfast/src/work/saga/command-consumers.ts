@@ -48,7 +48,7 @@ export async function claimCommand(
   if (consumer === undefined) return given
   const command =
     given.call.phase === 'compensate'
-      ? resolveCompensation(given, consumer, await readClaims(tx, given))
+      ? resolveCompensation(given, consumer, await readClaims(tx, given.call))
       : given
   const first = await insertClaim(tx, command, consumerScope(consumer))
   checkArguments(
@@ -60,6 +60,18 @@ export async function claimCommand(
         'has already handled commands, first follow "If you forgot the option" in the participant reference',
   )
   return command
+}
+
+/** Returns the `participant` options with which `consumer` has handled a command. There is usually one, or none. */
+export async function participantsOf(
+  tx: Transaction,
+  call: StepCall,
+  consumer: ConsumerId,
+): Promise<string[]> {
+  const claims = await readClaims(tx, call)
+  return claims
+    .filter((claim) => claim.consumer === consumerScope(consumer))
+    .map((claim) => claim.participant)
 }
 
 interface Claim {
@@ -100,7 +112,7 @@ function scopeOf({ step, phase }: StepCall): string {
 }
 
 /** Reads the records of which consumer has handled a compensation and its command, for all participants. */
-async function readClaims(tx: Transaction, { call }: Command): Promise<Claim[]> {
+async function readClaims(tx: Transaction, call: StepCall): Promise<Claim[]> {
   const forward = scopeOf({ ...call, phase: 'do' })
   const rows = await tx.query<{ scope: string; phase: string; result: string; age_ms: unknown }>(sql`
     select scope, phase, result, ${tx.store.dialect.nowMs} - recorded_at_ms as age_ms
