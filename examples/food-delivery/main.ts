@@ -57,7 +57,7 @@ const SERVER_ERROR_CODE =
 function remedy(error: unknown): string {
   const { code } = error as { code?: unknown }
   const isServerError = typeof code === 'string' && SERVER_ERROR_CODE.test(code)
-  return isServerError ? ': check the address of --store, and that the server is running' : ''
+  return isServerError ? ': check the connection string in --store, and that the server is running' : ''
 }
 
 /** The entry point of `npm start`. */

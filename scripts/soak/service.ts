@@ -134,7 +134,7 @@ function unreliable(broker: Broker): Broker {
     if (accepted.length < batch.length) console.log('"refused"')
     return batch.map(({ key }) =>
       refused.includes(key)
-        ? { kind: 'refused', error: new Error('the broker refuses on purpose') }
+        ? { kind: 'rejected', error: new Error('the broker refuses on purpose') }
         : (results.shift() as PublishResult),
     )
   }

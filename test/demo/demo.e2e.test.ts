@@ -215,7 +215,9 @@ describe('npm start', () => {
   it('names the option when the server cannot be reached', async () => {
     const demo = startDemo(['--orders', '5', '--store', 'postgres://127.0.0.1:1/x', '--json'])
     expect(await demo.exited).toBe(1)
-    expect(demo.stderr()).toMatch(/^demo: connect ECONNREFUSED .*: check the address of --store, .*\n$/m)
+    expect(demo.stderr()).toMatch(
+      /^demo: connect ECONNREFUSED .*: check the connection string in --store, .*\n$/m,
+    )
     expect(JSON.parse(demo.stdout())).toMatchObject({ error: { code: 'DEMO_FAILED' }, ok: false })
   })
 

@@ -149,5 +149,5 @@ it('no periodic statement reads rows in proportion to its table', async () => {
   )
   expect(scans.map(([text, { rows }]) => `${rows} rows: ${text}`)).toEqual([])
   // A slow poll is reported too. That depends on the machine, and this test counts rows instead.
-  expect(warnings.filter((line) => !JSON.stringify(line).includes('the store has not answered'))).toEqual([])
+  expect(warnings.filter((line) => !JSON.stringify(line).includes('the store has not responded'))).toEqual([])
 })

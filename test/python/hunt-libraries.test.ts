@@ -169,7 +169,7 @@ it("names the library if a fork cannot leave the test's transaction, and has no 
   )
   expect(code, all).toBe(2)
   expect(unwrapped(all)).toMatch(/NO VERDICT: cannot adapt to sqlalchemy \d+\.\d+.*ImportError.*_sessions/)
-  expect(unwrapped(all)).not.toMatch(/does not answer|survive a fork/)
+  expect(unwrapped(all)).not.toMatch(/does not respond|survive a fork/)
 })
 
 it('goes on without the clock and without a library that it cannot adapt', async () => {

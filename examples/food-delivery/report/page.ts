@@ -107,7 +107,7 @@ const LANES: readonly (readonly [TimelineEvent['kind'], string])[] = [
   ['delay', 'delayed'],
   ['reorder', 'reordered'],
   ['http-answer', 'HTTP response lost'],
-  ['lose-answer', 'broker reply lost'],
+  ['lose-response', 'broker reply lost'],
   ['commit', 'commit unknown'],
 ]
 

@@ -19,7 +19,7 @@ export const FAULT_LABELS: Readonly<Record<string, string>> = {
   duplicate: 'messages duplicated',
   delay: 'messages delayed',
   reorder: 'messages reordered',
-  'lose-answer': 'broker replies lost',
+  'lose-response': 'broker replies lost',
   'http-answer': 'HTTP responses lost',
   commit: 'commits with unknown outcome',
 }

@@ -56,6 +56,6 @@ export type FaultLevel = keyof typeof FAULT_LEVELS
 
 /** An injected fault that a service reports to the supervisor. */
 export interface FaultReport {
-  readonly kind: 'duplicate' | 'delay' | 'reorder' | 'lose-answer' | 'http-answer' | 'commit'
+  readonly kind: 'duplicate' | 'delay' | 'reorder' | 'lose-response' | 'http-answer' | 'commit'
   readonly detail: string
 }

@@ -47,7 +47,7 @@ export function faultyTransport(
     delay: rates.delay,
     maxDelayMs: rates.maxDelayMs,
     reorder: rates.reorder,
-    loseAnswer: rates.loseBrokerAnswer,
+    loseResponse: rates.loseBrokerAnswer,
     random: () => chance(seed, subject, draws++),
     onFault: ({ kind, message }) => {
       if (kind !== 'lose') report({ kind, detail: `${message.topic} ${message.key?.split('.')[0]}` })

@@ -34,7 +34,7 @@ export function describeRefusals(fixture: BrokerFixture): void {
       message(topic, 'b'),
     ]
     const results = await broker.publish(batch, { signal: new AbortController().signal })
-    expect(results.map((r) => r.kind)).toEqual(['stored', 'stored', 'refused', 'unknown', 'stored'])
+    expect(results.map((r) => r.kind)).toEqual(['stored', 'stored', 'rejected', 'unknown', 'stored'])
     expect((results[2] as { readonly isFinal?: boolean }).isFinal).toEqual(true)
     await reader.until(3)
     expect(byKey(reader.messages)).toEqual(byKey([batch[0], batch[1], batch[4]] as Message[]))

@@ -114,7 +114,7 @@ class Calls:
         check("result", is_count("wait_timeout_ms", wait_timeout_ms, 0, DURATION_MAX_MS))
         deadline = time.monotonic() + wait_timeout_ms / 1_000
         pending = WorkPendingError(
-            f'work "{id}" has not ended within {wait_timeout_ms} ms', outcome="unknown"
+            f'work "{id}" has not finished within {wait_timeout_ms} ms', outcome="unknown"
         )
         while True:
             try:

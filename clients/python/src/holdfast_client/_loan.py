@@ -261,6 +261,6 @@ def _psycopg2_class_for(factory: Any) -> type:
 
 def _too_late() -> TransactionStateError:
     return TransactionStateError(
-        "the connection was lent to a function that has ended; wait for all its tasks and threads before it"
-        " returns or raises, for example with asyncio.TaskGroup"
+        "the connection was lent to a function that has finished; wait for all its tasks and threads before"
+        " it returns or raises, for example with asyncio.TaskGroup"
     )

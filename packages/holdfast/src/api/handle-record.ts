@@ -59,8 +59,8 @@ export async function handleRecord(
       problems: [
         'holdfast-id' in headers
           ? 'the key or the value differs from what Holdfast has sent, ' +
-            'so the record needs an id other than its header holdfast-id'
-          : 'a record without the header holdfast-id needs an id',
+            'so the record needs an id other than its holdfast-id header'
+          : 'a record without the holdfast-id header needs an id',
       ],
     })
   }

@@ -281,7 +281,8 @@ export function createReplica<Tx, const C extends Collections>(
           value !== undefined || 'value is undefined; use delete() to remove a record',
           // A `Mergeable` cannot be written with `put`, because two callers that have read the same state
           // would give their changes the same number.
-          !isMergeable(collection.merge) || 'a value that merges cannot be put; change it with update()',
+          !isMergeable(collection.merge) ||
+            'a mergeable value cannot be replaced with put(); change it with update()',
         )
         return putIn(
           open,
@@ -305,7 +306,7 @@ export function createReplica<Tx, const C extends Collections>(
         checkArguments(
           'replica.delete',
           !isMergeable(collection.merge) ||
-            'a value that merges cannot be deleted; subtract its total or remove its elements',
+            'a mergeable value cannot be deleted; subtract its total or remove its elements',
         )
         return putIn(open, collection, key, undefined, resolveOptions('replica.delete', WriteOptions, given))
       }),
@@ -360,7 +361,7 @@ export function createReplica<Tx, const C extends Collections>(
           const isLinked = typeof peer === 'string' && Object.hasOwn(replication.peers, peer)
           checkArguments(
             'replication.pull',
-            isLinked || `the option peers does not contain a link to ${show(peer)}`,
+            isLinked || `the peers option does not contain a link to ${show(peer)}`,
           )
           return current('replication.pull').pull(peer)
         },

@@ -141,7 +141,7 @@ export function createDefinition<Tx, Output, Signals extends SignalSchemas = Sig
   checkArguments(
     `hf.${kind}`,
     maxDelayMs >= periodMs || 'debounce.maxDelayMs must be at least debounce.periodMs',
-    !(options.debounce && options.uniqueKey) || 'debounce and uniqueKey exclude each other',
+    !(options.debounce && options.uniqueKey) || 'debounce and uniqueKey cannot be used together',
   )
   const definition: ResolvedDefinition = { ...given, isLimited: isLimited(options) }
   const { store } = owner

@@ -67,7 +67,7 @@ function remedy({ code, message, cause }: Error & { readonly code: string }): st
   if (code === 'LOCK_ENGINE_UNAVAILABLE' && String(cause).includes('Last error: null'))
     return ": check that the server uses TLS, and that caFile and the host match the server's certificate"
   if (code === 'LOCK_ENGINE_UNAVAILABLE' || /could not be reached|lost the connection/.test(message))
-    return ': check the address and that the server is running'
+    return ': check the connection string and that the server is running'
   if (message.includes('could not open the file')) return ': check the path and the permissions of its folder'
   if (code === 'WORK_NOT_FOUND')
     return '; if another service runs it, "holdfast find ID" shows its steps in this database'

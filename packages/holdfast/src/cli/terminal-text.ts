@@ -7,7 +7,7 @@ const COLOURS = {
   ok: 32,
   WARNING: 33,
   PROBLEM: 31,
-  'GAVE UP': 31,
+  FAILED: 31,
   RACE: 31,
   'HALF DONE': 31,
   FAIL: 31,

@@ -30,7 +30,7 @@ export function runAs(invocation: Invocation, admin: Admin, request: ActionReque
 
 /** Describes a result, such as "retired 2 schedules". Says so if nothing was changed. */
 export function describeChange(invocation: Invocation, done: string, count: number, noun: string): string {
-  if (count === 0) return `nothing was changed: the command applies to no selected ${noun}`
+  if (count === 0) return `nothing was changed: the command does not apply to any selected ${noun}`
   return `${hasFlag(invocation, 'dry-run') ? 'would have ' : ''}${done} ${plural(count, noun)}`
 }
 

@@ -87,7 +87,7 @@ async function hold(
   })
   const keeper = background(
     {
-      name: 'keeper of an instance number',
+      name: 'lease renewal for an instance number',
       fields: { scope, instance },
       clock: store.clock,
       log,

@@ -240,7 +240,7 @@ export class PermutedIds implements IdGenerator {
     let first = await source.reserve(count)
     if (first < this.#reservedEnd) {
       this.#options.log.warn(
-        'the id counter went backwards; other generators with this instance number could repeat ids unless you set the option notBelow on their counters',
+        'the id counter went backwards; other generators with this instance number could repeat ids unless you set the notBelow option on their counters',
         { instance, found: first, reserved: this.#reservedEnd },
       )
     }

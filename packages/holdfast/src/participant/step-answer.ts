@@ -33,7 +33,7 @@ export function refusalFrom(given: Readonly<Record<string, unknown>>): Error {
   return asAnswer(refusal)
 }
 
-/** @throws STEP_ANSWER_INVALID */
+/** @throws STEP_RESPONSE_INVALID */
 export async function decodeAnswer<Result>(
   call: StepCall,
   { resultJson, repeated, isTagged }: StepAnswer,
@@ -49,6 +49,6 @@ export async function decodeAnswer<Result>(
     if (schema === undefined || !isUsed) return { kind, result: (result ?? undefined) as Result }
     return { kind, result: await checkSchema('result', schema, result) }
   } catch (cause) {
-    throw new HoldfastError('STEP_ANSWER_INVALID', { subject, reason: errorText(cause) }, { cause })
+    throw new HoldfastError('STEP_RESPONSE_INVALID', { subject, reason: errorText(cause) }, { cause })
   }
 }

@@ -95,11 +95,11 @@ export function citusStores<Tx>(
   checkArguments(
     'citusStores',
     !isMalformed(url) || `the connection string ${MALFORMED}`,
-    (/^postgres(ql)?:/.test(url) && URL.canParse(url)) || 'the address must be postgres://…',
+    (/^postgres(ql)?:/.test(url) && URL.canParse(url)) || 'the connection string must be postgres://…',
   )
   const resolved = resolveOptions('citusStores', Options, options)
   const hf = resolved.open(url, { schema: resolved.schema })
-  const internals = internalsOf('the option open of citusStores', hf)
+  const internals = internalsOf('the open option of citusStores', hf)
   const { store: coordinator } = internals
   let keyType: string | undefined
   let last: { readonly ranges: readonly Range[]; readonly layout: Layout } | undefined
@@ -172,7 +172,7 @@ async function readKeyType(coordinator: Store, table: string): Promise<string> {
   checkArguments(
     'citusStores',
     row !== undefined || `Citus does not distribute a table "${table}" by hash`,
-    !row?.node || 'the address must lead to the coordinator',
+    !row?.node || 'the connection string must point to the coordinator',
   )
   return row?.type as string
 }

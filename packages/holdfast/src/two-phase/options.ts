@@ -148,6 +148,6 @@ export function checkParticipants(
     unable.length === 0 ||
       `${unable.join(', ')} cannot prepare a transaction; ` +
         'such a store can take part only as the decision log (the first argument)' +
-        (mayLackPool ? '. If it is on a PostgreSQL server, pass the option pool to its holdfast()' : ''),
+        (mayLackPool ? '. If it is on a PostgreSQL server, pass the pool option to its holdfast()' : ''),
   )
 }

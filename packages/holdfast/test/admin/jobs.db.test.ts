@@ -207,7 +207,7 @@ describe.each(inThisRun(storeKinds))('jobs in the admin API on %s', (kind) => {
     const job = await remind.start(hf, undefined, { delayMs: HOUR_MS })
     const saga = await renew.start(hf, undefined, { delayMs: HOUR_MS })
     expect((await admin.workItem(job.id))?.actions[0]).toBe('work.run')
-    expect((await cli('jobs run --all')).out).toBe('ended the delay of 1 job\n')
+    expect((await cli('jobs run --all')).out).toBe('skipped the delay of 1 job\n')
     await hf.worker([remind, renew]).drain()
     expect([await job.state(), await saga.state()]).toEqual(['completed', 'scheduled'])
     expect((await admin.audit())?.items).toMatchObject([{ action: 'work.run', totals: { done: 1 } }])

@@ -124,7 +124,7 @@ const WAITS: Record<
       const broker = () =>
         Object.assign(memoryBroker(), {
           publish: async (batch: readonly unknown[]) =>
-            batch.map(() => ({ kind: 'refused', error: new Error('the key is revoked') })),
+            batch.map(() => ({ kind: 'rejected', error: new Error('the key is revoked') })),
         })
       await publish()
       const worker = openShop(url, { broker }).hf.worker([])

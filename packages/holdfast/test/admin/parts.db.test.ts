@@ -41,7 +41,7 @@ describe.each(inThisRun(storeKinds))('admin operations on %s', (kind) => {
     const refusing = vi
       .spyOn(broker, 'publish')
       .mockImplementation(async (batch) =>
-        batch.map((_, i) => ({ kind: i === 0 ? 'refused' : 'unknown', error: new Error('no access') })),
+        batch.map((_, i) => ({ kind: i === 0 ? 'rejected' : 'unknown', error: new Error('no access') })),
       )
     await using _relay = outbox.relay({
       broker,

@@ -152,7 +152,7 @@ describe.each(inThisRun(storeKinds))('dead letters on %s', (kind) => {
       'requested a retry of 1 dead letter\n',
     )
     expect((await run('dead-letters retry --source inbox/kitchen')).out).toBe(
-      'nothing was changed: the command applies to no selected dead letter\n',
+      'nothing was changed: the command does not apply to any selected dead letter\n',
     )
     const [deadLetter] = (await run('dead-letters list --source inbox/kitchen --json')).json().letters
     expect(deadLetter.retryRequested).toBe(true)

@@ -123,7 +123,7 @@ describe('with an unreachable server or a missing driver', () => {
       })
       const { code, out, err } = await runHoldfast(args)
       expect({ code, out }).toEqual({ code: 2, out: '' })
-      expect(err).toMatch(/^holdfast: .*: check the address and that the server is running\n$/)
+      expect(err).toMatch(/^holdfast: .*: check the connection string and that the server is running\n$/)
       expect(err).not.toContain('secret')
     },
     60_000,

@@ -36,7 +36,7 @@ it.each([
   ['an integer that would be rounded', '9007199254740993', {}],
 ])("rejects a participant's response that contains %s", async (_, json, headers) => {
   await expect(receive(json, headers).then(() => 'accepted')).rejects.toMatchObject({
-    code: 'STEP_ANSWER_INVALID',
+    code: 'STEP_RESPONSE_INVALID',
   })
 })
 

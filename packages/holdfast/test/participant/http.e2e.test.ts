@@ -116,7 +116,7 @@ describe('callStep', () => {
     } as const
     await expect(
       callStep(`${service.url}/step`, { ...call, schema: z.object({ id: z.string() }) }),
-    ).rejects.toMatchObject({ code: 'STEP_ANSWER_INVALID', outcome: 'applied' })
+    ).rejects.toMatchObject({ code: 'STEP_RESPONSE_INVALID', outcome: 'applied' })
   })
 
   it('reports an unknown outcome if no response arrives', async () => {

@@ -77,7 +77,7 @@ describe('faultyBroker', () => {
   })
 
   it('does not confirm later messages of a key after it loses a confirmation', async () => {
-    const { ids, results } = await deliver({ loseAnswer: 0.1 }, 60)
+    const { ids, results } = await deliver({ loseResponse: 0.1 }, 60)
     expect(ids).toHaveLength(60)
     expect(results.some((r) => r.kind === 'unknown')).toBe(true)
     for (let k = 0; k < 3; k++) {

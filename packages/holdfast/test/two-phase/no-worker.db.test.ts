@@ -58,5 +58,5 @@ it('worker.drain() runs recovery once, and returns false if a prepared branch re
 it('a worker that is given the recovery of two unnamed coordinators throws, and suggests the `name` option', async () => {
   const { hf } = await openBank('sqlite')
   const recoveries = [createTwoPhase(hf, { a: hf }).recovery, createTwoPhase(hf, { b: hf }).recovery]
-  expect(() => hf.worker(recoveries)).toThrow(/listed twice.*option name/)
+  expect(() => hf.worker(recoveries)).toThrow(/listed twice.*name option/)
 })

@@ -107,5 +107,5 @@ it('suggests "holdfast migrate" if the tables are missing', async () => {
 
 it("createTwoPhase asks for the `pool` option if a participant's library cannot prepare transactions without it", () => {
   const [log, bank] = [holdfast(postgresJs()), holdfast(postgresJs())]
-  expect(() => createTwoPhase(log, { bank })).toThrow(/bank cannot prepare.*option pool/)
+  expect(() => createTwoPhase(log, { bank })).toThrow(/bank cannot prepare.*pool option/)
 })

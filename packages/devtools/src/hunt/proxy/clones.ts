@@ -37,7 +37,7 @@ const SOURCE = `
   where datname = current_database()`
 
 const MISSING: Readonly<Record<string, string>> = {
-  '42501': 'its user needs the right CREATEDB, and must own it',
+  '42501': 'its user needs the CREATEDB privilege, and must own it',
   '55006': 'close its other sessions',
 }
 

@@ -180,7 +180,7 @@ async function readLogin(
       const bytes = incoming.next(hasType)
       if (bytes !== undefined && !(hasType && typeOf(bytes) !== 'p')) return bytes
       if (bytes !== undefined) continue
-      if (client.destroyed) throw new Error('the client has left')
+      if (client.destroyed) throw new Error('the client has disconnected')
       await new Promise((resolve) => client.once('data', resolve).once('close', resolve))
     }
   }

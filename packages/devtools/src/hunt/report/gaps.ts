@@ -31,10 +31,10 @@ export function gapsOf(results: ReadonlyMap<Conflict, ConflictResult>): Gap[] {
       )
       const hasMet = [...alike, ...rivals].some((one) => one.result.met?.includes(table))
       const isLesser = alike.some((one) => one.conflict.split && bySuspicion(one.conflict, conflict) < 0)
-      const reason = `they did not meet on a row of ${table === ANY_TABLE ? 'any table' : table}: ${result.reason}`
+      const reason = `the two calls never used the same row of ${table === ANY_TABLE ? 'any table' : table}: ${result.reason}`
       return hasMet || isLesser
         ? []
-        : [{ id: idOf(label, table), pair, reason, remedy: 'call both on one row in one test' }]
+        : [{ id: idOf(label, table), pair, reason, remedy: 'add a test that calls both on the same row' }]
     }),
   )
   return [...new Map(gaps.map((gap) => [gap.id, gap])).values()]

@@ -173,7 +173,7 @@ export function summaryLines(report: HuntReport, width: number): string[] {
     ...(secondsNeeded === undefined
       ? []
       : wrapped(
-          `The time ran out. --seconds ${secondsNeeded} would finish; the same command again continues.`,
+          `The time ran out. --seconds ${secondsNeeded} would finish; or run the same command again to continue.`,
           width,
           '',
         )),

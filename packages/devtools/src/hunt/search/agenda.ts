@@ -73,8 +73,7 @@ const OWN_TEST_FAILURES = 2
 export const UNTRIED: ConflictResult = {
   kind: 'untried',
   findings: [],
-  reason:
-    'the time limit expired before this conflict was searched; run the command again, or raise --seconds',
+  reason: 'the timeout expired before this conflict was searched; run the command again, or raise --seconds',
 }
 const IMMOVABLE: ConflictResult = {
   kind: 'apart',

@@ -184,7 +184,7 @@ export class ForkedTests {
   notReady(): string {
     const [key] = this.#missing
     return (
-      `the second run of the command ${key === undefined ? 'has ended' : `did not reach the call ${key}`}; ` +
+      `the second run of the command ${key === undefined ? 'has exited' : `did not reach the call ${key}`}; ` +
       `its output ends with: ${this.#launched?.output()}`
     )
   }
@@ -324,7 +324,7 @@ export class ForkedTests {
     this.#runs.delete(id)
     if (outcome !== undefined) return outcome
     return thread === undefined
-      ? { problem: 'does not answer', needsThread: image.hasThreads }
+      ? { problem: 'does not respond', needsThread: image.hasThreads }
       : { problem: `leaves the thread "${thread}" running` }
   }
 }

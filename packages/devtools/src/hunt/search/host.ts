@@ -286,7 +286,7 @@ class RunningCopy implements Server {
     this.#launched = launched
     const closed = this.#arrived.then(() => this.#paused?.closed)
     this.ended = Promise.race([launched.ended, closed]).then(
-      () => `a copy of the application has ended; its output ends with: ${launched.output()}`,
+      () => `a copy of the application has exited; its output ends with: ${launched.output()}`,
       errorText,
     )
   }

@@ -302,7 +302,7 @@ function settledWithin(op: Op, ms: number): Promise<boolean> {
 function noReplyError(op: Op, ms: number): HoldfastError<'RACE_UNCONTROLLED_AWAIT'> {
   return new HoldfastError('RACE_UNCONTROLLED_AWAIT', {
     reason:
-      `"${op.text}" got no answer within ${ms} ms, and no task blocks it: either it is slow (increase stallTimeoutMs), ` +
+      `"${op.text}" got no response within ${ms} ms, and no task blocks it: either it is slow (increase stallTimeoutMs), ` +
       'or it waits for a session that is not one of the tasks',
   })
 }

@@ -108,7 +108,7 @@ export const CATCH_VIOLATION = 'catch the unique violation (or use INSERT … ON
 /** The advice for errors with which the database has protected the rows, keyed by SQLSTATE. */
 const REFUSALS: Readonly<Record<string, readonly [RaceAnomaly, string]>> = {
   23505: ['check-then-insert', `${CATCH_VIOLATION} and repeat the check`],
-  23503: ['error', 'catch the foreign key violation, and answer as if the row had never existed'],
+  23503: ['error', 'catch the foreign key violation, and respond as if the row had never existed'],
   40001: ['error', 'retry the transaction on 40001'],
 }
 

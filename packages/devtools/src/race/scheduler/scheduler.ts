@@ -318,7 +318,7 @@ export class RaceScheduler {
       if (turns > IDLE_TURNS) return
       if (realNow() - began > this.#plan.stallTimeoutMs) {
         const work = task.workInFlight()?.began ?? moving?.began
-        throw uncontrolled(task, work ?? new Error('the driver did not answer'))
+        throw uncontrolled(task, work ?? new Error('the driver did not respond'))
       }
       if (moving?.changed !== undefined) await moving.changed()
       await eventLoopTurn()

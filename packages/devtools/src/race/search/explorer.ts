@@ -327,7 +327,7 @@ export class Explorer {
       this.#options.replay === undefined
     )
       this.#untested.add(
-        'the search ended after only serial orders had run: increase the option seconds or schedules',
+        'the search ended after only serial orders had run: increase the seconds or schedules option',
       )
     for (const [index, task] of this.#names.entries())
       if (activities.every((all) => all[index]?.steps === 0) && !failing.some((one) => one.task === task))

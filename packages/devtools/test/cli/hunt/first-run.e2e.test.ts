@@ -105,7 +105,7 @@ it('does not let the timeout of a test runner fail the recording', async () => {
   )
   const { all } = await run(`hunt --store ${url} -- node node_modules/vitest/vitest.mjs run slow`)
   expect(all).toContain('no request was recorded')
-  expect(all).not.toContain('the command ended with status')
+  expect(all).not.toContain('the command exited with status')
 })
 
 /** Each route has its own test, row and token. They name the row by different columns. */
@@ -159,7 +159,7 @@ it('is incomplete until the team accepts that two routes did not meet', async ()
   expect(await run('hunt --accept-gaps early')).toMatchObject({ code: 64 })
   const first = await hunt()
   expect(first.code, first.all).toBe(2)
-  expect(first.out).toMatch(/GAP {2}POST \/ping × POST \/rename.*in one test.*--accept-gaps/s)
+  expect(first.out).toMatch(/GAP {2}POST \/ping × POST \/rename.*calls both on the same row.*--accept-gaps/s)
   expect(readFileSync(folder.file('hunt.xml'), 'utf8')).toContain('errors="1"')
   expect(await run(['hunt', '--accept-gaps', ' '])).toMatchObject({ code: 64 })
   expect(await run('hunt --accept-gaps reviewed')).toMatchObject({ code: 0 })

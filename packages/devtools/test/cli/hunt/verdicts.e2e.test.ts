@@ -85,7 +85,7 @@ it('sorts races by harm, searches each branch of a route, and passes once they a
   ])
   expect(races.map(({ headline }) => headline).sort()).toEqual([
     'a request fails with a server error',
-    ...Array(3).fill('both succeeded; one after the other, the second is refused'),
+    ...Array(3).fill('both succeeded; one after the other, the second is rejected'),
   ])
 
   const accept = (reason: string) =>

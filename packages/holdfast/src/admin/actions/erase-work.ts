@@ -49,7 +49,7 @@ export async function selectWork(tx: Transaction, { workId, workKey }: EraseFilt
   ) {
     items.push([ITEM_PREFIX + workId, ABSENT])
     warnings.push(
-      `${workId}: is not in this database; if it has not ended, its steps here cannot be compensated`,
+      `${workId}: is not in this database; if it has not finished, its steps here cannot be compensated`,
     )
   }
   warnings.push(...(await describeUnreached(tx, workKey, [...family.values()])))
@@ -85,7 +85,7 @@ async function describeKeyless(tx: Transaction): Promise<string[]> {
     ),
     ...refused.map(
       ({ name }) =>
-        `${name}: refused starts have no key; find them among the failed work, and pass each id as --work-id`,
+        `${name}: rejected starts have no key; find them among the failed work, and pass each id as --work-id`,
     ),
   ]
 }

@@ -138,7 +138,7 @@ export async function findWaitingStarts(reader: BoundedReader): Promise<Wait[]> 
         kind: 'start',
         level: !hasRunner && drained.includes(`work/${name}`) ? 'note' : 'warning',
         subject: `${typeOf(name)} "${name}"`,
-        found: `no worker has carried out ${starts} of "${name}"`,
+        found: `no worker has processed ${starts} of "${name}"`,
         advice: hasRunner
           ? 'see the log of its workers'
           : 'check the name, and start a worker that includes it',

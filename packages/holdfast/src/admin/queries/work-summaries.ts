@@ -230,8 +230,8 @@ function explain(row: SummaryRow, dueAtMs: number | null, nowMs: number): string
     case 'failed':
     case 'cancelled':
       return type !== 'saga'
-        ? `it ended as ${state}: ${recorded}`
-        : `it ended as ${state}, with ${plural(Number(row.compensated), 'compensated call')}: ${recorded}`
+        ? `it finished as ${state}: ${recorded}`
+        : `it finished as ${state}, with ${plural(Number(row.compensated), 'compensated call')}: ${recorded}`
     case 'stuck':
       return recorded
   }
@@ -258,7 +258,8 @@ function explainWait(row: SummaryRow, noun: string, dueAtMs: number | null, nowM
     return `it is waiting until ${new Date(dueAtMs).toISOString()}${waits && `: ${waits}`}`
   if (Number(row.can_run) === 0)
     return `it is waiting for an earlier ${noun} with the same debounce key to finish`
-  if (crashes >= SUSPECT_CRASHES) return `${suspicion}, so it waits until a worker runs fewer suspects`
+  if (crashes >= SUSPECT_CRASHES)
+    return `${suspicion}, so it waits until a worker is running less work that is also suspected`
   return isLimited(JSON.parse(row.limits ?? '{}'))
     ? 'it is waiting for a free slot under its concurrency or rate limit'
     : 'it is due, and is waiting for a worker with a free slot'

@@ -28,7 +28,7 @@ interface Subject {
   readonly reason: string | null
 }
 
-const NOT_RUN_REASON = `its saga or branch had been aborted or had ended; ${NOT_RUN_ADVICE}`
+const NOT_RUN_REASON = `its saga or branch had been aborted or had finished; ${NOT_RUN_ADVICE}`
 
 /** `calls` are oldest first. */
 export function toTimeline(subject: Subject, calls: readonly Call[]): TimelineEntry[] {

@@ -121,7 +121,7 @@ export class AdapterEngine<Tx> implements Engine {
       subject,
       database !== 'postgres' ||
         this.#poolOf !== undefined ||
-        `with ${name}, workers and locks need the option pool, ` +
+        `with ${name}, workers and locks need the pool option, ` +
           `because they must renew their leases even if all connections are busy:\n${poolExample}`,
     )
     this.#findDirect()

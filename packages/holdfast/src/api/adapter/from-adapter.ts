@@ -87,9 +87,9 @@ export function connect<Tx>(
 ): Holdfast<Tx> {
   const options = resolveHoldfastOptions(subject, Options, given, {
     schema: adapter.database === 'sqlite' && NEEDS_SCHEMAS,
-    pool: adapter.database !== 'postgres' && 'the option pool needs a PostgreSQL server',
+    pool: adapter.database !== 'postgres' && 'the pool option needs a PostgreSQL server',
     transaction:
-      adapter.query === undefined && `${adapter.name} on SQLite does not support the option transaction`,
+      adapter.query === undefined && `${adapter.name} on SQLite does not support the transaction option`,
   })
   const engine = new AdapterEngine(adapter, given ?? {}, options.log)
   const hf = assembleHoldfast<Tx>(engine, options)

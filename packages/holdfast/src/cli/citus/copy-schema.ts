@@ -69,7 +69,7 @@ function start(
       reject(new Error(`cannot run ${program}: install PostgreSQL's client programs`, { cause })),
     )
     child.on('close', (code) =>
-      code === 0 ? resolve() : reject(new Error(complaint.trim() || `${program} was ended`)),
+      code === 0 ? resolve() : reject(new Error(complaint.trim() || `${program} was terminated`)),
     )
   })
   return { child, ended }

@@ -205,7 +205,7 @@ export class StoreMove {
     const copying = `copy the store (${size}) from ${from}`
     return [
       {
-        does: 'seal the store; its keys wait from here',
+        does: 'seal the store; work for its keys waits from now on',
         async run() {
           await query(`insert into holdfast_citus.moves values (${literal(name)},
             ${literal(store.address.host)}, ${store.address.port}, ${literal(target.host)}, ${target.port})`)

@@ -27,7 +27,7 @@ export const jobCommands: readonly Command[] = [
     name: 'jobs run',
     summary: 'run scheduled jobs now',
     request: () => ({ action: 'work.run' }),
-    done: 'ended the delay of',
+    done: 'skipped the delay of',
     examples: [{ line: 'holdfast jobs run --name remind --key customer-17', does: 'send a reminder now' }],
   }),
   bulkCommand('job', {

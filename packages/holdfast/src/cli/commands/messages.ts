@@ -105,7 +105,7 @@ function acting(verb: 'retry' | 'give-up', summary: string, done: string): Comma
 
 export const messageCommands: readonly Command[] = [
   listCommand,
-  acting('retry', 'retry failing messages now, skipping the delay', 'requested an attempt of'),
+  acting('retry', 'retry failing messages now, skipping the delay', 'requested a retry of'),
   acting(
     'give-up',
     'move failing messages to the dead letters, to unblock their keys',

@@ -32,7 +32,7 @@ const run = bulkCommand('saga', {
   name: 'sagas run',
   summary: 'start scheduled sagas now',
   request: () => ({ action: 'work.run' }),
-  done: 'ended the delay of',
+  done: 'skipped the delay of',
   examples: [{ line: 'holdfast sagas run renewal-17', does: 'start one saga now' }],
 })
 
@@ -61,7 +61,7 @@ const signalCommand: Command = {
       const delivered = ids.length > 0
       return {
         exitCode: delivered ? EXIT.ok : EXIT.problem,
-        text: [delivered ? `sent "${name}" to ${id}` : `${id} has ended: nothing was sent`],
+        text: [delivered ? `sent "${name}" to ${id}` : `${id} has finished: nothing was sent`],
         data: { id, delivered },
       }
     })

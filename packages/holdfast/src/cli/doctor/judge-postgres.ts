@@ -158,14 +158,14 @@ function connections(facts: PostgresFacts, { poolConnections }: PoolPlan): Docto
     return problem(
       'connections',
       `${found}; your processes may open ${poolConnections} (the pool size plus two, per process)`,
-      'under full load the server will refuse connections: use smaller pools, raise max_connections, or add a pooling proxy',
+      'under full load the server will reject connections: use smaller pools, raise max_connections, or add a pooling proxy',
     )
   }
   if (facts.connections > usable * 0.8) {
     return warning(
       'connections',
       found,
-      'the server may soon refuse new connections: use smaller pools, or raise max_connections',
+      'the server may soon reject new connections: use smaller pools, or raise max_connections',
     )
   }
   return ok(
@@ -184,7 +184,7 @@ function oldTransactions(facts: PostgresFacts): DoctorFinding {
       `a prepared transaction of a two-phase commit is ${printAge(facts.oldestOwnPreparedMs ?? 0)} old`,
       'the coordinator has abandoned the transaction, which still holds its locks: ' +
         'add twoPhase.recovery to the list of a worker, ' +
-        'or "holdfast two-phase recover"',
+        'or run "holdfast two-phase recover"',
     )
   }
   if ((facts.oldestPreparedMs ?? 0) > OLD_TRANSACTION_MS) {

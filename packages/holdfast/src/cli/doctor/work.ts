@@ -50,7 +50,7 @@ export function judgeWork(facts: WorkFacts | undefined): DoctorFinding[] {
     findings.push(
       warning(
         'work-unsettled',
-        'work items that have ended although the outcome of a step is unknown: ' +
+        'work items that have finished although the outcome of a step is unknown: ' +
           `${unsettled.length}, for example "${unsettled[0]}"`,
         'find the step with "holdfast sagas show", and check in the called service whether the step took effect',
       ),

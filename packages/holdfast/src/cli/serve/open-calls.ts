@@ -80,6 +80,6 @@ export class OpenCalls {
 
 function takeTurn(permits: PrioritySemaphore, subject: string, signal: AbortSignal): Promise<() => void> {
   return permits.enter(expiryOf(signal)).catch(() => {
-    throw notCalled(subject, 'the call was stopped while it waited for its turn')
+    throw notCalled(subject, 'the call was stopped while it waited for other calls to the service to finish')
   })
 }

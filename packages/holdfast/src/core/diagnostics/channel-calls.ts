@@ -33,7 +33,7 @@ export interface ChannelCalls {
     readonly headers: Record<string, string>
   }
   'holdfast:relay': Call<
-    readonly { readonly kind: 'stored' | 'refused' | 'unavailable' | 'unknown'; readonly error?: unknown }[]
+    readonly { readonly kind: 'stored' | 'rejected' | 'unavailable' | 'unknown'; readonly error?: unknown }[]
   > & {
     readonly outbox: string
     readonly broker: string

@@ -49,7 +49,7 @@ export function within<T>(
   clock: Clock,
   ms: number,
   promise: Promise<T>,
-  timeoutError: () => unknown = () => new Error(`no answer within ${ms} ms`),
+  timeoutError: () => unknown = () => new Error(`no response within ${ms} ms`),
 ): Promise<T> {
   return new Promise<T>((resolve, reject) => {
     const alarm = after(clock, ms, () => reject(timeoutError()))

@@ -89,7 +89,10 @@ export function encodeJson(subject: string, value: unknown, limitBytes: number):
       Object.keys(harmlessFields(v)).length < Object.keys(Object(json)).length &&
       Object(json) === json
     )
-      reject(path, `an instance of ${v.name} holds its request; pass its message and its code`)
+      reject(
+        path,
+        `an instance of ${v.name} contains the request that failed; pass only its message and its code`,
+      )
   }
 
   function checkDate(v: object, path: string): void {

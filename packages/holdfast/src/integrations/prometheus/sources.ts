@@ -47,7 +47,7 @@ export const GAUGES = {
     name: 'holdfast.unresolved_failures',
     help: 'Dead letters, and stuck and failed work items, that wait for an operator.',
   },
-  work: { name: 'holdfast.work', help: 'Work items that have not ended.' },
+  work: { name: 'holdfast.work', help: 'Work items that have not finished.' },
   mismatchedWork: {
     name: 'holdfast.work_mismatched',
     help: 'Work items that wait for code that matches their journal.',
@@ -59,7 +59,7 @@ export const GAUGES = {
   scheduleLag: { name: 'holdfast.schedule.lag', help: 'Time since the first missed tick.', unit: 's' },
   endedWork: {
     name: 'holdfast.work_recently_ended',
-    help: 'Work items that have ended in the last five minutes.',
+    help: 'Work items that have finished in the last five minutes.',
   },
 } satisfies Record<string, Gauge>
 

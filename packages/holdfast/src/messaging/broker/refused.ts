@@ -18,6 +18,6 @@ export function refused(
   broker: string,
   reason: string,
   options: ErrorOptions = {},
-): PublishResult & { readonly kind: 'refused' } {
-  return { kind: 'refused', error: new HoldfastError('MESSAGE_REFUSED', { broker, reason }, options) }
+): PublishResult & { readonly kind: 'rejected' } {
+  return { kind: 'rejected', error: new HoldfastError('MESSAGE_REJECTED', { broker, reason }, options) }
 }

@@ -22,6 +22,6 @@ export function missingDestination(broker: string, destination: string): Error {
   return destinationUnavailable(
     broker,
     destination,
-    'it does not exist; create it, or set the option createTopics',
+    'it does not exist; create it, or set the createTopics option',
   )
 }

@@ -140,7 +140,7 @@ export async function registerGroup(store: Store, wanted: NewGroup, signal: Abor
   throw new HoldfastError('CONFIG_INVALID', {
     subject: `consumer "${wanted.group}" of "${wanted.topic}"`,
     problems: [
-      `it has ${partitions} partitions in the database, but the option partitions is ${wanted.partitions}; ` +
+      `it has ${partitions} partitions in the database, but the partitions option is ${wanted.partitions}; ` +
         `the number cannot change for a consumer, so set the option to ${partitions}`,
     ],
   })

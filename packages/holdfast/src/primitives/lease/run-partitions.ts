@@ -33,7 +33,7 @@ export async function runPartitions(
     try {
       await part.drain()
     } catch (error) {
-      life.log.error('could not end the running work after its lease was lost', { lease: lease.name, error })
+      life.log.error('could not stop the running work after its lease was lost', { lease: lease.name, error })
     }
   }
   const leases = new KeptLeases(life, store, {

@@ -92,7 +92,7 @@ const OTHER_PROTOCOLS: Readonly<Record<number, string>> = {
   21: 'it is a TLS alert; use TLS on both sides or on neither',
   71: 'it is an HTTP request; use a Thrift client on a plain socket',
   80: 'it is an HTTP request; use a Thrift client on a plain socket',
-  72: 'it is an HTTP response; use the port of a Thrift server, or an http:// address',
+  72: 'it is an HTTP response; use the port of a Thrift server, or an http:// URL',
 }
 
 /** Encodes a TApplicationException in the compact protocol, so that such a client can read the remedy. */

@@ -272,7 +272,7 @@ class Exchange {
     const { store, timeoutMs, signal } = this.#settings
     const call = linkSignals(signal)
     const timer = after(store.clock, timeoutMs, () =>
-      call.abort(new DOMException(`the peer did not answer within ${timeoutMs} ms`, 'TimeoutError')),
+      call.abort(new DOMException(`the peer did not respond within ${timeoutMs} ms`, 'TimeoutError')),
     )
     try {
       return await askPeer({ ...this.#settings, signal: call.signal }, question)

@@ -219,7 +219,7 @@ async function warnOfUnreadable(
   }
   if (failures.length > 0)
     log.warn(
-      'received a record that this member cannot read; deploy code that accepts it, or replace it with the option onUnreadable of update()',
+      'received a record that this member cannot read; deploy code that accepts it, or replace it with the onUnreadable option of update()',
       { records: failures.length, ...failures[0] },
     )
 }

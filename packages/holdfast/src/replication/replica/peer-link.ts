@@ -125,7 +125,7 @@ export async function askPeer<Question extends PeerRequestBody>(
     const asked = link.ask({ v: 1, set: options.set, from: options.id, ...question }, { signal })
     // The application supplies the link, and the link may ignore the signal.
     answer = Object(await orAbort(Promise.resolve(asked), signal))
-    if (typeof answer.replica !== 'string') throw new Error('the answer does not come from a replica')
+    if (typeof answer.replica !== 'string') throw new Error('the response does not come from a replica')
     if (answer.replica !== peer)
       throw new Error(`the link leads to replica "${answer.replica.slice(0, 60)}" instead of "${peer}"`)
   } catch (cause) {

@@ -41,7 +41,7 @@ export function checkRecordSize(
   const name = JSON.stringify([set, collection])
   if (warned.has(name)) return
   warned.add(name)
-  const message = `a replicated record is more than half full, and a full one refuses updates; ${remedy}`
+  const message = `a replicated record is more than half full, and a full one rejects updates; ${remedy}`
   log.warn(message, { collection, key, bytes, limitBytes })
 }
 

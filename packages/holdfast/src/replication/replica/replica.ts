@@ -40,7 +40,7 @@ export class LocalReplica {
     if (!members.includes(from)) {
       // Only a change is worth a dead letter. Heartbeats would add one every few seconds.
       if (message.kind !== 'change') return undefined
-      const reason = `"${from}" is not a member; add it to the option members of replica "${id}"`
+      const reason = `"${from}" is not a member; add it to the members option of replica "${id}"`
       throw new HoldfastError('MESSAGE_INVALID', { reason })
     }
     await this.identify(tx)

@@ -25,14 +25,14 @@ export async function servePeer(replica: LocalReplica, json: unknown): Promise<o
     (question.set === set && from !== id) ||
       `replica "${id}" of set "${set}" received a request from replica "${from}" ` +
         `of set "${question.set}"; peers must have the same set and different ids`,
-    members.includes(from) || `"${from}" is not a member; add it to the option members of replica "${id}"`,
+    members.includes(from) || `"${from}" is not a member; add it to the members option of replica "${id}"`,
   )
   try {
     await replica.claimStore()
     return { replica: id, ...(await answer(replica, question)) }
   } catch (error) {
     // Log the cause here, because the peer only learns the error's code.
-    log.warn('could not answer the request of a peer', { replica: id, peer: from, error })
+    log.warn('could not respond to a request from a peer', { replica: id, peer: from, error })
     throw error
   }
 }

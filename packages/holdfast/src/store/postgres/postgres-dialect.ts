@@ -15,8 +15,8 @@ export const postgresDialect: Dialect = {
   isolation: {
     'read-committed':
       'each statement sees what was committed when it began; lost updates and write skew happen',
-    'repeatable-read': 'snapshot isolation: a lost update is refused, write skew happens',
-    serializable: 'serializable snapshot isolation: every anomaly is refused',
+    'repeatable-read': 'snapshot isolation: a lost update is rejected, write skew happens',
+    serializable: 'serializable snapshot isolation: every anomaly is rejected',
   },
   lockStrengths: ['update', 'no-key-update', 'share', 'key-share'],
   skipLocked: true,

@@ -69,8 +69,20 @@ export async function commitTransaction(
 export function commitUnknown(cause: unknown): HoldfastError {
   const hasReplied = isHoldfastError(cause, 'STORE_UNAVAILABLE') && isFromServer(cause.cause)
   return new HoldfastError('COMMIT_UNKNOWN', hasReplied ? { reason: cause.details.reason } : undefined, {
-    cause,
+    cause: asCommitTimeout(cause),
   })
+}
+
+/**
+ * An ordinary timeout says that the transaction was rolled back, which nobody knows once COMMIT has been sent.
+ * Replaces it with a timeout that reports the missing reply, and returns other errors unchanged.
+ */
+function asCommitTimeout(error: unknown): unknown {
+  if (!isHoldfastError(error, 'TRANSACTION_TIMEOUT')) return error
+  const { timeoutMs, unanswered } = error.details
+  if (timeoutMs === undefined || unanswered !== undefined) return error
+  const details = { ...error.details, unanswered: 'commit' } as const
+  return new HoldfastError('TRANSACTION_TIMEOUT', details, { outcome: 'unknown' })
 }
 
 /**

@@ -9,13 +9,13 @@ import type { WorkRun } from './work-run.ts'
 const PATH = '#not-run/'
 const NAMED_MAX = 20
 
-export const NOT_RUN_ADVICE = 'to clean up, use the option compensate of the earlier step'
+export const NOT_RUN_ADVICE = 'to clean up, use the compensate option of the earlier step'
 
 export function noteNotRun(run: WorkRun, step: string): void {
   const position = `${PATH}${step}`
   if (run.env.dry || run.calls.get(position) !== undefined || namesIn(run).length >= NAMED_MAX) return
   run.env.log.warn(
-    `a call did not run, because its saga or branch had been aborted or had ended; ${NOT_RUN_ADVICE}`,
+    `a call did not run, because its saga or branch had been aborted or had finished; ${NOT_RUN_ADVICE}`,
     {
       ...run.logFields,
       step,

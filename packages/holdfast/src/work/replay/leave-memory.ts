@@ -114,7 +114,7 @@ export function logFailed(
   if (isRefusal(record) || row.parentId !== null)
     log.debug(definition.kind === 'saga' ? 'saga was compensated' : `${definition.kind} has failed`, fields)
   else
-    log.error(`${definition.kind} failed and gave up; "holdfast status" shows how to retry it`, {
+    log.error(`${definition.kind} failed permanently; "holdfast status" shows how to retry it`, {
       ...fields,
       error: restoreError(record),
     })
@@ -125,7 +125,7 @@ export function logFailed(
  * of `signal` has returned true.
  */
 export function logUnread(log: Log, name: string, { workId, name: signal, id }: Signal): void {
-  log.warn('a saga has ended without receiving a signal', { saga: workId, name, signal, signalId: id })
+  log.warn('a saga has finished without receiving a signal', { saga: workId, name, signal, signalId: id })
 }
 
 function writeChange(
@@ -151,7 +151,7 @@ export function drop(run: LeavingRun, reason: unknown): void {
   // If the store has lost the item, this log entry is the only record of its calls.
   const calls = [...run.calls].slice(-LOGGED_CALLS_MAX).map(({ step }) => step)
   const level = reason instanceof AlreadyStarted ? 'info' : 'warn'
-  env.log[level](`the runner has dropped a ${env.definition.kind} from memory`, {
+  env.log[level](`the worker has dropped a ${env.definition.kind} from memory`, {
     ...run.logFields,
     caller: run.identity,
     calls,

@@ -51,5 +51,5 @@ export function isGivenUp(run: WorkRun, step: string): boolean {
  * awaits it after all.
  */
 export function givenUpError(): Error {
-  return new Error('an operator has given up this call')
+  return new Error('an operator has abandoned this call')
 }

@@ -158,7 +158,7 @@ export class RunReplay {
    * for something else.
    */
   replayBlocked({ kind, step }: CallRow): void {
-    this.codeChanged('the order of its calls', `${kind} "${step}" ends next`, 'waits for another call')
+    this.codeChanged('the order of its calls', `${kind} "${step}" finishes next`, 'waits for another call')
   }
 
   /**

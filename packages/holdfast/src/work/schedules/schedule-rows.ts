@@ -230,7 +230,7 @@ export async function reopenRun(tx: Transaction, id: string): Promise<void> {
   const row = await lockSchedule(tx, found.name, found)
   if (hasOpenRun(row) && row.run?.id !== id)
     throw new HoldfastError('WORK_STATE', {
-      reason: `the schedule "${name}" has the unfinished run "${row.run?.id}"; try again when that run has ended`,
+      reason: `the schedule "${name}" has the unfinished run "${row.run?.id}"; try again when that run has finished`,
     })
   await writeSchedule(tx, { ...row, run: { id, state: 'queued' } })
 }

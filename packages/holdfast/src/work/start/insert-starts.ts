@@ -145,8 +145,8 @@ function* readDifferingInputs(
 }
 
 const OWN_KEY =
-  'the caller holds this uniqueKey itself until it ends, so the start would be skipped; ' +
-  'give the successor another key, such as one with its page'
+  'the caller holds this uniqueKey itself until it finishes, so the start would be skipped; ' +
+  'start the follow-up work with another key, such as one that includes the page number'
 
 function differenceOf(item: NewItem, found: Existing): string | undefined {
   if (found.id !== item.id) return found.id === runningStep.get()?.workId ? OWN_KEY : undefined

@@ -119,7 +119,7 @@ describe.each(inThisRun(storeKinds))('how jobs finish on %s', (kind) => {
       const bills = orders.consumer('bills', { placed: () => void counts.bills++ })
       const jobs = await month.startMany(hf, [{ input: 1 }, { input: 2 }])
       await hf.worker([month, bill, bills], { alwaysReplay }).drain()
-      return { jobs, counts, warnings: warningsWith('without an id') }
+      return { jobs, counts, warnings: warningsWith('the call has no id') }
     }
 
     it.for(CALLS)('repeats %s without an id in each attempt, and warns once', async (call) => {
@@ -201,7 +201,7 @@ describe.each(inThisRun(storeKinds))('how jobs finish on %s', (kind) => {
         .worker([month, plain, unique, debounced, orders.consumer('bills', { placed: () => note('event') })])
         .drain()
       expect(ran.toSorted()).toEqual(['debounced', 'event', 'id', 'transaction', 'unique'])
-      expect(warningsWith('without an id')).toEqual([])
+      expect(warningsWith('the call has no id')).toEqual([])
     })
   })
 

@@ -21,7 +21,7 @@ async function refusingShop(refusals: number) {
   const stored: string[] = []
   let batches = 0
   broker.publish = async (batch, options) => {
-    if (++batches <= refusals) return batch.map(() => ({ kind: 'refused', error: new Error('too large') }))
+    if (++batches <= refusals) return batch.map(() => ({ kind: 'rejected', error: new Error('too large') }))
     stored.push(...batch.map(({ id }) => id))
     return publish(batch, options)
   }

@@ -160,6 +160,6 @@ it('hf.once rejects a key or a scope that is too long to store', async () => {
 
 it('does not suggest a PostgreSQL-only option as the fix for a misspelled option on SQLite', () => {
   const open = (options: object) => () => openShop('sqlite:never-opened.db', options)
-  expect(open({ schema: 'a' })).toThrow('holdfast: the option schema needs PostgreSQL')
+  expect(open({ schema: 'a' })).toThrow('holdfast: the schema option needs PostgreSQL')
   expect(open({ shema: 'a' })).toThrow(/^holdfast: unknown option "shema" \(known: once, /)
 })

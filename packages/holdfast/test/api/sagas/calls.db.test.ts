@@ -54,7 +54,7 @@ describe.each(inThisRun(storeKinds))('hf.saga on %s', (kind) => {
     await hf.worker([buggy]).drain()
     expect(warnings).toEqual([
       [
-        expect.stringMatching(/^saga failed and gave up/),
+        expect.stringMatching(/^saga failed permanently/),
         expect.objectContaining({ saga: 'b-1', reason: 'TypeError: a bug' }),
       ],
     ])

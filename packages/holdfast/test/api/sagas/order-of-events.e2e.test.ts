@@ -181,7 +181,7 @@ describe.each(inThisRun(storeKinds))('the order of events on %s', (kind) => {
     })
     await hf.worker([misuse]).start()
     await expect(misuse.run('outer')).rejects.toThrow('must use its own context')
-    await expect(misuse.run('leaked')).rejects.toThrow('after its branch had ended')
+    await expect(misuse.run('leaked')).rejects.toThrow('after its branch had finished')
     expect(effects).toBe(0)
   })
 

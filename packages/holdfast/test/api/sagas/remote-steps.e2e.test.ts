@@ -131,7 +131,11 @@ describe('a remote failure names the step once, and the cause', () => {
       'the input does not match the schema: $.cents: a string that does not fit the schema (expected number)',
       { input: { cents: 'a secret' } },
     ],
-    ['http://payments/pay answered 500: the log of the participant has the cause', {}, () => JSON.parse('')],
+    [
+      'http://payments/pay responded with 500: the log of the participant has the cause',
+      {},
+      () => JSON.parse(''),
+    ],
     [
       'an attempt did not finish within 50 ms; check the service that it calls, or raise its timeoutMs',
       { fetch: hang, timeoutMs: 50 },

@@ -133,7 +133,7 @@ it('erasing by key warns about rejected starts from SQL, which have no key, unti
   const id = await start(`'mail', '{"to": "ada"}'`)
   await hf.worker([mail]).drain()
   const erase = async (...args: string[]) => (await cli(['erase', ...args, '--store', url])).out
-  expect(await erase('--work-key', 'ada')).toContain('mail: refused starts have no key')
+  expect(await erase('--work-key', 'ada')).toContain('mail: rejected starts have no key')
   expect(await erase('--work-id', id)).toContain(`erased work ${id}`)
   expect(await erase('--work-key', 'ada')).not.toContain('refused')
 })

@@ -50,7 +50,7 @@ async function forThisTest(starting: Promise<OwnServer | undefined>): Promise<st
 
 describe('acquire on PostgreSQL', () => {
   it.each([
-    [{ username: 'unknown_user' }, /refused the login/, 'STORE_UNAVAILABLE'],
+    [{ username: 'unknown_user' }, /rejected the login/, 'STORE_UNAVAILABLE'],
     [{ pathname: '/unknown_database' }, /does not have the .*database/, 'STORE_UNAVAILABLE'],
     [{ search: 'options=-c%20role%3Dpg_monitor' }, /lacks a privilege/, 'STATEMENT_FAILED'],
   ])('fails without a retry with %o', async (change, message, code) => {

@@ -95,7 +95,7 @@ describe('toLog', () => {
     expect(warn.mock.calls).toEqual([
       [
         'holdfast: could not read the outbox (outbox=default, epoch="3"): PostgreSQL could not be reached: ' +
-          'connect ECONNREFUSED 127.0.0.1:5432. Check the server, then retry. Background parts retry automatically.',
+          'connect ECONNREFUSED 127.0.0.1:5432. Check the server, then retry. Workers retry automatically.',
       ],
     ])
     expect(info).not.toHaveBeenCalled()

@@ -142,7 +142,7 @@ it('HoldfastModule fails to start with duplicate consumer names, a second import
   await expect(create([], root(), root())).rejects.toThrow('import it once')
   expect(() => root({ drain: 1 })).toThrow('unknown option "drain"')
   const withoutPool = onKysely(new Kysely({ dialect: new PostgresDialect({ pool }) }))
-  await expect(create([], root({ hf: withoutPool }))).rejects.toThrow('need the option pool')
+  await expect(create([], root({ hf: withoutPool }))).rejects.toThrow('need the pool option')
 })
 
 it('a handler writes exactly once through a service that gets its transaction from AsyncLocalStorage', async () => {
@@ -270,6 +270,6 @@ it("keeps the subject and the cause in the message for NestJS's logger, which ma
   await mail.start(hf, undefined, { id: 'a' })
   await hf.worker([mail]).drain()
   expect(messages).toEqual([
-    expect.stringMatching(/^job failed and gave up.*\(job=a, name=mail.*: no route$/),
+    expect.stringMatching(/^job failed permanently.*\(job=a, name=mail.*: no route$/),
   ])
 })

@@ -65,9 +65,9 @@ describe('publishInKeyOrder', () => {
   })
 })
 
-/** Maps 0 to `refused`, 1 to `unknown`, and all other numbers to `stored`. */
+/** Maps 0 to `rejected`, 1 to `unknown`, and all other numbers to `stored`. */
 function resultOf(kind: number): PublishResult {
-  if (kind === 0) return { kind: 'refused', error: new Error('refused') }
+  if (kind === 0) return { kind: 'rejected', error: new Error('refused') }
   if (kind === 1) return { kind: 'unknown', error: new Error('unknown') }
   return { kind: 'stored' }
 }

@@ -2,7 +2,7 @@ import { expect, it } from 'vitest'
 import { fc } from '#support/random/fast-check'
 import { type RoundEntry, Rounds } from '../../../src/messaging/broker/kafka/rounds.ts'
 
-const REFUSED = { kind: 'refused', error: 'no' } as const
+const REFUSED = { kind: 'rejected', error: 'no' } as const
 const VALUES = [Buffer.alloc(1), Buffer.alloc(300_000)]
 
 it('stores the messages of each key in order and without gaps, whichever batches fail', () => {

@@ -26,13 +26,13 @@ describeWith(await rabbitmqServer(), 'RabbitMQ', (url) => {
     const broker = await open()
     const topic = randomUUID()
     expect(await publish(broker, [message(topic), message(topic)])).toMatchObject([
-      { kind: 'refused', error: { code: 'MESSAGE_REFUSED' } },
+      { kind: 'rejected', error: { code: 'MESSAGE_REJECTED' } },
       { kind: 'unknown', error: { code: 'MESSAGE_NOT_SENT' } },
     ])
     await broker.declare({ topic, group: 'g' })
     expect(await publish(broker, [message(topic)])).toEqual([{ kind: 'stored' }])
     await broker.removeGroup({ topic, group: 'g' })
-    expect(await publish(broker, [message(topic)])).toMatchObject([{ kind: 'refused' }])
+    expect(await publish(broker, [message(topic)])).toMatchObject([{ kind: 'rejected' }])
   })
 
   it('reports a full queue and a forbidden exchange as unavailable, and stores the other messages', async () => {
@@ -58,7 +58,7 @@ describeWith(await rabbitmqServer(), 'RabbitMQ', (url) => {
     await broker.declare({ topic, group: 'g' })
     const large = { ...message(topic, 'a'), payload: JSON.stringify('x'.repeat(17 * 1024 * 1024)) }
     expect(await publish(broker, [large, message(topic, 'b')])).toMatchObject([
-      { kind: 'refused' },
+      { kind: 'rejected' },
       { kind: 'stored' },
     ])
   })

@@ -50,7 +50,7 @@ describe.each(Object.entries(queueDatabases))('store queue on %s', (kind, make) 
       [of('bad', 'a', 'k', '"\0"'), of('behind', 'b', 'k'), of('beside', 'b', 'l')],
       { signal },
     )
-    expect(results.map((r) => r.kind)).toEqual(['refused', 'unknown', 'stored'])
+    expect(results.map((r) => r.kind)).toEqual(['rejected', 'unknown', 'stored'])
   })
 
   it('rejects a relay with an outdated epoch with STALE_FENCE', async () => {

@@ -168,7 +168,7 @@ function refusingOnce(broker: Broker): Broker {
       if (!batch.some(isRefused)) return broker.publish(batch, options)
       return batch.map((message) =>
         refused.has(message.id)
-          ? { kind: 'refused', error: new Error('not this time') }
+          ? { kind: 'rejected', error: new Error('not this time') }
           : { kind: 'unknown', error: new Error('not tried') },
       )
     },

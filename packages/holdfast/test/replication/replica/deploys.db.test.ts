@@ -180,5 +180,5 @@ it('logs why it responds to a peer with status 503', async () => {
   await office.hf.close()
   const { replication } = await shop.start(office)
   await expect(replication.pull('office')).rejects.toThrow('could not exchange')
-  expect(office.warnings[0]).toMatch(/could not answer.*STORE_CLOSED/)
+  expect(office.warnings[0]).toMatch(/could not respond.*STORE_CLOSED/)
 })

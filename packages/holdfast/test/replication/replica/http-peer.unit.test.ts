@@ -18,7 +18,7 @@ it.each(['destroy', 'resetAndDestroy'] as const)(
     const ask = () => link.ask({ v: 1, set: 'default', from: 'a', ask: 'sums' }, new AbortController())
     expect(await ask()).toEqual({ atMs: 1 })
     failuresLeft = Infinity
-    await expect(ask()).rejects.toThrow('no answer')
+    await expect(ask()).rejects.toThrow('no response')
     expect(requests).toBe(4)
   },
 )

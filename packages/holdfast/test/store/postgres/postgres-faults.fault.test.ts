@@ -151,7 +151,10 @@ describe('a connection failure around COMMIT', () => {
     await expect.poll(ids).toEqual([1])
     expire()
     const error = await failed
-    expect(error).toMatchObject({ ...UNKNOWN, cause: { code: 'TRANSACTION_TIMEOUT' } })
+    expect(error).toMatchObject({ ...UNKNOWN, cause: { code: 'TRANSACTION_TIMEOUT', outcome: 'unknown' } })
+    expect(String(error.cause)).toMatch(
+      / ms; COMMIT got no reply, so the transaction may or may not have committed$/,
+    )
   })
 
   it('reports COMMIT_UNKNOWN with the abort reason as cause if aborted during COMMIT', async () => {

@@ -55,7 +55,7 @@ describe.each(stores)('operating sagas on $name', ({ name, open }) => {
       ])
     }
     expect((await cli('cancel', 'nowhere')).err).toContain(
-      'holdfast: there is no work with the id "nowhere"; if it has ended, it may have expired',
+      'holdfast: there is no work with the id "nowhere"; if it has finished, it may have expired',
     )
     expect((await cli('list', '--state', 'stuck', '--json')).json().sagas.length).toBe(3)
     expect((await cli('retry', '--all', '--dry-run')).out).toContain(

@@ -274,7 +274,7 @@ describe.each(inThisRun(stores))('sagas that wait, on $name', ({ open }) => {
     const away = await pay.start(store, `${closed.url}/pay?key=secret`, { id: 'away' })
     const last = async () => (await sagaOperations(store).get('away')).entries[0]
     await until(async () => ((await last())?.attempts ?? 0) > 3)
-    expect((await last())?.error).toMatch(/no answer from http:\/\/[\w.:]+\/pay: .*ECONNREFUSED/)
+    expect((await last())?.error).toMatch(/no response from http:\/\/[\w.:]+\/pay: .*ECONNREFUSED/)
     await away.cancel()
     await expect(away.result()).rejects.toMatchObject({ code: 'WORK_CANCELLED' })
   })

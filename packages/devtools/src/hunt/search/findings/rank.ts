@@ -73,7 +73,7 @@ function rankOf(finding: RaceFinding, calls: Calls): Rank {
     if (isRepeatedDelete(finding, calls)) return 'repeated delete'
     if (second !== undefined && isRepeatedRename(finding, calls)) return 'repeated rename'
     if (removalOf(finding, calls) !== undefined) return 'error beside a delete'
-    return second === 'is refused' ? 'passed limit' : 'wrong status'
+    return second === 'is rejected' ? 'passed limit' : 'wrong status'
   }
   // The rows are wrong, and the second call would normally get another answer. That counts as a passed limit even
   // without a 4xx status, because an HTML form refuses by showing itself again with status 200.
@@ -86,15 +86,15 @@ function rankOf(finding: RaceFinding, calls: Calls): Rank {
  * If both calls have succeeded in the race, says what happens instead to the second call of each serial order. Returns
  * undefined if a call has failed in the race, or ends as it does when it runs second.
  */
-export function secondCallOf(finding: RaceFinding): 'is refused' | 'gets another answer' | undefined {
-  if (missingSerialError(finding) !== undefined) return 'is refused'
+export function secondCallOf(finding: RaceFinding): 'is rejected' | 'gets a different response' | undefined {
+  if (missingSerialError(finding) !== undefined) return 'is rejected'
   const { outcome, serial } = finding
   const seconds = serial.flatMap(({ order: [, task], outcome: alone }) =>
     task === undefined ? [] : { usual: classOf(alone, task), now: classOf(outcome, task) },
   )
   if (seconds.length === 0 || seconds.some(({ usual, now }) => usual === now || isDeclined(now)))
     return undefined
-  return seconds.every(({ usual }) => isDeclined(usual)) ? 'is refused' : 'gets another answer'
+  return seconds.every(({ usual }) => isDeclined(usual)) ? 'is rejected' : 'gets a different response'
 }
 
 /** Returns the class of the status with which call A or B has ended, such as `success`, `refusal` or `failure`. */

@@ -36,7 +36,7 @@ export function headlineOf({ rank, finding }: Ranked): string | undefined {
   if (raced.includes('failure') && !failsSerially) return 'a request fails with a server error'
   if (harm === 'status')
     return raced.every((one) => one === 'success')
-      ? 'both succeeded, but the rows are as if one had been refused'
+      ? 'both succeeded, but the rows are as if one had been rejected'
       : undefined
   return anomaly === 'check-then-insert'
     ? 'both passed the check, and both inserted'

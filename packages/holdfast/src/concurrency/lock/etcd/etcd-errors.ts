@@ -7,7 +7,7 @@ export const FOREIGN_VALUE = 'a key under the prefix does not contain a valid lo
  * again after that error.
  */
 export const ETCD_DIAGNOSES: Diagnoses = [
-  [/authentication failed|user name is empty/, 'the login was refused', 'check user and password'],
+  [/authentication failed|user name is empty/, 'the login was rejected', 'check user and password'],
   [
     /authentication is not enabled/,
     'the server does not use logins',

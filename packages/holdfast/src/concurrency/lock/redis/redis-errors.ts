@@ -5,7 +5,7 @@ import type { Diagnoses } from '../errors.ts'
  * OOM are not listed, because they can be temporary.
  */
 export const REDIS_DIAGNOSES: Diagnoses = [
-  [/^(NOAUTH|WRONGPASS|DENIED)\b|^ERR invalid password/, 'the login was refused', 'check user and password'],
+  [/^(NOAUTH|WRONGPASS|DENIED)\b|^ERR invalid password/, 'the login was rejected', 'check user and password'],
   [
     /^NOPERM\b|ACL failure|The user executing the script/,
     'the user lacks a permission',
@@ -23,7 +23,7 @@ export const REDIS_DIAGNOSES: Diagnoses = [
   ],
   // A new connection has already been tried (see redis-connection.ts).
   [/\bREADONLY\b/, 'the server is a read-only replica', 'connect to the primary'],
-  [/\bMISCONF\b/, 'the server refuses writes because it cannot save (MISCONF)', 'check its disk and its log'],
+  [/\bMISCONF\b/, 'the server rejects writes because it cannot save (MISCONF)', 'check its disk and its log'],
   [
     /^ERR unknown command|Unknown Redis command/,
     'a command is disabled',

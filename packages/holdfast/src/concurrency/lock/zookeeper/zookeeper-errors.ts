@@ -1,13 +1,13 @@
 import type { Diagnoses } from '../errors.ts'
 
 export const ZOOKEEPER_DIAGNOSES: Diagnoses = [
-  [/\bAUTH_FAILED\b/, 'the login was refused', 'check the arguments of addAuthInfo'],
+  [/\bAUTH_FAILED\b/, 'the login was rejected', 'check the arguments of addAuthInfo'],
   [
     /\bNO_AUTH\b/,
     'the client lacks a permission',
     'check its login, and allow create, read and delete in the ACL of the root',
   ],
-  [/\bINVALID_ACL\b/, 'the server refuses nodes with an open ACL', 'allow such nodes, or use another engine'],
+  [/\bINVALID_ACL\b/, 'the server rejects nodes with an open ACL', 'allow such nodes, or use another engine'],
   [
     /\bNO_CHILDREN_FOR_EPHEMERALS\b/,
     'the root is an ephemeral node',

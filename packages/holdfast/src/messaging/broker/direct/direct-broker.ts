@@ -119,7 +119,7 @@ function orderingKeyOf({ key, id }: Message): string {
 
 function toRefusal(error: unknown): PublishResult {
   if (isHoldfastError(error, 'DESTINATION_UNAVAILABLE')) return { kind: 'unavailable', error }
-  return { kind: 'refused', error, isFinal: isHoldfastError(error, 'MESSAGE_INVALID') }
+  return { kind: 'rejected', error, isFinal: isHoldfastError(error, 'MESSAGE_INVALID') }
 }
 
 /** The second argument of `handle`. Creates each member only if `handle` reads it. */

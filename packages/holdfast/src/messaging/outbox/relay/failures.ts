@@ -43,7 +43,7 @@ export function classifyPublishResults(
       failedKeys ??= new Set()
       failedKeys.add(row.message_key)
     }
-    if (result?.kind === 'refused') refused.push({ row, error: result.error, isFinal: result.isFinal })
+    if (result?.kind === 'rejected') refused.push({ row, error: result.error, isFinal: result.isFinal })
     else if (result?.kind === 'unavailable') unavailable.push({ row, error: result.error })
     else
       unknown ??= { row, error: result?.error ?? new Error('the broker returned no result for the message') }

@@ -22,8 +22,8 @@ export function TwoPhaseScreen() {
             {!canRecover && (
               <div class="notice plain">
                 <p>
-                  The studio sees only this database. To recover transactions, pass the option{' '}
-                  <code>participants</code>, or run <code>holdfast studio NAME=postgres://…</code>
+                  The studio sees only this database. To recover transactions, pass the{' '}
+                  <code>participants</code> option, or run <code>holdfast studio NAME=postgres://…</code>
                 </p>
               </div>
             )}

@@ -304,7 +304,7 @@ function mayContinue(child: JournalTree, call: CallRow): boolean {
 
 function planOfChild(child: JournalTree, start: RetryStart): RetryPlan {
   const plan = planRetry(child, start)
-  return child.hasEnded ? plan : { ...plan, refusal: `it has not ended; retry "${child.id}" itself` }
+  return child.hasEnded ? plan : { ...plan, refusal: `it has not finished; retry "${child.id}" itself` }
 }
 
 // --- refusals ----------------------------------------------------------------------------------------------
@@ -332,7 +332,7 @@ function refusalOfChildren(
   const unfinished = dropped
     .map(({ step }) => item.children.get(step))
     .find((child) => child?.hasEnded === false)
-  if (unfinished !== undefined) return `its child "${unfinished.id}" has not ended`
+  if (unfinished !== undefined) return `its child "${unfinished.id}" has not finished`
   const [step, plan] = children.find(([, { refusal }]) => refusal !== undefined) ?? []
   return plan && `in the child "${step}", ${plan.refusal}`
 }

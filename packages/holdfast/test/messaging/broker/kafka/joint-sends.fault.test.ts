@@ -120,7 +120,7 @@ await describeKafka('publish calls that share one Kafka request', {}, ({ url }) 
       [message(topic, 'a'), message(topic, 'b')],
     ]
     expect(await Promise.all(calls.map((batch) => publish(batch)))).toEqual([
-      ['refused', 'unknown'],
+      ['rejected', 'unknown'],
       ['unavailable'],
       ['stored', 'stored'],
     ])

@@ -194,7 +194,7 @@ await describeKafka('Kafka with one node', { change }, (node) => {
     const results = await broker.publish([first, large, message(other, 'a'), ...rest], { signal })
     expect(results.slice(0, 3)).toMatchObject([
       { kind: 'stored' },
-      { kind: 'refused', isFinal: true },
+      { kind: 'rejected', isFinal: true },
       { kind: 'unknown' },
     ])
     expect(await drain(broker, topic)).toEqual([first, ...rest])

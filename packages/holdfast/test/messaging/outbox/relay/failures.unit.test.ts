@@ -15,7 +15,7 @@ function classify(text: string): string {
   )
   const kinds: Record<string, PublishResult> = {
     '+': { kind: 'stored' },
-    '!': { kind: 'refused', error: new Error('no') },
+    '!': { kind: 'rejected', error: new Error('no') },
     '?': { kind: 'unknown', error: new Error('silence') },
   }
   const results = parts.map((part) => kinds[part[1] as string]).filter((r) => r !== undefined)
