@@ -54,7 +54,7 @@ async def insert(kind, db, id):
     await db.execute(sqlalchemy.text(text) if "-" in kind else text)
 
 
-def test_commits_and_rolls_back_with_the_caller(kind, stack):
+def test_async_calls_commit_and_roll_back_with_the_callers_transaction(kind, stack):
     async def write(db):
         await aio.publish(db, "t", "e", {"a": "%s?"}, key="k", order="commit")
         await aio.check_fence(db, SimpleNamespace(name="r", token=2**62, holder="h"))

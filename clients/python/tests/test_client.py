@@ -105,7 +105,7 @@ def test_reports_the_reason_and_details_of_a_refusal(typescript, name):
     )
 
 
-def test_writes_ids_as_typescript_does_and_decodes_them(typescript, client):
+def test_encodes_and_decodes_ids_in_the_same_format_as_typescript(typescript, client):
     numbers = [0, 2**53 + 1, 2**63 - 1, 2**63, 2**64 - 1]
     ids = typescript.next_ids(5, prefix="ORD")
     code = (
@@ -126,7 +126,7 @@ def test_writes_ids_as_typescript_does_and_decodes_them(typescript, client):
 
 
 @pytest.mark.parametrize("transport", [TBufferedTransportFactory(), TFramedTransportFactory()])
-def test_serves_plain_thriftpy2_with_the_idl_of_the_npm_package(server, transport):
+def test_a_plain_thriftpy2_client_works_with_the_idl_from_the_npm_package(server, transport):
     idl = thriftpy2.load(str(DIST / "holdfast.thrift"))
     address = (idl.Holdfast, "127.0.0.1", server.port)
     with client_context(*address, trans_factory=transport, socket_timeout=60_000) as plain:
@@ -171,7 +171,7 @@ def test_never_passes_a_late_reply_to_the_next_call(server):
         assert take(client, "next").name == "next"
 
 
-def test_threads_share_a_decorated_function_and_exclude_each_other(client):
+def test_a_function_decorated_with_a_lock_runs_in_one_thread_at_a_time(client):
     counts = []
 
     @client.lock("shared")
@@ -185,7 +185,7 @@ def test_threads_share_a_decorated_function_and_exclude_each_other(client):
     assert counts == list(range(40))
 
 
-def test_tasks_share_a_decorated_coroutine_and_exclude_each_other(server):
+def test_a_coroutine_decorated_with_a_lock_runs_in_one_task_at_a_time(server):
     client, inside = server.client(AsyncClient), []
 
     @client.lock("payout")
@@ -203,7 +203,7 @@ def test_tasks_share_a_decorated_coroutine_and_exclude_each_other(server):
     client.close()
 
 
-def test_refuses_to_decorate_code_that_would_run_after_the_release(server, client):
+def test_the_lock_decorator_rejects_code_that_would_run_after_the_release(server, client):
     async def coroutine(): ...
 
     async def stream():
@@ -242,7 +242,7 @@ def test_an_async_lock_is_renewed_and_a_cancelled_leader_resigns(server):
 
 
 @pytest.mark.parametrize("share_the_client", [True, False])
-def test_waiters_cannot_take_the_connection_of_the_holder(server, client, share_the_client):
+def test_many_lock_waiters_do_not_keep_the_holder_from_renewing(server, client, share_the_client):
     entered = []
 
     def wait():
@@ -316,7 +316,7 @@ def test_a_with_block_keeps_its_lock_across_a_server_crash(server):
         assert len({*ids, *client.next_ids(10_000)}) == 20_000
 
 
-def test_tls_is_verified_and_survives_junk(tmp_path):
+def test_the_client_verifies_certificates_and_the_server_survives_corrupt_tls_records(tmp_path):
     request = "openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=test -addext subjectAltName=IP:127.0.0.1"
     subprocess.run(f"{request} -out cert -keyout key".split(), cwd=tmp_path, check=True)
     trusting = ssl.create_default_context(cafile=tmp_path / "cert")

@@ -76,7 +76,7 @@ async def test_rejects_late_statements_even_during_the_next_call(lib):
 
 
 @contract(ASYNC)
-async def test_a_branch_of_failed_work_cannot_write_into_the_retry(lib):
+async def test_a_task_left_over_from_a_failed_attempt_cannot_write_during_the_retry(lib):
     is_retrying, branches = asyncio.Event(), []
 
     async def credit(writers):
@@ -129,7 +129,7 @@ async def test_rolls_back_a_statement_that_is_in_flight_when_the_work_fails(lib)
 
 
 @contract(ASYNC, LENT)
-async def test_rolls_back_a_nested_transaction_that_a_branch_has_left_open(lib):
+async def test_rolls_back_a_nested_transaction_that_an_unawaited_task_has_left_open(lib):
     has_written, may_go_on, branches = asyncio.Event(), asyncio.Event(), []
 
     async def branch(db):
@@ -190,7 +190,7 @@ async def test_overlapping_calls_run_one_at_a_time(lib):
 
 
 @contract(ASYNC, ["once", "event"])
-async def test_a_failed_once_does_not_silently_undo_the_work_of_another_task(lib):
+async def test_a_failed_once_call_does_not_silently_undo_the_writes_of_another_task(lib):
     has_begun, has_written = asyncio.Event(), asyncio.Event()
 
     async def fail():
@@ -214,7 +214,7 @@ async def test_a_failed_once_does_not_silently_undo_the_work_of_another_task(lib
 
 
 @contract(ASYNC, ["once"])
-async def test_a_once_that_outlives_its_transaction_cannot_touch_the_next(lib):
+async def test_a_once_call_that_outlives_its_transaction_cannot_write_in_the_next_transaction(lib):
     has_begun, may_go_on = asyncio.Event(), asyncio.Event()
 
     async def slow(db):
@@ -237,7 +237,7 @@ async def test_a_once_that_outlives_its_transaction_cannot_touch_the_next(lib):
 
 
 @contract(["psycopg", "psycopg2", "sqlite3"], ["once"])
-async def test_rejects_a_call_of_another_thread_during_once(lib):
+async def test_rejects_a_call_from_another_thread_while_a_once_callback_runs(lib):
     async def work(db):
         with ThreadPoolExecutor() as threads:
             await refuses_all([threads.submit(lib.api.publish, db, "t", "e", 1, key="k").result])
@@ -246,7 +246,7 @@ async def test_rejects_a_call_of_another_thread_during_once(lib):
 
 
 @contract()
-async def test_nests_the_librarys_own_transactions(lib):
+async def test_a_callback_can_use_the_librarys_nested_transactions(lib):
     async def work(db):
         async with lib.nested(db):
             await lib.insert(db, 1)
@@ -261,7 +261,7 @@ async def test_nests_the_librarys_own_transactions(lib):
 
 
 @contract([name for name in ALL if name != "asyncpg"], LENT)
-async def test_does_not_let_the_work_end_the_transaction(lib):
+async def test_a_callback_cannot_end_its_transaction(lib):
     async def work(db):
         await lib.insert(db, 1)
         for end in (db.rollback, db.close):
@@ -290,7 +290,7 @@ async def test_postgres_rejects_a_commit_in_plain_sql(lib):
 
 
 @contract([name for name in POSTGRES if name not in ("django", "asyncpg")], ["once"])
-async def test_rejects_a_commit_of_the_applications_own_connection(lib):
+async def test_a_once_callback_cannot_commit_the_applications_connection(lib):
     async def work(db):
         await lib.insert(db, 1)
         await settle(db.commit())
@@ -325,7 +325,7 @@ async def test_a_task_that_outlives_failed_work_can_reacquire_the_same_connectio
 
 
 @contract(["session", "core"], ["event"])
-async def test_sqlalchemy_inspects_a_lent_connection(lib):
+async def test_sqlalchemy_can_inspect_the_connection_that_a_callback_receives(lib):
     async def work(db):
         connection = db.connection() if lib.name == "session" else db
         await lib.execute(db, "create temporary table draft (id integer) on commit drop")
@@ -363,7 +363,7 @@ async def test_runs_a_commit_hook_once_after_the_commit_and_never_after_a_rollba
 
 
 @contract(SESSIONS)
-async def test_a_sessions_hooks_see_only_the_applications_transaction(lib):
+async def test_session_hooks_fire_only_for_the_applications_transaction(lib):
     def record(hook, session, *_):
         session.info.setdefault("seen", []).append(hook)
 
@@ -400,7 +400,7 @@ async def test_holdfasts_own_transactions_run_no_commit_hook(lib):
 
 
 @contract(SESSIONS)
-async def test_a_caught_failure_of_once_restores_objects_and_drops_hooks(lib):
+async def test_a_failed_once_call_restores_orm_objects_and_discards_commit_hooks(lib):
     async def fail(db, changed, deleted):
         changed.n = 5
         db.add(Item(id=3))
@@ -433,7 +433,7 @@ async def test_a_caught_failure_of_once_restores_objects_and_drops_hooks(lib):
 
 
 @contract(["session"], ["event"])
-async def test_a_lent_session_behaves_like_the_real_session(lib):
+async def test_the_session_that_a_callback_receives_behaves_like_a_real_session(lib):
     queries = []
 
     async def work(db):
@@ -455,7 +455,7 @@ async def test_a_lent_session_behaves_like_the_real_session(lib):
 
 
 @contract(["psycopg", "psycopg2", "asyncpg"], ["event"])
-async def test_bulk_helpers_and_cursors_work_on_a_lent_connection(lib):
+async def test_bulk_helpers_and_cursors_work_on_the_connection_that_a_callback_receives(lib):
     async def work(db):
         if lib.name == "asyncpg":
             await db.copy_records_to_table("item", records=[(1,), (2,)], columns=["id"])

@@ -48,7 +48,7 @@ def group_of(*errors):
 
 @pytest.mark.parametrize("driver", ["psycopg", "psycopg2"])
 @pytest.mark.parametrize(("value", "problem"), [(NUMBER, "check constraint"), (TEXT, "invalid input syntax")])
-def test_leaves_out_the_values_of_a_statement(places, caplog, driver, value, problem):
+def test_error_text_omits_the_values_of_an_sql_statement(places, caplog, driver, value, problem):
     error = refused_statement(places, value, driver)
     assert str(value) in str(error)
     for wrapped in (
@@ -123,7 +123,7 @@ def test_logs_an_error_that_cannot_be_printed_or_is_its_own_cause(caplog):
     assert "Unprintable" in log_of(caplog, error)
 
 
-def test_sentry_gets_the_types_and_the_frames_but_no_value(places, caplog):
+def test_sentry_receives_error_types_and_stack_frames_but_no_values(places, caplog):
     events = []
     options = {"default_integrations": False, "integrations": [LoggingIntegration(event_level=logging.ERROR)]}
     client = sentry_sdk.Client("http://a@localhost/1", before_send=lambda e, _: events.append(e), **options)

@@ -109,7 +109,7 @@ def payments(tmp_path_factory):
         yield payments
 
 
-def test_voids_a_charge_after_a_later_refusal_but_not_a_declined_one(payments):
+def test_voids_a_charge_if_a_later_step_is_refused_but_not_if_the_charge_was_declined(payments):
     assert (payments.pay("visa", Step("payments", "ship")), payments.charges("visa")) == ("failed", 0)
     assert (payments.pay("expired"), payments.calls["expired", "void"]) == ("failed", 0)
 

@@ -41,7 +41,7 @@ KINDS = [partial(Service, "a", None), partial(aio.Service, "a", None), partial(h
 
 
 @pytest.mark.parametrize("create", KINDS)
-def test_a_missing_token_does_not_open_the_service(create):
+def test_a_missing_token_does_not_disable_authentication(create):
     with raises("CONFIG_INVALID", "token is None.*UNAUTHENTICATED"):
         create(token=None)
     for token in ("", "None", "unauthenticated", [], [None], [holdfast_client.UNAUTHENTICATED], False):
@@ -182,7 +182,7 @@ def test_releases_every_connection_of_django_after_every_call(stack, kind):
 
 
 @on("django-psycopg")
-def test_keeps_a_connection_that_is_in_the_callers_transaction(stack):
+def test_a_step_does_not_close_a_django_connection_with_an_open_transaction(stack):
     service = holdfast_django.Service("test", token=TOKEN)
     service.external_step("charge")(lambda *_: None)
     with transaction.atomic("pooled"):

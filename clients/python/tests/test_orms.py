@@ -64,7 +64,7 @@ def dishes(request, stack):
 
 
 @on("django", "session", "core")
-def test_the_orm_sees_the_statements(stack):
+def test_the_orms_execution_hooks_see_holdfasts_statements(stack):
     seen = []
 
     def wrap(execute, text, *rest):
@@ -85,7 +85,7 @@ def test_the_orm_sees_the_statements(stack):
 
 
 @on("plain")
-def test_a_tracer_sees_the_statements(stack):
+def test_a_tracer_sees_holdfasts_statements(stack):
     spans, provider = InMemorySpanExporter(), TracerProvider()
     provider.add_span_processor(SimpleSpanProcessor(spans))
     with closing(
@@ -101,7 +101,7 @@ def test_a_tracer_sees_the_statements(stack):
 
 
 @on("session-psycopg")
-def test_a_transfer_does_not_lose_a_deposit_to_its_second_account(stack):
+def test_handling_an_event_does_not_hide_a_version_conflict_by_reloading_orm_objects(stack):
     stack.sql("insert into item values (1, 100, 1), (2, 100, 1)")
     with pytest.raises(orm.exc.StaleDataError), stack.transaction() as session:
         a, b = session.get(Account, 1), session.get(Account, 2)
@@ -118,7 +118,7 @@ def test_a_transfer_does_not_lose_a_deposit_to_its_second_account(stack):
 
 @on("session-psycopg")
 @pytest.mark.parametrize(("conflicts", "runs", "left"), [(3, 4, 99), (100, 10, 100)])
-def test_a_step_is_retried_after_stale_data_up_to_a_limit(stack, conflicts, runs, left):
+def test_a_step_is_retried_a_limited_number_of_times_after_stale_data_error(stack, conflicts, runs, left):
     stack.sql("insert into item values (1, 100, 1)")
     service, reads = Service("test", stack.connect, token=TOKEN), []
 

@@ -55,7 +55,7 @@ def test_accepts_a_datetime_as_a_delay_and_treats_the_past_as_no_delay(stack):
     assert stack.counts("holdfast_outbox") == [1]
 
 
-def test_runs_the_work_of_concurrent_calls_once(stack):
+def test_concurrent_once_calls_run_the_callback_only_once(stack):
     assert (
         concurrently(stack, lambda db: once(db, "k", lambda: stack.insert(db, 1) or "done")) == ["done"] * 4
     )
@@ -83,7 +83,7 @@ def test_works_with_asyncio(stack):
     assert asyncio.run(main()) == stack.sql("select request_id from holdfast_work_request")
 
 
-def test_rejects_a_taken_id_before_the_commit(stack):
+def test_rejects_a_start_before_the_commit_if_its_id_is_in_use(stack):
     def pay(db, card):
         return submit(db, [Step("shop", "charge", card)], id="order-1")
 

@@ -178,7 +178,7 @@ def test_compensates_and_reports_the_refusal(shop, last):
     assert shop.seen(last) == ["thrift do", "http try", "http cancel", "thrift compensate"]
 
 
-def test_keeps_a_step_without_compensation_only_if_the_caller_says_so(shop):
+def test_a_missing_compensation_blocks_the_rollback_unless_compensate_is_false(shop):
     with pytest.raises(WorkFailedError):
         shop.run("kept", Step("http", "final", compensate=False), Step("http", "step", "refuse"))
     action = shop.services["http"].step("late")(lambda *_: None)
@@ -218,7 +218,7 @@ def test_ignores_the_order_of_keys_in_a_repeated_start(shop):
 
 @pytest.mark.parametrize("name", NAMES)
 @pytest.mark.parametrize(("input", "details"), [("decimal", {"due": "1.10"}), ("huge", {})])
-def test_keeps_a_refusal_whose_details_are_not_json(shop, name, input, details):
+def test_reports_a_refusal_even_if_its_details_are_not_json(shop, name, input, details):
     with pytest.raises(WorkFailedError) as caught:
         shop.run(f"{input} {name}", Step(name, "step", input))
     assert (caught.value.reason, caught.value.details) == ("no", details)
@@ -269,7 +269,7 @@ def test_rejects_different_input_under_the_id_of_a_finished_transaction(shop, da
     assert shop.client.result(id, wait_timeout_ms=100_000) == ["another card"]
 
 
-def test_rejects_an_id_that_a_client_has_used_for_other_steps(shop):
+def test_submit_rejects_an_id_that_was_already_used_with_different_steps(shop):
     shop.run("by client", Step("http", "step", {"a": 1, "b": 2}))
     with shop.connect() as db, db:
         for _ in range(2):
@@ -278,7 +278,7 @@ def test_rejects_an_id_that_a_client_has_used_for_other_steps(shop):
         submit(db, [Step("http", "step", {"b": 2, "a": 1})], id="by client")
 
 
-def test_publishes_the_end_of_transactions_that_were_submitted_while_the_server_was_down(shop):
+def test_publishes_the_outcome_of_transactions_that_were_submitted_while_the_server_was_down(shop):
     shop.server.close()
     with shop.connect(shop.other) as db, db:
         submit(db, [Step("http", "step", "refuse")], id="down refused", publish_to="ends")
@@ -313,7 +313,7 @@ def test_compensates_after_a_cancellation_or_a_deadline(shop):
     assert shop.seen("deadline").count("thrift do") == shop.seen("deadline").count("thrift compensate")
 
 
-def test_publishes_the_end_of_a_transaction_that_is_cancelled_before_it_begins(shop):
+def test_publishes_the_outcome_of_a_transaction_that_is_cancelled_before_it_begins(shop):
     declared = {"steps": [{"service": "http", "action": "step"}], "publishTo": "ends"}
     with shop.connect() as db, db:
         start_work(db, "transaction", declared, id="unbegun", delay_ms=3_600_000)

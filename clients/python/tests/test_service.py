@@ -55,7 +55,7 @@ def with_step(service, work=lambda *_: "paid"):
 
 @on("plain-sqlite3")
 @pytest.mark.parametrize("transport", [TBufferedTransportFactory(), TFramedTransportFactory()])
-def test_serves_steps_and_own_methods_on_one_port(stack, transport):
+def test_serves_steps_and_the_applications_thrift_methods_on_one_port(stack, transport):
     class Catalog:
         def twice(self, n):
             return 2 * n
@@ -180,7 +180,7 @@ def test_returns_connections_to_their_pool_and_replaces_dead_ones(stack, kind):
         ("perform pg_terminate_backend(pg_backend_pid()), pg_sleep(60)", "Unavailable"),
     ],
 )
-def test_a_failed_commit_is_unavailable_only_if_waiting_can_help(stack, at_commit, answer):
+def test_a_failed_commit_is_reported_as_an_outage_only_if_the_error_is_temporary(stack, at_commit, answer):
     stack.sql(
         "create or replace function at_commit() returns trigger language plpgsql as"
         f" 'begin {at_commit}; return null; end';"
@@ -216,7 +216,9 @@ def test_a_retry_does_not_report_success_after_a_handler_has_committed_by_itself
 @pytest.mark.parametrize("is_wrapped", [False, True])
 @pytest.mark.parametrize("phase", ["do", "compensate"])
 @pytest.mark.parametrize("inner", ["refused", "stale", "missing", "unreadable", "invalid"])
-def test_an_inner_error_does_not_prove_that_a_step_had_no_effect(stack, inner, phase, is_wrapped):
+def test_an_error_from_a_nested_holdfast_call_leaves_the_steps_outcome_unknown(
+    stack, inner, phase, is_wrapped
+):
     def refuse(*_):
         raise StepRefusedError("no")
 
@@ -295,7 +297,7 @@ def test_limits_the_idle_time_of_its_own_transactions(stack):
 
 
 @on("plain-psycopg2")
-def test_keeps_a_stricter_idle_limit(stack):
+def test_keeps_the_sessions_idle_timeout_if_it_is_stricter(stack):
     connect = partial(psycopg.connect, stack.place, options="-c idle_in_transaction_session_timeout=9s")
     show = "show idle_in_transaction_session_timeout"
     service = with_step(
@@ -304,7 +306,7 @@ def test_keeps_a_stricter_idle_limit(stack):
     assert service.run_step("a", StepCall("s", "a", "do", 1)).result == "9s"
 
 
-def test_a_step_cannot_skip_a_write_by_calling_once_twice(stack):
+def test_a_step_that_reuses_a_once_key_fails_instead_of_skipping_the_write(stack):
     def work(db, ids, context):
         for id in ids:
             once(db, str(id), partial(stack.insert, db, id), input=id)
@@ -337,7 +339,7 @@ def test_a_loop_cannot_publish_different_events_under_one_id(stack):
 
 
 @on("psycopg")
-def test_a_stale_holder_cannot_commit_by_catching_the_error(stack):
+def test_a_stale_lock_holder_cannot_commit_by_catching_the_fence_error(stack):
     for token in (2, 1):
         with suppress(Exception), stack.transaction() as db:
             stack.insert(db, token)
@@ -373,7 +375,7 @@ def test_an_external_step_needs_no_database_and_its_compensation_gets_its_key(ki
         (InvalidArgumentError("after the charge", code="STEP_INVALID"), IDL.Failed),
     ],
 )
-def test_only_its_own_refusal_shows_that_an_external_step_had_no_effect(error, answer):
+def test_an_external_step_is_reported_as_not_applied_only_if_its_own_code_refuses(error, answer):
     def charge(*_):
         raise error
 

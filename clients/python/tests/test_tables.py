@@ -135,7 +135,7 @@ def test_writes_nothing_to_tables_that_are_too_new(driver, tmp_path):
         assert db.execute(f"select * from {prefix}holdfast_outbox").fetchall() == []
 
 
-def test_limits_the_wait_for_a_lock(tmp_path):
+def test_migrate_times_out_if_another_transaction_blocks_it(tmp_path):
     with empty("psycopg", tmp_path) as (place, _), connect("psycopg", place) as db:
         db.execute("create schema holdfast")
         db.commit()

@@ -61,7 +61,7 @@ def test_rejects_autocommit(stack):
     assert stack.counts(*TABLES) == [0, 0, 0, 0]
 
 
-def test_commits_and_rolls_back_with_the_caller(stack):
+def test_calls_commit_and_roll_back_with_the_callers_transaction(stack):
     stack.sql("insert into item (id) values (1)")
     for call in CALLS:
         with suppress(KeyError), stack.transaction() as cursor:
@@ -83,7 +83,7 @@ def test_accepts_a_transaction_block_on_an_autocommit_connection(stack):
     assert stack.counts("holdfast_outbox") == [1]
 
 
-def test_a_caught_error_rolls_back_both_the_record_and_the_writes(stack):
+def test_a_caught_error_rolls_back_both_the_idempotency_record_and_the_writes(stack):
     def interrupted(_):
         stack.insert(cursor, 2)
         publish(cursor, "t", "e", 1, key="k")
@@ -177,7 +177,7 @@ def test_a_session_stays_usable_after_a_rejected_commit(stack):
 
 @on("plain-sqlite3")
 @pytest.mark.parametrize("place", ["once", "handler", "step"])
-def test_work_that_sqlite_has_half_committed_never_counts_as_finished(stack, place):
+def test_a_callback_that_commits_halfway_on_sqlite_is_reported_as_partly_committed(stack, place):
     def transfer(db):
         stack.insert(db, 1)
         db.commit()
@@ -237,7 +237,7 @@ def test_does_not_commit_the_callers_transaction(stack):
         service.run_step("a", DO)
 
 
-def test_shows_a_test_what_was_published(stack):
+def test_the_published_helper_returns_the_events_in_the_outbox(stack):
     with stack.transaction() as cursor:
         publish(cursor, "t", "late", None, key="k", id="1", delay_ms=5)
         publish(cursor, "t", "e", {"a": 1}, key="k", id="2", headers={"h": "%s"})
@@ -277,7 +277,7 @@ def test_a_session_drops_the_objects_of_failed_work(stack):
     assert stack.counts(*TABLES) == [1, 0, 0, 0]
 
 
-def test_rejects_pipelines(places):
+def test_rejects_a_connection_in_psycopg_pipeline_mode(places):
     with psycopg.connect(places["psycopg"]) as connection, connection.pipeline(), raises("UNSUPPORTED"):
         once(connection, lambda _: None)
 
@@ -311,7 +311,7 @@ def test_rejects_a_payload_that_json_would_change(value):
 
 
 @on("plain-sqlite3")
-def test_publishes_the_values_of_orms_as_strings(stack):
+def test_publishes_uuids_decimals_and_dates_as_strings(stack):
     id, berlin = uuid.UUID(int=255), timezone(timedelta(hours=2))
     written = [
         (id, "00000000-0000-0000-0000-0000000000ff"),
@@ -345,7 +345,7 @@ def test_errors_survive_pickle(error):
 
 
 @on("plain-sqlite3")
-def test_reports_that_the_whole_transaction_was_rolled_back(stack):
+def test_raises_transaction_aborted_if_a_savepoint_cannot_be_released(stack):
     def work(_):
         cursor.execute("insert into item (id) values (1), (2) returning id")  # unread rows prevent RELEASE
         raise KeyError
