@@ -124,7 +124,7 @@ export function describeLockContract(
       await second?.release()
     })
 
-    it('tells a holder that its entry was deleted, even if another has taken its place', async () => {
+    it('aborts the signal of a holder whose lock entry was deleted, even if the lock already has a new holder', async () => {
       const former = await a.acquire(lockName, shortLived)
       await setup.deleteEntries(lockName)
       await using next = await b.acquire(lockName, options)

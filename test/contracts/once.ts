@@ -38,11 +38,14 @@ export function describeOnceContract(
       { value: [0.1, -1.5e-7, 1e-6, 0.00001, 1e21, 1.25e300, 2 ** 53 - 1, true] },
       { value: { '\uffff': ' \n"\u2028\u001f\u007f', '😀': 'é', 10: 1, 9: 2 } },
       { value: { $holdfast: 'Object', value: [['a', { $holdfast: 'reference', value: 0 }]] } },
-    ])('recognizes the input and replays the result $value', async ({ value }) => {
-      expect(await first({ idempotencyKey: key, input: value }, value)).toEqual(value)
-      expect(await second({ idempotencyKey: key, input: value }, 'again')).toEqual(value)
-      expect(await debits()).toBe(1)
-    })
+    ])(
+      'recognizes a repeated call and returns the stored result, with $value as input and result',
+      async ({ value }) => {
+        expect(await first({ idempotencyKey: key, input: value }, value)).toEqual(value)
+        expect(await second({ idempotencyKey: key, input: value }, 'again')).toEqual(value)
+        expect(await debits()).toBe(1)
+      },
+    )
 
     it('rejects the key with another input, and ignores the order of object keys', async () => {
       await first({ idempotencyKey: key, input: { seats: 2, row: 'a' } })

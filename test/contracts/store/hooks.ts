@@ -52,7 +52,7 @@ export function describeHooks({ describe, it, expect }: TestKit, fixture: StoreF
       expect(await ids()).toEqual(['a'])
     })
 
-    it('runs a beforeCommit function with all of its items, and rolls back if it fails', async () => {
+    it('calls a beforeCommit function with all items that were queued for it, and rolls back if it fails', async () => {
       const flush = async (tx: Pick<Store, 'execute'>, items: readonly string[]): Promise<void> => {
         for (const id of items) await put(tx, id)
       }

@@ -14,7 +14,7 @@ export function describeUnknownCommits({ describe, it, expect }: TestKit, fixtur
       })
 
     // Otherwise, a background poll could use up a fault that was meant for a write.
-    it('injects no commit fault into a read', async () => {
+    it('reads and read-only transactions do not trigger the commit failpoints', async () => {
       const reached: string[] = []
       setFailpointHook((at) => void reached.push(at))
       await fixture.store.read(sql`select 1`)

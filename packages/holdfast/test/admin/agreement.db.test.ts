@@ -38,7 +38,7 @@ const idsOf = (items: { id: string }[]) => items.map(({ id }) => id)
 afterEach(() => failpoints.reset())
 
 describe.each(inThisRun(storeKinds))('the command line, the studio and the Thrift server on %s', (kind) => {
-  it('agree on the state of each saga and on its reason', async () => {
+  it('agree on the state of each saga, and on why it is in that state', async () => {
     await using db = await freshStore(kind)
     using ends = await frontEnds(db)
     await using server = await serve(db.store, { sagas: [order] })
@@ -68,7 +68,7 @@ describe.each(inThisRun(storeKinds))('the command line, the studio and the Thrif
     }
   })
 
-  it('all reject a forged reply', async () => {
+  it('all reject a signal whose name imitates the reply to a step', async () => {
     await using db = await freshStore(kind)
     using ends = await frontEnds(db)
     await using server = await serve(db.store, { sagas: [order] })
@@ -113,7 +113,7 @@ describe.each(inThisRun(storeKinds))('the command line, the studio and the Thrif
     expect(await ends.api('deadLetter', 'd1')).toEqual(await ends.json('dead-letters show d1'))
   })
 
-  it('agree on the order of conflicts', async () => {
+  it('list replication conflicts in the same order', async () => {
     await using db = await freshStore(kind)
     using ends = await frontEnds(db)
     await fill(

@@ -34,7 +34,7 @@ describe.each(inThisRun(storeKinds))('erasing on %s', (kind) => {
     expect(placed).toHaveBeenCalledOnce()
   })
 
-  it('keeps and lists a dead letter, an unsent event and an unfinished saga', async () => {
+  it('does not erase a dead letter, an unsent event or an unfinished saga, and lists them as skipped', async () => {
     await using db = await freshHoldfast(kind, { log: silentLog })
     const { hf } = db
     const orders = hf.topic('orders', ORDERS)

@@ -68,7 +68,7 @@ describe.each(inThisRun(storeKinds))('failed work on %s', (kind) => {
   })
 
   it.each(['s.all', 'Promise.all'])(
-    'asks the operator to accept repeating the calls that ran in %s after a child saga that was compensated',
+    'is retried only if the operator accepts repeating the calls in %s that followed a compensated child saga',
     async (form) => {
       const { hf, effects } = await freshShop(kind)
       let isDown = true

@@ -36,7 +36,7 @@ describe.each(inThisRun(storeKinds))('jobs in the admin API on %s', (kind) => {
     expect((await admin.work())?.items).toMatchObject([{ state: 'scheduled' }, { state: 'scheduled' }])
   })
 
-  it('are rerun after a result could not be stored only if the operator accepts the repeat', async () => {
+  it('need --accept-repeat for a retry if their function succeeded but its result was too large to store', async () => {
     const { hf, cli } = await open()
     let runs = 0
     const report = hf.job('report', () => (++runs === 1 ? 'x'.repeat(17_000_000) : 'short'))
@@ -134,7 +134,7 @@ describe.each(inThisRun(storeKinds))('jobs in the admin API on %s', (kind) => {
     expect(await run("delete from holdfast_history where scope = 'work/other'")).toBe(0)
   })
 
-  it('keep their last ten failed attempts across a retry, subject to redaction and erasure', async () => {
+  it("keep their last ten failed attempts after an operator's retry, and those errors can be redacted and erased", async () => {
     const { hf, admin } = await open({ redact: hideCard })
     let calls = 0
     const mail = hf.job(
@@ -214,7 +214,7 @@ describe.each(inThisRun(storeKinds))('jobs in the admin API on %s', (kind) => {
     expect((await cli(`jobs run ${job.id}`)).err).toContain('is completed, not scheduled')
   })
 
-  it('are found by an exact key behind thousands of newer ones', async () => {
+  it('are found by their exact key, even among thousands of newer jobs', async () => {
     const { hf, admin } = await open()
     const remind = hf.job('remind', (_: string) => {}, { key: (customer) => customer })
     const { id } = await remind.start(hf, 'acme')
@@ -237,7 +237,7 @@ describe.each(inThisRun(storeKinds))('jobs in the admin API on %s', (kind) => {
       })
   })
 
-  it('show a failed refund in its own row, and the charge as done', async () => {
+  it("show a saga's failing compensation as a separate timeline row, while the original step still shows as done", async () => {
     const { hf, admin } = await open()
     let refund: () => unknown = fail('the bank refused the refund')
     const checkout = hf.saga('checkout', async (s) => {

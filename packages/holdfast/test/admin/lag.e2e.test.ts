@@ -118,7 +118,7 @@ const WAITS: Record<
   'an event waits for a relay': [['default', 'to send them'], ({ publish }) => publish()],
   'an event waits for its delay': [null, ({ publish }) => publish(DAY_MS)],
   'the delay of an event has passed': [['default', 'to send them'], ({ publish }) => publish(1_000)],
-  'the broker refuses an event': [
+  'the broker rejects an event': [
     ['default', 'the key is revoked'],
     async ({ url, admin, publish }) => {
       const broker = () =>
@@ -149,7 +149,7 @@ const WAITS: Record<
     ['mail', 'the key is revoked'],
     ({ consume, publish }) => publish().then(() => consume(fail)),
   ],
-  'the retry of a dead letter waits': [
+  'a retried dead letter waits for its consumer': [
     ['mail', 'dead letter'],
     async ({ admin, consume, publish }) => {
       await publish()
@@ -166,7 +166,7 @@ const WAITS: Record<
       await consume()
     },
   ],
-  'a consumer lacks the type of an event': [
+  'a consumer receives an event type that its code does not declare': [
     ['mail', 'deploy a worker that declares it'],
     async ({ hf, publish }) => {
       const older = hf.topic('orders', { events: { older: z.string() }, key: String })
@@ -219,7 +219,7 @@ const WAITS: Record<
       ),
   ],
   'a step runs': [null, ({ hold }) => hold(1)],
-  'a saga waits under its limit': [['trip', 'concurrency'], ({ hold }) => hold(2)],
+  'a saga waits because of its concurrency limit': [['trip', 'concurrency'], ({ hold }) => hold(2)],
   'the worker of a saga has died': [
     ['trip', 'waiting for a worker'],
     async ({ start, execute }) => {
@@ -234,7 +234,7 @@ const WAITS: Record<
       await admin.run({ action: 'workers.pause', filter: { name: 'trip' } }, ANN)
     },
   ],
-  'a saga waits for matching code': [
+  'a saga waits for code that matches its journal': [
     ['trip', 'matching code'],
     async ({ hf, admin, run }) => {
       await run((s) => s.step('first', nothing).then(() => s.receive('go')))
@@ -246,11 +246,11 @@ const WAITS: Record<
     ['trip', 'Step "book" failed: the key is revoked'],
     ({ run }) => run((s) => s.step('book', fail, { retry })),
   ],
-  'a step fails beside a branch that waits for a signal': [
+  'a step fails while another branch waits for a signal': [
     ['trip', 'Step "book" failed: the key is revoked'],
     ({ run }) => run((s) => Promise.all([s.receive('go'), s.step('book', fail, { retry })])),
   ],
-  'the service of a step is down, which costs no attempt': [
+  'a step waits for a service that is down': [
     ['trip', 'ECONNREFUSED'],
     ({ run }) => run((s) => s.http('book', { url: 'http://127.0.0.1:2/', compensate: false, retry })),
   ],
@@ -274,7 +274,7 @@ const WAITS: Record<
       await admin.run({ action: 'schedules.run', filter: { name: 'report' } }, ANN)
     },
   ],
-  'a two-phase decision is open': [
+  'a two-phase commit is decided but unfinished': [
     ['default', 'every participant'],
     async ({ execute }) => {
       await execute("insert into @two_phase_log (name, id) values ('default', 'l')")
@@ -285,39 +285,42 @@ const WAITS: Record<
 }
 
 describe.each(process.env.HOLDFAST_TEST_SHORT ? (['postgres'] as const) : storeKinds)('lag on %s', (kind) => {
-  it.each(Object.entries(WAITS))('is the same in all views if %s', async (_, [lag, arrange]) => {
-    const scene = await openScene(kind)
-    await arrange(scene)
-    await scene.passAnHour()
-    const [name, why = ''] = lag ?? []
-    const anHour = (ms: number) => Math.abs(ms - HOUR_MS) < 600_000
-    const expected =
-      lag === null ? [] : [{ name, why: expect.stringContaining(why), lagMs: expect.toSatisfy(anHour) }]
-    expect((await scene.admin.overview()).lags).toMatchObject(expected)
+  it.each(Object.entries(WAITS))(
+    'is the same in the overview, the status command and the metrics if %s',
+    async (_, [lag, arrange]) => {
+      const scene = await openScene(kind)
+      await arrange(scene)
+      await scene.passAnHour()
+      const [name, why = ''] = lag ?? []
+      const anHour = (ms: number) => Math.abs(ms - HOUR_MS) < 600_000
+      const expected =
+        lag === null ? [] : [{ name, why: expect.stringContaining(why), lagMs: expect.toSatisfy(anHour) }]
+      expect((await scene.admin.overview()).lags).toMatchObject(expected)
 
-    const alert = [...COMMAND.split(' '), '--store', scene.url]
-    const { lags, problems } = (await holdfast([...alert, '--json'])).json()
-    expect(lags).toMatchObject(expected)
-    expect(problems.filter((text: string) => text.includes('lags by'))).toHaveLength(expected.length)
-    if (lag !== null) {
-      const { code, out } = await holdfast(alert)
-      // The output begins with the path of an SQLite file, whose random part can contain "OK".
-      expect([code, /\bOK\b/.test(out), out.replaceAll(/\s+/g, ' ')]).toEqual([
-        1,
-        false,
-        expect.stringContaining(why),
-      ])
-    }
+      const alert = [...COMMAND.split(' '), '--store', scene.url]
+      const { lags, problems } = (await holdfast([...alert, '--json'])).json()
+      expect(lags).toMatchObject(expected)
+      expect(problems.filter((text: string) => text.includes('lags by'))).toHaveLength(expected.length)
+      if (lag !== null) {
+        const { code, out } = await holdfast(alert)
+        // The output begins with the path of an SQLite file, whose random part can contain "OK".
+        expect([code, /\bOK\b/.test(out), out.replaceAll(/\s+/g, ' ')]).toEqual([
+          1,
+          false,
+          expect.stringContaining(why),
+        ])
+      }
 
-    using metrics = createMetrics(scene.hf, { timeoutMs: 120_000 })
-    const text = await metrics()
-    expect(text).toContain('holdfast_store_up 1')
-    const series = [...text.matchAll(new RegExp(`^${GAUGE}\\{.*name="(.*?)".*\\} (.*)$`, 'gm'))]
-    const firing = series.filter(([, , seconds]) => Number(seconds) > Number(LIMIT))
-    expect(firing.map(([, label, seconds]) => [label, anHour(Number(seconds) * 1_000)])).toEqual(
-      lag ? [[name, true]] : [],
-    )
-  })
+      using metrics = createMetrics(scene.hf, { timeoutMs: 120_000 })
+      const text = await metrics()
+      expect(text).toContain('holdfast_store_up 1')
+      const series = [...text.matchAll(new RegExp(`^${GAUGE}\\{.*name="(.*?)".*\\} (.*)$`, 'gm'))]
+      const firing = series.filter(([, , seconds]) => Number(seconds) > Number(LIMIT))
+      expect(firing.map(([, label, seconds]) => [label, anHour(Number(seconds) * 1_000)])).toEqual(
+        lag ? [[name, true]] : [],
+      )
+    },
+  )
 
   it('of one consumer is not hidden by the backlog of another', async () => {
     const { hf, orders, publish } = await openScene(kind)
@@ -330,7 +333,7 @@ describe.each(process.env.HOLDFAST_TEST_SHORT ? (['postgres'] as const) : storeK
     expect(text.match(/^holdfast_lag_seconds/gm)).toHaveLength(3)
   })
 
-  it('counts from the first failure of a compensation, whose own error is shown until it succeeds', async () => {
+  it("is measured from the first failure of a compensation, and the compensation's error is shown until it succeeds", async () => {
     const { hf, url, admin, start } = await openScene(kind)
     const attempts: number[] = []
     let isBroken = true
@@ -359,7 +362,7 @@ describe.each(process.env.HOLDFAST_TEST_SHORT ? (['postgres'] as const) : storeK
   })
 })
 
-it('an action fails for an unknown name, but not for a known name that has no work', async () => {
+it('an admin action fails if no work or topic has the given name, but succeeds for a known name with nothing to do', async () => {
   const { url, admin, run, consume } = await openScene('sqlite')
   await run(async () => {})
   await consume()

@@ -223,7 +223,7 @@ describe.each(storeKinds)('operations on sagas on %s', (kind) => {
     expect(await store.read('select id from holdfast_work')).toEqual([])
   })
 
-  it('reject a bulk command that would cover only some of the matching sagas', async () => {
+  it('reject a bulk action without changing anything if more sagas match than maxItems allows', async () => {
     await using opened = await freshStore(kind)
     const { store } = opened
     const order = saga('order', async () => {})
@@ -240,7 +240,7 @@ describe.each(storeKinds)('operations on sagas on %s', (kind) => {
   })
 })
 
-it('reports no timer for a saga without a delay, although the clock advances during its insert', async () => {
+it('reports a saga without a delay as queued, even if the database clock advances during its insert', async () => {
   await using opened = await freshStore('postgres')
   const { store } = opened
   await store.execute(`create function public.clock_timestamp() returns timestamptz language sql

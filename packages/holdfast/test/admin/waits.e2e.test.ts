@@ -16,7 +16,7 @@ import { ANN } from './scene.ts'
 const AN_HOUR = { retry: { initialDelayMs: 3_600_000, maxDelayMs: 3_600_000 } }
 
 describe.each(inThisRun(storeKinds))('the admin API for waiting work on %s', (kind) => {
-  it('immediately retries a message that blocks its key, or makes it a dead letter', async () => {
+  it('lets an operator retry a message that blocks its key immediately, or turn it into a dead letter', async () => {
     const { hf, orders, effects } = await freshShop(kind)
     const broken = new Set(['a', 'b'])
     const consumer = orders.consumer(
@@ -110,7 +110,7 @@ describe.each(inThisRun(storeKinds))('the admin API for waiting work on %s', (ki
     expect(warnings).toMatchObject([{ kind: 'topic', found: expect.stringMatching(/^10000\+ messages/) }])
   })
 
-  it('lists a held lock after 12,000 other names were used', async () => {
+  it('still lists a held lock if the table also contains 12,000 released locks', async () => {
     const { hf } = await freshShop(kind)
     await hf.transaction((tx) =>
       tx.execute(`insert into ${kind === 'postgres' ? 'holdfast.' : ''}holdfast_lock (name, token, entries, changed_ms)

@@ -168,7 +168,7 @@ it("does not count the wait for a connection towards a step's timeout", async ()
   expect(await waiting.result()).toBe(1)
 })
 
-it('retries a step that always loses its connection twice without counting an attempt, logs this, and then fails it', async () => {
+it('does not count the first two lost connections of a step as attempts, but fails a step that keeps losing its connection', async () => {
   await using shop = await open()
   const job = shop.hf.saga('job', (s) =>
     s.transaction('a', (tx) => tx.query('select pg_terminate_backend(pg_backend_pid())'), { retry }),

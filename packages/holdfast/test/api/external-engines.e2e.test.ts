@@ -18,7 +18,7 @@ describeWith(await redisServer(), 'locks in Redis', (url) => {
   })
 })
 
-it('a broker logs to the log of holdfast()', async () => {
+it('a broker uses the logger that was passed to holdfast()', async () => {
   const url = `amqp://guest:guest@127.0.0.1:${await freePorts(1)}`
   let connection: Connection
   const broker = rabbitmqBroker(() => {

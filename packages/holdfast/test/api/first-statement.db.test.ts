@@ -33,10 +33,10 @@ it('needs two round trips for a transaction with one statement', async () => {
 })
 
 it.each([
-  ['a text with values', [INSERT, [1]]],
+  ['an SQL string with parameters', [INSERT, [1]]],
   ['a named statement', [{ name: 'insert', text: INSERT, values: [1] }]],
-  ['a statement with further options', [{ text: INSERT, values: [1], rowMode: 'array' }]],
-  ['a text without values', ['insert into item values (1)']],
+  ['a query object with extra options', [{ text: INSERT, values: [1], rowMode: 'array' }]],
+  ['an SQL string without parameters', ['insert into item values (1)']],
 ])('rolls back the first statement of a failed transaction if it is %s', async (_, given) => {
   const failed = hf.transaction(async (tx) => {
     await tx.query(...(given as [string]))

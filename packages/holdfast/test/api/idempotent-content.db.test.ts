@@ -25,27 +25,35 @@ function form(content: string, name = 'a.txt'): FormData {
 }
 
 it.each([
-  ['another boundary', 200, form('12'), form('12')],
-  ['respelled JSON', 200, json('{"a":"x","b":[100,0]}'), json(' { "b": [1.0e2, 0.0], "a": "\\u0078" }')],
+  ['another multipart boundary', 200, form('12'), form('12')],
+  ['equivalent JSON', 200, json('{"a":"x","b":[100,0]}'), json(' { "b": [1.0e2, 0.0], "a": "\\u0078" }')],
   ['an explicit charset', 200, json('{}'), typed('application/json; charset=UTF-8')('{}')],
-  ['respelled fields', 200, fields('a=x+y&b=%7E'), fields('b=~&a=x%20y')],
+  ['equivalent form fields', 200, fields('a=x+y&b=%7E'), fields('b=~&a=x%20y')],
   ['the same invalid JSON', 200, json('{'), json('{')],
   ['another file', 422, form('\xfe'), form('\xff')],
   ['another file name', 422, form('12'), form('12', 'b.txt')],
-  ['integers that round to one double', 422, json('9007199254740993'), json('9007199254740992')],
-  ['a string for a number', 422, json('1'), json('"n1e0"')],
-  ['a repeated name', 422, json('{"a":1,"a":2}'), json('{"a":2}')],
-  ['other invalid bytes in JSON', 422, json('"\xfe"'), json('"\xff"')],
-  ['other invalid bytes in a field', 422, fields('a=%fe'), fields('a=%ff')],
-  ['another order of a list', 422, fields('a=1&a=2'), fields('a=2&a=1')],
+  [
+    'a different integer that rounds to the same double',
+    422,
+    json('9007199254740993'),
+    json('9007199254740992'),
+  ],
+  ['a string instead of a number', 422, json('1'), json('"n1e0"')],
+  ['JSON that differs only in a duplicate property name', 422, json('{"a":1,"a":2}'), json('{"a":2}')],
+  ['different invalid bytes in its JSON', 422, json('"\xfe"'), json('"\xff"')],
+  ['different invalid bytes in a form field', 422, fields('a=%fe'), fields('a=%ff')],
+  ['form values in a different order', 422, fields('a=1&a=2'), fields('a=2&a=1')],
   ['an escaped separator', 422, fields('a=1&b=2'), fields('a=1%26b=2')],
-  ['white space in text', 422, text('{}'), text('{ }')],
+  ['added whitespace in plain text', 422, text('{}'), text('{ }')],
   ['another media type', 422, text('a=1'), fields('a=1')],
-])('responds to a retry that has %s with status %i', async (_, status, first, retry) => {
-  const key = crypto.randomUUID()
-  expect((await route(post(key, first))).status).toBe(200)
-  expect((await route(post(key, retry))).status).toBe(status)
-})
+])(
+  'if a request reuses its Idempotency-Key with %s, the response has status %i',
+  async (_, status, first, retry) => {
+    const key = crypto.randomUUID()
+    expect((await route(post(key, first))).status).toBe(200)
+    expect((await route(post(key, retry))).status).toBe(status)
+  },
+)
 
 it("does not confuse a client's Idempotency-Key with the same key in the server's own hf.once call", async () => {
   await route(post('invoice', json('{}')))

@@ -24,7 +24,7 @@ describe.each(inThisRun(storeKinds))('retention on %s', (kind) => {
   const count = async (db: FreshHoldfast, rows: string) =>
     (await db.query(`select 1 from ${prefix}_${rows}`)).length
 
-  it('another worker deletes each row after its own retention, and not before', async () => {
+  it('each row is deleted when its stored retention expires, even by a worker that lacks the definitions', async () => {
     await using db = await freshHoldfast(kind, { once: days(90) })
     const { hf } = db
     const orders = hf.topic('orders', { ...ORDERS, ...days(90) })
@@ -116,7 +116,7 @@ describe.each(inThisRun(storeKinds))('retention on %s', (kind) => {
     }
   })
 
-  it('a drain that never runs out of work deletes expired rows', async () => {
+  it('drain() deletes expired rows even while it is still busy with work', async () => {
     await using db = await freshHoldfast(kind, { once: { retentionMs: 0 } })
     await db.hf.once({ idempotencyKey: 'k' }, () => 1)
     await db.query(`update ${prefix}_idempotency_record set recorded_at_ms = 1`)

@@ -58,13 +58,16 @@ const RECORDED: Record<string, Define> = {
   step: (hf, long, n) => hf.saga('work', (s) => s.transaction('all', long, retry(n))),
 }
 
-describe('a transaction that outlasts the lease', () => {
-  it.each(Object.keys(RECORDED))('uses up the attempts of a %s, and says how to split it', async (kind) => {
-    await using on = await open()
-    const ended = await on.finish(RECORDED[kind]?.(on.hf, on.long, 2))
-    expect(ended).toEqual({ state: 'failed', errors: expect.stringMatching(SPLIT) })
-    expect([on.seen.runs, await on.effects()]).toEqual([2, 0])
-  })
+describe("a SQLite transaction that runs for longer than its worker's lease", () => {
+  it.each(Object.keys(RECORDED))(
+    'uses up the attempts of a %s, with an error that advises splitting the transaction',
+    async (kind) => {
+      await using on = await open()
+      const ended = await on.finish(RECORDED[kind]?.(on.hf, on.long, 2))
+      expect(ended).toEqual({ state: 'failed', errors: expect.stringMatching(SPLIT) })
+      expect([on.seen.runs, await on.effects()]).toEqual([2, 0])
+    },
+  )
 
   it.each(Object.keys(PAUSES))(
     'uses up the attempts of a job that continues after hf.transaction, with %s',
@@ -95,7 +98,7 @@ describe('a transaction that outlasts the lease', () => {
   })
 })
 
-describe('correct programs keep working', () => {
+describe('long SQLite transactions that are allowed', () => {
   const COMMITS_ONCE: Record<string, [Pause, Define]> = {
     'the slow statements of a job': [block, RECORDED.job as Define],
     'the slow statements of a step': [block, RECORDED.step as Define],
@@ -124,7 +127,7 @@ describe('correct programs keep working', () => {
     expect([on.seen.runs, await on.effects()]).toEqual([1, 1])
   })
 
-  it('does not count the time before the first statement, when the file is not locked', async () => {
+  it('allows a long wait before the first statement, because the file is not locked yet', async () => {
     await using on = await open()
     const late = (tx: OwnTransaction) =>
       sleep(LONG_MS).then(() => void tx.execute('insert into effect values (1)'))

@@ -30,7 +30,7 @@ describe.each(inThisRun(storeKinds))('hf.once on %s', (kind) => {
     expect(await debits()).toBe(1)
   })
 
-  it('replays a missing result as undefined', async () => {
+  it('returns undefined to a repeated call if the callback returned nothing', async () => {
     const place = () => db.hf.once({ idempotencyKey: 'void' }, async (tx) => void (await debit(tx)))
     expect([await place(), await place(), await debits()]).toEqual([undefined, undefined, 1])
   })
@@ -78,7 +78,7 @@ describe.each(inThisRun(storeKinds))('hf.once on %s', (kind) => {
     await expect(db.hf.once(request, (tx) => debit(tx))).rejects.toThrow('scope')
   })
 
-  it('throws inside another transaction, whose caller could catch its error and commit', async () => {
+  it('throws if it is called inside another transaction', async () => {
     const nested = db.hf.transaction(() => db.hf.once({ idempotencyKey: 'nested' }, (tx) => debit(tx)), {
       timeoutMs: LONG_WAIT_MS,
     })

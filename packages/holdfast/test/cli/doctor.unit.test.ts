@@ -106,9 +106,12 @@ describe('doctor on PostgreSQL', () => {
     [{ announced: undefined, first: 7, second: 7 }, 'ok'],
     [{ announced: 3, first: 7, second: 7 }, 'note'],
     [{ announced: 3, first: 7, second: 8 }, 'note'],
-  ])('rates the server process ids %o as %s', (facts, level) => {
-    expect(judgeProxy(facts).level).toBe(level)
-  })
+  ])(
+    'checks for a connection pooler by comparing backend process ids: %o gives the level %s',
+    (facts, level) => {
+      expect(judgeProxy(facts).level).toBe(level)
+    },
+  )
 })
 
 describe('doctor on SQLite', () => {
@@ -158,7 +161,10 @@ describe('doctor on clocks and versions', () => {
     [3, 2, 2, 'newer'],
     [3, 2, 3, 'unreadable'],
     [Number.NaN, 2, 1, 'unreadable'],
-  ])('classifies version %i (expected %i, readable from %i) as %s', (found, needed, readableFrom, state) => {
-    expect(stateOf(found, needed, readableFrom)).toBe(state)
-  })
+  ])(
+    'classifies schema version %i (code needs %i, tables support code from %i) as %s',
+    (found, needed, readableFrom, state) => {
+      expect(stateOf(found, needed, readableFrom)).toBe(state)
+    },
+  )
 })

@@ -32,7 +32,7 @@ describe('locksAddress', () => {
         path: '/app',
       },
     ],
-  ])('%s', (locks, address) => {
+  ])('parses %s', (locks, address) => {
     expect(read({ locks })).toEqual(address)
     expect(read({}, { HOLDFAST_LOCKS: locks })).toEqual(address)
   })

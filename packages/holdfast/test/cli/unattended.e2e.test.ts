@@ -9,9 +9,9 @@ import { holdfast } from './run.ts'
 
 const TIMEOUT_MS = 60_000
 
-describe.each(inThisRun(storeKinds))('unattended work on %s', (kind: StoreKind) => {
+describe.each(inThisRun(storeKinds))('a message that no process is working on, on %s', (kind: StoreKind) => {
   it(
-    'is reported at each stage of delivery until a process handles it',
+    'is reported by status and doctor at each stage of delivery, until a process handles it',
     async () => {
       await using opened = await freshStore(kind)
       const { store } = opened

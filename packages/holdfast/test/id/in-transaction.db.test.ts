@@ -16,9 +16,9 @@ const refusal = (call: string) => ({
   message: expect.stringMatching(`^${call} .* before the transaction`),
 })
 
-describe('ids', () => {
+describe('ids.next inside a SQLite transaction', () => {
   it.each([{}, { instance: { leased: {} } }])(
-    'throws immediately if a transaction needs a new block, and has the block ready for the retry: %j',
+    'throws instead of deadlocking if it must reserve a new block of ids, and succeeds when the transaction is retried: %j',
     async (options) => {
       await using fresh = await freshHoldfast('sqlite')
       await using ids = createIdGenerator(fresh.hf, { permutation, ...options })
@@ -66,7 +66,7 @@ describe('ids', () => {
     expect(new Set(given).size).toBe(given.length)
   })
 
-  it('works before the first statement, in a read-only transaction, on another file, and during another transaction', async () => {
+  it("works whenever the calling transaction does not hold the write lock of the generator's database", async () => {
     await using fresh = await freshHoldfast('sqlite')
     await using other = await freshHoldfast('sqlite')
     const { hf } = fresh
@@ -87,7 +87,7 @@ describe('ids', () => {
   })
 })
 
-describe('locks', () => {
+describe('a distributed lock inside a SQLite transaction', () => {
   it('throws immediately on acquire, and leaves no queue entry behind', async () => {
     await using fresh = await freshHoldfast('sqlite')
     const locks = createLocks(fresh.hf)

@@ -15,7 +15,7 @@ const WAITS = { code: 'STEP_UNANSWERED', outcome: 'not-applied', details: { isUn
 const tokenOf = (era: number) => `secret-${era}-${'x'.repeat(2_000)}`
 
 it.each(['http', 'thrift'])(
-  'refunds over %s after the token has expired, and keeps no token',
+  'a compensation over %s fetches a new token after the old one has expired, and no token is stored or logged',
   async (kind) => {
     const logged: unknown[] = []
     const write = (...parts: unknown[]) => logged.push(parts)

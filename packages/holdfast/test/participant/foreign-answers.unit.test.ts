@@ -31,8 +31,12 @@ it('decodes tagged values if the response declares them, including a cycle', asy
 })
 
 it.each([
-  ['references that expand', JSON.stringify(doubling), TAGGED],
-  ['references that expand before their cycle', JSON.stringify([...doubling, reference(0)]), TAGGED],
+  ['nested references that would expand to a huge value', JSON.stringify(doubling), TAGGED],
+  [
+    'nested references that would expand to a huge value, followed by a cycle',
+    JSON.stringify([...doubling, reference(0)]),
+    TAGGED,
+  ],
   ['an integer that would be rounded', '9007199254740993', {}],
 ])("rejects a participant's response that contains %s", async (_, json, headers) => {
   await expect(receive(json, headers).then(() => 'accepted')).rejects.toMatchObject({

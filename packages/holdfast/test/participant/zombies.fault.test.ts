@@ -32,7 +32,7 @@ describe('a saga runner that is suspended until another runner has taken over', 
     ['participant.begun', 'ship', 'STALE_EPOCH'],
     ['participant.worked', 'charge', 'COMMIT_UNKNOWN'],
   ])(
-    'changes nothing in a store participant: stopped at %s, successor at step %s',
+    "cannot write to a participant's database when it resumes (suspended at %s, new runner at step %s)",
     async (stopAt, step, code) => {
       await using opened = await pgStore.open()
       const { store, at } = opened
@@ -52,7 +52,7 @@ describe('a saga runner that is suspended until another runner has taken over', 
   )
 
   it.each(['charge', 'ship'])(
-    'changes nothing in an HTTP participant, successor at step %s',
+    "cannot change an HTTP participant's data when it resumes (new runner at step %s)",
     async (step) => {
       await using opened = await pgStore.open()
       const { store, at } = opened

@@ -4,8 +4,8 @@ import { manualClock } from '#support/manual-clock'
 import { type ListenClient, NotificationListener } from '../../src/store/listener.ts'
 
 it.each([
-  ['its own test', (mark: string) => mark, true],
-  ['the test of another process, as behind a proxy that pools transactions', () => 'another', false],
+  ['its own test notification', (mark: string) => mark, true],
+  ["only another process's test notification, as behind a transaction pooler", () => 'another', false],
 ])(
   'the listener uses a test notification to detect whether LISTEN works (received: %s)',
   async (_, heard, isWorking) => {

@@ -165,7 +165,7 @@ describe('the views of the studio', () => {
     await see('50 of 540')
   })
 
-  it('colours only the compensation that has failed', async () => {
+  it("highlights only the failed compensation in a saga's timeline", async () => {
     await open(`work?id=${night.orders.stuckCompensating[0]}`)
     await see('Began to compensate')
     expect(await page.locator('.timeline > li.bad > div > b').allTextContents()).toEqual([
@@ -360,7 +360,7 @@ describe('actions in the studio', () => {
     ['work?waitsFor=retry', 'Cancel', 2, 'sagas', 'retrying', 'cancelled'],
     ['dead-letters?topic=dispatch', 'Retry', 2, 'dead letters', 'withoutCourier', 'delivered'],
   ] as const)(
-    'applies a bulk action to everything that matches %s: %s',
+    'applies a bulk action to every item that matches the filter %s (action: %s)',
     async (route, verb, count, noun, kind, status) => {
       await open(route)
       await button(verb === 'Cancel' ? `Cancel all matching ${noun}` : verb).click()

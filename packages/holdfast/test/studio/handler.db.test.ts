@@ -201,7 +201,7 @@ describe('the security of the studio', () => {
     expect((await send(`${server.url}?do=plan`, {}, { ...CANCEL, filter: {} })).status).toBe(400)
   })
 
-  it('forbids foreign code, framing, sniffing and caching in every reply', async () => {
+  it('sets headers on every response that forbid external scripts, framing, MIME sniffing and caching', async () => {
     using server = await serve()
     for (const query of ['', '?read=overview', '?read=nothing']) {
       const { headers } = await send(server.url + query)

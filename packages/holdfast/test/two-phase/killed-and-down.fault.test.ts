@@ -30,13 +30,16 @@ const COMBINATIONS: readonly (readonly [Place, Victim])[] = [
 ]
 
 describe('the coordinator is killed after a database has become unreachable', () => {
-  it.each(COMBINATIONS)('log: %s, unreachable: %s', async (place, victim) => {
-    await using world = await openWorld(place)
-    await crashAndVerify(world, victim, PAIRS)
-  })
+  it.each(COMBINATIONS)(
+    'recovery keeps the transaction atomic (decision log: %s, unreachable: %s)',
+    async (place, victim) => {
+      await using world = await openWorld(place)
+      await crashAndVerify(world, victim, PAIRS)
+    },
+  )
 
   // SQLite allows only one writer at a time, so each pair needs a separate process.
-  it('with SQLite as the last resource, and payments down', async () => {
+  it('recovery keeps the transaction atomic if SQLite holds the decision log and the other database is unreachable', async () => {
     await using world = await openWorld('sqlite')
     for (const pair of [
       ['two-phase.worked', 'store.prepare.before'],
@@ -77,39 +80,42 @@ async function crashAndVerify(
 }
 
 describe('the coordinator is paused at every failpoint while recovery runs', () => {
-  it.each(COMBINATIONS)('log: %s, unreachable: %s', async (place, victim) => {
-    await using world = await openWorld(place)
-    const { at, proxy } = await behindProxy(world.at, victim)
-    const [mine, theirs] = [openStores(at), openStores(at)]
-    try {
-      const twoPhase = coordinatorOf(mine)
-      const recoverer = coordinatorOf(theirs)
-      await twoPhase.check()
-      for (const point of POINTS) {
-        const armed = failpoints.arm(point, 'pause', { times: 1 })
-        const moving = move(twoPhase, mine, point).then(
-          () => 'applied',
-          (error: { outcome?: string }) => error.outcome ?? 'not-applied',
-        )
-        await armed.reached
-        proxy.refuse()
-        proxy.cut()
-        // Recovery ends the reachable branches, or fails if the log is unreachable.
-        await recoverer.recover({ inDoubtTimeoutMs: 0, timeoutMs: 300 }).catch(() => {})
-        proxy.heal()
-        armed.disarm()
-        const end = await moving
-        await recoverAll(world)
-        const { orders, payments } = await world.audit()
-        expect(payments, point).toEqual(orders)
-        if (end === 'applied') expect(orders, point).toContain(point)
-        if (end === 'not-applied') expect(orders, point).not.toContain(point)
-        if (DECIDED.has(point)) expect(orders, point).toContain(point)
+  it.each(COMBINATIONS)(
+    'the transaction stays atomic, and its reported outcome is true (decision log: %s, unreachable: %s)',
+    async (place, victim) => {
+      await using world = await openWorld(place)
+      const { at, proxy } = await behindProxy(world.at, victim)
+      const [mine, theirs] = [openStores(at), openStores(at)]
+      try {
+        const twoPhase = coordinatorOf(mine)
+        const recoverer = coordinatorOf(theirs)
+        await twoPhase.check()
+        for (const point of POINTS) {
+          const armed = failpoints.arm(point, 'pause', { times: 1 })
+          const moving = move(twoPhase, mine, point).then(
+            () => 'applied',
+            (error: { outcome?: string }) => error.outcome ?? 'not-applied',
+          )
+          await armed.reached
+          proxy.refuse()
+          proxy.cut()
+          // Recovery ends the reachable branches, or fails if the log is unreachable.
+          await recoverer.recover({ inDoubtTimeoutMs: 0, timeoutMs: 300 }).catch(() => {})
+          proxy.heal()
+          armed.disarm()
+          const end = await moving
+          await recoverAll(world)
+          const { orders, payments } = await world.audit()
+          expect(payments, point).toEqual(orders)
+          if (end === 'applied') expect(orders, point).toContain(point)
+          if (end === 'not-applied') expect(orders, point).not.toContain(point)
+          if (DECIDED.has(point)) expect(orders, point).toContain(point)
+        }
+      } finally {
+        await mine.close()
+        await theirs.close()
+        await proxy.close()
       }
-    } finally {
-      await mine.close()
-      await theirs.close()
-      await proxy.close()
-    }
-  })
+    },
+  )
 })

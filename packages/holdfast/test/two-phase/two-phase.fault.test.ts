@@ -287,7 +287,7 @@ it('prunes an abort decision only after a week', async () => {
   expect(await left(601_000)).toEqual([])
 })
 
-describe('as a retried step', () => {
+describe('a two-phase commit that is retried as a saga step', () => {
   it.each(places)('a barrier in one of the databases detects the duplicate (log: %s)', async (place) => {
     await using world = await openWorld(place)
     await migrate(world.orders, migrations)

@@ -80,7 +80,7 @@ describe.each(worlds)('random programs on $name', ({ own, other }) => {
     { faults: 'kills, pauses and a deploy', count: PROGRAMS, runRound: runWithKills },
     { faults: 'a restore', count: Math.max(30, Math.ceil(PROGRAMS / 5)), runRound: runWithRestore },
   ])(
-    `$count programs from seed ${SEED} have each effect once or compensate it, with $faults`,
+    `$count programs from seed ${SEED} apply each effect exactly once or compensate it, despite $faults`,
     {
       timeout: 240_000 + PROGRAMS * 1_500,
     },

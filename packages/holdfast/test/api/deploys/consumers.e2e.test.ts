@@ -117,7 +117,7 @@ describe.each(inThisRun(storeKinds))('the life cycle of a consumer on %s', (kind
     expect(await effects()).toEqual(['kept', '86400000'])
   })
 
-  it('skips a removal and a rename if the consumer has started since the preview', async () => {
+  it("does not remove or rename a consumer that was started after the operator's preview", async () => {
     const { hf, admin, drain, consumer } = setUp(await freshShop(kind))
     await drain('crm')
     const plans = [await admin.plan(remove, by), await admin.plan(rename('crm', 'sales'), by)]

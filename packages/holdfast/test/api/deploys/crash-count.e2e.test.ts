@@ -83,25 +83,28 @@ describe.each(storeKinds)('the crash count of a saga on %s', (kind) => {
     expect(found).toEqual([])
   })
 
-  it.each(['step', 'transaction'])('is reset once a runner survives an attempt of a %s', async (what) => {
-    const { hf } = await freshShop(kind)
-    let attempts = 0
-    const retry = { initialDelayMs: 1 }
-    async function work({ signal }: { signal: AbortSignal }) {
-      if (++attempts > 1) await aborted(signal)
-      throw new Error('down')
-    }
-    const job = hf.saga('export', (s) =>
-      what === 'step'
-        ? s.step('write', work, { retry })
-        : s.transaction('write', (_, context) => work(context), { retry }),
-    )
-    await job.start(hf, undefined)
-    await hf.transaction((tx) => tx.query(`update ${table} set crashes = 5`))
-    const worker = hf.worker([job])
-    void worker.start()
-    await until(() => attempts === 2)
-    await worker.stop({ drainTimeoutMs: 0 })
-    expect(await hf.transaction((tx) => tx.query(crashed))).toEqual([])
-  })
+  it.each(['step', 'transaction'])(
+    'is reset once an attempt of a %s ends without crashing the worker',
+    async (what) => {
+      const { hf } = await freshShop(kind)
+      let attempts = 0
+      const retry = { initialDelayMs: 1 }
+      async function work({ signal }: { signal: AbortSignal }) {
+        if (++attempts > 1) await aborted(signal)
+        throw new Error('down')
+      }
+      const job = hf.saga('export', (s) =>
+        what === 'step'
+          ? s.step('write', work, { retry })
+          : s.transaction('write', (_, context) => work(context), { retry }),
+      )
+      await job.start(hf, undefined)
+      await hf.transaction((tx) => tx.query(`update ${table} set crashes = 5`))
+      const worker = hf.worker([job])
+      void worker.start()
+      await until(() => attempts === 2)
+      await worker.stop({ drainTimeoutMs: 0 })
+      expect(await hf.transaction((tx) => tx.query(crashed))).toEqual([])
+    },
+  )
 })

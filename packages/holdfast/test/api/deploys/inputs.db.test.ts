@@ -91,7 +91,7 @@ describe.each(inThisRun(storeKinds))('a deploy that changes an input schema, on 
       expect((await admin.workItem('b'))?.state).toBe('completed')
     })
 
-    it('keeps its input if it is a saga that has begun, even if the new schema would reject it', async () => {
+    it('keeps its original input once a saga has begun, even if the new schema would reject that input', async () => {
       const { seen, version } = await openVersions()
       const old = version(OLD)
       const handle = await old.approval.start(old.hf, { cents: 1 })
@@ -107,8 +107,14 @@ describe.each(inThisRun(storeKinds))('a deploy that changes an input schema, on 
     const sorted = (to: z.ZodType<string>) =>
       z.array(z.object({ to })).transform((payouts) => payouts.toSorted((a, b) => a.to.localeCompare(b.to)))
     const CASES: [string, Schema, unknown, Schema, unknown][] = [
-      ['no schema before', undefined, { cents: 1 }, NEW, { cents: 1, quantity: 1 }],
-      ['no input before', undefined, undefined, NEW.prefault({ cents: 0 }), { cents: 0, quantity: 1 }],
+      ['an old definition without a schema', undefined, { cents: 1 }, NEW, { cents: 1, quantity: 1 }],
+      [
+        'an old definition without an input',
+        undefined,
+        undefined,
+        NEW.prefault({ cents: 0 }),
+        { cents: 0, quantity: 1 },
+      ],
       [
         'valibot',
         v.object({ at: v.date() }),
@@ -150,7 +156,7 @@ describe.each(inThisRun(storeKinds))('a deploy that changes an input schema, on 
         ],
       ],
       [
-        'a sorted list whose items cannot be recognized',
+        'a schema that sorts a list and transforms its items, so that they cannot be matched to the stored items',
         undefined,
         [
           { to: '@bob', iban: 'B' },
@@ -160,7 +166,7 @@ describe.each(inThisRun(storeKinds))('a deploy that changes an input schema, on 
         [{ to: 'ada' }, { to: 'bob' }],
       ],
       [
-        'such items in a list that keeps its order',
+        'a schema that transforms the items of a list but keeps their order',
         undefined,
         [
           { to: '@bob', iban: 'B' },
@@ -204,21 +210,21 @@ describe.each(inThisRun(storeKinds))('a deploy that changes an input schema, on 
         { cents: 1, quantity: 1 },
       ],
       [
-        'a schema that changes its own output',
+        'a schema that would transform an already transformed input again',
         z.number().transform((euros) => euros * 100),
         5,
         z.number().max(10),
         500,
       ],
       [
-        'a schema that refuses its own output',
+        'a schema that would reject an already transformed input',
         z.string().transform((text) => ({ text })),
         'a',
         z.string(),
         { text: 'a' },
       ],
       [
-        'a schema that throws for its own output',
+        'a schema that would throw for an already transformed input',
         z.any().transform((text) => ({ words: text.split(' ') })),
         'a b',
         z.string(),
@@ -226,9 +232,12 @@ describe.each(inThisRun(storeKinds))('a deploy that changes an input schema, on 
       ],
     ]
 
-    it.for(CASES)('has the right input with %s', async ([, before, input, after, expected]) => {
-      expect(await inputsAfterDeploy(before, input, after)).toStrictEqual([expected])
-    })
+    it.for(CASES)(
+      'receives the expected input after the deploy, given %s',
+      async ([, before, input, after, expected]) => {
+        expect(await inputsAfterDeploy(before, input, after)).toStrictEqual([expected])
+      },
+    )
   })
 
   describe('a new schema that converts inputs from the old format', () => {
@@ -299,7 +308,7 @@ describe.each(inThisRun(storeKinds))('a deploy that changes an input schema, on 
       },
     )
 
-    it('does not convert again for a saga that is retried before its first call', async () => {
+    it('does not convert the input twice if a saga fails before its first call and is retried', async () => {
       const { url, admin, seen, version } = await openVersions()
       const old = version(undefined)
       await old.saga.start(old.hf, { cents: 30, tip: 5 }, { id: 'a' })
@@ -325,7 +334,7 @@ describe.each(inThisRun(storeKinds))('a deploy that changes an input schema, on 
       expect(seen).toEqual([{ n: 30, token: expect.any(Number) }, seen[0]])
     })
 
-    it("applies the fallback value of an old worker's schema permanently to a saga, but only for one attempt to a job", async () => {
+    it("if an old worker's schema replaces an unknown value with a fallback, a saga keeps the fallback, but a job's retry gets the original", async () => {
       const { seen, version } = await openVersions()
       const old = version(z.enum(['slow']).catch('slow'), { failsFirst: true })
       const next = version(z.enum(['slow', 'express']))
@@ -341,7 +350,7 @@ describe.each(inThisRun(storeKinds))('a deploy that changes an input schema, on 
   })
 
   describe('a repeated start', () => {
-    it('is accepted with the first input, before and after a worker has added a field', async () => {
+    it('is recognized by its original input, both before and after a worker has added a schema default', async () => {
       const { version } = await openVersions()
       const [old, next] = [version(OLD), version(NEW)]
       await old.job.start(old.hf, { cents: 1 }, { id: 'a' })
@@ -408,12 +417,15 @@ describe.each(inThisRun(storeKinds))('a deploy that changes an input schema, on 
       ['job', { ids: ['a'] }],
       ['saga', { ids: ['a'] }],
       ['job', { state: 'waiting' }],
-    ] as const)('runs a %s with its stored input after a retry of %j', async ([type, filter]) => {
-      const { admin, seen, next, handle } = await refused(type)
-      await admin.run({ action: 'work.retry', filter }, ADA)
-      await next.worker.drain()
-      expect([await handle.state(), seen]).toEqual(['completed', [{ cents: 1 }]])
-    })
+    ] as const)(
+      'runs a %s with its stored input if an operator retries it with the filter %j',
+      async ([type, filter]) => {
+        const { admin, seen, next, handle } = await refused(type)
+        await admin.run({ action: 'work.retry', filter }, ADA)
+        await next.worker.drain()
+        expect([await handle.state(), seen]).toEqual(['completed', [{ cents: 1 }]])
+      },
+    )
 
     it.for(['job', 'saga'] as const)('can be cancelled if it is a %s', async (type) => {
       const { seen, next, handle } = await refused(type)
@@ -442,7 +454,7 @@ describe.each(inThisRun(storeKinds))('a deploy that changes an input schema, on 
       expect([await handle.state(), seen]).toEqual(['failed', [{ failed: { cents: 1 } }]])
     })
 
-    it('moves from an old worker with a strict schema to a new one', async () => {
+    it("is run by a new worker if an old worker's strict schema rejects an added field", async () => {
       const { seen, version } = await openVersions()
       const [old, next] = [version(OLD.strict()), version(NEW)]
       await Promise.all([old.worker.start(), next.worker.start()])

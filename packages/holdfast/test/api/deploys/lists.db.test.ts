@@ -38,7 +38,7 @@ const linesOf = (length: number, prefix: string) =>
 describe.each([
   ['a waiting job', throughJob],
   ['a replicated record', throughReplica],
-])('the list of %s', (_, through) => {
+])('applying a schema to a list in %s', (_, through) => {
   it.for<[string, z.ZodType, string]>([
     ['changes each item', z.object({ lines: z.array(Line) }), 'A'],
     ['also keeps unknown fields', z.object({ lines: z.array(Line.loose()) }), 'A'],
@@ -93,7 +93,7 @@ describe.each([2, 3, 4])('a schema that reverses a list of %i items', (length) =
   })
 
   it.for([throughJob, throughReplica])(
-    'keeps each stripped field with its own item (%#)',
+    'keeps each field that the schema does not declare with its original item (%#)',
     async (through) => {
       const schema = z
         .object({ isNewestFirst: z.boolean().optional(), lines: z.array(Line) })

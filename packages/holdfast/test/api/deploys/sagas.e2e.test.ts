@@ -109,7 +109,7 @@ describe.each(storeKinds)('sagas in a deploy on %s', (kind) => {
   })
 
   it.each(['step', 'transaction', 'pivot', 'compensation', 'handler'])(
-    'does not count seven stops as failed attempts of a %s',
+    'does not count seven worker shutdowns as failed attempts of a %s',
     async (what) => {
       const { hf, url, orders } = await freshShop(kind)
       const attempts: number[] = []

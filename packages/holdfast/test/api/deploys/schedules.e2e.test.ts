@@ -79,7 +79,7 @@ describe.each(storeKinds)('schedules on %s', (kind) => {
     ['function', 'completed'],
     ['saga', 'queued'],
   ])(
-    'retiring the schedule of a %s whose worker stopped just after a commit leaves its run %s',
+    'if a worker stops just after the first commit of a scheduled %s, retiring the schedule leaves that run %s',
     async (work, state) => {
       const { hf, effects } = await freshShop(kind)
       // Up to its second call, this saga has the same journal as the function.

@@ -15,21 +15,24 @@ async function startWorker(url: string) {
   return worker
 }
 
-it.for(storeKinds)('ends each carelessly written saga on %s without blocking its worker', async (kind) => {
-  const { hf, url } = await freshShop(kind)
-  const worker = await startWorker(url)
-  for (const saga of defineHurried(hf)) {
-    const [expected] = HURRIED[saga.name] ?? []
-    const handle = await saga.start(hf, undefined)
-    if (expected === 'cancelled')
-      await until(async () => (await handle.state()) === 'waiting').then(() => handle.cancel())
-    await handle.result({ signal: AbortSignal.timeout(60_000) }).catch(() => {})
-    expect([saga.name, await handle.state(), worker.stderr()]).toEqual([saga.name, expected, ''])
-  }
-  expect(await hf.job('ping', () => '').run(undefined)).toBe('pong')
-})
+it.for(storeKinds)(
+  'a saga with an endless catch loop or an unawaited call neither freezes nor crashes its worker, on %s',
+  async (kind) => {
+    const { hf, url } = await freshShop(kind)
+    const worker = await startWorker(url)
+    for (const saga of defineHurried(hf)) {
+      const [expected] = HURRIED[saga.name] ?? []
+      const handle = await saga.start(hf, undefined)
+      if (expected === 'cancelled')
+        await until(async () => (await handle.state()) === 'waiting').then(() => handle.cancel())
+      await handle.result({ signal: AbortSignal.timeout(60_000) }).catch(() => {})
+      expect([saga.name, await handle.state(), worker.stderr()]).toEqual([saga.name, expected, ''])
+    }
+    expect(await hf.job('ping', () => '').run(undefined)).toBe('pong')
+  },
+)
 
-it('leaves every other unhandled rejection to Node', async () => {
+it("an unhandled rejection that does not come from a saga's call still ends the Node process", async () => {
   const { hf, url } = await freshShop('sqlite')
   const worker = await startWorker(url)
   await hf.saga('careless', async () => {}).start(hf, undefined)

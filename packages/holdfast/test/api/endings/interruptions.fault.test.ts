@@ -198,7 +198,7 @@ describe.each(storeKinds)('interrupted work on %s', (kind) => {
   )
 
   it.for(cases)(
-    'is not left half done after a $cause, if $starter has started it',
+    'is not left half done (interrupted by: $cause, started by: $starter)',
     async ({ cause, starter }) => {
       const shop = await freshShop(kind)
       const { url, proxy } = await behindProxy(kind, shop.url)

@@ -165,22 +165,25 @@ describe.each(inThisRun(storeKinds))('how jobs finish on %s', (kind) => {
       },
     )
 
-    it.for(['returned', 'thrown'])('is allowed under alwaysReplay after the attempt has %s', async (end) => {
-      const { hf } = await freshShop(kind)
-      const hasEnded = deferred<void>()
-      const alert = hf.job('alert', () => {})
-      let later: Promise<{ isNew: boolean }> | undefined
-      const sync = hf.saga('sync', (s) =>
-        s.step('call', () => {
-          later = hasEnded.promise.then(() => alert.start(hf, undefined))
-          return end === 'thrown' ? refuse() : undefined
-        }),
-      )
-      await sync.start(hf, undefined)
-      await hf.worker([sync], { alwaysReplay: true }).drain()
-      hasEnded.resolve()
-      expect((await later)?.isNew).toBe(true)
-    })
+    it.for(['returned', 'thrown'])(
+      'is allowed under alwaysReplay if the call is only made after the attempt has %s',
+      async (end) => {
+        const { hf } = await freshShop(kind)
+        const hasEnded = deferred<void>()
+        const alert = hf.job('alert', () => {})
+        let later: Promise<{ isNew: boolean }> | undefined
+        const sync = hf.saga('sync', (s) =>
+          s.step('call', () => {
+            later = hasEnded.promise.then(() => alert.start(hf, undefined))
+            return end === 'thrown' ? refuse() : undefined
+          }),
+        )
+        await sync.start(hf, undefined)
+        await hf.worker([sync], { alwaysReplay: true }).drain()
+        hasEnded.resolve()
+        expect((await later)?.isNew).toBe(true)
+      },
+    )
 
     it('logs no warning if the call uses an id, a unique key, debounce or hf.transaction', async () => {
       const { hf, orders, warningsWith } = await loggedShop(kind)
@@ -309,7 +312,7 @@ describe.each(inThisRun(storeKinds))('how jobs finish on %s', (kind) => {
         },
       ],
       [
-        'has more items than interruptions',
+        'has more transactions than alwaysReplay interrupts',
         110,
         async (shop, { transaction }) => {
           for (const id of await unsaved(shop, 110))
@@ -331,7 +334,7 @@ describe.each(inThisRun(storeKinds))('how jobs finish on %s', (kind) => {
         },
       ],
       [
-        'numbers its names over a shrinking list',
+        'names its transactions by their index in a list that shrinks between attempts',
         2,
         async (shop, { transaction }) => {
           for (const [i, id] of (await unsaved(shop)).entries())
@@ -339,7 +342,7 @@ describe.each(inThisRun(storeKinds))('how jobs finish on %s', (kind) => {
         },
       ],
       [
-        'passes a value through a variable',
+        'passes a value out of a transaction through a variable instead of returning it',
         0,
         async (_, { transaction }) => {
           let ids: number[] = []
@@ -357,23 +360,26 @@ describe.each(inThisRun(storeKinds))('how jobs finish on %s', (kind) => {
         },
       ],
       [
-        'puts a random value into its names',
+        'puts a random value into its transaction names',
         'new names in each attempt',
         (_, { transaction }) => transaction(`item ${Math.random()}`, () => {}),
       ],
     ]
 
-    it.for(PROGRAMS)('gives a job that %s this result: %s', async ([, expected, program]) => {
-      const shop = await freshShop(kind)
-      const attempts = new Set<number>()
-      const work = (_: unknown, context: JobContext) =>
-        attempts.add(context.attempt) && program(shop, context)
-      const job = shop.hf.job('import', work, { retry: { maxAttempts: 1 } })
-      await shop.hf.worker([job], { alwaysReplay: true }).start()
-      if (typeof expected === 'string') await expect(job.run(undefined)).rejects.toThrow(expected)
-      else expect(await job.run(undefined).then(shop.effects)).toHaveLength(expected)
-      expect([...attempts]).toEqual([1])
-    })
+    it.for(PROGRAMS)(
+      'tests a job that %s (expected number of writes, or error: %s)',
+      async ([, expected, program]) => {
+        const shop = await freshShop(kind)
+        const attempts = new Set<number>()
+        const work = (_: unknown, context: JobContext) =>
+          attempts.add(context.attempt) && program(shop, context)
+        const job = shop.hf.job('import', work, { retry: { maxAttempts: 1 } })
+        await shop.hf.worker([job], { alwaysReplay: true }).start()
+        if (typeof expected === 'string') await expect(job.run(undefined)).rejects.toThrow(expected)
+        else expect(await job.run(undefined).then(shop.effects)).toHaveLength(expected)
+        expect([...attempts]).toEqual([1])
+      },
+    )
 
     it('also runs onFailure twice', async () => {
       const { hf, effects } = await freshShop(kind)

@@ -77,7 +77,7 @@ describe.each(WORLDS)(
       expect((await details())?.actions).toEqual(expect.arrayContaining(['work.skip', 'work.compensate']))
     })
 
-    it('completes even after its timeout if an operator skips the call, which is compensated because its outcome is unknown', async () => {
+    it("completes if an operator skips the call, even after the saga's timeout, and compensates the skipped call", async () => {
       const { handle, act, done, effects, details } = await invoiced()
       expect((await act({ action: 'work.skip' })).warnings).toEqual([
         expect.stringMatching(/"charge".*compensated/),
@@ -159,7 +159,7 @@ describe.each(inThisRun(storeKinds))(
         (s, { call }) => Promise.any([call(s, 'sms'), s.step('other', nothing)]),
       ],
       [
-        'a step in a branch that has returned',
+        'an unawaited step in a branch that has returned',
         'both/one/mail',
         (s, { call }) =>
           s.all('both', { one: async (b) => void call(b, 'mail'), two: (b) => b.sleep('a', 1) }),
@@ -173,7 +173,7 @@ describe.each(inThisRun(storeKinds))(
         },
       ],
       [
-        'a message whose reply has lost against a timer',
+        'a message step that lost a Promise.race against a sleep',
         'ask',
         (s, { hf, orders }) => {
           const reply = { on: defineSagaReplies(hf, 'replies') }
@@ -185,19 +185,22 @@ describe.each(inThisRun(storeKinds))(
       ],
     ]
 
-    it.for(PROGRAMS)('is stuck with %s, until an operator skips the call', async ([, step, program]) => {
-      const world = await openWorld(kind)
-      const { handle, worker, act } = await world.begin((s) => program(s, world))
-      world.isDown = false
-      await advance(worker, 5 * HOUR)
-      await expect(handle.result()).rejects.toMatchObject({
-        code: 'WORK_STUCK',
-        message: expect.stringContaining(`"${step}"`),
-      })
-      await act({ action: 'work.skip' })
-      expect([await handle.state(), await world.effects()]).toEqual(['completed', []])
-      expect(world.done.filter((effect) => !effect.startsWith('undo'))).toEqual([])
-    })
+    it.for(PROGRAMS)(
+      'stays stuck until an operator skips the call, if that call is %s',
+      async ([, step, program]) => {
+        const world = await openWorld(kind)
+        const { handle, worker, act } = await world.begin((s) => program(s, world))
+        world.isDown = false
+        await advance(worker, 5 * HOUR)
+        await expect(handle.result()).rejects.toMatchObject({
+          code: 'WORK_STUCK',
+          message: expect.stringContaining(`"${step}"`),
+        })
+        await act({ action: 'work.skip' })
+        expect([await handle.state(), await world.effects()]).toEqual(['completed', []])
+        expect(world.done.filter((effect) => !effect.startsWith('undo'))).toEqual([])
+      },
+    )
 
     it('lets an operator skip one unfinished call by name, or all of them if no name is given', async () => {
       const world = await openWorld(kind)

@@ -57,7 +57,7 @@ type Program = (calls: Awaited<ReturnType<typeof callsOf>>) => [Call, ...Call[]]
 const REPAIRED: Record<string, Program> = {
   once: ({ once }) => [once('a', '1'), once('a', '1')],
   'a start with an id': ({ start }) => [start('1'), start('1')],
-  'startMany, repaired by single starts': ({ startMany, start }) => [
+  'startMany, repeated as single starts': ({ startMany, start }) => [
     startMany('1', '2'),
     start('2'),
     start('1'),
@@ -73,16 +73,34 @@ const REPAIRED: Record<string, Program> = {
 }
 
 const SKIPPED: Record<string, Program> = {
-  'once, followed by another key': ({ once }) => [once('a', '1'), once('a', '2')],
-  'once, followed by its key in another scope': ({ once }) => [once('a', '1'), once('b', '1')],
+  'hf.once, followed by hf.once with another key': ({ once }) => [once('a', '1'), once('a', '2')],
+  'hf.once, followed by hf.once with the same key in another scope': ({ once }) => [
+    once('a', '1'),
+    once('b', '1'),
+  ],
   'a start without an id': ({ start }) => [start(), start()],
-  'startMany, followed by a part of it': ({ startMany }) => [startMany('1', '2'), startMany('1')],
-  'a start, followed by another input for its key': ({ unique }) => [unique('a', '1'), unique('a', '2')],
-  'an event, followed by its id in another topic': (calls) => [calls.publish('1'), calls.publishRefund('1')],
+  'startMany, followed by startMany with only some of the items': ({ startMany }) => [
+    startMany('1', '2'),
+    startMany('1'),
+  ],
+  'a start, followed by a start with the same unique key but another input': ({ unique }) => [
+    unique('a', '1'),
+    unique('a', '2'),
+  ],
+  'an event, followed by an event with the same id in another topic': (calls) => [
+    calls.publish('1'),
+    calls.publishRefund('1'),
+  ],
   'an event, followed by its cancellation': ({ publish, cancelEvent }) => [publish('1'), cancelEvent('1')],
-  'a signal, followed by its id for another saga': ({ signal }) => [signal('a', '1'), signal('b', '1')],
+  'a signal, followed by a signal with the same id to another saga': ({ signal }) => [
+    signal('a', '1'),
+    signal('b', '1'),
+  ],
   'a signal without an id': ({ signal }) => [signal('a'), signal('a')],
-  'hf.transaction, which has no name': ({ transaction }) => [transaction, transaction],
+  'hf.transaction, which has no key by which to recognize a repeat': ({ transaction }) => [
+    transaction,
+    transaction,
+  ],
 }
 
 /** Sends a mail, and then runs the program in the first attempt. Returns the number of mails. */
@@ -113,18 +131,24 @@ async function mailsAfter(program: Program, place: 'job' | 'step' | 'compensatio
 }
 
 describe('a job attempt that catches the error from a database outage', () => {
-  it.for(Object.entries(REPAIRED))('completes if it then retries %s', async ([, program]) => {
-    expect(await mailsAfter(program)).toBe(1)
-  })
+  it.for(Object.entries(REPAIRED))(
+    'completes without another attempt if it successfully repeats the failed call: %s',
+    async ([, program]) => {
+      expect(await mailsAfter(program)).toBe(1)
+    },
+  )
 
   it.for(['step', 'compensation', 'onFailure'] as const)(
-    'completes if the write is repeated in %s too',
+    'also needs no other attempt if the failed write is repeated in this kind of callback: %s',
     async (place) => {
       expect(await mailsAfter(REPAIRED.once as Program, place)).toBe(1)
     },
   )
 
-  it.for(Object.entries(SKIPPED))('is retried after %s', async ([, program]) => {
-    expect(await mailsAfter(program)).toBe(2)
-  })
+  it.for(Object.entries(SKIPPED))(
+    'is retried if no later call provably repeats the failed call: %s',
+    async ([, program]) => {
+      expect(await mailsAfter(program)).toBe(2)
+    },
+  )
 })

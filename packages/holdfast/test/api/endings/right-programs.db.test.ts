@@ -88,8 +88,8 @@ const cancel = (world: World, id: string) =>
     .cancel()
 
 const RULES: Record<string, Record<string, Program>> = {
-  'a saga that returns with an open call is stuck': {
-    'gives up a card with s.race, and sends an invoice': {
+  'a saga becomes stuck if it returns while a call is unfinished': {
+    'times out a card payment with s.race, and sends an invoice instead': {
       effects: ['invoice', 'undo charge'],
       define: ({ saga, slow, effect }) =>
         saga(async (s) => {
@@ -124,7 +124,7 @@ const RULES: Record<string, Record<string, Program>> = {
           }),
         ),
     },
-    'gives up a child with s.race': {
+    'times out a child saga with s.race': {
       effects: ['label', 'undo label'],
       define: ({ saga, label }) =>
         saga((s) =>
@@ -134,7 +134,7 @@ const RULES: Record<string, Record<string, Program>> = {
           }),
         ),
     },
-    "gives up a message's reply with s.race": {
+    'times out the wait for a reply with s.race': {
       effects: ['audit asked'],
       define({ hf, saga, orders }) {
         const reply = { on: defineSagaReplies(hf, 'replies') }
@@ -142,7 +142,7 @@ const RULES: Record<string, Record<string, Program>> = {
         return saga((s) => s.race('answer', { ask, late: (b) => b.sleep('day', HOUR) }))
       },
     },
-    'gives up an optional step, and keeps its shipment beyond its time limit': {
+    'times out an optional step with s.race, and completes before totalTimeoutMs would undo its shipment': {
       effects: ['ship', 'undo survey'],
       define: ({ saga, slow, effect }) =>
         saga(
@@ -166,7 +166,7 @@ const RULES: Record<string, Record<string, Program>> = {
           await charge
         }),
     },
-    'leaves only the timer of Promise.race open': {
+    'returns while only the losing sleep of a Promise.race is unfinished': {
       effects: ['charge'],
       define: ({ saga, effect }) =>
         saga((s) => Promise.race([s.step('charge', () => effect('charge')), s.sleep('patience', 48 * HOUR)])),
@@ -188,8 +188,8 @@ const RULES: Record<string, Record<string, Program>> = {
     },
   },
 
-  'a start or an event without an id repeats with its attempt': {
-    'starts an alert in its catch': {
+  'each attempt repeats the starts and events that have no id': {
+    'starts an alert job in its catch block': {
       effects: ['mail 503', 'sync'],
       define: ({ hf, job, flaky, mail }) =>
         job(async () => {
@@ -249,8 +249,8 @@ const RULES: Record<string, Record<string, Program>> = {
     },
   },
 
-  'a second use of a name or a key is refused': {
-    'uses a name again after its transaction has rolled back': {
+  'an attempt cannot use a transaction name or an hf.once key twice': {
+    'reuses the name of a transaction that has rolled back': {
       effects: ['saved'],
       define: ({ job }) =>
         job(({ transaction }) =>
@@ -268,7 +268,7 @@ const RULES: Record<string, Record<string, Program>> = {
         })
       },
     },
-    'skips the duplicates of a list with once': {
+    'skips the duplicates in a list with hf.once': {
       effects: ['a', 'b'],
       define: ({ hf, job }) =>
         job(async () => {
@@ -276,7 +276,7 @@ const RULES: Record<string, Record<string, Program>> = {
             await hf.once({ idempotencyKey: id, input: id }, (tx) => record(tx, id))
         }),
     },
-    'uses a key of once again after its work has thrown': {
+    'reuses an hf.once key after the first callback has thrown': {
       effects: ['saved'],
       define: ({ hf, job }) =>
         job(({ idempotencyKey }) =>
@@ -287,7 +287,7 @@ const RULES: Record<string, Record<string, Program>> = {
     },
   },
 
-  'a start with the own unique key is refused': {
+  'a job cannot start another job with its own unique key': {
     'starts its successor with the key of the next page': {
       input: 1,
       effects: ['page 1', 'page 2'],
@@ -313,22 +313,22 @@ const RULES: Record<string, Record<string, Program>> = {
     },
   },
 
-  'a return after an abort runs again, if the code can know of the abort': {
-    'finishes after its time limit, with a client that takes no signal': {
+  'an aborted attempt is retried if it may have returned early because of the abort': {
+    'finishes after its timeout without ever reading its abort signal': {
       effects: ['upload'],
       define: ({ job, effect }) =>
         job(() => new Promise((resolve) => setTimeout(resolve, 50)).then(() => effect('upload')), {
           timeoutMs: 5,
         }),
     },
-    'reads its signal, and finishes in time': {
+    'reads its abort signal, and finishes in time': {
       effects: ['upload'],
       define: ({ job, effect }) => job(({ signal }) => signal.aborted || effect('upload')),
     },
   },
 
-  'a caught outage runs the attempt again': {
-    'catches the error of a bad row, and goes on': {
+  'an attempt is retried if it catches the error from a database outage': {
+    'catches the error from an invalid statement, and continues': {
       effects: ['import', 'good'],
       define: ({ hf, job, effect }) =>
         job(async () => {
@@ -337,7 +337,7 @@ const RULES: Record<string, Record<string, Program>> = {
           await hf.transaction((tx) => record(tx, 'good'))
         }),
     },
-    'catches a start whose id is taken': {
+    'catches the error from a start whose id is already in use': {
       effects: ['import', 'mail first'],
       define: ({ hf, job, effect, mail }) =>
         job(async () => {
@@ -361,14 +361,14 @@ const RULES: Record<string, Record<string, Program>> = {
     },
   },
 
-  'a call after an abort does not run': {
+  'a saga cannot make calls after it was aborted': {
     'cleans up in finally after an ordinary failure': {
       state: 'failed',
       effects: ['revoke'],
       define: ({ saga, effect }) =>
         saga((s) => s.step('export', () => refuse()).finally(() => s.step('revoke', () => effect('revoke')))),
     },
-    'catches the time limit of a receive, and takes another way': {
+    'catches the timeout of a receive, and runs a fallback step': {
       effects: ['escalate'],
       define: ({ saga, effect }) =>
         saga((s) =>
@@ -388,7 +388,7 @@ const RULES: Record<string, Record<string, Program>> = {
     },
   },
 
-  'a receive after one that has lost Promise.race makes the saga stuck': {
+  'a saga becomes stuck if it waits for a signal again after its first receive lost a Promise.race': {
     'receives again after s.race has aborted the first receive': {
       effects: ['ada'],
       meanwhile: signal('approved', 'ada'),
@@ -399,7 +399,7 @@ const RULES: Record<string, Record<string, Program>> = {
           await s.step('pay', () => effect(String(by)))
         }),
     },
-    'keeps one receive while it sends a reminder': {
+    'reuses the promise of one receive in several races': {
       effects: ['yes and no'],
       meanwhile: signal('vote', 'yes', 'no'),
       define: ({ saga, effect }) =>
@@ -412,7 +412,7 @@ const RULES: Record<string, Record<string, Program>> = {
     },
   },
 
-  'many invalid calls in a row, or a failure without a handler, end the saga': {
+  'a saga is stopped after an unhandled failure or many invalid calls in a row': {
     'catches an invalid call for each item, between valid ones': {
       effects: ['ok'],
       define: ({ saga, effect }) =>
@@ -431,7 +431,7 @@ const RULES: Record<string, Record<string, Program>> = {
     },
   },
 
-  'work whose input the schema refuses waits for other code': {
+  'work waits for a deploy if the schema rejects its input': {
     'has a schema that turns text into a date': {
       input: '2030-01-01',
       effects: ['2030'],
@@ -440,7 +440,7 @@ const RULES: Record<string, Record<string, Program>> = {
           schema: z.iso.date().transform((text) => new Date(text)),
         }) as never,
     },
-    'has a schema that masks a card, and would refuse the mask': {
+    'has a schema that masks a card number, and would reject the masked value': {
       input: { card: '4242424242424242' },
       effects: ['*4242'],
       define: ({ hf, effect }) =>
@@ -453,7 +453,7 @@ const RULES: Record<string, Record<string, Program>> = {
           }),
         }) as never,
     },
-    'has a schema that wants an instance of a class': {
+    'has a schema that requires a class instance': {
       input: new (class Money {
         cents = 5
       })(),
@@ -465,7 +465,7 @@ const RULES: Record<string, Record<string, Program>> = {
     },
   },
 
-  'the retry of a job whose onFailure has committed needs consent': {
+  'an operator must confirm the retry of a job whose onFailure has committed': {
     'has an onFailure that only sends a mail': {
       effects: ['mail failed', 'sync'],
       meanwhile: ({ hf }, id) => createAdmin(hf).run({ action: 'work.retry', filter: { ids: [id] } }, ADA),
@@ -486,8 +486,8 @@ const RULES: Record<string, Record<string, Program>> = {
 }
 
 describe.each(inThisRun(storeKinds))('correctly written programs on %s', (kind) => {
-  describe.each(Object.entries(RULES))('although %s', (_, programs) => {
-    it.for(Object.entries(programs))('gives the right result for a program that %s', async ([, program]) => {
+  describe.each(Object.entries(RULES))('the rule that %s', (_, programs) => {
+    it.for(Object.entries(programs))('does not break a program that %s', async ([, program]) => {
       const world = openWorld(await freshShop(kind))
       const definition = program.define(world)
       const worker = world.hf.worker([definition, ...world.others])
@@ -505,7 +505,7 @@ describe.each(inThisRun(storeKinds))('correctly written programs on %s', (kind) 
 })
 
 /** Holdfast cannot tell these programs from ones that have skipped work. guarantees.md lists them. */
-describe('a correct job still runs twice', () => {
+describe('known limitation: a correct job runs twice', () => {
   it.for(['repeats an hf.transaction after an outage', 'drops an optional write in an outage'])(
     'if it %s',
     async (what) => {
@@ -523,7 +523,7 @@ describe('a correct job still runs twice', () => {
     },
   )
 
-  it('if it has read its signal, and finishes just after its timeout', async () => {
+  it('if it has read its abort signal, and finishes just after its timeout', async () => {
     const { hf } = await freshShop('postgres')
     let mails = 0
     async function work(_: unknown, { signal }: JobContext) {

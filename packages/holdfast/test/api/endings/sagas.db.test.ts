@@ -102,7 +102,7 @@ describe.each(WORLDS)(
         expect(await effects()).toEqual(['reserve', 'undo reserve'])
       })
 
-      it('aborts its sleeps and receives', async () => {
+      it('aborts its unfinished sleeps and receives', async () => {
         const { handle, effects, warningsWith } = await begin(async (s) => {
           s.sleep('minute', 60_000).then(() => write(s, 'slept'), nothing)
           s.receive('paid').then(() => write(s, 'received'), nothing)
@@ -168,7 +168,7 @@ describe.each(WORLDS)(
         ['after', (s: SagaContext) => s.receive('approved')],
         ['before', approval],
       ] as const)(
-        'makes the saga stuck instead of being lost to a receive that lost a Promise.race (sent %s the second receive)',
+        'is not silently consumed by a receive that lost a Promise.race: the saga becomes stuck (signal sent %s the second receive)',
         async ([when, receive]) => {
           const { handle, worker } = await begin(async (s) => {
             if (await Promise.race([receive(s), s.sleep('a day', 1)])) return
@@ -188,7 +188,7 @@ describe.each(WORLDS)(
       it.for([
         ['together', (s: SagaContext) => Promise.all([s.receive('vote'), s.receive('vote')])],
         [
-          'each beside a step',
+          'one after the other, each in a Promise.all with a step',
           async (s: SagaContext) => {
             const [first] = await Promise.all([s.receive('vote'), write(s, 'ask')])
             const [second] = await Promise.all([s.receive('vote'), write(s, 'ask')])
@@ -196,7 +196,7 @@ describe.each(WORLDS)(
           },
         ],
         [
-          'with one promise in several races',
+          'one after the other, and the first is reused in several races',
           async (s: SagaContext) => {
             const first = s.receive('vote')
             while (!(await Promise.race([first, s.sleep('hour', HOUR)]))) await write(s, 'remind')
@@ -204,12 +204,15 @@ describe.each(WORLDS)(
             return [await first, await s.receive('vote')]
           },
         ],
-      ] as const)('reaches two receives that wait %s', async ([, code]) => {
-        const { handle, worker } = await begin(code)
-        await advance(worker, HOUR)
-        for (const vote of ['yes', 'no']) await handle.signal('vote', vote).then(() => worker.drain())
-        expect(await handle.result()).toEqual(['yes', 'no'])
-      })
+      ] as const)(
+        'is delivered to each of two receives in order if they are awaited %s',
+        async ([, code]) => {
+          const { handle, worker } = await begin(code)
+          await advance(worker, HOUR)
+          for (const vote of ['yes', 'no']) await handle.signal('vote', vote).then(() => worker.drain())
+          expect(await handle.result()).toEqual(['yes', 'no'])
+        },
+      )
 
       it.for([
         ['the promise of a receive', (s: SagaContext) => s.receive('vote')],
@@ -253,7 +256,7 @@ it('logs a signal whose transaction commits after the saga has ended', async () 
 })
 
 describe.each(inThisRun(storeKinds))(
-  'a step that reads its signal, and returns after an abort, on %s',
+  'a step that has read its abort signal and still returns a result after the abort, on %s',
   (kind) => {
     async function bookRoom(
       abort: 'cancellation' | 'time limit',
@@ -288,10 +291,13 @@ describe.each(inThisRun(storeKinds))(
       ['cancellation', 'step'],
       ['cancellation', 'tcc'],
       ['time limit', 'step'],
-    ] as const)('passes its value to its compensation after a %s of a %s', async ([abort, call]) => {
-      const { released, timeline } = await bookRoom(abort, { call })
-      expect([released, timeline?.[0]?.status]).toEqual([['room 7'], 'failed'])
-    })
+    ] as const)(
+      'passes that result to its compensation (aborted by: %s, call: %s)',
+      async ([abort, call]) => {
+        const { released, timeline } = await bookRoom(abort, { call })
+        expect([released, timeline?.[0]?.status]).toEqual([['room 7'], 'failed'])
+      },
+    )
 
     it('is compensated a second time, with its result, if it was still running during the first compensation', async () => {
       const { released } = await bookRoom('cancellation', { abandonTimeoutMs: 10 })

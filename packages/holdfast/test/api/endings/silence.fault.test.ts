@@ -61,8 +61,8 @@ describe.concurrent('a database connection that stops responding', () => {
       'a call with a timeout signal',
       (hf) => hf.transaction(write, { signal: AbortSignal.timeout(timeoutMs) }),
     ],
-    ['its own transaction', (_, job) => job.transaction('row', write, { timeoutMs })],
-  ])('does not let a job complete without the write of %s', async ([, call], test) => {
+    ["the job's transaction function", (_, job) => job.transaction('row', write, { timeoutMs })],
+  ])('causes a retry instead of a lost write if a job catches the error from %s', async ([, call], test) => {
     const { hf, counts } = await open(test)
     const job = hf.job('import', (_: null, context) => call(hf, context).catch(ignore))
     await hf.worker([job]).start()
@@ -91,7 +91,7 @@ describe.concurrent('a database connection that stops responding', () => {
     },
   )
 
-  it('does not let a step, a participant or a compensation complete without its write', async (test) => {
+  it('causes a retry instead of a lost write in a step, a participant and a compensation', async (test) => {
     const { hf, proxy, counts } = await open(test)
     const participant = sagaStep(hf, { timeoutMs, do: (tx) => write(tx).catch(ignore), compensate: ignore })
     await using server = createServer(toNodeHandler(participant)).listen(0, '127.0.0.1')
@@ -131,7 +131,7 @@ describe.concurrent('a database connection that stops responding', () => {
 })
 
 describe.concurrent('a slow statement behind a proxy that loses cancel requests', () => {
-  it('fails a job after maxAttempts, with an error that names both causes', async (test) => {
+  it('fails a job after maxAttempts, with an error that suggests a lost connection or a slow statement as the cause', async (test) => {
     const { hf } = await open(test, { losesCancelRequests: true })
     let runs = 0
     async function report(): Promise<void> {

@@ -69,7 +69,7 @@ describe.each(storeKinds)('attempts on %s', (kind) => {
   it.each([
     ['before the next attempt', HOUR, 1],
     ['while the next attempt runs', 1, 2],
-  ])('count a success that arrives after its timeout, %s', async (_, initialDelayMs, count) => {
+  ])('complete the job if they succeed after their timeout, %s', async (_, initialDelayMs, count) => {
     const { hf } = await freshShop(kind)
     const { attempts, work } = stubborn()
     const job = hf.job('import', work, {
@@ -142,12 +142,12 @@ describe.each(storeKinds)('retries on %s', (kind) => {
     expect([await after(0), await after(25 * MINUTE), await after(HOUR)]).toEqual([1, 1, 2])
   })
 
-  it.each(CALLERS)('of a %s wait as long as the service asks', async (caller) => {
+  it.each(CALLERS)("of a %s wait as long as the error's retryAfterMs asks", async (caller) => {
     const { after } = await failing(caller, undefined, { retryAfterMs: 2 * HOUR })
     expect([await after(0), await after(110 * MINUTE), await after(11 * MINUTE)]).toEqual([1, 1, 2])
   })
 
-  it('wait at most twelve hours for a service', async () => {
+  it('wait at most twelve hours, even if retryAfterMs is longer', async () => {
     const { after } = await failing('job', undefined, { retryAfterMs: 1_000 * HOUR })
     expect([await after(0), await after(11 * HOUR), await after(61 * MINUTE)]).toEqual([1, 1, 2])
   })

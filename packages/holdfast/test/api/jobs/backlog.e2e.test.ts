@@ -19,12 +19,12 @@ describe('a backlog of jobs', () => {
   it.each([
     ['one kind', 1, {}, undefined],
     ['a limit', 1, { concurrency: 10 }, undefined],
-    ['a limit below the slots', 1, { concurrency: 4 }, undefined],
+    ["a concurrency limit below the worker's capacity", 1, { concurrency: 4 }, undefined],
     ['a limit per key', 1, { key: (n: number) => `customer-${n % 50}`, concurrencyPerKey: 1 }, undefined],
     ['three kinds', 3, {}, undefined],
     ['three kinds that share ten slots', 3, {}, 10],
   ])(
-    "with %s updates each job's row only twice, and commits completions together with new claims",
+    "updates each job's row only twice, and commits completions together with new claims, given %s",
     async (_, kinds, options, concurrency) => {
       const { hf } = await freshShop('postgres')
       for (const statement of RECORD_WRITES.split(/;\n/)) await hf.transaction((tx) => tx.execute(statement))

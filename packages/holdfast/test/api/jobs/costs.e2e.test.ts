@@ -71,7 +71,7 @@ it('reserves at most two connections in total for job kinds that have no work', 
 })
 
 it.for(['a rate', 'a slot, and have a schedule'])(
-  'claims unlimited jobs without a transaction, even while jobs of another kind wait for %s',
+  'claims jobs that have no limits without opening a transaction, even while jobs of another kind wait for %s',
   async (cause) => {
     const { hf, sent, untilTheEnd } = await open()
     let [done, begun] = [0, 0]

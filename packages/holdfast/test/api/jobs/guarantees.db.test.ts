@@ -57,12 +57,12 @@ describe.each(inThisRun(storeKinds))('a job on %s', (kind) => {
   })
 
   it.for<[string, (context: JobContext) => Promise<unknown>]>([
-    ['has read its signal', ({ signal }) => aborted(signal)],
+    ['has read its abort signal', ({ signal }) => aborted(signal)],
     [
       'has caught the error of a transaction',
       ({ transaction }) => transaction('a', (tx) => aborted(tx.signal)),
     ],
-  ])('has not succeeded if it returns after its timeout, and %s', async ([, wait]) => {
+  ])('fails if it returns after its timeout and may have skipped work, because it %s', async ([, wait]) => {
     const { hf } = await freshShop(kind)
     const work = (_: unknown, context: JobContext) => wait(context).catch(() => {})
     const job = hf.job('import', work, { timeoutMs: 50, retry: retry(1) })
@@ -101,7 +101,7 @@ describe.each(inThisRun(storeKinds))('a job on %s', (kind) => {
     expect([whileRunning.isNew, afterCancel.isNew]).toEqual([false, true])
   })
 
-  it('is taken over from a worker that has lost its lease, but not right after an outage', async () => {
+  it("is taken over if its worker's lease has expired, but not right after a database outage", async () => {
     const { hf } = await freshShop(kind)
     const { store } = hf[INTERNALS]
     const job = hf.job('import', () => {})

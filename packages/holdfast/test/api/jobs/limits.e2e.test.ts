@@ -22,22 +22,25 @@ describe.each(storeKinds)('limits on %s', (kind) => {
     ['concurrencyPerWorker', { concurrencyPerWorker: 130 }, {}, 130],
     ['concurrencyPerKey', { concurrencyPerKey: 30 }, {}, 30],
     ["the worker's concurrency", {}, { concurrency: 30 }, 30],
-  ])('with %s, a worker runs the expected number of jobs', async (_, limits, options, expected) => {
-    const { hf } = await freshShop(kind)
-    let running = 0
-    function work(_: number, { signal }: { signal: AbortSignal }) {
-      running++
-      return aborted(signal)
-    }
-    const job = hf.job('import', work, limits)
-    await job.startMany(hf, inputs(expected + 5))
-    const worker = hf.worker([job], options)
-    await worker.start()
-    await until(() => running >= expected)
-    await worker.drain({ timeoutMs: 600 })
-    expect(running).toBe(expected)
-    await worker.stop({ drainTimeoutMs: 0 })
-  })
+  ])(
+    'a worker runs as many jobs at once as its limits allow, given %s',
+    async (_, limits, options, expected) => {
+      const { hf } = await freshShop(kind)
+      let running = 0
+      function work(_: number, { signal }: { signal: AbortSignal }) {
+        running++
+        return aborted(signal)
+      }
+      const job = hf.job('import', work, limits)
+      await job.startMany(hf, inputs(expected + 5))
+      const worker = hf.worker([job], options)
+      await worker.start()
+      await until(() => running >= expected)
+      await worker.drain({ timeoutMs: 600 })
+      expect(running).toBe(expected)
+      await worker.stop({ drainTimeoutMs: 0 })
+    },
+  )
 
   const ENDINGS = ['cancellation', 'time-out', 'abandonment'] as const
   const LIMITS: [string, JobOptions<string>][] = [
@@ -146,30 +149,33 @@ it.for([
   ['concurrency', { concurrency: 1 }],
   ['concurrencyPerKey', { concurrencyPerKey: 1, key: () => 'one' }],
   ['concurrencyPerWorker', { concurrencyPerWorker: 1 }],
-] as const)('startMany keeps its order with %s, if its rows fill gaps in the table', async ([, options]) => {
-  const { hf, url } = await freshShop('postgres')
-  const client = new pg.Client(url)
-  await client.connect()
-  onTestFinished(() => client.end())
-  await hf.job('old', (_: number) => {}).startMany(hf, inputs(300))
-  await client.query("delete from holdfast.holdfast_work where input like '%0'")
-  await client.query('vacuum holdfast.holdfast_work')
+] as const)(
+  'jobs from startMany run in order under %s, even if PostgreSQL stores their rows out of order',
+  async ([, options]) => {
+    const { hf, url } = await freshShop('postgres')
+    const client = new pg.Client(url)
+    await client.connect()
+    onTestFinished(() => client.end())
+    await hf.job('old', (_: number) => {}).startMany(hf, inputs(300))
+    await client.query("delete from holdfast.holdfast_work where input like '%0'")
+    await client.query('vacuum holdfast.holdfast_work')
 
-  // The first input is too large for the gaps, so its row is stored behind those of later items.
-  const texts = inputs(60).map(({ input }) => (input === 0 ? 'x'.repeat(1_500) : String(input)))
-  const order: number[] = []
-  const job = hf.job('sync', (text: string) => void order.push(texts.indexOf(text)), options)
-  await job.startMany(
-    hf,
-    texts.map((input) => ({ input })),
-  )
-  const stored = await client.query(
-    "select input from holdfast.holdfast_work where name = 'sync' order by ctid",
-  )
-  expect(stored.rows[0].input).not.toContain('x')
-  await hf.worker([job]).drain()
-  expect(order).toEqual([...texts.keys()])
-})
+    // The first input is too large for the gaps, so its row is stored behind those of later items.
+    const texts = inputs(60).map(({ input }) => (input === 0 ? 'x'.repeat(1_500) : String(input)))
+    const order: number[] = []
+    const job = hf.job('sync', (text: string) => void order.push(texts.indexOf(text)), options)
+    await job.startMany(
+      hf,
+      texts.map((input) => ({ input })),
+    )
+    const stored = await client.query(
+      "select input from holdfast.holdfast_work where name = 'sync' order by ctid",
+    )
+    expect(stored.rows[0].input).not.toContain('x')
+    await hf.worker([job]).drain()
+    expect(order).toEqual([...texts.keys()])
+  },
+)
 
 it.each(['id', 'uniqueKey'])(
   'concurrent calls of startMany with one %s per account do not deadlock',

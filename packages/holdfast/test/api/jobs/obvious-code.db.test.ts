@@ -102,7 +102,7 @@ describe.each(storeKinds)('safeguards against common mistakes on %s', (kind) => 
     expect(await handle.state()).not.toBe('waiting')
   })
 
-  it('warns an operator of a signal for which the saga does not wait', async () => {
+  it('warns an operator who sends a signal that the saga is not waiting for', async () => {
     const { hf } = await freshShop(kind)
     const refund = hf.saga('refund', (s) => s.receive('approved'), { signals: { approved: z.unknown() } })
     const { id } = await refund.start(hf)
@@ -151,7 +151,7 @@ describe.each(storeKinds)('safeguards against common mistakes on %s', (kind) => 
     expect([await handle.state(), await effects()]).toEqual(['completed', ['written']])
   })
 
-  it('a job fails although it has caught the error for a repeated name', async () => {
+  it('a job that uses a transaction name twice fails, even if it catches the error', async () => {
     const { hf } = await freshShop(kind)
     const job = hf.job('a', async (_, { transaction }) => {
       await Promise.allSettled(['a', 'b'].map((what) => transaction('save', (tx) => record(tx, what))))
@@ -161,7 +161,7 @@ describe.each(storeKinds)('safeguards against common mistakes on %s', (kind) => 
   })
 
   it.each(['start', 'publish', 'transaction'] as const)(
-    "a saga's code cannot call %s with hf, which each replay would repeat",
+    'a saga cannot call %s with hf outside a step, because each replay would repeat the call',
     async (call) => {
       const { hf, orders } = await freshShop(kind)
       const calls = {
@@ -259,7 +259,7 @@ describe.each(storeKinds)('safeguards against common mistakes on %s', (kind) => 
     },
   )
 
-  it('lockRows rejects a list, which would lock nothing', async () => {
+  it('lockRows rejects an array as a column value instead of silently locking nothing', async () => {
     const { hf } = await freshShop(kind)
     await expect(hf.transaction((tx) => tx.lockRows('effect', { what: ['a', 'b'] }))).rejects.toThrow(
       'one value',

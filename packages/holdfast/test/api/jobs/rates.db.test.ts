@@ -16,45 +16,51 @@ describe.each(inThisRun(storeKinds))('a rate limit on %s', (kind) => {
     ['rate', { rate: perHour(5) }, 5],
     ['ratePerKey', { ratePerKey: perHour(2) }, 8],
     ['both', { rate: perHour(7), ratePerKey: perHour(2) }, 7],
-  ] as const)('with %s limits jobs that have four keys', async ([, limits, perWindow]) => {
-    const { hf } = await freshShop(kind)
-    const sent: number[] = []
-    const mail = hf.job('mail', (n: number) => void sent.push(n % 4), {
-      ...limits,
-      key: (n) => `customer-${n % 4}`,
-    })
-    await mail.startMany(hf, inputs(40))
-    const worker = hf.worker([mail])
-    expect([await worker.drain(), sent.length]).toEqual([true, perWindow])
-    expect(Math.max(...sent.map((key) => sent.filter((other) => other === key).length))).toBe(2)
-    await advance(worker, HOUR)
-    expect(sent).toHaveLength(2 * perWindow)
-  })
+  ] as const)(
+    'limits the jobs per window in a backlog with four keys (option: %s)',
+    async ([, limits, perWindow]) => {
+      const { hf } = await freshShop(kind)
+      const sent: number[] = []
+      const mail = hf.job('mail', (n: number) => void sent.push(n % 4), {
+        ...limits,
+        key: (n) => `customer-${n % 4}`,
+      })
+      await mail.startMany(hf, inputs(40))
+      const worker = hf.worker([mail])
+      expect([await worker.drain(), sent.length]).toEqual([true, perWindow])
+      expect(Math.max(...sent.map((key) => sent.filter((other) => other === key).length))).toBe(2)
+      await advance(worker, HOUR)
+      expect(sent).toHaveLength(2 * perWindow)
+    },
+  )
 
   it.for([
     ['rate', {}],
     ['rate', { retryAfterMs: 5, isUnavailable: true }],
     ['ratePerKey', {}],
-  ] as const)('with %s counts the retries after an error with %j', async ([option, fields]) => {
-    const { hf } = await freshShop(kind)
-    let calls = 0
-    function work(_: number): never {
-      calls += 1
-      throw Object.assign(new Error('503'), fields)
-    }
-    const text = hf.job('text', work, { [option]: perHour(5), retry: QUICKLY })
-    await text.startMany(hf, inputs(2))
-    const worker = hf.worker([text])
-    expect([await worker.drain(), calls]).toEqual([true, 5])
-    await advance(worker, HOUR)
-    expect(calls).toBe(10)
-  })
+  ] as const)(
+    'set with %s also applies to retries, if the error has the fields %j',
+    async ([option, fields]) => {
+      const { hf } = await freshShop(kind)
+      let calls = 0
+      function work(_: number): never {
+        calls += 1
+        throw Object.assign(new Error('503'), fields)
+      }
+      const text = hf.job('text', work, { [option]: perHour(5), retry: QUICKLY })
+      await text.startMany(hf, inputs(2))
+      const worker = hf.worker([text])
+      expect([await worker.drain(), calls]).toEqual([true, 5])
+      await advance(worker, HOUR)
+      expect(calls).toBe(10)
+    },
+  )
 
   it.for([
     ['rate', { rate: perHour(5) }],
     ['ratePerKey', { ratePerKey: perHour(5) }],
     ['rate and a limit per key', { rate: perHour(5), key: String, concurrencyPerKey: 1 }],
-  ] as const)('with %s gives retries no precedence over jobs that were due earlier', async ([, limits]) => {
+  ] as const)('set with %s does not let retries overtake jobs that were due earlier', async ([, limits]) => {
     const { hf } = await freshShop(kind)
     const attempts: number[] = []
     function work(n: number): void {
@@ -73,7 +79,7 @@ describe.each(inThisRun(storeKinds))('a rate limit on %s', (kind) => {
     expect(windows.flat()).toHaveLength(20)
   })
 
-  it('still begins a retry of a higher priority first', async () => {
+  it('still runs a retry first if it has a higher priority', async () => {
     const { hf } = await freshShop(kind)
     const attempts: string[] = []
     function work(name: string, { attempt }: JobContext): void {
@@ -89,33 +95,41 @@ describe.each(inThisRun(storeKinds))('a rate limit on %s', (kind) => {
 
   it.for([
     ['a key', 3, (name: string) => name.slice(0, 1)],
-    ['more keys than a claim reads at first', 30, (name: string) => name.slice(0, -1)],
+    ['more keys than the first read of a claim covers', 30, (name: string) => name.slice(0, -1)],
     ['a kind without keys', 1, undefined],
-  ] as const)('keeps the order of %s through retries', async ([, keys, key]) => {
-    const { hf } = await freshShop(kind)
-    const attempts: string[] = []
-    function work(name: string, { attempt }: JobContext): void {
-      attempts.push(name)
-      if (name.endsWith('a') && attempt === 1) throw new Error('503')
-    }
-    const limits = { rate: perHour(keys), concurrencyPerKey: 1, concurrencyPerWorker: 2, ...(key && { key }) }
-    const webhook = hf.job('webhook', work, { ...limits, retry: QUICKLY })
-    const names = inputs(keys).map(({ input }) => String(input))
-    // The retries become due in the opposite order to that of the jobs behind them.
-    const items = [...names.map((name) => `${name}a`), ...names.toReversed().map((name) => `${name}b`)]
-    await webhook.startMany(
-      hf,
-      items.map((input) => ({ input })),
-    )
-    const worker = hf.worker([webhook])
-    for (const ms of [0, HOUR, HOUR]) await advance(worker, ms)
-    for (const name of names)
-      expect(attempts.filter((one) => one.slice(0, -1) === name)).toEqual([
-        `${name}a`,
-        `${name}a`,
-        `${name}b`,
-      ])
-  })
+  ] as const)(
+    'keeps jobs in order across retries with concurrencyPerKey: 1, given %s',
+    async ([, keys, key]) => {
+      const { hf } = await freshShop(kind)
+      const attempts: string[] = []
+      function work(name: string, { attempt }: JobContext): void {
+        attempts.push(name)
+        if (name.endsWith('a') && attempt === 1) throw new Error('503')
+      }
+      const limits = {
+        rate: perHour(keys),
+        concurrencyPerKey: 1,
+        concurrencyPerWorker: 2,
+        ...(key && { key }),
+      }
+      const webhook = hf.job('webhook', work, { ...limits, retry: QUICKLY })
+      const names = inputs(keys).map(({ input }) => String(input))
+      // The retries become due in the opposite order to that of the jobs behind them.
+      const items = [...names.map((name) => `${name}a`), ...names.toReversed().map((name) => `${name}b`)]
+      await webhook.startMany(
+        hf,
+        items.map((input) => ({ input })),
+      )
+      const worker = hf.worker([webhook])
+      for (const ms of [0, HOUR, HOUR]) await advance(worker, ms)
+      for (const name of names)
+        expect(attempts.filter((one) => one.slice(0, -1) === name)).toEqual([
+          `${name}a`,
+          `${name}a`,
+          `${name}b`,
+        ])
+    },
+  )
 
   it("runs the jobs of other keys while one key's retry holds back a long backlog", async () => {
     const { hf } = await freshShop(kind)

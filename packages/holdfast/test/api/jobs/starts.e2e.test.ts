@@ -24,7 +24,7 @@ describe.each(storeKinds)('starting a job on %s', (kind) => {
     return { ...shop, job, sent, worker: shop.hf.worker([job]), admin: createAdmin(shop.hf) }
   }
 
-  it('says whether it has created the job', async () => {
+  it('reports in isNew whether the job was created or already existed', async () => {
     const { hf, job, worker } = await scene()
     const start = async () => (await job.start(hf, 1, { id: 'a' })).isNew
     expect([await start(), await start()]).toEqual([true, false])
@@ -76,7 +76,7 @@ describe.each(storeKinds)('starting a job on %s', (kind) => {
     ])
   })
 
-  it('is skipped while a job with its unique key is unfinished, and lists find both by that key', async () => {
+  it('is skipped until the job with the same unique key has finished, and operators can list jobs by that key', async () => {
     const { url, hf, job, worker, sent, admin } = await scene({
       uniqueKey: (text: string) => text.split(' ')[0],
     })
@@ -98,7 +98,7 @@ describe.each(storeKinds)('starting a job on %s', (kind) => {
   })
 
   it.each(['one transaction', 'two calls'])(
-    'is not skipped for a running job with its unique key that was cancelled, in %s',
+    'creates a new job if the running job with the same unique key was just cancelled (cancel and start in %s)',
     async (how) => {
       const { hf } = await freshShop(kind)
       const [begun, ended] = [deferred<void>(), deferred<void>()]
@@ -135,7 +135,7 @@ describe.each(storeKinds)('starting a job on %s', (kind) => {
     expect(sent).toEqual(['good'])
   })
 
-  it('shows as scheduled in the CLI, which explains how to run it after a cancellation', async () => {
+  it('with a delay shows it as scheduled in the CLI, and "jobs retry" advises a new start if it was cancelled', async () => {
     const { url, hf, job } = await scene()
     const handle = await job.start(hf, 1, { id: 'a', delayMs: HOUR })
     const printed = async (...args: string[]) => {

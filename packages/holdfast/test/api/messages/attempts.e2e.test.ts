@@ -196,7 +196,7 @@ describe.each(storeKinds)('a consumer on %s', (kind) => {
     expect([lines, worker.health().state]).toEqual([['could not handle messages; retrying'], 'working'])
   })
 
-  it('warns before the retry of a dead letter that a newer message has overtaken', async () => {
+  it('warns an operator who retries a dead letter if newer messages with its key were already handled', async () => {
     const { lines, log } = warnings()
     const shop = await freshShop(kind, { log })
     let isBroken = true
@@ -218,7 +218,7 @@ describe.each(storeKinds)('a consumer on %s', (kind) => {
   })
 })
 
-it('keeps connections for other consumers while handlers hang, and reports the wait', async () => {
+it('reserves connections for other consumers while some handlers hang, and reports the blocked consumer as waiting', async () => {
   const shop = await freshShop('postgres')
   const released = deferred<void>()
   let hanging = 0

@@ -81,7 +81,7 @@ it('wakes the workers of other processes without polls, even after the listener 
 })
 
 describeWith(await pgbouncerServer(), 'behind PgBouncer in transaction mode', (proxy) => {
-  it('handles each message in its first attempt without any option, and notices that LISTEN fails', async () => {
+  it('handles each message on the first attempt with default options, and logs that notifications do not arrive', async () => {
     const direct = await freshShop('postgres')
     const [lines, attempts]: [string[], number[]] = [[], []]
     const write = (line: string) => void lines.push(line)

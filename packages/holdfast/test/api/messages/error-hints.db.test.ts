@@ -27,26 +27,29 @@ describe.each(inThisRun(storeKinds))('errors on %s', (kind) => {
     ['an error that isFinal accepts', { reason: 'closed' }, isClosed, 1],
     ['another error', { final: 'yes', reason: 'slow' }, isClosed, 3],
     ['isUnavailable: true', { isUnavailable: true }, isClosed, 6],
-  ])('gives a job and a handler the same attempts after %s', async (_, hints, isFinal, attempts) => {
-    const { hf, orders, effects, place, dead } = await open()
-    const calls = { job: 0, handler: 0 }
-    const call = (caller: keyof typeof calls) => {
-      if (++calls[caller] <= 5) throw failure(hints)
-    }
-    const retry = { ...QUICK, isFinal }
-    const job = hf.job('job', () => call('job'), { retry })
-    const consumer = orders.consumer(
-      'c',
-      { placed: (tx, { n }) => (n === 1 ? call('handler') : record(tx, 'next')) },
-      { retry },
-    )
-    await hf.worker([job, consumer]).start()
-    await place(1, 2)
-    await (await job.start(hf, undefined)).result().catch(() => {})
-    await until(async () => (await effects()).length === 1)
-    expect(calls).toEqual({ job: attempts, handler: attempts })
-    expect((await dead()).map((letter) => letter.attempts)).toEqual(attempts > 3 ? [] : [attempts])
-  })
+  ])(
+    'gives a job and a handler the same number of attempts after %s',
+    async (_, hints, isFinal, attempts) => {
+      const { hf, orders, effects, place, dead } = await open()
+      const calls = { job: 0, handler: 0 }
+      const call = (caller: keyof typeof calls) => {
+        if (++calls[caller] <= 5) throw failure(hints)
+      }
+      const retry = { ...QUICK, isFinal }
+      const job = hf.job('job', () => call('job'), { retry })
+      const consumer = orders.consumer(
+        'c',
+        { placed: (tx, { n }) => (n === 1 ? call('handler') : record(tx, 'next')) },
+        { retry },
+      )
+      await hf.worker([job, consumer]).start()
+      await place(1, 2)
+      await (await job.start(hf, undefined)).result().catch(() => {})
+      await until(async () => (await effects()).length === 1)
+      expect(calls).toEqual({ job: attempts, handler: attempts })
+      expect((await dead()).map((letter) => letter.attempts)).toEqual(attempts > 3 ? [] : [attempts])
+    },
+  )
 
   it('handles the events of a batch one by one after a final error', async () => {
     const { hf, orders, effects, place, dead } = await open()
@@ -69,12 +72,12 @@ describe.each(inThisRun(storeKinds))('errors on %s', (kind) => {
 
   it.each([
     [
-      'an error of Holdfast that is final in a job',
+      'a Holdfast error that would fail a job permanently',
       new HoldfastError('UNSUPPORTED', { reason: 'not yet' }),
       undefined,
     ],
     ['an error for which isFinal throws', new Error('no'), () => expect.unreachable()],
-  ])('retries %s', async (_, error, isFinal) => {
+  ])('retries a handler after %s', async (_, error, isFinal) => {
     const { hf, orders, effects, place, dead } = await open()
     const consumer = orders.consumer(
       'c',

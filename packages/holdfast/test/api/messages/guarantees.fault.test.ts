@@ -49,20 +49,23 @@ it('keeps the order of a key while its destination is unavailable', async () => 
   expect(await shop.effects()).toEqual(['a1', 'a2', 'a3'])
 })
 
-it.each(['queue', 'broker'])('neither skips nor waits for open transactions, through the %s', async (way) => {
-  const shop = await freshShop('postgres', way === 'broker' ? { broker: () => memoryBroker() } : {})
-  await shop.hf.worker([shop.orders.consumer('c', { placed })]).start()
-  const [late, older] = [await begin(shop), await begin(shop)]
-  await late.place('a', 1)
-  await place(shop, 'b', [1])
-  await has(shop, 1)
-  await late.commit()
-  await place(shop, 'a', [2])
-  await older.place('a', 3)
-  await older.commit()
-  await has(shop, 4)
-  expect(await shop.effects()).toEqual(['b1', 'a1', 'a2', 'a3'])
-})
+it.each(['queue', 'broker'])(
+  'an uncommitted event does not delay other events, and is delivered through the %s once it commits',
+  async (way) => {
+    const shop = await freshShop('postgres', way === 'broker' ? { broker: () => memoryBroker() } : {})
+    await shop.hf.worker([shop.orders.consumer('c', { placed })]).start()
+    const [late, older] = [await begin(shop), await begin(shop)]
+    await late.place('a', 1)
+    await place(shop, 'b', [1])
+    await has(shop, 1)
+    await late.commit()
+    await place(shop, 'a', [2])
+    await older.place('a', 3)
+    await older.commit()
+    await has(shop, 4)
+    expect(await shop.effects()).toEqual(['b1', 'a1', 'a2', 'a3'])
+  },
+)
 
 it('handles other keys of a partition while one handler is slow', async () => {
   const shop = await freshShop('postgres')

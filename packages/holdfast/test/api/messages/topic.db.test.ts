@@ -67,7 +67,7 @@ describe.each(inThisRun(storeKinds))('topics on %s', (kind) => {
     expect(await effects()).toEqual([])
   })
 
-  it('skips a type without a handler, and keeps an undeclared type for a newer worker', async () => {
+  it('skips an event whose type has no handler, but keeps an event of an undeclared type for a newer worker', async () => {
     const { hf, orders, url, effects } = await freshShop(kind)
     const next = openShop(url).hf
     const newer = next.topic('orders', { events: { placed: Order, paid: Order }, key: (order) => order.id })

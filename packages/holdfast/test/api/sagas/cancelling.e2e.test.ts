@@ -40,7 +40,7 @@ describe.each(storeKinds)('a cancellation on %s', (kind) => {
   })
 
   it.each(Object.keys(POINTS))(
-    'returns true only if it prevents the %s, whenever it arrives',
+    'returns true if and only if it has prevented the %s, regardless of timing',
     async (point) => {
       const { hf, url } = await freshShop(kind)
       const inWeb = openShop(url).hf.saga('checkout', async () => {})
@@ -71,7 +71,7 @@ describe.each(storeKinds)('a cancellation on %s', (kind) => {
     },
   )
 
-  it('returns false during and after the pivot, and tells the operator', async () => {
+  it('is rejected during and after the pivot: cancel() returns false, and an operator is told why', async () => {
     const { hf } = await freshShop(kind)
     let finish: (() => void) | undefined
     const checkout = hf.saga('checkout', async (s) => {
@@ -122,7 +122,7 @@ describe.each(storeKinds)('a timeout on %s', (kind) => {
     return { ...shop, errors, admin: createAdmin(shop.hf) }
   }
 
-  it('is logged and shown for sagas that only waited, and their retry respects the rate limit', async () => {
+  it('is logged and shown for sagas that were still waiting for a rate limit, and retrying them respects that limit', async () => {
     const { hf, url, admin, errors } = await scene()
     let sent = 0
     const mail = hf.saga('mail', (s) => s.step('send', () => void sent++), {
@@ -144,7 +144,7 @@ describe.each(storeKinds)('a timeout on %s', (kind) => {
     expect(sent).toBe(20)
   })
 
-  it('keeps the last error of its step, whose retry has the same key', async () => {
+  it("reports the step's last error as its cause, and an operator's retry reuses the step's idempotency key", async () => {
     const { hf, admin } = await scene()
     const keys = new Set<string>()
     let isDown = true

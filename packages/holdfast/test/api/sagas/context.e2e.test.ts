@@ -116,7 +116,7 @@ it('rejects a context that is not JSON, and keeps a saga whose context cannot be
   expect(await job.get('j').result()).toBe('done')
 })
 
-it('applies row-level security with the grants of the page on tenants', async () => {
+it('applies row-level security under a role that has only the grants from the tenants guide', async () => {
   const { url, hf: owner, effects } = await freshShop('postgres')
   const role = `tenant_${randomUUID().slice(0, 8)}`
   const page = readFileSync(new URL('../../../../../docs/how-to/tenants.md', import.meta.url), 'utf8')

@@ -66,7 +66,7 @@ describe.each(inThisRun(storeKinds))('debounce on %s', (kind) => {
   })
 
   it.each([{}, { concurrencyPerKey: 1, key }])(
-    'queues only one saga behind a saga that waits for a retry, with the limits %o',
+    'merges new starts into one pending saga while an earlier saga of the key waits for a retry, with the limits %o',
     async (limits) => {
       const { hf } = await freshShop(kind)
       const ran: string[] = []

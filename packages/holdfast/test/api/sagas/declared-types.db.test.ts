@@ -11,7 +11,7 @@ const signals = {
 }
 
 describe.each(storeKinds)('declared schemas and types on %s', (kind) => {
-  it("a start takes the schema's input, and the code gets its output", async () => {
+  it("start() accepts the schema's input type, and the job receives the transformed value", async () => {
     const { hf } = await freshShop(kind)
     const schema = z.object({
       to: z.string(),

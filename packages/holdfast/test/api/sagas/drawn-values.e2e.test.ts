@@ -49,18 +49,18 @@ async function retryTwice(hf: Hf, program: Program) {
 const NEW_VALUE: Record<string, Program> = {
   'an id': (s, pay, ship) => pay(s, s.id()).then(() => ship(s)),
   'a random number': (s, pay, ship) => pay(s, s.random()).then(() => ship(s)),
-  async 'an id after a kept step'(s, pay, ship) {
+  async 'an id generated after a step that is not repeated'(s, pay, ship) {
     await s.step('note', s.id(), () => {})
     await pay(s, s.id())
     await ship(s)
   },
-  async 'an id before a kept sleep'(s, pay, ship) {
+  async 'an id generated before a sleep that is not repeated'(s, pay, ship) {
     const name = s.id()
     await s.sleep('wait', 1)
     await pay(s, name)
     await ship(s)
   },
-  async 'an id of a branch, beside a kept one'(s, pay, ship) {
+  async 'an id generated in a branch whose sibling is not repeated'(s, pay, ship) {
     await s.all('both', { note: (b) => b.step('note', b.id(), () => {}), pay: (b) => pay(b, b.id()) })
     await ship(s)
   },
@@ -69,18 +69,21 @@ const NEW_VALUE: Record<string, Program> = {
     await s.all('one', { pay: (b) => pay(b, name) })
     await ship(s)
   },
-  'an id of a child': (s, _pay, _ship, child) => s.child('pay', child, undefined),
+  'an id generated in a child saga': (s, _pay, _ship, child) => s.child('pay', child, undefined),
   'an id that is passed to a child': (s, _pay, _ship, child) => s.child('pay', child, s.id()),
 }
 
 describe.each(storeKinds)('the values of s.id() and s.random() after a retry, on %s', (kind) => {
-  it.each(Object.entries(NEW_VALUE))('%s does not reuse the id of a refunded payment', async (_, program) => {
-    const { hf } = await freshShop(kind)
-    expect(await retryTwice(hf, program)).toMatchObject({
-      state: 'completed',
-      payments: ['refunded', 'refunded', 'paid'],
-    })
-  })
+  it.each(Object.entries(NEW_VALUE))(
+    'change for a payment step that was refunded and runs again, if it uses %s',
+    async (_, program) => {
+      const { hf } = await freshShop(kind)
+      expect(await retryTwice(hf, program)).toMatchObject({
+        state: 'completed',
+        payments: ['refunded', 'refunded', 'paid'],
+      })
+    },
+  )
 
   it('stay the same for calls that are not repeated, across several retries', async () => {
     const { hf } = await freshShop(kind)

@@ -65,7 +65,7 @@ const FIELDS: Partial<Record<WorkAction, object>> = {
 }
 
 describe.each(storeKinds)('an operator on %s', (kind) => {
-  describe.each(['parent', 'child'])('ends a %s', (role) => {
+  describe.each(['parent', 'child'])('can end a %s saga', (role) => {
     it.each(STATES.map((row) => [row[0], row[2], row] as const))(
       'that is in the state %s, using the action %s',
       async (state, exit, row) => {
@@ -126,7 +126,7 @@ describe.each(storeKinds)('an operator on %s', (kind) => {
     ])
   })
 
-  it('abandons a parent with its child, names the effects that stay, and cannot revive them', async () => {
+  it('can abandon a saga and its child, is told which steps stay uncompensated, and cannot retry the saga afterwards', async () => {
     const { hf, effects } = await freshShop(kind)
     const undo = { compensate: (tx: Parameters<typeof record>[0]) => record(tx, 'undo') }
     const child = hf.saga('child', (s) =>

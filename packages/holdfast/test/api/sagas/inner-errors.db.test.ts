@@ -13,13 +13,13 @@ const refusing = async () => Response.json({ error: { code: 'STEP_REFUSED', reas
 
 const INNER: Record<string, (hf: Hf) => Promise<unknown>> = {
   'a failed statement': (hf) => hf.transaction((tx) => tx.execute('select nonsense')),
-  'a refused start': (hf) => hf.job('receipt', () => {}, { schema: v.string() }).start(hf, null as never),
+  'a rejected start': (hf) => hf.job('receipt', () => {}, { schema: v.string() }).start(hf, null as never),
   'a missing saga': (hf) =>
     hf
       .job('other', () => {})
       .get('none')
       .cancel(),
-  'a copy of such an error': (hf) =>
+  'a copy of a Holdfast error': (hf) =>
     hf
       .transaction((tx) => tx.execute('select nonsense'))
       .catch((error) => Promise.reject(Object.assign(new Error('could not note the charge'), error))),
@@ -54,23 +54,29 @@ async function chargeThen(hf: Hf, after: () => Promise<unknown>) {
 }
 
 describe.each(storeKinds)('errors inside a step on %s', (kind) => {
-  it.each(Object.entries(INNER))('%s leaves the outcome unknown', async (_, inner) => {
-    const { hf } = await freshShop(kind)
-    expect(await chargeThen(hf, () => inner(hf))).toEqual({
-      states: ['failed', 'failed', 'stuck'],
-      refunded: ['step', 'tcc'],
-    })
-  })
+  it.each(Object.entries(INNER))(
+    "a step's outcome is unknown if it performs its effect and then throws because of %s",
+    async (_, inner) => {
+      const { hf } = await freshShop(kind)
+      expect(await chargeThen(hf, () => inner(hf))).toEqual({
+        states: ['failed', 'failed', 'stuck'],
+        refunded: ['step', 'tcc'],
+      })
+    },
+  )
 
-  it.each(Object.entries(OWN))("the application's refusal with %s needs no compensation", async (_, own) => {
-    const { hf } = await freshShop(kind)
-    expect(await chargeThen(hf, () => Promise.reject(own()))).toEqual({
-      states: ['failed', 'failed', 'failed'],
-      refunded: [],
-    })
-  })
+  it.each(Object.entries(OWN))(
+    'a step is not compensated if its own code refuses with %s',
+    async (_, own) => {
+      const { hf } = await freshShop(kind)
+      expect(await chargeThen(hf, () => Promise.reject(own()))).toEqual({
+        states: ['failed', 'failed', 'failed'],
+        refunded: [],
+      })
+    },
+  )
 
-  it('a child job that has failed is compensated, and then runs with a new key', async () => {
+  it('a failed child job is compensated, and gets a new idempotency key when an operator retries its parent', async () => {
     const { hf } = await freshShop(kind)
     const payments = new Map<string, string>()
     const outcomes = new Set<unknown>()

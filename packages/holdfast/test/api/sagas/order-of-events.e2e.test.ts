@@ -199,7 +199,7 @@ describe.each(inThisRun(storeKinds))('the order of events on %s', (kind) => {
     expect((await checkUpgrade(hf, [version((b) => b.patched('v2') && added(b))])).problems).toEqual([])
   })
 
-  it('retries from a step inside a branch, and keeps the running child of another', async () => {
+  it('an operator can retry from a step in one branch without restarting the child saga of another branch', async () => {
     const { hf } = await freshShop(kind)
     const child = hf.saga('child', (s) => s.receive('go') as Promise<string>)
     let isBroken = true

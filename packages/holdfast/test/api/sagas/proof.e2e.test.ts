@@ -47,9 +47,15 @@ describe.each(inThisRun(storeKinds))('compensation on %s', (kind) => {
   })
 
   it.each([
-    ['keeps it with `false`', false, false, 'WORK_FAILED', []],
-    ['calls a function instead', 'function', true, 'WORK_FAILED', ['voucher']],
-    ['is stuck if the child has passed its pivot', true, true, 'WORK_STUCK', []],
+    ['is skipped with `compensate: false`', false, false, 'WORK_FAILED', []],
+    [
+      "calls the `compensate` function, if one is given, instead of undoing the child's steps",
+      'function',
+      true,
+      'WORK_FAILED',
+      ['voucher'],
+    ],
+    ['makes the parent stuck if the child has passed its pivot', true, true, 'WORK_STUCK', []],
   ] as const)('of a completed child %s', async (_, option, hasPivot, code, after) => {
     const { hf, effects } = await freshShop(kind)
     const payment = hf.saga('payment', async (s) => {
@@ -98,7 +104,9 @@ describe.each(inThisRun(storeKinds))('compensation on %s', (kind) => {
     },
   )
 
-  it("receives the barrier's result if the journal does not know the outcome", async ({ onTestFinished }) => {
+  it("receives the result that the other database has stored, even if the saga never learned the step's outcome", async ({
+    onTestFinished,
+  }) => {
     const [{ hf }, bank] = [await freshShop(kind), await freshShop(kind)]
     onTestFinished(() => failpoints.reset())
     const trip = hf.saga('trip', (s) =>

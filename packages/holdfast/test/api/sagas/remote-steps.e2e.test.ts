@@ -47,7 +47,7 @@ async function openServices(onCharge = () => {}) {
   }
 }
 
-describe('the option compensate', () => {
+describe('the `compensate` option', () => {
   it('is required by s.http before anything is sent', async () => {
     const { run, call, effects } = await openServices()
     // @ts-expect-error
@@ -120,7 +120,7 @@ it("gives a request the attempt's full timeout of 60 seconds", async () => {
   expect(reason).toMatchObject({ name: 'TimeoutError' })
 })
 
-describe('a remote failure names the step once, and the cause', () => {
+describe('the error message of a failed remote call', () => {
   const hang: typeof fetch = (_url, init) =>
     new Promise((_, reject) => init?.signal?.addEventListener('abort', () => reject(init.signal?.reason)))
 
@@ -140,7 +140,7 @@ describe('a remote failure names the step once, and the cause', () => {
       'an attempt did not finish within 50 ms; check the service that it calls, or raise its timeoutMs',
       { fetch: hang, timeoutMs: 50 },
     ],
-  ])('%s', async (cause, options, onCharge) => {
+  ])('names the step once, followed by the cause "%s"', async (cause, options, onCharge) => {
     const { run, call, orders } = await openServices(onCharge)
     const sentence = `step "charge" failed: ${cause}`
     await expect(
@@ -154,7 +154,7 @@ describe('a remote failure names the step once, and the cause', () => {
     expect(out).not.toMatch(/of saga|secret/)
   })
 
-  it('in a compensation', async () => {
+  it('names the step and the cause if a compensation has failed', async () => {
     const { run, call, payments } = await openServices()
     const result = run(async (s) => {
       await s.http('charge', { ...call, compensate: true })

@@ -79,7 +79,7 @@ describe.each(inThisRun(storeKinds))("an operator's retry of a saga on %s", (kin
     expect(await retry()).toEqual(['completed'])
   })
 
-  it('keeps the patched code path if it starts at the patch and a later call has an unknown outcome', async () => {
+  it('keeps the patched code path when it retries from s.patched, even if a later call has an unknown outcome', async () => {
     const { fail, mail } = await scene()
     const { retry } = await fail(async (s) => s.patched('v2') && mail(s))
     expect(await retry({ from: 'v2' })).toEqual(['completed'])
@@ -253,7 +253,7 @@ describe.each(inThisRun(storeKinds))("an operator's retry of a saga on %s", (kin
     expect(await retry({ from, acceptRepeats })).toEqual(['completed', 'ada', 'book', 'book', 'close'])
   })
 
-  it('applies the same rules inside a child', async () => {
+  it('also asks for confirmation before it repeats an uncompensated step of a child saga', async () => {
     const { hf, fail, ship } = await scene()
     const child = hf.saga('child', async (s) => {
       await hold(s)

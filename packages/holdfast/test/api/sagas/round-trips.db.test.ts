@@ -77,29 +77,32 @@ describe('the children of a saga', () => {
     expect(ran).toEqual([...range(30), ...range(30)])
   })
 
-  it.for(['work.retry', 'work.abandon'] as const)('add no round trips to the action %s', async (action) => {
-    const { hf, mostTripsDuring } = await open()
-    const mail = hf.job('mail', () => {})
-    const invoice = hf.saga('invoice', async (s) => {
-      await s.child('mail', mail, undefined, { compensate: false })
-      if (action === 'work.abandon') await s.receive('paid')
-      throw new Error('the invoice has a bug')
-    })
-    const billing = hf.saga('billing', async (s, count: number) => {
-      const ends = await Promise.allSettled(range(count).map((n) => s.child(`${n}`, invoice, undefined)))
-      for (const end of ends) if (end.status === 'rejected') throw end.reason
-    })
-    for (const count of [2, 20]) await billing.start(hf, count, { id: `of-${count}` })
-    await hf.worker([billing, invoice, mail], WORKER).drain()
-    const tripsOf = (id: string) =>
-      mostTripsDuring(async () =>
-        expect(await createAdmin(hf).run({ action, filter: { ids: [id] } }, ANN)).toMatchObject({
-          ids: [id],
-        }),
-      )
-    const ofFew = await tripsOf('of-2')
-    expect(await tripsOf('of-20')).toBe(ofFew)
-  })
+  it.for(['work.retry', 'work.abandon'] as const)(
+    'need the same number of round trips for the action %s, whether there are 2 or 20',
+    async (action) => {
+      const { hf, mostTripsDuring } = await open()
+      const mail = hf.job('mail', () => {})
+      const invoice = hf.saga('invoice', async (s) => {
+        await s.child('mail', mail, undefined, { compensate: false })
+        if (action === 'work.abandon') await s.receive('paid')
+        throw new Error('the invoice has a bug')
+      })
+      const billing = hf.saga('billing', async (s, count: number) => {
+        const ends = await Promise.allSettled(range(count).map((n) => s.child(`${n}`, invoice, undefined)))
+        for (const end of ends) if (end.status === 'rejected') throw end.reason
+      })
+      for (const count of [2, 20]) await billing.start(hf, count, { id: `of-${count}` })
+      await hf.worker([billing, invoice, mail], WORKER).drain()
+      const tripsOf = (id: string) =>
+        mostTripsDuring(async () =>
+          expect(await createAdmin(hf).run({ action, filter: { ids: [id] } }, ANN)).toMatchObject({
+            ids: [id],
+          }),
+        )
+      const ofFew = await tripsOf('of-2')
+      expect(await tripsOf('of-20')).toBe(ofFew)
+    },
+  )
 })
 
 describe('a claim takes at most four round trips', () => {

@@ -53,11 +53,14 @@ describe('acquire on PostgreSQL', () => {
     [{ username: 'unknown_user' }, /rejected the login/, 'STORE_UNAVAILABLE'],
     [{ pathname: '/unknown_database' }, /does not have the .*database/, 'STORE_UNAVAILABLE'],
     [{ search: 'options=-c%20role%3Dpg_monitor' }, /lacks a privilege/, 'STATEMENT_FAILED'],
-  ])('fails without a retry with %o', async (change, message, code) => {
-    await using opened = await freshStore('postgres')
-    await using wrong = openStoreAt(Object.assign(new URL(opened.at), change).href)
-    await expectNoRetry(storeLocks(wrong.store), message, code)
-  })
+  ])(
+    'fails without a retry if the connection string is changed to have %o',
+    async (change, message, code) => {
+      await using opened = await freshStore('postgres')
+      await using wrong = openStoreAt(Object.assign(new URL(opened.at), change).href)
+      await expectNoRetry(storeLocks(wrong.store), message, code)
+    },
+  )
 })
 
 describeWith(installed('redis-server'), 'acquire on Redis', () => {
@@ -76,7 +79,7 @@ describeWith(installed('redis-server'), 'acquire on Redis', () => {
     ['hset {holdfast}:lock:job a b', /wrong type/],
     ['set {holdfast}:lock:job foreign', /wrong type/],
     ['set {holdfast}:token foreign', /wrong type/],
-  ])('fails without a retry after "%s"', async (line, message) => {
+  ])('fails without a retry after the Redis command "%s"', async (line, message) => {
     const url = await forThisTest(ownRedis())
     const [command = '', ...args] = line.split(' ')
     await connect(url).call(command, ...args)
@@ -141,7 +144,7 @@ describeWith(installed('redis-server'), 'acquire on Redis', () => {
 })
 
 describeWith(installed('etcd'), 'acquire on etcd', () => {
-  it('fails without a retry on foreign keys, wrong logins, missing permissions and a closed client', async () => {
+  it('fails without a retry on keys written by another program, wrong credentials, missing permissions and a closed client', async () => {
     const hosts = await forThisTest(ownEtcd())
     const connect = (password?: string): Etcd3 => {
       const client = new Etcd3({ hosts, ...(password && { auth: { username: 'ann', password } }) })

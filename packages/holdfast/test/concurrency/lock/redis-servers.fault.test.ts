@@ -72,7 +72,7 @@ describeWith(installed, 'Redis', () => {
   })
 
   it.for(['demoted', 'frozen', 'cut off'])(
-    'keeps holders and elections going after its primary is %s',
+    'keeps held locks and elects a leader again after a failover in which the old primary is %s',
     async (fault) => {
       const [former, next] = await Promise.all([start('--repl-diskless-sync-delay', '0'), start()])
       const portOf = ({ url }: OwnServer) => Number(new URL(url).port)

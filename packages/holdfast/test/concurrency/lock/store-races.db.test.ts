@@ -143,9 +143,9 @@ const races: Record<string, Race> = {
 }
 
 describe.each(Object.entries(races))(
-  'a new request races with %s',
+  'a new lock request that races with %s',
   (_, { before, operation, first, second }) => {
-    it.each(['comes after it', 'comes before it'])('and %s', async (order) => {
+    it.each(['comes after it', 'comes before it'])('is not lost if it %s', async (order) => {
       const [mine, theirs] = [request(name), request(name)]
       await before(mine)
       const one = () => operation(mine)
@@ -175,22 +175,25 @@ it('grants a new lock to one of two concurrent requests and queues the other', a
   expect(await storedHolders(store, name)).toHaveLength(2)
 })
 
-it.each(['enqueue', 'renew'] as const)('%s reads the clock after its wait for the row', async (method) => {
-  const [mine, theirs] = [request(name), request(name)]
-  await take(a, mine)
-  await take(b, theirs)
-  const changed = async (statement: Sql) =>
-    Number((await store.query<{ changed_ms: string }>(statement))[0]?.changed_ms)
-  // Both statements wait for a third connection that locks the row. The first statement reads the clock 50 ms
-  // after that connection has released the row.
-  const slowNow = sql`(select ${store.dialect.nowMs} from pg_sleep(0.05) where l.name is not null)`
-  const [firstMs] = await inOrder(
-    () =>
-      changed(sql`insert into holdfast_lock as l values (${name}, 0, '[]', 0)
+it.each(['enqueue', 'renew'] as const)(
+  '%s reads the database clock only after it has acquired the row lock',
+  async (method) => {
+    const [mine, theirs] = [request(name), request(name)]
+    await take(a, mine)
+    await take(b, theirs)
+    const changed = async (statement: Sql) =>
+      Number((await store.query<{ changed_ms: string }>(statement))[0]?.changed_ms)
+    // Both statements wait for a third connection that locks the row. The first statement reads the clock 50 ms
+    // after that connection has released the row.
+    const slowNow = sql`(select ${store.dialect.nowMs} from pg_sleep(0.05) where l.name is not null)`
+    const [firstMs] = await inOrder(
+      () =>
+        changed(sql`insert into holdfast_lock as l values (${name}, 0, '[]', 0)
       on conflict (name) do update set changed_ms = ${slowNow} returning changed_ms`),
-    () => b[method](theirs, join),
-  )
-  expect(
-    await changed(sql`select changed_ms from holdfast_lock where name = ${name}`),
-  ).toBeGreaterThanOrEqual(firstMs as number)
-})
+      () => b[method](theirs, join),
+    )
+    expect(
+      await changed(sql`select changed_ms from holdfast_lock where name = ${name}`),
+    ).toBeGreaterThanOrEqual(firstMs as number)
+  },
+)

@@ -81,16 +81,19 @@ it.each<[StoreKind, 'counter' | 'timestamp', string, ...string[]]>([
   ['sqlite', 'timestamp', 'datetime default current_timestamp'],
   ['sqlite', 'timestamp', "text default '2999-01-01T00:00:00.123456+05:30'"],
   ['sqlite', 'counter', 'integer default 1', afterInSqlite('version + 7')],
-])('%s applies one of two updates and returns the stored %s: %s', async (database, kind, ...definition) => {
-  const { store, table, update } = await tableWith(database, ...definition)
-  for (let round = 0; round < 3; round++) {
-    const seen = await versionOf(store, table, kind)
-    const results = await Promise.all(
-      [1, 2].map(() => store.transaction((tx) => update(tx, seen)).catch((error) => error.code)),
-    )
-    expect(new Set(results)).toEqual(new Set(['VERSION_CONFLICT', await versionOf(store, table, kind)]))
-  }
-})
+])(
+  'on %s, only one of two concurrent updates succeeds, and it returns the stored %s (column: %s)',
+  async (database, kind, ...definition) => {
+    const { store, table, update } = await tableWith(database, ...definition)
+    for (let round = 0; round < 3; round++) {
+      const seen = await versionOf(store, table, kind)
+      const results = await Promise.all(
+        [1, 2].map(() => store.transaction((tx) => update(tx, seen)).catch((error) => error.code)),
+      )
+      expect(new Set(results)).toEqual(new Set(['VERSION_CONFLICT', await versionOf(store, table, kind)]))
+    }
+  },
+)
 
 it("a versioned update stores the session's local time if the version column has no time zone", async () => {
   const { store, table, update } = await tableWith('postgres', "timestamp default '2020-01-01'")
@@ -145,7 +148,7 @@ it.each<[StoreKind, string, GivenVersion, string, ...string[]]>([
     afterInSqlite('old.version'),
   ],
 ])(
-  '%s rejects %s, and commits no write if the error is caught',
+  'on %s, a versioned update throws CONFIG_INVALID given %s, and writes nothing even if the error is caught',
   async (database, _, expected, ...definition) => {
     const { store, table, update } = await tableWith(database, ...definition)
     const errors: unknown[] = []
@@ -165,7 +168,7 @@ it.each<[StoreKind, string, string]>([
     'alter table $T enable row level security; create policy p on $T for select using (true)',
   ],
   ['sqlite', 'a trigger', 'create trigger $T_t before update on $T begin select raise(ignore); end'],
-])('%s reports an update that %s skipped', async (database, _, statement) => {
+])('on %s, a versioned update throws if %s silently skips the row', async (database, _, statement) => {
   const { store, table, update } = await tableWith(database, 'integer default 1', statement)
   await store.transaction(async (tx) => {
     // Row security does not apply to a superuser.

@@ -56,7 +56,7 @@ describe('the ETag handler', () => {
     ['a list with the current tag', '"0", "1"', 200],
     ['any', '*', 200],
     ['nonsense', '1', 400],
-  ])('If-Match: %s', async (_name, header, status) => {
+  ])('responds with the expected status if the If-Match header is %s', async (_name, header, status) => {
     expect((await put(header)).status).toBe(status)
   })
 

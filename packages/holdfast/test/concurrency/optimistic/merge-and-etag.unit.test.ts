@@ -23,7 +23,7 @@ describe('mergeFields', () => {
   it('returns no changes if both sides made the same change', () => {
     expect(mergeFields({ base, mine: { price: 2 }, theirs: { ...base, price: 2 } })).toEqual({})
   })
-  it('treats a column as unchanged if it is missing from mine or deeply equal to base', () => {
+  it('treats a column as unchanged if it is missing from `mine` or deeply equal to `base`', () => {
     expect(mergeFields({ base, mine: { tags: ['x'] }, theirs: { ...base, name: 'c' } })).toEqual({})
   })
   it('throws MERGE_CONFLICT with the names of all conflicting columns', () => {

@@ -135,7 +135,7 @@ describe('toLog', () => {
   })
 })
 
-it('advises a retry only if Holdfast does not retry by itself', () => {
+it('a logged error advises retrying only if Holdfast is not already retrying', () => {
   const warn = vi.fn()
   const error = new Error('could not refund', {
     cause: new HoldfastError('STORE_UNAVAILABLE', { reason: 'it is down' }),

@@ -11,12 +11,14 @@ describe('error groups', () => {
   it.each([
     ['a field', [410, 503].map((status) => fail('request failed', { status }))],
     [
-      'a response with a common code',
+      'the response, and both errors have the same code',
       [410, 503].map((status) => fail('no', { code: 'ERR_BAD', response: { status } })),
     ],
     ['the message', ['HTTP 410 for order 7', 'HTTP 503 for order 7'].map((text) => fail(text))],
     ['the reason phrase', ['mail 410 Gone', 'mail 503 Service Unavailable'].map((text) => fail(text))],
-  ])('keep two HTTP statuses in %s apart', (_, errors) => expect(groups(errors)).toBe(2))
+  ])('separate errors with different HTTP statuses if the status is in %s', (_, errors) =>
+    expect(groups(errors)).toBe(2),
+  )
 
   it.each([
     ['names', ['alice', 'bob', 'carol'].map((name) => fail(`customer ${name} is blocked`))],
@@ -28,7 +30,7 @@ describe('error groups', () => {
     ['positions in a list', [['x'], [1, 'x']].map((list) => z.array(z.number()).safeParse(list).error)],
   ])('ignore %s', (_, errors) => expect(groups(errors)).toBe(1))
 
-  it('keep two missing columns apart', () => {
+  it('separate the errors for two different missing columns', () => {
     expect(groups(['a', 'b'].map((name) => fail(`column "${name}" does not exist`, { code: '42703' })))).toBe(
       2,
     )
@@ -45,7 +47,7 @@ it("keeps the group and root cause of a step's stored error when the saga fails 
   expect(again.causes?.at(-1)).toEqual(record.causes?.at(-1))
 })
 
-it('names a failed connection of Prisma, which has no message', () => {
+it('describes a Prisma connection error by its kind, host and port, because it has no useful message', () => {
   const cause = { kind: 'DatabaseNotReachable', host: '127.0.0.1', port: 5432 }
   const error = fail('P1001', { meta: { driverAdapterError: fail('DatabaseNotReachable', { cause }) } })
   expect(recordError(error).headline).toBe('DatabaseNotReachable: host 127.0.0.1, port 5432')

@@ -32,7 +32,7 @@ function advance({ clock }: Store, method: 'now' | 'monotonic', ms: number) {
   return vi.spyOn(clock, method).mockImplementation(() => read() + ms)
 }
 
-describe.each(inThisRun(storeKinds))('after a clock was ahead, on %s', (kind) => {
+describe.each(inThisRun(storeKinds))('after correcting a clock that ran ahead, on %s', (kind) => {
   let opened: StoreAt
   let store: Store
   beforeEach(async () => {
@@ -47,7 +47,7 @@ describe.each(inThisRun(storeKinds))('after a clock was ahead, on %s', (kind) =>
   const untilEnded = (sagas: number) =>
     until(async () => (await count('work where ended_at_ms is not null')) >= sagas)
 
-  it('the relay retries a parked message, but keeps an intended back-off', async () => {
+  it('the relay retries a parked message whose due time is implausibly far away, but respects a normal back-off', async () => {
     const outbox = createOutbox(store)
     for (const key of ['a', 'b'])
       await store.transaction((tx) => outbox.publish(tx, { topic: 't', key, payload: 1 }))
@@ -192,7 +192,7 @@ describe.each(inThisRun(storeKinds))('after a clock was ahead, on %s', (kind) =>
   })
 })
 
-it('doctor knows every table that stores a time, and only columns that exist', async () => {
+it("doctor's list of timestamp columns covers every table that has one, and names no missing column", async () => {
   await using opened = await freshStore('sqlite')
   const rows = await opened.store.read<{ name: string; field: string }>(
     "select replace(t.name, 'holdfast_', '') as name, c.name as field from sqlite_master t, pragma_table_info(t.name) c where t.type = 'table'",

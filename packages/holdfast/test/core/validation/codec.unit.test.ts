@@ -21,9 +21,12 @@ describe('the codec of stored values', () => {
     ['a Map and a Set', new Map([[new Date(1), new Set([1n])]])],
     ['NUL and an unpaired surrogate', { 'a\0': '\ud800' }],
     ['named properties of a list', Object.assign([1], { total: 2n })],
-    ['an object that looks like a tag', { $holdfast: 'bigint', value: '1', in: { $holdfast: 'undefined' } }],
+    [
+      "an object that looks like one of the codec's type tags",
+      { $holdfast: 'bigint', value: '1', in: { $holdfast: 'undefined' } },
+    ],
     ['the key __proto__', [JSON.parse('{"__proto__":{"admin":true}}'), 1n]],
-  ])('keeps %s', (_, value) => {
+  ])('preserves %s through encoding and decoding', (_, value) => {
     expect(roundTrip(value)).toStrictEqual(value)
     expect(encode(roundTrip(value))).toBe(encode(value))
   })
@@ -50,7 +53,7 @@ describe('the codec of stored values', () => {
     expect(copy.every((person) => copy.every((other) => person.knows.has(other)))).toBe(true)
   })
 
-  it('leaves a tag that it does not know as it is', () => {
+  it('decodes an object with an unknown type tag as a plain object', () => {
     const foreign = { $holdfast: 'Function', value: 'x' }
     expect(decodeResult(JSON.stringify(foreign))).toEqual(foreign)
   })

@@ -119,7 +119,7 @@ describe.each(variants)('$version $name on $driver with $option', (setup) => {
     })
 
   it.each(['returns', 'throws'])(
-    'ends a transaction whose callback %s while a nested one is open',
+    'does not leave the transaction open if its callback %s before a nested transaction has finished',
     async (how) => {
       const [opened, ended] = [deferred<void>(), deferred<void>()]
       let forgotten: Promise<unknown> | undefined

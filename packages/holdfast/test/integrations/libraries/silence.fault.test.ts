@@ -71,21 +71,24 @@ describe.each(setups.filter(hasServer))('$name on $driver ($version)', { concurr
     ['a statement', /'lost'/],
     ['COMMIT', /commit\b/i],
     ['ROLLBACK', /rollback/i],
-  ] as const)('replaces the only connection if it goes silent at %s', async ([at, statement], test) => {
-    const { hf, proxy, write, marks } = await open(setup, test, 1)
-    await hf.transaction(write('first'))
-    proxy.silenceAt(statement)
-    async function lose(tx: Foreign): Promise<void> {
-      await write('lost')(tx)
-      if (at === 'ROLLBACK') throw new Error('declined')
-    }
-    await test.expect(hf.transaction(lose, { timeoutMs })).rejects.toThrow()
-    await hf.transaction(write('second'))
-    test.expect(await marks()).toEqual(['first', 'second'])
-    test.expect(proxy.silenced()).toBe(1)
-  })
+  ] as const)(
+    "replaces the pool's only connection if it stops responding at %s",
+    async ([at, statement], test) => {
+      const { hf, proxy, write, marks } = await open(setup, test, 1)
+      await hf.transaction(write('first'))
+      proxy.silenceAt(statement)
+      async function lose(tx: Foreign): Promise<void> {
+        await write('lost')(tx)
+        if (at === 'ROLLBACK') throw new Error('declined')
+      }
+      await test.expect(hf.transaction(lose, { timeoutMs })).rejects.toThrow()
+      await hf.transaction(write('second'))
+      test.expect(await marks()).toEqual(['first', 'second'])
+      test.expect(proxy.silenced()).toBe(1)
+    },
+  )
 
-  it('replaces the only connection if it goes silent at COMMIT PREPARED', async (test) => {
+  it("replaces the pool's only connection if it stops responding at COMMIT PREPARED", async (test) => {
     await using log = await freshHoldfast('postgres')
     const { hf, proxy, write, marks } = await open(setup, test, 1)
     proxy.silenceAt(/commit prepared/)

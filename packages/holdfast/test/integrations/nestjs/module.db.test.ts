@@ -88,7 +88,7 @@ it('runs each definition once, whether it is a field or a provider, and calls no
 })
 
 it.each([true, false])(
-  "runs jobs only on the provider's own worker if it has one, with autostart %s",
+  "if a provider has its own worker for a job, the module's default worker does not run that job (autostart: %s)",
   async (autostart) => {
     let [running, most, done] = [0, 0, 0]
     async function convert(): Promise<void> {
@@ -121,7 +121,7 @@ it.each([true, false])(
 )
 
 it.each(['constructor', 'onApplicationBootstrap'])(
-  'rejects a worker that is not stored in a field and starts in %s',
+  'fails at startup if a provider starts a worker in its %s without storing that worker in a field',
   async (place) => {
     const hidden = provider('hidden', (hf) => {
       const video = hf.job('video', () => {})

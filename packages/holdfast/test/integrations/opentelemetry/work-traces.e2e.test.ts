@@ -63,7 +63,7 @@ describe.each(['postgres', 'sqlite'] as const)('on %s', (kind) => {
     expect(new Set(tracing.spans().map(({ traceId }) => traceId)).size).toBe(1)
   })
 
-  it('keeps the first trace of a repeated start, and the last of a debounced burst', async () => {
+  it("a job that is started twice joins the first caller's trace, but a debounced job joins the last caller's", async () => {
     await using db = await freshHoldfast(kind)
     using tracing = startTracing()
     const bill = db.hf.job('bill', () => {})
@@ -139,7 +139,7 @@ it('gives each scheduled run one trace of its own', async () => {
   }
 })
 
-it("keeps the trace apart from the application's context", async () => {
+it("restores both the trace and the application's context in a job, without mixing them", async () => {
   const restored = new Set<unknown>()
   await using db = await freshHoldfast('sqlite', {
     context: { capture: () => 'acme', restore: (value, run) => restored.add(value) && run() },
@@ -156,10 +156,10 @@ describe('a process without a tracer', () => {
   const traceparent = `00-${'ab'.repeat(16)}-${'cd'.repeat(8)}-01`
 
   it.each([
-    ['stores and sends nothing for a start without a trace', null, null],
+    ['stores no trace and sends no trace headers if the start has no trace', null, null],
     ['ignores a malformed trace', '{', null],
     [
-      'passes on only the valid standard headers of a requested start',
+      'forwards only the valid standard trace headers of a start from SQL',
       JSON.stringify({ traceparent, baggage: 'a\nb', authorization: 'forged' }),
       { traceparent },
     ],

@@ -76,7 +76,7 @@ it('the Thrift server hides sagas that it does not expose, and rejects forged re
   expect(await client.call(signalSaga, { id: 'a', name: 'reply:charge' })).toHaveProperty('invalid')
 })
 
-it('returns an output that plain JSON cannot hold', async () => {
+it('returns a saga output that cannot be represented as plain JSON', async () => {
   await using db = await freshStore('sqlite')
   const count = saga('count', async () => ({ n: 1n }))
   await using _runner = sagaRunner(db.store, { sagas: [count] })
@@ -109,25 +109,28 @@ it('is healthy only after the store was migrated', async () => {
   await until(async () => (await client.call(health, {})).success)
 })
 
-it.each([true, false])('stops with a call in flight (it ends in time: %s)', async (endsInTime) => {
-  await using db = await freshStore('sqlite')
-  const [began, end] = [deferred<void>(), deferred<void>()]
-  const ids = idsBy(() => {
-    began.resolve()
-    return end.promise
-  })
-  await using server = await serve(db.store, { ids })
-  const idle = await rawSocket(server)
-  const reply = (await clientOf(server)).call(nextIds, { count: 1 }).catch(() => 'closed')
-  await began.promise
-  const stopped = server.stop({ drainTimeoutMs: endsInTime ? NEVER_MS : 50 })
-  await idle.closed
-  await expect(clientOf(server)).rejects.toThrow('ECONNREFUSED')
-  if (endsInTime) end.resolve()
-  await stopped
-  expect(await reply).toEqual(endsInTime ? { success: [0n] } : 'closed')
-  end.resolve()
-})
+it.each([true, false])(
+  'stop() waits for a call in flight for at most drainTimeoutMs (call finishes in time: %s)',
+  async (endsInTime) => {
+    await using db = await freshStore('sqlite')
+    const [began, end] = [deferred<void>(), deferred<void>()]
+    const ids = idsBy(() => {
+      began.resolve()
+      return end.promise
+    })
+    await using server = await serve(db.store, { ids })
+    const idle = await rawSocket(server)
+    const reply = (await clientOf(server)).call(nextIds, { count: 1 }).catch(() => 'closed')
+    await began.promise
+    const stopped = server.stop({ drainTimeoutMs: endsInTime ? NEVER_MS : 50 })
+    await idle.closed
+    await expect(clientOf(server)).rejects.toThrow('ECONNREFUSED')
+    if (endsInTime) end.resolve()
+    await stopped
+    expect(await reply).toEqual(endsInTime ? { success: [0n] } : 'closed')
+    end.resolve()
+  },
+)
 
 it('reports an unknown outcome for a call that hangs', async () => {
   await using db = await freshStore('sqlite')

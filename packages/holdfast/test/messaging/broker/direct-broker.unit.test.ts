@@ -45,15 +45,18 @@ describe('directBroker', () => {
         if (fails) throw new Error('no')
       },
     ],
-  ])('stops a key at its first failure, with a handler that is %s', async (_title, act) => {
-    const tried: string[] = []
-    const kinds = await publish('a1 b1 a2 -1 a3 b2 -2', (id) => {
-      tried.push(id)
-      return act(id === 'a2' || id === '-1')
-    })
-    expect(kinds).toBe('ssrruss')
-    expect(tried).not.toContain('a3')
-  })
+  ])(
+    'skips the remaining messages of a key after one fails, with a handler that is %s',
+    async (_title, act) => {
+      const tried: string[] = []
+      const kinds = await publish('a1 b1 a2 -1 a3 b2 -2', (id) => {
+        tried.push(id)
+        return act(id === 'a2' || id === '-1')
+      })
+      expect(kinds).toBe('ssrruss')
+      expect(tried).not.toContain('a3')
+    },
+  )
 
   it('runs at most `concurrencyPerBatch` calls, and at most one per key', async () => {
     let open = 0

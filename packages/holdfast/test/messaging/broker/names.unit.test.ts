@@ -15,7 +15,7 @@ const name = fc.oneof(
   fc.stringMatching(/^[a.:_=~ 1-3]{1,6}$/),
 )
 
-describe('names on the server', () => {
+describe('the names that adapters use on the broker', () => {
   it('differ between topics and groups', () => {
     const pair = fc.tuple(name, name)
     fc.assert(
@@ -34,7 +34,7 @@ describe('names on the server', () => {
     [['a.*.0', 'a.*.1'], 1],
     [['a.created', 'a.cancelled'], 1],
     [[], 1],
-  ])('divide a stream with the subjects %j into %i partitions', (subjects, count) => {
+  ])('a NATS stream with the subjects %j has %i partitions', (subjects, count) => {
     expect(layoutOfStream({ config: { subjects }, state: { last_seq: 0, last_ts: '' } }).partitions).toBe(
       count,
     )

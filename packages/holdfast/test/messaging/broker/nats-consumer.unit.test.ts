@@ -78,20 +78,30 @@ describe('a NATS consumer', () => {
   const byTime = { deliver_policy: 'by_start_time', opt_start_time: '2026-01-01T00:00:10.000000000Z' }
   it.each([
     [
-      'a predecessor without an acknowledgment',
+      'the start position of the previous consumer, if that consumer acknowledged nothing',
       0,
       { description: early, opt_start_seq: 61 },
       { opt_start_seq: 61 },
     ],
-    ['another partition of its group', 1, { description: early, opt_start_seq: 61 }, { opt_start_seq: 41 }],
     [
-      'the time, if the stream has lost the start of the group',
+      "the group's start position, as recorded for another partition",
+      1,
+      { description: early, opt_start_seq: 61 },
+      { opt_start_seq: 41 },
+    ],
+    [
+      "the group's start time, if the stream has lost the message at which the group started",
       0,
       { description, opt_start_seq: 111 },
       byTime,
     ],
-    ['the time, if only another partition had started', 1, { description, opt_start_seq: 111 }, byTime],
-    ['a predecessor that has started at a time', 0, { description, ...byTime }, byTime],
+    [
+      "the group's start time, if the stream has lost messages and only another partition had a consumer",
+      1,
+      { description, opt_start_seq: 111 },
+      byTime,
+    ],
+    ['the start time of the previous consumer', 0, { description, ...byTime }, byTime],
   ])('derives its start position from %s', async (_, partition, config, start) => {
     const server = fakeServer()
     server.consumers.push({

@@ -129,7 +129,7 @@ describe.each(Object.entries(queueDatabases))('store queue on %s after a restore
     await until(() => fresh.every((id) => seen.has(id)), { what: 'the new messages' })
   })
 
-  it('rereads a log that has grown past the old position of the subscription', async () => {
+  it("does not skip new messages, even if their offsets have already passed the subscription's old position", async () => {
     const [publisher, consumer] = [open(), open({ ackIntervalMs: 600_000 })]
     await publisher.declare({ topic: 't', group: 'g' })
     const goBack = await keepState(url)
@@ -199,7 +199,7 @@ describe.each(Object.entries(queueDatabases))('store queue on %s after a restore
     }
   })
 
-  it('does not put messages into the partitions of another topic', async () => {
+  it('does not publish to the wrong topic if another topic has reused its cached partition ids', async () => {
     const [early, late] = [open(), open()]
     const goBack = await keepState(url)
     await publish(early, 'lost', 1) // after the restore, topic u reuses this topic's partition ids

@@ -170,7 +170,7 @@ describe.each(Object.entries(queueDatabases))('store queue on %s', (kind, make) 
     expect(await queue.sweep()).toEqual({ removed: 0 })
   })
 
-  it('rejects `done` when its tables are dropped', async () => {
+  it("rejects a subscription's `done` promise if the queue's tables are dropped", async () => {
     const queue = open()
     const subscription = await queue.subscribe(
       { topic: 't', group: 'g', partition: 0, prefetch: 5 },

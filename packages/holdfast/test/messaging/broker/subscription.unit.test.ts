@@ -48,15 +48,18 @@ describe('a subscription', () => {
   it.each([
     ['fails to open', () => Promise.reject(new Error('no such queue'))],
     ['never opens', () => new Promise<void>(() => {})],
-  ])('closes a consumer that %s, once', async (_title, open) => {
-    const fixture = createFixture(open)
-    const failed = expect(fixture.subscribe()).rejects.toMatchObject({ code: 'BROKER_UNAVAILABLE' })
-    await until(() => fixture.opened === 1)
-    await fixture.clock.advance(10_000)
-    await failed
-    expect(fixture.closed).toBe(1)
-    expect(fixture.lifecycle.hasSubscriptions).toBe(false)
-  })
+  ])(
+    "throws BROKER_UNAVAILABLE if the driver's consumer %s, and closes that consumer exactly once",
+    async (_title, open) => {
+      const fixture = createFixture(open)
+      const failed = expect(fixture.subscribe()).rejects.toMatchObject({ code: 'BROKER_UNAVAILABLE' })
+      await until(() => fixture.opened === 1)
+      await fixture.clock.advance(10_000)
+      await failed
+      expect(fixture.closed).toBe(1)
+      expect(fixture.lifecycle.hasSubscriptions).toBe(false)
+    },
+  )
 
   it('ends if the subscriber or the driver throws, instead of ending the process', async () => {
     const fixture = createFixture()

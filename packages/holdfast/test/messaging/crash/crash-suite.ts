@@ -192,19 +192,19 @@ export function describeCrashes(kind: Kind): void {
       600_000,
     )
 
-    it('applies a message twice after a crash if there is no idempotency record', async () => {
+    it('negative control: applies a message twice after a crash if there is no idempotency record', async () => {
       // Crash at the first commit, which is certainly a payment. The second may belong to the shop, which
       // still writes idempotency records.
       const found = await crashWithout('idempotency record', 'inbox.consume.committed=kill@1')
       expect(found.paidTwice).not.toEqual([])
     })
 
-    it('loses messages in a crash if they are acknowledged before the commit', async () => {
+    it('negative control: loses messages in a crash if they are acknowledged before the commit', async () => {
       const found = await crashWithout('ack after commit', IN_HANDLER)
       expect(found.unpaid).not.toEqual([])
     })
 
-    it('loses the reply in a crash if it is sent without the outbox', async () => {
+    it('negative control: loses the reply in a crash if it is sent without the outbox', async () => {
       const found = await crashWithout('outbox', 'pipeline.paid=kill@1')
       expect(found.unpaid).toEqual([])
       expect(found.unsettled).not.toEqual([])

@@ -261,7 +261,7 @@ describe.each(inThisRun(stores))('the log of a consumer on $name', ({ open }) =>
 })
 
 describe('a pino logger', () => {
-  it('receives topic, id and the error that the schema found', async () => {
+  it('receives the topic, the id and the validation error of an invalid message', async () => {
     await using opened = await freshStore('sqlite')
     await using broker = memoryBroker({ partitions: 1 })
     let text = ''

@@ -29,7 +29,7 @@ const reasons = async (store: Store): Promise<string[]> =>
   (await store.query<{ reason: string }>('select reason from holdfast_dead_letter')).map((row) => row.reason)
 
 describe.each(inThisRun(stores))('a consumer with unusual failures on $name', ({ open }) => {
-  it('handles each message without an id, even if the content is equal', async () => {
+  it('does not treat messages without an id as duplicates, even if their content is equal', async () => {
     await using opened = await open()
     await using broker = memoryBroker({ partitions: 1 })
     const foreign = (payload: string): Message => ({
@@ -95,7 +95,7 @@ describe.each(inThisRun(stores))('a consumer with unusual failures on $name', ({
     expect(await store.query('select owner from holdfast_inbox_session')).toEqual([])
   })
 
-  it('restores the retry request of a dead letter only if a consumer had claimed it', async () => {
+  it("restoreRequest undoes a consumer's claim on a retried dead letter, and changes nothing if there was no claim", async () => {
     await using opened = await open()
     const { store } = opened
     const id = await store.transaction((tx) =>

@@ -8,16 +8,24 @@ const coded = (code: string, cause?: Error) => Object.assign(new Error(code, { c
 const lost = coded('STORE_UNAVAILABLE')
 
 it.each<[string, unknown, Evidence, string]>([
-  ['a time-out before the handler', coded('TRANSACTION_TIMEOUT'), { hasBegun: false }, 'store'],
-  ['a time-out in the handler', coded('TRANSACTION_TIMEOUT'), { hasBegun: true }, 'callback'],
+  ['a timeout before the handler has begun', coded('TRANSACTION_TIMEOUT'), { hasBegun: false }, 'store'],
+  ['a timeout in the handler', coded('TRANSACTION_TIMEOUT'), { hasBegun: true }, 'callback'],
   ['an outage of another database', lost, { hasBegun: true, connection: { lost: undefined } }, 'callback'],
   ['any error on a lost connection', new Error('no'), { hasBegun: true, connection: { lost } }, 'connection'],
   ['a lost reply to COMMIT', coded('COMMIT_UNKNOWN'), { hasBegun: true }, 'connection'],
   ['a deferred constraint', coded('CONSTRAINT_VIOLATED'), { hasBegun: true }, 'callback'],
-  ['a time limit of the server', coded('STORE_UNAVAILABLE', coded('25P04')), { hasBegun: true }, 'callback'],
-])('identifies the cause of %s', (_title, error, evidence, cause) => {
-  expect(blame(error, evidence)).toBe(cause)
-})
+  [
+    'a transaction timeout enforced by the server',
+    coded('STORE_UNAVAILABLE', coded('25P04')),
+    { hasBegun: true },
+    'callback',
+  ],
+])(
+  'decides whether the store, the connection or the handler is responsible for %s',
+  (_title, error, evidence, cause) => {
+    expect(blame(error, evidence)).toBe(cause)
+  },
+)
 
 it('retries for more than three hours by default, even with the shortest pauses', () => {
   const retry = v.parse(consumerRetryOption, undefined)

@@ -30,37 +30,42 @@ const cases = [
 ] as const
 
 describe('a consumer that is suspended during a message until its lease expires', () => {
-  it.each(cases)('on %s, at %s, cannot commit once its successor has handled it', async (kind, stopAt) => {
-    const { open } = stores.find((store) => store.name === kind) as (typeof stores)[number]
-    await using opened = await open()
-    const { store, at } = opened
-    await using queue = storeQueue(store, { partitions: 1 })
-    await queue.declare({ topic: 'paid', group: 'ledger' })
-    await queue.publish([testMessage({ id: 'm1', topic: 'paid', key: 'k' })], {
-      signal: AbortSignal.timeout(5_000),
-    })
+  it.each(cases)(
+    'cannot commit once another consumer has handled the message (on %s, suspended at %s)',
+    async (kind, stopAt) => {
+      const { open } = stores.find((store) => store.name === kind) as (typeof stores)[number]
+      await using opened = await open()
+      const { store, at } = opened
+      await using queue = storeQueue(store, { partitions: 1 })
+      await queue.declare({ topic: 'paid', group: 'ledger' })
+      await queue.publish([testMessage({ id: 'm1', topic: 'paid', key: 'k' })], {
+        signal: AbortSignal.timeout(5_000),
+      })
 
-    const zombie = startFixture<Line>(FILE, { args: [JSON.stringify({ kind, at, name: 'zombie', stopAt })] })
-    await until(() => isStopped(zombie.pid), { intervalMs: 50, what: 'the zombie to stop' })
-    expect(await applied(store)).toEqual([])
+      const zombie = startFixture<Line>(FILE, {
+        args: [JSON.stringify({ kind, at, name: 'zombie', stopAt })],
+      })
+      await until(() => isStopped(zombie.pid), { intervalMs: 50, what: 'the zombie to stop' })
+      expect(await applied(store)).toEqual([])
 
-    await endLeases(store)
-    const successor = startFixture<Line>(FILE, { args: [JSON.stringify({ kind, at, name: 'successor' })] })
-    await until(async () => (await applied(store)).length > 0, {
-      what: 'the successor to handle it',
-    })
-    expect(await applied(store)).toEqual(['successor'])
+      await endLeases(store)
+      const successor = startFixture<Line>(FILE, { args: [JSON.stringify({ kind, at, name: 'successor' })] })
+      await until(async () => (await applied(store)).length > 0, {
+        what: 'the successor to handle it',
+      })
+      expect(await applied(store)).toEqual(['successor'])
 
-    zombie.thaw()
-    await zombie.line((line) => line.code === 'LEASE_LOST', { what: 'the zombie to notice' })
-    zombie.send('stop')
-    const end = await zombie.line((line) => line.handled !== undefined, { what: 'the zombie to end' })
-    expect(end.handled).toBe(0)
-    expect(await applied(store)).toEqual(['successor'])
-    successor.send('stop')
-    await successor.exited
-    expect(await applied(store)).toEqual(['successor'])
-  })
+      zombie.thaw()
+      await zombie.line((line) => line.code === 'LEASE_LOST', { what: 'the zombie to notice' })
+      zombie.send('stop')
+      const end = await zombie.line((line) => line.handled !== undefined, { what: 'the zombie to end' })
+      expect(end.handled).toBe(0)
+      expect(await applied(store)).toEqual(['successor'])
+      successor.send('stop')
+      await successor.exited
+      expect(await applied(store)).toEqual(['successor'])
+    },
+  )
 })
 
 describe('a message that kills its process', () => {

@@ -28,10 +28,10 @@ it('the queue planner schedules every task in its first step, and repeats the fu
 
 it.each([
   ['nothing', {}, 12_000],
-  ['a message that nobody announced', { read: 1 }, 11_010],
-  ['many such messages', { read: 4 }, 11_020],
+  ['a message for which no notification arrived', { read: 1 }, 11_010],
+  ['several messages for which no notification arrived', { read: 4 }, 11_020],
   ['a backlog', { moved: 64, isMore: true }, 0],
-  ['another mover', { moved: null }, 11_010],
+  ['another process moving messages', { moved: null }, 11_010],
   ['a delayed message', { dueInMs: 300 }, 11_300],
 ])(
   'the queue planner chooses the time of its next step after a poll that finds %s',
@@ -50,7 +50,7 @@ it('the queue planner defers a request that arrives mid-step to the next step, w
   expect(planner.nextAtMs(false)).toBe(12_010)
 })
 
-it('a worker that is not the leader moves messages to the queue only if the leader has not announced doing so, or a delayed message is due', () => {
+it('a non-leading worker moves messages to the queue only if it has not heard of a recent move, or a delayed message is due', () => {
   const { planner, step } = idlePlanner(FOLLOWER)
   planner.heardOfMove(10_900)
   expect(step(11_000, { dueInMs: 100 }).isMove).toBe(false)

@@ -36,7 +36,7 @@ describe.each(inThisRun(storeKinds))('leases after %s is restored from a backup'
   })
 
   it.each(['is missing', 'has an earlier epoch'])(
-    'a keeper whose row %s continues with a higher epoch',
+    'keepLeases reacquires a lease with a higher epoch if the restored row %s',
     async (row) => {
       await using opened = await freshStore(kind)
       const { store } = opened

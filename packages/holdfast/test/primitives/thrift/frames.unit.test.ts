@@ -53,7 +53,7 @@ const start = encodeThriftMessage({ name: 'a', kind: KIND.call, sequence: 1 }, h
 it.each([
   ['a long string', '0b00637fffffff', /more than 4096 bytes/],
   ['a long list', `0f0063027fffffff${'00'.repeat(5_000)}`, /more than 4096 bytes/],
-  ['a list of values without bytes', '0f0063007fffffff', /unknown type/],
+  ['a list whose elements occupy no bytes', '0f0063007fffffff', /unknown type/],
   ['deep nesting', '0c0063'.repeat(100), /nested too deeply/],
 ])('rejects a buffered message with %s', (_, hex, message) => {
   const frames = new Frames()

@@ -83,7 +83,7 @@ describe('the merge law checker finds', () => {
   })
   const wrong: [string, Case<never, never>, RegExp][] = [
     [
-      'a tie that each side resolves in its own favor',
+      'a merge in which each side resolves a tie in its own favor',
       broken(cases['last writer wins'], {
         compare: undefined as never,
         merge: (a, b) => (a === null || (b !== null && b.stamp.wallMs > a.stamp.wallMs) ? b : a),
@@ -122,7 +122,7 @@ describe('the merge law checker finds', () => {
       /law "(identity|inflation|associative)/,
     ],
     [
-      'an order that calls concurrent states equal',
+      'a comparison that reports concurrent states as equal',
       broken(cases['multi-value register'], {
         compare: (a, b) => {
           const order = compareVectors(a.context, b.context)
@@ -132,7 +132,7 @@ describe('the merge law checker finds', () => {
       /law "order/,
     ],
     [
-      'an encoding that drops a part',
+      'an encoding that loses part of the state',
       broken(cases['up-down counter'], {
         decode: (json) => ({ ...pnCounter.decode(json), downs: new Map() }),
       }) as never,

@@ -116,10 +116,14 @@ describe('decode rejects', () => {
     ['an array instead of an object', register, []],
     ['a missing field', register, { context: [] }],
     ['an unknown field', register, { context: [], alive: [], more: 1 }],
-    ['a dot that is not in the context', register, { context: [['a', 1]], alive: [['a', 2, 'x']] }],
-    ['a duplicate dot', register, { context: [['a', 1]], alive: [['a', 1, 'x'], ['a', 1, 'y']] }], // biome-ignore format: a row
+    [
+      'a write id (dot) that is not in the causal context',
+      register,
+      { context: [['a', 1]], alive: [['a', 2, 'x']] },
+    ],
+    ["a duplicate write id (dot)", register, { context: [['a', 1]], alive: [['a', 1, 'x'], ['a', 1, 'y']] }], // biome-ignore format: a row
     ['a duplicate key', set, { context: [['a', 1]], entries: [['"x"', [['a', 1, 'x']]], ['"x"', [['a', 1, 'x']]]] }], // biome-ignore format: a row
-    ['a key without a dot', set, { context: [], entries: [['"x"', []]] }],
+    ['a key without a write id (dot)', set, { context: [], entries: [['"x"', []]] }],
     ['an element with a wrong key', set, { context: [['a', 1]], entries: [['"x"', [['a', 1, 'y']]]] }],
     ['a count of 0', gCounter, [['a', 0]]],
     ['a counter without its decrements', pnCounter, { ups: [] }],

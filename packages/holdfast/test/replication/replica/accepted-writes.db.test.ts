@@ -98,7 +98,7 @@ describe('a mergeable value', () => {
 })
 
 describe.each(storeKinds)('update on %s', (kind) => {
-  it('adds one counter entry per process on SQLite but shares one on PostgreSQL, and adds none after a rollback', async () => {
+  it('keeps a counter small: one entry per process on SQLite, one in total on PostgreSQL, and no extra entry after a rollback', async () => {
     const options = { id: 'a', members, collections: { likes }, maxPayloadBytes: 60 }
     const { hf, url, replica } = await openMember(kind, options)
     for (let start = 0; start < 4; start++) {
@@ -171,7 +171,7 @@ describe('update with a schema', () => {
     expect((await replica.get('form', 'k')).value).toEqual({ count: 6, tags: [] })
   })
 
-  it('rejects a merged value that the schema has transformed, unless it equals one of the versions', async () => {
+  it('throws REPLICA_SIBLINGS if the schema transforms values and a custom merge returns a value that no sibling has', async () => {
     const schema = z.number().transform((euros) => euros * 100)
     const amounts = (versions: readonly { value: number | undefined }[]) =>
       versions.map(({ value }) => value ?? 0)
@@ -193,7 +193,7 @@ describe('update with a schema', () => {
   })
 })
 
-it("a client that has missed another client's write still reads and replaces its own", async () => {
+it("a client whose write conflicted with another client's can still read and replace its own write at another replica", async () => {
   const [a, b] = await openBoth({ note: { merge: 'multi-value' } })
   const put = ({ hf, replica }: typeof a, value: string, context: string) =>
     hf.transaction((tx) => replica.put(tx, 'note', 'k', value, { context }))

@@ -10,7 +10,7 @@ const KINDS: readonly StoreKind[] = ['sqlite', 'postgres']
 
 describe.each(KINDS)('three replicas on %s', (kind) => {
   it.each(MEMBERS)(
-    'keep working without %s, and lose no write that two members confirmed',
+    'keep working after the replica %s is lost, and lose no write that two members confirmed',
     async (victim) => {
       await using broker = memoryBroker()
       await using berlin = await openSite('berlin', kind)

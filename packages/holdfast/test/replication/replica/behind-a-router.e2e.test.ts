@@ -138,7 +138,7 @@ describe('a member is not healthy', () => {
   })
 })
 
-it('a write during an exchange is not reported as delivered before it has arrived', async () => {
+it('a write that is made during an exchange reaches the peer in that exchange', async () => {
   const [office, north] = [await open('office'), await open('north')]
   const write = vi.fn(() => north.put('order', 'k', 1))
   const link: PeerLink = {

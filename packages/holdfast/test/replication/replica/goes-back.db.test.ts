@@ -8,20 +8,23 @@ import { nameAt, pull, put, read, rename } from './site-actions.ts'
 import { MEMBERS, openSite, type Site, siteOf } from './world.ts'
 
 describe.each(inThisRun(storeKinds))('a replica after %s is restored from a backup', (kind) => {
-  it.each([1, 3])('keeps a new write after %i lost writes of the record', async (lost) => {
-    const opened = await freshStore(kind)
-    await using berlin = siteOf('berlin', opened, MEMBERS, silentLog)
-    await using paris = await openSite('paris')
-    await rename(berlin, 'kept')
-    const goBack = await keepStore(opened)
-    for (let i = 0; i < lost; i++) await rename(berlin, 'lost')
-    await pull(paris, berlin)
-    await goBack()
-    await rename(berlin, 'new')
-    await pull(berlin, paris)
-    await pull(paris, berlin)
-    expect([await nameAt(berlin), await nameAt(paris)]).toEqual(['new', 'new'])
-  })
+  it.each([1, 3])(
+    'keeps a new write to a record whose last %i writes were lost in the restore',
+    async (lost) => {
+      const opened = await freshStore(kind)
+      await using berlin = siteOf('berlin', opened, MEMBERS, silentLog)
+      await using paris = await openSite('paris')
+      await rename(berlin, 'kept')
+      const goBack = await keepStore(opened)
+      for (let i = 0; i < lost; i++) await rename(berlin, 'lost')
+      await pull(paris, berlin)
+      await goBack()
+      await rename(berlin, 'new')
+      await pull(berlin, paris)
+      await pull(paris, berlin)
+      expect([await nameAt(berlin), await nameAt(paris)]).toEqual(['new', 'new'])
+    },
+  )
 
   it('keeps its own lost write as a sibling of a new write', async () => {
     const opened = await freshStore(kind)
@@ -48,7 +51,7 @@ describe.each(inThisRun(storeKinds))('a replica after %s is restored from a back
     expect(await read(paris, 'put')).toBe('merged')
   })
 
-  it('converges if only one member knows which version a lost write replaced', async () => {
+  it('converges even if only a third member knows that a write lost in the restore had replaced an older version', async () => {
     const opened = await freshStore(kind)
     await using berlin = siteOf('berlin', opened, MEMBERS, silentLog)
     await using oslo = await openSite('oslo')

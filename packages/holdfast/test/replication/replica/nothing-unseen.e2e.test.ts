@@ -131,21 +131,25 @@ describe('an unreadable record', () => {
     [{ merge: 'multi-value', schema: z.number() }, undefined],
     [{ merge: first, schema: z.number() }, undefined],
     [{ merge: mergeable<number>({ kind: 'highest', empty: 0, merge: Math.max, decode }) }, 0],
-  ])('counts as missing under each policy (%#)', async (likes, missing) => {
-    const before = await withPolicy('shop', { merge: 'last-writer-wins' })
-    await before.put('likes', 'soup', 'five')
-    const hf = holdfast(before.url, { log: silentLog })
-    onTestFinished(() => hf.close())
-    const replica = createReplica(hf, {
-      id: 'shop',
-      members,
-      collections: { likes: likes as { merge: 'multi-value' } },
-    })
-    const seen: unknown[] = []
-    const update = (options = {}) => replica.update(hf, 'likes', 'soup', (value) => seen.push(value), options)
-    await expect(update()).rejects.toMatchObject(remedy)
-    await update(replace)
-    await update(replace)
-    expect(seen).toEqual([missing, 1])
-  })
+  ])(
+    'is passed to the update callback as missing when it is replaced, under each merge policy (%#)',
+    async (likes, missing) => {
+      const before = await withPolicy('shop', { merge: 'last-writer-wins' })
+      await before.put('likes', 'soup', 'five')
+      const hf = holdfast(before.url, { log: silentLog })
+      onTestFinished(() => hf.close())
+      const replica = createReplica(hf, {
+        id: 'shop',
+        members,
+        collections: { likes: likes as { merge: 'multi-value' } },
+      })
+      const seen: unknown[] = []
+      const update = (options = {}) =>
+        replica.update(hf, 'likes', 'soup', (value) => seen.push(value), options)
+      await expect(update()).rejects.toMatchObject(remedy)
+      await update(replace)
+      await update(replace)
+      expect(seen).toEqual([missing, 1])
+    },
+  )
 })

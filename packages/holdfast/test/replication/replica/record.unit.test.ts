@@ -103,7 +103,7 @@ describe('a record', () => {
   })
 })
 
-describe('a context', () => {
+describe('a causal context', () => {
   it('survives encoding, and is valid only for its own record', () => {
     const vector = new Map([
       ['a', 2],

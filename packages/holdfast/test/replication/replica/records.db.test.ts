@@ -231,7 +231,7 @@ describe.each(inThisRun(storeKinds))('a replica on %s', (kind) => {
     expect(versions).toMatchObject([{ replica: 'berlin' }])
   })
 
-  it('rejects a store that has another id', async () => {
+  it('rejects a store that already belongs to a replica with another id', async () => {
     await using berlin = await open('berlin')
     await berlin.store.transaction((tx) => berlin.replica.put(tx, 'cart', 'k', []))
     const other = createReplica(hfOn(berlin.store), {

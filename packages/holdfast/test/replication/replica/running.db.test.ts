@@ -179,7 +179,7 @@ describe.each(inThisRun(storeKinds))('a running replica on %s', (kind) => {
     await running.done
   })
 
-  it('reports a link that ignores the timeout of a pull', async () => {
+  it('reports a timeout if a request to a peer never settles', async () => {
     await using berlin = await openSite('berlin', kind)
     const ask = (): Promise<never> => new Promise(() => {})
     await using running = startReplication(berlin.replica, { peers: { paris: { ask } }, pullTimeoutMs: 300 })
@@ -203,7 +203,7 @@ describe.each(inThisRun(storeKinds))('a running replica on %s', (kind) => {
     ['customer', 'sibling'],
     ['cart', 'sibling'],
   ] as const)(
-    'an old context does not restore a deleted %s (%s), before or after pruning',
+    'a put with an outdated context does not recreate a deleted %s, even after pruning (onStale: %s)',
     async (name, onStale) => {
       await using berlin = await openSite('berlin', kind)
       await using oslo = await openSite('oslo')

@@ -10,14 +10,14 @@ import { deferred } from '../../../src/core/time/deferred.ts'
 import { type ListenClient, NotificationListener } from '../../../src/store/listener.ts'
 import { ManualClock } from '../../primitives/worker/manual-clock.ts'
 
-it('survives errors of a pool after the listener of the application is gone', () => {
+it('a pool error does not crash the process after the application has removed its own error listener', () => {
   const pool = new pg.Pool().once('error', () => {})
   postgres(pool)
   pool.emit('error', new Error('first restart'))
   expect(() => pool.emit('error', new Error('second restart'))).not.toThrow()
 })
 
-it('survives errors of a listening connection that opens too late', async () => {
+it('an error on a LISTEN connection that opened too late does not crash the process', async () => {
   const clock = new ManualClock()
   const opening = deferred<ListenClient>()
   const listener = new NotificationListener({

@@ -28,7 +28,7 @@ function sequencesOf<Event>(events: readonly Event[], maxLength = 5): Event[][] 
 const isLater = <Event>(events: Event[], one: Event, other: Event) =>
   events.lastIndexOf(one) > events.lastIndexOf(other)
 
-it('for any sequence of events, a decided transaction session stays decided, and knows whether its callback has run', () => {
+it('the state of an ORM session records whether its outcome is decided and its callback has run, for any sequence of events', () => {
   for (const events of sequencesOf<SessionEvent>(['enter', 'verify', 'doubt', 'return', 'decide'])) {
     const state = events.reduce(nextSessionState, 'begun')
     expect([isDecided(state), hasEntered(state), isCallbackRunning(state)], events.join()).toEqual([

@@ -186,7 +186,7 @@ const CASES: readonly Case[] = [
   ],
   ['0A000', raise('0A000'), { code: 'STATEMENT_FAILED', details: { sqlState: '0A000' } }],
   [
-    '42P01 of our table',
+    '42P01 for a Holdfast table',
     () => store.query(sql`select * from ${store.table('outbox')}`),
     { code: 'SCHEMA_VERSION_MISMATCH', details: { table: 'outbox', found: 0 } },
   ],
@@ -202,14 +202,17 @@ const CASES: readonly Case[] = [
   ],
 ]
 
-describe('the error table of PostgreSQL', () => {
-  it.each(CASES)('%s', async (_sqlState, provoke, expected) => {
-    const error = await failed(provoke)
-    expect(error).toMatchObject(expected)
-    expect(String(error.message)).not.toMatch(/secret|4711/)
-    expect(error.cause ?? error.code).toBeDefined()
-    expect(await store.query('select 1 as one')).toEqual([{ one: 1 }])
-  })
+describe('the translation of PostgreSQL errors', () => {
+  it.each(CASES)(
+    'maps %s to the expected error, without revealing values',
+    async (_sqlState, provoke, expected) => {
+      const error = await failed(provoke)
+      expect(error).toMatchObject(expected)
+      expect(String(error.message)).not.toMatch(/secret|4711/)
+      expect(error.cause ?? error.code).toBeDefined()
+      expect(await store.query('select 1 as one')).toEqual([{ one: 1 }])
+    },
+  )
 
   it.each([
     ['Connection terminated unexpectedly'],

@@ -82,7 +82,7 @@ describe('a connection failure around COMMIT', () => {
     await pool.end()
   })
 
-  it('reports not-applied if the connection is lost during the check for a proxy', async () => {
+  it('reports not-applied if the connection is lost while Holdfast checks for a pooler, before the statement is sent', async () => {
     await store.read('select 1 as connected') // a plain text is not prepared, so it needs no check
     cutReply = true
     const failed = store.autocommit(sql`insert into item (id) values (7)`)
@@ -184,7 +184,7 @@ describe('a connection failure around COMMIT', () => {
   })
 
   it.each(['cut', 'cut-after', 'reply lost'] as const)(
-    'resolves a lost COMMIT with hf.once: %s',
+    'repeating hf.once after COMMIT_UNKNOWN applies the write exactly once (fault: %s)',
     async (fault) => {
       const [lossy, sound] = [holdfast(pool.options.connectionString), holdfast(database.url)]
       await sound.migrate()

@@ -66,7 +66,7 @@ const compatible = (held: LockStrength, wanted: LockStrength): boolean => {
 
 describe('row locks of PostgreSQL', () => {
   it.each(STRENGTHS.flatMap((held) => STRENGTHS.map((wanted) => [held, wanted] as const)))(
-    'applies every wait mode to a row locked for %s and requested for %s',
+    'honors each `wait` option if a row is locked with the strength %s and requested with %s',
     async (held, wanted) => {
       const release = await hold({ id: 1 }, held)
       const free = compatible(held, wanted)

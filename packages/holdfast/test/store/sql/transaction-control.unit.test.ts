@@ -51,9 +51,12 @@ const TEXTS: readonly (readonly [text: string, sqlite: string, postgres: string]
 ]
 
 describe('refuseTransactionControl', () => {
-  it.each(TEXTS)('%j', (text, sqlite, postgres) => {
-    expect([refusal(text, 'sqlite'), refusal(text, 'postgres')]).toEqual([sqlite, postgres])
-  })
+  it.each(TEXTS)(
+    'detects whether %j begins or ends a transaction, on SQLite and on PostgreSQL',
+    (text, sqlite, postgres) => {
+      expect([refusal(text, 'sqlite'), refusal(text, 'postgres')]).toEqual([sqlite, postgres])
+    },
+  )
 
   it('caches its results separately for each database', () => {
     for (const [text, sqlite, postgres] of [...TEXTS].reverse())

@@ -69,7 +69,7 @@ it.each([
   ['lost', 'compensates'],
   ['applied', 'compensates'],
 ] as const)(
-  'applies each effect once if any COMMIT is %s without a reply, in a saga that %s',
+  'applies each effect once if any one COMMIT is %s and its reply never arrives, in a saga that %s',
   async (mode, how) => {
     await using opened = await onPostgres.open()
     const { store: direct } = opened

@@ -45,33 +45,36 @@ function swappingTrip(book: (s: SagaContext, what: 'flight' | 'hotel') => Promis
 }
 
 describe.each(stores)('a store that is restored from a backup, on $name', ({ open }) => {
-  it.each(['in memory', 'parked'])('repeats lost transactions of a saga that was %s', async (where) => {
-    await using opened = await open()
-    const { store, at } = opened
-    const { store: bank } = await opened.second()
-    const [before, after] = [gate(), gate()]
-    const order = saga('order', async (s) => {
-      await (where === 'parked' ? s.receive('go') : s.step('before', before.pass))
-      await write(s, 'reserve')
-      await write(s, 'charge', bank)
-      await s.step('after', after.pass)
-      await write(s, 'ship')
-    })
-    await using runner = await startRunner(store, [order], LONG_LEASE)
-    const handle = await order.start(store, undefined, { id: 'a' })
-    await (where === 'parked' ? until(() => runner.stats().inMemory === 0) : before.reached)
-    const goBack = await keepStateAt(at)
-    before.open()
-    await until(() => handle.signal('go', 1, { id: 'go' }))
-    await after.reached
-    await goBack()
-    await until(() => handle.signal('go', 1, { id: 'go' }))
-    after.open()
-    await handle.result()
-    expect(await handle.state()).toBe('completed')
-    expect(await effectsOf(store, 'a')).toEqual(['reserve', 'ship'])
-    expect(await effectsOf(bank, 'a')).toEqual(['charge'])
-  })
+  it.each(['in memory', 'parked'])(
+    'repeats the transactions that the restore has undone, for a saga that was %s during the backup',
+    async (where) => {
+      await using opened = await open()
+      const { store, at } = opened
+      const { store: bank } = await opened.second()
+      const [before, after] = [gate(), gate()]
+      const order = saga('order', async (s) => {
+        await (where === 'parked' ? s.receive('go') : s.step('before', before.pass))
+        await write(s, 'reserve')
+        await write(s, 'charge', bank)
+        await s.step('after', after.pass)
+        await write(s, 'ship')
+      })
+      await using runner = await startRunner(store, [order], LONG_LEASE)
+      const handle = await order.start(store, undefined, { id: 'a' })
+      await (where === 'parked' ? until(() => runner.stats().inMemory === 0) : before.reached)
+      const goBack = await keepStateAt(at)
+      before.open()
+      await until(() => handle.signal('go', 1, { id: 'go' }))
+      await after.reached
+      await goBack()
+      await until(() => handle.signal('go', 1, { id: 'go' }))
+      after.open()
+      await handle.result()
+      expect(await handle.state()).toBe('completed')
+      expect(await effectsOf(store, 'a')).toEqual(['reserve', 'ship'])
+      expect(await effectsOf(bank, 'a')).toEqual(['charge'])
+    },
+  )
 
   it('does not use the result of a lost call for another call at the same position', async () => {
     await using opened = await open()

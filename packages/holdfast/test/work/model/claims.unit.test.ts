@@ -15,7 +15,7 @@ const problemsOf = (rules: ClaimRules, faults: Partial<ClaimFaults>): string[] =
   ...explore(claimModel(rules, faults)).problems.keys(),
 ]
 
-describe('a saga that moves between processes', () => {
+describe('the model of a saga that moves between processes', () => {
   it.each([
     { pause: 1, duplicate: 1, drop: 1 },
     { pause: 2, failover: 1 },
@@ -28,7 +28,7 @@ describe('a saga that moves between processes', () => {
     ['checksEpoch', { duplicate: 1 }, STALE],
     ['checksHolder', { failover: 1 }, STALE],
     ['locksSaga', { drop: 1 }, STALE],
-  ])('breaks without the rule %s, given the faults %j', (rule, faults, problem) => {
+  ])('finds a violation if the rule %s is disabled, given the faults %j', (rule, faults, problem) => {
     expect(problemsOf({ ...PROTOCOL, [rule]: false }, faults)).toContain(problem)
   })
 

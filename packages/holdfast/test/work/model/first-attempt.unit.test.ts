@@ -13,8 +13,8 @@ const problemsOf = (rules: FirstAttemptRules, faults: Partial<FirstAttemptFaults
   ...explore(firstAttemptModel(rules, faults)).problems.keys(),
 ]
 
-describe('the first attempt of a job', () => {
-  it('is neither repeated nor forgotten under crashes, stops, failures and a cancellation', () => {
+describe("the model of a job's first attempt", () => {
+  it('neither repeats nor forgets the attempt despite crashes, stops, failures and a cancellation', () => {
     expect(problemsOf(PROTOCOL, { crash: 2, stop: 2, failure: 2, cancel: 1 })).toEqual([])
   })
 
@@ -23,7 +23,7 @@ describe('the first attempt of a job', () => {
     ['stopAwaitsOutcome', { stop: 1 }, 'the job runs again without a crash or a failure'],
     ['endChecksCancellation', { cancel: 1 }, 'a cancelled job completes'],
     ['refusedEndAddsRow', { cancel: 1 }, 'an attempt leaves no record'],
-  ])('breaks without the rule %s, given the faults %j', (rule, faults, problem) => {
+  ])('finds a violation if the rule %s is disabled, given the faults %j', (rule, faults, problem) => {
     expect(problemsOf({ ...PROTOCOL, [rule]: false }, faults)).toContain(problem)
   })
 })

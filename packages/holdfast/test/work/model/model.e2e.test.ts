@@ -21,7 +21,7 @@ describe('the saga journal applies or compensates every effect once and complete
 })
 
 describe('removing any rule breaks the protocol', () => {
-  it.each(Object.entries(guardedBy))('%s: %s', (rule, name) => {
+  it.each(Object.entries(guardedBy))('disabling %s causes a violation in the scenario "%s"', (rule, name) => {
     expect(problemsOf(scenarios[name], { ...PROTOCOL, [rule]: false })).not.toEqual([])
   })
 })
@@ -30,22 +30,29 @@ describe('the order of events', () => {
   it.each([
     [true, []],
     [false, ['a call has the row of another branch']],
-  ])('with a recorded order %s, concurrent code has the problems %j', (recordsOrder, problems) => {
-    expect([...explore(concurrentModel({ recordsOrder })).problems.keys()]).toEqual(problems)
-  })
+  ])(
+    'replaying concurrent code is correct only if the order of outcomes is recorded (recorded: %s, violations: %j)',
+    (recordsOrder, problems) => {
+      expect([...explore(concurrentModel({ recordsOrder })).problems.keys()]).toEqual(problems)
+    },
+  )
   it.each([
     [{ usesStoredTime: true, readsBeforeTimer: true }, []],
     [{ usesStoredTime: false, readsBeforeTimer: true }, ['the later event wins']],
     [{ usesStoredTime: true, readsBeforeTimer: false }, ['the later event wins']],
-  ])('with %j, a race has the problems %j', (rules, problems) => {
-    expect([...explore(raceModel(rules)).problems.keys()]).toEqual(problems)
-  })
+  ])(
+    'the earlier event always wins a race only if both rules are enabled (rules: %j, violations: %j)',
+    (rules, problems) => {
+      expect([...explore(raceModel(rules)).problems.keys()]).toEqual(problems)
+    },
+  )
 })
 
-describe('two-phase commit with two recoverers', () => {
+describe('the model of a two-phase commit with two recovery processes', () => {
   const problems = (retriesInsert: boolean, deletesAborts: boolean): string[] => [
     ...explore(twoPhaseModel({ retriesInsert, deletesAborts }, 2)).problems.keys(),
   ]
   it('commits in all databases or in none', () => expect(problems(true, false)).toEqual([]))
-  it('fails if a recoverer deletes its decision to abort', () => expect(problems(true, true)).not.toEqual([]))
+  it('finds a violation if recovery deletes its abort decision', () =>
+    expect(problems(true, true)).not.toEqual([]))
 })

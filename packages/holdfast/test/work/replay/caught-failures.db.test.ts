@@ -143,7 +143,7 @@ describe.each(inThisRun(stores))('ids and names on $name', ({ open }) => {
     expect(await effectsOf(bank, 'x')).toEqual(['5', '7'])
   })
 
-  it('a child does not take the output of another saga that has its id', async () => {
+  it("a parent fails if an unrelated saga already has its child's id, instead of using that saga's output", async () => {
     await using opened = await open()
     const { store } = opened
     const other = saga('other', async () => 'noted')

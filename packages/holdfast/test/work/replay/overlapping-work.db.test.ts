@@ -78,18 +78,21 @@ describe.each(inThisRun(stores))('overlapping work on $name', ({ open }) => {
     ])
   })
 
-  it.each([0, 60_000])('accepts one of two concurrent inputs for an id, delayMs %i', async (delayMs) => {
-    await using opened = await open()
-    const { store } = opened
-    const pay = saga('pay', (s, cents: number) => s.step('charge', () => cents))
-    await using _runner = await startRunner(store, [pay])
-    const starts = await Promise.allSettled(
-      [5, 7].map((cents) => pay.start(store, cents, { id: 'a', delayMs })),
-    )
-    expect(starts.map(({ status }) => status).sort()).toEqual(['fulfilled', 'rejected'])
-  })
+  it.each([0, 60_000])(
+    'accepts only one of two concurrent starts with the same id and different inputs (delayMs: %i)',
+    async (delayMs) => {
+      await using opened = await open()
+      const { store } = opened
+      const pay = saga('pay', (s, cents: number) => s.step('charge', () => cents))
+      await using _runner = await startRunner(store, [pay])
+      const starts = await Promise.allSettled(
+        [5, 7].map((cents) => pay.start(store, cents, { id: 'a', delayMs })),
+      )
+      expect(starts.map(({ status }) => status).sort()).toEqual(['fulfilled', 'rejected'])
+    },
+  )
 
-  it('treats a stale epoch of another lease as a failure of the step', async () => {
+  it("treats STALE_EPOCH as an ordinary step failure if it concerns a lease other than the runner's", async () => {
     await using opened = await open()
     const { store } = opened
     const stale = new HoldfastError('STALE_EPOCH', { subject: 'a lock', presented: 70n, current: 71n })

@@ -27,7 +27,7 @@ describe.each(inThisRun(stores))('replays on $name', ({ open }) => {
     expect(await handle.result()).toEqual(['tea', 'milk'])
   })
 
-  it('keeps a signal that the losing branches of two s.race calls have received', async () => {
+  it('can still receive a signal after the losing branches of two s.race calls have each received it', async () => {
     await using opened = await open()
     const { store } = opened
     const cart = saga('cart', async (s) => {
@@ -84,7 +84,7 @@ describe.each(inThisRun(stores))('replays on $name', ({ open }) => {
     },
   )
 
-  it('rejects a retry from an earlier step if a refund may have happened', async () => {
+  it("rejects an operator's retry from a step while a compensation has an unknown outcome", async () => {
     await using opened = await open()
     const { store } = opened
     const order = saga('order', async (s) => {

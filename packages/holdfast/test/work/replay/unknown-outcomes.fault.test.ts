@@ -105,7 +105,7 @@ describe.each(stores)('unknown outcomes on $name', ({ open }) => {
     expect(undone).toEqual(['ship', 'charge'])
   })
 
-  it("a pivot with an unknown outcome stays stuck if the operator's retry is refused", async () => {
+  it('a saga whose pivot has an unknown outcome stays stuck, even if the pivot is refused when an operator retries it', async () => {
     await using opened = await open()
     const { store } = opened
     const undone: string[] = []

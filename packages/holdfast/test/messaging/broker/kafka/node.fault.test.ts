@@ -202,7 +202,7 @@ await describeKafka('Kafka with one node', { change }, (node) => {
   })
 
   it.each(['repeated', 'abandoned'])(
-    'stores each message once if a batch without a reply is %s',
+    "stores each message once if Kafka's reply to a batch is lost and the batch is then %s",
     async (way) => {
       const caller = new AbortController()
       const produce = vi.fn(driver.produceV9.api.async).mockImplementationOnce(async (...args) => {
@@ -375,7 +375,7 @@ await describeKafka('Kafka with one node', { change }, (node) => {
     await reader.untilAll(await fill(broker, topic, 3))
   })
 
-  it('reports deleted messages even if the reply to its commit is lost', async () => {
+  it('logs that unread messages were deleted, even if the reply to its offset commit is lost', async () => {
     const topic = randomTopic()
     await drain(open(url), topic)
     await fill(open(url), topic, 10)
@@ -394,7 +394,7 @@ await describeKafka('Kafka with one node', { change }, (node) => {
     expect(log.error).toHaveBeenCalledOnce()
   })
 
-  it('skips nothing if a replaced subscriber commits an offset of a deleted topic', async () => {
+  it('skips no message of a recreated topic if an old subscriber commits an offset from before the deletion', async () => {
     const { broker, topic } = createFixture()
     await fill(broker, topic, 6)
     const zombie = await readPartition(open(url), topic, 'g', 0, { settle: false, prefetch: 3 })

@@ -94,7 +94,7 @@ describe.each(storeKinds)('blocked work on %s', (kind) => {
     ['large', 'failing', 900_000, 1],
     ['large', 'recovering', 900_000, 0],
   ])(
-    'retries a %s message of a %s key while a key with large messages recovers',
+    "retries a %s message of a %s key without waiting for another key's backlog of large messages",
     async (_size, _state, bytes, dueAtMs) => {
       await publish(24, (n) => ({ key: bad, id: `m${n}`, payload: 'x'.repeat(n % 4 === 3 ? 1 : 900_000) }))
       await publish(1, () => ({ key: good, id: 'other', payload: 'x'.repeat(bytes) }))

@@ -27,10 +27,10 @@ function classify(text: string): string {
 describe('classifyPublishResults', () => {
   it.each([
     ['lists all stored messages', 'a+ b+ -+', 'a0 b1 -2 |  | '],
-    ['ignores the rest of a key after a refusal', 'a+ a! a? b+', 'a0 b3 | a1 | '],
+    ['ignores the later messages of a key after the broker has rejected one', 'a+ a! a? b+', 'a0 b3 | a1 | '],
     ['reports the first message without a reply', 'a? a? b?', ' |  | a0'],
-    ['ignores a missing reply after a refusal of the same key', 'a! a? b+', 'b2 | a0 | '],
-    ['reports each refused message that has no key', '-! -! -+', '-2 | -0 -1 | '],
+    ['ignores a missing reply if an earlier message of the same key was rejected', 'a! a? b+', 'b2 | a0 | '],
+    ['reports each rejected message that has no key', '-! -! -+', '-2 | -0 -1 | '],
     ['treats a missing result as a missing reply', 'a+ b', 'a0 |  | b1'],
   ])('%s', (_title, text, expected) => {
     expect(classify(text)).toBe(expected)

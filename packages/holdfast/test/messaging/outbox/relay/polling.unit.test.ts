@@ -4,13 +4,13 @@ import { RELAY_POLL_DEFAULTS, readIntervalMs } from '../../../../src/messaging/o
 const defaults = { batchSize: 1_000, minPollIntervalMs: RELAY_POLL_DEFAULTS.minMs }
 
 it.each([
-  ['does not collect messages after an empty read', 0, {}, 2],
-  ['collects messages after it has found one', 1, {}, 10],
-  ['collects for longer under load', 4, {}, 20],
+  ['pauses only briefly after an empty read', 0, {}, 2],
+  ['pauses after reading one message, so that more can accumulate', 1, {}, 10],
+  ['pauses longer under load, to get larger batches', 4, {}, 20],
   ['reads a backlog without a pause', 100, {}, 0],
   ['does not pause after a full batch', 5, { batchSize: 5 }, 0],
-  ['follows a shorter poll interval', 1, { minPollIntervalMs: 2 }, 2],
-  ['does not follow a longer poll interval', 1, { minPollIntervalMs: 500 }, 10],
-])('%s', (_title, rowsFound, options, intervalMs) => {
+  ['shortens its pause if minPollIntervalMs is lower', 1, { minPollIntervalMs: 2 }, 2],
+  ['does not lengthen its pause if minPollIntervalMs is higher', 1, { minPollIntervalMs: 500 }, 10],
+])('the relay %s', (_title, rowsFound, options, intervalMs) => {
   expect(readIntervalMs(rowsFound, { ...defaults, ...options }, 0)).toBe(intervalMs)
 })

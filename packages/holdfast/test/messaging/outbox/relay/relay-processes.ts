@@ -165,7 +165,7 @@ export function describeRelayZombies(kind: StoreKind): void {
     // On SQLite, a process that is suspended in a transaction keeps the file locked until it is killed.
     if (kind === 'postgres')
       it.each(['outbox.relay.failures.removed', 'outbox.relay.failures.recorded'])(
-        'a process frozen while it parks, at %s, does not stop its successor or strand a message',
+        'a relay that freezes at %s while parking a message neither blocks the next relay nor leaves a message unsent',
         async (place) => {
           const emptied = () =>
             until(async () => (await createOutbox(store()).stats()).backlog === 0, {

@@ -28,7 +28,7 @@ describe('nextRelayStep', () => {
       { kind: 'wait', untilMs: 102 },
     ],
     ['polls when it is time', {}, 500, { kind: 'poll' }],
-    ['delays a poll while it collects messages', { nextReadAtMs: 510 }, 500, { kind: 'wait', untilMs: 510 }],
+    ['delays a poll to let messages accumulate', { nextReadAtMs: 510 }, 500, { kind: 'wait', untilMs: 510 }],
     ['prefers a due poll to a read', { readable: 1 }, 500, { kind: 'poll' }],
     [
       'does not read at the in-flight limit',

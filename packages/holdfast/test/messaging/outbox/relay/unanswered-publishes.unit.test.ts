@@ -8,7 +8,7 @@ import {
 const rows = (...ids: string[]) => ids.map((message_id) => ({ message_id }))
 const noLimit = () => ({ maxBatch: Number.POSITIVE_INFINITY, suspects: new Map() })
 
-describe('the batch limit', () => {
+describe('publishes to which the broker does not reply', () => {
   it('halves the batch after each missing reply, and doubles it after each success', () => {
     const limit = noLimit()
     const batch = rows('a', 'b', 'c', 'd', 'e')
@@ -33,13 +33,13 @@ describe('the batch limit', () => {
     expect(limitBatch(limit, rows('bad', 'c'))).toEqual(rows('bad', 'c'))
   })
 
-  it('never counts an attempt while no other message is published', () => {
+  it('does not count a missing reply as an attempt while no other message gets through either', () => {
     const limit = noLimit()
     for (let i = 0; i < 1_000; i++)
       expect(recordUnanswered(limit, { id: `m${i % 3}`, tried: 1, relayed: 7 })).toBe('avoid')
   })
 
-  it('counts an attempt if other messages were published since the previous attempt', () => {
+  it('counts a missing reply as an attempt if other messages were published in the meantime', () => {
     const limit = noLimit()
     const verdicts = [1, 2, 3, 3, 4].map((relayed) =>
       recordUnanswered(limit, { id: 'bad', tried: 1, relayed }),
