@@ -62,8 +62,8 @@ export class RunningStep {
   /** The number of ids and random numbers that the step has generated. */
   drawn = 0
   /**
-   * Detects a key that one attempt uses for two different calls of `hf.once`. For each store, maps the scope
-   * and key of each call that has not failed to the source text of its callback.
+   * Used to detect an attempt that passes the same key to two different calls of `hf.once`. For each store,
+   * maps the scope and key of each call that has not failed to the source text of its callback.
    */
   onceCalls: Map<object, Map<string, string>> | undefined
   /**
@@ -200,7 +200,7 @@ export class SingleAttempt<T> {
   readonly #subject: AttemptSubject
   readonly #limits: AttemptLimits
   /**
-   * Node creates the controller's `signal` at its first use, which is slow. So read `signal` only if it is
+   * Node creates the controller's `signal` on first access, which is slow, so read `signal` only if it is
    * needed.
    */
   readonly #controller = new AbortController()
@@ -221,7 +221,8 @@ export class SingleAttempt<T> {
       () =>
         this.abort(
           new HoldfastError('STEP_TIMEOUT', {
-            // A saga names the step when it reports this error.
+            // For a saga, the step's name is left out here, because the error that wraps this one includes
+            // it.
             subject: run.isJob ? run.describe(subject.phase, subject.step) : 'an attempt',
             timeoutMs,
           }),

@@ -5,9 +5,9 @@ const PAUSE_MS = 150
  * Spreads a burst over the runners. Otherwise the first one to wake would fill all its slots, and CPU-bound jobs would
  * share one core.
  *
- * A runner claims its share of the due items, and then pauses, so that other runners can take the rest. Those
- * may be busy, so the share doubles each time that items remain. The pause ends early when one of this
- * runner's items leaves its slot, so that short jobs lose no time.
+ * A runner claims its share of the due items, and then pauses, so that other runners can take the rest. The
+ * other runners may be busy, so this runner doubles its share each time it finds that items are still left.
+ * The pause ends early when one of this runner's items leaves its slot, so that short jobs lose no time.
  */
 export class FairShare {
   #factor = 1

@@ -7,8 +7,9 @@ import { inIndex } from '../rows/tables.ts'
 const BATCH = 1_000
 
 /**
- * Returns the SQL after FROM for the *overdue* items of one kind, as `s`. They wait for a claim, although their timeout
- * has passed. A saga that has begun its pivot is left out, because it can no longer time out.
+ * Returns the SQL after FROM for the *overdue* items of one kind, as `s`. These items have exceeded their
+ * total timeout while waiting to be claimed. A saga that has begun its pivot is left out, because it can no
+ * longer time out.
  */
 export function overdueFrom(store: Store, name: string): Sql {
   return sql`

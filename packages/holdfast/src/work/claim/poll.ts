@@ -37,7 +37,7 @@ export interface DueKind {
   readonly sinceMs: number
   /**
    * The highest crash count among the counted items. Items that a crash has interrupted come first in the
-   * index, so the count reaches them.
+   * index, so they are included even if the count stops at its limit.
    */
   readonly crashes: number
 }
@@ -84,8 +84,9 @@ export async function pollKinds(store: Store, poll: Poll): Promise<PollResult> {
       and poll_at_ms between found.due_at_ms and now_ms
     order by poll_at_ms
     ${hiddenLimit(poll.maxCount)}`
-  // The planner cannot see the limit of `due`. The constant limit keeps its cost estimate low, so that
-  // PostgreSQL does not compile the statement if the driver cannot send the settings of `byIndex`.
+  // The planner cannot see the limit inside `due`, so this adds a constant limit to keep the cost estimate
+  // low. With a high estimate, PostgreSQL would JIT-compile the statement whenever the driver cannot send the
+  // settings of `byIndex`.
   const counted = sql`select crashes from (${due}) as heads ${constantLimit(COUNT_MAX)}`
   const ofDue = (aggregate: Sql) =>
     sql`case

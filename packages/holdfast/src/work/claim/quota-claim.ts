@@ -1,7 +1,7 @@
 /**
  * PostgreSQL: claims a *quota*, a given number of items, of each due kind with one statement. If the journal
- * has writes waiting, the claim joins their statement. With a backlog, one round trip thus records the ends
- * of some jobs and claims the next ones.
+ * has writes waiting, the claim joins their statement. With a backlog, one round trip thus records the
+ * results of finished jobs and claims the next ones.
  *
  * This claim takes only items that the scheduler would pick too, but may take fewer. It handles neither rates
  * nor items that are suspected of crashing their runner. It does not look past the first due items if their
@@ -40,7 +40,7 @@ interface QuotaClaim {
   readonly isContested: boolean
 }
 
-/** The most items that one claim takes, of all kinds together. */
+/** The maximum number of items per claim, across all kinds. */
 export const CLAIMED_MAX = 200
 
 export async function claimQuotas(
@@ -54,8 +54,8 @@ export async function claimQuotas(
     expressions: (afterWrites) => expressionsOf(store, options, afterWrites),
     columns: CLAIMED,
   }
-  // The store counts an item towards its limits until its end has committed. So wait for the writes in
-  // flight, which may free slots.
+  // A finished item still counts towards its limits until its final write has committed. So wait for the
+  // writes in flight, which may free slots.
   const isLimited = options.quotas.some(({ definition }) => definition.isLimited)
   if (isLimited) await journal.answered()
   await failpoint('work.picked')
@@ -85,7 +85,7 @@ const NO_LIMIT = Number.MAX_SAFE_INTEGER
  *   or null if the limits could not be locked.
  * - `top`, if the kinds compete, is the highest priority that is due.
  * - `picked` locks the most urgent items, as many as the quota and `concurrency` allow.
- * - `taken` marks those as held that also fit `concurrencyPerKey`.
+ * - `taken` marks the picked items as held, except those that would exceed `concurrencyPerKey`.
  * - `claimed` is the result.
  */
 function expressionsOf(store: Store, { holder, quotas, isContested }: QuotaClaim, afterWrites: Sql): Sql {
@@ -152,8 +152,8 @@ const ALL_PICKED = sql`select id from picked`
 
 /**
  * Selects the ids of the picked items that fit `concurrencyPerKey`. The claim may have skipped a due item
- * that has begun, because its row is locked. Such an item counts too, so that no new item of its key
- * overtakes it.
+ * that has begun, because its row is locked. Such an item still counts towards the limit, so that no new item
+ * of its key overtakes it.
  */
 function withinKeyLimits({ table, dialect }: Store): Sql {
   const skipped = sql`

@@ -1,8 +1,8 @@
 /**
- * Makes waiting items and schedules due now if their stored time may be wrong: the clock was ahead when it
- * was written, or the item waits for code that a new runner may have. Each search reads an index range that
- * is usually empty, so its cost does not depend on the amount of waiting work. If a due time was correct
- * after all, the replay parks the item again.
+ * Wakes waiting items and schedules ahead of their stored due time, in two cases: the clock was ahead when
+ * that time was written, or the item is waiting for matching code, which a newly started runner may have.
+ * Each search reads an index range that is usually empty, so its cost does not depend on the amount of
+ * waiting work. If a due time was correct after all, the replay parks the item again.
  */
 import { CLOCK_TOLERANCE_MS } from '../../core/time/clock-tolerance.ts'
 import { byIndex, constantLimit, evaluatedOnce, unindexed } from '../../store/sql/planner.ts'
@@ -13,8 +13,8 @@ import { inIndex } from '../rows/tables.ts'
 const BATCH = 1_000
 
 /**
- * Wakes such work of the kinds `names`. Call it when a runner starts, and when the store's clock has gone
- * back.
+ * Wakes the affected items and schedules of the kinds in `names`. Call it when a runner starts, and when the
+ * store's clock has gone back.
  */
 export async function wakeEarly(store: Store, ...names: string[]): Promise<void> {
   const { dialect, table } = store
@@ -36,8 +36,8 @@ export async function wakeEarly(store: Store, ...names: string[]): Promise<void>
   const repairs: [select: Sql, update: (found: Sql) => Sql][] = [
     // These items wait for code that matches their journal, and a new runner may have that code.
     [items(sql`${inIndex('mismatched')} and ${isOwn}`), wake],
-    // The other rows have a time in the future, so they were written while the clock was ahead: items that
-    // were started without a delay, parked items, and schedules that have run.
+    // The remaining queries find rows that record a past event with a future timestamp, which means that the
+    // clock was ahead: items that were started without a delay, parked items, and schedules that have run.
     [items(sql`state = 'queued' and ${isOwn} and started_at_ms > ${future}`), wake],
     [items(sql`parked_at_ms > ${future} and ${unindexed(isOwn)}`), wake],
     [sql`select name from ${table('work_schedule')} where last_tick_ms > ${future}`, rewind],

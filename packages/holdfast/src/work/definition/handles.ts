@@ -25,7 +25,7 @@ export interface JobHandle<Output = unknown, Tx = AnyTransaction> {
    * ```
    */
   result(options?: {
-    /** Ends the wait, but not the job. Default: none. */
+    /** Aborts the wait. The job keeps running. Default: none. */
     readonly signal?: AbortSignal
   }): Promise<Output>
   /**
@@ -41,12 +41,12 @@ export interface JobHandle<Output = unknown, Tx = AnyTransaction> {
    * Cancels the job. Returns false, and does nothing, if it has already ended. If its `onFailure` has begun,
    * the call returns true, but the job still ends as `failed`.
    *
-   * A job that has not begun ends at once, and its id is free again. So `cancel` and `start` in one transaction
-   * reschedule a job. If an attempt is running, its `signal` aborts, and no further attempt begins. The effects that
-   * the job has had stay, and `onFailure` does not run.
+   * A job that has not begun ends at once, and its id is free again. So `cancel` and `start` in one
+   * transaction reschedule a job. If an attempt is running, its `signal` aborts, and no further attempt
+   * begins. Whatever the job has already done is not undone, and `onFailure` does not run.
    *
-   * Without `tx`, the request commits by itself. With `tx`, it takes effect when `tx` commits, and a running job can
-   * still complete before that.
+   * Without `tx`, the request commits in its own transaction. With `tx`, it takes effect when `tx` commits,
+   * and a running job can still complete before that.
    * @throws WORK_NOT_FOUND if the job does not exist
    * @example
    * ```ts
@@ -76,7 +76,7 @@ export interface SagaHandle<
    * ```
    */
   result(options?: {
-    /** Ends the wait, but not the saga. Default: none. */
+    /** Aborts the wait. The saga keeps running. Default: none. */
     readonly signal?: AbortSignal
   }): Promise<Output>
   /**
@@ -94,9 +94,9 @@ export interface SagaHandle<
    * completes. A saga that has not begun ends at once, and its id is free: `cancel` and `start` in one transaction
    * reschedule it.
    *
-   * Without `tx`, the request commits by itself. With `tx`, it takes effect when `tx` commits. While `tx` is open, the
-   * saga can still pass that point, although the call has returned true. So write "cancelled" to your own tables in a
-   * compensation, and not in `tx`.
+   * Without `tx`, the request commits in its own transaction. With `tx`, it takes effect when `tx` commits.
+   * While `tx` is open, the saga can still pass its point of no return, although the call has returned true.
+   * So write "cancelled" to your own tables in a compensation, and not in `tx`.
    * @throws WORK_NOT_FOUND if the saga does not exist
    * @example
    * ```ts
@@ -108,9 +108,9 @@ export interface SagaHandle<
    * Sends a signal, which is stored until the saga calls `s.receive(name)`. Signals with the same name and
    * `id` are delivered only once. To send it only if your transaction commits, pass `tx` first.
    *
-   * Returns false, and stores nothing, if the saga can no longer receive it: it has ended, compensates, was cancelled
-   * or has timed out. Even if it returns true, the saga's code can still end without receiving it, which logs a
-   * warning.
+   * Returns false, and stores nothing, if the saga can no longer receive it: it has finished, is
+   * compensating, was cancelled or has timed out. Even if it returns true, the saga's code can still end
+   * without receiving it, which logs a warning.
    * @throws WORK_NOT_FOUND if the saga does not exist
    * @throws PAYLOAD_INVALID or CONFIG_INVALID before anything is written, if the payload cannot be stored or
    * the name is invalid, or if they do not fit the saga's option `signals`
@@ -142,7 +142,7 @@ interface SignalOptions {
   readonly id?: string
 }
 
-/** The result of a start: a handle that also tells whether the start has created anything. */
+/** The result of a start: a handle that also reports whether a new job or saga was created. */
 export type StartedHandle<Handle> = Handle & {
   /**
    * False if the start has created nothing, because its `id`, its `uniqueKey` or its debounce key was already

@@ -6,15 +6,18 @@ import type { WorkEnd, WorkRow } from '../rows/rows.ts'
  * beyond the options of `hf.saga`.
  */
 export interface SagaHooks {
-  /** Further stores in which a start of the saga can be requested. */
+  /** Additional stores in which clients can insert a request to start the saga. */
   readonly otherStores: readonly Store[]
   /**
-   * Returns the form of the input that is compared if a start repeats an id. If the forms differ, the start is
+   * Normalizes an input for comparison. If a start reuses an id with a different normalized input, it is
    * rejected.
    */
   comparable(input: never): unknown
   /** Returns the saga's output as JSON, for a client in another language. */
   outputJson(output: never): string
-  /** Returns the writes that commit with the saga's end, if it has any. A stuck saga has not ended. */
+  /**
+   * Returns a function whose writes commit together with the saga's final state, or undefined if there is
+   * nothing to write. `stuck` is not a final state.
+   */
   atEnd(row: WorkRow, end: WorkEnd): ((tx: Transaction) => Promise<void>) | undefined
 }

@@ -15,8 +15,8 @@ export async function callJob(branch: BranchPosition, { work, timeoutMs, retry }
         hash: null,
         doPolicy: retry,
         timeoutMs,
-        // Each attempt gets a copy. Otherwise a retry would miss the items that a failed attempt took out of
-        // its input.
+        // Each attempt gets its own copy of the input. Otherwise a retry would see the changes that a failed
+        // attempt made to it, such as removed array elements.
         attempt: (attempt, row) =>
           runJobAttempt(run, row, attempt, (context) => work(decodeResult(run.row.input), context)),
         compensate: undefined,

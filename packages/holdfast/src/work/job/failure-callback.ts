@@ -3,8 +3,8 @@
  * `#compensate`, and `onFailure` is registered as the compensation of that row. Like any compensation, it
  * begins only after the failure is durable, survives crashes, is retried, and can be skipped by an operator.
  *
- * If it were another step, it would not run after a timeout. And an operator's retry of the job would have to ask
- * whether that step may be repeated.
+ * Running `onFailure` as an ordinary step was rejected: a step would not run after the job has timed out, and
+ * an operator who retries the job would have to confirm that the step may be repeated.
  */
 
 import { restoreError } from '../../core/error-record.ts'

@@ -6,7 +6,7 @@ export const never = <T>(): Promise<T> => new Promise<T>(() => {})
 
 interface WaitingCall {
   readonly untilMs: number | undefined
-  /** What the call waits for. Undefined if it waits only for a free slot of the runner. */
+  /** What the call waits for. Undefined if it is only waiting for a free slot of the runner. */
   readonly what: Wait | undefined
   timer: NodeJS.Timeout | undefined
   resume(): void

@@ -1,7 +1,8 @@
 /**
  * Reports the calls that a saga's code has made after its abort, such as a call in a `finally` after a
  * cancellation. Such a call does not run, because it looks the same as a call in a `catch` that has swallowed
- * the abort and carries on. The log, the operator's timeline and the saga's error name it.
+ * the abort and carries on. The skipped call is reported in the log, in the operator's timeline and in the
+ * saga's error.
  */
 import { markerRow, type Reason } from '../rows/rows.ts'
 import type { WorkRun } from './work-run.ts'

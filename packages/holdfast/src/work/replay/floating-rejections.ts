@@ -1,15 +1,17 @@
 /**
  * Finds the promises of a saga's own code that reject with the error of a saga call, and have no handler. An
- * example is `items.forEach(async (item) => await s.step(…))`. Node would end the process for such a
- * rejection. The next worker would replay the saga, and end too.
+ * example is `items.forEach(async (item) => await s.step(…))`. Such an unhandled rejection would crash the
+ * process. The next worker would then replay the saga and crash as well.
  *
- * Only Node knows these promises, so this file listens to the process's `unhandledRejection` event. It does
- * so only while a saga in memory has received an error. Every other unhandled rejection is treated as if this
- * listener did not exist.
+ * Holdfast has no reference to these promises, so this file listens to the process's `unhandledRejection`
+ * event. It does so only while a saga in memory has received an error. Every other unhandled rejection is
+ * treated as if this listener did not exist.
  */
 import { sharedByCopies } from '../../store/engine/shared-by-copies.ts'
 
-/** The errors that one run has thrown into its code. */
+/**
+ * Tracks the errors that the saga calls of one run have thrown, and the unhandled rejections that they cause.
+ */
 export class FloatingRejections {
   readonly errors = new Set<unknown>()
   /**
@@ -63,8 +65,8 @@ class ProcessListener {
   }
 
   /**
-   * Hands back a rejection that does not belong to a saga. Removes this listener and rejects a new promise
-   * with the error, so that Node acts according to `--unhandled-rejections`.
+   * Restores Node's default handling for a rejection that does not belong to a saga. Removes this listener
+   * and rejects a new promise with the error, so that Node acts according to `--unhandled-rejections`.
    */
   #passOn(error: unknown): void {
     this.stop()

@@ -90,8 +90,8 @@ export async function writeStuck(run: LeavingRun, error: unknown): Promise<void>
 }
 
 /**
- * Returns the change of the item's row with which it ends or becomes stuck. For an end, the caller must also
- * set `endedAtMs`.
+ * Returns the update that marks the item as finished or stuck. For a finished item, the caller must also set
+ * `endedAtMs`.
  */
 export function changeOf({ parentId }: WorkRow, { state, output, reason }: WorkEnd): WorkChange {
   const givesUp = state === 'stuck' || (state === 'failed' && parentId === null)

@@ -1,11 +1,12 @@
 /**
- * A saga's function can return while a step, a message or a child is *open*: the code has not received its outcome. The
- * code may have forgotten to await the call, or it may have abandoned the call on purpose, as after `Promise.race`.
- * Both look the same. If Holdfast finished the call, it could charge a card after an invoice was sent. If it dropped
- * the call, a mail could be lost. So the saga becomes stuck.
+ * A saga's function can return while a step, a message or a child is *open*: the code has not received its
+ * outcome. The code may have forgotten to await the call, or it may have abandoned the call on purpose, as
+ * after `Promise.race`. Both look the same. Finishing the call could be wrong: it might charge a card after
+ * the saga has fallen back to an invoice. Dropping the call could be wrong too: an email might never be sent.
+ * So the saga becomes stuck.
  *
- * An operator's `skip` then writes a row of the kind `given-up` for the call. The next replay aborts that
- * call at the return, and compensates it if its outcome is unknown.
+ * If an operator skips the call, `skip` writes a row of the kind `given-up` for the call. The next replay
+ * aborts that call when the function returns, and compensates it if its outcome is unknown.
  */
 import { HoldfastError } from '../../core/errors/errors.ts'
 import { sql } from '../../store/sql/sql.ts'
@@ -26,8 +27,8 @@ const LISTED_MAX = 100
 export async function refuseOpenCalls(run: WorkRun): Promise<void> {
   const openCalls = (): string[] => [...run.sagaCalls.promises.open].filter((step) => !isGivenUp(run, step))
   if (openCalls().length === 0 || run.env.dry) return
-  // An open call may end without any attempt: it may be invalid, or the replay may be about to deliver its
-  // recorded outcome. Give it time for that.
+  // Wait briefly, because an open call may be about to finish without an attempt: it may be invalid, or the
+  // replay may be about to deliver its recorded outcome.
   await run.activity.quiet()
   const open = openCalls()
   if (open.length === 0 || run.over || run.cancellation.cause !== undefined || !run.replay.checkReplayed(''))

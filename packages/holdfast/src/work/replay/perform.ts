@@ -76,8 +76,9 @@ function stepSchema(maxAttempts: number, timeoutMs: number) {
 }
 
 /**
- * The options of transactions and of calls to participants. These calls are short, and a failure during an
- * outage does not count towards `maxAttempts`, so they need fewer attempts and less time than plain steps.
+ * The options schema for transaction steps and calls to participants. Its defaults allow fewer attempts and
+ * less time than for plain steps, because these calls are short, and because failures during an outage do not
+ * count towards `maxAttempts`.
  */
 export const CallSchema = stepSchema(5, 60_000)
 /**
@@ -99,14 +100,20 @@ interface CommonOptions {
 
 const COMMON_NAMES = Object.keys(CallSchema.entries)
 
-/** Rejects unknown options, because a misspelled `compensate` would silently keep the effect of a call. */
+/**
+ * Rejects unknown options, because a misspelled `compensate` would silently leave the call without a
+ * compensation.
+ */
 export function checkNames(subject: string, options: object, known: readonly string[]): void {
   checkArguments(subject, isObject('options', options))
   for (const name of Object.keys(options))
     checkArguments(subject, known.includes(name) || `unknown option "${name}" (known: ${known.join(', ')})`)
 }
 
-/** Validates the common step options and converts them to fields of `StepSpec`. `others` names the rest. */
+/**
+ * Validates the common step options and converts them to fields of `StepSpec`. `others` lists the additional
+ * option names that this kind of step accepts.
+ */
 export function commonSpec(
   kind: CallKind,
   name: string,
@@ -230,8 +237,9 @@ async function attemptUntilSettled(
   const { position } = row
   await mayAttempt(branch, call)
   if (run.env.dry) return never()
-  // A pivot is the step after which a saga cannot compensate, so a cancellation must not abort its attempts. The
-  // signal has already aborted only if an operator has forced the saga to compensate. The step then counts as a plain one.
+  // A pivot is the step after which a saga cannot compensate, so a cancellation must not abort its attempts.
+  // If the signal is already aborted here, an operator has forced the saga to compensate, and the pivot is
+  // treated as an ordinary step.
   const isPivot = row.kind === 'pivot' && !branch.signal.aborted
   if (isPivot) run.cancellation.beginPivot()
   const phase: AttemptPhase = row.kind === 'tcc' ? 'try' : 'do'
@@ -254,8 +262,9 @@ async function attemptUntilSettled(
     (!branch.signal.aborted &&
       (branch.forward || (isPivot && attempted.unknown) || attempted.error instanceof UnstorableResult))
   ) {
-    // Leave the call unfinished, because an operator decides whether to retry it. A step with an unstorable
-    // result has succeeded, and its compensation would not know what to reverse.
+    // Leave the call unfinished, because an operator decides whether to retry it. This includes a step whose
+    // result cannot be stored: the step has succeeded, but without the result its compensation would not know
+    // what to undo.
     const error = errorJson(attempted.error)
     const outcome = attempted.unknown ? 'failed' : null
     run.put({ ...current, attempts: current.attempts + 1, outcome, error, dueAtMs: null })

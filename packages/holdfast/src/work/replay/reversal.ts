@@ -21,7 +21,8 @@ export interface Reversal {
   readonly keepsResult?: boolean
   readonly phase: 'compensate' | 'cancel'
   /**
-   * The encoded value that an attempt has returned too late to count as a success. The compensation gets it.
+   * The encoded value that an attempt returned after it was aborted. It is passed to the compensation as
+   * `result`.
    */
   lateResult?: string | null
   /**

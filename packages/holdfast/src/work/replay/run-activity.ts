@@ -1,6 +1,7 @@
 /**
- * Decides whether a run keeps its *slot*, its place under the runner's `concurrency`, and when it is
- * *parked*: written back to the store and dropped from memory, until it is due or an event arrives.
+ * Decides when a run releases its *slot* under the runner's `concurrency` limit, and when its item is
+ * *parked*. A parked item is written back to the store and removed from memory until it is due or an event
+ * arrives.
  *
  * States:
  * - active: at least one call is working. The run has a slot.
@@ -183,8 +184,8 @@ export class RunActivity {
   }
 
   /**
-   * Like `yield`, for use inside an active call. It parks nothing now, because the run checks for the request
-   * when that call has ended.
+   * Like `yield`, for use inside an active call. It only records the request, which the run acts on when that
+   * call has finished.
    */
   yieldAfterCall(): void {
     this.#yielding = true

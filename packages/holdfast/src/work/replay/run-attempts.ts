@@ -34,8 +34,8 @@ export class RunAttempts {
   }
 
   /**
-   * The signal of work that a cancellation must not abort. It aborts if the run is dropped, as after a lost
-   * lease.
+   * The abort signal for work that must survive a cancellation, such as a compensation. It aborts only if the
+   * run is dropped, for example after a lost lease.
    */
   get unloadSignal(): AbortSignal {
     return this.#dropped.signal

@@ -37,8 +37,8 @@ export interface RunEnvironment {
   onRetry(): void
   hasFreeSlot(): boolean
   /**
-   * Returns true if the run may give up its slot before its end has committed, so that the next item can be
-   * claimed sooner.
+   * Returns true if the run may give up its slot before its final state has committed, so that the next item
+   * can be claimed sooner.
    */
   mayEndWithoutSlot(): boolean
   /** Called when the run gives up its slot, and when it takes one again. */

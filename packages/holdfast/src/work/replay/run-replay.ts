@@ -80,7 +80,7 @@ export class RunReplay {
 
   // --- the order of events ---------------------------------------------------------------------------------
 
-  /** Resolves when it is the event's turn, or when its signal has aborted. */
+  /** Resolves when the timeline reaches this event, or when the event's signal has aborted. */
   turn(event: TimelineEvent): Promise<void> {
     return this.#run.activity.pause(new Promise((resolve) => this.timeline.add(event, resolve)))
   }
@@ -113,7 +113,10 @@ export class RunReplay {
     return this.#mailbox?.unread() ?? []
   }
 
-  /** Puts the signals into the mailbox. A cancellation also gets its place in the order of events. */
+  /**
+   * Puts the signals into the mailbox. A cancellation is also added to the timeline, so that it takes effect
+   * in order with other events.
+   */
   accept(signals: readonly Signal[]): void {
     this.mailbox.put(signals)
     for (const { name, sentAtMs } of signals) {

@@ -1,7 +1,7 @@
 /**
- * The option `alwaysReplay`, for jobs. It interrupts a job's function where a crash would hurt: after each
- * transaction that commits, and once after its end. The retry loop then calls the function again at once, and
- * counts no attempt.
+ * Implements the `alwaysReplay` option for jobs. It interrupts a job's function where a crash would hurt:
+ * after each transaction that commits, and once after the function returns. The retry loop then calls the
+ * function again at once, without counting an attempt.
  *
  * Holdfast cannot see some mistakes in a job: naming transactions by their index in a list that shrinks,
  * passing a value between transactions through a variable, or writing outside its transactions. With these
@@ -25,8 +25,8 @@ export class SimulatedCrash extends Error {
  */
 const COMMITS_MAX = 100
 /**
- * If a job's function has returned this often, and still commits transactions under new names, its names
- * change in each attempt. The job then fails.
+ * If a job's function has returned this many times and still commits transactions under new names, the names
+ * evidently change with each attempt, and the job fails.
  */
 const ENDS_MAX = 3
 

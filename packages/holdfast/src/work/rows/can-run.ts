@@ -2,13 +2,13 @@
  * The one definition of "this item can run", for the claim, for `drain` and for the operator's views.
  *
  * An item can run if
- * - it has neither ended nor is stuck, and no runner holds it,
+ * - it is not finished or stuck, and no runner holds it,
  * - it is due, or an event has woken it,
  * - no earlier item with its debounce key is unfinished, and
  * - no operator has paused its kind.
  *
  * Such an item waits only for a free slot in a runner, and for room under the limits of its kind.
- * claim/scheduler.ts decides about both.
+ * claim/scheduler.ts checks both.
  */
 
 import { isPaused } from '../../primitives/lease/pause.ts'
@@ -18,8 +18,8 @@ import type { Store } from '../../store/store.ts'
 import { isFirstOfKey } from './debounce.ts'
 
 /**
- * Returns the condition for the item with the alias `s`. With `withinMs`, the item may also become due that
- * soon.
+ * Returns the condition for the item with the alias `s`. With `withinMs`, it also matches items that become
+ * due within that time.
  */
 export function canRun(store: Store, { withinMs = 0 } = {}): Sql {
   const untilMs = evaluatedOnce(sql`${store.dialect.nowMs} + ${sql.raw(String(withinMs))}`)

@@ -2,15 +2,15 @@
  * Debounce: a burst of starts with one key runs one item, with the latest input.
  *
  * The unique index `work_dedup` allows one *open* item per key: it has not `begun`, and its burst is not
- * closed. A start inserts that item or updates it. The item's row lock orders a start and the runner that
- * begins the item:
+ * closed. A start inserts that item or updates it. If a start races with the runner that claims the item, the
+ * row lock decides:
  * - If the start is first, the runner skips the locked row. After the commit, it checks the due time again.
  * - If the runner is first, the row no longer conflicts, so the start inserts a new item.
  *
- * On a busy key, some start always has the lock, so the runner would never get it. The start that finds
- * `maxDelayMs` passed therefore *closes* the burst, and later starts leave that row alone. It does that only
- * if no earlier item of the key is unfinished. Otherwise an outage of the workers would leave one item for
- * each `maxDelayMs`.
+ * On a busy key, the row may be locked by one start after another, so the runner would never get it. A start
+ * therefore *closes* the burst once `maxDelayMs` has passed, and later starts leave that row alone. A burst
+ * is closed only if all earlier items of the key have finished. Otherwise, while the workers are down, a new
+ * item would pile up every `maxDelayMs`.
  *
  * The new item begins only after the earlier item has ended. A limit per key would not be enough: it frees
  * its slot while an item waits for a retry, and that retry would then overwrite the effect of the newer
@@ -26,7 +26,7 @@ import { inIndex, TAKES_STARTS } from './tables.ts'
 
 /**
  * Inserts items of one definition. If a key already has an open item, that item gets the new input instead.
- * If several of `items` have the same key, the last one counts. Returns the id of each key's waiting item.
+ * If several of `items` have the same key, the last one wins. Returns the id of each key's waiting item.
  */
 export function* startDebounced(tx: Transaction, items: readonly NewItem[]): Steps<Map<string, string>> {
   const latest = new Map(items.map((item) => [item.debounce?.key as string, item]))

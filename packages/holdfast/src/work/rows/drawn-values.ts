@@ -3,16 +3,18 @@
  * retry. Uses no clock and no I/O.
  *
  * A value is a hash of a seed, the path of its branch and its number in that branch. The seed is the saga's
- * identity, which each retry replaces. If every value stayed, a payment that was refunded would be "paid"
- * again under its old name. If none stayed, a *kept* call, whose result survives the retry, would have stored
- * an id that the code no longer knows.
+ * identity, which each retry replaces. If a retry kept every value, a refunded payment would be made again
+ * with its old id, and ignored as a duplicate. If it kept none, a *kept* call (one whose result survives the
+ * retry) could have stored an id that differs from the one that the code now sees.
  *
  * The rule: **a value stays only if a kept call may have used it.** A call can use the earlier values of its
  * own branch and of the branches around it, and those of a finished `s.all` or `s.race` in these branches. A
- * wait cannot use an id, but a random number may have decided that the code waits.
+ * wait, such as a sleep, preserves random numbers but not ids: it cannot use an id, but the code may have
+ * used a random number to decide whether to wait.
  *
  * Each retry appends an entry to the journal row `#seeds`: the identity that it replaces, and the values that
- * stay. A value's seed is the oldest identity since which every retry has kept that value.
+ * stay. As long as each retry keeps a value, its seed remains the identity under which it was first
+ * generated.
  */
 import { type CallKind, type CallRow, markerRow } from './rows.ts'
 

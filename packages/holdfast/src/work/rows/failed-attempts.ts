@@ -19,7 +19,7 @@ export interface FailedAttempt {
   readonly number: number
   readonly beganAtMs: number
   readonly endedAtMs: number
-  /** When the next attempt was planned, if there was to be one. */
+  /** The time for which the next attempt was scheduled. Undefined if no retry followed. */
   readonly retryAtMs?: number | undefined
   readonly worker: string
   /** The innermost cause, without its stack. Null if the worker has stopped or died during the attempt. */

@@ -1,7 +1,7 @@
 /**
- * A job is often an arrow function that returns the response of a client. Its work is done, and usually
- * nobody reads the result. So a job completes even if its result is not data, and only a reader of the result
- * gets an error.
+ * A job is often an arrow function that returns the response of a client. Such a result cannot be stored, but
+ * the job's work is done, and usually nobody reads the result. So the job completes anyway, and only code
+ * that reads the result gets an error.
  */
 import type { Log } from '../../core/diagnostics/log.ts'
 import { HoldfastError } from '../../core/errors/errors.ts'
@@ -12,7 +12,10 @@ import { encodeStepResult } from './value.ts'
 /** The definitions for which this process has logged a dropped result. */
 const warned = new WeakSet<object>()
 
-/** Like `encodeStepResult`, but stores a placeholder instead of a result that is not data. */
+/**
+ * Like `encodeStepResult`, but stores a placeholder instead of a result that is not plain data, such as an
+ * HTTP response.
+ */
 export function encodeJobResult(
   { definition, log }: { readonly definition: { readonly name: string }; readonly log: Log },
   value: unknown,

@@ -31,9 +31,9 @@ const parameters = (input: string): string => `(
  * - `input`: plain JSON, which no schema has checked.
  * - `trace`: the headers of the caller's trace, as JSON.
  *
- * The constraints reject what no definition could accept. Their names say what is wrong, because the caller sees them
- * in the database's error. The function `start` sends no NOTIFY, which would serialize commits and forbid two-phase
- * commit.
+ * The constraints reject requests that would be invalid for any job or saga. Their names say what is wrong,
+ * because the caller sees them in the database's error. The function `start` sends no NOTIFY, which would
+ * serialize commits and forbid two-phase commit.
  */
 export const startRequestTable: Ddl = ({ table, index, nameOf }, { dialect, bigint }) => [
   `create table ${table('work_request')} (

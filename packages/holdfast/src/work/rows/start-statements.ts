@@ -57,8 +57,8 @@ const GIVEN_COLUMNS = columnsOf(columns(GIVEN))
  * on the store's clock.
  *
  * The clock is read only once for the statement. With a second reading, an item could be due slightly after
- * its start, and would count as delayed. And the items would get different times, so that `place` could not
- * order them.
+ * its start, and would count as delayed. The items of one statement would also get different times, and
+ * `place` only orders items whose times are equal.
  */
 export function selectStarts({ dialect: { nowMs, greatest } }: Store, from: Sql): Sql {
   const startedAtMs = sql`coalesce(g.started_at_ms, clock.now_ms)`

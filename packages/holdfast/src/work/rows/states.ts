@@ -18,7 +18,7 @@ export const WORK_STATES = [
 
 /**
  * The state of a job or another work item:
- * - `scheduled`: the delay of its start has not ended.
+ * - `scheduled`: it was started with a delay, which has not passed yet.
  * - `queued`: it is due, and waits for a worker, a limit, or the end of a pause.
  * - `running`: a worker runs an attempt, or keeps the item in memory during a wait of up to `parkDelayMs`.
  * - `retrying`: an attempt has failed, and the next one has not begun.

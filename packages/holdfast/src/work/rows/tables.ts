@@ -5,7 +5,7 @@ import { JOB_RETENTION_MS, WORK_RETENTION_MS } from './rows.ts'
 
 /**
  * The type of a column that numbers rows in the order of their inserts. PostgreSQL uses the time in
- * microseconds, because a sequence would begin again after a move by logical replication.
+ * microseconds, because a sequence would restart if the database were moved with logical replication.
  */
 export const SIGNAL_NUMBER = {
   postgres: `bigint not null default ${NOW_US}`,
@@ -21,7 +21,8 @@ export const TAKES_STARTS =
   "(case when dedup = 'unique' then 0 when dedup = 'debounce' and begun = 0 then 1 end)"
 
 /**
- * The conditions of the partial indexes of `work`. A statement repeats one to use its index.
+ * The conditions of the partial indexes of `work`. To use one of these indexes, a statement must include its
+ * condition.
  *
  * Some conditions have a part that is always true, such as `urgency >= 0`. Only the statements that repeat
  * this part can use the index. The statistics of a queue are usually wrong, so the planner could otherwise
@@ -52,21 +53,23 @@ export function inIndex(name: keyof typeof INDEXED): Sql {
 
 /**
  * `work`: one row per item. docs/design/work-row.md has the reason for each column and index.
- * - `phase`: see `WorkPhase`. `state` is generated from it. current-state.ts adds the changes of state that
- *   only the passing of time causes.
+ * - `phase`: see `WorkPhase`. `state` is generated from it. current-state.ts accounts for state changes that
+ *   happen without a write, such as a delay that has passed.
  * - `due_at_ms`: the time at which the item resumes. Null if it waits for an event.
- * - `waits`: the `Wait`s of a parked item, as JSON. `waits_for` is the first of them.
+ * - `waits`: the `Wait`s of a parked item, as JSON. `waits_for` is the type of wait that comes first in
+ *   `WORK_WAITS`.
  * - `parked_at_ms`: when a runner parked the item, or null if it is not parked. `claimed_at_ms`: when a
  *   runner last loaded it.
  * - `events`: 1 if an event has woken the parked item. A signal does not wake an item that has not `begun`.
  *   In a held item, it is 1 after a cancellation. See `cancelIfPossible`.
  * - `cancel`: 1 if the item must end, because it was cancelled or has timed out. It then bypasses its limits.
  * - `epoch` and `retry_id`: see `WorkRow`. `holder` is the runner that loaded the item last.
- * - `held_epoch`: the lease epoch of the runner that has the item in memory, or still runs an attempt after
- *   its end. Otherwise null.
+ * - `held_epoch`: the lease epoch of the runner that has the item in memory, or is still running an attempt
+ *   after the item has finished. Otherwise null.
  * - `context`: the value that the application's `context.capture` returned at the start, as JSON.
  * - `trace`: the headers of the trace in which the item was started, as JSON. Null without tracing.
- * - `input_check`: see `INPUT_CHECK`. `input_hash` stays that of the start, even if a worker changes `input`.
+ * - `input_check`: see `INPUT_CHECK`. `input_hash` is always the hash of the original input, even if a worker
+ *   changes `input`.
  * - `is_erased`: 1 if the data of the item or of a descendant was erased, so that it cannot be replayed.
  * - `retention_ms`, `failure_retention_ms`: null for the default. See `RETENTION`.
  * - `kept_ms`: how long the cleanup has extended the retention, because an ancestor was still kept.
@@ -77,27 +80,34 @@ export function inIndex(name: keyof typeof INDEXED): Sql {
  *   `closed` (debounce.ts), or null if the key no longer deduplicates starts.
  * - `is_ready`: 1 if the item is known to be due. See claim/candidates.ts.
  * - `place`: orders the items of one `startMany`.
- * - `mismatched_at_ms`: since when the journal does not match the code of the runners that have replayed it.
- * - `mismatched_by`: the runners that leave the item to others for that reason. See mismatches.ts.
- * - `interruptions`: how many orderly stops in a row have aborted `interrupted_step`. Only operators read it.
- * - `urgency`: among due items, the highest value is loaded first. Items that only have to end come before
- *   all others: from 10,000 those with `cancel`, and from 20,000 the jobs that run their `onFailure`. The
- *   latter bypass only rates.
+ * - `mismatched_at_ms`: when a runner first found that its code does not match the journal.
+ * - `mismatched_by`: the runners that have found such a mismatch, and leave the item to other runners. See
+ *   mismatches.ts.
+ * - `interruptions`: how many graceful shutdowns in a row have aborted `interrupted_step`. Only operators
+ *   read it.
+ * - `urgency`: among due items, the highest value is loaded first. Items with `cancel` have values from
+ *   10,000, and jobs that must run their `onFailure` have values from 20,000, so both come before all other
+ *   items. Those jobs bypass rate limits, but not concurrency limits.
  * - `poll_at_ms`: the time at which a runner must load the item.
- * - `reason`: the error with which the item compensates, is stuck or has ended. See `Reason`.
- * - `cause`: the group of that error if the item needs attention: it is stuck, or has failed without a business
- *   refusal. The failure of a child belongs to its parent.
+ * - `reason`: the error that caused the item to compensate, become stuck or end. See `Reason`.
+ * - `cause`: the group of that error if the item needs attention: it is stuck, or has failed without a
+ *   business refusal. It is null for a failed child, because the parent handles that failure.
  *
- * `work_call`: one row per call of a saga's code, and per transaction or retried attempt of a job (see
- * `CallRow`). `lacks_handler` is 1 if its `failure` says that the called service has no code for it yet.
- * `work_signal`: the events sent to items. `unread_in` is the item's name until a runner has seen it.
- * `refusal` tells operators why a call has set the signal aside. `work_runner`: the kinds of work that each
- * runner has, with their `kind` as in `work`, and their `limits` as JSON. A row without an owner records that
- * a kind has ever run. `work_rate_window`: the current window of each kind with a `rate`, and of each key
- * with a `ratePerKey`. `work_schedule`: the current expression of each schedule, and its latest run. See
- * schedule-rows.ts.
+ * `work_call`: one row per call of a saga's code, and per transaction or retried call of a job (see
+ * `CallRow`). `lacks_handler` is 1 if the call failed because the called service has no handler for it yet.
  *
- * Columns that never change come first. If an update stays on its page, PostgreSQL does not log that prefix.
+ * `work_signal`: the events sent to items. `unread_in` contains the name of the item's kind until a runner
+ * has read the event. `refusal` shows operators why `s.receive` skipped the signal.
+ *
+ * `work_runner`: the kinds of work that each runner executes, with their `kind` as in `work`, and their
+ * `limits` as JSON. A row with an empty owner records that some runner has registered the kind in the past.
+ *
+ * `work_rate_window`: the current window of each kind with a `rate`, and of each key with a `ratePerKey`.
+ *
+ * `work_schedule`: the current expression of each schedule, and its latest run. See schedule-rows.ts.
+ *
+ * Columns that never change come first, because PostgreSQL omits a row's unchanged prefix from the WAL if an
+ * update stays on the same page.
  */
 export const workTables: Ddl = ({ table, index, nameOf }, { dialect, bigint, clustered, updated }) => [
   `create table ${table('work')} (
@@ -305,8 +315,9 @@ end`
  * - The isolation level prevents a new snapshot.
  * - The `lock_timeout` has passed. The journal's writes in the same statement must commit even if a frozen
  *   runner has the lock.
- * - An item of `seen_held`, which the calling statement sees as held, has been released or parked since. That
- *   statement would miss the item, and take a later one of its key.
+ * - An item of `seen_held`, which the calling statement sees as held, has been released or parked since. With
+ *   its old snapshot, that statement would skip the item and claim a later item with the same key, out of
+ *   order.
  */
 const lockLimits = (table: string): string => `declare
   keys text[];

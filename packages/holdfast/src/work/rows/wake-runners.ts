@@ -1,6 +1,6 @@
 /**
- * Tells runners that a kind has new work, directly in this process and by a notification in others. A
- * notification lists the names of the kinds.
+ * Wakes runners when a kind has new work. Runners in this process are called directly, and those in other
+ * processes receive a notification. A notification lists the names of the kinds.
  */
 
 import { Announcer, type Listening, listen } from '../../store/notifications.ts'

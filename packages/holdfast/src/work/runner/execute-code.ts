@@ -5,7 +5,7 @@ import type { BranchPosition } from '../replay/branch-position.ts'
 import { executeRun } from '../replay/execute.ts'
 import { callSaga } from '../saga/context-of.ts'
 
-/** Runs the code of the definition, or else `code`, and then ends the run. Never rejects. */
+/** Runs `code`, which defaults to the definition's own code, and then ends the run. Never rejects. */
 export function executeCode(root: BranchPosition, code = () => callCode(root)): Promise<void> {
   registerFailureCallback(root.run)
   return executeRun(root.run, root, code)

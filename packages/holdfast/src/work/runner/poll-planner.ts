@@ -24,7 +24,10 @@ import type { PollResult } from '../claim/poll.ts'
 const SWEEP_MS = 5_000
 const SWEEP_AFTER_OUTAGE_MS = 500
 const OVERDUE_MS = 1_000
-/** While notifications arrive, an idle runner waits for this many poll intervals, but less than a second. */
+/**
+ * If notifications are working, an idle runner waits this many poll intervals between polls, but less than a
+ * second.
+ */
 const IDLE_POLLS = 5
 
 export interface Repairs {

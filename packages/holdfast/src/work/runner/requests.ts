@@ -9,8 +9,9 @@ import { checkRequest } from '../start/start-requests.ts'
 
 /**
  * Runs in place of the code of an item whose start request the definition has rejected, and throws the
- * reason. The definition may accept the request by now, as when an operator retries the item after a deploy.
- * The item then gets the checked input, and is parked so that it begins like a new item, under its limits.
+ * reason. The request is validated again first, because it may be valid by now, for example if an operator
+ * retries the item after a deploy. In that case, the validated input is stored and the item is parked, so
+ * that it is claimed like a new item and its limits apply.
  */
 export async function runRefusedStart(
   run: WorkRun,

@@ -35,8 +35,8 @@ export const workExpiry: Expiry = {
 }
 
 /**
- * These items have expired, but an ancestor still needs them. Postpones their expiry by 10% of the time since
- * their end, plus one minute, so that the next cleanup skips them.
+ * Postpones the expiry of items that an ancestor still needs. The delay is 10% of the time since they
+ * finished, plus one minute, so that the next cleanup skips them.
  */
 async function postpone(tx: Transaction, ids: readonly string[]): Promise<void> {
   if (ids.length === 0) return

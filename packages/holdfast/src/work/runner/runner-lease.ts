@@ -82,8 +82,8 @@ export class RunnerLease {
         this.#lease = lease
         onGained()
       },
-      // A failure to delete the runner's rows in `work_runner` is ignored. They stop counting anyway when the
-      // lease ends.
+      // A failure to delete the runner's rows in `work_runner` is ignored. Readers ignore those rows anyway
+      // once the lease has ended.
       onDrain: async () => {
         await Promise.all([
           onDrain(),
@@ -105,7 +105,7 @@ export class RunnerLease {
 
   /**
    * Lists the runner's kinds in `work_runner`. Each kind also gets a row with an empty owner, which outlives
-   * the runner and records that the kind has ever run.
+   * the runner and records that the kind has had a runner.
    */
   async register(): Promise<void> {
     const { dialect, table } = this.#store

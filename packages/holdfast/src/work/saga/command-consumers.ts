@@ -2,11 +2,13 @@
  * Records which consumer has handled a saga's command.
  *
  * A command and its compensation can have different topics and consumers, so a barrier cannot belong to one
- * consumer. All handlers with the same `participant` option share one. To that barrier, a second consumer of a
- * command looks like a duplicate, and only these records tell the two apart.
+ * consumer. All handlers with the same `participant` option share one barrier. If a second consumer handles
+ * the same command, the barrier sees it as a duplicate delivery. These records make it possible to
+ * distinguish the two cases.
  *
- * Each is an idempotency record with the scope `command/<step>/<phase>` and the saga's id. Its `phase` is the
- * participant, and its `result` is the consumer. The repair in docs/reference/participants.md relies on this.
+ * Each record is an idempotency record with the scope `command/<step>/<phase>` and the saga's id. Its `phase`
+ * is the participant, and its `result` is the consumer. The repair in docs/reference/participants.md relies
+ * on this.
  *
  * @see docs/design/participants-and-two-phase.md
  */
@@ -18,7 +20,10 @@ import { sql } from '../../store/sql/sql.ts'
 import type { Transaction } from '../../store/store.ts'
 import { enclosingScopes } from '../../store/transaction/enclosing-scope.ts'
 
-/** The consumer of each transaction that handles a command. A rename does not change a consumer's group. */
+/**
+ * Maps each transaction that handles a command to its consumer. The consumer is identified by its group,
+ * which stays the same if the consumer is renamed.
+ */
 export const commandConsumers = sharedByCopies('command-consumers', () => new WeakMap<object, ConsumerId>())
 
 /** Returns undefined if no consumer has called the handler, as in a unit test. */
@@ -36,8 +41,8 @@ export interface Command {
 }
 
 /**
- * Records that `consumer` handles the command, and returns the command in the form in which to pass it to the
- * barrier.
+ * Records that `consumer` handles the command, and returns the command to pass to the barrier. For a
+ * compensation, `resolveCompensation` may have adjusted it.
  * @throws CONFIG_INVALID if another consumer has handled it with the same barrier
  */
 export async function claimCommand(
@@ -85,16 +90,17 @@ interface Claim {
  * A compensation uses the same barrier as the consumer used for the command, even if the consumer's
  * `participant` option has changed since.
  *
- * `applied` makes a barrier report a lost record. But the saga only knows that *some* consumer has replied, so
- * the flag is cleared if the claims show that nothing was lost: this participant may have declined the command,
- * or may have been added later.
+ * If `applied` is set and the barrier has no record of the command, the barrier reports that it has lost
+ * data. But the saga sets `applied` as soon as *any* consumer has replied, and this participant may have
+ * declined the command or may have been added later. So the flag is cleared if the consumer records show that
+ * nothing was lost.
  */
 function resolveCompensation(command: Command, consumer: ConsumerId, claims: readonly Claim[]): Command {
   const forwards = claims.filter(({ isForward }) => isForward)
   const own = forwards.filter((claim) => claim.consumer === consumerScope(consumer))
   const { participant } = own.find((claim) => claim.participant === command.participant) ?? own[0] ?? command
-  // If a participant has no consumer on this topic, this consumer may be the one that should compensate for it, with a
-  // `participant` option that has changed since.
+  // Another participant's record explains the reply only if that participant has its own consumer on this
+  // topic. Otherwise it may be this very participant, under an earlier value of the `participant` option.
   const readsTopic = (name: string) =>
     claims.some(
       (claim) => claim.participant === name && parseConsumerScope(claim.consumer)?.topic === consumer.topic,

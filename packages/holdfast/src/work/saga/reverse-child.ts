@@ -21,9 +21,9 @@ export interface Child {
 }
 
 /**
- * Cancels the child and waits for it to end. If it has completed, `reopens` makes it run its own
- * compensations. Otherwise its result is returned, for the parent's `compensate` function. Returns false if
- * nothing remains to be compensated.
+ * Cancels the child and waits for it to end. If the child has completed and `reopens` is set, makes it run
+ * its own compensations. Without `reopens`, returns the child's result for the parent's `compensate`
+ * function. Returns false if nothing remains to be compensated.
  * @throws if the child is stuck or cannot be compensated. The parent then becomes stuck.
  */
 export async function reverseChild(

@@ -27,7 +27,7 @@ export function callPlainStep(
         subject: `step "${name}"`,
         problems: ['the work must be a function'],
       })
-    // The saga may change its object before a retry or the compensation runs.
+    // Copy the input, because the saga's code may modify it before a retry or the compensation runs.
     const input = copyData(given)
     return perform(branch, call, {
       ...commonSpec(

@@ -5,10 +5,9 @@
  *   expressions. Each process adds itself to the row's `runners`, and the newest version with a live runner
  *   applies. If the last writer won, an old process that restarts would undo the deploy. If both applied, a
  *   mailing that was moved to another time would be sent twice.
- * - A runner writes its schedules only while the others count it as live. Otherwise its version and an older
- *   one would take the row from each other in turn, and both would apply.
- * - A version has ticks only from the moment at which it takes over. Its earlier ticks do not count as
- *   missed, so they do not run.
+ * - A runner writes its schedules only while other runners consider it live. Otherwise it and a runner with
+ *   an older version would keep overwriting each other's row, and both versions would run.
+ * - When a version takes over, only its future ticks run. Its earlier ticks are not treated as missed.
  */
 import { isPermanent } from '../../core/errors/errors.ts'
 import { Wakeup } from '../../core/time/wakeup.ts'
@@ -44,13 +43,16 @@ export interface DeclaredSchedule {
 }
 
 interface OwnRunner {
-  /** True while the other runners count this one as live. */
+  /** True while other runners consider this runner live. */
   isLive(): boolean
   /** Called when a row has changed, and when `isReady` becomes true. */
   onChanged(): void
 }
 
-/** The rows are read once for this many polls of the runner: each second by default. */
+/**
+ * The interval for reading the schedules' rows, as a multiple of the poll interval. By default, that is once
+ * a second.
+ */
 const POLLS_PER_READ = 5
 
 /** The schedules that one runner declares. One statement reads the rows of all of them. */

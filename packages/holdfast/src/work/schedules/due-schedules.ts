@@ -49,7 +49,7 @@ interface Pass {
   readonly signal: AbortSignal
 }
 
-/** What a schedule that was set at run time passes to its runs. */
+/** The stored input, context and key for the runs of a schedule that was created at run time. */
 interface StoredStart extends Record<'input' | 'context' | 'work_key', string | null> {
   readonly name: string
   readonly input_check: unknown

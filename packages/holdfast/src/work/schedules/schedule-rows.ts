@@ -34,7 +34,10 @@ export interface ScheduleRunner extends ScheduleVersion {
 
 export interface ScheduleRow extends ScheduleVersion {
   readonly name: string
-  /** The time of the last tick that has run, or at which the schedule began. Only later ticks can run. */
+  /**
+   * The time of the last tick that has run, or the time at which the schedule was created. Only later ticks
+   * can run.
+   */
   readonly lastTickMs: number
   /** The runners that have declared the schedule, with the newest version last. Some may have stopped. */
   readonly runners: readonly ScheduleRunner[]
@@ -141,8 +144,8 @@ export async function selectSchedules(
 }
 
 /**
- * Locks the schedule's row until COMMIT, and returns it. Creates the row if necessary. A new schedule has no
- * ticks before now.
+ * Locks the schedule's row until COMMIT, and returns it. Creates the row if necessary. For a new schedule,
+ * only future ticks run.
  */
 export async function lockSchedule(
   tx: Transaction,

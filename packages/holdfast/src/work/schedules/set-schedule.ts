@@ -25,7 +25,7 @@ interface NewSchedule {
 
 /**
  * Creates or replaces a schedule. `start` has the checked input of its runs. If the expression and the time
- * zone stay the same, a tick that is already due still runs. A new expression has no ticks before now. If an
+ * zone stay the same, a tick that is already due still runs. If either changes, only future ticks run. If an
  * operator has paused the schedule, it stays paused.
  * @throws CONFIG_INVALID if another definition has a schedule with the same name
  */

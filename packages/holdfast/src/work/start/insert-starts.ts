@@ -25,7 +25,7 @@ import { encodeWorkValue, hashValue } from '../rows/value.ts'
 import { hasOutput, withMissingFields } from './input-schema.ts'
 
 export interface Started {
-  /** The id of the item that does the work. */
+  /** The id of the new item, or of the existing item if the start was deduplicated. */
   readonly id: string
   readonly isNew: boolean
   /** Set if this start has inserted the row. */
@@ -49,7 +49,8 @@ interface Existing extends Record<'input_hash' | 'unique_key', string | null> {
 /**
  * Starts items of one definition, all or none. Returns the outcomes in the same order. The number of
  * statements depends only on the size of the inputs.
- * @throws WORK_ID_TAKEN or CONFIG_INVALID. If there are several starts, it names the index.
+ * @throws WORK_ID_TAKEN or CONFIG_INVALID. If there are several starts, the error includes the index of the
+ *   rejected one.
  */
 export function* insertStarts(tx: Transaction, items: readonly NewItem[]): Steps<Started[]> {
   if (items[0]?.debounce !== undefined) return yield* insertDebounced(tx, items)
@@ -121,8 +122,9 @@ function* readExisting(tx: Transaction, items: readonly NewItem[]): Steps<Existi
 }
 
 /**
- * Reads `input` into the entries of `byId` whose hash differs from that of the new start. The difference may
- * only come from a schema that a deploy has changed, and `hasSameInput` needs the stored input to tell.
+ * Reads `input` into the entries of `byId` whose hash differs from that of the new start. The hashes might
+ * differ merely because a deploy has changed the schema, and `hasSameInput` needs the stored input to check
+ * that.
  */
 function* readDifferingInputs(
   tx: Transaction,
@@ -155,12 +157,13 @@ function differenceOf(item: NewItem, found: Existing): string | undefined {
 }
 
 /**
- * True if a start repeats the input of the existing item. The hashes can differ for the same input if the schema has
- * changed since the first start. So the start also counts as a repeat if its input before the schema equals what the
- * first start has stored, or if its schema turns the stored input into the same output.
+ * True if a start repeats the input of the existing item. The hashes can differ for the same input if the
+ * schema has changed since the first start. So the start is also treated as a repeat in two other cases: its
+ * original input, before the schema was applied, equals the stored input, or the current schema produces the
+ * same output for both.
  *
- * Neither proves anything if the first schema has transformed its input: 500 euros are not the stored 500
- * cents.
+ * Neither comparison is valid if the first start's schema transformed the value: a new input of 500 (euros)
+ * is not the same as a stored 500 (cents).
  */
 function hasSameInput({ input, inputHash, inputCheck, given }: NewItem, found: Existing): boolean {
   if (found.input_hash === inputHash) return true
@@ -169,7 +172,8 @@ function hasSameInput({ input, inputHash, inputCheck, given }: NewItem, found: E
   const { input: stored } = found
   if (stored === undefined) return false
   if (hashValue(stored) === inputHash) return true
-  // The schema cannot be applied to this stored input again, so ignore the fields that only that input has.
+  // A worker has converted the stored input, so the schema cannot be applied to it again. Compare the inputs
+  // directly, ignoring fields that only the stored input has.
   if (Number(found.input_check) === INPUT_CHECK.converted)
     return hasHash(() => withMissingFields(input, stored), hashValue(stored))
   // A start may run in a synchronous transaction, so it cannot wait for an async schema.

@@ -103,8 +103,8 @@ async function readOfOnFailure(tx: Reader, incarnations: readonly number[]) {
 }
 
 /**
- * Returns the call of a job that has no call row. The first attempt writes none while it runs or if it
- * succeeds, so the call is derived from the job's own row.
+ * Derives the call row of a job from the job's own row. The store has no call row while the first attempt is
+ * running, or if that attempt has succeeded.
  */
 function impliedCalls({ state, held_epoch, claimed_at_ms, ended_at_ms }: TreeRow): CallRow[] {
   const begun = begunJobRow(Number(claimed_at_ms))

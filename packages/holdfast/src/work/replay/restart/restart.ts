@@ -26,7 +26,8 @@ export async function restart(tx: Transaction, plan: RetryPlan, { isChild = fals
     item.incarnation,
     kept.map((row) => ({ ...row, caller: row.caller ?? callerOf(item) })),
   )
-  // Unfinished calls begin anew, so that a message that waits for its reply gets its full timeout again.
+  // Reset the start time of unfinished calls, so that a message that is waiting for its reply gets its full
+  // timeout again.
   await tx.execute(sql`
     update ${table('work_call')}
     set began_at_ms = ${dialect.nowMs}
@@ -65,12 +66,15 @@ export async function restart(tx: Transaction, plan: RetryPlan, { isChild = fals
 }
 
 /**
- * The further assignments for an item that had ended. With `begun = 0`, its next claim counts towards its
- * rate again. It gives up its debounce key or unique key, because a newer item may have that key by now.
+ * Additional SET clauses for retrying an item that has already finished. With `begun = 0`, its next claim
+ * counts towards its rate again. It gives up its debounce key or unique key, because a newer item may have
+ * that key by now.
  */
 const BEGIN_AGAIN: Sql = sql.raw(', ended_at_ms = null, kept_ms = 0, begun = 0, dedup = null')
 
-/** Returns the names of the events that have announced the ends of the children that will run again. */
+/**
+ * Returns the names of the "child has finished" events that are obsolete because the child will run again.
+ */
 function endsOfRepeatedChildren({ item, kept, children }: RetryPlan): string[] {
   const keptSteps = new Set(kept.map(({ step }) => step))
   const dropped = item.calls.filter(({ kind, step }) => kind === 'child' && !keptSteps.has(step))

@@ -2,15 +2,16 @@
  * Decides what a retry does with each row of a saga's journal. Uses no clock and no I/O.
  *
  * The rule: **a call is kept only if every outcome that the code had received before it is kept.** A step is
- * a closure, so its meaning can depend on any earlier outcome. If "reserve" runs again and returns other
- * sellers, the row of "pay" belongs to no call of the new run, although its name and position still match.
+ * a closure, so its meaning can depend on any earlier outcome. For example, suppose that "reserve" runs again
+ * and returns different sellers. The recorded result of "pay" is then about the wrong sellers, although its
+ * name and position still match.
  *
  * A *delivery* is the moment at which the code receives the outcome of a call. Deliveries are numbered. The
  * *cut* is the first delivery that must happen again. It divides the calls into three groups:
  * - Delivered before the cut: the row stays as it is.
  * - Made before the cut, but not delivered before it: the code arrives at the same call, with the same
- *   meaning. A result stays. An unknown outcome is resolved under the same key. A child continues by this
- *   same rule.
+ *   meaning. If the call has a result, that result is kept. If its outcome is unknown, it is retried with the
+ *   same idempotency key. If it is a child, these rules are applied to the child's journal.
  * - Made after the cut: the row is dropped. If the call has or may have an effect, it is a *repeat*, which
  *   only an operator can accept.
  *
@@ -58,7 +59,7 @@ export interface RetryPlan {
 
 /** Where a saga continues. By default, it continues at the call whose failure has ended it. */
 export interface RetryStart {
-  /** The name of a call that must run again. So do the later calls of its branch. */
+  /** The name of the first call to run again. All later calls in its branch run again too. */
   readonly from?: string | undefined
   /** A call whose result an operator has changed. The code receives its outcome again. */
   readonly corrected?: CallRow | undefined
@@ -91,8 +92,9 @@ export function planRetry(item: JournalTree, { from, corrected, hasDrawnInput }:
       child !== undefined && (inner !== undefined || (!forced.has(row) && mayContinue(child, row)))
     if (!continues) return atTheCut(item, row, forced.has(row))
     const plan = planOfChild(child, { from: inner, hasDrawnInput: hasDrawn })
-    // If the child were resumed, it would keep its input, which may contain ids that its compensated calls have already
-    // used. If none of its kept calls needs those ids, drop the child, so that the parent starts it anew.
+    // A resumed child keeps its input. That input may contain ids from the parent's `s.id()`, which the child
+    // has already used in calls that were since compensated. If none of its kept calls needs those ids, drop
+    // the child, so that the parent starts it anew.
     if (hasDrawn && plan.refusal === undefined && !plan.kept.some(mayUseIds)) return undefined
     children.push([row.step, plan])
     return reopened(row)
@@ -102,8 +104,8 @@ export function planRetry(item: JournalTree, { from, corrected, hasDrawnInput }:
   const dropped = calls.filter((_, i) => versions[i] === undefined)
   const seeds = keepDraws(callerOf(item), item.calls, kept)
   if (seeds !== undefined) kept.push(seeds)
-  // A job always keeps one row, which stores its first identity. Its idempotency key thus stays the same
-  // after a retry, just as its committed transactions stay.
+  // A job always keeps one row, which stores its first identity. That keeps its idempotency key the same
+  // after a retry, which is consistent with not repeating its committed transactions.
   if (item.isJob && kept.length === 0 && !item.waitsForCode)
     kept.push({
       ...begunJobRow(calls[0]?.beganAtMs ?? 0),
@@ -139,8 +141,8 @@ export function planRetry(item: JournalTree, { from, corrected, hasDrawnInput }:
 export function effectsOf(item: JournalTree, row: CallRow): string[] {
   const child = item.children.get(row.step)
   const isReversed = row.stage === STAGE.compensated
-  // If a job or a completed child counts as compensated, a function of its parent has reversed all that it
-  // did.
+  // If the call of a child job or of a completed child is marked as compensated, the parent's `compensate`
+  // function has undone all of the child's effects.
   if (child !== undefined && !(isReversed && (child.isJob || child.state === 'completed')))
     return child.calls.flatMap((inner) => effectsOf(child, inner)).map((step) => `${row.step}/${step}`)
   const hasOnlyRefusedAttempts = row.outcome === null && row.attempts > 0 && !item.isHeld
@@ -197,11 +199,12 @@ function culpritOf({ reason }: JournalTree, calls: readonly CallRow[]): CallRow[
 }
 
 /**
- * Returns further calls that must run again, because their outcomes may have made the code fail, and
+ * Returns additional calls that must run again, because their outcomes may have made the code fail, and
  * repeating them does no harm:
  * - A failed call, unless the code has caused an effect after receiving that failure. A saga that fell back
  *   to a second card must not charge the first one now.
- * - A sleep or a receive after which the code has only thrown. The code probably used it as a timeout.
+ * - A sleep or a receive after which the code threw an error without causing any other effect. The code
+ *   probably used that wait as a timeout.
  */
 function looseEnds(item: JournalTree, calls: readonly CallRow[], first: CallRow | undefined): CallRow[] {
   const withEffect = calls.filter((row) => effectsOf(item, row).length > 0)
@@ -216,16 +219,16 @@ function looseEnds(item: JournalTree, calls: readonly CallRow[], first: CallRow 
   ].filter((row) => !isLoser(row, races))
 }
 
-/** Returns the `rows` whose outcome the code has received only after it had made all the calls `made`. */
+/** Returns those of `rows` whose outcome was delivered after the code had made every call in `made`. */
 function deliveredAfter(made: readonly CallRow[], rows: readonly CallRow[]): CallRow[] {
   const last = made.reduce((order, { madeAfter }) => Math.max(order, madeAfter), 0)
   return rows.filter(({ deliveryOrder }) => deliveryOrder > last)
 }
 
 /**
- * Returns the calls of `s.all` and `s.race` that keep their decision: the branch that has won, or has failed
- * first. That holds if the call returned to the code before `cut`, the point from which the retry runs the
- * saga again. For a race, it is enough that everything in its branches happened before the cut.
+ * Returns the calls of `s.all` and `s.race` whose decision (which branch won, or failed first) survives the
+ * retry. A decision survives if the call returned to the code before `cut`, the point from which the retry
+ * runs the saga again. For a race, it is enough that everything in its branches happened before the cut.
  */
 function decidedBefore(cut: number, calls: readonly CallRow[], forced: ReadonlySet<CallRow>): CallRow[] {
   return calls.filter((group) => {
