@@ -35,7 +35,7 @@ export function scopeOfSource(source: string, topic: string): string {
   return consumerScope({ group: groupOfSource(source), topic })
 }
 
-/** Returns undefined if the scope is not that of a consumer. */
+/** Returns undefined if the scope does not belong to a consumer. */
 export function parseConsumerScope(scope: string): ConsumerId | undefined {
   const [, group, topic] = /^inbox\/([^/]+)\/([^/]+)$/.exec(scope) ?? []
   if (group === undefined || topic === undefined) return undefined

@@ -1,4 +1,4 @@
-/** Limits the memory of a subscription. A message counts until it is acknowledged or released. */
+/** The maximum total size of a subscription's messages that are neither acknowledged nor released. */
 const UNSETTLED_BYTES_MAX = 8 * 1024 * 1024
 
 /** A subscription always accepts this many messages, however large they are. */

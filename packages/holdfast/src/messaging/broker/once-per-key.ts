@@ -37,7 +37,10 @@ export class TopicCache<T> extends OncePerKey<T> {
     this.#clock = clock
   }
 
-  /** Empties the cache if it is old. Call it between batches, so that one batch sees one state. */
+  /**
+   * Empties the cache if it is old. Call it between batches, so that the metadata does not change within a
+   * batch.
+   */
   expire(): void {
     const nowMs = this.#clock.monotonic()
     if (nowMs < this.#expiresAtMs) return

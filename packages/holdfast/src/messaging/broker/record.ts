@@ -51,7 +51,10 @@ interface Exact {
   headers?: [name: string, value: string | null][]
 }
 
-/** The lifetime of an event in the queue (queue/retention-header.ts). Other brokers do not receive it. */
+/**
+ * The header that specifies how long the database queue keeps an event (queue/retention-header.ts). It is not
+ * sent to other brokers.
+ */
 export const RETENTION_HEADER = 'holdfast-retention'
 
 /**
@@ -70,7 +73,10 @@ export function isReservedHeader(name: string): boolean {
   return name === EXACT || name === ROUTING_KEY || name === RETENTION_HEADER || name === PRODUCER_ID_HEADER
 }
 
-/** `orderKey` replaces the record's key as the key of the message. */
+/**
+ * Converts a record to the fields of a message. If `orderKey` is given, it becomes the message's key instead
+ * of the record's own key.
+ */
 export function contentOf(record: RawRecord, orderKey?: string): MessageContent {
   const exact: Exact = {}
   const keyText = record.key === null ? null : textOf(record.key)
@@ -137,7 +143,10 @@ export function applicationHeaders({ headers }: Pick<Message, 'headers'>): Messa
   return Object.fromEntries(Object.entries(headers).filter(([name]) => !isReservedHeader(name)))
 }
 
-/** Converts a value of a broker's client. Numbers become text, and objects become JSON. */
+/**
+ * Converts a key, value or header from a broker's client library to bytes. Numbers become text, and objects
+ * become JSON.
+ */
 export function toBytes(value: unknown): Bytes | null {
   if (value === null || value === undefined) return null
   if (value instanceof Uint8Array) return Buffer.from(value)
@@ -149,7 +158,10 @@ export function toBuffer(bytes: Bytes | null): Buffer | null {
   return typeof bytes === 'string' ? Buffer.from(bytes) : bytes
 }
 
-/** Returns undefined unless the bytes are UTF-8 without NUL, which PostgreSQL cannot store. */
+/**
+ * Decodes the bytes as UTF-8. Returns undefined if they are not valid UTF-8, or if they contain NUL, which
+ * PostgreSQL cannot store.
+ */
 export function textOf(bytes: Bytes): string | undefined {
   if (typeof bytes === 'string') return bytes.includes('\0') ? undefined : bytes.toWellFormed()
   return isUtf8(bytes) && !bytes.includes(0) ? bytes.toString() : undefined

@@ -11,7 +11,7 @@ export function refusedPermanently(
 }
 
 /**
- * Returns the result for a message that the broker has rejected for now. A retry may succeed, for example
+ * Returns the result for a message that the broker has temporarily rejected. A retry may succeed, for example
  * after the queue is created.
  */
 export function refused(

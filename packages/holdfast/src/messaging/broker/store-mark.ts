@@ -1,14 +1,14 @@
 /**
  * Keeps two stores from sharing the position of a group.
  *
- * A store's leases decide which process reads a partition, but the broker keeps the position under the group's name alone. Two
- * stores with a consumer of one name would each advance it, and each would miss what the other has handled.
+ * A store's leases decide which process reads a partition, but the broker keeps the position under the
+ * group's name alone. If two stores each had a consumer with the same name, both would advance that position,
+ * and each would miss the messages that the other has handled.
  *
  * A consumer therefore stores a *mark* with the position: `<store id>.<takeovers>`. `takeovers` is a counter,
  * and the position belongs to the store with the highest one. An operator transfers the position by giving
- * another store a higher number (inbox/takeover.ts), so two stores cannot take it from each other in turn. A
- * position without a mark is new, or another program has left it.
- * Any store may adopt it.
+ * another store a higher number (inbox/takeover.ts), so ownership cannot flip back and forth by itself. A
+ * position without a mark is new, or was written by another program. Any store may adopt it.
  */
 import { HoldfastError } from '../../core/errors/errors.ts'
 import type { SubscribeOptions } from './broker.ts'

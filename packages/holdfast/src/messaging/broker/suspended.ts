@@ -5,8 +5,8 @@
  * therefore suspended: its messages get the result `unavailable` immediately. One of them is sent in the
  * background as a probe, and the suspension ends when the broker answers it.
  *
- * The relay sends the probe's message again, which is an ordinary duplicate. It cannot overtake anything,
- * because only the first message of a key becomes a probe.
+ * The relay later sends the probe's message again, which consumers treat as an ordinary duplicate. A probe
+ * cannot break the order, because only the first message of a key is used as one.
  */
 import { HoldfastError } from '../../core/errors/errors.ts'
 import type { Clock } from '../../core/time/clock.ts'
@@ -62,8 +62,8 @@ export class SuspendedDestinations {
 
   async #sendProbe(message: Message, destination: string, suspension: Suspension): Promise<void> {
     suspension.isProbing = true
-    // If the whole broker is down, the relay must see that error, so that it pauses instead of parking
-    // messages.
+    // If the probe throws, the whole broker is down. End the suspension in that case, so that the relay sees
+    // the error itself and pauses instead of parking messages.
     const [result] = await this.#probe([message]).catch(() => [])
     suspension.isProbing = false
     if (result?.kind === 'unknown' || result?.kind === 'unavailable') suspension.error = result.error

@@ -31,7 +31,7 @@ export interface ConsumerStats extends Readonly<HandlerTotals> {
   readonly parkedKeys: number
   /** The number of running handlers. */
   readonly running: number
-  /** True if the last attempt has failed. The state is then `waiting`. */
+  /** True if the last attempt has failed. The consumer's state is then `waiting`. */
   readonly isFailing: boolean
 }
 

@@ -5,10 +5,11 @@
  * - A consumer inserts a row into `inbox_session` when it starts to read a partition, and deletes the row
  *   when it stops. If the next consumer finds the row, its predecessor has crashed. The first messages that
  *   it receives are then suspects, because they may have been in flight during the crash.
- * - The start of a suspect is counted in `inbox_attempt` before the handler runs. The row is deleted when the
- *   attempt ends, however it ends.
- * - A row that is left proves little, because a deploy or another message may have ended the process. Such
- *   suspects therefore run one at a time, and only further crashes count as attempts.
+ * - Before the handler runs for a suspect, the attempt is recorded in `inbox_attempt`. The row is deleted
+ *   when the attempt ends, however it ends.
+ * - A leftover row does not prove that its message caused the crash, because a deploy or another message may
+ *   have killed the process. Such suspects are therefore run one at a time, and only crashes during those
+ *   runs count as attempts.
  */
 
 import type { IdempotencyRecordKey } from '../../primitives/idempotency/record-key.ts'
@@ -52,7 +53,7 @@ export async function closeSession(
       and owner = ${owner}`)
 }
 
-/** Writes the row of the lease's partition without changing it, to show that the store accepts writes. */
+/** Checks that the store accepts writes, with a no-op update of the partition's row in `inbox_session`. */
 export async function touchSession(tx: Transaction, { scope, name }: LeaseRef): Promise<void> {
   await tx.execute(sql`
     update ${tx.store.table('inbox_session')}

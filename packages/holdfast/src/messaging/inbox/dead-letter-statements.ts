@@ -69,7 +69,10 @@ export async function readDeadKeys(
   return new Set(rows.map((row) => row.message_key))
 }
 
-/** Records that these messages take effect before older dead letters of their keys. */
+/**
+ * Marks older dead letters with the same keys as these messages as overtaken, so that operators know that
+ * retrying them would be out of order.
+ */
 export async function markOvertaken(
   tx: BegunTransaction,
   group: string,
@@ -135,8 +138,8 @@ interface FindOptions {
 /**
  * Returns one page of the dead letters that this consumer must retry, oldest first.
  *
- * A row's `partition_no` can be null, or above the topic's current partitions. Exactly one consumer still
- * finds the row.
+ * A row's `partition_no` can be null, or exceed the topic's current number of partitions. It is mapped to an
+ * existing partition, so that exactly one process finds the row.
  */
 export async function findRequested(
   tx: Transaction,

@@ -18,7 +18,10 @@ export function withFallback(error: Error, fallback: Fallback): Error {
   return Object.defineProperty(error, FALLBACK, { value: fallback })
 }
 
-/** Runs the transaction of one message. If its error has a fallback, runs it once more with that. */
+/**
+ * Runs the transaction of one message. If its error has a fallback, runs a second transaction with the
+ * fallback instead of the handler.
+ */
 export async function runOrFallBack<T>(transaction: (fallback?: Fallback) => Promise<T>): Promise<T> {
   try {
     return await transaction()

@@ -27,7 +27,10 @@ export interface InFlightMessage {
   storeFailures: number
   /** Consecutive attempts that lost their connection although the store was working. */
   losses: number
-  /** How often the consumer had recovered from failures when the current attempt began. */
+  /**
+   * The consumer's count of recoveries when the current attempt began. Used to recognize a failure that
+   * predates the latest recovery.
+   */
   recoveriesBefore: number
   /** True if the current attempt is already recorded in `inbox_attempt`, or does not need to be recorded. */
   counted: boolean

@@ -16,8 +16,8 @@
  * - A message is acknowledged only after its row is committed.
  * - No message overtakes a parked message of its key queue. Only the lease holder writes rows, and the next
  *   holder reads all key queue names before it subscribes.
- * - A key queue stays if a message arrives during the read of its last page, because the read may have missed
- *   the new row.
+ * - If a message arrives while the last page is being read, the key queue is not removed, because the read
+ *   may have missed the new row.
  *
  * If a statement fails, the subscription ends. The next subscription rebuilds the key queues and their retry
  * times from the rows.
@@ -272,8 +272,8 @@ export class Parking {
   #checkLater(waitedMs: number): Alarm {
     return after(this.#options.store.clock, CHECK_MS.withoutKeyQueues, async () => {
       const isDue = this.#keyQueues.size === 0 || waitedMs >= CHECK_MS.withKeyQueues
-      // Skip the check while an old snapshot is open. It would scan all dead rows, and the snapshot shows
-      // that there has been no failover.
+      // Skip the check while an old snapshot is open. The check would scan all dead rows, and it is not
+      // needed, because the snapshot would not have survived a failover or a restore.
       if (isDue && !hasOldSnapshot(this.#options.store))
         await this.#checkKeyQueues().catch((error: unknown) => this.#fail(error))
       if (!this.#closed.signal.aborted)

@@ -56,7 +56,10 @@ export function toStorableMessage(message: Message): Message {
   }
 }
 
-/** Equal names stay equal, and different names stay different. */
+/**
+ * Replaces a name that the database cannot store with its hash. Equal names stay equal, and different names
+ * stay different.
+ */
 export function storableName(name: string): string {
   if (isName('name', name) === true) return name
   return `sha256:${createHash('sha256').update(String(name), 'utf16le').digest('base64url')}`

@@ -7,9 +7,10 @@ import { type RetryOptions, retryOption } from '../../core/validation/retry-opti
  *
  * - If a handler throws or times out, the message is retried after a pause. The pause starts at
  *   `initialDelayMs` and doubles with each failure, up to `maxDelayMs`. Random jitter shortens it by up to
- *   half. If the error has a longer `retryAfterMs`, that wins, up to twelve hours.
- * - After `maxAttempts` failed attempts, the message becomes a dead letter. Later messages of its key then
- *   pass it, so the default outlasts an outage of several hours.
+ *   half. If the error has a longer `retryAfterMs`, that delay is used instead, up to twelve hours.
+ * - After `maxAttempts` failed attempts, the message becomes a dead letter. Later messages with its key then
+ *   overtake it. To avoid that, the default policy retries for long enough to outlast an outage of several
+ *   hours.
  * - After a MESSAGE_INVALID error, or an error with `final: true`, the message becomes a dead letter immediately.
  * - An attempt counts only if the message or its handler caused the failure. Other failures, and errors with
  *   `isUnavailable: true`, are retried without limit, with the same pauses.

@@ -2,7 +2,8 @@ import type { Ddl } from '../../store/migrations/ddl.ts'
 
 /**
  * The tables of the inbox:
- * - `inbox_attempt` counts the attempts of each message (crash-records.ts).
+ * - `inbox_attempt` counts the unfinished attempts of messages that may have caused a crash
+ *   (crash-records.ts).
  * - `inbox_session` records which consumer reads each partition (crash-records.ts).
  * - `inbox_parked` holds the messages of failing and busy keys (parking.ts). An operator sets `request` to `retry` or
  *   `give-up`. `is_delay_asked` is 1 if the last `error` has a `retryAfterMs`, and `lacks_handler` is 1 if that error says

@@ -1,16 +1,16 @@
 /**
- * While an old snapshot is open, PostgreSQL keeps every deleted row of the outbox. Reads therefore start above a
- * *floor*: a sequence number up to which a partition has no row, and will get none.
+ * While an old snapshot is open, PostgreSQL keeps every deleted row of the outbox. Reads therefore start
+ * above a *floor*: a sequence number at or below which a partition has no rows, and never will.
  *
  * A transaction locks the table before it gets a sequence number. To find a safe floor, we record the latest
  * number (`drawn`) and the transactions that hold the lock (`writers`). Once they have all ended, no row can
  * appear at or below that number, and it becomes `settled`. A floor rises to `settled`, but stays below the
  * partition's first row.
  *
- * The floors are stored, so a failover or a restore rolls them back together with the rows. They count as 0
- * on another server, in a copied table, and if the sequence was set back. No clock or transaction id is
- * compared. Each change raises `version`, so that the index has the live row at its end. See
- * docs/design/flat-cost.md.
+ * The floors are stored, so a failover or a restore rolls them back together with the rows. They are treated
+ * as 0 if the server has restarted or changed, if the table was copied, or if the sequence was set back. No
+ * clock or transaction id is compared. Each change raises `version`, so that the index has the live row at
+ * its end. See docs/design/flat-cost.md.
  */
 
 import { type Ddl, quoteBody } from '../../store/migrations/ddl.ts'

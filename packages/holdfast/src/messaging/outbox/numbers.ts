@@ -2,11 +2,13 @@
  * Numbers the rows of `outbox` and `outbox_later` on PostgreSQL.
  *
  * Logical replication copies rows, but not sequences. A new row could then collide with a copied one, or
- * overtake it. So the first insert after a server's start raises both sequences above the stored rows. This
- * happens in the column's default, and therefore for every client, without another statement.
+ * overtake it. So the first insert after a server's start raises both sequences above the stored rows. The
+ * check is part of the column's default expression, so it applies to every client and needs no extra
+ * statement.
  *
- * `outbox_checked` says for which server and table that was done. It is a sequence too, so that it is copied and
- * lost with the other two, and so that no rollback or snapshot hides it.
+ * `outbox_checked` records the server start and the table for which the sequences were last raised. It is
+ * itself a sequence, so that it is copied or lost together with the other two, and is not affected by
+ * rollbacks or snapshots.
  */
 
 import { type Ddl, quoteBody } from '../../store/migrations/ddl.ts'

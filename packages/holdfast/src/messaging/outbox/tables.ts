@@ -1,8 +1,8 @@
 /**
  * The tables of the outbox.
  *
- * A new column of a message also belongs in `outbox_later`, `outbox_parked`, `queue_message`, `inbox_parked`,
- * `dead_letter` and the function `queue_step`. See docs/contributing/migrations.md.
+ * If you add a column to messages, also add it to `outbox_later`, `outbox_parked`, `queue_message`,
+ * `inbox_parked`, `dead_letter` and the function `queue_step`. See docs/contributing/migrations.md.
  */
 
 import type { Ddl } from '../../store/migrations/ddl.ts'
@@ -27,11 +27,11 @@ export const ALL_PARTITIONS = {
  * - `outbox_later` holds delayed messages.
  * - `outbox_parked` and `outbox_key_queue` hold messages that wait for a retry (parking.ts).
  *
- * `outbox` has only one index, because each further index would slow down every publish. On
- * PostgreSQL, the key includes the partition, so that concurrent inserts go to different index pages. SQLite
- * has only one writer, so the name and the row id are enough.
- * AUTOINCREMENT keeps SQLite from reusing the sequence number of a deleted row, because a parked message may
- * still have that number. On PostgreSQL, the numbers come from numbers.ts.
+ * `outbox` has only one index, because each additional index would slow down every publish. On PostgreSQL,
+ * the key includes the partition, so that concurrent inserts go to different index pages. SQLite has only one
+ * writer, so the name and the row id are enough. AUTOINCREMENT keeps SQLite from reusing the sequence number
+ * of a deleted row, because a parked message may still have that number. On PostgreSQL, the numbers come from
+ * numbers.ts.
  */
 export const outboxTables: Ddl = ({ table, index }, { dialect, bigint }) => [
   OUTBOX[dialect](table('outbox')),

@@ -1,10 +1,11 @@
 /**
- * A consumer of the queue in its own database marks a message as finished by deleting the pending row, in the
- * transaction that handles or parks the message. Only one transaction can delete the row, so the message needs
- * neither an idempotency record nor an acknowledgment.
+ * If the queue is in the consumer's own database, the consumer marks a message as finished by deleting the
+ * pending row, in the transaction that handles or parks the message. Only one transaction can delete the row,
+ * so the message needs neither an idempotency record nor an acknowledgment.
  *
- * The claim also checks the lease, without locking it. That proves that the message was read under the lease.
- * A later read could have missed an earlier message of the key, which the next holder has already parked.
+ * The claim also checks the lease, without locking it. This proves that the consumer still held the lease
+ * when it read the message. A read after losing the lease could have missed an earlier message with the same
+ * key, which the next holder had already parked.
  */
 
 import { failpoint } from '../../core/diagnostics/failpoint.ts'

@@ -179,8 +179,9 @@ async function insertGroup(tx: Transaction, { topic, group, from, partitions }: 
 }
 
 /**
- * Deletes a group, and stores the offset at which it resumes if it returns. Deletes the backlog before it locks
- * the `queue_head` row, so that a long backlog does not stop the queue. Needs the lock of the topic.
+ * Deletes a group, and stores the offset from which to resume if the group is created again. Deletes the
+ * backlog before it locks the `queue_head` row, so that a long backlog does not stop the queue. The caller
+ * must have called `lockTopic`.
  */
 export async function deleteGroup(tx: Transaction, { topic, group }: GroupName): Promise<void> {
   const { table } = tx.store

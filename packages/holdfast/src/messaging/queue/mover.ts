@@ -23,8 +23,9 @@ interface MoverOptions {
  * work happens in the queue's loop.
  *
  * Any process may move messages, so a mover leases no partitions. Its single lease only elects the leader,
- * which is the process that a commit wakes. It also joins the outbox's members, which tells `holdfast status`
- * and workers with a broker that it runs. The returned mover has not started yet.
+ * which is the process that a commit wakes. A mover also registers as a member of the outbox, so that
+ * `holdfast status` and workers with a broker can see that it is running. The returned mover has not started
+ * yet.
  */
 export function createMover(
   store: Store,

@@ -1,6 +1,7 @@
 /**
- * A topic's retention travels with each event as a header, from Python and between databases too. When the event
- * enters the queue, the end of its `maxRetentionMs` is stored in the column `expires_at_ms`.
+ * Each event carries its topic's retention settings in a header, so that they also apply to events that are
+ * published from Python or relayed from another database. When the event enters the queue, the time at which
+ * its `maxRetentionMs` expires is stored in the column `expires_at_ms`.
  */
 import { RETENTION_HEADER } from '../broker/record.ts'
 

@@ -30,7 +30,7 @@ const CHECK_MS = 900
 const CHECK_MESSAGES = 256
 
 export interface LoopRole {
-  /** True if notifications arrive. */
+  /** True if LISTEN/NOTIFY is working. */
   readonly isNotified: boolean
   /**
    * True if another process, the leader, moves messages from the outbox, and this loop receives its

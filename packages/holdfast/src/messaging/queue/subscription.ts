@@ -22,9 +22,9 @@ interface QueueSubscriptionOptions extends Pick<SubscribeOptions, 'topic' | 'par
 export class QueueSubscription implements Subscription {
   /** The acknowledged rows that the queue has yet to delete. */
   readonly acknowledged: PendingRow[] = []
-  /** The group and the partition, as a notice names them. */
+  /** Identifies the group and the partition in notifications. */
   readonly name: string
-  /** True if a notice has named this subscription since its last read began. */
+  /** True if a notification has announced new messages for this subscription since its last read began. */
   isAnnounced = false
   readonly #options: QueueSubscriptionOptions
   readonly #done = deferred<void>()
@@ -80,7 +80,7 @@ export class QueueSubscription implements Subscription {
     this.#isBehind =
       rows.length === limit || rows.reduce((sum, row) => sum + Number(row.bytes), 0) >= READ_BYTES_MAX
     // After an empty read, skip to the tail. Otherwise an idle subscription would keep scanning the dead rows
-    // that the previous one left.
+    // that an earlier subscription left.
     if (isWanted && !this.#isBehind && rows.length === 0 && tail > this.#after) this.#after = tail
     const sorted = rows
       .map((row) => ({ row, offset: BigInt(row.log_offset) }))

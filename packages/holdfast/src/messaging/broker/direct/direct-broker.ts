@@ -34,8 +34,8 @@ export interface DirectBrokerOptions {
   /** The maximum number of concurrent calls of `handle` per batch. Default 64. */
   readonly concurrencyPerBatch?: number | undefined
   /**
-   * The timeout for one asynchronous call of `handle`. When it expires, `signal` is aborted and the message
-   * counts as rejected. Messages with the same key still wait for that call to end. Default 10,000.
+   * The timeout for one asynchronous call of `handle`. When it expires, `signal` is aborted and the attempt
+   * fails. Messages with the same key still wait for that call to end. Default 10,000.
    */
   readonly timeoutMs?: number | undefined
   /** The source of time, for tests. Default: the system's clock. */

@@ -37,9 +37,9 @@ import type { KafkaTopics } from './topics.ts'
 const COMMIT_AFTER_MS = 100
 const REFRESH_MS = 30_000
 /**
- * Committing an offset also writes this store's ownership mark (see store-mark.ts), which would overwrite
- * that of a store that has taken over the group. So the owner is checked before a commit, if the last check
- * is older than this.
+ * Committing an offset also writes this store's ownership mark (see store-mark.ts), which would overwrite the
+ * mark of another store that has taken over the group. So the owner is checked before a commit, if the last
+ * check is older than this.
  */
 const MARK_CHECK_MS = 1_000
 

@@ -3,12 +3,13 @@
  * of the outbox, often with a single message, and a request costs much more than a message.
  *
  * The calls must not delay each other:
- * - Each node has its own joint send, so a slow node delays only the calls that have messages for it. Calls to
- *   the same node wait for each other's first reply in any case, because a node answers a connection in order.
+ * - Calls are combined separately for each node, so a slow node delays only the calls that have messages for
+ *   it. Calls to the same node wait for each other's first reply in any case, because a node answers a
+ *   connection in order.
  * - A call returns as soon as its own messages are stored or refused, even if other partitions are being retried.
- * - An aborted call returns immediately, and the joint send continues for the others. A batch that has already
- *   been sent is repeated unchanged, so that Kafka recognizes it. The aborted call's messages may therefore still
- *   be stored, which its result `unknown` allows.
+ * - An aborted call returns immediately, and the combined request continues for the other calls. A batch that
+ *   has already been sent is repeated unchanged, so that Kafka recognizes it. The aborted call's messages may
+ *   therefore still be stored, which its result `unknown` allows.
  */
 import { whenAborted } from '../../../core/time/abort.ts'
 import type { PublishResult } from '../broker.ts'

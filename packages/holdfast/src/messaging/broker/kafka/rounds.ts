@@ -75,7 +75,9 @@ export class Rounds {
     for (const entry of batch.entries) entry.result = { kind: 'stored' }
   }
 
-  /** Marks the first message of each key as refused. Later messages with that key count as not sent. */
+  /**
+   * Marks the first message of each key as refused. Later messages with that key are reported as not sent.
+   */
   refuse(batch: ProduceBatch, result: PublishResult): void {
     this.#open.delete(batch.slot)
     this.#maxLengths.delete(batch.slot)
@@ -112,7 +114,10 @@ export class Rounds {
   }
 }
 
-/** Returns the result of each entry. An entry without a result counts as `unknown`, because of `cause`. */
+/**
+ * Returns the result of each entry. An entry that has none gets the result `unknown`, with `cause` as its
+ * error.
+ */
 export function resultsOf(entries: readonly RoundEntry[], cause?: unknown): PublishResult[] {
   let error = cause
   return entries.map(({ result }) => {

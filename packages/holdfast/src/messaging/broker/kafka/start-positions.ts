@@ -14,9 +14,9 @@ interface StartPositionsContext {
 }
 
 /**
- * Stores the positions at which each group with `from: 'latest'` first started. One record has those of all partitions, so a
- * partition that gets its first subscriber later skips nothing. A partition without a position was added later, and all its
- * records are new.
+ * Stores the positions at which each group with `from: 'latest'` first started. The positions of all
+ * partitions are recorded together, so no messages are skipped if a partition gets its first subscriber
+ * later. A partition without a position was added later, and all its records are new.
  *
  * Kafka deletes a group's offsets after a week without a commit, or when the topic is deleted. Without a
  * stored start position, the group would then look new, start at the end again, and skip messages.

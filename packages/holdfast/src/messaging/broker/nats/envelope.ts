@@ -5,9 +5,9 @@ import { encodeName } from '../names.ts'
 import { type RawHeader, textOf } from '../record.ts'
 import type { NatsHeadersLike, NatsMessageLike } from './nats-client.ts'
 
-/** Holds, as JSON, the headers that NATS would reject or trim. */
+/** The name of a header that contains, as JSON, any headers that NATS would reject or trim. */
 const OVERFLOW = 'holdfast-headers'
-/** The driver adds these to each message of this adapter. */
+/** The headers that the driver adds to every message that this adapter publishes. */
 const ADDED = new Set(['Nats-Msg-Id', 'Nats-Expected-Stream'])
 
 /** Returns false if a header is not text. */
@@ -46,7 +46,8 @@ export function fromNats(
     {
       topic,
       mayDecodeId,
-      // A stream that has lost messages, or was created again, reuses its sequence numbers.
+      // The id includes the timestamp, because a stream reuses its sequence numbers after it has lost
+      // messages or was recreated.
       id: () => `${info.streamSequence}/${info.timestampNanos}`,
       orderKey: `partition ${partition}`,
       storedAtMs: Math.floor(info.timestampNanos / 1e6),

@@ -16,7 +16,10 @@ export interface StreamLayout {
   readonly isWorkQueue: boolean
 }
 
-/** A stream whose subjects are `X.0` to `X.n` has one partition per subject. Any other stream has one. */
+/**
+ * A stream whose subjects are `X.0` to `X.n` has one partition per subject. Any other stream is treated as a
+ * single partition.
+ */
 export function layoutOfStream({ config: { subjects = [], retention } }: NatsStreamInfo): StreamLayout {
   const [firstSubject = ''] = subjects
   const numbered = subjects.map((_, partition) => firstSubject.replace(/\.\d+$/, `.${partition}`))
@@ -30,7 +33,10 @@ export function layoutOfStream({ config: { subjects = [], retention } }: NatsStr
   }
 }
 
-/** Returns the subject of the key's partition, or else the first subject with the key in place of wildcards. */
+/**
+ * Returns the subject to publish to. For a partitioned stream, that is the subject of the key's partition.
+ * Otherwise it is the stream's first subject, with any wildcards replaced by the key.
+ */
 export function subjectOf(
   { partitionSubjects, partitions, firstSubject }: StreamLayout,
   message: Message,

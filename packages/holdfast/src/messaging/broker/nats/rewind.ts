@@ -15,7 +15,8 @@ export async function rewindConsumers(manager: JetStreamManagerLike, stream: str
   const { consumers, streams } = manager
   const { found } = await listConsumers(manager, stream)
   if (found.length === 0) return
-  // Read the end of the stream last. A healthy consumer could already have passed an older value.
+  // Read the end of the stream after the consumers' positions. If it were read first, a healthy consumer
+  // could advance past it in between, and be rewound by mistake.
   const end = (await streams.info(stream)).state.last_seq
   for (const info of found.filter((one) => reachOf(one) > end)) {
     const { name, config } = info

@@ -19,9 +19,9 @@ interface RabbitConsumerContext {
  * Consumes one queue over a separate channel. When the channel closes, RabbitMQ returns all unacknowledged
  * messages to the front of the queue, in order.
  *
- * A quorum queue puts them behind the messages that were returned earlier and not delivered since. The order
- * is therefore only preserved if each consumer receives all messages that the previous one returned, which is
- * why the prefetch must never decrease.
+ * However, a quorum queue places them behind any messages that were returned earlier and have not been
+ * redelivered yet. The order is therefore only preserved if each consumer receives all messages that the
+ * previous one returned, which is why the prefetch must never decrease.
  */
 export class RabbitConsumer implements ServerConsumer {
   readonly hasFixedPrefetch = true

@@ -63,8 +63,9 @@ export function fromDelivery(
 }
 
 /**
- * Makes a channel deliver every body as bytes. The driver parses a body by its content type unless the message
- * has a content encoding, and offers no option against that. It would round large integers.
+ * Makes a channel deliver every body as bytes. The driver parses a body by its content type unless the
+ * message has a content encoding, and has no option to turn that off. Its JSON parsing would round large
+ * integers.
  * @throws UNSUPPORTED if the driver lacks the private method that this needs
  */
 export function keepBytes(channel: RabbitChannelLike): void {

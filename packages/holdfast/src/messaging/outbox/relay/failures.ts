@@ -77,7 +77,7 @@ export function countedFailure({ life, options }: RelayContext, refusal: Refusal
   return { ...refusal, fate: waits ? 'wait' : 'aside', attempts, delayMs }
 }
 
-/** The longest pause of a message whose destination is unavailable. */
+/** The maximum retry delay for a message whose destination is unavailable. */
 const UNAVAILABLE_MAX_MS = 10_000
 
 /** Postpones a message without counting the attempt. The pause grows with the age of the message. */

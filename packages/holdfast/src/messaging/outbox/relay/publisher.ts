@@ -268,7 +268,7 @@ export class RelayPublisher {
     const verdict = recordUnanswered(route, { id, tried, relayed: this.#context.counts.relayed })
     const waitMs = this.#pause(route, unknown.error, { partition, id, messages: tried })
     if (verdict === 'pause') return []
-    // Use twice the pause of the next batch, so that other messages are published before this message.
+    // Delay this message twice as long as the next batch, so that other messages are published before it.
     if (verdict === 'avoid') return [uncountedFailure(unknown, 2 * waitMs)]
     return [countedFailure(this.#context, unknown)]
   }
