@@ -13,8 +13,9 @@ export type RowOf<Schema extends RowSchema> = Schema extends undefined ? Row : S
 
 export interface RowOptions<Schema extends RowSchema> {
   /**
-   * A Standard Schema, as of zod, valibot or arktype, that checks each row and gives it its type. It receives the column
-   * names of the database and the values of the driver, and not those of your ORM. Default: the values are `unknown`.
+   * A Standard Schema, for example from zod, valibot or arktype, that checks each row and gives it its type.
+   * It receives raw rows, with the database's column names and the driver's values, without your ORM's
+   * mapping. Default: the values are `unknown`.
    */
   readonly schema?: Schema
 }

@@ -1,6 +1,9 @@
 const MAX_DEPTH = 6
 
-/** Returns the host and port at which a socket has failed, from the error of Node inside a library's wrappers. */
+/**
+ * Returns the host and port of a failed connection. They come from Node's socket error, which a library may
+ * have wrapped several times.
+ */
 export function addressIn(error: unknown): string | undefined {
   let inner = error
   for (let depth = 0; inner !== undefined && depth < MAX_DEPTH; depth++) {

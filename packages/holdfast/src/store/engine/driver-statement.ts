@@ -13,7 +13,7 @@ interface StatementObject {
   readonly [pipelined: symbol]: PipelinedControl | undefined
 }
 
-/** A statement that is only a string has none of these members. */
+/** Returns the statement's fields. All of them are undefined if the statement is a plain string. */
 export function fieldsOf(statement: unknown): StatementObject {
   return (statement ?? {}) as StatementObject
 }

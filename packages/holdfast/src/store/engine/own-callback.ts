@@ -10,9 +10,10 @@
  * Node runs all ready promises after each immediate. A transaction that begins in its own immediate therefore runs
  * alone until it ends, unless it awaits something other than its statements.
  *
- * An immediate that is scheduled from an immediate runs only in the next turn. But the work runner batches its claims
- * and journal writes per turn, so one transaction per turn would double the commits of a job. Immediates are therefore
- * scheduled ahead, in a *round*. Each admits one waiting transaction, until the round has lasted `ROUND_MS`.
+ * An immediate that is scheduled from an immediate runs only in the next turn. But the work runner batches
+ * its claims and journal writes per turn, so one transaction per turn would double the commits of a job. So
+ * several immediates are scheduled in advance for the same turn, which is called a *round*. Each lets one
+ * waiting transaction begin, until the round has lasted `ROUND_MS`.
  */
 import timers from 'node:timers/promises'
 import type { Dialect } from '../sql/dialect.ts'
@@ -61,9 +62,10 @@ export function afterTurn(callback: () => void, expectsMore: () => boolean): voi
 }
 
 /**
- * Returns the least time between two batches of a loop that moves messages, unless it has a backlog. It is 0 unless transactions on
- * SQLite keep this process busy. The loop runs in every turn of the event loop, so its batches would
- * otherwise have only a message or two, and cost more than the work that they serve.
+ * Returns the minimum interval between two batches of a relay or the queue's loop, if there is no backlog.
+ * The interval is 0 unless SQLite transactions keep this process busy. Without it, such a loop would run in
+ * every turn of the event loop with only a message or two, and would cost more than the application's own
+ * work.
  */
 export function batchPauseMs({ singleWriter }: Pick<Dialect, 'singleWriter'>): number {
   if (!singleWriter) return 0

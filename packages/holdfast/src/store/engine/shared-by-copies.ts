@@ -1,6 +1,7 @@
 /**
- * A process can have several copies of Holdfast on one pool: one in each bundle, or one more after each reload. A
- * connection must still have one guard, so all copies share the state that they keep about a library's objects.
+ * Several copies of Holdfast can use the same pool in one process, for example if each bundle contains one,
+ * or after a hot reload. Each connection must still be intercepted only once, so all copies share their state
+ * about a library's objects.
  */
 
 /**

@@ -2,8 +2,8 @@ import { isHoldfastError } from '../../core/errors/errors.ts'
 import type { Engine } from './engine.ts'
 
 /**
- * True for VERSION_CONFLICT, and for the same error of an ORM of these engines. A callback that reads the row
- * again may succeed. Follows the chain of `cause` like `isRetriable`.
+ * True for VERSION_CONFLICT, and for the equivalent optimistic locking error of any ORM that these engines
+ * use. A callback that reads the row again may succeed. Follows the chain of `cause` like `isRetriable`.
  */
 export function isVersionConflict(error: unknown, engines: readonly Engine[]): boolean {
   for (let e = error, depth = 0; e instanceof Error && depth < 8; e = e.cause, depth++) {

@@ -2,8 +2,9 @@
 export type WriteLockListener = () => ((hasCommitted: boolean) => void) | undefined
 
 /**
- * Says whether one transaction keeps all other writers of its store waiting. It does so while it has SQLite's write lock, or the
- * only connection of a library or of PGlite. On a PostgreSQL server, it never does.
+ * Tracks whether a transaction is blocking all other writers of its store. That is the case while it holds
+ * SQLite's write lock, or the only connection of a library or of PGlite. On a PostgreSQL server, it is never
+ * the case.
  */
 export class WriteLock {
   #isHeld = false

@@ -3,7 +3,7 @@ import type { Ddl } from './ddl.ts'
 /**
  * The audit log, with one row per operator action (see src/admin/actions/audit.ts).
  *
- * `history` has the figures of one minute for one kind of work (src/admin/history.ts). `longest_wait` is
+ * `history` has one row of statistics per minute and kind of work (src/admin/history.ts). `longest_wait` is
  * the lag in milliseconds. `counted_by` is set by the process that counts the `backlog` of that minute
  * (src/admin/backlog.ts).
  */

@@ -1,9 +1,10 @@
 /**
- * Gets a migration past autovacuum.
+ * Keeps a running autovacuum from blocking a migration.
  *
- * A migration waits for its locks for less than `deadlock_timeout`, because writers queue behind it. But PostgreSQL cancels an
- * autovacuum only for a request that has waited that long. So the migration first takes the lock that a vacuum needs. No
- * reader or writer conflicts with that lock, so it can wait longer. No new vacuum starts until the transaction ends.
+ * A migration waits for its locks for less than `deadlock_timeout`, because writers queue behind it. But
+ * PostgreSQL cancels an autovacuum only for a request that has waited that long. So the migration first takes
+ * the lock that a vacuum needs. That lock does not conflict with readers or writers, so the migration can
+ * safely wait longer for it. No new vacuum starts until the transaction ends.
  */
 import { literal } from '../sql/sql.ts'
 

@@ -1,11 +1,13 @@
 /**
  * Keeps Holdfast's tables local on Citus, and their writes atomic with distributed ones.
  *
- * Citus does not see writes to plain local tables. If a transaction also writes one other node, that node commits
- * first and alone, and a crash separates the two. So a trigger on Holdfast's tables runs an empty DELETE on a shard
- * of this node, the *anchor*. Citus then uses two-phase commit if, and only if, another node is written.
+ * Citus does not see writes to plain local tables. If a transaction also writes to exactly one other node,
+ * Citus commits there first, without two-phase commit. A crash at that point would keep the remote write and
+ * lose the local one. So a trigger on Holdfast's tables runs an empty DELETE on a shard of this node, the
+ * *anchor*. Citus then uses two-phase commit if, and only if, another node is written.
  *
- * The trigger serves every client alike, and exists only if Citus does. See docs/design/shards.md.
+ * The trigger applies to clients in any language, and is created only if Citus is installed. See
+ * docs/design/shards.md.
  */
 
 import { literal } from '../sql/sql.ts'

@@ -46,7 +46,10 @@ export interface OutsideStep {
  */
 export const LOCK_WAIT_MS = 900
 
-/** Concurrent CREATE TABLE IF NOT EXISTS statements can violate a unique index of the catalog. */
+/**
+ * Serializes migrations, because concurrent CREATE TABLE IF NOT EXISTS statements can violate a unique index
+ * of the catalog.
+ */
 const SERIALIZE = 'perform pg_advisory_xact_lock(7165063410257821)'
 
 /** Builds an index without blocking writers. `definition` is the text after the table, such as `(topic)`. */
@@ -61,7 +64,7 @@ export function concurrentIndex(
     and mode = 'ShareUpdateExclusiveLock' and usesysid is not null)`
   // Drops the invalid index that a killed build has left. A running build has an invalid index too, but still
   // holds its lock on the table. That build waits for this transaction, so waiting for its lock would
-  // deadlock. Unlike autovacuum, the session of a build has a user.
+  // deadlock. `isBuilding` distinguishes a build from autovacuum by `usesysid`, which is null for autovacuum.
   const dropInvalid = block([
     `if ${isValid} is not false then return; end if`,
     `if not ${isBuilding} then ${endAutovacuumSql(tablesOf([table(on)]))}; end if`,
@@ -83,9 +86,11 @@ const RANDOM_ID = {
 }
 
 /**
- * Creates the schema and the table of the version. Other migrations then wait until this transaction ends.
+ * Creates the schema and the table that stores the schema version. Other migrations then wait until this
+ * transaction ends.
  *
- * `store_id` identifies the store to brokers. It is data, so every replica, backup and copy of the store has the same value.
+ * `store_id` identifies the store to brokers. It is stored in an ordinary row, so every replica, backup and
+ * copy of the store has the same value.
  */
 export function preludeSql(store: Store): string {
   const create = `create table if not exists ${namesOf(store).table('schema')} (id integer primary key,
@@ -109,7 +114,7 @@ export function versionSql(store: Store, migration: Migration): string[] {
   const record = recordVersionSql(store, migration)
   if (store.dialect.name === 'sqlite')
     return [
-      // SQLite has no conditional blocks.
+      // SQLite has no conditional blocks, so add IF NOT EXISTS to make the statements safe to repeat.
       ...changes.map((text) => text.replace(/^create (table|trigger|(unique )?index)/, '$& if not exists')),
       ...(outside?.(names) ?? []).map((step) => step.blocking),
       record,
@@ -171,7 +176,8 @@ export function printMigrations(store: Store, migrations: readonly Migration[], 
         ...migrations.flatMap((migration) => versionSql(store, migration)),
         ...finalSql(store),
       ]
-  // drizzle-kit splits a file at this comment. BEGIN and COMMIT would end the transaction of the tool.
+  // drizzle-kit splits a file into statements at this marker. The script contains no BEGIN or COMMIT, because
+  // they would end the migration tool's own transaction.
   return statements.map((statement) => `${statement};\n`).join('--> statement-breakpoint\n')
 }
 

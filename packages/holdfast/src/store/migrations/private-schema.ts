@@ -1,9 +1,10 @@
 /**
  * Creates Holdfast's schema on PostgreSQL, and keeps other roles out of it.
  *
- * `ALTER DEFAULT PRIVILEGES` can grant every new schema and table to other roles. Hosts with a generated API
- * use it for anonymous visitors. The first migration therefore revokes these grants. Later migrations leave
- * all grants alone, because the team may have made them on purpose.
+ * `ALTER DEFAULT PRIVILEGES` can grant every new schema and table to other roles. Hosting providers that
+ * generate an HTTP API from the database use it to give access to anonymous visitors. The first migration
+ * therefore revokes these grants. Later migrations leave all grants alone, because the team may have made
+ * them on purpose.
  */
 import { literal } from '../sql/sql.ts'
 import type { Store } from '../store.ts'
@@ -13,7 +14,10 @@ export const DEFAULT_SCHEMA = 'holdfast'
 
 const GRANTEE = `case when grantee = 0 then 'public' else grantee::regrole::text end`
 
-/** `CREATE SCHEMA IF NOT EXISTS` would need the privilege to create schemas even if the schema exists. */
+/**
+ * Checks for the schema explicitly, because `CREATE SCHEMA IF NOT EXISTS` needs the privilege to create
+ * schemas even if the schema exists.
+ */
 export function createSchema({ schema }: Store): string[] {
   if (schema === undefined) return []
   const name = literal(schema)

@@ -1,7 +1,7 @@
 /**
- * Ids and locks commit in separate transactions, because they must survive a rollback. On SQLite and PGlite, such a
- * transaction cannot begin while that of its caller is open. The caller would wait for its whole timeout, and block all
- * other writers.
+ * Ids and locks commit in separate transactions, because they must survive a rollback. On SQLite and PGlite,
+ * such a transaction cannot begin while the caller's own transaction is open. The caller would wait for its
+ * whole timeout, and block all other writers.
  */
 import { HoldfastError } from '../../core/errors/errors.ts'
 import type { WriteLock } from '../engine/write-lock.ts'
@@ -32,7 +32,7 @@ export function unlessBlockedByCaller<T>(call: SecondTransaction, running: Promi
   })
 }
 
-/** True if a transaction on `store` would have to wait for one of the caller. */
+/** True if a new transaction on `store` would be blocked by a transaction that the caller has open. */
 export function isBlockedByCaller(store: Store): boolean {
   return writeLocksOfCaller(store).some((lock) => lock.isHeld)
 }

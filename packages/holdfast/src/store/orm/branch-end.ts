@@ -1,8 +1,9 @@
 /**
- * A library does not know that PREPARE TRANSACTION has ended its transaction, and continues to send statements that a
- * callback did not await. One that follows the PREPARE would commit by itself. One that fails just before it would
- * silently turn it into a ROLLBACK. So once the callback of a two-phase commit has ended, its connection
- * accepts only the statements that Holdfast has marked with `markAsBranchEnd`.
+ * A library does not know that PREPARE TRANSACTION has ended its transaction, and continues to send
+ * statements that a callback did not await. A statement that runs after the PREPARE would autocommit. A
+ * statement that fails just before it would silently turn the PREPARE into a ROLLBACK. So once the callback
+ * of a two-phase commit has ended, its connection accepts only the statements that Holdfast has marked with
+ * `markAsBranchEnd`.
  */
 import { controlOf } from '../sql/control.ts'
 

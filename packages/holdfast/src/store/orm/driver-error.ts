@@ -11,7 +11,7 @@ interface Wrapped {
   readonly driverError?: Wrapped
   /** Sequelize */
   readonly original?: Wrapped
-  /** Prisma has the remaining members. */
+  /** Prisma uses this field and the following ones. */
   readonly kind?: string
   readonly originalCode?: string
   readonly originalMessage?: string

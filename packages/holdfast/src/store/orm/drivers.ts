@@ -55,7 +55,7 @@ export function ofDriver(library: LibraryName, connection: unknown): DetectedTra
 }
 
 /**
- * Closing the connection makes the server roll back. Closes only pooled connections, because the pool
+ * Closes the connection, which makes the server roll back. Closes only pooled connections, because the pool
  * replaces them.
  */
 export function disconnectPg(client: Pick<PgClient, 'release' | 'end'>): void {

@@ -8,7 +8,7 @@ export function engineOf(store: Store): Engine {
   return (store as Store & { [ENGINE]: Engine })[ENGINE]
 }
 
-/** True for one store, and for two results of `holdfast(db)` with the same `db`. */
+/** True if `a` and `b` are the same store, or come from two calls of `holdfast(db)` with the same `db`. */
 export function isSameDatabase(a: Store, b: Store): boolean {
   return (engineOf(a)?.library?.root ?? a) === (engineOf(b)?.library?.root ?? b)
 }

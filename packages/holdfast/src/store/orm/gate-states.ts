@@ -4,9 +4,11 @@
  */
 
 /**
- * - `unknown`: Holdfast has not seen the last BEGIN or its end. A call asks the server before it writes.
+ * - `unknown`: Holdfast may have missed the latest BEGIN, COMMIT or ROLLBACK. A call asks the server before
+ *   it writes.
  * - `open`: calls can join.
- * - `committing`: COMMIT waits for late statements of Holdfast's callback. Nothing can join any more.
+ * - `committing`: COMMIT waits for statements that the transaction's callback has left running. Nothing can
+ *   join any more.
  * - `ended`: no transaction is open.
  * - `refused`: the gate has rolled back in place of a COMMIT. The library does not know, and sends its own ROLLBACK.
  */
@@ -39,17 +41,18 @@ export function nextPhase(phase: Phase, event: PhaseEvent): Phase {
   return PHASES[phase][event] ?? phase
 }
 
-/** True if a statement that is sent now would miss the transaction. */
+/** True if a statement that is sent now would run outside the transaction. */
 export function isOver(phase: Phase): boolean {
   return phase !== 'unknown' && phase !== 'open'
 }
 
 /**
  * - `free`: all statements pass.
- * - `revoked`: Holdfast has decided its transaction. A statement behind the COMMIT or ROLLBACK would commit by itself,
- *   and is rejected.
- * - `ending-branch`: only the marked statements of branch-end.ts pass.
- * - `released-branch`: both apply, and the library's ROLLBACK passes too.
+ * - `revoked`: Holdfast has decided to commit or roll back. Statements that are queued behind the COMMIT or
+ *   ROLLBACK are rejected, because they would autocommit.
+ * - `ending-branch`: a branch of a two-phase commit is being ended, and only statements marked by
+ *   branch-end.ts pass.
+ * - `released-branch`: combines `revoked` and `ending-branch`, but also lets the library's ROLLBACK pass.
  */
 export type Access = 'free' | 'revoked' | 'ending-branch' | 'released-branch'
 

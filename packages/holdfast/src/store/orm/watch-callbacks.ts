@@ -12,10 +12,12 @@ const watched = sharedByCopies('transactionCallbacks', () => new WeakMap<object,
 const nothing = async () => {}
 
 /**
- * Puts a `CommitGate` at the end of each transaction callback, for libraries whose transactions always have
- * one. `target[method]` opens a transaction, and the methods `nested` of a transaction open a savepoint.
+ * For libraries whose transactions always run in a callback: wraps each callback, so that it passes through a
+ * `CommitGate` before the library commits or rolls back. `target[method]` opens a transaction, and the
+ * methods `nested` of a transaction open a savepoint.
  *
- * Returns the open transactions. A transaction that has ended, or that another object has opened, is missing.
+ * Returns a map of the open transactions. It does not contain transactions that have ended, or that were not
+ * opened through `target`.
  */
 export function watchCallbacks(
   target: object,

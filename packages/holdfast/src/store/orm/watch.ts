@@ -18,7 +18,7 @@ const watched = sharedByCopies(
   'methods',
   () => new WeakMap<object, WatchedMethod & { readonly wrapper: Method }>(),
 )
-/** Each wrapper has the `GUARD_PROTOCOL` of its copy of Holdfast under this key. */
+/** Under this key, each wrapper stores the `GUARD_PROTOCOL` of the copy of Holdfast that created it. */
 const PROTOCOL = Symbol.for('holdfast.guards.protocol')
 
 /**

@@ -19,16 +19,20 @@ export function hiddenLimit(count: number | Sql): Sql {
   return sql`limit (select cast(${count} as integer))`
 }
 
-/** A LIMIT that is part of the statement's text. A plan that is made only once would otherwise expect a tenth of all rows. */
+/**
+ * A LIMIT that is written into the statement's text. If it were a parameter, a generic plan would assume that
+ * the statement returns a tenth of all rows.
+ */
 export function constantLimit(count: number): Sql {
   return sql.raw(`limit ${count}`)
 }
 
 /**
- * Keeps PostgreSQL from compiling statements until the transaction ends. Compiling can take a second at each run, and Holdfast's
- * statements read few rows whatever their estimates say. Each transaction that runs no callback of the application gets this
- * setting, and so does a single statement that is `replanned` or `byIndex`, if the driver can pipeline. Any
- * other statement must keep a low estimate.
+ * Disables PostgreSQL's JIT compilation until the transaction ends. Compiling can take a second at each run,
+ * and Holdfast's statements read few rows whatever their estimates say. Each transaction that runs no
+ * callback of the application gets this setting, and so does a single statement that is `replanned` or
+ * `byIndex`, if the driver can pipeline. Any other statement must keep its cost estimate below the threshold
+ * for JIT.
  */
 export const NO_JIT = { jit: 'off' } as const
 
@@ -52,8 +56,8 @@ export function replanned(statement: Sql): Sql {
 export const BY_INDEX = ' /* by index */'
 
 /**
- * An expression that changes PostgreSQL's planner until the transaction ends. It then plans each prepared statement
- * once, uses indexes whatever the statistics say, and compiles nothing.
+ * An expression that changes PostgreSQL's planner until the transaction ends. It then plans each prepared
+ * statement once, uses indexes whatever the statistics say, and does not use JIT compilation.
  */
 export const PLAN_BY_INDEX = setLocally({
   plan_cache_mode: 'force_generic_plan',

@@ -19,7 +19,10 @@ export class Sql {
     else throw new HoldfastError('CONFIG_INVALID', { subject: 'sql', problems: [NOT_A_TEMPLATE] })
   }
 
-  /** The command line and a CommonJS application load different copies of this class, but share a store. */
+  /**
+   * Makes `instanceof` work across copies of this class. The command line and a CommonJS application load
+   * different copies, but share a store.
+   */
   static [Symbol.hasInstance](value: unknown): value is Sql {
     return (value as { readonly [IS_SQL]?: true } | null | undefined)?.[IS_SQL] === true
   }
@@ -234,7 +237,10 @@ function getOrCreate<K extends WeakKey, V>(map: WeakMap<K, V>, key: K, make: () 
   return entry
 }
 
-/** Escapes `$` too, so that a name cannot end the surrounding block. */
+/**
+ * Quotes a text as an SQL string literal. Escapes `$` too, so that the text cannot end a surrounding
+ * dollar-quoted block.
+ */
 export function literal(text: string): string {
   const quoted = text.replaceAll("'", "''")
   return /[\\$]/.test(text) ? `E'${quoted.replaceAll('\\', '\\\\').replaceAll('$', '\\x24')}'` : `'${quoted}'`

@@ -108,7 +108,10 @@ export function isFull(error: unknown): boolean {
   return resultCode(error) === 13
 }
 
-/** SQLite has one code for most errors. These texts name only tables, columns and functions, and quote no value. */
+/**
+ * Matches the error messages that are safe to show, because they mention only tables, columns and functions,
+ * and never a value. The message has to be matched because SQLite uses the same code for most errors.
+ */
 const NAMES_ONLY = new RegExp(
   [
     /^(?:no such \w+: [^"]+$|ambiguous column name|table \S+ has |\d+ values for|\w+ \S+ already exists)/,

@@ -173,7 +173,8 @@ export class SqliteSession implements Session {
     if (await pool.inMemory()) return this.#beginWrite(waitTimeoutMs)
     const leave = pool.readers.tryEnter() ?? (await pool.readers.enter(this.#options.deadline))
     try {
-      // A read inside a callback must not let other code run while that callback holds the write lock.
+      // Do not yield to the event loop if this read is made from a callback that holds the write lock,
+      // because other code could then block on that lock (see own-callback.ts).
       if (!enclosingScopes().some(({ writeLock }) => writeLock?.isHeld)) await ownCallback()
       const connection = await pool.takeReader()
       connection.exec('begin')

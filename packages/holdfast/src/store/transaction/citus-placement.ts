@@ -18,8 +18,8 @@ export function tablesOf(store: Store): string {
 
 /**
  * Selects the tables that lack the trigger that forces two-phase commit (see citus-sql.ts). The table of
- * two-phase receipts is exempt: Citus rejects PREPARE TRANSACTION after the trigger has run, and also after
- * the distributed writes that would need it.
+ * two-phase receipts is exempt: Citus rejects PREPARE TRANSACTION once the trigger has run. The trigger is
+ * not needed there, because Citus also refuses to prepare a transaction with distributed writes.
  */
 export function unanchored(store: Store): string {
   return `${tablesOf(store)} and c.relname <> ${literal(store.tableName('two_phase_receipt'))}

@@ -24,7 +24,9 @@ interface CommitOptions {
   readonly writes: readonly Statement[]
   /** True if the transaction consists of one autocommit statement. */
   readonly alone: boolean
-  /** A read-only transaction has nothing to lose, so it passes no failpoint. */
+  /**
+   * If true, the failpoints around COMMIT are skipped, because a read-only transaction has no writes to lose.
+   */
   readonly readOnly: boolean
   readonly deadline: Deadline
 }
@@ -65,7 +67,10 @@ export async function commitTransaction(
   session.release(false)
 }
 
-/** Says why the outcome is unknown. A server that crashes or shuts down has replied, but not with the outcome. */
+/**
+ * Creates the COMMIT_UNKNOWN error. If the server replied with an error that leaves the outcome open, as
+ * during a crash or a shutdown, includes that reason.
+ */
 export function commitUnknown(cause: unknown): HoldfastError {
   const hasReplied = isHoldfastError(cause, 'STORE_UNAVAILABLE') && isFromServer(cause.cause)
   return new HoldfastError('COMMIT_UNKNOWN', hasReplied ? { reason: cause.details.reason } : undefined, {

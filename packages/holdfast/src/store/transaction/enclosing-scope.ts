@@ -12,7 +12,10 @@ export function runAsCallbackOf<T>(scopes: readonly OwnScope[] | undefined, run:
   return callbacks.get() === scopes ? run() : callbacks.run(scopes, run)
 }
 
-/** Runs code that calls the application inside `tx`, a transaction that Holdfast has opened for its own statements. */
+/**
+ * Runs application code inside `tx`, a transaction that Holdfast has opened for its own statements, so that
+ * `enclosingScopes` finds `tx`.
+ */
 export function runWithin<T>(tx: Transaction, run: () => T): T {
   return callbacks.run([...enclosingScopes(), tx as Transaction & OwnScope], run)
 }
@@ -24,7 +27,10 @@ export function enclosingScopes(): OwnScope[] {
 
 const REPLAYED: readonly OwnScope[] = []
 
-/** Runs the code of a saga. Its steps leave this context. */
+/**
+ * Runs a saga's code in a context in which `isReplayed` returns true. The callbacks of its steps run outside
+ * that context.
+ */
 export function runAsReplayed<T>(run: () => T): T {
   return callbacks.run(REPLAYED, run)
 }

@@ -1,7 +1,8 @@
 /**
- * After a callback has returned, Holdfast writes its own records, such as a work item's journal, and commits. Work that the
- * callback did not await can silently undo these writes. A nested transaction rolls back to an earlier savepoint, or a
- * failed statement turns the COMMIT into a ROLLBACK. Such a transaction must fail as a whole.
+ * After a callback has returned, Holdfast writes its own records, such as a work item's journal, and commits.
+ * Work that the callback did not await can silently undo these writes. For example, a nested transaction can
+ * roll back to an earlier savepoint, or a failed statement can turn the COMMIT into a ROLLBACK. Such a
+ * transaction must fail as a whole.
  */
 import { HoldfastError } from '../../core/errors/errors.ts'
 import type { Control } from '../sql/control.ts'

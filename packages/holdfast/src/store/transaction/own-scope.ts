@@ -86,7 +86,7 @@ export class OwnScope extends Scope implements ClientOwner {
   }
 
   /**
-   * Tells the server that this transaction is still wanted. Resolves with the error if the connection is lost.
+   * Resets the server's idle timeout for this transaction. Resolves with the error if the connection is lost.
    * Never rejects.
    */
   async ping(): Promise<unknown> {
