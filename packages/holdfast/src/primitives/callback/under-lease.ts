@@ -1,21 +1,22 @@
 /**
- * The rule for all work under a lease on SQLite: handlers, jobs, steps and compensations.
+ * Keeps a long transaction on SQLite from causing endless retries of work that runs under a lease: handlers,
+ * jobs, steps and compensations.
  *
  * A transaction holds the only write lock, so nothing can renew the lease until it ends. Losing a lease does
  * not use up an attempt, so work with a long transaction would be rerun forever. To prevent that, an attempt
  * fails if its transaction *starves* the lease by blocking its renewal:
  *
- * 1. The transactions that Holdfast opens for a callback would roll back with the lease anyway. They time out
- *    shortly before, while the lease is still valid and the failure can be recorded. Other work then keeps
- *    its lease too.
+ * 1. A transaction that Holdfast opens for a callback would be rolled back anyway when the lease is lost. So
+ *    it times out shortly before that, while the failure can still be recorded. This also saves the lease for
+ *    the other work that runs under it.
  * 2. Other transactions may still commit: `hf.transaction` has its own timeout, and no timer fires between
- *    synchronous statements. The lease is lost then. If the same attempt begins again in this process, it
- *    fails without running. That is not necessary if the transaction has committed with a record, because it
- *    is skipped the next time.
+ *    synchronous statements. In that case, the lease is lost. If the same attempt then starts again in this
+ *    process, it fails without running. The exception is a transaction that committed together with an
+ *    idempotency record or a journal row, because the next attempt skips it.
  *
- * The time is measured from when the transaction acquires the write lock, and is at least half of `ttlMs`. An
- * attempt therefore never fails just because it waited for another transaction, or because the lease was
- * about to expire.
+ * The allowed duration is measured from when the transaction acquires the write lock, and is at least half of
+ * `ttlMs`. An attempt therefore never fails just because it waited for another transaction, or because the
+ * lease was about to expire.
  */
 import { STARVED_LEASE } from '../../core/errors/error-table.ts'
 import { HoldfastError } from '../../core/errors/errors.ts'

@@ -99,7 +99,7 @@ export async function writeIdempotencyRecords(
 
 /**
  * Stores the result of an idempotency record, so that `writeIdempotencyRecord` can return it for duplicates.
- * Call this function only after that function has returned `first`, in the same transaction.
+ * Call this function only after `writeIdempotencyRecord` has returned `first`, in the same transaction.
  */
 export function storeRecordResult(
   tx: Transaction,

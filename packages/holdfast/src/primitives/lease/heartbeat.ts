@@ -1,13 +1,14 @@
 /**
- * A process renews all of its leases with one row of `heartbeat` for each time to live. The first renewal of a
- * lease attaches it to that row. The lease then lasts as long as the heartbeat, and its own row stays unchanged.
+ * A process renews all of its leases that have the same `ttlMs` by updating a single row of `heartbeat`. The
+ * first renewal of a lease attaches it to that row. The lease then lasts as long as the heartbeat, and its
+ * own row stays unchanged.
  *
  * Invariants:
  * - An attached lease is taken over only after its heartbeat was deleted. The deletion and a renewal both lock
  *   the row, so a renewal that commits late cannot overlap a takeover.
- * - A heartbeat id is inserted only once, so an expired lease never returns.
- * - A process switches to a new heartbeat when one of its keepers ends. Leases that were not released then
- *   expire.
+ * - A heartbeat id is inserted only once, so the leases of a deleted heartbeat can never become valid again.
+ * - A process switches to a new heartbeat whenever one of its `KeptLeases` loops ends, so that any leases
+ *   which that loop failed to release expire.
  */
 import { type Sql, sql } from '../../store/sql/sql.ts'
 import type { Store, TransactionOptions } from '../../store/store.ts'

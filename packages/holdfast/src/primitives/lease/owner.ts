@@ -4,7 +4,10 @@ import { hostname } from 'node:os'
 let id: string | undefined
 let owners = 0
 
-/** A random id for this run of the process. Some hosts forbid random values while modules load. */
+/**
+ * A random id for this run of the process. It is created on first use, because some runtimes forbid
+ * generating random values while modules load.
+ */
 function processId(): string {
   id ??= randomUUID().slice(0, 13)
   return id

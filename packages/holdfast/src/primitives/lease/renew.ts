@@ -48,8 +48,9 @@ const HEARTBEAT = [
  *
  * On PostgreSQL this is one statement, so a paused process holds no locks. The statement skips a row that
  * another transaction is changing, so that one lease cannot delay all others. FOR NO KEY UPDATE does not
- * conflict with the KEY SHARE locks of the owner's open transactions. The statement is planned anew, because the
- * tables are tiny until an open snapshot keeps their dead rows.
+ * conflict with the KEY SHARE locks of the owner's open transactions. The statement is replanned each time:
+ * the tables are normally tiny, but fill up with dead rows while an old snapshot is open, and a cached plan
+ * would then scan them all.
  */
 export function pollLeases(
   store: Store,
@@ -178,7 +179,10 @@ export function pollLeases(
   }, options)
 }
 
-/** A condition that is true if a poll would find other leases than `known`. Leases of `owners` count as renewed. */
+/**
+ * Returns a condition that is true if the unexpired leases differ from `known`. The leases of `owners` are
+ * assumed to be unexpired.
+ */
 export function haveLeasesChanged(
   store: Store,
   scopes: readonly string[],

@@ -4,7 +4,10 @@ import { DEPTH_MAX, FIXED_BYTES, ID, malformedFrame } from './binary.ts'
 export type Transport = 'buffered' | 'framed'
 
 const EMPTY = Buffer.alloc(0)
-/** The first byte of a message in the binary protocol. As the start of a length, it would mean 2 GB. */
+/**
+ * The first byte of a message in the binary protocol. It cannot be confused with the start of a frame's
+ * length, because that length would be at least 2 GB.
+ */
 const BINARY = 0x80
 
 /** Returns the bytes to send for a result of `encodeThriftMessage`. */
@@ -84,7 +87,7 @@ export class Frames {
 const COMPACT = 0x82
 const USE_BINARY = "use the binary protocol (TBinaryProtocolFactory, ThriftPy's default)"
 
-/** Explains a message by its first byte. */
+/** Maps the first byte of a message in an unsupported protocol to an explanation for the error message. */
 const OTHER_PROTOCOLS: Readonly<Record<number, string>> = {
   [COMPACT]: `it uses the compact protocol; ${USE_BINARY}`,
   91: `it uses a JSON protocol; ${USE_BINARY}`,
@@ -107,7 +110,7 @@ function tooLarge(limitBytes: number): string {
   return `it has more than ${limitBytes} bytes`
 }
 
-/** Yields the number of further bytes that it needs, and continues when they have arrived. */
+/** A parser that yields how many more bytes it needs, and is resumed when they have arrived. */
 type Scan = Generator<number, void, void>
 /** Reads an unsigned number that begins `back` bytes before the end of the requested bytes. */
 type Peek = (back: number, length: number) => number

@@ -6,7 +6,9 @@ export const pem = v.custom<string | Buffer>(
   'must be the content of a PEM file, as a string or a Buffer',
 )
 
-/** An HTTP header cannot carry other characters, and drops spaces at the ends. */
+/**
+ * A token must be printable ASCII without leading or trailing spaces, so that it survives in an HTTP header.
+ */
 const TOKEN = /^(?! )[ -~]+(?<! )$/
 const LENGTH_MAX = 1_000
 

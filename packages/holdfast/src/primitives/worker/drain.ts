@@ -1,7 +1,10 @@
 import * as v from 'valibot'
 import { durationMs, resolveOptions } from '../../core/validation/option-schemas.ts'
 
-/** How long a stop waits for work in flight. It leaves 5 s of the 30 s after which Kubernetes, ECS and Heroku kill a process. */
+/**
+ * How long a stop waits for work in flight. This is 5 s less than the 30 s after which Kubernetes, ECS and
+ * Heroku kill a process.
+ */
 export const DRAIN_TIMEOUT_MS = 25_000
 
 export interface StopLimits {
