@@ -1,13 +1,14 @@
 /**
  * Chooses the victims of deadlocks that span databases. Does no I/O.
  *
- * A server knows which of its sessions wait for each other. It does not know that a branch keeps its locks for as
- * long as another branch of the same attempt waits. An attempt *links* a cycle if the cycle enters it through one
- * branch and leaves it through another. A cycle without such a link is within one database, whose server ends it.
+ * A server knows which of its sessions wait for each other. It does not know that a branch keeps its locks
+ * for as long as another branch of the same attempt waits. An attempt *links* a cycle if the cycle enters it
+ * through one branch and leaves it through another. A cycle without such a link is within one database, whose
+ * server detects and resolves it.
  *
- * The victim is the youngest attempt that links the cycle. All processes choose the same one, so each process only
- * has to abort its own attempts. An attempt that merely stands in the queue for a contested row links nothing, and
- * is spared, because aborting it would not release the row.
+ * The victim is the youngest attempt that links the cycle. All processes choose the same one, so each process
+ * only has to abort its own attempts. An attempt that is merely queued for a contended row does not link the
+ * cycle, and is not aborted, because aborting it would not release the row.
  *
  * @see Obermarck, "Distributed Deadlock Detection Algorithm" (1982)
  */
@@ -23,7 +24,10 @@ export function findVictims(waits: readonly LockWait[]): string[] {
       waitingBranchesOf.set(waiter.label, new Set(waitingBranchesOf.get(waiter.label)).add(waiter.id))
   }
 
-  /** True if the waits lead from the branch `start` to another branch of `own`, linked only by older attempts. */
+  /**
+   * True if a chain of waits leads from the branch `start` to another branch of the attempt `own`. The chain
+   * may cross from one database to another only through attempts that are older than `own`.
+   */
   function leadsBack(own: string, start: string): boolean {
     const reached = new Set([start])
     for (const waiter of reached) {

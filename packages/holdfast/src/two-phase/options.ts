@@ -24,8 +24,9 @@ export interface CoordinatorOptions {
   /** A label that is stored with each decision, such as host and process id. Default: a random UUID. */
   readonly owner?: string
   /**
-   * How long finished decisions and receipts are kept. A commit that a failover or a restore loses is found
-   * only within this time, so it must exceed the lag of your standbys. The default and minimum is one hour.
+   * How long finished decisions and receipts are kept. If a failover or a restore loses a commit, Holdfast
+   * can detect that only within this time, so the value must exceed the lag of your standbys. The default and
+   * minimum is one hour.
    */
   readonly retentionMs?: number
   /**
@@ -36,7 +37,7 @@ export interface CoordinatorOptions {
 }
 
 export interface RunOptions {
-  /** The isolation level of all branches. Default: that of each database. */
+  /** The isolation level of all branches. Default: each database's own default. */
   readonly isolation?: 'read-committed' | 'repeatable-read' | 'serializable' | undefined
   /** The timeout for reaching a decision, across all attempts. Default 30,000. */
   readonly timeoutMs?: number

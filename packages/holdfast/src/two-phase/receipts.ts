@@ -92,7 +92,10 @@ export async function listReceipts(
   return rows.map((row) => ({ id: row.id, begunAtMs: Number(row.begun_at_ms) }))
 }
 
-/** Deletes the receipts of transactions that began before `beforeMs`, and records that time with them. */
+/**
+ * Deletes the receipts of transactions that began before `beforeMs`, and stores `beforeMs` in the same
+ * transaction.
+ */
 export async function pruneReceipts(
   receipts: Receipts,
   beforeMs: number,

@@ -57,7 +57,10 @@ export async function checkCanPrepare(name: string, store: Store): Promise<boole
 
 const checks = new WeakMap<PreparedTransactions, Promise<readonly string[]>>()
 
-/** Concurrent first calls share one check. It needs two connections, which they would take from each other. */
+/**
+ * Concurrent callers share one check. Each check needs two connections, so separate checks could exhaust the
+ * pool and block each other.
+ */
 function sharedObstacles(prepared: PreparedTransactions): Promise<readonly string[]> {
   const check =
     checks.get(prepared) ??

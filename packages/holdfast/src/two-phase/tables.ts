@@ -8,8 +8,8 @@ import { sql } from '../store/sql/sql.ts'
  * transaction. `finished_at_ms` stays null until all participants are known to have applied the decision.
  * `xid` lets an operator find the application's rows that committed together with the decision.
  *
- * In a participant, `two_phase_receipt` has a row for each committed branch, and `two_phase_pruned` tells up
- * to which time those rows were deleted. verify.ts explains their use.
+ * In a participant, `two_phase_receipt` has a row for each committed branch, and `two_phase_pruned` records
+ * the time up to which those rows were deleted. verify.ts explains their use.
  */
 export const twoPhaseTables: Ddl = ({ table, index }, { bigint, clustered }) => [
   `create table ${table('two_phase_log')} (

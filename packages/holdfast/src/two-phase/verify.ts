@@ -11,9 +11,10 @@
  * Holdfast cannot repair either. It records the loss in the decision's row, which stays open until an
  * operator calls `forget`.
  *
- * A failover can also lose a commit that was proven before. So decisions and receipts are kept for
- * `retentionMs`, and are compared again whenever a server has changed and just before they are deleted. Each
- * side records how far it has pruned in the transaction that deletes, and nothing older is compared.
+ * A failover can also lose a commit that has already been verified. So decisions and receipts are kept for
+ * `retentionMs`, and are compared again whenever a server has changed and just before they are deleted. When
+ * the log or a participant prunes its rows, it stores the cutoff time in the same transaction, and nothing
+ * older is compared.
  */
 import { HoldfastError } from '../core/errors/errors.ts'
 import type { PreparedListing, Store } from '../store/store.ts'
@@ -60,7 +61,8 @@ export async function verifyBranches(
   function stateOf({ id, decision, databases, begunAtMs, finishedAtMs, lostIn }: DecisionRow): BranchState {
     if (found.ids.has(id)) return 'applied'
     if (prepared.has(id)) return decision === 'commit' ? 'prepared' : 'applied'
-    // A finished branch cannot still be prepared elsewhere, so a copy of its database can verify it too.
+    // Normally only the database that prepared a branch can verify it. Once the decision is finished, the
+    // branch cannot still be prepared there, so a copy of that database can verify it too.
     const isCopy = finishedAtMs !== undefined && found.hasAny
     if (databases[participant] !== listing.database && !isCopy) return 'elsewhere'
     if (lostIn?.includes(participant)) return 'lost'
@@ -76,8 +78,9 @@ export async function verifyBranches(
 }
 
 /**
- * Compares all finished transactions that began before `beforeMs`, in both directions. The listing is older
- * than some of these decisions, but those were finished with a receipt on the same server.
+ * Compares all finished transactions that began before `beforeMs`, in both directions. Some of these
+ * decisions may be newer than the participant's listing of prepared transactions. That is safe, because a
+ * decision is finished only after its receipt has committed on that server.
  */
 export async function verifyFinished(witness: Witness, beforeMs: number): Promise<void> {
   const { logStore, log, participant, limits } = witness
@@ -90,7 +93,10 @@ export async function verifyFinished(witness: Witness, beforeMs: number): Promis
   })
 }
 
-/** Restores the lost decisions of the newest page of receipts that precede `before`. Returns that page. */
+/**
+ * Checks the newest page of receipts that precede `before`, and restores any of their decisions that the log
+ * has lost. Returns that page.
+ */
 export async function verifyReceipts(witness: Witness, before: TransactionKey): Promise<TransactionKey[]> {
   const { logStore, log, participant, listing, limits } = witness
   // Read the receipts before the decisions. A receipt commits after its decision, so each receipt's decision

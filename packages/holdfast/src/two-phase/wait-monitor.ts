@@ -54,7 +54,10 @@ export class WaitMonitor {
     this.#stores = [...new Set([options.logStore, ...options.participants])].filter(isPostgres)
   }
 
-  /** Watches the attempt until the result is cancelled. Checks at least once before `timeoutMs` has passed. */
+  /**
+   * Watches the attempt until the returned alarm is cancelled. Checks at least once before `timeoutMs` has
+   * passed.
+   */
   watch(attempt: WatchedAttempt, timeoutMs: number): Alarm {
     const { clock } = this.#options.logStore
     const tick = (): void => {
