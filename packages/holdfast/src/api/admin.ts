@@ -20,8 +20,9 @@ import {
 } from './internals.ts'
 
 /**
- * Returns what operators can read and do. The studio and the command line use the same reads and actions. Lists
- * come in pages, and every change is recorded in the audit log. It needs no worker, and nothing to close.
+ * Returns the queries and actions for operators, which the studio and the command line also use. Lists come
+ * in pages, and every change is recorded in the audit log. The object needs no worker, and you do not have to
+ * close it.
  *
  * @throws CONFIG_INVALID if an option is invalid
  * @example
@@ -54,9 +55,10 @@ export function createStudio<Request = IncomingMessage>(
 }
 
 /**
- * Replays with the given code every saga that can run again: unfinished sagas, failed sagas that an operator can
- * retry, and their completed children. Reports calls that do not match the journal. Runs no
- * steps and writes nothing, so you can call it against production before a deploy.
+ * Checks new code against stored sagas. Uses the given definitions to replay every saga that can run again:
+ * unfinished sagas, failed sagas that an operator can retry, and their completed children. Reports calls that
+ * do not match the journal. Runs no steps and writes nothing, so you can call it against production before a
+ * deploy.
  *
  * @throws CONFIG_INVALID if an entry of `definitions` is not a result of `hf.saga`, `hf.job` or `hf.cron`
  * @example

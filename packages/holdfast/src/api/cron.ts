@@ -21,7 +21,10 @@ export interface CronOptions {
    * Default 60,000.
    */
   readonly timeoutMs?: number
-  /** An ended run of the function is deleted after this time. Pass `false` to keep the runs forever. Default: 30 days. */
+  /**
+   * A finished run of the function is deleted after this time. Pass `false` to keep the runs forever.
+   * Default: 30 days.
+   */
   readonly retentionMs?: number | false
   /**
    * How long a failed run is kept, so that an operator can still see and retry it. Default: 30 days, or

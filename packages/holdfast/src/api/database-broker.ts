@@ -12,8 +12,9 @@ import { type AnyHoldfast, internalsOf } from './internals.ts'
 
 export interface DatabaseBrokerOptions extends StoreQueueOptions {
   /**
-   * Set this to make the queue reject a relay after another relay has taken over. The value names the
-   * outbox's store, such as `orders`, and each store needs a different name. Default: none.
+   * A name for the store whose outbox sends to this queue, such as `orders`. Each store needs a different
+   * name. If it is set, the queue rejects messages from a relay once another relay has taken over its work.
+   * Default: none.
    */
   readonly source?: string | undefined
   /** Receives warnings and errors. Default: the logger of the queue's `holdfast()`. */

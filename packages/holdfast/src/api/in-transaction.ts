@@ -22,7 +22,10 @@ export function inTransactionOf<T>(
   return isHoldfast(tx) ? reportToAttempt(store, called) : called
 }
 
-/** Runs `steps` in `tx`. If `tx` is `hf`, they commit by themselves, and a running attempt is told the outcome. */
+/**
+ * Runs `steps` in `tx`. If the caller has passed `hf` instead of a transaction, the steps commit on their
+ * own, and the outcome is reported to the enclosing attempt of a job or saga step, if there is one.
+ */
 export function stepsInOrAlone<T>(
   tx: unknown,
   options: CallOptions & { readonly mayRunAlone: true },

@@ -54,7 +54,7 @@ import { inTransactionOf } from './in-transaction.ts'
 import { type AnyHoldfast, INTERNALS, internalsOf, WORK, type WorkDefinition } from './internals.ts'
 import { type ChangesTopic, defineChangeTopics } from './replica-changes.ts'
 
-/** The background work of a replica. Its methods need a worker of this process that runs it. */
+/** The background work of a replica. You can call its methods only if a worker in this process runs it. */
 export interface ReplicationDefinition extends WorkDefinition {
   /** Exchanges records with the peer now, in both directions. @throws REPLICA_PEER_UNAVAILABLE */
   pull(peer: ReplicaId): Promise<PullReport>
@@ -174,9 +174,10 @@ export interface RecordReplica<Tx, C extends Collections> {
    */
   changes(collection: CollectionName<C>): ChangesTopic<Tx>
   /**
-   * Waits until enough members are known to have the change. Call it after COMMIT. It sends the record to the `peers`
-   * of `replication`, even if another process runs the worker. A member without a link confirms over the broker if the
-   * write set `confirm: true`, and otherwise through the next exchanges.
+   * Waits until enough members are known to have the change. Call it after COMMIT. It sends the record to the
+   * `peers` of `replication`, even if another process runs the worker. A member that is not in `peers`
+   * confirms over the broker if the write set `confirm: true`. Otherwise, its confirmation arrives when the
+   * members next synchronize.
    * @throws REPLICA_NOT_CONFIRMED, outcome `unknown`: the write is not undone and may still be replicated
    */
   confirmed(change: Change, options: ConfirmOptions): Promise<readonly ReplicaId[]>
@@ -221,7 +222,7 @@ export function createReplica<Tx, const C extends Collections>(
   const { id, members } = settings
   const { topics, publishChange } = defineChangeTopics<Tx>(owner, settings)
   const local = new LocalReplica(store, settings, publishChange)
-  /** The links of the latest call of `replication`. */
+  /** The `peers` that were passed to the latest call of `replication`. */
   let links: Readonly<Record<ReplicaId, PeerLink>> = {}
 
   /**
@@ -242,7 +243,10 @@ export function createReplica<Tx, const C extends Collections>(
       : inTransactionOf(subject, hf, tx, body)
   }
 
-  /** Writes in the application's transaction. `write` checks the other arguments, and so runs inside the call. */
+  /**
+   * Runs `write` in the application's transaction, after validating the key and the collection. `write`
+   * validates the remaining arguments.
+   */
   function writeIn<T>(
     subject: string,
     tx: unknown,

@@ -45,8 +45,8 @@ export interface SagaOptions<Input, Given = Input, Signals extends SignalSchemas
   readonly signals?: Signals
   /**
    * How many sagas of this kind run at the same time, across all processes. A saga that sleeps or waits for
-   * longer than the worker's `parkDelayMs` does not count, so more sagas can be unfinished. Default: no
-   * limit.
+   * longer than the worker's `parkDelayMs` releases its slot, so the number of unfinished sagas can exceed
+   * this limit. Default: no limit.
    */
   readonly concurrency?: number
   /**
@@ -66,9 +66,9 @@ export interface SagaOptions<Input, Given = Input, Signals extends SignalSchemas
    */
   readonly concurrencyPerKey?: number
   /**
-   * At most `limit` sagas of this kind begin in each window of `perMs`, across all processes and keys.
-   * Further sagas wait for the next window. Steps and their retries do not count. Windows do not slide, so up
-   * to twice the limit can begin around the end of a window. Default: no limit.
+   * At most `limit` sagas of this kind begin in each window of `perMs`, across all processes and keys. Other
+   * sagas wait for the next window. Steps and their retries do not count. Windows do not slide, so up to
+   * twice the limit can begin around the end of a window. Default: no limit.
    */
   readonly rate?: { readonly limit: number; readonly perMs: number }
   /** Like `rate`, for each `key` separately. Default: no limit. */
@@ -90,9 +90,12 @@ export interface SagaOptions<Input, Given = Input, Signals extends SignalSchemas
   readonly debounce?: {
     /** Returns 1 to 400 characters, such as the tenant and the id of a document. Default: one key for all starts. */
     readonly key?: (input: Input) => string
-    /** The saga is due when its key has had no start for this time. */
+    /** The saga becomes due once this much time has passed without another start for the same key. */
     readonly periodMs: number
-    /** The saga is due at the latest this long after its first start. Default: no limit. */
+    /**
+     * The longest that repeated starts can postpone the saga, measured from the first start. Default: no
+     * limit.
+     */
     readonly maxDelayMs?: number
   }
 }
@@ -105,13 +108,14 @@ export interface SagaDefinition<Tx, Input, Output, Signals extends SignalSchemas
    * Starts the saga if and only if `tx` commits, and returns its handle. The input can hold JSON values,
    * dates, bigints, bytes, Map and Set, up to 1 MiB.
    *
-   * If you have no other writes, pass `hf` instead of `tx`. The start has then committed when the promise resolves.
-   * Inside the callback of a transaction, `hf` is rejected, because the start would survive a rollback. Inside a job or
-   * a step, each attempt repeats a start with `hf`, unless it has an `id`, a `uniqueKey` or a `debounce`. Such a start
-   * logs a warning, and throws under `alwaysReplay`.
+   * If you have no other writes, pass `hf` instead of `tx`. The start has then committed when the promise
+   * resolves. Inside the callback of a transaction, `hf` is rejected, because the start would survive a
+   * rollback. If you pass `hf` inside a job or a step, every retry starts another saga, unless you use an
+   * `id`, a `uniqueKey` or `debounce`. Without one of them, the call logs a warning, and throws under
+   * `alwaysReplay`.
    *
    * If a saga with the same `id` and input exists, the call starts nothing, and returns its handle with
-   * `isNew: false`. That also holds if the saga has failed. With `debounce`, you cannot pass an `id` or a
+   * `isNew: false`. This is true even if the saga has failed. With `debounce`, you cannot pass an `id` or a
    * `delayMs`, and other starts of the key wait until `tx` ends.
    *
    * @throws PAYLOAD_INVALID or CONFIG_INVALID before anything is written
@@ -153,7 +157,7 @@ export interface SagaDefinition<Tx, Input, Output, Signals extends SignalSchemas
    *
    * Each tick starts one saga, which obeys the limits of its kind and gets the `context` of this call. If
    * ticks pass while the previous saga is running, or during a pause or an outage, only the latest of them
-   * runs afterwards. A new or changed expression has no ticks before this call.
+   * runs afterwards. If the expression is new or has changed, its ticks from before this call do not run.
    *
    * @throws PAYLOAD_INVALID or CONFIG_INVALID before anything is written
    * @example

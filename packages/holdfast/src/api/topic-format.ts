@@ -76,7 +76,7 @@ export class TopicFormat {
     )
   }
 
-  /** Returns true, or the problem. */
+  /** Returns true if the topic declares this event type, and otherwise an error message. */
   declares(type: unknown): true | string {
     const declared = () => [...this.#types.keys()].join(', ')
     return (

@@ -1,4 +1,7 @@
-/** The methods and the checks of options that the definitions of jobs and sagas share. job.ts and saga.ts have their types. */
+/**
+ * The methods and option validation shared by job and saga definitions. Their public types are in job.ts and
+ * saga.ts.
+ */
 
 import * as v from 'valibot'
 import { type Check, checkArguments, isName } from '../core/validation/arguments.ts'
@@ -120,7 +123,7 @@ const ScheduleSchema = v.object({
 // biome-ignore lint/suspicious/noConfusingVoidType: see above
 export type Argument<Input> = Input | (undefined extends Input ? void : never)
 
-/** A definition, before its input and its options have types. */
+/** The methods of a job or saga definition, with untyped inputs and options. */
 interface Methods<Tx, Output, Handle> extends WorkDefinition {
   readonly name: string
   start(tx: Tx | AnyHoldfast, input: unknown, options?: unknown): Promise<StartedHandle<Handle>>

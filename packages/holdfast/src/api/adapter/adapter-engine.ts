@@ -51,7 +51,10 @@ export class AdapterEngine<Tx> implements Engine {
   readonly #adapter: BuiltInAdapter<Tx>
   readonly #options: AdapterOptions<Tx>
   readonly #poolOf: (() => PgPoolLike | undefined) | undefined
-  /** Translates statements and errors. It has connections only if the adapter has `open`. */
+  /**
+   * The engine that translates statements and errors. It can open connections only if the adapter has an
+   * `open` function.
+   */
   readonly #base: Engine
   readonly #onlyConnection: PrioritySemaphore | undefined
   readonly #lend: BuiltInAdapter<Tx>['lend']
@@ -64,7 +67,8 @@ export class AdapterEngine<Tx> implements Engine {
     this.#adapter = adapter
     this.#options = options
     this.#lend = transaction === undefined ? adapter.lend : undefined
-    // A callback on a lent connection must use the library's pool, which may set a role or parse types.
+    // If callbacks run on lent connections, prefer the library's pool to the `pool` option, because the
+    // application may have configured it to set a role or to parse types.
     this.#poolOf = pool === undefined || (adapter.pool && this.#lend) ? adapter.pool : () => pool
     const never = (): never => {
       throw new TypeError('this engine has no connections')
@@ -170,8 +174,9 @@ export class AdapterEngine<Tx> implements Engine {
   }
 
   /**
-   * Limits the transactions of callbacks. One connection stays free, so that lease renewals do not wait behind a
-   * hundred work items, and so that a callback can read outside its `tx`.
+   * Limits how many callbacks have a transaction open at once. The limit leaves one connection of the pool
+   * free, so that lease renewals do not queue behind work items, and so that a callback can read outside its
+   * `tx`.
    */
   get #permits(): PrioritySemaphore | undefined {
     const pool = this.callbackPool
@@ -190,7 +195,10 @@ export class AdapterEngine<Tx> implements Engine {
     })
   }
 
-  /** TypeORM creates its pool in `initialize`, and a new one after each `destroy`. */
+  /**
+   * Returns the engine for the library's current pool. The pool is looked up each time, because TypeORM
+   * creates it in `initialize`, and creates a new one after each `destroy`.
+   */
   #findDirect(): Direct | undefined {
     const pool = this.#poolOf?.()
     if (pool === undefined || pool === this.#direct?.pool) return this.#direct

@@ -74,8 +74,9 @@ export interface AdapterOptions<Tx> extends HoldfastOptions {
 }
 
 /**
- * Tells whether the callback and its transaction have ended. The two differ if the option `transaction` joins an
- * enclosing transaction, whose code still needs its `tx`.
+ * Reports whether the callback has finished, and whether its transaction has. If the `transaction` option
+ * joins an enclosing transaction, that transaction outlives the callback, and the enclosing code still needs
+ * its `tx`.
  */
 export interface Ends {
   /** True once Holdfast has decided the outcome of the callback. */
@@ -93,7 +94,8 @@ export interface BuiltInAdapter<Tx>
   /** The library's root object. */
   readonly root: object
   /**
-   * Both are missing if the library's transactions cannot run Holdfast's callbacks. `lend` is then needed.
+   * `transaction` and `query` are both omitted if the library's transactions cannot run Holdfast's callbacks.
+   * The adapter must then provide `lend`.
    */
   readonly transaction?: OpenTransaction<Tx>
   query?: Adapter<Tx>['query']
@@ -107,7 +109,10 @@ export interface BuiltInAdapter<Tx>
    * refuse-ends.ts.
    */
   readonly handleOf?: (tx: Tx) => unknown
-  /** Returns the `pg` client of `tx` or a promise of it, which saves two round trips. See reply-watch.ts. */
+  /**
+   * Returns the `pg` client behind `tx`, or a promise of it. Holdfast can then read the transaction's state
+   * from the client's replies, which saves two round trips. See reply-watch.ts.
+   */
   readonly clientOf?: (tx: Tx) => unknown
   /**
    * Lets Holdfast intercept the BEGINs of a pool that the library has created. Runs before each transaction on
@@ -118,15 +123,16 @@ export interface BuiltInAdapter<Tx>
   readonly hidesSql?: boolean
   /** True if the library stores UTC in columns that have no time zone. */
   readonly writesUtc?: boolean
-  /** Recognizes the error of a write that has lost a race for the library's own version column. */
+  /** Returns true if the error is a conflict that the library's own optimistic locking has detected. */
   readonly isVersionConflict?: ((error: Error) => boolean) | undefined
   /** Returns the library's own pool, or undefined until the library has created it. */
   readonly pool?: (() => PgPoolLike | undefined) | undefined
   /** Returns the pool of the library's transactions, if it is known and `pool` does not return it. */
   readonly libraryPool?: (() => SizedPool | undefined) | undefined
   /**
-   * Returns the object for a callback, if the library's own `tx` would send statements after its transaction.
-   * It is a stand-in that ends with the callback, or `tx` itself, changed so that it ends with the transaction.
+   * Returns the `tx` to pass to a callback. Needed if the library's own `tx` still accepts statements after
+   * its transaction has ended. The result is either a wrapper that stops working when the callback finishes,
+   * or `tx` itself, patched to stop working when the transaction ends.
    */
   guard?(tx: Tx, ends: Ends): Tx
   /**

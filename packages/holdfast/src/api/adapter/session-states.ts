@@ -12,7 +12,7 @@
  */
 export type SessionState = 'begun' | 'running' | 'verified' | 'returned' | 'abandoned' | 'decided' | 'unused'
 
-/** `verify` finds that the transaction can commit. After `doubt`, this must be checked again. */
+/** `verify` means that a check has found that the transaction can commit. `doubt` invalidates that result. */
 export type SessionEvent = 'enter' | 'verify' | 'doubt' | 'return' | 'decide'
 
 const TRANSITIONS: Readonly<Record<SessionState, Partial<Record<SessionEvent, SessionState>>>> = {

@@ -2,7 +2,10 @@
 
 const clientErrors = new WeakSet<object>()
 
-/** Makes `json` and `formData` remember their errors. They still throw them, so that the route can catch them. */
+/**
+ * Wraps the request's `json` and `formData` methods to record their parse errors for `isMalformedBody`. The
+ * errors are still thrown, so that the route can catch them.
+ */
 export function withWatchedParsers(request: Request): Request {
   for (const name of ['json', 'formData'] as const) {
     const parse = request[name].bind(request)
