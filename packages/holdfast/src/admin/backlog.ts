@@ -1,5 +1,5 @@
 /**
- * Counts the backlog of each kind, and derives where it is heading.
+ * Counts the backlog of each kind, and estimates how fast it is growing or shrinking.
  *
  * Lists count at most 10,000 rows, because every open page polls them. A backlog of 14,000 that falls to 12,500 would look
  * unchanged. So one worker of the store counts up to a million once a minute, and pages read its result from the history.
@@ -89,7 +89,10 @@ export function backlogOf(minutes: readonly CountedMinute[], nowMs: number): Bac
   }
 }
 
-/** Returns the earliest minute from which the count has moved in its present direction. A capped count gives no rate. */
+/**
+ * Returns the minute in which the backlog's current trend (growing, shrinking or unchanged) began. It does
+ * not go back past a capped count, because no rate can be computed from one.
+ */
 function beginOfTrend(minutes: readonly CountedMinute[]): CountedMinute | undefined {
   const directionAfter = (i: number) =>
     Math.sign(Number(minutes[i + 1]?.backlog) - Number(minutes[i]?.backlog))

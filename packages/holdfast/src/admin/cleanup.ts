@@ -29,8 +29,9 @@ const EXPIRIES = [
 ]
 
 /**
- * Returns the cleanup of every table. docs/reference/tables.md says who sets each lifetime.
- * Commit decisions are left to recovery, which must first compare them with each participant (two-phase/prune.ts).
+ * Returns the cleanup that deletes expired rows from all tables. See docs/reference/tables.md for their
+ * retention periods. Two-phase commit decisions are deleted by recovery instead, which must first check them
+ * against each participant (two-phase/prune.ts).
  */
 export function createCleanup(store: Store): Cleanup {
   return new Cleanup(store, EXPIRIES)

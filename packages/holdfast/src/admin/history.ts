@@ -39,7 +39,7 @@ export const historyExpiry: Expiry = {
 
 interface WorkCounts {
   readonly handled: number
-  /** Attempts that have failed, and that another attempt follows. */
+  /** Attempts that failed and will be retried. */
   readonly retried: number
   /** Work that has failed permanently. */
   readonly failed: number
@@ -158,7 +158,10 @@ const COUNTS = [
   { name: 'failed', type: 'integer' },
 ] as const
 
-/** All processes lock the rows in the order of their scopes, so they cannot deadlock. */
+/**
+ * Builds the statement that adds this worker's counts to the history. It locks the rows in scope order, so
+ * that concurrent workers cannot deadlock.
+ */
 function addToHistory(store: Store, added: readonly WorkTotals[], { agoMs, token }: Minute): Sql {
   const { table, dialect } = store
   const minute = sql.raw(String(MINUTE_MS))
@@ -303,7 +306,8 @@ export async function readHistory(reader: BoundedReader, { id = ALL }: HistoryQu
   const recorded = byTime(ALL)
   const own = byTime(id)
   const lastMs = Math.max(nowMs - MINUTE_MS, ...recorded.keys())
-  // Events may have waited in a broker even though nothing waited in the store.
+  // The lag of consumers that read from a broker cannot be measured. If there are any, report a lag of 0 as
+  // unknown, because events may have waited in the broker.
   const isPartial = (await readBrokerConsumers(reader.store)).some(
     (one) => id === ALL || id === consumerScope(one),
   )
@@ -330,7 +334,10 @@ function backlogIn(all: HistoryRow | undefined, own: HistoryRow | undefined): nu
   return all === undefined || all.backlog === null ? null : Number(own?.backlog ?? 0)
 }
 
-/** Returns a function that looks up the last minutes of one of these scopes. The current minute counts once it has a row. */
+/**
+ * Reads the recent history of these scopes, and returns a function that looks it up by scope. The current
+ * minute is included only if a worker has already written to it.
+ */
 export async function readRecent(
   reader: BoundedReader,
   scopes: readonly string[],

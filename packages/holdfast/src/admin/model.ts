@@ -89,7 +89,7 @@ export interface Admin {
   schedules(query?: ScheduleQuery): Promise<readonly ScheduleView[] | null>
   /** Returns the throughput, failures and lag of the last 24 hours. */
   history(query?: HistoryQuery): Promise<History | null>
-  /** Lists the PostgreSQL sessions for whose locks others wait. */
+  /** Lists the PostgreSQL sessions that hold locks for which other sessions are waiting. */
   blockers(): Promise<readonly BlockingSession[]>
   /** Lists the 100 fences with the highest tokens. */
   fences(): Promise<readonly FenceView[] | null>

@@ -3,9 +3,10 @@
  * and stores a plan. After the operator has confirmed the count, `actOnBatch` changes one batch per call.
  *
  * An action must change only the items that were counted. Evaluating the filter again would break that rule,
- * because another job may have become stuck in the meantime. The plan therefore stores the list of items. If
- * more than 10,000 dead letters or work items to purge match, it stores the time of the count instead, and each batch
- * selects items that had failed or ended by then.
+ * because another job may have become stuck in the meantime. The plan therefore stores the list of items.
+ * There is one exception. If an action on dead letters, or a purge of work items, matches more than 10,000
+ * rows, the plan stores the time of the count instead, and each batch selects items that had failed or ended
+ * by then.
  *
  * The plan also stores a cursor. A request claims a batch by advancing the cursor, in the same transaction
  * that records the batch in the audit log. A repeated or concurrent request therefore gets the next batch,
@@ -93,7 +94,10 @@ export async function actOnBatch(
 interface RunOptions {
   readonly actor: string
   readonly dryRun: boolean
-  /** Limits memory use by limiting the selection, or for dead letters and purges the reported ids. Default 1,000,000. */
+  /**
+   * The maximum number of items to select, which bounds memory use. Actions on dead letters and purges can
+   * process more, so for them it only limits the ids in the report. Default 1,000,000.
+   */
   readonly maxItems?: number
 }
 

@@ -205,8 +205,8 @@ function sentContent(
 }
 
 /**
- * An operator may have searched for a value that `redact` hides. `redact` cannot check the search text, because
- * it belongs to no topic or kind of work.
+ * Hides the search text of an audit entry if `redact` is set, because the operator may have searched for a
+ * secret. The text cannot be passed to `redact`, since it belongs to no particular topic or kind of work.
  */
 function withoutSearchText({ redact }: BoundedReader, target: string): string {
   if (redact === undefined) return target

@@ -1,4 +1,7 @@
-/** Erases messages by deleting their rows. A row without its payload would still reach a new consumer. */
+/**
+ * Erases messages by deleting their rows. If only the payload were cleared, a consumer that is added later
+ * would receive an empty message.
+ */
 import { parseJsonOr } from '../../core/validation/json.ts'
 import { lockTopic } from '../../messaging/queue/log.ts'
 import { type Sql, sql } from '../../store/sql/sql.ts'
@@ -73,7 +76,7 @@ export async function eraseMessages(tx: Transaction, messages: readonly StoredMe
   let deleted = 0
   for (const topic of new Set(finished.map((one) => one.topic).sort())) {
     const offsets = finished.flatMap((one) => (one.topic === topic ? BigInt(one.place) : []))
-    await lockTopic(tx, topic) // no new group copies the messages now
+    await lockTopic(tx, topic) // keeps a new consumer group from queuing these messages meanwhile
     const count = await tx.execute(sql`
       delete from ${table('queue_message')} as m
       where topic = ${topic}

@@ -56,7 +56,10 @@ export async function selectWork(tx: Transaction, { workId, workKey }: EraseFilt
   return { items, note: null, refused: [...refused, ...refusalsOf(messages)], warnings }
 }
 
-/** A start from SQL or Python is unfinished work, although its item has no row yet. */
+/**
+ * Reports the id as skipped if SQL or Python code has requested its start and no worker has created the work
+ * item yet. Such a request is unfinished work, so it cannot be erased.
+ */
 async function refuseRequested(tx: Transaction, id: string): Promise<ItemResult[]> {
   const requests = await tx.query(
     sql`select 1 from ${tx.store.table('work_request')} where coalesce(id, request_id) = ${id} limit 1`,
@@ -68,7 +71,10 @@ async function refuseRequested(tx: Transaction, id: string): Promise<ItemResult[
   }))
 }
 
-/** Reports the inputs that cannot be found by key. An input only gets its key once its definition has accepted it. */
+/**
+ * Returns warnings about inputs that cannot be found by key: start requests that are pending or were
+ * rejected. A key is only computed after a worker has validated the input.
+ */
 async function describeKeyless(tx: Transaction): Promise<string[]> {
   const { table } = tx.store
   const requested = await tx.query<{ name: string }>(
@@ -90,7 +96,10 @@ async function describeKeyless(tx: Transaction): Promise<string[]> {
   ]
 }
 
-/** Returns the items that must keep their data. The handler of a compensation needs the result of its step. */
+/**
+ * Returns the ids of the work items that have an unfinished message. They must keep their data, because the
+ * message may be a compensation, whose handler needs the result of the original step.
+ */
 function withUnfinished(messages: readonly StoredMessage[]): Set<string | undefined> {
   return new Set(messages.filter(({ obstacle }) => obstacle !== undefined).map(({ workId }) => workId))
 }
@@ -105,9 +114,10 @@ async function describeUnreached(
   work: readonly Found[],
 ): Promise<string[]> {
   const { table, dialect } = tx.store
-  // The journal does not record on which database a transaction step has run, nor what a plain step has called.
-  // `callStep` and the transactions of `holdfast serve` reach participants from plain steps.
-  // A job whose first attempt has succeeded has no call in the journal.
+  // Find the items that may have left data in other databases. The journal cannot say for certain: it does
+  // not record which database a transaction step used, or whether a plain step called a participant (as
+  // `callStep` and `holdfast serve` do). Completed jobs are always included, because a job that succeeds at
+  // its first attempt has no call in the journal.
   const isFound = dialect.isOneOf(
     sql`id`,
     'text',

@@ -48,7 +48,10 @@ export interface ErrorView {
 const OWN_FRAME =
   /(?:node_modules[\\/]holdfast|packages[\\/]holdfast[\\/](?:src|dist)|holdfast-chunks)[\\/]|(?:^|[( ])node:|\(<anonymous>\)$/
 
-/** True if a stack frame belongs to Holdfast or to Node. The error may come from another machine, so only the path can tell. */
+/**
+ * True if a stack frame belongs to Holdfast or to Node. The error may come from another machine, so this
+ * checks the pattern of the path instead of the local installation directory.
+ */
 export function isOwnFrame(frame: string): boolean {
   return OWN_FRAME.test(frame)
 }

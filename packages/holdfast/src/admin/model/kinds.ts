@@ -36,7 +36,7 @@ export function describeLimits({ limits }: WorkerView, printDuration: (ms: numbe
   ].filter((phrase) => phrase !== false)
 }
 
-/** Returns where a backlog is heading, such as `gone in 12 min`. Returns undefined if that is not known yet. */
+/** Describes the trend of a backlog, such as `gone in 12 min`. Returns undefined if that is not known yet. */
 export function describeTrend(
   { changePerMinute, clearedInMs }: Backlog,
   printDuration: (ms: number) => string,

@@ -57,7 +57,7 @@ export interface FailingMessageFilter {
   readonly key?: string
 }
 
-/** Selects waiting messages, oldest first. Reads only about 10,000 messages: see ../messages.ts. */
+/** Selects waiting messages, oldest first. Reads only about 10,000 messages: see ../queries/messages.ts. */
 export interface MessageQuery extends Paging {
   readonly filter: {
     readonly state: MessageState

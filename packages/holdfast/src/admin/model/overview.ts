@@ -101,7 +101,10 @@ export interface RecordedStep {
   readonly participant: string
   readonly step: string
   readonly phase: 'do' | 'compensate' | 'try' | 'confirm' | 'cancel'
-  /** A step is `skipped` if its compensation arrived first, and a compensation if there was nothing to undo. */
+  /**
+   * A step is `skipped` if its compensation arrived first. A compensation is `skipped` if there was nothing
+   * to undo.
+   */
   readonly outcome: 'done' | 'refused' | 'skipped'
   /** The reason of a refusal, unless `redact` hides it. */
   readonly reason: string | null

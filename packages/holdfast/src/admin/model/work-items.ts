@@ -64,11 +64,14 @@ export interface WorkSummary {
   readonly why: string
   /** The error, or the reason why the item cannot run, in one line. Otherwise null. */
   readonly problem: string | null
-  /** The number of attempts that have begun. For a saga, those of the last call that has had a failure. */
+  /**
+   * The number of attempts that have begun. For a saga, this counts the attempts of the latest call that has
+   * failed at least once.
+   */
   readonly attempts: number
   /**
-   * For how long the attempt of a running job has run, or how long the last attempt of an ended job took. For a saga, the time
-   * from its start to its end. Otherwise null.
+   * For a running job, the duration of its current attempt so far. For a finished job, the duration of its
+   * last attempt. For a finished saga, the time from its start to its end. Otherwise null.
    */
   readonly durationMs: number | null
   readonly startedAtMs: number
@@ -99,8 +102,8 @@ export interface AttemptView {
 
 export interface WorkDetailsView extends WorkSummary {
   /**
-   * The last 10 failed attempts of a job or a schedule's run, and the one that runs or has succeeded. Oldest
-   * first. Empty for a saga.
+   * The last 10 failed attempts of a job or a schedule's run, followed by the running or successful attempt.
+   * Oldest first. Empty for a saga.
    */
   readonly latestAttempts: readonly AttemptView[]
   /** The actions that an operator can take in the item's current state, most useful first. */
@@ -140,17 +143,20 @@ export interface TimelineEntry {
    */
   readonly step: string
   /**
-   * For example `step`, `transaction`, `sleep`, `receive`, `child` or `pivot`. An entry of the kind `compensate` or
-   * `confirm` is that phase of the call `step`. It appears when its first attempt has ended.
+   * For example `step`, `transaction`, `sleep`, `receive`, `child` or `pivot`. The kinds `compensate` and
+   * `confirm` describe the compensation or confirmation of the call named in `step`. Such an entry appears
+   * once its first attempt has finished.
    */
   readonly kind: string
   /**
-   * `failing`: the call is being retried, or is stuck.
-   * `refused`: the call failed without an effect.
-   * `failed`: the call failed, but may have taken effect.
-   * `skipped`: an operator has let the item continue without it. If the saga had returned with the call open,
-   * the `kind` is `given-up`. `not-run`: the code has made the call after an abort, as in a `finally` after a
-   * cancellation. Its `kind` is `not-run` too. `decided`: the entry is a decision. `error` is its reason.
+   * - `failing`: the call is being retried, or is stuck.
+   * - `refused`: the call failed without an effect.
+   * - `failed`: the call failed, but may have taken effect.
+   * - `skipped`: an operator has let the item continue without the call. If the saga's code had returned
+   *   while the call was unfinished, `kind` is `given-up`.
+   * - `not-run`: the code made the call after the saga was aborted, for example in a `finally` block after a
+   *   cancellation. `kind` is `not-run` too.
+   * - `decided`: the entry records the saga's decision to compensate or to confirm. `error` has the reason.
    */
   readonly status: 'begun' | 'failing' | 'done' | 'refused' | 'failed' | 'skipped' | 'not-run' | 'decided'
   /** The number of failed attempts. */

@@ -122,7 +122,7 @@ export interface ScheduleView {
   readonly isPaused: boolean
 }
 
-/** A PostgreSQL session for whose locks other sessions have waited for at least a second. */
+/** A PostgreSQL session that has been blocking other sessions with its locks for at least a second. */
 export interface BlockingSession {
   /** The process id. `0` stands for a prepared transaction. */
   readonly id: string
@@ -163,7 +163,10 @@ export interface RetainedEvent {
   readonly publishedAtMs: number
   readonly consumers: readonly {
     readonly group: string
-    /** `handled` includes events from before the start of a consumer with `from: 'latest'`, and purged ones. */
+    /**
+     * `handled` is also reported if the consumer has skipped the event because it started later with
+     * `from: 'latest'`, or if the event's dead letter was purged.
+     */
     readonly state: 'handled' | 'queued' | 'parked' | 'dead-letter'
   }[]
 }

@@ -1,6 +1,7 @@
 /**
- * Finds the consumers of a broker that read nothing. Their backlog is on the broker, where Holdfast cannot
- * count it, so the time for which they have been absent stands in for their lag.
+ * Finds consumers that are not reading from their broker, because no process runs them or the broker rejects
+ * them. Holdfast cannot count the backlog on a broker, so it reports the duration of their absence as their
+ * lag.
  */
 import type { ConsumerId } from '../../messaging/consumer-id.ts'
 import { consumerIdSql } from '../../messaging/consumer-id-sql.ts'

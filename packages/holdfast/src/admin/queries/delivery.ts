@@ -1,4 +1,7 @@
-/** Counts the messages that wait in outboxes and inboxes. `MessageState` in model.ts explains the states. */
+/**
+ * Counts the messages that wait in outboxes and inboxes. `MessageState` in ../model/messages.ts explains the
+ * states.
+ */
 import { sql } from '../../store/sql/sql.ts'
 import type { OutboxView, ParkedView } from '../model.ts'
 import { countGroups, type Group, type Grouping, mergeGroups, totalOf } from '../paging/groups.ts'

@@ -63,7 +63,8 @@ export async function groupFailures(
   const [lead] = columns as [string]
   const { groups, hasMore } = await countGroups(reader, grouping)
   const keys = groups.map(({ key }) => key)
-  // BETWEEN keeps `cause` in ORDER BY, so that the planner uses the index of the groups.
+  // Compare `cause` with BETWEEN. With `=`, the planner could drop that column from ORDER BY and choose a
+  // less selective index.
   const ofNewest = (column: Sql) => sql`(
     select ${column}
     from ${store.table(table)} as t

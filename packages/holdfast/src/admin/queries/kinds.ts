@@ -1,4 +1,7 @@
-/** Reads the table that has a row for each kind of job, saga and consumer. Its cost does not grow with the work. */
+/**
+ * Builds the summary of each kind of job, saga and consumer. Counts of work items are capped, so that a large
+ * backlog does not make it slow.
+ */
 import { consumerScope, isInboxSource, scopeOfSource } from '../../messaging/consumer-id.ts'
 import { type GroupStats, readGroupStats } from '../../messaging/queue/stats.ts'
 import { sql } from '../../store/sql/sql.ts'
@@ -62,7 +65,10 @@ async function withoutWorker(
   ].map((kind) => ({ ...kind, ...WITHOUT_WORKER }))
 }
 
-/** No index has both the source and the topic, so this divides the newest dead letters of each source among its topics. */
+/**
+ * Counts dead letters per consumer. No index covers both source and topic, so this reads the newest dead
+ * letters of each source, and groups those by topic.
+ */
 async function countDeadLetters(reader: BoundedReader): Promise<{ id: string; count: Count }[]> {
   const { store, maxCount, isExact } = reader
   const { keys } = await findKeys(reader, { table: 'dead_letter', columns: ['source'] })

@@ -6,10 +6,12 @@
  *   child has a lag of its own.
  * - A step that a live worker runs makes progress, unless it has failed before. Retries do not count as progress.
  * - Every other wait is lag, including a pause and a concurrency limit.
- * - The backlog on a broker is unknown, so its consumer lags for as long as nothing reads for it.
+ * - The backlog on a broker is unknown, so the lag of its consumer is the time for which that consumer has
+ *   been stopped or rejected.
  * - Work that has failed permanently has no lag. failures.ts counts it.
  *
- * Each outbox, consumer and kind of work is read on its own, so that one backlog hides no other.
+ * Each outbox, consumer and kind of work is read on its own, so that a large backlog in one cannot hide the
+ * lag of another.
  */
 
 import { consumerScope, groupOfSource } from '../../messaging/consumer-id.ts'
@@ -125,7 +127,7 @@ async function readFirstBlocked(
 ) {
   if (keys.length === 0) return []
   const { store } = reader
-  // A scalar subquery can return only one column.
+  // Use one subquery per column, because a scalar subquery can return only one.
   const columns = ['published_at_ms', 'topic', 'error'].map(
     (column) => sql`(
       select ${sql.raw(column)}
@@ -235,7 +237,10 @@ async function ofRequestedStarts(reader: BoundedReader): Promise<Lag[]> {
   )
 }
 
-/** Returns, for each kind of work, the item that has waited longest and the item that has failed longest. */
+/**
+ * Returns, for each kind of work, the item that has waited longest and the item that has been failing
+ * longest.
+ */
 async function ofWork(reader: BoundedReader): Promise<Lag[]> {
   const { store, nowMs } = reader
   const { table, dialect } = store
@@ -359,7 +364,7 @@ function selectEarliest(
 ): Sql[] {
   if (keys.length === 0) return []
   const { store, nowMs } = reader
-  // A scalar subquery can return only one column.
+  // The time and the id are joined into one string, because a scalar subquery can return only one column.
   return ranges.map(
     (range) => sql`
       select

@@ -33,7 +33,10 @@ export async function findEventsWithoutHandler({ store, nowMs }: BoundedReader):
  */
 const MAY_RETRY = ['retrying', 'running', 'compensating']
 
-/** Checks the oldest items of each kind and state, so that one backlog hides no other. */
+/**
+ * Finds work that is being retried because a handler is missing. Checks the oldest items of each kind and
+ * state separately, so that a large backlog of one kind cannot hide the others.
+ */
 export async function findStepsWithoutHandler(reader: BoundedReader): Promise<Wait[]> {
   const { store, nowMs } = reader
   const keys = (await findKeys(reader, UNFINISHED)).keys.filter(({ state }) => MAY_RETRY.includes(state))
@@ -54,7 +57,7 @@ export async function findStepsWithoutHandler(reader: BoundedReader): Promise<Wa
       and s.name = g.name
     order by s.started_at_ms
     limit ${limit}`
-  // A scalar subquery can return only one column.
+  // The three aggregates are joined into one string, because a scalar subquery can return only one column.
   const rows = await store.read<{ name: string; found: string | null }>(sql`
     select
       g.name,
@@ -129,8 +132,8 @@ export async function findWaitingStarts(reader: BoundedReader): Promise<Wait[]> 
   )
   return groups.flatMap(({ key: { name }, count, oldestAgeMs }): Wait[] => {
     const hasRunner = running.some((runner) => runner.name === name)
-    // Requests named `transaction` get the same grace period without a runner, because `holdfast serve` also
-    // collects them from databases in which it has none.
+    // Requests named `transaction` get the grace period even if this database has no runner for them, because
+    // `holdfast serve` can collect them while its runner uses another database.
     if ((hasRunner || name === 'transaction') && oldestAgeMs < OVERDUE_MS) return []
     const starts = plural(`${count.value}${count.isCapped ? '+' : ''}`, 'requested start')
     return [

@@ -77,7 +77,10 @@ export async function readOverview(context: Context): Promise<Overview> {
   }
 }
 
-/** Every open page polls the overview, so large groups share a single row limit. */
+/**
+ * Makes all groups of a count share a single row limit. This keeps the overview cheap, which matters because
+ * every open studio page polls it.
+ */
 function sharing(given: BoundedReader): ReadPart {
   const reader = { ...given, maxTotalCount: given.maxCount }
   return (work) => work(reader)

@@ -20,8 +20,8 @@ export async function listSchedules(
 }
 
 /**
- * Returns the schedules whose lag operators watch: all declared ones, and the earliest of each kind among those that were
- * set at run time. A schedule that an operator has paused by its name has no lag.
+ * Returns the schedules whose lag is reported: all that are declared with `hf.cron`, and, of those created at
+ * run time, the one that is due first for each kind. Individually paused schedules are left out.
  */
 export async function readWatchedSchedules(reader: BoundedReader): Promise<ScheduleView[]> {
   const { store } = reader

@@ -49,7 +49,7 @@ export interface Status {
   readonly twoPhase: readonly TwoPhaseStatus[]
   readonly prepared: PreparedStatus
   readonly unattended: readonly Unattended[]
-  /** Undefined if a table of the work was dropped. */
+  /** Undefined if one of the tables for jobs and sagas is missing. */
   readonly work: WorkInFlight | undefined
 }
 

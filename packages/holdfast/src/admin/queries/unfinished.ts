@@ -25,7 +25,8 @@ export async function describeUnfinished(tx: Transaction): Promise<string[]> {
       select cast(${noun} as text) as noun, count(*) as found
       from (select 1 from ${tx.store.table(table)} where ${sql.raw(where)} limit ${MAX_COUNT}) as counted`,
   )
-  // One statement has one snapshot, so it sees work that moves from one table to another.
+  // Count all tables in one statement, and thus one snapshot. Separate queries could miss work that moves
+  // from one table to another between them.
   const rows = await tx.query<{ noun: string; found: unknown }>(sql`
     select noun, sum(found) as found
     from (${sql.join(counts, ' union all ')}) as counts

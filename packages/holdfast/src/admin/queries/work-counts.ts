@@ -10,7 +10,10 @@ import { type BoundedReader, COUNT_MAX, capped } from '../paging/reader.ts'
 
 type GroupColumn = 'state' | 'name'
 
-/** Groups by the column `state`, which lacks the changes that current-state.ts derives. */
+/**
+ * Groups by the stored `state` column. An item's current state can differ from it, for example once its delay
+ * has passed (see current-state.ts).
+ */
 export const BY_STORED_STATE: Grouping<GroupColumn> = {
   table: 'work',
   columns: ['state', 'name'],
@@ -106,7 +109,7 @@ async function countDerived(
   groups: readonly Group<GroupColumn>[],
 ): Promise<Group<GroupColumn>[]> {
   const { store, nowMs, maxCount } = reader
-  // The first count has already applied the row limit that all groups share.
+  // Reuse the cap at which `countGroups` has stopped, so that this recount stays within the same row budget.
   const max = Math.min(maxCount, ...groups.flatMap(({ count }) => (count.isCapped ? count.value : [])))
   const counted: Group<GroupColumn>[] = []
   for (const [storedStates, state, range] of rangesOf(reader)) {
@@ -124,7 +127,8 @@ async function countDerived(
       select state || ' ' || count(*) || ' ' || min(started_at_ms) as stats
       from (${items}) as counted
       group by state`
-    // A scalar subquery can return only one value.
+    // The counts of all states are joined into one string, because a scalar subquery can return only one
+    // value.
     const rows = await store.read<{ place: number; stats: string | null }>(sql`
       select place, (select ${concatenate}(stats, ',') from (${statsByState}) as states) as stats
       from ${keyRows(reader, ['state', 'name'], keys)}`)

@@ -25,7 +25,10 @@ interface DetailsRow extends Record<'input' | 'output' | 'reason' | 'waits' | 'h
   readonly is_past_no_return: unknown
 }
 
-/** Logs and participants print an id with a suffix, as in `order-7~k3f9`. Removes it, unless an item has that very id. */
+/**
+ * Logs and participants print an id with a suffix, as in `order-7~k3f9`. This function removes the suffix,
+ * unless an item has exactly the given id.
+ */
 export async function resolveWorkId({ store }: BoundedReader, given: string): Promise<string> {
   const withoutSuffix = parseIdentity(given)?.id
   if (!withoutSuffix) return given
@@ -55,7 +58,8 @@ export async function readWorkDetails(reader: BoundedReader, given: string): Pro
       ? calls.find(({ failure, attempts }) => failure !== null && attempts > 0)
       : undefined
   const error = retried?.failure ?? row.reason
-  // Only these items have actions that depend on their whole journal.
+  // Read the whole journal only for failed, stuck and retrying items. The actions available for other items
+  // do not depend on it.
   const needsJournal = summary.cause !== null || summary.state === 'stuck' || retried !== undefined
   const [tree] = needsJournal ? await readTrees({ store: reader.store, query: reader.store.read }, [id]) : []
   const awaitedReplies: AwaitedReply[] = (isForward(summary.state) ? calls : [])
@@ -147,7 +151,10 @@ function withImpliedCall(calls: Call[], { type, state, endedAtMs }: WorkSummary,
   ]
 }
 
-/** Returns the attempt of a job that runs or has succeeded. It is only recorded in the job's own row. */
+/**
+ * Returns a job's running or successful attempt. It is derived from the job's own row, because the journal
+ * records only failed attempts.
+ */
 function currentAttempt(
   { type, state, endedAtMs }: WorkSummary,
   { holder, claimed_at_ms }: DetailsRow,

@@ -1,4 +1,4 @@
-/** Lists items. The index `work_state` has one range for each stored state and name. */
+/** Lists work items, using the `work_state` index, which has one range for each stored state and name. */
 
 import { type Sql, sql } from '../../store/sql/sql.ts'
 import { currentState, currentWait, statesOf } from '../../work/rows/current-state.ts'
@@ -190,7 +190,10 @@ export function isSelected(
   )
 }
 
-/** An item can have a key and a unique or debounce key. The two index ranges do not overlap. */
+/**
+ * Returns two conditions that together match `key`: one for an item's `key`, and one for its unique or
+ * debounce key. No item matches both conditions.
+ */
 function rangesOfKey(key: string): Sql[] {
   return [
     sql`(work_key = ${key} and ${inIndex('key')})`,

@@ -1,4 +1,7 @@
-/** Turns the rows of a journal into a timeline. One row yields the entry of its call, and that of its compensation. */
+/**
+ * Turns the rows of a journal into a timeline. A row can produce two entries: one for the call, and one for
+ * its compensation or confirmation.
+ */
 
 import { SKIPPED } from '../../work/operator/operator-actions.ts'
 import { NOT_RUN_ADVICE, nameOfNotRun } from '../../work/replay/calls-not-run.ts'
@@ -46,7 +49,10 @@ export function toTimeline(subject: Subject, calls: readonly Call[]): TimelineEn
   return timeline
 }
 
-/** Returns the failed attempts of the call itself, or else those of its compensation or confirmation. */
+/**
+ * Returns the failed attempts of the call. With `isReversal`, returns the failed attempts of its compensation
+ * or confirmation instead.
+ */
 export function failuresOf(call: Call | undefined, { isReversal = false } = {}): FailedAttempt[] {
   return parseFailedAttempts(call?.failed_attempts).filter(
     ({ phase }) => isReversal !== ['do', 'try'].includes(phase),

@@ -1,4 +1,4 @@
-/** Reads the consumers, the kinds of work and the schedules that processes run. */
+/** Lists the consumers and the kinds of work, with the number of processes that run each. */
 
 import { consumerScope, parseConsumerScope } from '../../messaging/consumer-id.ts'
 import { consumerIdSql } from '../../messaging/consumer-id-sql.ts'

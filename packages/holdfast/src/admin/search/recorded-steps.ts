@@ -9,7 +9,7 @@ import { redactText } from '../paging/content.ts'
 import type { BoundedReader } from '../paging/reader.ts'
 
 const SCOPE_PREFIX = 'participant/'
-/** The most rows that one range of the primary key contributes. */
+/** The maximum number of rows to read from one range of the primary key. */
 const ROWS_MAX = 200
 
 interface StepRow {
@@ -59,7 +59,11 @@ async function readScopes({ store }: BoundedReader): Promise<string[]> {
   return rows.map(({ found }) => found)
 }
 
-/** A participant knows a saga as `ID~SUFFIX`, and its children as `ID/STEP~SUFFIX`. Other callers send any id. */
+/**
+ * Reads the rows of a saga and its children. Participants record a saga as `ID~SUFFIX`, and its children as
+ * `ID/STEP~SUFFIX`. The plain id is matched too, because callers other than Holdfast's sagas need not add a
+ * suffix.
+ */
 async function readRowsOfSaga(reader: BoundedReader, scopes: readonly string[], sagaId: string) {
   const ranges: StepRow[][] = []
   for (const scope of scopes)
