@@ -4,7 +4,7 @@ import { terminalText } from './terminal-text.ts'
 
 const PROGRESS_INTERVAL_MS = 5_000
 
-/** Prints each step as it begins, and again while it lasts. */
+/** Prints each step when it begins, and a progress line every five seconds while it runs. */
 export class Progress {
   readonly #io: Io
   #step: string | undefined

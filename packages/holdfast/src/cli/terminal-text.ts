@@ -30,8 +30,8 @@ export function terminalText(
 }
 
 /**
- * The continuation lines start below the last column of a table, or else indented. A word that is too long, such
- * as an address, is left whole so that it can be copied.
+ * Wraps a line between words. In a table row, continuation lines are aligned with the last column. Otherwise
+ * they are indented. A word that is too long, such as a URL, is not split, so that it can be copied.
  */
 function wrapLine(line: string, columns: number): string {
   if (line.length * 2 <= columns || stringWidth(line) <= columns) return line

@@ -7,8 +7,10 @@ export type TlsFiles = Readonly<Record<'ca' | 'cert' | 'key', string | undefined
 const PARAMETERS = ['caFile', 'certFile', 'keyFile']
 
 /**
- * Reads the files that the query of a URL names. `named` is the URL's option, for error messages.
- * @throws CliError for a misspelled parameter or an empty file, which would otherwise change who is trusted
+ * Reads the PEM files given in a URL's query string. `named` is the name of the option that has the URL, for
+ * error messages.
+ * @throws CliError for a misspelled parameter or an empty file, because ignoring either would silently change
+ *   which certificates are trusted
  */
 export function readTlsFiles(query: string | undefined, named: string): TlsFiles {
   const parameters = new URLSearchParams(query)

@@ -31,7 +31,7 @@ export async function copySchema(copy: Copy, onBytes: (bytes: number) => void): 
   const dump = start('pg_dump', fromUrl, env, [`--schema="${schema}"`, '--format=custom', '--compress=0'])
   const restore = start('pg_restore', toUrl, env, ['--single-transaction'])
   dump.child.stdout.on('data', (chunk: Buffer) => onBytes(chunk.length)).pipe(restore.child.stdin)
-  restore.child.stdin.on('error', () => {}) // its exit code has the cause
+  restore.child.stdin.on('error', () => {}) // the failure is reported when pg_restore exits
   try {
     await Promise.all([dump.ended, restore.ended])
   } finally {
@@ -40,7 +40,10 @@ export async function copySchema(copy: Copy, onBytes: (bytes: number) => void): 
   }
 }
 
-/** The password travels in the environment, because other users can read the arguments. */
+/**
+ * Starts the program. The password is passed in the environment, because other users of the machine can see a
+ * process's arguments.
+ */
 function start(
   program: string,
   url: string,

@@ -97,7 +97,7 @@ async function report(invocation: Invocation, request: MoveRequest): Promise<Rep
     }
   } catch (thrown) {
     if (thrown instanceof CliError) throw thrown
-    // Citus puts the remedy into the hint.
+    // Show the error's `hint` field too, because that is where Citus explains how to fix the problem.
     const { hint } = thrown as { hint?: string }
     const error = withoutLogins(
       isHoldfastError(thrown) ? describeCommandError(thrown).message : errorText(thrown),
@@ -144,7 +144,7 @@ async function connect(connectionString: string): Promise<Session> {
     keepAliveInitialDelayMillis: KEEPALIVE_DELAY_MS,
     application_name: 'holdfast-cli',
   })
-  session.on('error', () => {}) // the next statement fails
+  session.on('error', () => {}) // a lost connection is reported by the next statement
   await session.connect().catch((error: unknown) => Promise.reject(translatePostgresError(error, 'connect')))
   await session.query('set statement_timeout = 0; set idle_session_timeout = 0')
   return session

@@ -11,8 +11,9 @@
  * Invariant: only the store that the coordinator names is ever unsealed, and the switch happens only while both are
  * sealed. So at most one accepts work, and it has all commits.
  *
- * No shard moves to the worker on which its store is open. A statement that waits there for the shard already has its
- * snapshot, which is older than the copied rows. So giving up a move leaves the shards where they are.
+ * A shard is never moved to the worker on which its store is accepting work. A statement there that is
+ * blocked by the move has already taken its snapshot, so it would not see the copied rows. This is why
+ * cancelling a move does not move the shards back.
  *
  * Every run begins with `settle` too. That finishes a move that was killed after its switch, and undoes one that was
  * killed before. An earlier copy is never reused, because the original may have accepted work since.
@@ -60,7 +61,7 @@ export interface MoveRequest {
   query<Row>(text: string): Promise<Row[]>
   /** Returns the store's schema on a worker. */
   storeAt(address: Address): Promise<Store>
-  /** Announces a step. `detail` describes how far it is. */
+  /** Reports that a step has begun. `detail` returns a description of its progress. */
   progress(step: string, detail?: () => string): void
 }
 
@@ -192,7 +193,8 @@ export class StoreMove {
     const original = await storeAt(store.address)
     const size = await readSize(original)
     if (size === undefined) throw usageError(`the store "${name}" is not on ${from}`)
-    // The store's worker has left the cluster, and has joined again under a new number.
+    // Nothing needs to be copied if the address is the same. This happens if the store's worker has left the
+    // cluster and rejoined it under a new group id.
     if (from === to) return [switchStep]
     if (store.move === null) await refuseObstacles(original, await storeAt(target), to)
     const copy = {

@@ -1,8 +1,8 @@
 import type { CitusStore, CitusWorker, Cluster } from '../../shards/citus-catalog.ts'
 
 /**
- * Returns the new worker of each store that should move. Stores leave the workers that take no shards, and are then
- * spread until the workers' counts differ by at most one. Uses no I/O.
+ * Returns the new worker of each store that should move. First moves all stores off the workers that do not
+ * accept shards, and then rebalances the stores until the workers' counts differ by at most one. Uses no I/O.
  */
 export function planMoves({ workers, stores }: Cluster): Map<string, CitusWorker> {
   const moves = new Map<string, CitusWorker>()

@@ -122,7 +122,10 @@ async function examine(opened: OpenedStore, plan: Plan): Promise<DoctorFinding[]
   ]
 }
 
-/** A role that cannot read the tables can still read the catalog, which shows the permissions that it lacks. */
+/**
+ * Reports missing permissions after the regular checks have failed with "permission denied". This works
+ * because a role that cannot read Holdfast's tables can still read PostgreSQL's catalog.
+ */
 async function examinePermissions(
   { store }: OpenedStore,
   plan: Plan,
@@ -150,7 +153,8 @@ function readPlan(invocation: Invocation): Plan {
   const processes = wholeNumber(invocation, 'processes', COUNT) ?? 1
   return {
     leaseMs: lease === undefined ? LEASE_MS : parseAge('lease', lease),
-    // Outside a pool, Holdfast opens one connection for LISTEN, and one when the pool is exhausted.
+    // Each process can open two connections in addition to its pool: one for LISTEN, and one for when the
+    // pool is exhausted.
     poolConnections: poolSize === undefined ? undefined : (poolSize + 2) * processes,
   }
 }

@@ -9,8 +9,8 @@ import { planMoves } from '../citus/plan-moves.ts'
 import { type DoctorFinding, note, ok, problem, warning } from './finding.ts'
 
 /**
- * Checks the placement of one store of `citusStores`. Together, the advice for all stores spreads them
- * evenly.
+ * Checks which Citus worker one store of `citusStores` is on. If an operator follows the advice for every
+ * store, the stores end up evenly distributed.
  */
 export function judgeCluster(cluster: Cluster, name: string): DoctorFinding[] {
   const store = cluster.stores.find((one) => one.name === name)

@@ -53,7 +53,8 @@ export async function copyTable(
   const types = await readTargetTypes(tx, table.name)
   const values = table.columns.map((column, i) => {
     const type = types.get(column)
-    // SQLite keeps a fraction in an integer column, such as a delay of 0.5 ms. `numeric` is exact for all integers.
+    // Cast through `numeric`, because SQLite can store a fraction, such as a delay of 0.5 ms, in an integer
+    // column. Unlike a float, `numeric` keeps large integers exact.
     return sql.raw(`(value ->> ${i})::${type === 'bigint' ? 'numeric::bigint' : type}`)
   })
   for await (const rows of readPages(file, table)) {
@@ -67,8 +68,9 @@ export async function copyTable(
 }
 
 /**
- * Yields each row as a JSON array of strings, so that JavaScript rounds no integer. A page begins after the last key of the
- * previous one, and is measured before it is read, because a single row can have megabytes.
+ * Reads a table in pages, using keyset pagination. Each row is a JSON array of strings, so that JavaScript
+ * does not round large integers. The sizes of the rows are queried before each page is read, because a single
+ * row can be several megabytes.
  */
 async function* readPages(file: Store, { name, columns, key }: SourceTable): AsyncGenerator<string[]> {
   const asJson = (names: readonly string[]) =>

@@ -6,8 +6,8 @@
  * 3. The file is sealed. The seal is a row that names the target, and triggers that reject all writes.
  * 4. The transaction of step 2 copies all rows, including the seal's, and commits.
  *
- * Invariant: at most one of the two accepts the store's work, because the seal commits before the copy does, and a sealed
- * file goes to no other target.
+ * Invariant: at most one of the two databases accepts the store's work, because the seal commits before the
+ * copy does, and a sealed file cannot be imported into another target.
  *
  * After a crash, the target is either empty or has the seal's row. A repeated command therefore copies
  * everything or nothing. If the commit of a killed command is still in flight, the locks of step 2 wait for
@@ -58,7 +58,7 @@ export const EXEMPT_TABLES: readonly string[] = [
   'outbox_floor',
 ]
 
-/** A transaction needs a timeout, but a large file must not reach it. */
+/** Every transaction needs a timeout. This one is a day, so that even a large import finishes in time. */
 const TIMEOUT_MS = 86_400_000
 const READING = { readOnly: true, timeoutMs: TIMEOUT_MS } as const
 
@@ -190,7 +190,10 @@ async function checkTarget(
   return 'unused'
 }
 
-/** A process that starts on the target too early waits for these locks with its first write. */
+/**
+ * Locks the target's tables. If an application process connects to the target too early, its first write
+ * blocks until the import has finished.
+ */
 async function lockTarget(tx: Transaction): Promise<void> {
   const tables = copiedTables(tx.store).map((name) => tx.store.table(name))
   await liftServerLimits(tx)

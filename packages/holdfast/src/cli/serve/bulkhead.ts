@@ -2,15 +2,16 @@
  * Keeps the steps of one service from occupying all slots of the runner, so that a service that is slow or
  * hangs delays only the transactions that call it.
  *
- * Only `concurrencyPerWorker` steps call the service at a time, so events need not wait behind a backlog of steps. Up to
- * `WAITING_MAX` further steps wait for their turn. The later calls of a transaction go first, so that a backlog does
- * not leave all its transactions half done.
+ * Only `concurrencyPerWorker` steps call the service at a time, so events need not wait behind a backlog of
+ * steps. Up to `WAITING_MAX` more steps wait in a queue. Transactions that have already begun take priority
+ * over new ones, so that a backlog does not leave all its transactions half done.
  *
- * A step above both limits waits for a permit, and keeps its slot meanwhile. For a fast service, this
- * provides backpressure: the runner claims sagas only as fast as the service responds. The service counts as
- * overloaded if no step succeeds in the first `SILENCE_MS` of a wait, or if a wait lasts `PERMIT_WAIT_MS`.
- * Such steps are then turned away at once, so that their sagas free their slots and retry later. That ends
- * when no step has been turned away for `SILENCE_MS`.
+ * If that queue is full too, a step waits for a place in it (a permit), and keeps its runner slot meanwhile.
+ * For a fast service, this provides backpressure: the runner claims sagas only as fast as the service
+ * responds. The service is considered overloaded if no step succeeds in the first `SILENCE_MS` of such a
+ * wait, or if the wait lasts `PERMIT_WAIT_MS`. Steps that find the queue full are then rejected at once, so
+ * that their sagas free their slots and retry later. The service is considered healthy again when no step has
+ * been rejected for `SILENCE_MS`.
  *
  * @see Nygard, "Release It!" (2007), the pattern Bulkheads
  */
@@ -38,7 +39,10 @@ export class Bulkhead {
     this.#permits = new PrioritySemaphore(this.limit)
   }
 
-  /** Returns undefined if the call was turned away, or aborted before its turn. */
+  /**
+   * Runs `call` within the limits. Returns undefined without running it if the service is overloaded, or if
+   * `signal` aborts while it is queued.
+   */
   async run<T extends object>(
     { signal, isFirst }: { readonly signal: AbortSignal; readonly isFirst: boolean },
     call: () => Promise<T>,

@@ -67,7 +67,7 @@ const Retry = v.pipe(
 const Step = v.pipe(
   v.strictObject({
     service: v.pipe(v.string(), v.regex(SERVICE_NAME, 'must have 1 to 40 letters, digits, "_" or "-"')),
-    // Without "." and "/", an action cannot leave the path of its service.
+    // The action becomes part of a URL, so "." and "/" are forbidden to prevent path traversal.
     action: v.pipe(v.string(), v.regex(/^[\w-]{1,80}$/, 'must have 1 to 80 letters, digits, "_" or "-"')),
     kind: v.optional(v.picklist(['compensated', 'final', 'tcc']), 'compensated'),
     input: v.optional(v.unknown()),
@@ -87,8 +87,9 @@ const Input = v.strictObject({
 })
 
 /**
- * The saga's output is the list of the steps' results. Its steps are named `1:service.action` and so on.
- * Services can also request its start in `otherStores`.
+ * Defines the saga that runs submitted transactions. Its steps are named `1:service.action` and so on, and
+ * its output is the list of their results. `otherStores` are additional databases in which services can
+ * submit a transaction.
  */
 export function defineDeclaredTransaction<Tx>(
   hf: Holdfast<Tx>,
@@ -129,7 +130,10 @@ function isJson(text: unknown): text is string {
   return typeof text === 'string' && parseJsonOr(text, undefined) !== undefined
 }
 
-/** An operator who skips a step can give it any result. */
+/**
+ * Converts a step's result to JSON text. It normally is JSON text already, but an operator who skips a step
+ * can supply any value.
+ */
 function asJson(result: unknown): string {
   return isJson(result) ? result : encodeForeign('result', result)
 }

@@ -20,8 +20,9 @@ import type { CallLimits } from './open-calls.ts'
 const MAX_PAYLOAD_BYTES = 1_048_576
 
 /**
- * Each service and topic is one consumer, so services do not delay each other. The group differs from the
- * name under which the service records handled events, because both records can be in one database.
+ * Defines the consumer that delivers one topic to one service. Each service has its own consumers, so
+ * services do not delay each other. The group name has the prefix `serve-`, because the service may record
+ * handled events under its own name in the same database, and the two records must not collide.
  */
 export function defineDelivery(
   hf: AnyHoldfast,

@@ -1,4 +1,7 @@
-/** The event that a declared transaction with `publishTo` publishes, in the commit that ends it. */
+/**
+ * Builds the event that reports the outcome of a submitted transaction, if the client has set `publishTo`.
+ * The event commits together with the saga's final state.
+ */
 import { randomUUID } from 'node:crypto'
 import { decodeTrace } from '../../core/context/trace.ts'
 import { parseError } from '../../core/error-record.ts'

@@ -3,9 +3,9 @@
  * limit, and wait for their turn in the order of their arrival. Events get at most half of the limit, because
  * a customer may be waiting for a step.
  *
- * A service with fewer workers than open calls keeps the other calls in its own queue. That wait must not
- * cost an attempt, so a call's timeout starts again whenever the service answers a call that was sent before
- * it. Fewer than `limit` calls are ahead, so no call lasts longer than `limit` times `timeoutMs`.
+ * If a service receives more calls than it can process at once, it queues the rest. A call must not time out
+ * just because it is queued there, so its timeout restarts whenever the service answers a call that was sent
+ * before it. Fewer than `limit` calls are ahead, so no call lasts longer than `limit` times `timeoutMs`.
  */
 import { linkSignals } from '../../core/time/abort.ts'
 import { systemClock } from '../../core/time/clock.ts'

@@ -1,6 +1,6 @@
 /**
- * If a service is overloaded, bulkhead.ts rejects further steps for it. They are retried like any step, but
- * log no warning, because they are merely a backlog.
+ * Creates the error with which a step is rejected if its service is overloaded (see bulkhead.ts). The step is
+ * retried as usual, but the error is logged only at debug level, because a backlog is not a failure.
  */
 import { consoleLog, withExpectedAsDebug } from '../../core/diagnostics/log.ts'
 import { notCalled } from '../../participant/unanswered.ts'

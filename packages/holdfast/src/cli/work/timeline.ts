@@ -32,8 +32,8 @@ export function printWorkTimeline(item: WorkDetailsView): string[] {
     ['why', item.why],
   ])
   const isSaga = item.type === 'saga'
-  // A job has only one call, which its attempts already show, so list only its transactions and
-  // compensations.
+  // For a job, list only its transactions and compensations. The call of the job's function is already shown
+  // in the list of attempts.
   const entries = item.timeline.filter(
     ({ kind }) => isSaga || kind === 'job-transaction' || kind === 'compensate',
   )
