@@ -36,7 +36,10 @@ export class SilenceWatch {
     this.#silentChecks = 0
   }
 
-  /** Counts checks instead of time, so that a pause of this process is not blamed on the server. */
+  /**
+   * Schedules the next check. Silence is measured in checks instead of elapsed time, so that a pause of this
+   * process is not mistaken for an unresponsive server.
+   */
   #arm(): void {
     const check = (): void => {
       this.#alarm = undefined

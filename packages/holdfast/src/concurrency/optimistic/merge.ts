@@ -45,7 +45,7 @@ const FieldsOptions = v.object({
  * (`base`). The merge succeeds if the updates changed different columns, or set a column to the same value.
  *
  * Returns the columns to write over `theirs`, which may be none. Columns that are missing from `mine` count
- * as unchanged. A date, a bigint or a decimal equals its JSON form.
+ * as unchanged. A date, a bigint or a decimal is considered equal to its JSON representation.
  * @throws MERGE_CONFLICT with all columns that the two sides changed differently
  * @example
  * ```ts
@@ -82,7 +82,10 @@ export function mergeFields(
   return Object.fromEntries(changes)
 }
 
-/** A value equals its JSON form, because `base` and `mine` have often been sent to a client and back. */
+/**
+ * Compares two values, and treats a value as equal to its JSON representation, because `base` and `mine` have
+ * often been sent to a client and back.
+ */
 function isSame(a: unknown, b: unknown): boolean {
   const asJson = (value: unknown): unknown =>
     typeof value === 'bigint'

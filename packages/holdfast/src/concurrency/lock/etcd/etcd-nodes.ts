@@ -16,7 +16,7 @@ const HEDGE_DELAY_MS = 400
 /** Replaces the driver's retries and circuit breaker, which would block healthy nodes after an election. */
 const NO_POLICY = { execute: async (call: () => unknown) => call() }
 
-/** The members of `Etcd3` that are needed to open a client like it. */
+/** The members of `Etcd3` that are needed to open another client with the same options. */
 interface DriverClient extends EtcdLike {
   readonly options?: { readonly hosts?: string | readonly string[] }
   readonly maintenance?: unknown

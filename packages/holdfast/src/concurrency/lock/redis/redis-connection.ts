@@ -1,5 +1,5 @@
 /**
- * Runs scripts on the primary, also after a failover that has left the connection open.
+ * Runs scripts on the Redis primary, even after a failover that has left the connection open.
  *
  * The former primary may now be a replica, or be frozen or cut off. A new connection resolves the address
  * again, or asks Sentinel. The application's client is left alone, because ioredis would repeat the
@@ -30,7 +30,7 @@ export class RedisConnection {
   readonly #clock: Clock
   readonly #onMoved: () => void
   readonly #silence: SilenceWatch
-  /** In the order in which they were sent. */
+  /** The calls that are waiting for a reply, in the order in which they were sent. */
   readonly #calls = new Set<Call>()
   #own: RedisDuplicateLike | undefined
   #movedAtMs = Number.NEGATIVE_INFINITY

@@ -214,7 +214,10 @@ class RedisEngine implements LockEngine {
     this.#subscribeAgain()
   }
 
-  /** The subscriber may still be connected to the former primary. */
+  /**
+   * Drops the pub/sub connection, which may still point to the former primary, and wakes the waiters, so that
+   * their next request subscribes again.
+   */
   #subscribeAgain(): void {
     this.#subscriber?.disconnect()
     this.#subscriber = this.#subscribing = undefined

@@ -1,5 +1,5 @@
 /**
- * Decides when a waiter that is not notified asks for its lock again.
+ * Chooses the polling interval of a lock waiter that receives no notifications.
  *
  * Ordinary back-off would leave the lock idle: the next holder is the oldest waiter, so it would sleep
  * longest, and delay everyone behind it. Instead, a waiter estimates its remaining wait from how fast the
@@ -8,7 +8,9 @@
  */
 
 export const POLL_MAX_MS = 200
-/** The shortest pause of a waiter that is next, or whose queue moves. */
+/**
+ * The minimum polling interval if the waiter is next in line, or if the queue has advanced during its wait.
+ */
 const NEAR_MIN_MS = 1
 const FAR_MIN_MS = 5
 
@@ -32,7 +34,8 @@ export class PollPace {
     }
     this.#blockers = blockers
     const waitedMs = nowMs - this.#joinedAtMs
-    // On average, the current holder has used half of its time.
+    // Estimate the remaining wait. The current holder counts as half a blocker, because on average it is
+    // halfway through its work.
     const turnInMs = (waitedMs / (this.#passed + 1)) * (blockers - 0.5)
     const pauseMs = Math.min(waitedMs, Math.max(turnInMs, nowMs - this.#movedAtMs)) / 2
     const minMs = this.#passed > 0 || blockers === 1 ? NEAR_MIN_MS : FAR_MIN_MS

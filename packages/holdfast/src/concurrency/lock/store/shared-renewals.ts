@@ -1,4 +1,7 @@
-/** Renews the entries that are due at about the same time with one statement, such as those of all leaders. */
+/**
+ * Batches lock renewals that are due at about the same time into one statement. This helps, for example, if
+ * one process takes part in many leader elections.
+ */
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Store } from '../../../store/store.ts'
 import type { LockRequest } from '../engine.ts'
@@ -22,7 +25,10 @@ export function sharesRenewals({ dialect }: Store, { ttlMs }: LockRequest): bool
   return dialect.name === 'postgres' && ttlMs >= TTL_MIN_MS
 }
 
-/** Returns undefined if the entry was left out. The caller then sends its own statement. */
+/**
+ * Renews the entry as part of a batch. Returns undefined if the batch did not cover it, for example because
+ * its row was locked or no other renewal was due. The caller must then renew it separately.
+ */
 export async function renewWithOthers(store: Store, request: LockRequest): Promise<LockRow | undefined> {
   let batch = gathering.get(store)
   if (batch === undefined) {

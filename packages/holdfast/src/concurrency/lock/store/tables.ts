@@ -6,8 +6,9 @@ import type { QueueEntry } from '../queue.ts'
  * is at least the highest token that was granted. It must not decrease, so the row is never deleted.
  * `changed_ms` is on the store's clock.
  *
- * No entry outlasts `listed_hour`, which counts hours since 1970. Its index finds the held locks among all names that were
- * ever used. It changes once an hour, so most grants and releases write no index entry.
+ * `listed_hour` is an hour, counted from 1970, by which all entries will have expired. The index on it lets
+ * `list` find the held locks without scanning every name that was ever used. The value changes only about
+ * once an hour, so most grants and releases do not have to update that index.
  */
 export const lockTables: Ddl = ({ table, index }, { dialect, bigint, updated }) => [
   `create table ${table('lock')} (

@@ -8,8 +8,9 @@ export interface NodeEntry extends QueueEntry {
 }
 
 /**
- * ZooKeeper counts the children of a node in 32 bits. After an overflow, it repeats the last number or
- * returns negative ones, which say nothing about the order of arrival. Such a node has no place in the queue.
+ * Returns false if the node's sequence number has overflowed. ZooKeeper numbers a node's children with a
+ * 32-bit counter, and after an overflow it repeats the last number or returns negative ones. Such numbers do
+ * not reflect the order of arrival, so these nodes are excluded from the queue.
  */
 export function hasOrder({ sequence }: NodeEntry): boolean {
   return sequence >= 0 && sequence < 2 ** 31 - 1
