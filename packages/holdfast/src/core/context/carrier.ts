@@ -25,7 +25,9 @@ export function captureContext(carrier: ContextCarrier | undefined): string | nu
   return value === undefined ? null : encodeJson('the captured context', value, MAX_CONTEXT_BYTES)
 }
 
-/** Runs `run` with a stored context. The outcome is that of `run`, whatever `restore` returns. */
+/**
+ * Calls `run` inside the stored context. Returns the result of `run`, and ignores the result of `restore`.
+ */
 export function restoreContext<T>(
   carrier: ContextCarrier | undefined,
   stored: string | null | undefined,

@@ -31,8 +31,8 @@ export function activeTrace(rootName?: string): TraceHeaders | undefined {
 }
 
 /**
- * Selects the trace from headers that another program has written. Accepts only the standard names, because
- * the result is added to requests, in which other headers have a meaning.
+ * Extracts the trace headers from headers that another program has written. Only the W3C names are accepted,
+ * because the result is added to outgoing requests, where arbitrary headers could change their behavior.
  */
 export function foreignTrace(headers: unknown): TraceHeaders | undefined {
   return keepSendable(W3C_HEADERS.map((name) => [name, Object(headers)[name]]))

@@ -2,8 +2,8 @@
  * Decides which AsyncLocalStorage values a callback of the application sees.
  *
  * Background work would otherwise inherit the context that happened to start it: the first request of the
- * process, or the request that started a work item while the worker had room. So every callback begins in an empty
- * context, and only the value that `capture` returned travels with a message or a work item.
+ * process, or the request that started a work item while the worker had a free slot. So every callback begins
+ * in an empty context, and only the value that `capture` returned travels with a message or a work item.
  */
 import { AsyncResource } from 'node:async_hooks'
 

@@ -1,6 +1,6 @@
 /**
- * On Node 20 and 22, each AsyncLocalStorage in use slows down every promise of the process, also those of the
- * application. All of Holdfast's values therefore travel in one.
+ * On Node 20 and 22, each active AsyncLocalStorage slows down every promise in the process, including the
+ * application's. All of Holdfast's context variables therefore share a single AsyncLocalStorage.
  */
 import { AsyncLocalStorage } from 'node:async_hooks'
 

@@ -56,13 +56,14 @@ export const failpointNames: readonly string[] = [
   'queue.move.copied',
   // After a move commits, before consumers receive its messages.
   'queue.move.after',
-  // In the transaction that handles or parks a message, before the claim. On PostgreSQL, COMMIT carries the claim.
+  // In the transaction that handles or parks a message, before the claim. On PostgreSQL, the claim is sent
+  // together with COMMIT.
   'queue.claim.before',
   // SQLite only. After the claim has deleted the pending row, before the handler starts.
   'queue.claim.deleted',
-  // After messages are inserted, before the same transaction advances the partition's next offset.
+  // After messages are inserted, before the same transaction adds them to each consumer group's pending rows.
   'store-queue.append.inserted',
-  // After old messages are deleted, before the same transaction advances the partition's first offset.
+  // After old messages are deleted, before the same transaction advances the topic's first offset.
   'store-queue.sweep.deleted',
   // After a group's new NATS consumer is created, while the old consumer still exists.
   'nats.subscribe.created',

@@ -15,8 +15,8 @@ export interface Log {
 
 /**
  * An application's logger: `console`, pino, winston, bunyan, NestJS, or any object with these methods.
- * Holdfast calls pino and bunyan as `warn(fields, message)` and all others as `warn(message, fields)`. For NestJS,
- * the message also names the fields and the cause, because some of its loggers drop further arguments.
+ * Holdfast calls pino and bunyan as `warn(fields, message)` and all others as `warn(message, fields)`. For
+ * NestJS, the message also names the fields and the cause, because some of its loggers drop extra arguments.
  */
 export interface Logger {
   readonly debug?: LogMethod
@@ -143,7 +143,10 @@ function toJsonValue(value: unknown, depth: number, isRetried = false): unknown 
   )
 }
 
-/** A thrown value that is not an error can be anything, such as the response of an HTTP client. */
+/**
+ * Converts a thrown value for the log. Anything other than an error is reduced to sanitized text, because it
+ * could be an object with secrets, such as the response of an HTTP client.
+ */
 function thrownToJson(thrown: unknown, depth: number, isRetried: boolean): unknown {
   return isError(toInspectable(thrown))
     ? toJsonValue(toInspectable(thrown), depth, isRetried)

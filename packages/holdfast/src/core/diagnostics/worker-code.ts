@@ -34,14 +34,21 @@ export class WorkerCode {
 
 const WORKER_CODE = Symbol.for('holdfast.context.worker-code')
 
-/** Holds the worker's code that is calling, if any. All copies of Holdfast in a process share this context. */
+/**
+ * Returns the async variable that identifies the `WorkerCode` in which the caller is running, if any. All
+ * copies of Holdfast in a process share this variable.
+ */
 export function workerCode(): AsyncVariable<WorkerCode> {
   const shared = globalThis as Record<symbol, AsyncVariable<WorkerCode>>
   shared[WORKER_CODE] ??= new AsyncVariable()
   return shared[WORKER_CODE]
 }
 
-/** Calls a function of the application that can continue after its attempt has timed out or was stopped. */
+/**
+ * Calls an application function, and keeps the current `WorkerCode` from ending until the function has
+ * finished. This matters because the function can keep running after its attempt has timed out or was
+ * stopped.
+ */
 export function trackWorkerCode<T>(run: () => T): T {
   const code = workerCode().get()
   return code === undefined ? run() : code.track(run)

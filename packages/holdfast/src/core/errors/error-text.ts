@@ -1,6 +1,7 @@
 /**
- * The only way to turn an error into text. Logs, spans, health, stored errors, answers and the command line all use it, so
- * none of them can forget to remove a secret. The error itself is never changed, and the application's `catch` gets all of it.
+ * Converts errors to text without secrets. Logs, spans, health reports, stored errors, responses and the
+ * command line must all use this module, so that secrets are removed in one place. The error object is never
+ * changed, so the application's `catch` still sees every detail.
  *
  * A message can quote long, untrusted input, so each pattern must take linear time.
  */
@@ -47,7 +48,10 @@ function withCauses(thrown: unknown, depth: number): string {
   return own === '' ? more : `${own}: ${more}`
 }
 
-/** A library may change the message after the trace was taken. The trace then has the old one, and only its frames are kept. */
+/**
+ * Returns the stack trace with a sanitized message. If a library has changed the message after the trace was
+ * captured, the trace still starts with the old message, so only its frames are kept.
+ */
 function stackOf(error: Error): string {
   const { name, message, stack } = error
   const text = messageOf(error, 0)
@@ -60,7 +64,8 @@ function stackOf(error: Error): string {
 
 /** Describes an object that was thrown in place of an error, such as a response. */
 function jsonOf(thrown: object): string {
-  // Reads the member from its owner, because `value` is already the result of `toJSON`.
+  // A replacer for `JSON.stringify`. It detects errors through `this[key]`, because `value` has already been
+  // converted by `toJSON`.
   function harmless(this: Record<string, unknown>, key: string, value: unknown): unknown {
     if (isError(this[key])) return messageOf(this[key], DEPTH_MAX)
     return typeof value === 'bigint' ? String(value) : value
@@ -74,9 +79,12 @@ function jsonOf(thrown: object): string {
   }
 }
 
-/** The places where libraries and PostgreSQL quote the values of a statement, each with the part that remains. */
+/**
+ * Patterns for the places where libraries and PostgreSQL quote a statement's values in an error message, each
+ * with its replacement.
+ */
 const QUOTED_VALUES: readonly (readonly [RegExp, string])[] = [
-  // MikroORM appends the detail of PostgreSQL, which has the row or its key.
+  // MikroORM appends PostgreSQL's DETAIL field, which contains the row or its key.
   [/(?:\n - detail: | - detail: (?=Key \(|Failing row ))[\s\S]*/, ''],
   // PostgreSQL quotes a value that does not fit its column.
   [/(invalid input (?:syntax|value) for .{1,200}?: |malformed \w+ literal: )"[\s\S]*"/, '$1"***"'],
@@ -86,7 +94,10 @@ const QUOTED_VALUES: readonly (readonly [RegExp, string])[] = [
 
 /** Matches the start of any SQL statement. Use it only on the errors of a driver. */
 const ANY_STATEMENT = /^\s*(?:insert|update|delete|select|with|merge|replace|call)\b/i
-/** The first words of a statement, at the start of a message or after the words of a wrapper. A sentence can have them too. */
+/**
+ * Matches the first words of an SQL statement, at the start of a message or after a prefix that ends in a
+ * colon. An English sentence can match too, so `SYNTAX` must also be checked.
+ */
 const FIRST_WORDS =
   /(?<=^|: )(?:insert into |delete from |select |update \S{1,200}(?: as \S{1,200})? set |with .{1,200}? as [\w ]{0,20}\()/i
 /**

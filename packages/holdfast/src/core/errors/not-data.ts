@@ -1,6 +1,7 @@
 /**
- * Recognizes the objects that must never be stored or logged. The response of an HTTP client refers to its request, with the
- * Authorization header, and through Node's shared agent to the requests of other callers.
+ * Recognizes the objects that must never be stored or logged. For example, the response object of an HTTP
+ * client references its request, including the Authorization header. Through Node's shared HTTP agent, it
+ * also references the requests of other callers.
  */
 import { Stream } from 'node:stream'
 import { isError } from './thrown.ts'
@@ -32,9 +33,10 @@ export function describeLive(value: object): string {
 const STATEMENT_VALUES: ReadonlySet<string> = new Set(['params', 'parameters', 'bindings'])
 
 /**
- * Returns the fields of an error, or of another thrown object, that may be stored and logged. It leaves out the values of a
- * statement, and each field that leads to an emitter or to HTTP headers. The errors of axios and got hold a copy of their
- * request's options, which has headers but no socket.
+ * Returns the fields of an error, or of another thrown object, that may be stored and logged. It leaves out
+ * the values of a statement, and every field that contains an event emitter or HTTP headers at any depth.
+ * Headers need their own check, because the errors of axios and got hold a copy of their request's options,
+ * which has headers but no socket.
  */
 export function harmlessFields(thrown: object): Record<string, unknown> {
   const source = afterToJson(thrown)
@@ -50,8 +52,8 @@ export function harmlessFields(thrown: object): Record<string, unknown> {
 }
 
 /**
- * True if the field leads to an emitter or to HTTP headers, or cannot be read. False for a nested error, because its
- * own fields are filtered separately.
+ * True if the field contains an event emitter or HTTP headers at any depth, or cannot be read. False for a
+ * nested error, because its own fields are filtered separately.
  */
 function leadsToRequest(owner: object, name: string, seen: Set<unknown>): boolean {
   if (name === 'headers') return true

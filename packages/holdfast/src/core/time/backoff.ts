@@ -5,7 +5,7 @@ import type { Clock } from './clock.ts'
  * `maxDelayMs`.
  */
 export interface Backoff {
-  /** The delay before the first retry. It doubles with each further retry. */
+  /** The delay before the first retry. It doubles with each retry after that. */
   readonly initialDelayMs: number
   /** The longest delay between two attempts. */
   readonly maxDelayMs: number
@@ -26,8 +26,8 @@ export function backoffMs(attempt: number, backoff: Backoff, clock: Pick<Clock, 
 export const RETRY_AFTER_MAX_MS = 43_200_000
 
 /**
- * Returns the delay that an error asks for in its `retryAfterMs`, or 0. It wins over a shorter back-off, whatever
- * `maxDelayMs` is.
+ * Returns the delay that an error asks for in its `retryAfterMs`, or 0. This delay overrides a shorter
+ * back-off, even if it exceeds `maxDelayMs`.
  */
 export function askedDelayMs(error: unknown): number {
   const { retryAfterMs = Object(error).details?.retryAfterMs } = Object(error)

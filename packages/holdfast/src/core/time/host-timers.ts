@@ -1,7 +1,13 @@
-/** workerd ties each timer and socket to one request, so requests cannot share a timer. */
+/**
+ * False on Cloudflare Workers (workerd), where each timer and socket belongs to one request, so requests
+ * cannot share a timer.
+ */
 export const canShareTimers = !('WebSocketPair' in globalThis)
 
-/** Lets the process exit before the timer fires. On hosts with the web's timers, a timer is only a number. */
+/**
+ * Lets the process exit before the timer fires. Does nothing in runtimes whose `setTimeout` returns a number,
+ * as browsers do.
+ */
 export function unref(timer: NodeJS.Timeout): NodeJS.Timeout {
   timer.unref?.()
   return timer

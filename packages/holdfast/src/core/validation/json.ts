@@ -101,7 +101,8 @@ export function encodeJson(subject: string, value: unknown, limitBytes: number):
   }
 
   /**
-   * Rejects objects that have more than JSON keeps: symbol keys, named properties of an array, or a class.
+   * Rejects objects that JSON would not fully preserve: objects with symbol keys, arrays with named
+   * properties, and class instances.
    */
   function checkShape(v: object, path: string): void {
     if (Object.getOwnPropertySymbols(v).length > 0)

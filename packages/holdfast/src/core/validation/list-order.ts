@@ -1,15 +1,17 @@
 /**
- * Finds the lists whose order a schema keeps. A schema is opaque, so Holdfast probes it: it rearranges the stored
- * lists, applies the schema, and checks that the items of the output have moved in the same way.
+ * Finds out which lists in a value a validation schema leaves in their original order. A schema is opaque, so
+ * Holdfast probes it: it rearranges the stored lists, applies the schema, and checks that the items of the
+ * output have moved in the same way.
  *
- * One probe is not enough, because a schema that reverses a list passes the probe that reverses it. A rotation
- * exposes that schema, except in a list of two items, where both moves are the same. Such lists get a third probe.
+ * One probe is not enough, because reversing the input also reverses the output of a schema that itself
+ * reverses the list. A second probe, which rotates the list, detects such a schema. In a list of two items,
+ * however, reversing and rotating are the same. Such lists get a third probe.
  */
 import { isDeepStrictEqual, types } from 'node:util'
 import { countCommonValues, isObject, type OrderedLists } from './list-origins.ts'
 import { checkSchema, type StandardSchemaV1 } from './standard-schema.ts'
 
-/** Returns the index from which a probe takes the item for `index`. */
+/** A rearrangement of a list. Returns the original index of the item that moves to `index`. */
 type Move = (index: number, length: number) => number
 
 const MOVES: readonly Move[] = [
@@ -45,7 +47,8 @@ export async function findOrderedLists(schema: StandardSchemaV1, stored: unknown
         list.map((_, index) => list[move(index, list.length)]),
       ),
     )
-  // The schema may demand a length, or distinct items, so there are two ways to remove the second item.
+  // The third probe removes the second item from each list of two. If the schema rejects the shorter list, it
+  // replaces that item with a copy of the first instead.
   const parseWithoutSeconds = () =>
     parse((list) => list.length === 2 && list.pop())
       .catch(() => parse((list) => list.length === 2 && list.fill(list[0])))
@@ -99,7 +102,11 @@ function hasMoved(move: Move, sample: Sample, probe: unknown, ancestors: Set<unk
   return isEqual
 }
 
-/** True if the first of two stored items, which `probe` was parsed from, has become the second in `output`. */
+/**
+ * Returns true if the schema has swapped the items of a list of two. `probe` is the schema's output for the
+ * first stored item alone, so the items are swapped if it resembles the second item of `output` more than the
+ * first.
+ */
 function hasSwappedPair(output: unknown, probe: unknown, seen: Set<unknown>): boolean {
   if (!isObject(probe) || seen.has(output)) return false
   seen.add(output)

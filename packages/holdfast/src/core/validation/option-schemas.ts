@@ -102,7 +102,8 @@ const MEANT = new Map([
 ])
 
 function unknownOption(entries: Entries, path: string, value: unknown): string {
-  // A function as `onFailure` is meant as a callback, which `whileRetrying` is not.
+  // Suggest nothing if the value is a function. Someone who passes a function as `onFailure` wants a
+  // callback, so suggesting `whileRetrying` would mislead them.
   const candidates = typeof value === 'function' ? undefined : MEANT.get(path)
   const meant = candidates?.find((name) => Object.hasOwn(entries, name))
   const help = meant === undefined ? `known: ${publicNames(entries).join(', ')}` : `use "${meant}"`

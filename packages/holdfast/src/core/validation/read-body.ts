@@ -13,7 +13,7 @@ export async function readBody(
   return Buffer.concat(chunks)
 }
 
-/** Returns true, or the problem. */
+/** Returns true if the request's body is still unread, and otherwise an error message. */
 export function isUnread(request: Request): true | string {
   return (
     !(request.bodyUsed || request.body?.locked) ||
@@ -21,5 +21,8 @@ export function isUnread(request: Request): true | string {
   )
 }
 
-/** The requests that have arrived without a body, although a parser has given them one. `express.json()` makes up `{}`. */
+/**
+ * The requests that arrived with an empty body. They are tracked because a body parser can hide that:
+ * `express.json()` sets the body to `{}`.
+ */
 export const sentEmpty = new WeakSet<Request>()

@@ -3,8 +3,8 @@ import type { Backoff } from '../time/backoff.ts'
 import { count, durationMs, type EntriesOf, isAtMost } from './option-schemas.ts'
 
 /**
- * The `retry` option, which has this shape everywhere. A given delay is never changed. If it conflicts with the default
- * of the other delay, that default is adjusted.
+ * The `retry` option, which has the same shape everywhere. If you set only one of the two delays and it
+ * conflicts with the other's default, that default is adjusted.
  */
 export interface RetryOptions extends Backoff {
   /** The number of attempts, including the first. After the last one, a message becomes a dead letter. */
@@ -15,7 +15,7 @@ interface RetrySchemaOptions<More> {
   readonly defaults: RetryOptions
   /** The largest valid value of `maxAttempts`. */
   readonly attemptsLimit: number
-  /** Further entries that only this caller has. */
+  /** Additional options that only this caller's `retry` accepts. */
   readonly more?: More
 }
 
