@@ -3,10 +3,10 @@
  * and number, a merge drops one of them. That happens if a `change` function uses a different writer name or
  * state from the one it was given, such as the result of an earlier read.
  *
- * `replica.update` therefore *lends* the state to the function. While the loan lasts, the state and all
- * states that are derived from it are changed under the lender's name, and only they are accepted as the
- * result. The result of a merge is not accepted, because the other state, such as that of another record, may
- * use the same names and numbers for different changes.
+ * `replica.update` therefore *lends* the state to the function. During the loan, every change to that state,
+ * or to a state derived from it, uses the writer name that `replica.update` has chosen. The function must
+ * return one of these states. The result of a merge is not accepted, because the other state, such as that of
+ * another record, may use the same names and numbers for different changes.
  */
 import { checkArguments } from '../../core/validation/arguments.ts'
 import { INTERNALS } from '../../core/validation/private-keys.ts'
@@ -20,7 +20,10 @@ interface Loan {
 
 const loans = new WeakMap<object, Loan>()
 
-/** The data type carries its own functions, because it may come from another copy of this module. */
+/**
+ * These functions are stored on each data type, because the type may come from another copy of this module,
+ * which has its own `loans` map.
+ */
 const LENDING = { attach, loanOf }
 
 /** Lends `state` to a `change` function. Pass its result to `accept`, and dispose of the loan afterwards. */
@@ -64,7 +67,10 @@ export function lendable<Kind extends object>(kind: Kind, ...changes: (keyof Kin
   return { ...kind, ...changing, [INTERNALS]: LENDING }
 }
 
-/** Returns a copy, because the state may be shared, as `empty` is. */
+/**
+ * Returns a copy of the state that is marked as lent. The original cannot be marked, because it may be a
+ * shared value such as `empty`.
+ */
 function attach<S>(state: S, loan: Loan): S {
   const copy = state instanceof Map ? new Map(state) : { ...state }
   loans.set(copy as object, loan)

@@ -26,7 +26,10 @@ import {
   withDot,
 } from './version-vector.ts'
 
-/** The current additions of each element, by its canonical JSON, and one version vector for the whole set. */
+/**
+ * The state of an observed-remove set. `entries` maps each element's canonical JSON to the additions of it
+ * that have not been removed. `context` is one version vector for the whole set.
+ */
 export interface ObservedRemoveSet<T> {
   readonly context: VersionVector
   readonly entries: KeyedDots<T>

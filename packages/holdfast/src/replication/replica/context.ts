@@ -15,8 +15,8 @@ import { floorOf } from './writer-name.ts'
 export interface ClientContext {
   readonly past: VersionVector
   /**
-   * The client's own write, if `past` cannot include it. A vector has no gaps, so it cannot have write 5 of a replica
-   * if the client has missed write 4.
+   * The client's own write, if `past` cannot include it. A version vector cannot represent gaps, so it cannot
+   * say that the client has seen write 5 of a replica but not write 4.
    */
   readonly own?: Dot | undefined
 }
@@ -27,9 +27,9 @@ export function requiredBy({ past, own }: ClientContext): VersionVector {
 }
 
 /**
- * Returns the context of a client that has read `state`. A record can have many writers, and a context must fit into
- * a header. So it lists only the writes of the current versions. That is enough, because a store that knows a
- * write also knows those that it has replaced.
+ * Returns the context of a client that has read `state`. A record can have many writers, and a context must
+ * fit into a header. So it lists only the writes of the current versions. That is enough, because a store
+ * that has received a write also knows about all writes that it replaced.
  */
 export function contextOf({ alive }: RecordState): ClientContext {
   return { past: new Map(alive.map(({ replica, count }) => [replica, count])) }

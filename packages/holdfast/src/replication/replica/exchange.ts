@@ -1,12 +1,14 @@
 /**
- * Anti-entropy: a replica calls a peer, and both get the writes that they lack. The peer needs no link back.
+ * Anti-entropy: a replica calls a peer, and both get the writes that they lack. The peer does not need to be
+ * able to call this replica.
  *
  * A broker cannot supply every write, because messages expire and new members start empty. A change log with
  * a cursor would not work either: if write 8 commits before write 7, the cursor skips write 7. An exchange
  * therefore compares the records themselves, in a tree of checksums (sums/buckets.ts). There are five requests:
  *
- * 1. `sums` sends the checksum of all records. Unless the peer has the same, it returns the checksums of 256 buckets.
- *    It adds its latest changes, which usually make all buckets equal. They are only a guess; the checksums decide.
+ * 1. `sums` sends the checksum of all records. If the peer's checksum differs, it returns the checksums of
+ *    256 buckets. It also returns its latest changes, because merging them usually makes all buckets equal.
+ *    That is only a shortcut, so the checksums are still compared afterwards.
  * 2. `split` fetches the checksums of the children of many differing buckets at once. It repeats until this
  *    store has few records in each differing bucket.
  * 3. `states` sends the digests of these records. The peer returns its other records, page by page, and the
@@ -68,8 +70,8 @@ export interface PullReport {
   /** The number of records that were sent to the peer. */
   readonly sent: number
   /**
-   * The number of records that either side has rejected, usually because of a timestamp too far in the future. Its
-   * log has the cause. If this number is not 0, the exchange is incomplete.
+   * The number of records that either side has rejected, usually because of a timestamp too far in the
+   * future. The side that rejected them logs the cause. If this number is not 0, the exchange is incomplete.
    */
   readonly refused: number
 }
@@ -90,7 +92,10 @@ interface ExchangeSettings extends MergeSettings {
 const LEAF_RECORDS_MAX = 64
 /** Keeps a request below 40 kB. Web frameworks reject large bodies by default. */
 const REQUEST_DIGESTS_MAX = 4_096
-/** With its last record, a pushed page stays below the 100 kB that Express accepts. */
+/**
+ * The size at which a pushed page ends. The last record can exceed it, so it leaves room for that record
+ * within the 100 kB that Express accepts by default.
+ */
 const PUSH_BYTES = 28_000
 const QUICK_PAGE_MS = 2_000
 const FOLDED_LATER_MAX = 1_000
@@ -207,7 +212,8 @@ class Exchange {
   async #pull(wanted: readonly Bucket[]): Promise<KnownBucket[]> {
     const { store, timeoutMs } = this.#settings
     const digests = await readDigests(store, wanted)
-    // A bucket may have grown since it was counted. Both sides then send some records that the other has.
+    // Limit the digests per bucket, because a bucket may have grown since it was counted. Omitting some is
+    // harmless: both sides then merely send a few records that the other already has.
     const offered = digests.map((all) => all.slice(0, LEAF_RECORDS_MAX))
     let buckets = wanted.map((bucket, i): [Bucket, string] => [
       bucket,
@@ -236,7 +242,8 @@ class Exchange {
       buckets = buckets.slice(page.answered)
       position = page.after
     }
-    // Usually the peer lacked a digest only because its record was newer, and the merge has replaced that digest.
+    // Read the digests again before deciding what to push. Usually the peer lacked a digest only because it
+    // had a newer version of the record, which this store has now merged.
     const suspects = wanted.filter((_, i) => digests[i]?.some((digest) => !atPeer.has(digest)))
     return (await readDigests(store, suspects)).flatMap((current, i): KnownBucket[] => {
       const known = current.filter((digest) => atPeer.has(digest))

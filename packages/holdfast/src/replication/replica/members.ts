@@ -58,7 +58,8 @@ export interface Membership {
 }
 
 /**
- * Stores the settings of a replica that starts, for tools, for processes that only write, and for the cleanup.
+ * Stores a replica's settings when its replication starts. They are read by code that does not have the
+ * replication options: operator tools, processes that only write, and the cleanup.
  */
 export async function storeSettings(
   tx: Transaction,
@@ -134,7 +135,10 @@ export async function isIdentified(on: Store | Transaction, { id, set }: Members
   return true
 }
 
-/** Returns the highest pruned count of each member, under any of its writers' names. See `floorOf`. */
+/**
+ * Returns each member's floor: the highest write count that it had in any pruned record, under any of its
+ * writer names. See `floorOf`.
+ */
 export async function readFloors(on: Store | Transaction): Promise<VersionVector> {
   const store = 'store' in on ? on.store : on
   const rows = await on.query<{ replica: string; count_floor: unknown }>(
@@ -172,9 +176,9 @@ export interface PeerTimes {
 }
 
 /**
- * A stored time normally only increases, but a time in the future is always replaced. The rows are locked in
- * the order of their names, as in `raiseFloors`. Unchanged rows are skipped, so that peers that call the same
- * replica rarely contend for a row.
+ * Records how up to date each peer is. A stored time normally only increases, but a time in the future is
+ * always replaced. The rows are locked in the order of their names, as in `raiseFloors`. Unchanged rows are
+ * skipped, so that peers that call the same replica rarely contend for a row.
  */
 export async function recordPeerTimes(on: Store | Transaction, peers: readonly PeerTimes[]): Promise<void> {
   const { table, dialect } = 'store' in on ? on.store : on
@@ -219,7 +223,10 @@ export async function recordPeerTimes(on: Store | Transaction, peers: readonly P
     set ${sql.join(assignments)}`)
 }
 
-/** Forgets which members had everybody's writes. Call it at a start, because the list of members may have grown. */
+/**
+ * Clears `has_all_at_ms`, the time up to which each member had the writes of all members. Call it when
+ * replication starts, because those times do not cover members that have been added since.
+ */
 export async function forgetCompleteMembers(tx: Transaction): Promise<void> {
   await tx.execute(
     sql`update ${tx.store.table('replica_member')} set has_all_at_ms = null where has_all_at_ms is not null`,

@@ -68,8 +68,8 @@ export async function mergeIncoming(
 /**
  * Merges a page of an exchange, and returns the number of changed records. The caller has checked the stamps.
  *
- * One transaction merges all records that it can lock at once. If it waited for a row while it holds others, it
- * could deadlock with the application. Each remaining record therefore gets its own transaction.
+ * One transaction merges all records that it can lock without waiting. If it waited for a row while it holds
+ * others, it could deadlock with the application. Each remaining record therefore gets its own transaction.
  */
 export async function mergePage(
   settings: MergeSettings,
@@ -123,7 +123,10 @@ function planMerge(
   }
 }
 
-/** The plans were made without locks, so each existing record is read and merged again. */
+/**
+ * Merges the records that no other transaction has locked. `planned` was computed without locks, so each
+ * existing record is locked, read and merged again.
+ */
 async function mergeUnlocked(
   settings: MergeSettings,
   tx: Transaction,
@@ -186,8 +189,8 @@ export async function isTooOld(on: Store | Transaction, sent: IncomingState['sen
 }
 
 /**
- * Under `last-writer-wins`, a stamp from the future would win every conflict until its time has come. No other
- * policy needs a clock.
+ * Rejects a `last-writer-wins` record whose timestamp is too far in the future, because it would win every
+ * conflict until that time. Other merge policies are not checked, because they do not need accurate clocks.
  * @throws CLOCK_DRIFT
  */
 export function checkStamps(

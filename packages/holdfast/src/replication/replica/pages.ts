@@ -1,4 +1,7 @@
-/** A page of records, as both sides of an exchange read it for the other side and merge it. */
+/**
+ * Reads a page of records to send to a peer, and merges a page received from one. Both sides of an exchange
+ * use these functions.
+ */
 
 import { isHoldfastError } from '../../core/errors/errors.ts'
 import { replanned } from '../../store/sql/planner.ts'
@@ -88,8 +91,8 @@ async function planPage(store: Store, { buckets, after = -1, maxBytes }: PageReq
   const keyHashes: number[] = []
   let bytes = 0
   let oversized = 0
-  // A single bucket may fill a page, or all 256 may be too few. Each statement therefore reads twice as many
-  // buckets as the previous one.
+  // It is not known in advance how many buckets fill a page: one may be enough, or all 256 may not be. Start
+  // with one, and double the number with each statement.
   for (let first = 0; first < buckets.length; first = 2 * first + 1) {
     const found = await readSizes(store, buckets.slice(first, 2 * first + 1), first === 0 ? after : -1)
     for (const { place, keyHash, size } of found) {

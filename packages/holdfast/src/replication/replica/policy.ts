@@ -55,7 +55,7 @@ export function readRecord<T>(state: RecordState, policy: MergePolicy<T>): Readi
   return applyPolicy(versionsOf(state, policy), policy)
 }
 
-/** Returns the `exists` of a read, without decoding or merging any value. */
+/** Returns whether a read would find the record, without decoding or merging any value. */
 export function recordExists(state: RecordState, policy: MergePolicy): boolean {
   return policy === 'last-writer-wins' ? readRecord(state, policy).exists : !isTombstone(state)
 }

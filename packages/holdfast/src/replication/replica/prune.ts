@@ -2,9 +2,9 @@
  * Pruning of tombstones, the rows that mark deleted records.
  *
  * If a tombstone were pruned too early, a late message or a pull from an outdated member would restore the
- * record. A tombstone therefore stays until every member has it, and all earlier messages are older
- * than `maxMessageAgeMs`. Such old messages cannot create a record (see merge-incoming.ts). If that option has
- * changed since the deletion, the longer value counts.
+ * record. A tombstone therefore stays until every member has it, and all earlier messages are older than
+ * `maxMessageAgeMs`. Such old messages cannot create a record (see merge-incoming.ts). If that option has
+ * changed since the deletion, the longer of the two values applies.
  *
  * Pruning also deletes the record's version vector. If a new record with the same key reused a count, members
  * that still have the tombstone would discard the new write. The store therefore keeps the highest pruned

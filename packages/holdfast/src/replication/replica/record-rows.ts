@@ -137,7 +137,8 @@ export async function changeRecordOnce(
   )
   const before = found ?? recordState.empty
   const after = await change(before).catch(async (error: unknown) => {
-    // The application may catch the error and commit. If the DELETE fails, the transaction cannot commit.
+    // Remove the empty placeholder row, because the application may catch the error and commit. A failure of
+    // this DELETE can be ignored, because the transaction then cannot commit.
     if (found === undefined) await deleteRow(tx, record).catch(() => {})
     throw error
   })

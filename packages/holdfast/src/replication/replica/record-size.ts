@@ -1,4 +1,7 @@
-/** A record that `update` changes grows unnoticed, so it gets a warning long before it is full. */
+/**
+ * Checks the size of a record after `update`. Repeated updates can grow a record without anyone noticing, so
+ * a warning is logged once it reaches half of its size limit.
+ */
 
 import { HoldfastError } from '../../core/errors/errors.ts'
 import type { RecordId } from './record-state.ts'
@@ -7,7 +10,7 @@ import type { ResolvedReplica } from './replica-options.ts'
 /** The state of a mergeable value, before an update. */
 export interface StoredState {
   readonly json: unknown
-  /** The number of names that have changed the record. */
+  /** The number of writer names (see writer-name.ts) under which the record has been changed. */
   readonly writers: number
   readonly isNewWriter: boolean
 }
@@ -45,7 +48,10 @@ export function checkRecordSize(
   log.warn(message, { collection, key, bytes, limitBytes })
 }
 
-/** Merges can make a value larger than `maxPayloadBytes`, and it must then be able to shrink. */
+/**
+ * Returns the size limit of a mergeable value. It is never below the current size, because merges can grow a
+ * value beyond `maxPayloadBytes`, and updates that shrink it must still be accepted.
+ */
 function limitOf({ json, writers, isNewWriter }: StoredState, maxPayloadBytes: number): number {
   return Math.max(maxPayloadBytes + writers * WRITER_BYTES, sizeOf(json)) + (isNewWriter ? WRITER_BYTES : 0)
 }

@@ -25,8 +25,8 @@ export interface ReplicaOptions<C extends Collections> {
   /** The collections of records by name, each with its merge policy. */
   readonly collections: C
   /**
-   * The name of this set of replicas. Sets that share a broker need different names. A store holds one set, and
-   * keeps its name. At most 40 characters. Default `default`.
+   * The name of this set of replicas. Sets that share a broker need different names. A store can belong to
+   * only one set, whose name cannot change later. At most 40 characters. Default `default`.
    */
   readonly set?: string
   /** The maximum size of a value in bytes, encoded as JSON. Default 64 KiB; at most 1 MiB. */

@@ -16,7 +16,10 @@ export class LocalReplica {
   /** The outbox to which changes are published. */
   readonly outbox: Outbox
   readonly publishChange: PublishChange
-  /** Set only by a read outside a transaction, because a transaction may see its own insert and roll back. */
+  /**
+   * True once the store is known to belong to this replica. Only a read outside a transaction sets it,
+   * because a transaction could see its own insert and then roll back.
+   */
   #identified = false
 
   constructor(store: Store, options: ResolvedReplica, publishChange: PublishChange) {
@@ -38,7 +41,8 @@ export class LocalReplica {
     const { from } = message
     if (from === id) return undefined
     if (!members.includes(from)) {
-      // Only a change is worth a dead letter. Heartbeats would add one every few seconds.
+      // Ignore heartbeats and acknowledgements from a non-member. Rejecting them would create a dead letter
+      // every few seconds.
       if (message.kind !== 'change') return undefined
       const reason = `"${from}" is not a member; add it to the members option of replica "${id}"`
       throw new HoldfastError('MESSAGE_INVALID', { reason })

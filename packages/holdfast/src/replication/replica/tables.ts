@@ -10,7 +10,7 @@ export const CONFLICT_RETENTION_MS = 30 * 86_400_000
  * - `record_key`: sorted by code points on every database, so that a prefix is a range of the primary key
  * - `vector`, `siblings`: the context and the current versions
  * - `key_hash`, `digest`: the hashes that exchanges compare (see `digestOf`)
- * - `retention_ms`: of a deleted record, the replica's `max_age_ms` at the deletion
+ * - `retention_ms`: for a deleted record, the value of the replica's `max_age_ms` when it was deleted
  *
  * `replica_epoch` exists only on SQLite. It has one row per process that writes under a writer's name (see writer-name.ts).
  *

@@ -61,8 +61,8 @@ export async function readDigests(store: Store, buckets: readonly Bucket[]): Pro
 }
 
 /**
- * Computes a comma-separated list for each bucket, from its records whose key hash exceeds `after`. `select` receives
- * the text after FROM. The subquery forces one range scan of the index each.
+ * Computes a comma-separated list for each bucket, from its records whose key hash exceeds `after`. `select`
+ * receives the text after FROM. Using a subquery forces the planner to do one index range scan per bucket.
  */
 export async function listByBucket(
   store: Store,

@@ -1,8 +1,9 @@
 /**
- * The stored checksums: those of all records, and of the buckets with two and three digits.
+ * Maintains the stored checksums: one over all records, and one for each bucket with two or three hex digits.
  *
- * A trigger appends each change of a digest to `replica_change`, in the writer's transaction. Writers therefore
- * share no row. A reader first *folds* these rows into `replica_sum`.
+ * A trigger appends each change of a digest to `replica_change`, in the writer's transaction. Writers
+ * therefore never contend for a checksum row. Before checksums are read, the pending changes are added to
+ * `replica_sum`, which is called *folding*.
  *
  * Invariant: in every snapshot, the sums and the unfolded changes add up to the records. A backup is a
  * snapshot, so equal sums prove equal records even after a restore. If the row of the total is missing, the
@@ -50,7 +51,10 @@ export async function readStoredSums(
   }
 }
 
-/** Keeps `replica_change` small in a store that nobody asks for its sums. */
+/**
+ * Folds pending changes during the periodic cleanup, so that `replica_change` stays small even if no exchange
+ * reads the checksums.
+ */
 export const changeSweep: Sweep = { candidates: (store) => store.table('replica_change'), sweep: fold }
 
 /** Adds one batch of rows from `replica_change` to the stored checksums. Returns true if more may be left. */
@@ -134,7 +138,10 @@ export async function countWrongSums(tx: Transaction): Promise<number> {
   return Number(row?.count)
 }
 
-/** Adds up rows of the shape of `replica_change`, for the buckets with three digits, two digits and none. */
+/**
+ * Aggregates rows shaped like those of `replica_change` into checksums at three levels: three-digit buckets,
+ * two-digit buckets and the total.
+ */
 function sumsOf(changes: Sql): Sql {
   const sum = (column: Sql) => sql`cast(sum(${column}) % (${MASK} + 1) as bigint) & ${MASK}`
   return sql`

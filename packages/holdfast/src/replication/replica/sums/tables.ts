@@ -6,8 +6,9 @@ export const SUM_MASK = 2n ** 40n - 1n
 export const LEAF_SHIFT = 36
 
 /**
- * `replica_sum` has the number of records and the checksum of each stored bucket. `replica_change` has the amounts that
- * are not yet added to them, by `leaf`, the bucket with three digits. See stored-sums.ts.
+ * `replica_sum` has the number of records and the checksum of each stored bucket. `replica_change` has the
+ * deltas that have not been added to them yet. Its `leaf` column is the record's three-digit bucket. See
+ * stored-sums.ts.
  */
 export const replicaSumTables: Ddl = ({ table, index, nameOf }, { dialect, bigint, updated }) => {
   const tables = [
