@@ -76,7 +76,7 @@ interface Plan {
   readonly cluster: Cluster
 }
 
-const LOCK = 7165063410257823n
+const LOCK = 7165063410257824n
 /**
  * The delay before the old copy is dropped, which gives running processes time to see the switch. A slower
  * process then gets errors about the missing schema instead of the seal.

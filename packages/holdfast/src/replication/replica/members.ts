@@ -49,7 +49,7 @@ export async function identify(tx: Transaction, membership: Membership): Promise
   )
 }
 
-const IDENTIFY_LOCK = 7165063410257822n
+const IDENTIFY_LOCK = 7165063410257825n
 
 export interface Membership {
   readonly id: ReplicaId
