@@ -23,13 +23,15 @@ interface IdSettings {
 export interface IdGenerator extends AsyncDisposable {
   /**
    * Returns the next id. A failed call does not consume an id.
-   * @throws TRANSACTION_STATE on SQLite and PGlite, if it needs a new block inside a transaction. Get the ids before it.
+   * @throws TRANSACTION_STATE on SQLite and PGlite, if it needs a new block inside a transaction. Get the ids
+   *   before you open the transaction.
    * @throws ID_STATE_INVALID, ID_IN_USE, ID_EXHAUSTED, IDS_STOPPED, or a store error
    */
   next(): Promise<bigint>
 
   /**
-   * Returns the next id without waiting. Returns undefined if no reserved number is left: call `next` then.
+   * Returns the next id without waiting. Returns undefined if no reserved number is left, in which case you
+   * should call `next`.
    * @throws IDS_STOPPED
    */
   tryNext(): bigint | undefined
@@ -89,7 +91,7 @@ export class PermutedIds implements IdGenerator {
   #opening: Promise<Opened> | undefined
   #block: Block = { first: 0, left: 0 }
   #nextBlock: Block | undefined
-  /** The first sequence number after all blocks of this generator. */
+  /** The sequence number that follows the last block reserved by this generator. */
   #reservedEnd = 0
   #reserving: Promise<void> | undefined
   #closing: Promise<void> | undefined
@@ -201,7 +203,11 @@ export class PermutedIds implements IdGenerator {
     return taken
   }
 
-  /** If the call throws, the reservation continues, so that a retry of the caller's transaction finds a block. */
+  /**
+   * Waits for the next block, or throws if the caller's own transaction blocks the reservation. The
+   * reservation then continues in the background, so that a block is ready if the caller retries its
+   * transaction.
+   */
   #awaitBlock(subject: string, atLeast: number): Promise<void> {
     const { store } = this.#options
     const reserved = this.#reserve(atLeast)
