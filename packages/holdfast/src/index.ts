@@ -1,5 +1,5 @@
-// The front door for applications without a database library. The entry points of the libraries, such as
-// holdfast/drizzle, export their own `holdfast`.
+// The main entry point, for applications without a database library. The entry points of the libraries, such
+// as holdfast/drizzle, export their own `holdfast`.
 
 export type { CronOptions } from './api/cron.ts'
 export { type DatabaseBrokerOptions, databaseBroker } from './api/database-broker.ts'

@@ -2,7 +2,10 @@ import type { SendToDriver } from '../../store/engine/engine.ts'
 import type { DetectedTransaction } from '../../store/orm/link.ts'
 import { watchCallbacks } from '../../store/orm/watch-callbacks.ts'
 
-/** Returns `find` for a library whose transactions always have a callback. See `watchCallbacks`. */
+/**
+ * Builds the adapter's `find` method for a library that only opens transactions through a callback, as in
+ * `db.transaction(callback)`. See `watchCallbacks`.
+ */
 export function findInCallbacks(
   library: string,
   [target, method, ...nested]: readonly [target: object, method: string, ...nested: string[]],

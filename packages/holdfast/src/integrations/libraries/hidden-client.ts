@@ -1,4 +1,7 @@
-/** Kysely and Prisma hide their `pg` client. It is the one that receives BEGIN in the caller's asynchronous context. */
+/**
+ * Finds the `pg` client of a Kysely or Prisma transaction. These libraries do not expose it, so Holdfast
+ * watches which client of the pool receives BEGIN in the caller's async context.
+ */
 
 import { AsyncVariable } from '../../core/diagnostics/async-variable.ts'
 import { textOf } from '../../store/engine/driver-statement.ts'
@@ -28,7 +31,10 @@ export function withHiddenClient<Tx, T>(
   })
 }
 
-/** Returns undefined if the library uses another pool, or if a hook has opened a second transaction. */
+/**
+ * Returns the `pg` client of `tx`. Returns undefined if the library uses a different pool than Holdfast, or
+ * if the client is ambiguous because a hook opened a second transaction.
+ */
 export function hiddenClient(tx: unknown): unknown {
   return found.get(tx as object)
 }

@@ -1,7 +1,7 @@
 /**
  * Warns if a callback writes through the library's root object instead of `tx`. Such a write uses another
- * connection, so it stays if the callback fails, and a retry repeats it. If the transaction times out, its error names the
- * write (store/transaction/outside-write.ts).
+ * connection, so it is not rolled back if the callback fails, and a retry repeats it. If the transaction
+ * times out, its error names the write (store/transaction/outside-write.ts).
  */
 
 import { types } from 'node:util'
@@ -29,7 +29,10 @@ export function isWrite(statement: unknown): boolean {
   return WRITE.test(String(textOf(statement)))
 }
 
-/** Wraps public methods of `target`. A call is a write if `writes` accepts its first argument. */
+/**
+ * Patches `methods` of `target` to detect writes that bypass a callback's transaction. A call is treated as a
+ * write if `writes` returns true for its first argument.
+ */
 export function watchWrites(
   root: object,
   target: object,
@@ -55,7 +58,7 @@ export function watchWrites(
 /** A call that the application makes on its library's root object, inside a callback on the same database. */
 export interface CallInCallback {
   readonly scope: OwnScope
-  /** Has the stack of the call. */
+  /** Captures the stack trace of the call. */
   readonly trace: Error
 }
 
@@ -70,7 +73,7 @@ export function callInCallback(root: object): CallInCallback | undefined {
   return { scope, trace }
 }
 
-/** Records the write if a callback on the database `root` is running, and warns once per line of the application. */
+/** Records the write if a callback on the database `root` is running, and warns once per call site. */
 export function noteWrite(root: object, call = callInCallback(root)): OutsideWrite | undefined {
   const library = call && engineOf(call.scope.store).library
   if (call === undefined || library === undefined) return undefined
@@ -90,8 +93,8 @@ export function noteWrite(root: object, call = callInCallback(root)): OutsideWri
 }
 
 /**
- * Counts the write as waiting until `result` has settled. Drizzle and Kysely return a builder, which sends
- * its statement only after further calls, so the results of its methods are followed too.
+ * Marks the write as pending until `result` settles. Drizzle and Kysely return a query builder, which sends
+ * its statement only at the end of a chain of calls, so the results of a builder's methods are tracked too.
  */
 export function follow<T>(write: OutsideWrite, result: T): T {
   if (types.isPromise(result)) {
@@ -110,13 +113,19 @@ export function follow<T>(write: OutsideWrite, result: T): T {
   })
 }
 
-/** A builder can run, or needs the next clause of its insert, update or merge. Arrays and maps also have `values`. */
+/**
+ * Recognizes a query builder by `execute`, or by a method that continues an insert, update or merge.
+ * Iterables are excluded, because arrays and maps also have a `values` method.
+ */
 function isBuilder(value: unknown): value is object {
   if (typeof value !== 'object' || value === null || Symbol.iterator in value) return false
   return ['execute', 'values', 'set', 'using'].some((name) => typeof Reflect.get(value, name) === 'function')
 }
 
-/** Follows the writes of a library that reports the beginning and the end of each statement, under the same key. */
+/**
+ * Tracks pending writes for a library that emits events before and after each statement. `key` pairs the two
+ * events.
+ */
 export class WritesInFlight {
   readonly #writes = new Map<unknown, OutsideWrite>()
 

@@ -16,8 +16,9 @@ const clientsOfPool = sharedByCopies('clientsOfPool', () => new WeakMap<object, 
 /**
  * Connects Holdfast to a `pg.Pool`. Does no I/O.
  *
- * In callbacks, `tx` is a client that rejects statements after its transaction. It cannot run streams, and
- * releasing it does nothing. You can also pass a client of this pool on which you have sent BEGIN.
+ * In callbacks, `tx` is a client that rejects statements once its transaction has ended. It cannot run
+ * streams, and releasing it does nothing. You can also pass a client of this pool on which you have sent
+ * BEGIN.
  *
  * @throws CONFIG_INVALID if `pool` is a single client
  * @example

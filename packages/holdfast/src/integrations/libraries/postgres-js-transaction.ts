@@ -28,7 +28,7 @@ export interface PostgresJs extends Scope {
 }
 
 interface Query extends PromiseLike<object[] & { readonly count: number }> {
-  /** Sends the query in its scope. */
+  /** Sends the query. Each transaction and savepoint has its own handler. */
   readonly handler: object
   strings: string[]
   args: unknown[]
@@ -48,7 +48,7 @@ export function postgresJsOf(given: object): PostgresJs {
     file: 'function',
     options: 'object',
   })
-  // A query is not sent until it is awaited.
+  // This empty query is only inspected. It is never sent, because nothing awaits it.
   membersOf<Omit<Query, 'then'>>(library, sql.unsafe(''), {
     handler: 'function',
     strings: 'object',
@@ -66,7 +66,7 @@ export async function queryPostgresJs(
 ): Promise<AdapterResult> {
   const result = await (tx as Scope).unsafe(text, values)
   if (!root.options.transform.column.from) return { rows: [...result], rowCount: result.count }
-  // Undo `transform: postgres.camel` and its siblings.
+  // Restore snake_case column names, which a transform such as `postgres.camel` has changed.
   const toSnake = (name: string) =>
     name
       .replace(/(?<!^)[A-Z]/g, '_$&')
@@ -77,13 +77,13 @@ export async function queryPostgresJs(
   return { rows: [...result].map(rename), rowCount: result.count }
 }
 
-/** A transaction with its savepoints. Each of them is a scope, and has a handler to which its queries refer. */
+/** The `sql` objects (scopes) of one transaction and of its savepoints. */
 interface Scopes {
   readonly all: Scope[]
   readonly runningSavepoints: Set<Promise<unknown>>
 }
 
-/** Holds the scopes of each ending transaction, and their handlers. */
+/** The scopes of two-phase commit branches that are ending, and the query handlers of those scopes. */
 const ending = sharedByCopies('postgresJs.ending', () => new WeakSet<object>())
 const scopesOf = sharedByCopies('postgresJs.scopesOf', () => new WeakMap<object, Scopes>())
 const queryClasses = sharedByCopies('postgresJs.queryClasses', () => new WeakSet<object>())
@@ -130,8 +130,9 @@ function endScope(tx: Scope): void {
 }
 
 /**
- * `sql.file` reads its file, then sets the text of its query and sends it at once. That send cannot be
- * prevented. So if the transaction has ended meanwhile, the query gets an empty text, and is rejected.
+ * Keeps a late `sql.file` from running after its transaction. Once postgres.js has read the file, it sets the
+ * query's text and sends it, which Holdfast cannot prevent. So if the transaction has ended during the read,
+ * the text is replaced with an empty string, and the query is rejected.
  */
 function guardFiles(tx: Scope): void {
   const { file } = tx

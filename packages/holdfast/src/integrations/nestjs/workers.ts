@@ -13,8 +13,8 @@ type OwnWorker = Worker & { readonly [DEFINITIONS]: readonly DefinedWork[] }
 
 export interface ModuleWorkers extends Worker {
   /**
-   * Rejects every other worker that runs a definition of the module's worker, now and later. Both would run it, so the
-   * other worker's limits would not hold.
+   * Throws if another worker already runs one of the module's definitions, and makes such a worker fail if it
+   * starts later. Otherwise, both would run the definition, and together exceed the other worker's limits.
    * @throws CONFIG_INVALID
    */
   refuseOthers(): void
@@ -67,7 +67,8 @@ export function combineWorkers(
       const { clock } = owner.store
       const endMs = clock.monotonic() + resolveOptions('worker.drain', DrainOptions, limits).timeoutMs
       const all = workers.flatMap((worker) => worker[DEFINITIONS])
-      // The work of one worker can start work of another, which may have finished its drain.
+      // Repeat until nothing is due, because a job in one worker can start work for another worker that has
+      // already drained.
       for (
         let left = limits;
         ;

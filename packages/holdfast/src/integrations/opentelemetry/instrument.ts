@@ -44,7 +44,7 @@ const Options = v.object({
  * Reports spans and metrics to OpenTelemetry, and hides Holdfast's polling from traces. The trace of a request
  * continues in its events, jobs and sagas, and in the participants that they call.
  *
- * Call it once, after the SDK has started and before background parts start.
+ * Call it once, after the SDK has started and before you start any worker.
  * @throws CONFIG_INVALID
  * @example
  * ```ts

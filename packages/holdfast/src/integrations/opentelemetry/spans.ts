@@ -2,8 +2,8 @@
  * Turns calls into spans, and decides in which context each call runs.
  *
  * Internal work, such as polling, runs in an empty context that suppresses tracing. Handlers, jobs, steps and
- * callbacks leave that context. They continue the trace of their message or of their start, or else begin
- * a new trace.
+ * callbacks leave that context. They continue the trace in which their message was published or their work
+ * item was started, or else begin a new trace.
  */
 
 import type { Attributes, Context, Exception, Link, Span } from '@opentelemetry/api'

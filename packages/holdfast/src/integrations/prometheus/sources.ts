@@ -78,7 +78,10 @@ export interface Source {
   read(reader: BoundedReader): Promise<{
     readonly amounts: readonly Amount[]
     readonly hasMore?: boolean
-    /** The series whose age is reported as unknown instead of 0 if `amounts` has no value for them. */
+    /**
+     * Series whose age may be unknown. If `amounts` has no value for one, it is omitted instead of reported
+     * as 0.
+     */
     readonly unmeasured?: readonly Labels[]
   }>
 }

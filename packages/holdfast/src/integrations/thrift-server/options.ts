@@ -27,9 +27,9 @@ const Options = v.object({
    */
   host: v.optional(storedName(253), '127.0.0.1'),
   /**
-   * The secret that clients must send, of 16 to 1,000 characters of printable ASCII. During a rotation, pass a
-   * list of the valid tokens. Required, also on loopback: `undefined` is rejected, and only `'unauthenticated'` admits
-   * every client.
+   * The secret that clients must send, of 16 to 1,000 characters of printable ASCII. During a rotation, pass
+   * a list of the valid tokens. Required, even on loopback: `undefined` is rejected, and only
+   * `'unauthenticated'` admits every client.
    */
   token: acceptedTokens,
   /** The server's certificate and key, as PEM. Default: no TLS. */
@@ -51,8 +51,9 @@ const Options = v.object({
   /** The maximum size of a request. Default 2,000,000. */
   maxPayloadBytes: v.optional(count(4_096, 100_000_000), 2_000_000),
   /**
-   * At this limit, a new connection replaces an unauthenticated one or is closed. Half of the connections can
-   * wait for a lock or a work item. Default 500.
+   * The maximum number of open connections. At this limit, a new connection replaces an unauthenticated one,
+   * or is closed if there is none. At most half of the connections can wait for a lock or a work item.
+   * Default 500.
    */
   maxConnections: v.optional(count(1, 100_000), 500),
   /** The maximum number of locks that clients hold or wait for through this server. Default 10,000. */

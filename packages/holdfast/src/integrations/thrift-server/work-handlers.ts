@@ -30,7 +30,7 @@ export function workHandlers(store: Store, definitions: readonly ResolvedDefinit
     const read = () => findWork(store, [id], [...byName.keys()])
     const [info] = await read().catch(async (error: unknown) => {
       if (!isHoldfastError(error, 'WORK_NOT_FOUND')) throw error
-      // The client may just have committed the start, before any worker has seen it.
+      // The client may have just committed a start request that no worker has turned into a work item yet.
       return findRequested(id, read)
     })
     return info as FoundWork
@@ -79,7 +79,8 @@ export function workHandlers(store: Store, definitions: readonly ResolvedDefinit
         'startWork',
         definition !== undefined || `the server does not offer the work ${show(name)}`,
       )
-      // The id makes a repeated call harmless. With debounce, the key does that.
+      // Require an id, so that a retried call cannot start the work twice. Debounced jobs are deduplicated by
+      // their key instead.
       if (definition?.options.debounce === undefined)
         checkArguments('startWork', isName('id', id, WORK_ID_LENGTH_MAX))
       const totalTimeoutMs = limit === undefined ? undefined : Number(limit)
