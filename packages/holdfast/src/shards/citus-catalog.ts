@@ -1,7 +1,8 @@
 /**
  * The tables on the coordinator that say where the stores of `citusStores` are:
  *
- * - `ranges` assigns each hash range to a store for good, and has the group of the store's worker.
+ * - `ranges` assigns each hash range to a store permanently, and records the node group (`groupid`) of the
+ *   Citus worker that hosts the store.
  * - `stores` has each store's distributed table, and the last address of its worker. Citus forgets that address when
  *   the worker leaves, but the store may still be there.
  * - `moves` has a row while a store may exist on two workers (src/cli/citus/move-store.ts).
@@ -95,8 +96,8 @@ export async function pinRanges(coordinator: Store, pinning: Pinning): Promise<v
 
 /** Assigns each worker's shards to its stores, round-robin. */
 function dealRanges({ table, schema, storesPerWorker }: Pinning): Sql {
-  // `shard` has the range of hashes and the worker of each shard. `turn` is the number of its store on that
-  // worker.
+  // The subquery `shard` selects the hash range and the Citus worker of each shard. `turn` says which of that
+  // worker's stores gets the shard.
   return sql`
     insert into holdfast_citus.ranges
     select
@@ -168,7 +169,7 @@ export interface CitusStore {
   readonly name: string
   readonly isHome: boolean
   readonly group: number
-  /** The last known address if the worker has left. */
+  /** The address of the store's Citus worker, or its last known address if it has left the cluster. */
   readonly address: Address
   /** The shards of the distributed table that have the store's keys. */
   readonly shards: readonly CitusShard[]
@@ -217,7 +218,7 @@ export async function readCluster(coordinator: Store, name: string): Promise<Clu
   return JSON.parse(row?.cluster as string)
 }
 
-/** Returns the one statement with which a store changes its worker. */
+/** Returns a statement that atomically reassigns a store to another Citus worker in the catalog. */
 export function switchSql(name: string, { group, host, port }: CitusWorker): string {
   return `
     with switched as (

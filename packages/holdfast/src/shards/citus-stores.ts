@@ -1,7 +1,8 @@
 /**
- * Finds the stores of a Citus cluster. The first migration copies the hash ranges of the team's table, and assigns
- * each to a store on the range's worker. The ranges never follow the rebalancer, because a key must keep its store.
- * A store changes its worker as a whole, with `holdfast store move`.
+ * Finds the stores of a Citus cluster. The first migration copies the hash ranges of the application's
+ * distributed table, and assigns each range to a store on the Citus worker that holds it. This assignment
+ * stays fixed even if Citus rebalances its shards, because a key must keep its store. Only a whole store can
+ * move to another worker, with `holdfast store move`.
  */
 
 import { isDeepStrictEqual } from 'node:util'
@@ -55,7 +56,10 @@ export interface CitusOptions<Tx> {
    * store needs at least one shard. Only the first migration reads this option. Default 4.
    */
   readonly storesPerWorker?: number | undefined
-  /** The stores and their schemas are named `SCHEMA_1`, `SCHEMA_2` and so on. The first is home. Default `holdfast`. */
+  /**
+   * The stores and their schemas are named `SCHEMA_1`, `SCHEMA_2` and so on. The first is the home store.
+   * Default `holdfast`.
+   */
   readonly schema?: string | undefined
 }
 
@@ -76,8 +80,8 @@ const Options = v.object({
  * Describes the stores on the workers of a Citus cluster, for `createShards`. A key belongs to a store on the worker
  * that had its rows at the first migration. Workers must accept the login of `coordinatorUrl`. Does no I/O.
  *
- * A process follows a store that has moved within about two seconds: it defines the store again, and closes the former
- * `hf`. So call `shards.of` for each request, and do not keep its result.
+ * If a store moves, each process notices within about two seconds, runs `define` for the new location, and
+ * closes the old `hf`. So call `shards.of` for each request, and do not keep its result.
  *
  * @throws CONFIG_INVALID
  * @see Cubukcu et al., "Citus: Distributed PostgreSQL for Data-Intensive Applications" (2021)

@@ -2,14 +2,15 @@
  * Records which store has which key, so that a process whose `storeOf` maps keys differently is rejected
  * before it writes.
  *
- * A record in the key's own store cannot stop a process that looks elsewhere, and a central one would stop every
- * new key while it is down. So each fact is written to two stores: the one that it concerns, and a second
- * one, the *witness*.
+ * It would not be enough to record a key in its own store, because a process with a different mapping never
+ * looks there. With one central directory, no new key could be used while that directory is down. So each
+ * fact is written to two stores: the one that it concerns, and a second one, the *witness*.
  *
  * - If the store concerned has the fact, no other store is asked.
- * - Otherwise all stores are read. While one of them is down, one record of each older fact is still found.
- * - A new fact is inserted in one order: home first, then by name. Two processes that race with different maps
- *   meet in the first store that is up, where the primary key decides.
+ * - Otherwise all stores are read. Even if one store is down, the second copy of an existing fact is found.
+ * - All processes insert a new fact in the same order: the home store first, then by name. If two processes
+ *   with different mappings race, both insert into the first reachable store, whose primary key lets only one
+ *   of them win.
  *
  * This detects mistakes, and is not a consensus protocol. It can miss one if both stores of a fact are unreachable.
  */
@@ -24,7 +25,7 @@ const PATIENCE_MS = 2_000
 
 export class Directory {
   readonly #stores: () => readonly Store[]
-  /** The stores that did not answer in time, and whether a statement still waits for them. */
+  /** The stores that failed or timed out. `isAsked` is true while a query to the store is still pending. */
   readonly #silent = new Map<Store, { isAsked: boolean }>()
 
   /**
@@ -86,7 +87,10 @@ export async function readFact(store: Store, subject: string): Promise<string | 
   return row?.value
 }
 
-/** Returns the first value that was recorded. The empty update makes a concurrent insert visible. */
+/**
+ * Inserts the fact unless it exists, and returns the stored value. Unlike `do nothing`, the no-op update
+ * returns the existing row, even if it was inserted concurrently.
+ */
 async function recordFact(store: Store, subject: string, value: string): Promise<string> {
   const [row] = await store.autocommit<{ value: string }>(sql`
     insert into ${store.table('placement')} as fact (subject, value)
@@ -97,7 +101,7 @@ async function recordFact(store: Store, subject: string, value: string): Promise
   return row?.value as string
 }
 
-/** Like `agree`, for a fact that differs between stores. */
+/** Like `agree`, but uses only this store. For facts such as the store's own id and name. */
 export async function ownFact(store: Store, subject: string, proposed: string): Promise<string> {
   return (await readFact(store, subject)) ?? recordFact(store, subject, proposed)
 }
