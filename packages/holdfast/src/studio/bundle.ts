@@ -2,7 +2,8 @@ import { readFileSync } from 'node:fs'
 
 /**
  * Returns the built browser app. Only tests run this version. The build replaces the module with one that
- * contains both texts, so that the studio also works in a bundled application (scripts/build-bundle.mjs).
+ * contains the script and the stylesheet, so that the studio also works in a bundled application
+ * (scripts/build-bundle.mjs).
  */
 export function readBundle(): [script: string, style: string] {
   return JSON.parse(readFileSync(new URL('../../../../dist/studio.json', import.meta.url), 'utf8'))

@@ -36,8 +36,8 @@ export const LARGE_FRESH_MS = 20_000
 
 /**
  * Returns whether a result contains a count such as "10,000+". Application data cannot cause a false match,
- * because quotes inside JSON strings are escaped. The completed work of a kind does not count: most healthy
- * stores have that much.
+ * because quotes inside JSON strings are escaped. Counts of completed work are ignored, because they reach
+ * the cap in most healthy stores.
  */
 export function hasCappedCount(json: string): boolean {
   return /"isCapped":true(?<!"completed":\{"value":\d+,"isCapped":true)/.test(json)

@@ -39,7 +39,10 @@ export function studioHandler<Request>(
     return query.get('read') === 'access' ? jsonReply(200, await accessOf(request, actor)) : read(query)
   }
 
-  /** Each store has its own queue of reads, so that one that is down delays no other. */
+  /**
+   * Returns the admin API and the read queue of a store. Each store has its own queue, so that an outage of
+   * one does not delay the others.
+   */
   async function open(name: string | null) {
     const stores = typeof given === 'function' ? await given() : new Map([['', given]])
     const store = name === null ? [...stores.values()][0] : stores.get(name)

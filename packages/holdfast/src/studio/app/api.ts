@@ -11,7 +11,7 @@ export type ApiResult<T> = { readonly value: T; readonly failure?: never } | { r
 
 const TIMEOUT_MS = { GET: 15_000, POST: 120_000 }
 
-/** The store of `createShards` that this page shows, unless it is the first. */
+/** The name of the shard that the URL selects. Null means the default, which is the first store. */
 export const selectedStore = (): string | null => new URLSearchParams(location.search).get('store')
 
 /** Sends a request to the page's own URL: a POST if there is a body, otherwise a GET. Never rejects. */

@@ -35,7 +35,7 @@ export function statsOf({
   }
 }
 
-/** Nothing waits in the store, but events may be waiting in a broker. */
+/** True if the store shows no lag, but events may be waiting in a broker, which the studio cannot see. */
 export function isLagUnknown({ lags, hasBrokerConsumers }: Overview): boolean {
   return hasBrokerConsumers && lags.length === 0
 }

@@ -24,7 +24,7 @@ export interface Intent {
   readonly action: ActionName
   readonly filter: ActionRequest['filter']
   readonly signalName?: string | undefined
-  /** The calls of the one saga that is selected. */
+  /** The names of the saga's calls, if exactly one saga is selected. */
   readonly steps?: readonly string[] | undefined
   /** Replaces the action's own noun, such as `job` for `saga`. */
   readonly noun?: string | undefined

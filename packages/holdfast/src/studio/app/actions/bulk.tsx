@@ -56,7 +56,10 @@ export function Bulk({ page, filter, actions, noun, children }: BulkProps) {
   )
 }
 
-/** Beside a filter, "Cancel" alone looks like a button that closes that filter. */
+/**
+ * Returns the label of a bulk action. "Cancel" gets a longer label, because it would seem to close the filter
+ * next to it.
+ */
 function labelForAll(action: ActionName, given: string | undefined): string {
   const { verb, noun } = wordsOf({ action, noun: given })
   return action === 'work.cancel' ? `${verb} all matching ${noun}s` : verb

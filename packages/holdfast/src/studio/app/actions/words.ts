@@ -2,7 +2,7 @@ import type { ActionName } from '../../../admin/model.ts'
 
 interface Words {
   readonly verb: string
-  /** Replaces `verb` before a count. */
+  /** Replaces `verb` on the confirmation button, where the number of items follows it. */
   readonly confirmVerb?: string
   readonly noun: string
   readonly effect: string
@@ -16,7 +16,7 @@ export function wordsOf({ action, noun }: { action: ActionName; noun?: string | 
   return noun === 'job' || noun === 'run' ? { ...words, ...JOB_WORDS[action] } : words
 }
 
-/** A job, like the run of a schedule, has no steps, pivot or compensations that its operator knows of. */
+/** The wording for jobs and schedule runs, which avoids saga terms such as step, pivot and compensation. */
 const JOB_WORDS: Partial<Record<ActionName, Partial<Words>>> = {
   'work.retry': { effect: 'Retries the job now, skipping any delay before its next attempt.' },
   'work.skip': {

@@ -88,7 +88,7 @@ function TableRow<Row>({ row, columns, idOf, hrefOf, selection }: TableProps<Row
 
 export function Pager({ page: { items, total, next, note }, noun }: { page: Page<unknown>; noun: string }) {
   const { after, search } = currentRoute().params
-  // Once the operator has continued a search, it goes on by itself until it finds something.
+  // Once the operator has moved past the first page of a search, skip pages without matches automatically.
   const isSearching = Boolean(search && after && next && items.length === 0)
   useEffect(() => {
     if (isSearching) location.replace(hrefWith({ after: next ?? undefined }))

@@ -129,7 +129,10 @@ function coverage(): string {
 
 const EVENTS_MAX = 50
 
-/** Searches the queue's log window by window, because it has no index on the key. */
+/**
+ * Searches the queue's retained events for a key. Each request scans a limited range, because the key is not
+ * indexed.
+ */
 function useEvents(key: string | undefined): { items: readonly RetainedEvent[]; status: string } {
   const [state, setState] = useState({ items: [] as readonly RetainedEvent[], status: '' })
   useEffect(() => {

@@ -60,7 +60,8 @@ export function WorkList({
   const tabs = WORK_STATES.filter(
     (state) => USUAL_STATES.includes(state) || state === params.state || countOf(state).value > 0,
   )
-  // If all matches fit on one page, its rows are a more exact source than the list of kinds.
+  // Choose the noun ("job", "saga" or "item") from the rows if all matches fit on one page, and otherwise
+  // from the selected kinds.
   const { items = [], next = null } = work.value ?? {}
   const noun = nounOf(items.length > 0 && next === null && !params.after ? items : selected)
   return (
@@ -163,7 +164,9 @@ export function WorkTable({ work, selection, showsNames = true }: WorkTableProps
   )
 }
 
-/** A generated id says little, and ids of one moment may differ only at their end. */
+/**
+ * Abbreviates a long id. Keeps both ends, because ids generated at the same time may differ only at the end.
+ */
 function shortened(id: string): string {
   return /^[\w-]{26,}$/.test(id) ? `${id.slice(0, 6)}…${id.slice(-6)}` : id
 }

@@ -1,7 +1,7 @@
 import type { WorkAction, WorkState, WorkSummary, WorkWait } from '../../../admin/model.ts'
 import { Badge, type Tone } from '../parts/basics.tsx'
 
-/** The states in the order in which work passes them, with the actions that a list offers. */
+/** The states in lifecycle order, each with the actions that a list of such items offers. */
 export const STATES: Record<WorkState, { title: string; tone: Tone; actions: readonly WorkAction[] }> = {
   scheduled: { title: 'Scheduled', tone: 'plain', actions: ['work.run', 'sagas.signal', 'work.cancel'] },
   queued: { title: 'Queued', tone: 'plain', actions: ['sagas.signal', 'work.cancel'] },
@@ -15,7 +15,7 @@ export const STATES: Record<WorkState, { title: string; tone: Tone; actions: rea
   cancelled: { title: 'Cancelled', tone: 'plain', actions: ['work.purge'] },
 }
 
-/** Jobs rarely reach the other states, so those appear only while they have work. */
+/** The states that are always shown. The others are rare for jobs, and appear only if an item is in them. */
 export const USUAL_STATES: readonly WorkState[] = [
   'scheduled',
   'queued',
@@ -35,7 +35,10 @@ export const WAITS: Record<WorkWait, string> = {
   timer: 'a timer',
 }
 
-/** A business refusal is a result, so it gets no colour. */
+/**
+ * Returns the title and colour of an item's state. A refusal is a normal business outcome, so it is not
+ * coloured as an error.
+ */
 export function statusOf({ state, cause }: WorkSummary): { title: string; tone: Tone } {
   return state === 'failed' && cause === null ? { ...STATES.failed, tone: 'plain' } : STATES[state]
 }
