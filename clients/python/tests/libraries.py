@@ -56,7 +56,10 @@ class Library:
         return work if self.is_async else lambda *args: run_blocking(work(*args))
 
     async def run(self, work, id="1"):
-        """Runs `work(db)` in the place under test, and commits. `self.context` is the event or context."""
+        """Runs `work(db)` as the kind of callback that `self.place` names, and commits.
+
+        `self.context` is set to the event or step context that the callback received.
+        """
         if self.place == "once":
             async with self.transaction() as db:
                 return await self.once(db, id, partial(work, db))

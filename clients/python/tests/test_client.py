@@ -304,7 +304,7 @@ def test_a_with_block_releases_its_lock_after_an_error(client):
 
 
 def test_a_with_block_keeps_its_lock_across_a_server_crash(server):
-    # The module's server replaces the killed one, because on a busy machine a start can outlast the lease.
+    # Fail over to the module's running server. On a busy machine, a restart could take longer than the lease.
     hosts = ["127.0.0.1", f"127.0.0.1:{server.port}"]
     with closing(Served(server.store.parent)) as doomed, doomed.client(host=hosts) as client:
         ids = client.next_ids(10_000)

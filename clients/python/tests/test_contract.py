@@ -31,7 +31,7 @@ class Item(orm.declarative_base()):
 
 
 def contract(names=ALL, places=PLACES):
-    """Runs a coroutine `(lib)` for each library and place."""
+    """Runs the async test `body(lib)` for each library and each kind of callback in `places`."""
     cases = [
         pytest.param(
             name, place, "plain-sqlite3" if name == "sqlite3" else "plain-psycopg", id=f"{name}-{place}"
@@ -122,7 +122,8 @@ async def test_rolls_back_a_statement_that_is_in_flight_when_the_work_fails(lib)
 
     with pytest.raises(ConnectionError):
         await lib.run(work)
-    with suppress(HoldfastError):  # after a stall, the branch has ended before the work
+    # On a slow machine, the task may finish before the work does, and then raises nothing.
+    with suppress(HoldfastError):
         await branches[0]
     await lib.run(lambda db: lib.insert(db, 1))
     assert lib.ids() == [1]

@@ -140,5 +140,6 @@ def test_sentry_receives_error_types_and_stack_frames_but_no_values(places, capl
     assert own[0]["module"] == __name__ and "insert into small" in own[0]["context_line"]
     frames = [frame for one in (cause, error) for frame in one["stacktrace"]["frames"]]
     for frame in frames:
-        frame.pop("pre_context", None), frame.pop("post_context", None)  # this file has the number
+        # Drop the quoted source lines, because this file contains the secret number.
+        frame.pop("pre_context", None), frame.pop("post_context", None)
     assert str(NUMBER) not in json.dumps(event, default=str)

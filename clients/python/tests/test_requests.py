@@ -49,7 +49,7 @@ def test_accepts_a_datetime_as_a_delay_and_treats_the_past_as_no_delay(stack):
             with raises("CONFIG_INVALID"):
                 start_work(db, "mail", delay_ms=invalid)
     future, past = stack.sql("select requested_at_ms, delay_ms from holdfast_work_request order by id")
-    # The request reads the clock twice.
+    # The sum is approximate, because the two columns come from separate readings of the clock.
     assert (sum(future), past[1]) == (pytest.approx(at.timestamp() * 1000, abs=1_000), 0)
     assert stack.sql("select due_at_ms from holdfast_outbox_later") == [(at.timestamp() * 1000,)]
     assert stack.counts("holdfast_outbox") == [1]

@@ -121,7 +121,9 @@ class Shop:
         return [" ".join(row) for row in rows]
 
     def end_of(self, id):
-        """Each of the two services receives the event."""
+        """Waits until both services have received the transaction's final event, and returns its type and
+        data.
+        """
         until(lambda: sum(event.key == id for event in self.ends) >= 2)
         first, second = (event for event in self.ends if event.key == id)
         assert first == second
@@ -255,8 +257,8 @@ def test_rejects_different_input_under_the_id_of_a_finished_transaction(shop, da
     with raises("WORK_ID_TAKEN"):
         pay("another card")
     pay("refuse")
-    # Wait until the repeated start has left the caller's database. After the purge, it would start the first
-    # payment again.
+    # Wait until the server has consumed the duplicate start request. If it did so after the purge, it would
+    # start the first payment again.
     with shop.connect(getattr(shop, database)) as db:
         until(lambda: db.execute("select count(*) from holdfast_work_request").fetchall() == [(0,)])
 
@@ -328,7 +330,7 @@ def test_skips_servers_that_are_down_or_frozen(shop):
             assert len(client.next_ids(1) + client.next_ids(1)) == 2
         frozen.setblocking(False)
         frozen.accept()[0].close()
-        with pytest.raises(BlockingIOError):  # the second call has not tried it again
+        with pytest.raises(BlockingIOError):  # the second call did not try the frozen server
             frozen.accept()
     for wrong in ([], ["a:0"], "thrift://a:1", "a:1,b:2"):
         with raises("CONFIG_INVALID"):

@@ -291,7 +291,7 @@ def test_prunes_only_rows_whose_stored_lifetime_has_ended(stack):
         assert prune_handled(cursor) == 0
     stack.sql("update holdfast_idempotency_record set recorded_at_ms = recorded_at_ms - 700000000")
     with stack.transaction() as cursor:
-        assert prune_handled(cursor) == 1  # a step is kept for longer
+        assert prune_handled(cursor) == 1  # the step's records have a longer retention
     stack.sql("update holdfast_idempotency_record set recorded_at_ms = 0")
     stack.service(do=lambda *_: None).run_step("a", StepCall("new", "step", "do", 1))
     assert stack.sql("select distinct id from holdfast_idempotency_record order by 1") == [("new",)]

@@ -1,4 +1,7 @@
-"""Code of a user, for mypy and pyright. Both report a `type: ignore` on a line that has no error."""
+"""Sample user code for mypy and pyright.
+
+Each `type: ignore` asserts a type error, because both tools report an unnecessary one.
+"""
 
 import sqlite3
 from contextlib import closing

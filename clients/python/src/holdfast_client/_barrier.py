@@ -45,7 +45,7 @@ class StepCall:
     applied: bool = field(default=False, kw_only=True)
     """Set in a compensation if the saga knows that the step succeeded.
 
-    A missing record then raises STEP_NOT_TRIED.
+    If the barrier then has no record of the step, it raises STEP_NOT_TRIED.
     """
 
     def __post_init__(self) -> None:
@@ -64,12 +64,14 @@ class ExternalContext(StepCall):
 
     @property
     def idempotency_key(self) -> str:
-        """A UUID for a call to another system. All attempts share it, and each phase has its own."""
+        """An idempotency key (a UUID) for calls to other systems. It is the same in all attempts of a phase,
+        but differs between phases.
+        """
         return key_of("\n".join([self.saga, self.step, "do" if self.phase == "try" else self.phase]))
 
     @property
     def step_idempotency_key(self) -> str:
-        """The `idempotency_key` that the step itself has received. A compensation voids this key."""
+        """The `idempotency_key` of the original step. A compensation uses it to cancel that call."""
         return key_of("\n".join([self.saga, self.step, "do"]))
 
 
@@ -221,7 +223,11 @@ def _decide(call: StepCall, is_first: bool, found: Mapping[str, str | None]) -> 
 
 
 def sendable_details(refusal: StepRefusedError) -> dict[str, Any]:
-    """A refusal is a decision, and must reach the saga whatever its details are. A Decimal becomes text."""
+    """Returns a refusal's details as JSON values, converting others, such as a Decimal, to strings.
+
+    If the details cannot be encoded, they are dropped, because the refusal itself must still reach the
+    saga.
+    """
     try:
         details: dict[str, Any] = json.loads(json.dumps(refusal.details, default=str))
         whole = {"reason": refusal.reason, "message": str(refusal.message), "details": details}

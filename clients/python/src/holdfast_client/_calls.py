@@ -79,9 +79,9 @@ class Calls:
     ) -> None:
         """Starts a distributed transaction. Its steps run in order, and are compensated if one fails.
 
-        Repeating it with the same `id` is harmless. Raises WorkIdTakenError if the id was used with different
-        steps. The options are those of `holdfast_client.submit`, which starts it together with your own
-        writes.
+        Repeating it with the same `id` is harmless. Raises WorkIdTakenError if the id was used with
+        different steps. The options are those of `holdfast_client.submit`, which you can use instead to
+        commit the start atomically with your own writes.
         """
         await self.start_work(DECLARED, declare(steps, publish_to), id=id, total_timeout_ms=total_timeout_ms)
 
@@ -108,8 +108,9 @@ class Calls:
     async def result(self, id: str | UUID, *, wait_timeout_ms: int = _WAIT_MS) -> Any:
         """Waits for a job or a saga to end, and returns its output.
 
-        Raises WorkFailedError after it has compensated, WorkStuckError, or WorkNotFoundError. Raises
-        WorkPendingError if its end is not known within `wait_timeout_ms`; the work continues.
+        Raises WorkFailedError if the work failed or was cancelled (after its compensations have run),
+        WorkStuckError, or WorkNotFoundError. Raises WorkPendingError if no result arrives within
+        `wait_timeout_ms`; the work continues.
         """
         check("result", is_count("wait_timeout_ms", wait_timeout_ms, 0, DURATION_MAX_MS))
         deadline = time.monotonic() + wait_timeout_ms / 1_000
@@ -199,7 +200,7 @@ class Calls:
     async def cancel(self, id: str | UUID) -> bool:
         """Cancels a transaction, a job or a saga. Returns False if it is too late.
 
-        `result` tells how it has ended. Raises WorkNotFoundError.
+        Call `result` to wait for the final outcome. Raises WorkNotFoundError.
         """
         id = as_text(id)
         check("cancel", is_name("id", id, 500))

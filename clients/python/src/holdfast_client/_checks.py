@@ -48,7 +48,7 @@ def is_word(name: str, value: object, length_max: int) -> bool | str:
 
 
 def is_token(value: object, length_min: int) -> bool | str:
-    """An HTTP header cannot carry other characters. The message never quotes the token."""
+    """Accepts only printable ASCII, so that the token fits an HTTP header. The message never quotes it."""
     is_valid = isinstance(value, str) and re.fullmatch(rf"(?! )[ -~]{{{length_min},1000}}(?<! )", value)
     return bool(is_valid) or (
         f"token must have {length_min} to 1000 characters of printable ASCII,"
@@ -87,5 +87,5 @@ def plain(text: str) -> str:
 
 
 def as_text(name: str | UUID) -> str:
-    """Accepts a UUID as an id or a key. Any other value is left to `is_name`."""
+    """Converts a UUID to a string. Other values are returned unchanged, for `is_name` to validate."""
     return str(name) if isinstance(name, UUID) else name

@@ -20,7 +20,7 @@ T = TypeVar("T")
 
 _IDLE_MAX = 16
 _IDLE_SECONDS = 30  # half of the server's default idle timeout
-_CONNECT_SECONDS = 3  # for each server, while another is left to try
+_CONNECT_SECONDS = 3  # the connect timeout for each server except the last
 _TRANSPORT_ERRORS = (OSError, EOFError, ValueError, THRIFT.TException)
 
 Address = tuple[str, int]
@@ -37,7 +37,7 @@ class Connections:
         self.is_async = is_async
         self.held_locks: set[object] = set()
         self._addresses = list(addresses)
-        """In the order in which they are tried."""
+        """The servers, in the order in which they are tried."""
         self._token = token
         self._ssl_context = ssl_context
         self._sequences = count(1)
@@ -55,7 +55,7 @@ class Connections:
         try:
             value = _unwrap(await self._exchange(stream, name, arguments, deadline))
         except BaseException as error:
-            # After an interruption, the reply may still come. After some errors, the server disconnects.
+            # Never reuse the connection: a late reply may still arrive, or the server may have disconnected.
             stream.close()
             if isinstance(error, (*_TRANSPORT_ERRORS, UnavailableError)):
                 self._avoid(stream.address)
@@ -76,7 +76,8 @@ class Connections:
             stream.address = address
             try:
                 await stream.connect(*address, self._ssl_context, limit)
-                # The kernel accepts connections for a frozen server, so only a reply shows that it runs.
+                # The kernel accepts connections even if the server is frozen, so require a reply before
+                # choosing it.
                 if self._token is not None or left > 1:
                     _unwrap(await self._exchange(stream, "authenticate", {"token": self._token}, limit))
                 return stream

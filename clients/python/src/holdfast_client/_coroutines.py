@@ -29,7 +29,7 @@ def run_blocking(coroutine: Coroutine[Any, Any, T]) -> T:
 
 
 async def settle(value: Any) -> Any:
-    """Returns the result of a method that is asynchronous in some libraries."""
+    """Awaits `value` if it is awaitable. For methods that are asynchronous only in some libraries."""
     return await value if inspect.isawaitable(value) else value
 
 

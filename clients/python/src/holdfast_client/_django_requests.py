@@ -1,6 +1,7 @@
 """Cleans up Django's connections around a call, as Django does around a request.
 
-Nothing else would do that in the threads of another server.
+This is needed if the call comes from another server, such as ThriftPy's, where Django's own cleanup never
+runs.
 
 A handler can use any alias, even outside the call's transaction or without one. A connection that it has
 taken from a pool would otherwise stay with its thread.
@@ -21,7 +22,8 @@ def releasing_connections() -> Iterator[None]:
 
     def release() -> None:
         for one in _connections():
-            if one not in in_use and not one.in_atomic_block:  # the caller's transaction, or that of a test
+            # Leave a connection alone if the caller or a test has a transaction open on it.
+            if one not in in_use and not one.in_atomic_block:
                 one.close_if_unusable_or_obsolete()
 
     release()

@@ -19,7 +19,7 @@ _IN_TRANSACTION, _IN_ERROR = 2, 3
 
 
 class _Dbapi(Database):
-    """Each statement has a new cursor from the caller's factory, so tracers see it."""
+    """A DB-API connection. Each statement uses a new cursor from it, so that tracing wrappers see it."""
 
     def _is_autocommit(self) -> bool:
         return bool(self.given.autocommit)
@@ -112,7 +112,7 @@ class Asyncpg(Database):
 
     @asynccontextmanager
     async def transaction(self) -> AsyncIterator[None]:
-        """After a plain BEGIN, asyncpg would reject the application's nested transactions."""
+        """Uses asyncpg's transaction API, because asyncpg rejects nested transactions after a plain BEGIN."""
         transaction = self.given.transaction()
         with translated():
             await transaction.start()

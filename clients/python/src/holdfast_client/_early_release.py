@@ -18,7 +18,7 @@ _has_warned = False
 
 @contextmanager
 def watching_locks() -> Iterator[None]:
-    """Surrounds a function of the application that runs inside a transaction."""
+    """Tracks the locks that the application's function acquires while it runs inside a transaction."""
     if _current() is not None:
         yield
         return
@@ -56,6 +56,9 @@ def note_released(holder: str, name: str) -> None:
 
 
 def _current() -> set[str] | None:
-    """A task inherits the context of the work that started it, and may outlive that work."""
+    """Returns the unfenced lock holders of the running work, or None if no work is running.
+
+    The context variable alone is not enough, because a task inherits it and may outlive the work.
+    """
     holders = _unfenced.get()
     return holders if id(holders) in _running else None

@@ -15,17 +15,18 @@ from typing import Any
 
 _log = logging.getLogger("holdfast")
 
-# A wrapper that quotes the `repr` of its cause has the line breaks escaped.
+# Also match an escaped line break, which appears if an error quotes the `repr` of its cause.
 _LINE = r"(?:\n|\\n)"
 _QUOTED = r'"(?:(?!\n\[SQL: ).)*"'
 
-# The places where libraries and PostgreSQL quote a value, each with the part that remains. A message can
-# quote long, untrusted input, so each pattern must take linear time.
+# The places where libraries and PostgreSQL quote a value, each with its replacement. A message can quote
+# long, untrusted input, so each pattern must take linear time.
 _SECRETS = [
     (re.compile(pattern, re.DOTALL), kept)
     for pattern, kept in [
         (r"\n\[parameters: .*", ""),  # SQLAlchemy
-        # The row or its key, and the statement. The drivers write two spaces, or a caret in the next line.
+        # PostgreSQL's DETAIL, CONTEXT and LINE fields, which quote a row, a key or the statement. They are
+        # recognized by the two spaces after the colon, or by the caret on the next line.
         (rf"{_LINE}(?:(?:DETAIL|CONTEXT):  |LINE \d+: [^\n]{{0,300}}?{_LINE} *\^).*?(?=\n\[SQL: |\Z)", ""),
         (
             rf"(invalid input (?:syntax|value) for [^\n]{{1,200}}?: |malformed \w+ literal: ){_QUOTED}",
@@ -96,7 +97,10 @@ def _copy_with_causes(error: BaseException) -> BaseException:
 
 
 def _stand_in(kind: type) -> type[BaseException]:
-    """Returns a class with the name of `kind`. Python 3.10 has groups only through a backport."""
+    """Creates an exception class with the same name as `kind`.
+
+    Exception groups are recognized by name, because on Python 3.10 they come from a backport.
+    """
     base = next((one for one in kind.__mro__ if one.__name__ == "BaseExceptionGroup"), Exception)
     return type(kind.__name__, (base,), {"__module__": kind.__module__, "__qualname__": kind.__qualname__})
 
@@ -117,7 +121,7 @@ def _without_variables(trace: TracebackType | None) -> TracebackType | None:
 
 
 def _empty() -> Iterator[None]:
-    """A generator has a frame before it has run."""
+    """Supplies an empty frame: calling a generator function creates a frame without running any code."""
     yield
 
 

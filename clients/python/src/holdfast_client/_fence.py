@@ -23,7 +23,7 @@ class FencedLock(Protocol):
 
 
 async def check_fence(db: Database, /, lock: FencedLock, *, schema: str = DEFAULT_SCHEMA) -> None:
-    """Presents the fencing token of a lock. Call it before the first read of your transaction.
+    """Checks and records a lock's fencing token. Call it before the first read of your transaction.
 
     Raises StaleFenceError if the database has already accepted a higher token for this lock, or the same
     token from another holder. Two holders can get the same token if the lock's store was restored from a

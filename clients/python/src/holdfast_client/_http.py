@@ -80,7 +80,7 @@ class _HttpService(BaseService[Db, R]):
             return _failure(invalid_call("the method must be POST"), 405)
         if len(body) > _LIMIT_BYTES:
             return _failure(invalid_call(f"the body has more than {_LIMIT_BYTES} bytes"), 413)
-        # A browser cannot send this content type to another site without permission.
+        # This prevents CSRF: a browser sends this content type to another site only after a CORS preflight.
         if not (header("content-type") or "").startswith("application/json"):
             return _failure(invalid_call("the content type must be application/json"), 415)
         evidence = Evidence()
@@ -103,9 +103,10 @@ class Service(_HttpService[Db, object]):
     """The steps and event handlers that `holdfast serve` and sagas call. Thread-safe.
 
     `connect()` returns a context manager with the connection for one call, as `pool.connection` and a
-    `sessionmaker` do. Each call runs in one transaction, which Holdfast commits. Callers must send `token`,
-    or one of a list during a rotation. None is rejected, because a missing secret must not open the service:
-    pass `UNAUTHENTICATED` to accept calls from anyone who can reach the port.
+    `sessionmaker` do. Each call runs in one transaction, which Holdfast commits. Callers must send
+    `token`, which can be a list of valid tokens while you rotate them. None is rejected, because a missing
+    secret must not open the service: pass `UNAUTHENTICATED` to accept calls from anyone who can reach the
+    port.
 
     The service remembers calls for `retention_ms`, which must outlast the longest saga. Keep `name` stable,
     because it identifies these records. PostgreSQL ends a transaction that sends no statement for
@@ -195,7 +196,8 @@ def _complete(body: bytes, header: Callable[[str], str | None]) -> bytes:
     length = _length_of(header)
     if header("content-length") and length is None:
         raise invalid_call("Content-Length must be a whole number")
-    # WSGI passes on only as many bytes as Content-Length says, and may leave the sizes of chunks in them.
+    # A WSGI server may not decode a chunked body. The body then arrives empty or, if Content-Length is set
+    # too, with the chunk sizes still in it.
     if header("transfer-encoding") and (length is not None or not body):
         raise invalid_call("a chunked body is empty or cannot be read here; send it with Content-Length")
     if length is not None and len(body) < length:

@@ -120,7 +120,8 @@ async def handle_once(
             *(*record, mark, retention_ms),
         )
         if is_new:
-            # `work` may change the event, and then run again after a rollback.
+            # Pass a copy, so that a retry after a rollback does not see changes that `work` made to the
+            # event.
             fresh = replace(event, data=deepcopy(event.data), headers=dict(event.headers), consumer=consumer)
             await db.run_work(lambda: work(fresh))
             if mark is not None:
@@ -137,7 +138,7 @@ async def prune_handled(db: Database, /, *, schema: str = DEFAULT_SCHEMA) -> int
     await check_version(db, schema)
     table = db.table(schema, "idempotency_record")
     expires = "recorded_at_ms + retention_ms"
-    # Only the runner of a saga knows whether the rows of its own barrier are still needed.
+    # Skip the barrier rows that saga runners write, because only the runner knows if they are still needed.
     rows = (
         f"{table} where scope not like 'participant/work/%' and {expires} < (select {db.now_ms})"
         f" order by {expires} limit 1000"

@@ -1,9 +1,9 @@
 """Lends a connection to the application's function for one transaction.
 
-The function can leave work behind. If one branch of `asyncio.gather` fails, the others go on. By then a pool
-may have handed the connection to another call, whose transaction would commit their writes. So the function
-gets a proxy (a *stand-in*) for the connection, and for every cursor, statement or session that it derives
-from it.
+The function can return while tasks that it started are still running. If one branch of `asyncio.gather`
+fails, the others go on. By then a pool may have handed the connection to another call, whose transaction
+would commit their writes. So the function gets a proxy (a *stand-in*) for the connection, and for every
+cursor, statement or session that it derives from it.
 
 | state | begins | the stand-ins work for |
 | --- | --- | --- |
@@ -29,7 +29,7 @@ from ._driver_errors import is_from
 from .errors import TransactionStateError, UnsupportedError
 
 _LIBRARIES = ("django", "sqlalchemy", "psycopg", "psycopg2", "asyncpg", "sqlite3")
-# An object of a library can send statements if its class has one of these.
+# A database library's object is assumed to send statements if its class has one of these methods.
 _SENDS = ("execute", "commit", "fetchrow", "with_session", "write_row", "__aiter__")
 # The methods of a connection or a session that end its transaction.
 _ENDS = ("commit", "rollback", "close", "aclose", "reset", "executescript", "__enter__", "__aenter__")
@@ -48,7 +48,7 @@ class Loan:
         """The `__exit__` of each context manager that the function has entered and not left."""
 
     def lend(self, value: Any) -> Any:
-        """Returns a stand-in if the value can send statements, and always the same for one value."""
+        """Returns the cached stand-in for a value that can send statements, and other values unchanged."""
         if id(value) not in self._stand_ins and _can_send(value):
             self._stand_ins[id(value)] = _stand_in_for(value, self)
         return self._stand_ins.get(id(value), value)
@@ -87,7 +87,7 @@ class Loan:
             return self._derived(stand_in, result)
 
     async def awaited(self, stand_in: Any, pending: Awaitable[Any]) -> Any:
-        """A coroutine can start long after it was made, so it is checked again."""
+        """Awaits `pending`. Checks the loan again first, because a coroutine can start much later."""
         try:
             with self.use():
                 return self._derived(stand_in, await pending)
@@ -108,7 +108,7 @@ def target_of(value: Any) -> Any:
 
 
 def in_use(given: object) -> AbstractContextManager[None]:
-    """Makes a call of Holdfast count as one use of a lent connection or cursor."""
+    """Marks a lent connection or cursor as in use during a Holdfast call, so that a recall waits."""
     loan: Loan | None = getattr(given, "_holdfast_loan", None)
     return nullcontext() if loan is None else loan.use()
 
@@ -196,7 +196,11 @@ def _stand_in_for(target: Any, loan: Loan) -> Any:
 
 @cache
 def _class_for(kind: Any) -> type:
-    """Python finds special methods only in a class, so each stand-in's class has those of its target."""
+    """Creates the stand-in class for `kind`.
+
+    Special methods such as `__iter__` must be defined on it, because Python bypasses `__getattr__` for
+    them.
+    """
 
     def forward(name: str) -> Any:
         return lambda self, *args: self._holdfast_loan.call(self, name, *args)
@@ -211,7 +215,7 @@ def _class_for(kind: Any) -> type:
 
 
 def _make_inspectable(stand_in_class: type, kind: type) -> None:
-    """`sqlalchemy.inspect` looks up the real class of its argument, in a registry without a public name."""
+    """Makes `sqlalchemy.inspect` accept a stand-in, by adding its class to SQLAlchemy's private registry."""
     registry = getattr(import_module("sqlalchemy.inspection"), "_registrars", {})
     inspector = next((registry[base] for base in kind.__mro__ if base in registry), None)
     if inspector is not None:
@@ -238,7 +242,10 @@ def _is_connection(value: object) -> bool:
 
 
 def _psycopg2_cursor(stand_in: Any, name: Any = None, cursor_factory: Any = None, **options: Any) -> Any:
-    """psycopg2's functions in C, such as `quote_ident`, accept no stand-in. They get a real cursor."""
+    """Returns a real cursor whose methods check the loan.
+
+    A stand-in would not work, because psycopg2's C functions, such as `quote_ident`, reject it.
+    """
     connection, loan = stand_in._holdfast_target, stand_in._holdfast_loan
     with loan.use():
         factory = cursor_factory or connection.cursor_factory or connection.cursor().__class__

@@ -110,7 +110,7 @@ class Lock:
 
 
 class _Guard:
-    """Acquires the lock again for each block or call, so threads and tasks can share it."""
+    """Acquires the lock separately for each block or call, so that threads and tasks can share one guard."""
 
     def __init__(self, calls: Calls, name: str, ttl_ms: int | None, wait_timeout_ms: int | None) -> None:
         check(
@@ -153,7 +153,8 @@ class _Guard:
         return Lock(self._calls, held, sent_at)
 
     async def _exit(self, caller: object, has_failed: bool) -> None:
-        # A framework may leave a block in another thread or task than the one that entered it.
+        # Fall back to the oldest entry, because a framework may enter a block in one thread or task, and
+        # leave it in another.
         entry = next((entry for entry in self._entered[::-1] if entry[0] == caller), self._entered[0])
         self._entered.remove(entry)
         if not await entry[1]._leave() and not has_failed:

@@ -20,8 +20,8 @@ _checked: set[object] = set()
 async def migrate(db: Database, /, *, schema: str = DEFAULT_SCHEMA) -> None:
     """Creates or upgrades Holdfast's tables in your open transaction, as `holdfast migrate` does.
 
-    It changes nothing if the tables are up to date. Raises MissingTablesError if they are too new.
-    On PostgreSQL, it raises LOCK_TIMEOUT after about a second if a table is locked. Run it again then.
+    It changes nothing if the tables are up to date. Raises MissingTablesError if they are too new. On
+    PostgreSQL, it raises LOCK_TIMEOUT after about a second if a table is locked. In that case, retry.
     """
     tables = definitions(db.is_postgres, schema)
     await db.join("migrate")
@@ -44,7 +44,8 @@ async def check_version(db: Database, schema: str) -> None:
     if key in _checked:
         return
     if key is None:
-        # SQLite does not wait for the write lock if a deferred transaction has already read.
+        # Take the write lock first, with a delete that matches nothing. Once a transaction has read, SQLite
+        # would fail instead of waiting for that lock.
         await db.run(f"delete from {db.table(schema, 'schema')} where 0")
     found = await _read_version(db, schema)
     if found < SCHEMA_VERSION:

@@ -26,7 +26,7 @@ _LOSSES_KEPT = 10_000
 
 @dataclass
 class Evidence:
-    """The observations about one call."""
+    """What happened during one call. `Outcomes` uses it to classify the call's error."""
 
     subject: str = "a call"
     """Names the call in the log. It is the same for all attempts of an event, or of a phase of a step."""
@@ -77,7 +77,7 @@ class Outcomes:
 
 
 def _is_verdict(error: HoldfastError, evidence: Evidence) -> bool:
-    """An error proves "no effect" only for the call that raised it.
+    """Returns whether the error is a definite rejection of this call, which the caller may rely on.
 
     Once the handler has begun, an error can come from any call inside it. From then on, only an error of the
     class `evidence.decision` is passed on as a verdict.

@@ -1,8 +1,8 @@
 """Hides Holdfast's own transaction control from the hooks of a SQLAlchemy session.
 
 Only `begin_nested` restores a session's objects after a rollback to a savepoint. But SQLAlchemy runs
-`after_commit` when that savepoint is released, and an application without savepoints cannot expect this.
-Each function here takes the synchronous `Session`.
+`after_commit` when that savepoint is released, so the application's hook would fire before the real
+commit. Each function here takes the synchronous `Session`.
 """
 
 from __future__ import annotations
@@ -31,10 +31,11 @@ def muted(session: Any, hooks: tuple[str, ...]) -> Iterator[None]:
 
 
 def mark_commit_hooks(session: Any) -> Callable[[], None]:
-    """Returns a function that drops what has been queued for the commit since now, as Django does.
+    """Returns a function that discards the commit hooks added after this call, for a savepoint's rollback.
 
-    That is a listener on this session, or an item of a list in `session.info`. The items stay until the
-    commit begins, because the hooks of a rollback may need them.
+    Django does the same with `on_commit`. Here, a hook is a listener on this session, or an item appended
+    to a list in `session.info`. The items stay until the commit begins, because the hooks of a rollback
+    may need them.
     """
     root = session.get_transaction()
     listeners = {hook: list(getattr(session.dispatch, hook).listeners) for hook in COMMIT_HOOKS}

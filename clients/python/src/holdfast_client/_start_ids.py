@@ -1,10 +1,10 @@
 """Rejects a start whose id is taken, before the caller commits. insert-starts.ts has the rules.
 
-A work item stores its input after the schema has transformed it, so Python separately records a hash of the
-original input. The lock on that record also serializes concurrent starts with the same id. An id is only
-taken while a start request or a work item still has it; the record alone is not enough. The exception is a
-database whose transactions `holdfast serve` runs in another store. There, the record reserves the id for as
-long as that store keeps a finished transaction.
+A work item stores its input after the schema has transformed it, so Python separately records a hash of
+the original input. The lock on that record also serializes concurrent starts with the same id. An id is
+only taken while a start request or a work item still has it; the record alone is not enough. The exception
+is `submit` in a database that is not the store of `holdfast serve`. The work item is not visible from
+there, so the record reserves the id until it expires.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ _IS_FREE = "phase = 'cancelled' and begun = 0 and retry_id is null and parent_id
 
 
 async def take_id(db: Database, schema: str, id: str, name: str, text: str) -> None:
-    """Raises WorkIdTakenError if this database knows the id with another name or input."""
+    """Raises WorkIdTakenError if the id is in use in this database with a different name or input."""
     records, input = db.table(schema, "idempotency_record"), _comparable(name, text)
     digest = hash_of([name, input])
     [(recorded, is_current)] = await db.run(
@@ -72,7 +72,11 @@ async def _is_moved(db: Database, schema: str, name: str) -> bool:
 
 
 def _differs(name: str, input: Any, stored: str | None, is_known: bool) -> bool:
-    """`is_known` means that the recorded hash differs. Without it, only the stored input is compared."""
+    """Returns whether `input` differs from the input of the existing work.
+
+    `is_known` is True if Python recorded a different hash for the id, and the comparison is then exact.
+    Otherwise, it tolerates changes that a schema may have made to the stored input.
+    """
     if stored is None:  # there was no input, or it was erased
         return is_known
     first = _comparable(name, stored)
@@ -80,7 +84,10 @@ def _differs(name: str, input: Any, stored: str | None, is_known: bool) -> bool:
 
 
 def _contradicts(given: Any, stored: Any) -> bool:
-    """Ignores what a schema commonly does: adding or dropping keys, and converting between types."""
+    """Returns whether two inputs differ.
+
+    Ignores changes that a schema commonly makes: adding or dropping keys, and converting types.
+    """
     if type(given) is not type(stored):
         return False
     if isinstance(given, dict):

@@ -5,8 +5,8 @@ a task, so its rollback undoes whatever other tasks have written meanwhile, and 
 
 - Holdfast's calls on one connection take turns. A call that has waited for one that failed is rejected,
   because its caller may already be rolling back. Threads do not wait, but are rejected.
-- A task that the work has started is *inside* the call. If the work fails, its statements are rejected, until
-  the connection has returned to its pool and the task has taken it from there.
+- A task that the work has started is *inside* the call. If the work fails, the task's statements on this
+  connection are rejected, unless the task later acquires the connection from the pool itself.
 - Any other task is a *bystander*. If one has used the connection and the work fails, the whole transaction is
   aborted. If one has ended the transaction, the call's own statements are rejected.
 
@@ -39,7 +39,7 @@ class Turn:
 
     def __init__(self, connection: object, is_async: bool, is_in_transaction: Callable[[], bool]) -> None:
         self.connections = {id(connection): connection}
-        """A session's connection is added when it is known."""
+        """The connection or session, by id. `_watch` later adds the connection that a session uses."""
         self.is_in_transaction = is_in_transaction
         self.is_returned: Callable[[], bool] = lambda: False
         """Whether the pool has taken the connection back and invalidated this call's references to it."""
@@ -150,7 +150,8 @@ def statement(connection: object) -> Iterator[None]:
 async def take_from_pool(take: Callable[[], Awaitable[object]]) -> object:
     """Lets this task use the connection that `take` returns, even if an earlier call on it has failed."""
     turns = _inside.get()
-    token = _inside.set(tuple(turn for turn in turns if turn in _open))  # the pool may check the connection
+    # Hide finished calls, so that the pool's health check of the connection is not rejected.
+    token = _inside.set(tuple(turn for turn in turns if turn in _open))
     try:
         connection = await take()
     finally:

@@ -1,7 +1,7 @@
 """Makes the asynchronous libraries report each use of a connection to `_turns.statement`.
 
-None has a public hook around its statements, so each function replaces one member of the given object, once.
-Outside `once` and `handle`, the replacement changes nothing.
+None of these libraries has a public hook around its statements, so each function replaces one member of
+the given object, once. Outside `once` and `handle`, the replacement changes nothing.
 """
 
 from __future__ import annotations
@@ -50,7 +50,7 @@ def watch_sqlalchemy(target: Any) -> None:
 
 
 class _Lock:
-    """psycopg holds the connection's lock during each exchange with the server."""
+    """Wraps the lock of a psycopg connection to report statements. psycopg holds it during each of them."""
 
     def __init__(self, connection: Any) -> None:
         self._connection, self._lock = connection, connection.lock
@@ -69,7 +69,7 @@ class _Lock:
 
 
 class _Protocol:
-    """asyncpg's connections, statements and cursors all send through the connection's protocol."""
+    """Wraps asyncpg's protocol object, through which all statements are sent, to report them."""
 
     def __init__(self, connection: Any) -> None:
         self._connection, self._protocol = connection, connection._protocol
@@ -85,7 +85,10 @@ class _Protocol:
 
 
 def _reporting(target: object, method: Callable[..., Any]) -> Callable[..., Any]:
-    """A flush that has begun may finish, because an error halfway through would break the session."""
+    """Wraps a SQLAlchemy method to report each call to `statement`.
+
+    Nested calls are not reported, because rejecting one halfway through a flush would break the session.
+    """
 
     @wraps(method)
     def call(*args: Any, **kwargs: Any) -> Any:

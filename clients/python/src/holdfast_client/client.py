@@ -106,7 +106,7 @@ class Client(_BaseClient):
         return LockGuard(self._calls, name, ttl_ms, wait_timeout_ms)
 
     def elect(self, name: str, *, ttl_ms: int | None = None) -> LockGuard:
-        """Waits until this process is the leader, and leads during the block. Otherwise it is like `lock`.
+        """Like `lock`, but waits without a timeout. This process is the leader while the block runs.
 
         Stop working when `is_held()` becomes False. TypeScript's `defineLeader` joins the same election.
         """
@@ -153,7 +153,7 @@ class AsyncClient(_BaseClient):
 
 
 def _address_of(text: str, default_port: int) -> tuple[str, int]:
-    """An IPv6 address needs brackets only if a port follows."""
+    """Parses `HOST` or `HOST:PORT`. An IPv6 address needs brackets only if a port follows."""
     parts = re.fullmatch(r"(\[.+\]|[^:]+):([^:]*)", text)
     host, port = parts.groups() if parts else (text, str(default_port))
     is_valid = port.isdecimal() and 1 <= int(port) <= 65_535 and not re.search(r"[/,@\s]", host)

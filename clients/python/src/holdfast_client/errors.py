@@ -78,7 +78,7 @@ class MissingTablesError(HoldfastError):
 
 
 class TransactionStateError(HoldfastError):
-    """Your code has ended the transaction, has used it too late, or has caught an SQL error. Roll back."""
+    """Your code ended the transaction, used it after its end, or caught an SQL error in it. Roll back."""
 
     codes = ("TRANSACTION_STATE", "TRANSACTION_ABORTED")
 

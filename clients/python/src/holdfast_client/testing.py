@@ -1,4 +1,4 @@
-"""Lets a test assert what was published. No worker may run on the test database."""
+"""Lets a test assert what was published. Do not run a worker, because it would empty the outbox."""
 
 from __future__ import annotations
 

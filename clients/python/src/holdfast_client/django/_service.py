@@ -57,6 +57,7 @@ class Service(_http.Service[BaseDatabaseWrapper]):
             status, headers, body = run_blocking(answering)
             return HttpResponse(body, status=status, headers=headers)
 
-        # The token authenticates the call, and the service commits before it answers.
+        # Opt out of LoginRequiredMiddleware, because the token authenticates the call, and out of
+        # ATOMIC_REQUESTS, because the service commits its own transaction.
         vars(view).update(login_required=False, _non_atomic_requests=set(connections))
         return include([re_path("^" + _http.ROUTE, view)])

@@ -32,7 +32,8 @@ def update_versioned(
     """
     meta: Any = instance._meta
     column = meta.get_field(field)
-    # Reading a deferred version would load the current one, and every update would succeed.
+    # Read from `vars`: if the field is deferred, `getattr` would load the current version, which always
+    # matches.
     version: Any = vars(instance).get(column.attname) if expected is _AS_LOADED else expected
     source = f"the version (was {field} deferred?)" if expected is _AS_LOADED else "expected"
     check(
@@ -44,13 +45,15 @@ def update_versioned(
         or "changes must not contain the version or the primary key",
     )
     using = router.db_for_write(type(instance), instance=instance)
-    scratch = type(instance).__new__(type(instance))  # `pre_save` also assigns its value
+    # Use a throwaway instance, because `pre_save` modifies the instance that it gets.
+    scratch = type(instance).__new__(type(instance))
     stamps = {
         f.name: f.pre_save(scratch, False) for f in meta.concrete_fields if getattr(f, "auto_now", False)
     }
     values = {**stamps, **changes}
     # With multi-table inheritance, Django first selects the ids and then updates without the condition. So
-    # the condition goes to the table that has the version, and the row lock protects a second statement.
+    # check and increase the version in the table that has it. That locks the row, and a second statement can
+    # then safely apply the changes.
     owner = column.model._meta.concrete_model
     is_one_table = not meta.concrete_model._meta.parents
     with transaction.atomic(using):
