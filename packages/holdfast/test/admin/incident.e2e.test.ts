@@ -1,4 +1,7 @@
-/** The questions of an incident: is the backlog shrinking, how long has this job run, and where is that order? */
+/**
+ * Tests what operators ask during an incident: is the backlog shrinking, how long has this job run, and where
+ * is that order?
+ */
 
 import { createAdmin } from 'holdfast/admin'
 import { holdfast } from 'holdfast/pg'
@@ -60,7 +63,7 @@ describe.each(storeKinds)('the admin API during an incident, on %s', (kind) => {
     await closeMinute(shop)
     const shrinking = (await backlogs())?.[1]
     expect(shrinking?.count.value).toBe(8_889)
-    // The clock may have passed a minute, which doubles the time between the two counts.
+    // If a new minute began during the test, the two counts are two minutes apart, which halves the rate.
     expect([-1_611, -805.5]).toContain(shrinking?.changePerMinute)
     expect(shrinking?.clearedInMs).toBeCloseTo((-8_889 / Number(shrinking?.changePerMinute)) * MINUTE_MS, -1)
     const { minutes = [] } = (await admin.history({ id: 'work/mail' })) ?? {}
@@ -180,7 +183,7 @@ it('reads the overview on one connection, with at most 60 statements, whatever t
       .then(() => pool.end())
       .then(drop),
   )
-  /** The connection of each statement. The notification of a start may still be in flight. */
+  /** The connection of each statement. Ignores `pg_notify`, which an earlier start may send at any time. */
   const senders: object[] = []
   pool.on('connect', (client) => {
     const query = client.query.bind(client) as (...given: unknown[]) => never

@@ -1,4 +1,7 @@
-/** Every reason for which work can wait, in `status`, the studio's overview, the gauge and the recommended alerts. */
+/**
+ * Tests how each reason for waiting appears in `status`, the studio's overview, the lag gauge and the
+ * recommended alerts.
+ */
 
 import { readFileSync } from 'node:fs'
 import { defineSagaReplies, type SagaContext, sagaHandler } from 'holdfast'
@@ -69,7 +72,10 @@ async function openScene(kind: StoreKind) {
       onTestFinished(() => worker.stop({ drainTimeoutMs: 0 }))
       await until(() => isRunning)
     },
-    /** Moves the stored times back. `advance` would do the work, and would not reach the command's own connection. */
+    /**
+     * Simulates an hour by moving the stored timestamps back. `advance` is unsuitable, because it would also
+     * run the waiting work, and does not affect the command line's own connection.
+     */
     async passAnHour() {
       const times = {
         outbox: 'published_at ready_at',

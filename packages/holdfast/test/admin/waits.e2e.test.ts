@@ -1,4 +1,4 @@
-/** Each wait has a reason and an action. Uses only the public API. */
+/** Tests that operators can see why work is waiting, and can act on it. Uses only the public API. */
 
 import { silentLog } from 'holdfast'
 import { createAdmin } from 'holdfast/admin'
@@ -66,7 +66,7 @@ describe.each(inThisRun(storeKinds))('the admin API for waiting work on %s', (ki
         ({ scope, name }) => !scope.endsWith('/members') && name !== 'mover',
       )
     await expect.poll(held, { interval: 100 }).toEqual([])
-    // The saga runners learn of the pause in their own polls, and release no lease.
+    // Runners release no lease when they pause, so wait for the line that each logs at its next poll.
     const pausedRunners = () =>
       log.info.mock.calls.filter(
         ([line, fields]) => line === 'paused by an operator' && fields.scope === 'work/mail',

@@ -42,7 +42,7 @@ async function open() {
   }
 }
 
-/** `work` runs `count` times on the database of `hf`. */
+/** The parameters of a test, which runs `work` `count` times on the database of `hf`. */
 interface Scene extends Record<'hf' | 'other', Holdfast<pg.PoolClient>> {
   readonly count: number
   readonly timeoutMs: number

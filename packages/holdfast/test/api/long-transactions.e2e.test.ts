@@ -14,7 +14,7 @@ const retry = (maxAttempts: number) => ({ retry: { maxAttempts, initialDelayMs: 
 const SPLIT = /split it into shorter transactions/
 
 type Pause = (ms: number) => unknown
-/** Lets no timer fire, like a slow statement. */
+/** Blocks the event loop, as a slow SQLite statement does. */
 const block: Pause = (ms) => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms)
 const PAUSES: Record<string, Pause> = { timers: sleep, statements: block }
 

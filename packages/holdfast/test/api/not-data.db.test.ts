@@ -1,4 +1,7 @@
-/** The response of an HTTP client refers to its request, and through the agent to those of others. None of that is stored. */
+/**
+ * An HTTP client's response object refers to its request and, through the agent, to other requests. Tests
+ * that none of this is stored, because it contains credentials.
+ */
 import { once } from 'node:events'
 import { createServer } from 'node:http'
 import type { AddressInfo } from 'node:net'
@@ -60,7 +63,7 @@ describe.each(storeKinds)("an HTTP client's response object, which cannot be sto
       await hf.worker([webhook], { alwaysReplay }).drain()
 
       expect(await leaks()).toEqual([])
-      expect(partner.calls).toBe(alwaysReplay ? 6 : 3) // a replayed job runs again after its end
+      expect(partner.calls).toBe(alwaysReplay ? 6 : 3) // `alwaysReplay` runs each job twice
       for (const job of jobs) {
         expect(await job.state()).toBe('completed')
         await expect(job.result()).rejects.toMatchObject({ code: 'RESULT_DROPPED', outcome: 'applied' })

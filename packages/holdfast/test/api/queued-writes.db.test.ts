@@ -98,7 +98,7 @@ it.each([
     await database.pool.query(`
     create function refuse() returns trigger language plpgsql as 'begin raise exception ''no''; end';
     create trigger refuse before ${event} on ${table} for each row execute function refuse()`)
-    // The second time, some of the statements are prepared, and the server has skipped the others.
+    // Run twice. The failure leaves only some statements prepared, which the second run must cope with.
     for (const _ of [1, 2])
       await expect(run()).rejects.toMatchObject({
         code: 'STATEMENT_FAILED',

@@ -14,7 +14,10 @@ class Payment {
   }
 }
 
-/** Returns a function that takes a fee off each of its arguments. Its first two runs end in a conflict. */
+/**
+ * Returns a function that mutates each of its arguments by deducting a fee. Its first two calls throw a
+ * conflict.
+ */
 function feeTaker() {
   const conflicts = [
     new HoldfastError('VERSION_CONFLICT', { table: 'account', expected: '1', actual: '2' }),

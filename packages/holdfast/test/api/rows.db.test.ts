@@ -93,7 +93,10 @@ describe('a version conflict', () => {
   const ONCE = { retry: { maxAttempts: 1 } }
   let rows = 0
 
-  /** Returns work that takes one item. Another instance changes the row after each of its first `conflicts` reads. */
+  /**
+   * Returns a callback that takes one item from the stock. In its first `conflicts` runs, another instance
+   * changes the row right after the read.
+   */
   function taking(conflicts: number) {
     const key = { id: ++rows }
     const state = {

@@ -23,7 +23,7 @@ it('a write joins the transaction if given tx and autocommits if given hf, but r
   const DISH = { id: 1 }
 
   type Call = (tx: OwnTransaction | typeof hf) => Promise<unknown>
-  /** Each call, with a statement whose result it changes. */
+  /** Pairs of a query and a call. The call's write changes the query's result. */
   const writes: [string, Call][] = [
     ['select 1 from holdfast.holdfast_outbox', (tx) => orders.publish(tx, 'paid', 1)],
     ['select 1 from holdfast.holdfast_outbox_later', (tx) => orders.cancel(tx, 'later')],

@@ -268,7 +268,7 @@ it('a sealed store is shown in status, and rejects writes with the outcome not-a
     outcome: 'not-applied',
     message: expect.stringContaining('sealed'),
   }
-  // The first write travels with COMMIT, and the second commits by itself.
+  // The first write is sent together with COMMIT, and the second runs in autocommit mode.
   await expect
     .soft(hf.transaction((tx) => orders.publish(tx, 'placed', 'soup')))
     .rejects.toMatchObject(refusal)

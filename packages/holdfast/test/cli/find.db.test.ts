@@ -9,7 +9,10 @@ import { freshShop } from '../api/messages/shop.ts'
 import { listen } from '../participant/listen.ts'
 import { holdfast } from './run.ts'
 
-/** In English, punctuation sorts before digits and letters, or is ignored. */
+/**
+ * Creates a database with an English collation, which sorts punctuation before digits and letters, or ignores
+ * it.
+ */
 async function englishDatabase() {
   const server = new pg.Pool({ connectionString: inject('postgresUrl') })
   const name = `english_${crypto.randomUUID().slice(0, 8)}`

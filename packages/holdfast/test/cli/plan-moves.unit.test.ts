@@ -1,7 +1,9 @@
 import { expect, it } from 'vitest'
 import { planMoves } from '../../src/cli/citus/plan-moves.ts'
 
-/** Each digit of `stores` is the group of one store, and the first store is home. */
+/**
+ * Each digit of `stores` is the number of the Citus worker that hosts one store. The first is the home store.
+ */
 it.each([
   { what: 'an even cluster', stores: '11112222', active: [1, 2], after: '11112222' },
   { what: 'one new worker', stores: '11112222', active: [1, 2, 3], after: '11132223' },

@@ -29,7 +29,8 @@ it.each(['a new database', 'its store'])(
       listen: undefined,
       monitor: { port: 0 },
     })
-    // The same key uses the same partition, and so the same fence if both databases had one source.
+    // Publish to one partition from both databases. If their relays shared a `source`, one would be fenced
+    // out.
     for (const [n, { hf, orders }] of [store, other, store, other].entries()) {
       await orders.publish(hf, 'placed', { id: 'o-1', n })
       await until(() => received.length > n)

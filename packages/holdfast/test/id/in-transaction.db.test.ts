@@ -1,4 +1,7 @@
-/** Ids and locks need separate transactions, which cannot begin on SQLite while that of their caller has the write lock. */
+/**
+ * Ids and locks need their own transactions. On SQLite, those cannot begin while the caller's transaction
+ * holds the write lock.
+ */
 
 import { silentLog } from 'holdfast'
 import { createIdGenerator, feistel } from 'holdfast/id'

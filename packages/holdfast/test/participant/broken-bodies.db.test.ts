@@ -1,4 +1,7 @@
-/** A step commits once, so a call that runs with a part of its input would keep the complete retry from running. */
+/**
+ * A step must not run with a truncated body. If it committed, the retry with the full body would be skipped
+ * as a duplicate.
+ */
 import { createServer } from 'node:http'
 import { connect } from 'node:net'
 import { text } from 'node:stream/consumers'

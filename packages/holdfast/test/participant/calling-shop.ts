@@ -4,7 +4,7 @@ import { holdfast } from 'holdfast'
 
 const [store, url = '', timeoutMs] = process.argv.slice(2)
 
-// The tests use IP addresses, except for one host, which has these two.
+// Resolve every host name to these two addresses. The tests use only one name, and otherwise IP addresses.
 const addresses = ['127.0.0.2', '127.0.0.1'].map((address) => ({ address, family: 4 }))
 Object.assign(dns, {
   lookup: (_host: string, _options: object, done: (error: null, found: object) => void) =>

@@ -37,7 +37,8 @@ it('lists, shows and recovers unfinished transactions', async () => {
   const armed = failpoints.arm('two-phase.prepared', 'pause')
   const doubtful = move(twoPhase, world, 'doubtful').catch((error: { code: string }) => error.code)
   await armed.reached
-  using _ = { [Symbol.dispose]: () => armed.resume() } // after a failure, the pools could not end
+  // Resume even if the test fails, or closing the pools would hang.
+  using _ = { [Symbol.dispose]: () => armed.resume() }
 
   const env = { HOLDFAST_STORE: at.log }
   const participants = [`orders=${at.orders}`, `payments=${at.payments}`]

@@ -113,7 +113,8 @@ describeWith(await pgbouncerServer(), 'behind a pooler in transaction mode', (pr
   it('recovery does not switch roles, and advises connecting directly to the server', async () => {
     const { banks, login, eu, transferHalf, state } = await setUp()
     await transferHalf()
-    // The pooler knows only the superuser, so its sessions get the ordinary role from the database.
+    // The pooler can log in only as the superuser, so make the ordinary role the default role of the
+    // database.
     const { pathname } = new URL(banks[1].url)
     await banks[1].query(`alter database ${pathname.slice(1)} set role ${login}`)
     onTestFinished(async () => void (await banks[1].query(`alter database ${pathname.slice(1)} reset role`)))

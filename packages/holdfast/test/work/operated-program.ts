@@ -27,7 +27,7 @@ export interface World {
 
 export const LEDGER = `create table ledger (saga text, phase text, token text, step text, subject text, basis text, can_compensate integer)`
 
-/** An effect as the code sees it. */
+/** An effect that the saga's code believes to have happened. */
 export interface Belief {
   /** The result of the step. It is the idempotency key, so each run has another one. */
   readonly token: string
@@ -81,7 +81,10 @@ interface Chain {
   readonly s: SagaContext
   readonly basis: string
   readonly isForward: boolean
-  /** True if other chains use the same `s`. If a retry keeps one of their calls, it keeps this chain's ids too. */
+  /**
+   * True if other chains use the same `s`. If an operator's retry keeps one of their calls in the journal,
+   * this chain's `s.id()` values stay the same too.
+   */
   readonly isShared?: boolean
 }
 

@@ -80,7 +80,7 @@ class Life {
   readonly #scene: Scene
   readonly #random: () => number
   readonly #history: string[] = []
-  /** The effects for which the operator has taken the responsibility. */
+  /** The effects that the audit ignores, because the operator has accepted responsibility for them. */
   readonly #writtenOff = new Set<string>()
   /** True from an accepted cancellation until the operator retries the saga. */
   #isCancelled = false
@@ -103,7 +103,8 @@ class Life {
     const { nodes, steps } = makeOperatedProgram(this.#seed, world.both !== undefined)
     down.set(id, this.#pick(steps)?.name)
     const limit = random() < 0.2 && { totalTimeoutMs: 1 + Math.floor(random() * 300) }
-    // Each signal is accepted once, so a saga that loses one does not end. An overdue saga rejects signals.
+    // Resend a signal only if it was rejected, as happens after the saga's timeout. If the engine lost an
+    // accepted signal, the saga would hang and fail the test.
     const unsent = new Set(nodes.filter(({ kind }) => kind === 'receive').map(({ name }) => name))
     const handle = await web.transaction(async (tx) => {
       const started = await program.start(tx, this.#seed, { id, ...limit })
@@ -200,7 +201,7 @@ class Life {
     this.#history.push(`${JSON.stringify(request)} accepting [${isAccepted ? repeats : ''}]: ${ids.length}`)
     expect(ids, this.#history.join('\n')).toEqual(isAccepted ? filter.ids : preview.ids)
     if (ids.length === 0) return
-    // Only the named effects are exempt from now on.
+    // From now on, the audit ignores the effects whose repetition the operator has accepted, but no others.
     for (const { step, token } of before) if (repeats.includes(step)) this.#writtenOff.add(token)
     if (request.action === 'work.compensate') this.#wasAsked = true
     if (request.action !== 'work.retry') return

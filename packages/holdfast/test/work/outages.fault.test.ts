@@ -15,7 +15,10 @@ const PROGRAMS = Number(process.env.HOLDFAST_SAGA_PROGRAMS ?? 25)
 const HOURS = 12
 const HOUR_MS = 3_600_000
 
-/** Each hour has one event of a program. A leaf waits for its hours in turn, and the first can be a timer. */
+/**
+ * A program as a tree. Each of its events happens at a different hour. A leaf waits for the events at its
+ * `hours` one after another. The first is a timer or a signal, depending on `kind`.
+ */
 type Tree =
   | { readonly kind: 'timer' | 'signal'; readonly hours: readonly number[] }
   | { readonly kind: 'race' | 'all' | 'native race' | 'native all'; readonly parts: readonly Tree[] }

@@ -38,7 +38,10 @@ export type Node<More = never> =
   | { readonly kind: 'try'; readonly name: string; readonly steps: readonly [Step, Step] }
   /** Two branches. The code continues with the first one that ends. */
   | { readonly kind: 'race'; readonly name: string; readonly branches: readonly (readonly Node<More>[])[] }
-  /** Another saga with one step. If `reopens` is true, it runs its own compensation for its parent. */
+  /**
+   * A child saga with one step. If `reopens` is true, compensating the parent runs the child's own
+   * compensation.
+   */
   | { readonly kind: 'child'; readonly name: string; readonly step: Step; readonly reopens: boolean }
   /** A step that the second version of the code has added. */
   | { readonly kind: 'patch'; readonly name: string; readonly step: Step }

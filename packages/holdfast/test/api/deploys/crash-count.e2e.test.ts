@@ -1,4 +1,4 @@
-/** Six crashes in a row make a saga stuck, so nothing else may count as one. */
+/** Six crashes in a row make a saga stuck, so other interruptions must not be counted as crashes. */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { describe, expect, it, onTestFinished } from 'vitest'
 import { storeKinds } from '#support/stores'

@@ -47,7 +47,9 @@ describe.each(inThisRun(storeKinds))('a deploy that changes an input schema, on 
     return { url, admin: createAdmin(hf), seen, version }
   }
 
-  /** Starts a job with one schema, and runs it with another. Returns the inputs that its function has got. */
+  /**
+   * Starts a job with one schema, and runs it with another. Returns the inputs that its function received.
+   */
   async function inputsAfterDeploy(before: Schema, input: unknown, after: Schema) {
     const { seen, version } = await openVersions()
     const old = version(before)

@@ -7,7 +7,7 @@ import { z } from 'zod'
 import { LONG_TTL_MS } from '#support/leases'
 import { freshShop, openShop } from '../messages/shop.ts'
 
-/** Starts a job without a schema, and returns the input that it gets under `schema`. */
+/** Starts a job without a schema, and returns the input that it receives when it runs with `schema`. */
 async function throughJob(schema: z.ZodType, value: object): Promise<unknown> {
   const old = await freshShop('sqlite')
   const handle = await old.hf.job('order', (input: unknown) => input).start(old.hf, value)
@@ -16,7 +16,7 @@ async function throughJob(schema: z.ZodType, value: object): Promise<unknown> {
   return handle.result()
 }
 
-/** Stores a record without a schema, and returns what an `update` under `schema` leaves of it. */
+/** Stores a record without a schema, and returns its value after an `update` that uses `schema`. */
 async function throughReplica(schema: z.ZodType, value: object): Promise<unknown> {
   const old = await freshShop('sqlite')
   const { hf } = openShop(old.url)
@@ -54,7 +54,7 @@ describe.each([
       'a',
     ],
   ])('takes linear time if the schema %s', async ([, schema, prefix]) => {
-    /** Each comparison of two items lists the entries of one. */
+    /** Measures the comparisons of list items, by counting their calls of `Object.entries`. */
     async function countVisits(length: number): Promise<number> {
       const entries = vi.spyOn(Object, 'entries')
       try {

@@ -53,7 +53,8 @@ it('deploys, rolls back and deploys again under load, with a rename as the only 
   await deploy(1)
   await admin.run({ action: 'consumers.rename', filter: { name: 'points' }, to: 'loyalty' }, { actor: 'ada' })
   await deploy(2)
-  // The other orders of version 2 may all end before the rollback does, which would leave no mismatch.
+  // Keep one version 2 order waiting across the rollback, so that at least one journal does not match version
+  // 1.
   ids.push('preorder')
   const preorder = await web.checkout.start(web.hf, 'preorder')
   await until(async () => (await all('check')).includes('preorder'), slowly)

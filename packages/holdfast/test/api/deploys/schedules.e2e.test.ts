@@ -82,7 +82,7 @@ describe.each(storeKinds)('schedules on %s', (kind) => {
     'if a worker stops just after the first commit of a scheduled %s, retiring the schedule leaves that run %s',
     async (work, state) => {
       const { hf, effects } = await freshShop(kind)
-      // Up to its second call, this saga has the same journal as the function.
+      // Until its second call, this saga writes the same journal as the scheduled function below.
       const saga = hf.saga('daily', async (s, _: Date) => {
         await s.transaction('run', async (tx) => void (await record(tx, 'first')))
         await s.transaction('more', async (tx) => void (await record(tx, 'second')))

@@ -11,12 +11,15 @@ async function billForever(s: SagaContext): Promise<void> {
       if (s.patched('monthly')) await s.sleep('month', MONTH)
       await s.step('bill', nothing)
     } catch {
-      // The next month may go better.
+      // Ignore the error, and try again next month.
     }
   }
 }
 
-/** Returns the steps. The promises of the async functions have no handler. */
+/**
+ * Starts two steps and returns their promises. Each is also awaited by an async function whose rejection
+ * nobody handles.
+ */
 function mailEach(s: SagaContext): Promise<unknown>[] {
   const mails = ['ada', 'bob'].map((to) => s.step(to, to === 'bob' ? refuse : nothing))
   for (const mail of mails) void (async () => await mail)()

@@ -27,7 +27,7 @@ const ignore = (): void => {}
 interface Tools {
   /** Only a program that reads `signal` uses this. */
   readonly context: { readonly signal: AbortSignal }
-  /** Saves an item once, however often it is called. */
+  /** Saves an item. Repeated calls for the same item have no effect. */
   save(item: number): Promise<unknown>
   /** Reads which items are not saved yet. */
   unsaved(): Promise<number[]>
@@ -212,7 +212,8 @@ describe.each(storeKinds)('interrupted work on %s', (kind) => {
         return struck.promise
       })
       const endTimeLimits = captureTimeLimits()
-      // A late branch can commit only until the next claim. If `onFailure` were parked for its retry, a slow machine would miss that.
+      // Keep `onFailure` in memory between its attempts. Parking it would lead to a new claim, which rejects
+      // the commit of a branch that is still running on a slow machine.
       const worker = hf.worker(definitions, { parkDelayMs: 10_000 })
       await worker.start()
       const outside = defineAll(shop.hf, async () => {}).definitions
@@ -248,8 +249,8 @@ describe.each(storeKinds)('interrupted work on %s', (kind) => {
         const place = id.slice(0, id.indexOf(' ')) as Place
         const saved = ITEMS.map((item) => effects.filter((what) => what === `${id} ${item}`).length)
         const state = expectedState(place, cause)
-        // Cancelled work may keep a part of its items. A compensation gets the value that its step has returned, so only a step
-        // that has chosen to return early may be partial although it says "all".
+        // Cancelled work may have saved only some items. But if a compensation received the result "all",
+        // every item must be saved, unless the step itself chose to return early on the abort signal.
         const mayBePartial =
           state === 'cancelled' &&
           (id.endsWith('on the signal') || !effects.includes(`compensated ${id}: all`))

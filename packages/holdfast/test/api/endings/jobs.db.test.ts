@@ -277,7 +277,8 @@ describe.each(inThisRun(storeKinds))('how jobs finish on %s', (kind) => {
     await until(() => runs.length === 1)
     await sync.unschedule(hf, 'acme')
     await set('acme')
-    // The ids of its runs begin like those of the other schedule.
+    // The run ids of this schedule have the same prefix as those of `acme`, but must not be confused with
+    // them.
     await set('acme@2')
     await until(() => runs.filter((customer) => customer === 'acme@2').length === 2).finally(() =>
       mayEnd.resolve(),

@@ -1,4 +1,7 @@
-/** A saga that returns while a step, a message or a child is open. right-programs.db.test.ts has the correct forms. */
+/**
+ * Tests sagas that return while a step, a message or a child is still unfinished. right-programs.db.test.ts
+ * has similar programs that are correct.
+ */
 import { defineSagaReplies, type SagaContext } from 'holdfast'
 import { type ActionRequest, createAdmin } from 'holdfast/admin'
 import { advance } from 'holdfast/testing'
@@ -54,7 +57,10 @@ const WORLDS = inThisRun(storeKinds).flatMap((kind) =>
 describe.each(WORLDS)(
   'a saga that returns while one of its calls is unfinished, on $kind, with alwaysReplay $alwaysReplay',
   ({ kind, alwaysReplay }) => {
-    /** The card loses against a timer, and the saga sends an invoice. Then the bank is back, and the timeout passes. */
+    /**
+     * The card payment loses a race against a timer, so the saga sends an invoice. Then the bank recovers,
+     * and the saga's timeout expires.
+     */
     async function invoiced() {
       const world = await openWorld(kind, alwaysReplay)
       const order = await world.begin(async (s) => {

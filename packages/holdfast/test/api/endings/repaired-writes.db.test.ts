@@ -11,7 +11,7 @@ import { HOUR, refuse, retry, unreliableShop } from './shop.ts'
 type Shop = Awaited<ReturnType<typeof unreliableShop>>
 type Call = () => Promise<unknown>
 
-/** Builds the calls that a test can make. Each takes what identifies it. */
+/** Builds the calls that a test can make. Their arguments are the ids or keys that identify a call. */
 async function callsOf({ hf, orders }: Shop) {
   const plain = hf.job('plain', (_: unknown) => {})
   const unique = hf.job('unique', (_: string[]) => {}, { uniqueKey: ([key]) => String(key) })

@@ -51,7 +51,7 @@ function openWorld(shop: Shop) {
         retry: retry(2, 6 * HOUR),
         compensate: () => effect(`undo ${name}`),
       }),
-    /** A helper that requests use too, so it has no `tx`. */
+    /** A helper that is shared with request handlers, and therefore uses `hf` instead of a `tx`. */
     audit: (id: string) => orders.publish(hf, 'placed', { id, n: 1 }),
     job: (work: (context: JobContext) => unknown, options = {}) =>
       hf.job('program', (_: unknown, context) => work(context), { retry: retry(5), ...options }),
@@ -65,7 +65,7 @@ interface Program {
   define(world: World): ReturnType<World['job']> | ReturnType<World['saga']>
   /** Default: completed. */
   readonly state?: 'failed' | 'cancelled'
-  /** The effects outside, and then the rows of the table `effect`. Each of the two is sorted. */
+  /** The expected external effects (sorted), followed by the expected rows of the table `effect` (sorted). */
   readonly effects: readonly string[]
   readonly input?: unknown
   /** Runs after the first drain. Then up to seven hours pass. */

@@ -153,7 +153,8 @@ describe.each(Object.keys(HOSTS) as (keyof typeof HOSTS)[])('hostile HTTP reques
   it.each(LISTENERS)('the %s handler ends quietly if an upload is aborted', async (listener) => {
     const { open, calls, settled, warnings } = await serve(host, listener)
     const socket = open()
-    // No parser takes this type, so the handler itself reads the body.
+    // Except for the studio, use a content type that no body parser accepts, so that the handler reads the
+    // body itself.
     const type = listener === 'studio' ? 'application/json' : 'application/order+json'
     socket.write(bytesOf({ headers: { 'content-length': '100', 'content-type': type } }))
     if (listener !== 'studio' || !host.includes('parsers')) await until(() => calls.begun === 1)

@@ -49,7 +49,8 @@ describe.each(storeKinds)('attempts on %s', (kind) => {
       await worker.stop({ drainTimeoutMs: 0 })
       await worker.start()
       await until(async () => (await createAdmin(hf).workItem('a'))?.state === 'running')
-      // A second job gives the first one time to begin an attempt.
+      // Run a second job to completion. If the first job were wrongly retried, that would have happened by
+      // then.
       const probe = await job.start(hf, undefined)
       await until(() => attempts.length >= 2)
       attempts.at(-1)?.finish('probe')
@@ -109,7 +110,10 @@ describe.each(storeKinds)('attempts on %s', (kind) => {
 })
 
 describe.each(storeKinds)('retries on %s', (kind) => {
-  /** Returns a function that lets time pass and counts the attempts, for each caller that has the option `retry`. */
+  /**
+   * Sets up work that always fails, as a job, a step or another `caller` with a `retry` option. Returns a
+   * function that advances the time and returns the number of attempts.
+   */
   async function failing(caller: string, retry: object | undefined, fields?: object) {
     const { hf, orders } = await freshShop(kind)
     let attempts = 0

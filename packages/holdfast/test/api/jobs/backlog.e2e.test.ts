@@ -95,7 +95,7 @@ describe('a backlog of jobs', () => {
     const handles = await job.startMany(hf, inputs(200))
     await hf.worker([job]).start()
     await until(async () => (await run('select from refusals where last_value >= 120')) === 1)
-    // A crash would repeat these jobs.
+    // The worker must stop starting jobs, because a crash would repeat all whose completion is not saved.
     expect(begun).toBeLessThanOrEqual(20)
     await run('drop function refuse() cascade')
     await Promise.all(handles.map((handle) => handle.result()))
@@ -122,14 +122,14 @@ describe('a backlog of jobs', () => {
     const later = await job.startMany(hf, inputs(400).slice(1))
     await until(() => begun.filter((n) => n >= 100).length === 10)
     await admin.run({ action: 'work.retry', filter: { ids: [first.id] } }, { actor: 'ann' })
-    // Such a lock exists if two workers release the jobs of a crashed one.
+    // Lock the job's row, as happens when two workers both release the jobs of a crashed worker.
     const locking = hf.transaction(async (tx) => {
       await tx.query(sql`select from holdfast.holdfast_work where id = ${first.id} for update`)
       isLocked.resolve()
       await mayUnlock.promise
     })
     await until(() => begun.includes(399))
-    // The claims that follow find no other job.
+    // Let the worker try several more claims, in which only the blocked key has jobs left.
     let claims = 0
     setFailpointHook((name) => void (name === 'work.picked' && claims++))
     onTestFinished(() => setFailpointHook(undefined))

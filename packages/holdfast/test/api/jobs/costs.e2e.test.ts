@@ -93,7 +93,8 @@ it.for(['a rate', 'a slot, and have a schedule'])(
     const transactions = sent
       .slice(before)
       .filter(({ text }) => text.includes('as settings, count(*) as locks'))
-    // The waiting kind is examined once in 200 ms. Each of the 200 claims would otherwise be a transaction.
+    // Only a claim that examines the waiting kind needs a transaction. That must happen at most every 200 ms,
+    // and not in each of the 200 claims.
     expect(transactions.length).toBeLessThanOrEqual(2 + (performance.now() - beganAtMs) / 200)
   },
 )

@@ -1,4 +1,7 @@
-/** The first attempt of a job has no row in the journal. Nothing that operators and retries rely on is missing because of that. */
+/**
+ * A job's first attempt writes no journal row. Tests that operators and retries still get all the information
+ * that they need.
+ */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { createAdmin } from 'holdfast/admin'
 import { describe, expect, it, onTestFinished } from 'vitest'
@@ -111,7 +114,7 @@ describe.each(storeKinds)('the first attempt of a job on %s', (kind) => {
   it.each(['succeeds', 'fails'])(
     'is recorded, and not run again, if it %s while the worker is stopping',
     async (end) => {
-      // Restoring the context takes time, in which the stop must not park the job.
+      // Restore the context slowly, to check that the stopping worker does not park the job meanwhile.
       const context = {
         capture: () => 'tenant',
         restore: (_: unknown, run: () => Promise<unknown>) => sleep(5).then(run),

@@ -10,7 +10,10 @@ import { sweep } from '../../../src/work/claim/release.ts'
 import { HOUR, retry } from '../endings/shop.ts'
 import { freshShop } from '../messages/shop.ts'
 
-/** A job gets this long to show that it begins too early. A slow machine can only hide that fault. */
+/**
+ * How long a test waits to confirm that a job does not begin. On a slow machine, this may miss a bug, but
+ * cannot cause a false failure.
+ */
 const BRIEFLY = { timeoutMs: 200 }
 
 /** A function whose first call ignores its signal, and waits for `finish`. Each call returns its number. */

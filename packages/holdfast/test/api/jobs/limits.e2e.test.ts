@@ -160,7 +160,8 @@ it.for([
     await client.query("delete from holdfast.holdfast_work where input like '%0'")
     await client.query('vacuum holdfast.holdfast_work')
 
-    // The first input is too large for the gaps, so its row is stored behind those of later items.
+    // The first input does not fit into the space that the vacuum freed, so PostgreSQL stores its row after
+    // later ones.
     const texts = inputs(60).map(({ input }) => (input === 0 ? 'x'.repeat(1_500) : String(input)))
     const order: number[] = []
     const job = hf.job('sync', (text: string) => void order.push(texts.indexOf(text)), options)

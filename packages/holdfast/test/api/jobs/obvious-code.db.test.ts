@@ -293,7 +293,8 @@ describe.each(storeKinds)('safeguards against common mistakes on %s', (kind) => 
       tags: ['hot', 'red'],
     })
     expect((await merge((dish) => structuredClone(dish))).version).toBe('2')
-    // A change in place reaches the update. PostgreSQL has no list in a column of text.
+    // Mutating the row in place counts as a change. On PostgreSQL, the update then fails, because a text
+    // column cannot store the array.
     const changed = merge((dish) => (dish.tags.push('new') ? dish : {}))
     if (kind === 'sqlite') expect((await changed).version).toBe('3')
     else await expect(changed).rejects.toThrow('"tags"')

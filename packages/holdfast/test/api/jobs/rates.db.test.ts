@@ -114,7 +114,8 @@ describe.each(inThisRun(storeKinds))('a rate limit on %s', (kind) => {
       }
       const webhook = hf.job('webhook', work, { ...limits, retry: QUICKLY })
       const names = inputs(keys).map(({ input }) => String(input))
-      // The retries become due in the opposite order to that of the jobs behind them.
+      // Each key has a job `a`, which is retried, and a job `b`. The `b` jobs are queued in reverse key
+      // order.
       const items = [...names.map((name) => `${name}a`), ...names.toReversed().map((name) => `${name}b`)]
       await webhook.startMany(
         hf,

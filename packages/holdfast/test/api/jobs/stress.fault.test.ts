@@ -62,7 +62,7 @@ it('runs each job once and within its limits, while workers are killed and stopp
       record(ledger, { event: 'killed', pid: worker.pid })
       await endLeases(hf, { owner: worker.owner })
     }
-    // These jobs are ending, running, and about to be claimed.
+    // Cancel jobs at different stages: finishing, running, and about to be claimed.
     for (let i = 0; i < 12; i++) {
       const n = (read().findLast((entry) => entry.event === 'begin')?.n ?? 0) + (i % 4) * 9
       if (await handles.get(n)?.cancel()) cancelled.add(n)

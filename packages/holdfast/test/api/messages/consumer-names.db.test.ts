@@ -5,7 +5,10 @@ import { until } from '#support/wait'
 import { createAdmin } from '../../../src/api/entries/admin.ts'
 import { freshShop, Order, record } from './shop.ts'
 
-/** Joined with slashes, several of these would be equal, or would look like the members of another. */
+/**
+ * Pairs of consumer name and topic. If they were simply joined with a slash, several would collide with each
+ * other, or with another consumer's `/members` lease scope.
+ */
 const CONSUMERS = [
   ['billing', 'shop/orders'],
   ['billing/shop', 'orders'],

@@ -65,7 +65,8 @@ it('sends a message that commits after a newer one was sent', async () => {
   await worker.drain()
   expect(await effects()).toEqual(['b1'])
 
-  // Reads begin above a floor, which a worker raises from time to time. That takes several rounds.
+  // Raise the outbox's floor as a worker would, which takes several rounds. It must stay below the
+  // uncommitted event.
   const { store } = hf[INTERNALS]
   const [row] = (await slow.query('select name from holdfast.holdfast_outbox')).rows
   for (let round = 0; round < 3; round++)

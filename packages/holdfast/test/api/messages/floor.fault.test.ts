@@ -1,4 +1,4 @@
-/** Reads of the outbox start above a floor. No event may ever stay below it. */
+/** Outbox reads skip everything below a low watermark, the floor. No unsent event may be left below it. */
 import pg from 'pg'
 import { describe, expect, it, onTestFinished } from 'vitest'
 import { keepState } from '#support/go-back'

@@ -160,7 +160,7 @@ describe.each(storeKinds)('a worker on %s', (kind) => {
       }
     expect(broker.messages).toHaveLength(6 * 6 + 2)
 
-    await after.stop() // the way back
+    await after.stop() // switch back to the database's queue
     await publish(1)
     expect((await runCommand(['route', '--reset', '--store', old.url])).out).toContain('the queue')
     await has(`billing k5 ${rounds - 1}`)

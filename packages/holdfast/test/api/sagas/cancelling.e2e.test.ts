@@ -27,7 +27,7 @@ describe.each(storeKinds)('a cancellation on %s', (kind) => {
       const id = s.sagaId
       const ending = POINTS[point] as Ending
       const reservation = point === 'confirmation' && (await ending(s, () => void passed.add(id)))
-      // The step ends with the commit, before any notification can arrive.
+      // The step cancels its own saga and returns right after that commit, before the worker can be notified.
       await s.step('reserve', () => web.transaction((tx) => inWeb.get(id).cancel(tx)), {
         compensate: ({ result }) => void compensated.set(id, result),
       })

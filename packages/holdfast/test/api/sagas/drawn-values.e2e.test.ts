@@ -1,4 +1,7 @@
-/** After a retry, `s.id()` and `s.random()` keep a value only if a kept call may have used it. */
+/**
+ * After an operator's retry, `s.id()` and `s.random()` return their earlier value only if it may have been
+ * used by a call that stays in the journal.
+ */
 import type { Holdfast, OwnTransaction, SagaContext, WorkDefinition } from 'holdfast'
 import { createAdmin } from 'holdfast/admin'
 import { describe, expect, it } from 'vitest'
@@ -16,7 +19,10 @@ const childOf = (hf: Hf, pay: Pay, ship: Ship) =>
     await ship(s)
   })
 
-/** Runs a program whose shipping fails twice, and retries it. The payment service ignores a name that it knows. */
+/**
+ * Runs a program whose shipping fails twice, and retries it. The payment service deduplicates payments by
+ * name.
+ */
 async function retryTwice(hf: Hf, program: Program) {
   const payments = new Map<unknown, string>()
   let failures = 0

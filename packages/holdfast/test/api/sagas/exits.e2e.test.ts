@@ -90,7 +90,7 @@ describe.each(storeKinds)('an operator on %s', (kind) => {
         if (deploy !== undefined) {
           await until(async () => /signal|retry/.test(await stateOf(id)))
           await worker.stop()
-          await advance(hf.worker([]), 2 * HOUR) // a new worker does not wake a retry
+          await advance(hf.worker([]), 2 * HOUR) // make the retry due, because starting a new worker does not
           const { subject, parent } = define('print label')
           await hf.worker(deploy === 'removes the saga' ? [parent] : [subject, parent]).start()
           if (code === renamed) await subject.get(id).signal('packed')

@@ -57,7 +57,8 @@ describe.each(inThisRun(storeKinds))('a saga on %s', (kind) => {
     const inWeb = openShop(url).hf.saga('order', async () => {})
     let hasPassed = false
     const order = hf.saga('order', async (s) => {
-      // The worker has already decided to continue when it writes its journal, so only the store can stop it.
+      // Cancel just before the journal write. The worker has decided to continue by then, so only the
+      // database's check can stop it.
       const cancel = async () => void (await inWeb.get(s.sagaId).cancel())
       const cancelAtNextWrite = () => failpoints.arm('work.journal.before', cancel, { times: 1 })
       await s.step('reserve', () => {})

@@ -1,4 +1,7 @@
-/** An error proves "no effect" only for the call that threw it. */
+/**
+ * If a step lets the `not-applied` error of an inner call escape, the step itself may still have had an
+ * effect.
+ */
 import { type Holdfast, HoldfastError, type OwnTransaction } from 'holdfast'
 import { createAdmin } from 'holdfast/admin'
 import { callStep } from 'holdfast/http'

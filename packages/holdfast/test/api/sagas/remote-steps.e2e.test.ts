@@ -108,7 +108,8 @@ it("gives a request the attempt's full timeout of 60 seconds", async () => {
   using timers = vi.spyOn(globalThis, 'setTimeout')
   let reason: unknown
   const expire: typeof fetch = async (_url, init) => {
-    // Long timers are armed after 10 ms. The request's timer comes after that of its attempt.
+    // Wait until the timers exist, because Holdfast sets long ones only after 10 ms. Then fire the last 60 s
+    // timer, which is the request's and not the attempt's.
     await new Promise((resolve) => setTimeout(resolve, 20))
     timers.mock.calls.findLast(([, ms]) => ms === 60_000)?.[0]()
     reason = init?.signal?.reason

@@ -46,7 +46,8 @@ describe('the children of a saga', () => {
     const ran: number[] = []
     const invoice = hf.job('invoice', (n: number) => void ran.push(n))
     const billing = hf.saga('billing', (s) => Promise.all(range(100).map((n) => s.child(`${n}`, invoice, n))))
-    // PostgreSQL stores new rows in the gaps that a vacuum has left, so the order of the rows is no help.
+    // Leave gaps in the table for new rows to fill, so that the test cannot pass by relying on physical row
+    // order.
     const other = hf.job('other', (_: number) => {})
     await other.startMany(
       hf,

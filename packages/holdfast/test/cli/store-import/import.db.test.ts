@@ -2,7 +2,7 @@ import { expect, it } from 'vitest'
 import { EXEMPT_TABLES } from '../../../src/cli/import/import-store.ts'
 import { prepareImport } from './importing.ts'
 
-/** JavaScript's numbers cannot represent it. */
+/** An integer that a JavaScript number cannot represent exactly. */
 const LARGE = String(2n ** 60n + 1n)
 const SAMPLES: Record<string, string> = {
   bigint: LARGE,

@@ -167,6 +167,6 @@ it('store import limits the rows and bytes of each batch, and skips no row whose
   const pages = failpoints.arm('store.import.copying', () => {})
   onTestFinished(() => pages.disarm())
   expect((await run()).json().tables).toMatchObject({ holdfast_queue_pending: 5_000, holdfast_fence: 4 })
-  // The schema version and the seal have one page each.
+  // Three batches of pending rows, four of large fences, and one each for the schema version and the seal.
   expect(pages.hits).toBe(3 + 4 + 2)
 })

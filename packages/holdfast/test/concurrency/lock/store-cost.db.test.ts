@@ -34,7 +34,8 @@ it('grants and releases a lock without writing to an index, and lists locks with
     return row
   })
   expect(counts?.updates).toBeGreaterThanOrEqual(20)
-  expect(counts?.indexed).toBeLessThanOrEqual(1) // the hour may change during the test
+  // The indexed value changes only if a new hour begins during the test.
+  expect(counts?.indexed).toBeLessThanOrEqual(1)
 
   await fresh.query(
     "insert into holdfast.holdfast_lock select 'old ' || i, 1, '[]', 0 from generate_series(1, 20000) as i",

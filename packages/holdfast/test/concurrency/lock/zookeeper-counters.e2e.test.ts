@@ -1,4 +1,7 @@
-/** ZooKeeper numbers the children of a node, and its client numbers requests. Both counters have 32 bits. */
+/**
+ * Tests the overflow of two 32-bit counters: ZooKeeper's sequence number for child nodes, and its client's
+ * request id.
+ */
 import { type ChildProcessWithoutNullStreams, spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { createInterface, type Interface } from 'node:readline'

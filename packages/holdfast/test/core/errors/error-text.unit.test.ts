@@ -52,7 +52,7 @@ it.each([
 )
 
 describe('the time to redact a text', () => {
-  // In quadratic time, each of these texts takes many minutes, far beyond the limit of a test.
+  // With a quadratic algorithm, each of these texts would take many minutes, and the test would time out.
   const long = (piece: string) => `unknown address: ${piece.repeat(2_000_000 / piece.length)} - sorry`
 
   it.each([

@@ -1,4 +1,7 @@
-/** connections.fault.test.ts races such statements on every library. */
+/**
+ * Tests statements that are sent after a two-phase commit branch has ended. connections.fault.test.ts covers
+ * all libraries.
+ */
 import { createTwoPhase } from 'holdfast/two-phase'
 import { afterEach, expect, it } from 'vitest'
 import type { Foreign } from '#support/foreign'

@@ -62,7 +62,9 @@ const BUNDLED =
   /^(drizzle-orm|kysely|knex|typeorm|sequelize|pg$|postgres|@prisma\/adapter-pg|@mikro-orm\/(?!core))/
 const BINARY = ['better-sqlite3', '@electric-sql/pglite']
 
-/** The libraries import every driver that they support. */
+/**
+ * Lets the bundler skip missing packages, because the libraries import even drivers that are not installed.
+ */
 const skipMissing: Plugin = {
   name: 'skip missing packages',
   setup(bundler) {

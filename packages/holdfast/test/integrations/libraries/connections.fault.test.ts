@@ -1,5 +1,5 @@
 /**
- * The faults of a server and a pool, for every adapter that has them.
+ * Tests server and pool failures, with every adapter that connects to a server.
  * @module-tag slow
  */
 import { writeFileSync } from 'node:fs'
@@ -85,7 +85,7 @@ describe.each(setups.filter(hasServer))('$version $name on $driver', (setup) => 
       )
       await cutting
     }
-    // These cuts can hit one message three times in a row, which counts as an attempt.
+    // Allow many attempts, because a message that loses its connection three times in a row uses one up.
     await allWritten(await startShop(on, 20, cut, 50))
     expect(cutsIn.size).toBe(0)
   })

@@ -39,7 +39,7 @@ type Failure = (tx: Foreign) => Promise<unknown>
 
 function failuresOf({ db }: Connected): Failure[] {
   const refused: Failure = async (tx) => db.insert(tx, NUMBER)
-  // Some libraries of this test put the value into the statement, so it has its quotes.
+  // The value includes SQL quotes, because `db.insert` pastes it into the statement for some libraries.
   const wrongType: Failure = async (tx) => db.insert(tx, `'${TEXT}'` as never)
   const wrapped: Failure = (tx) =>
     refused(tx).catch((cause) => {

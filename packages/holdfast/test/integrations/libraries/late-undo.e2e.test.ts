@@ -24,7 +24,8 @@ const covered = setups.filter(
 const variants = covered.flatMap((setup) => {
   const options = ['default options']
   if (hasServer(setup)) options.push('the option transaction')
-  // If these do not use the `pool` option, Holdfast cannot follow the replies on their connections.
+  // Also test Kysely and Prisma on a different pool than Holdfast's, where it cannot observe their
+  // connections.
   if (hasServer(setup) && /^(kysely|prisma)/.test(setup.name)) options.push('a separate pool')
   return options.map((option) => ({ ...setup, option }))
 })

@@ -24,7 +24,7 @@ function renameDepth(source: Foreign): void {
   source.createQueryRunner = (mode: string) => {
     const runner = original(mode)
     let depth = 0
-    // TypeORM's own arithmetic still works on this object, but Holdfast's would not.
+    // Return a boxed number, which TypeORM can still compute with, but which fails Holdfast's type check.
     return Object.defineProperty(runner, 'transactionDepth', {
       get: () => (depth === 0 ? 0 : Object(depth)),
       set: (value) => {

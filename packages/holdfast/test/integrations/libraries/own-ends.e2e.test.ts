@@ -65,7 +65,8 @@ it.each(setups)(
       await hf.transaction((tx) => topic.publish(tx, 'work', id).then(() => job.start(tx, id, { id })))
     await hf.worker([job, topic.consumer('c', { work }, { retry })]).drain()
     expect(await on.marks()).toEqual(hidden ? ['commit', 'commit'] : [])
-    // On SQLite, the claim comes before the handler, so a hidden COMMIT also finishes the event.
+    // On SQLite, the event is claimed before its handler runs. A COMMIT that Holdfast cannot intercept
+    // therefore marks the event as handled, which leaves one failure fewer.
     expect((await createAdmin(hf).failures())?.total.value).toBe(hidden && driver === 'sqlite' ? 3 : 4)
     expect(await job.get('rollback').state()).toBe(hidden ? 'stuck' : 'failed')
     const { skipped } = await createAdmin(hf).run(

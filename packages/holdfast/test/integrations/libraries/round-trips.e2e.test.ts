@@ -27,7 +27,10 @@ it.each(onPg)('$version $name checks its transactions without an extra round tri
   await worker.drain()
   expect([publishing, usualTrips()]).toEqual(/^(pg|drizzle)/.test(setup.name) ? [2, 2] : [4, 4])
 
-  /** The median for transactions that insert a row. It leaves out pings, and the first use of a connection. */
+  /**
+   * Returns the median number of round trips of transactions that insert a row. The median ignores outliers,
+   * such as pings and the first use of a connection.
+   */
   function usualTrips(): number | undefined {
     const open = new Map<unknown, string>()
     const trips: number[] = []

@@ -105,7 +105,7 @@ describe.each(Object.entries(queueDatabases))('store queue on %s after a restore
       subscription.done.catch(() => {}) // it fails if it notices the change first
       const delivery = await until(() => seen[0])
       const { store, close } = openStore(url)
-      // For the queue, a rewritten table looks like a new server.
+      // Simulate a failover: the queue cannot tell a rewritten table from a new server.
       await store.execute('cluster holdfast_queue_pending using holdfast_queue_pending_pkey').finally(close)
       delivery.ack()
       await subscription.close()

@@ -26,8 +26,8 @@ async function withChangingServer({ store, at }: { store: Store; at: string }): 
 
 const CHANGE_SERVER = "update started set at = at + interval '1 second'"
 
-// Uses only one message. A second one would make the relay read the first again, and hide a DELETE that
-// ignores the server change.
+// Use only one message. A second one would make the relay reread the first, so the test would pass even if
+// the relay's DELETE did not check for a failover.
 it('the relay sends a message again if the database fails over right after its delivery', async () => {
   await using opened = await openStore('postgres')
   await using replaced = openStoreAt(await withChangingServer(opened))

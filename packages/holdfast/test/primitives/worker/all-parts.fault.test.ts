@@ -122,7 +122,7 @@ describe.each(Object.entries(PARTS))('the %s', (name, create) => {
   })
 })
 
-/** Each activity of a part warns once. A worker starts no part before it has reached the tables: see below. */
+/** Asserts that there are warnings, that all match `pattern`, and that none is repeated. */
 function expectWarnings(lines: readonly string[], pattern: RegExp): void {
   const warnings = lines.filter((line) => !line.startsWith('info'))
   expect(warnings).not.toEqual([])

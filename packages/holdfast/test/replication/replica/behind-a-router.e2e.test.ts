@@ -53,7 +53,8 @@ describe.each(storeKinds)(
         const missingMs = Date.now() - writtenAt
         const { staleMs } = await replica.staleness()
         expect(staleMs).toBeGreaterThanOrEqual(missingMs)
-        // A time that was passed on by another member is too old by the duration of a request.
+        // The bound is loose, because staleness that is relayed by another member is overestimated by the
+        // duration of a request.
         expect(staleMs).toBeLessThanOrEqual(2 * (Date.now() - startedAt))
       }
     })

@@ -234,8 +234,9 @@ class Campaign {
 }
 
 /**
- * Under `last-writer-wins`, a member drops a value when a deletion beats it. Another member keeps that value if a still later
- * one has arrived before the deletion. Both read the same, and the next pull removes the difference.
+ * Removes the values that have lost under `last-writer-wins`, because members may differ in them. A member
+ * drops a value when a deletion wins over it, but keeps it if an even later write arrived before that
+ * deletion. Reads return the same either way, and the next pull removes the difference.
  */
 function withoutLosingValues(row: Row): Row {
   if (row.collection !== 'customer') return row

@@ -10,7 +10,7 @@ import type { PeerLink } from '../../../src/replication/replica/peer-link.ts'
 import { put, read } from './site-actions.ts'
 import { MEMBERS, openSite, siteOf } from './world.ts'
 
-/** Runs `work` while the caller of the link waits for an answer, and so merges nothing. */
+/** Runs `work` while a pull is blocked on the link, so that no remote change is merged meanwhile. */
 type WhileHeld = (work: () => Promise<void>) => Promise<void>
 
 function holdable(open: PeerLink): { link: PeerLink; whileHeld: WhileHeld } {

@@ -50,7 +50,7 @@ it(`a new member fetches ${RECORDS} records with little memory and despite a cra
     await reader.pull(writer)
     expect(writer.traffic.requests).toBeLessThanOrEqual(5)
     expect(writer.traffic.bytes).toBeLessThanOrEqual(100_000)
-    // Only equal checksums make an exchange this small.
+    // A second pull must be tiny, which proves that the checksums of both members now match.
     Object.assign(writer.traffic, { requests: 0, bytes: 0 })
     await reader.pull(writer)
     expect(writer.traffic.requests).toBe(2)

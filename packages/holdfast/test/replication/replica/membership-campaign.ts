@@ -1,6 +1,7 @@
 /**
  * Runs random writes and deletions on members that exchange them only directly, while members join, get lost
- * and prune. The model needs no rule for any of that: a complete exchange delivers all that either side knows.
+ * and prune. The model ignores these events, because a complete exchange must always deliver every write that
+ * either side knows.
  */
 
 import { setTimeout as sleep } from 'node:timers/promises'

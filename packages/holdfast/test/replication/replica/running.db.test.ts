@@ -95,7 +95,8 @@ describe.each(inThisRun(storeKinds))('a running replica on %s', (kind) => {
     expect(await read(paris, 'k')).toBe('pear')
     const { staleMs, peers } = await oslo.replica.staleness()
     expect(staleMs).not.toBeNull()
-    // A member prunes its deletions up to this time.
+    // oslo must learn how far paris has received its writes, because it can prune tombstones only up to that
+    // time.
     expect(peers).toContainEqual(
       expect.objectContaining({ replica: 'paris', hasOursAgoMs: expect.any(Number) }),
     )
@@ -126,7 +127,8 @@ describe.each(inThisRun(storeKinds))('a running replica on %s', (kind) => {
     expect(await running.pull('berlin')).toMatchObject({ merged: 1, refused: 0 })
     expect((await paris.replica.get('cart', 'k7')).value).toEqual(['new'])
     expect(asked.splice(0)).toEqual(['sums', 'done'])
-    // A write that has committed late is not among the latest changes.
+    // Backdate a write, as if it had committed late. The pull must find it even though it is not among the
+    // latest changes.
     await replace(berlin, 'cart', 'k8', ['late'])
     await replace(berlin, 'cart', 'k9', ['new'])
     await berlin.store.execute("update holdfast_replica_record set changed_at_ms = 1 where record_key = 'k8'")
@@ -263,7 +265,7 @@ describe.each(inThisRun(storeKinds))('a running replica on %s', (kind) => {
     await sleep(2)
     await pruning.pull('oslo')
     await pruning.ready
-    // The missing pull of a former member does not count.
+    // A former member, which never pulls, must not prevent pruning.
     await berlin.store.execute("insert into holdfast_replica_member (replica) values ('rome')")
     const cleanup = createCleanup(berlin.store)
     await cleanup.run()

@@ -51,7 +51,7 @@ describe('the event loop is not blocked', () => {
     )
     db.exec(`with recursive n (i) as (select 1 union all select i + 1 from n where i < ${rows})
       insert into ${table} select ${copy} from n, (select * from ${table} limit 1)`)
-    // Makes each batch slower than a round, on any machine.
+    // Slow the deletes down, so that on any machine Holdfast has to yield to the event loop after each batch.
     db.exec(
       `create trigger slow after delete on ${table} when old.id like '%00' begin select length(hex(zeroblob(2000000))); end`,
     )
@@ -132,7 +132,7 @@ it('still batches job completions if few transactions fit into one event loop tu
   )
   await fresh.hf.transaction((tx) => Promise.all(range(60).map((n) => job.start(tx, n))))
   await fresh.hf.worker([job]).drain()
-  // Each commit of the journal lets the next job see another number.
+  // Each job records how many jobs have completed, so the distinct values count the batches of completions.
   expect((await fresh.query('select distinct completed from effect')).length).toBeLessThanOrEqual(30)
 })
 

@@ -101,7 +101,8 @@ describe.each(stores)('a store that is restored from a backup, on $name', ({ ope
     const cancelled: string[] = []
     const { trip, swapCalls } = swappingTrip(async (s, what) => {
       await s.step(what, () => (what === 'flight' ? attempts.shift()?.() : undefined), {
-        // The worker waits for the lost attempt until this limit, so that two attempts do not overlap.
+        // Keep this short, because the worker waits for the lost attempt to time out before it begins
+        // another.
         timeoutMs: 2000,
         compensate: () => void cancelled.push(what),
       })

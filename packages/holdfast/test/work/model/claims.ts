@@ -9,7 +9,10 @@ import type { Model, Move } from './explore.ts'
 export interface ClaimRules {
   /** A write needs the current epoch of its process's lease. */
   readonly checksLease: boolean
-  /** The checked writes that keep that lease from being revoked. A job's transaction only reads it. */
+  /**
+   * The writes that lock the lease from their check until their commit, so that it cannot be revoked in
+   * between. A job's transaction only reads the lease.
+   */
   readonly locksLease: readonly (typeof WRITES)[number][]
   readonly checksHolder: boolean
   readonly checksEpoch: boolean

@@ -207,7 +207,7 @@ describe.each(stores)('operating sagas on $name', ({ name, open }) => {
     const handles = await Promise.all(Array.from({ length: 5 }, () => rated.start(store, undefined)))
     await Promise.all(handles.map((handle) => handle.result()))
     times.sort((a, b) => a - b)
-    // The first window begins no sooner than the first start.
+    // Measure from `before`, because the first rate window cannot have begun earlier.
     expect((times[2] as number) - before).toBeGreaterThan(290)
     expect((times[4] as number) - before).toBeGreaterThan(590)
   })

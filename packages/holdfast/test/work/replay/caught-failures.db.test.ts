@@ -211,7 +211,7 @@ describe.each(inThisRun(stores))('sagas that wait, on $name', ({ open }) => {
     await using _runner = await startRunner(store, [remind])
     const handle = await remind.start(store, undefined, { delayMs: 600_000 })
     await handle.signal('note')
-    // The runner must poll to find this saga.
+    // Run a second delayed saga to completion, which proves that the runner has polled since the signal.
     const sooner = await remind.start(store, undefined, { delayMs: 50 })
     await sooner.signal('note')
     await sooner.result()

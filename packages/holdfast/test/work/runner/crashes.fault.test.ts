@@ -29,7 +29,8 @@ describe.each(SETUPS)('a killed worker on $name', ({ kind, isKysely }) => {
         for (const { id, fails } of trips) await trip.start(tx, { fails }, { id })
       })
       expect(await world.launch({ failpoint }).exited).toMatchObject({ signal: 'SIGKILL' })
-      // By the fifth compensation, all trips that succeed may already have ended.
+      // Check that the kill left work unfinished. After a late failpoint, only compensating trips may be
+      // left.
       const states = (await admin.workGroups())?.groups.map(({ state }) => state)
       expect(states).toContainEqual(expect.stringMatching(/^(running|compensating)$/))
       await endLeases(hf)

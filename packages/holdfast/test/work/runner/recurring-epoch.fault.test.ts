@@ -36,7 +36,8 @@ describe.each(stores)('a new runner gets the same epoch as the former runner, on
     const [early, late] = [gate(), gate()]
     const orderOf = (who: string, pass: () => Promise<void>) =>
       saga('order', async (s) => {
-        // Both runners share this process, so the next one would wait for an aborted attempt of the former.
+        // Stop on abort. Both runners share this process, so the new runner would otherwise wait for the
+        // former runner's attempt.
         async function work({ signal }: { signal: AbortSignal }): Promise<string> {
           await Promise.race([pass(), aborted(signal)])
           signal.throwIfAborted()

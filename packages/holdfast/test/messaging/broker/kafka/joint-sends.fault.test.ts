@@ -36,8 +36,8 @@ await describeKafka('publish calls that share one Kafka request', {}, ({ url }) 
     const publish = async (batch: Message[], { signal } = new AbortController()) =>
       (await broker.publish(batch, { signal })).map(({ kind }) => kind)
     const reader = await readAll(open(url), topic, 'g')
-    // A call that must first load its topic's metadata would miss the tick of the others. The first `publish`
-    // empties the cache of metadata, so it has to come before the topics are loaded.
+    // Load the topics' metadata in advance, so that concurrent calls are ready in the same tick and share a
+    // request. Do so after the first `publish`, which clears the metadata cache.
     await publish([])
     for (const name of [topic, other]) await broker.declare({ topic: name })
     return { broker, topic, other, produce, publish, reader }

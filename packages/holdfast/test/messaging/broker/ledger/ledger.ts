@@ -54,7 +54,7 @@ type Draft = Pick<Entry, 'key'> & { readonly bytes: number; readonly isHeld?: bo
 
 const draft = (length: number, make: (i: number) => Draft): Draft[] =>
   Array.from({ length }, (_, i) => make(i))
-/** Each of these keys has one event in each call. */
+/** Drafts one event for each of `count` low-traffic keys. */
 const quiet = (count: number) => draft(count, (i) => ({ key: `quiet-${i}`, bytes: 100 }))
 const busy = (count: number) =>
   draft(count, (i) => ({ key: `busy-${i % 2}`, bytes: i % 10 === 9 ? 20_000 : 100 }))

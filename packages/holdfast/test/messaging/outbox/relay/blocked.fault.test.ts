@@ -110,7 +110,7 @@ describe.each(storeKinds)('blocked work on %s', (kind) => {
         sql`update ${store.table('outbox_key_queue')} set due_at_ms = case when key_queue = ${`key/${bad}`} then 0 else ${dueAtMs} end`,
       )
       expect((await relayAllTo(handle)).relayed).toBe(25)
-      expect(seen.indexOf('other')).toBeLessThan(12) // the first retry
+      expect(seen.indexOf('other')).toBeLessThan(12) // the other key does not wait for all 24 messages
       expect(seen.filter((id) => id !== 'other')).toEqual(range(24).map((n) => `m${n}`))
     },
   )

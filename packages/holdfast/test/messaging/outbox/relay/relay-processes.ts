@@ -12,7 +12,10 @@ import { sql } from '../../../../src/store/sql/sql.ts'
 import type { Store } from '../../../../src/store/store.ts'
 import { countRows, useStore } from '../stores.ts'
 
-/** A suspended relay stops because its own clock shows that its leases have expired. `endLeases` cannot do that. */
+/**
+ * A suspended relay must see on its own clock that its leases have expired, so they have to be short.
+ * `endLeases` would expire them only in the database.
+ */
 const SHORT_LEASES = { TTL_MS: '2000' }
 
 const IDLE_TIMEOUT = { PGOPTIONS: '-c idle_in_transaction_session_timeout=2s' }
