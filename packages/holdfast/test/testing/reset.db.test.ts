@@ -1,3 +1,4 @@
+import { basename } from 'node:path'
 import { type Holdfast, holdfast, type OwnTransaction, silentLog } from 'holdfast'
 import { createIdGenerator, feistel } from 'holdfast/id'
 import { createLocks, defineLeader, fence } from 'holdfast/lock'
@@ -31,7 +32,7 @@ async function openShop(kind: StoreKind) {
     })
   return {
     ...fresh,
-    name: { database: url.split('/').at(-1) as string },
+    name: { database: basename(url) },
     mail,
     worker,
     order,
