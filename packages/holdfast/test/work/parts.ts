@@ -24,7 +24,7 @@ export function coordinator(
   return { [INTERNALS]: { engine, select }, transaction() {} }
 }
 
-/** A topic with any events. The payload is the bare data. */
+/** A fake topic that accepts every event type, and sends the data without the `{ type, data }` envelope. */
 export function commands(
   outbox: TestOutbox,
   topic: string,

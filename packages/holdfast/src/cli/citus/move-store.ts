@@ -142,7 +142,7 @@ export class StoreMove {
     const cluster: Cluster = JSON.parse(row?.cluster as string)
     const store = cluster.stores.find((one) => one.name === name)
     if (store === undefined) throw usageError(`the cluster has no store "${name}"`)
-    // The store's own worker is always allowed, because moving there is how an operator abandons an
+    // The store's current node is always allowed, because moving there is how an operator abandons an
     // interrupted move.
     const allowed = cluster.workers.filter((one) => one.takesShards || one.group === store.group)
     const target = allowed.find((one) => printAddress(one) === to)

@@ -98,7 +98,7 @@ export async function markUnknown(tx: Transaction, items: readonly Identified[])
 
 /**
  * Adds a call row with an unknown outcome for each of these jobs that has none. A job's first attempt writes
- * no such row, because a held job is known to be running it. So call this whenever you take a job away from
+ * no such row, because the claim itself implies that attempt. So call this whenever you take a job away from
  * its holder, or that attempt would be forgotten.
  */
 export async function recordJobAttempts(tx: Transaction, items: readonly Identified[]): Promise<void> {
