@@ -15,7 +15,8 @@ import { silencingProxy } from '#support/database/silencing-proxy'
 import { freshHoldfast } from '#support/fresh-holdfast'
 import { until } from '#support/wait'
 
-const timeoutMs = 3_000
+/** Long enough that a stalled machine does not reach it before the connection goes silent. */
+const timeoutMs = 15_000
 const WRITE = /insert into item/
 const write = (tx: OwnTransaction) => tx.execute('insert into item default values')
 const ignore = () => {}
