@@ -14,6 +14,7 @@ const RELATED_TESTS = [
   [/^packages\/holdfast\/src\/(core|store|primitives|api)\//, HOLDFAST, 'test/idle', 'test/shards'],
   [/^packages\/holdfast\/src\/(messaging|work|admin|migrations)\//, 'test/idle'],
   [/^packages\/holdfast\/src\/(core\/time|primitives|messaging|work|cli\/serve)\//, 'test/leaks'],
+  [/^packages\/holdfast\/src\/(store|api\/adapter)\//, `${DEVTOOLS}/race`],
   [/^packages\/holdfast\/src\/migrations\//, `${HOLDFAST}/store`],
   [/^packages\/holdfast\/src\/admin\//, `${HOLDFAST}/studio`, 'test/docs/troubleshooting'],
   [/^packages\/holdfast\/src\/shards\//, 'test/shards'],
