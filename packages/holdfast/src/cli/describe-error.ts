@@ -62,10 +62,7 @@ function driverMessage({ code: ours, message: said, cause }: Error & { readonly 
 }
 
 /** Returns advice to append to the error message, or an empty string. */
-function remedy({ code, message, cause }: Error & { readonly code: string }): string {
-  // gRPC reports a refused connection with its cause, but a failed TLS handshake without one.
-  if (code === 'LOCK_ENGINE_UNAVAILABLE' && String(cause).includes('Last error: null'))
-    return ": check that the server uses TLS, and that caFile and the host match the server's certificate"
+function remedy({ code, message }: Error & { readonly code: string }): string {
   if (code === 'LOCK_ENGINE_UNAVAILABLE' || /could not be reached|lost the connection/.test(message))
     return ': check the connection string and that the server is running'
   if (message.includes('could not open the file')) return ': check the path and the permissions of its folder'
