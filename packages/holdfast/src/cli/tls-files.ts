@@ -1,3 +1,4 @@
+import { createSecureContext } from 'node:tls'
 import { usageError } from './cli-error.ts'
 import { readText } from './read-text.ts'
 
@@ -24,5 +25,10 @@ export function readTlsFiles(query: string | undefined, named: string): TlsFiles
     if (text?.includes('-----BEGIN ') === false) throw usageError(`${name} in ${named} is not a PEM file`)
     return text
   })
+  try {
+    createSecureContext({ cert, key })
+  } catch (cause) {
+    throw usageError(`keyFile in ${named} is encrypted, or does not match certFile`, { cause })
+  }
   return { ca, cert, key }
 }

@@ -63,11 +63,11 @@ describe.skipIf(nats === undefined)('serve with tls:// (needs nats-server)', () 
     const tls = certificate
       ? ` --tlsverify --tlscacert ca.crt --tlscert ${certificate}.crt --tlskey ${certificate}.key`
       : ''
-    const args = `-V -js -sd nats-${port} -a 127.0.0.1 -p ${port} --user the-user --pass the-password${tls}`
+    const args = `-V -js -sd nats-${port} -a 127.0.0.1 -p ${port} --user the-user --pass the-password:100%${tls}`
     const natsLog = launch(nats as string, args.split(' '))
     await until(() => isListening(port))
     const { path } = writeConfig({
-      broker: { url: `tls://${LOGIN}@${host}:${port}?${CA}&${CLIENT}`, options: { createTopics: true } },
+      broker: { url: `tls://${LOGIN}:100%@${host}:${port}?${CA}&${CLIENT}`, options: { createTopics: true } },
       services: { billing: { url: 'http://127.0.0.1:1', topics: ['orders'] } },
     })
     return { natsLog, serveLog: launch(process.execPath, [main, 'serve', '--migrate'], path) }
@@ -144,6 +144,7 @@ it.for([
   [`etcd://a?${CA}`, 'needs etcds://'],
   ['etcds://a?cafile=ca.crt', 'only the parameters caFile, certFile and keyFile'],
   ['etcds://a?certFile=a.crt', 'certFile and keyFile together'],
+  [`etcds://a?${CLIENT.replace('client.key', 'ca.key')}`, 'does not match certFile'],
   ['etcds://a?caFile=missing.crt', 'cannot read missing.crt'],
   [`etcds://a?caFile=${encodeURIComponent(folder.file('empty'))}`, 'not a PEM file'],
 ])('rejects an invalid etcd URL before connecting (%#)', async ([url = '', problem = '']) => {
