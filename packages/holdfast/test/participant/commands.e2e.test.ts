@@ -16,7 +16,7 @@ import {
 import { createAdmin } from 'holdfast/admin'
 import { callStep } from 'holdfast/http'
 import { advance } from 'holdfast/testing'
-import { describe, expect, it, onTestFinished } from 'vitest'
+import { describe, expect, it, onTestFinished, vi } from 'vitest'
 import { z } from 'zod'
 import { freshHoldfast } from '#support/fresh-holdfast'
 import { type StoreKind, storeKinds } from '#support/stores'
@@ -47,7 +47,8 @@ interface ConsumerSetup {
 
 /** Each order charges by command, and then stays open until the test cancels it. */
 async function openShop(kind: StoreKind, { hasReply = true, refundsOn = 'payments' } = {}) {
-  const db = await freshHoldfast(kind, { log: silentLog })
+  const warn = vi.fn()
+  const db = await freshHoldfast(kind, { log: { ...silentLog, warn } })
   onTestFinished(async () => db[Symbol.asyncDispose]())
   await db.query('create table effect (what text)')
   const { hf } = db
@@ -96,6 +97,7 @@ async function openShop(kind: StoreKind, { hasReply = true, refundsOn = 'payment
     payments,
     replies,
     note,
+    warn,
     handlersOf,
     consumer,
     workerOf,
@@ -169,6 +171,20 @@ describe.each(storeKinds)('a declined command on %s', (kind) => {
       expect(await deadLetters()).toEqual([])
     },
   )
+
+  it('logs one warning if a separate consumer handles its compensation without sagaHandler', async () => {
+    const { order, drain, payments, handlersOf, warn } = await openShop(kind)
+    const { charge, refund } = handlersOf('bank', { onCharge: refuse })
+    for (const id of ['a', 'b']) await order(id)
+    await drain([
+      payments.consumer('bank', { charge }),
+      payments.consumer('behind-middleware', { refund: (...given) => refund(...given) }),
+      payments.consumer('plain', { refund() {} }),
+    ])
+    expect(warn.mock.calls.filter(([message]) => message.includes('without sagaHandler'))).toEqual([
+      [expect.any(String), { group: 'plain', topic: 'payments' }],
+    ])
+  })
 
   it('throws the same error in a replay, so that the saga can try another card', async () => {
     const { hf, payments, replies, consumer, effects } = await openShop(kind)
