@@ -6,7 +6,7 @@ import { runInNewContext } from 'node:vm'
 import { PATHS, type PathName } from './paths.ts'
 
 const WARM_UP_CALLS = 400
-const CALLS = 1_600
+const CALLS = Number(process.argv[4])
 const CONCURRENCY = 16
 /** Workers delete and acknowledge the last events after the calls have returned. */
 const SETTLE_MS = 1_000

@@ -12,9 +12,9 @@ import type { PathName } from './paths.ts'
 /** A leak keeps at least one object for each call. The margin is for buffers and timers, whose number varies. */
 const SURVIVORS_PER_CALL_MAX = 0.25
 
-async function survivorsPerCall(path: PathName, address = 'sqlite::memory:'): Promise<number> {
+async function survivorsPerCall(path: PathName, address = 'sqlite::memory:', calls = 1_600): Promise<number> {
   const child = startFixture<number>(new URL('count-survivors.ts', import.meta.url), {
-    args: [path, address],
+    args: [path, address, String(calls)],
   })
   expect(await child.exited, child.stderr()).toMatchObject({ code: 0 })
   return child.lines[0] as number
@@ -50,6 +50,8 @@ it('keeps nothing in memory for the events and locks of serve', async () => {
 
 describeWith(await natsServer(), 'with NATS', (url) => {
   it('keeps nothing in memory for a relay and its consumer', async () => {
-    expect(await survivorsPerCall('a relay and its consumer', url)).toBeLessThan(SURVIVORS_PER_CALL_MAX)
+    // On this path, the count varies by several hundred objects between runs, so it needs a larger sample.
+    const survivors = await survivorsPerCall('a relay and its consumer', url, 6_400)
+    expect(survivors).toBeLessThan(SURVIVORS_PER_CALL_MAX)
   })
 })
