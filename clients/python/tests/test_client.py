@@ -355,3 +355,11 @@ def test_warns_once_if_an_unfenced_lock_is_released_inside_a_transaction(client,
             with db:
                 once(db, key, lambda: take(client, "account").name, scope="debit")
         assert caplog.text.count("before its transaction") == 1
+
+
+@pytest.mark.parametrize("bug", [lambda _: len(None), lambda db: db.execute("select totl")])
+def test_raises_a_bug_under_a_lock_to_the_caller_with_its_line(client, bug):
+    errors = (TypeError, sqlite3.OperationalError)
+    with closing(sqlite3.connect(":memory:")) as db, pytest.raises(errors) as caught, client.lock("account"):
+        bug(db)
+    assert caught.traceback[-1].frame.code.raw is bug.__code__

@@ -2,6 +2,7 @@ import { errorText } from '../errors/error-text.ts'
 import { isHoldfastError, remedyOf } from '../errors/errors.ts'
 import { isError, toInspectable } from '../errors/thrown.ts'
 import { printable, printableLine } from '../text/printable.ts'
+import { usersFrames } from './users-frames.ts'
 
 export type LogFields = Readonly<Record<string, unknown>>
 
@@ -168,7 +169,7 @@ function errorFields(thrown: Error, depth: number, isRetried: boolean): object {
   }
 }
 
-/** Formats a console line and escapes control characters. Adds the stack trace of non-Holdfast errors. */
+/** Formats a console line with the error's stack trace, and escapes control characters. */
 function toLine(message: string, { error, ...fields }: LogFields = {}): string {
   const text = `holdfast: ${withDetails(message, fields)}`
   if (error === undefined) return text
@@ -196,9 +197,17 @@ function textOf(thrown: unknown, isRetried: boolean): string {
   const reason = errorText(error, 'causes')
   if (isHoldfastError(error)) {
     const remedy = remedyOf(error, isRetried)
-    return remedy === undefined ? reason : `${reason}. ${remedy}`
+    return [remedy === undefined ? reason : `${reason}. ${remedy}`, ...applicationFrames(error, 0)].join('\n')
   }
   if (!isError(error) || !error.stack) return reason
   const stack = errorText(error, 'stack')
   return stack.includes(reason) ? stack : `${reason}\n${stack}`
+}
+
+/** Returns the application's stack frames, from the innermost cause that has any. */
+function applicationFrames(error: unknown, depth: number): string[] {
+  if (!isError(error) || depth > DEPTH_MAX) return []
+  const ofCause = applicationFrames(error.cause, depth + 1)
+  if (ofCause.length > 0) return ofCause
+  return usersFrames({ stack: errorText(error, 'stack') }).map(({ text }) => `    ${text}`)
 }

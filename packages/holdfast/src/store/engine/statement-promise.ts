@@ -1,3 +1,5 @@
+import { appendCallers } from '../../core/diagnostics/users-frames.ts'
+
 /**
  * The promise of one statement. It records whether the application has awaited it or attached a handler.
  *
@@ -14,9 +16,7 @@ export class StatementPromise<T> extends Promise<T> {
   static of<T>(promise: Promise<T>): StatementPromise<T> {
     const held = new StatementPromise<T>((resolve, reject) => {
       promise.then(resolve, (error) => {
-        held.failure = { error }
-        void held.settled()
-        reject(error)
+        held.fail(error).then(resolve, reject)
         if (held.observed) held.whenFailureIsSeen?.()
       })
     })
@@ -36,6 +36,19 @@ export class StatementPromise<T> extends Promise<T> {
     this.observed = true
     if (this.failure !== undefined) this.whenFailureIsSeen?.()
     return super.then(fulfilled, rejected)
+  }
+
+  /**
+   * Records the failure, and rejects with `error` once its stack trace leads to the code that awaits this
+   * promise. V8 finds that code only if the result is chained to this promise's `resolve`, and only while this
+   * promise has a single handler.
+   */
+  async fail(error: unknown): Promise<never> {
+    this.failure = { error }
+    await undefined // lets the caller chain the result
+    appendCallers(error)
+    void this.settled() // avoids an unhandled rejection; the transaction reports the error
+    throw error
   }
 
   /** Waits until the promise resolves or rejects, without setting `observed`. */

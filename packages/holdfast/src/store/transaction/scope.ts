@@ -288,9 +288,7 @@ export abstract class Scope implements TransactionBase {
         (error) => {
           this.#inFlight.delete(held)
           this.#failed.push(held)
-          held.failure = { error }
-          void held.settled() // avoids an unhandled rejection; the transaction reports the error
-          reject(error)
+          held.fail(error).then(resolve, reject)
         },
       )
     })

@@ -111,8 +111,10 @@ export function logFailed(
   const fields = { ...logFields, reason: record.headline }
   // A refusal is an expected outcome, and the parent of a failed child may handle the failure. Neither is logged as an
   // error.
-  if (isRefusal(record) || row.parentId !== null)
+  if (isRefusal(record))
     log.debug(definition.kind === 'saga' ? 'saga was compensated' : `${definition.kind} has failed`, fields)
+  else if (row.parentId !== null)
+    log.warn(`child ${definition.kind} failed`, { ...fields, error: restoreError(record) })
   else
     log.error(`${definition.kind} failed permanently; "holdfast status" shows how to retry it`, {
       ...fields,

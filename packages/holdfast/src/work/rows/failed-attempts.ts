@@ -31,6 +31,18 @@ export function parseFailedAttempts(stored: string | null | undefined): FailedAt
   return JSON.parse(stored ?? '[]')
 }
 
+/** True if one of the stored attempts of `phase` has failed with an error of the same name and code. */
+export function hasFailedAlike(
+  stored: string | null | undefined,
+  phase: string,
+  record: ErrorRecord,
+): boolean {
+  const { name, code } = chainOf(record).at(-1) ?? record
+  return parseFailedAttempts(stored).some(
+    (attempt) => attempt.phase === phase && attempt.error?.name === name && attempt.error.code === code,
+  )
+}
+
 /** Returns the next value of the column `failed_attempts`. */
 export function withFailedAttempt(
   stored: string | null | undefined,
