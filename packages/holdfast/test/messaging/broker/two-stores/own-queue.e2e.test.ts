@@ -2,7 +2,7 @@
  * A consumer moves from a monolith without a broker into a service, which reads the monolith's queue.
  * @module-tag slow
  */
-import { HoldfastError } from 'holdfast'
+import { HoldfastError, type OwnTransaction } from 'holdfast'
 import { describe, expect, it } from 'vitest'
 import { type StoreKind, storeKinds } from '#support/stores'
 import { until } from '#support/wait'
@@ -130,4 +130,30 @@ it('a running consumer can move to another store and back, and its failed events
   await monolith.place('back')
   await monolith.has(['before', 'dead', 'retrying', 'back'])
   await service.has(['after'])
+})
+
+it('takes over only the named consumer if two of them are contested', async () => {
+  const { monolith, service } = await open('postgres')
+  const mail = (tx: OwnTransaction, id: string) => record(tx, `mail ${id}`)
+  const [ownBilling, ownMail] = [monolith.billing(), monolith.billing(mail, 'mail')]
+  for (const own of [ownBilling(), ownMail()]) await own.started.then(own.stop)
+  const [billing, rival] = [service.billing(), service.billing(mail, 'mail')]
+  const isRejected = (name: string) =>
+    service.warnings.some((line) => line.includes('GROUP_TAKEN') && line.includes(`'${name}'`))
+  const rejected = [billing(), rival()]
+  await until(() => isRejected('billing') && isRejected('mail'))
+  for (const worker of rejected) await worker.stop()
+
+  await service.command('consumers take-over billing')
+  await monolith.place('a')
+  service.warnings.length = 0
+  billing()
+  const outcomes = [
+    rival().started.then(() => 'started'),
+    until(() => isRejected('mail')).then(() => 'rejected'),
+  ]
+  expect(await Promise.race(outcomes)).toBe('rejected')
+  ownMail()
+  await service.has(['a'])
+  await monolith.has(['mail a'])
 })

@@ -24,9 +24,9 @@ export function openService(url: string, queue?: Holdfast<OwnTransaction>) {
       for (const id of ids) await sales.publish(hf, 'placed', id)
       expect(await hf.worker([]).drain()).toBe(true)
     },
-    /** Returns a function that starts a worker with the consumer `billing`. */
-    billing(placed: Handler = record) {
-      const consumer = sales.consumer('billing', { placed })
+    /** Returns a function that starts a worker with one consumer, by default named `billing`. */
+    billing(placed: Handler = record, name = 'billing') {
+      const consumer = sales.consumer(name, { placed })
       return () => {
         const worker = hf.worker([consumer])
         const started = worker.start()
