@@ -3,11 +3,11 @@ import { encodeTrace } from '../../core/context/trace.ts'
 import { HoldfastError } from '../../core/errors/errors.ts'
 import { encodeJson, parseJsonOr } from '../../core/validation/json.ts'
 import { type EntriesOf, resolveOptions, storedName } from '../../core/validation/option-schemas.ts'
+import { type Credentials, credentialsOption, resolveCredentials } from '../../primitives/http/credentials.ts'
 import type { ThriftClientTls } from '../../primitives/thrift/client-connection.ts'
 import { type Exceptions, holdfastStep } from '../../primitives/thrift/idl.ts'
 import { pem, token } from '../../primitives/thrift/secret-options.ts'
 import { remoteCallEntries } from '../call-options.ts'
-import { type Credentials, credentialsOption, resolveCredentials } from '../credentials.ts'
 import { isOutOfOrderCode } from '../errors.ts'
 import type { CallStepOptions } from '../http/call-step.ts'
 import { invalidCall } from '../http/wire.ts'
@@ -16,7 +16,7 @@ import type { StepOutcome } from '../participant.ts'
 import { sendDistinct } from '../repeated-calls.ts'
 import { describeStepCall } from '../step.ts'
 import { decodeAnswer, refusalFrom, type StepAnswer } from '../step-answer.ts'
-import { thriftFailure } from '../unanswered.ts'
+import { notCalled, thriftFailure } from '../unanswered.ts'
 import { sendThriftCall } from './send.ts'
 import { type ParsedThriftTarget, parseThriftTarget } from './target.ts'
 
@@ -84,7 +84,13 @@ export async function sendThriftStep(
   const target = parseThriftTarget(url, resolved.tls)
   const subject = describeStepCall(resolved)
   const { saga, step, phase, epoch } = resolved
-  const { value: token, timeoutMs } = await resolveCredentials('token', resolved.token, Token, resolved)
+  const { value: token, timeoutMs } = await resolveCredentials(
+    'token',
+    resolved.token,
+    Token,
+    resolved,
+    (...problem) => notCalled(subject, ...problem),
+  )
   const applied = resolved.applied || undefined
   const traceJson = encodeTrace(outgoingTrace()) ?? undefined
   const call = { action: target.action, saga, step, phase, epoch, inputJson, applied, traceJson }
