@@ -14,13 +14,6 @@ const ENTRIES = Object.entries(paths)
     file: join(root, source.replace('/src/', '/dist/').replace(/\.ts$/, '.d.ts')),
   }))
 
-/** Types that are not exported, but whose fields a caller needs to know. */
-const NEEDED = new Set(
-  `ChildOptions EventInfo HandlerContext HoldfastTransactionOptions HttpCall LeasedInstanceOptions
-  MergeFieldsOptions MessageOptions OnceSettings ReceiveOptions RecoverOptions RecoveryOptions RelayOptions RunOptions
-  WorkRunnerOptions StoreQueue StoreQueueOptions Tcc ThriftCall TransactionStepOptions TwoPhaseStepOptions
-  UrlOptions`.split(/\s+/),
-)
 /** These come first on their page. */
 const FIRST = [
   'holdfast',
@@ -35,9 +28,6 @@ const FIRST = [
   'Locks',
 ]
 const rankOf = ({ name }) => (FIRST.includes(name) ? FIRST.indexOf(name) : FIRST.length)
-/** The public functions omit these fields of the private types, and set them themselves. */
-const SET_BY_HOLDFAST =
-  /^(Relay|Recovery|LeasedInstance)Options\.(autostart|signal|owner|log|broker)$|\.attemptOf$/
 
 /** Writes the pages to `folder`. Returns the entry points, the address of each name, and the gaps in the comments. */
 export async function writeApi(folder) {
@@ -96,32 +86,17 @@ export async function writeApi(folder) {
   return { entries: ENTRIES.map(({ entry }) => entry), addresses, gaps: gapsOf(project) }
 }
 
-/** Shows the fields of every type of options, also if it is inferred from a schema or is not exported. */
+/** Shows the fields of every type of options, even if it is inferred from a schema. */
 function includeOptions(app) {
-  const isWanted = ({ name }) => OPTIONS.test(name) || NEEDED.has(name)
-  const referenced = new Map()
-  const { createSymbolReference, getComment } = Context.prototype
-  Context.prototype.createSymbolReference = function (symbol, context, name) {
-    let module = context.scope
-    while (module.parent?.parent) module = module.parent
-    const isOurs = !symbol.declarations?.[0]?.getSourceFile().fileName.includes('node_modules')
-    if (isOurs && NEEDED.has(symbol.name) && !referenced.has(symbol)) referenced.set(symbol, module)
-    return createSymbolReference.call(this, symbol, context, name)
-  }
+  const { getComment } = Context.prototype
   Context.prototype.getComment = function (symbol, kind) {
     const comment = getComment.call(this, symbol, kind)
-    if (kind !== ReflectionKind.TypeAlias || !isWanted(symbol)) return comment
+    if (kind !== ReflectionKind.TypeAlias || !OPTIONS.test(symbol.name)) return comment
     return new Comment(comment?.summary, comment?.blockTags, new Set(['@interface']))
   }
   app.converter.on(
     Converter.EVENT_RESOLVE_BEGIN,
-    (context) => {
-      context.setActiveProgram(context.programs[0])
-      for (const [symbol, module] of referenced)
-        if (!context.getReflectionFromSymbol(symbol))
-          app.converter.convertSymbol(context.withScope(module), symbol)
-      context.setActiveProgram(undefined)
-      const { project } = context
+    ({ project }) => {
       for (const one of Object.values(project.reflections).filter(isHidden)) project.removeReflection(one)
     },
     1_000,
@@ -130,8 +105,7 @@ function includeOptions(app) {
 
 /** Hides the shapes of drivers, the schemas behind options, and fields that only Holdfast and its tests set. */
 function isHidden(one) {
-  if (one.kindOf(ReflectionKind.Property))
-    return /^(clock$|\[)/.test(one.name) || SET_BY_HOLDFAST.test(`${one.parent.name}.${one.name}`)
+  if (one.kindOf(ReflectionKind.Property)) return /^(clock$|\[)/.test(one.name)
   if (!one.parent?.kindOf(ReflectionKind.Module)) return false
   if (OPTIONS.test(one.name)) return !one.kindOf(ReflectionKind.Interface | ReflectionKind.Reference)
   return /Like$|^Etcd(Keep|Watch)/.test(one.name)

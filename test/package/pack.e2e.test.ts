@@ -79,7 +79,16 @@ beforeAll(() => {
   installedPackages = readdirSync(application.file('node_modules')).filter((name) => !name.startsWith('.'))
   run(
     'npm',
-    ['install', '--no-audit', '--no-fund', 'typescript@5.9', 'libsql@0.5', 'zod@4'],
+    [
+      'install',
+      '--no-audit',
+      '--no-fund',
+      'typescript@5.9',
+      '@types/node@20',
+      '@types/pg@8',
+      'libsql@0.5',
+      'zod@4',
+    ],
     application.path,
   )
   for (const [name, text] of Object.entries(scripts)) writeFileSync(application.file(name), text)
@@ -169,6 +178,30 @@ const wrong: string = m0.sql\`select 1\`
   expect(
     run(process.execPath, ['-p', `require(${JSON.stringify(compiled)}).count`], application.path).trim(),
   ).toBe(`${entries.length}`)
+})
+
+/** The compiler can name a type only through an entry point that it has loaded, so each module is compiled alone. */
+const exportingModules = {
+  'the results of every capability': readFileSync(new URL('exported-results.ts', import.meta.url), 'utf8'),
+  'the results of a single entry point': `import { holdfast } from 'holdfast/pg'
+    import { Pool } from 'pg'
+    export const hf = holdfast(new Pool())
+    export const mail = hf.job('mail', (to: string) => to)
+    export const worker = hf.worker([mail])`,
+}
+
+describe.each([
+  ['oldest', application.path],
+  ['newest', root],
+])('with the %s supported TypeScript', (_, folder) => {
+  it.each(Object.entries(exportingModules))('emits declarations for a module that exports %s', (_, text) => {
+    for (const file of ['exports.mts', 'exports.cts']) {
+      writeFileSync(application.file(file), text)
+      const flags = '--declaration --strict --skipLibCheck --module nodenext --types node --outDir declared'
+      const tsc = join(folder, 'node_modules/typescript/bin/tsc')
+      expect(run(process.execPath, [tsc, ...flags.split(' '), file], application.path)).toBe('')
+    }
+  })
 })
 
 it(

@@ -19,8 +19,8 @@ import {
 } from '../../packages/holdfast/src/messaging/outbox/relay/relay-options.ts'
 import {
   createQueue,
-  type StoreQueue,
-  StoreQueueOptions,
+  type DatabaseBroker,
+  QueueOptions,
 } from '../../packages/holdfast/src/messaging/queue/store-queue.ts'
 import { sql } from '../../packages/holdfast/src/store/sql/sql.ts'
 import type { Store } from '../../packages/holdfast/src/store/store.ts'
@@ -94,7 +94,7 @@ export function startConsumer(store: Store, given: TestConsumerOptions): Consume
 /** Does the same as `databaseBroker`, on a store. */
 export function storeQueue(
   store: Store,
-  { source, log, ...tuning }: StoreQueueOptions & { readonly source?: string; readonly log?: Logger } = {},
-): StoreQueue {
-  return createQueue(store, { ...v.parse(StoreQueueOptions, tuning), use: 'broker', source, log: toLog(log) })
+  { source, log, ...tuning }: QueueOptions & { readonly source?: string; readonly log?: Logger } = {},
+): DatabaseBroker {
+  return createQueue(store, { ...v.parse(QueueOptions, tuning), use: 'broker', source, log: toLog(log) })
 }

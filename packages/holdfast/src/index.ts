@@ -1,20 +1,22 @@
 // The main entry point, for applications without a database library. The entry points of the libraries, such
 // as holdfast/drizzle, export their own `holdfast`.
 
-export type { CronOptions } from './api/cron.ts'
+export type { CronOptions, CronWork } from './api/cron.ts'
 export { type DatabaseBrokerOptions, databaseBroker } from './api/database-broker.ts'
 export type { ClientRecord } from './api/handle-record.ts'
-export type { Holdfast, HoldfastOptions, TxOf } from './api/holdfast.ts'
-export type { WorkDefinition } from './api/internals.ts'
+export type { Holdfast, HoldfastOptions, HoldfastTransactionOptions, TxOf } from './api/holdfast.ts'
+export type { AnyHoldfast, WorkDefinition } from './api/internals.ts'
 export type { JobDefinition, JobOptions, JobStartOptions } from './api/job.ts'
-export type { OnceRequest } from './api/once.ts'
-export { holdfast } from './api/open-url.ts'
+export type { OnceOptions, OnceRequest } from './api/once.ts'
+export { type ConnectOptions, holdfast } from './api/open-url.ts'
 export type { SagaDefinition, SagaOptions } from './api/saga.ts'
 export { defineSagaReplies, replyToSaga, type SagaCommandContext, sagaHandler } from './api/saga-messages.ts'
 export type {
   BatchConsumerOptions,
   EventContext,
   EventHandlers,
+  EventInfo,
+  EventSchemas,
   EventToEncode,
   PublishOptions,
   ReceivedEvent,
@@ -29,29 +31,56 @@ export type { Worker } from './api/worker.ts'
 export type { WorkerDrainOptions, WorkerOptions } from './api/worker-options.ts'
 export type { ContextCarrier } from './core/context/carrier.ts'
 export type { ChannelCalls, ContextChange, TracedMessage } from './core/diagnostics/channel-calls.ts'
-export { type Log, type Logger, silentLog } from './core/diagnostics/log.ts'
-export type { Outcome, PayloadIssue } from './core/errors/error-table.ts'
-export { HoldfastError, isHoldfastError } from './core/errors/errors.ts'
+export { type Log, type LogFields, type Logger, silentLog } from './core/diagnostics/log.ts'
+export type {
+  ConstraintKind,
+  ErrorCause,
+  ErrorCode,
+  ErrorDetails,
+  ErrorRecord,
+  Outcome,
+  PayloadIssue,
+} from './core/errors/error-table.ts'
+export { HoldfastError, type HoldfastErrorOptions, isHoldfastError } from './core/errors/errors.ts'
+export type { RetryHints } from './core/errors/retry-hint.ts'
 export type { Stored } from './core/validation/codec.ts'
 export type { RetryOptions } from './core/validation/retry-option.ts'
-export type { StandardSchemaV1 } from './core/validation/standard-schema.ts'
+export type { SchemaInput, SchemaOutput, StandardSchemaV1 } from './core/validation/standard-schema.ts'
 export type { Broker, Delivery, Message } from './messaging/broker/broker.ts'
 export { type DirectBrokerOptions, directBroker } from './messaging/broker/direct/direct-broker.ts'
 export type { BrokerRecord } from './messaging/broker/record.ts'
+export type { HandlerContext } from './messaging/inbox/consumer-options.ts'
+export type { ConsumerRetry } from './messaging/inbox/retry-policy.ts'
+export type { RelayOptions } from './messaging/outbox/relay/relay-options.ts'
+export type { QueueGroupStats } from './messaging/queue/stats.ts'
+export type { DatabaseBroker, QueueOptions } from './messaging/queue/store-queue.ts'
+export type { Credentials } from './primitives/http/credentials.ts'
 export type { GroupHealth } from './primitives/worker/group.ts'
 export type { Health, HealthState } from './primitives/worker/health.ts'
+export type { Row } from './store/row-schema.ts'
 export type { Isolation } from './store/sql/dialect.ts'
 export { type Sql, type SqlValue, sql } from './store/sql/sql.ts'
 export type { OwnTransaction } from './store/store.ts'
 export type { RetryPolicy } from './work/attempts/retry-policy.ts'
 export type { AttemptContext } from './work/attempts/single-attempt.ts'
 export type {
+  ChildOptions,
   CompensationContext,
   ForwardContext,
+  ForwardOptions,
+  HttpStepOptions,
+  MessageOptions,
+  ReceiveOptions,
+  ReplyTopic,
   SagaContext,
+  SignalSchemas,
   StartOptions,
   StepOptions,
+  TccStepOptions,
+  ThriftStepOptions,
+  TransactionStepOptions,
+  TwoPhaseStepOptions,
 } from './work/definition/definition.ts'
-export type { JobHandle, SagaHandle, StartedHandle } from './work/definition/handles.ts'
-export type { JobContext } from './work/definition/job-context.ts'
+export type { JobHandle, SagaHandle, SignalOptions, StartedHandle } from './work/definition/handles.ts'
+export type { JobContext, JobTransactionOptions } from './work/definition/job-context.ts'
 export type { WorkState } from './work/rows/states.ts'

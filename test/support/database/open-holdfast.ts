@@ -4,12 +4,12 @@ import {
   HoldfastOptions,
   resolveHoldfastOptions,
 } from '../../../packages/holdfast/src/api/holdfast.ts'
-import type { UrlOptions } from '../../../packages/holdfast/src/api/open-url.ts'
+import type { ConnectOptions } from '../../../packages/holdfast/src/api/open-url.ts'
 import { PostgresEngine } from '../../../packages/holdfast/src/store/postgres/postgres-engine.ts'
 import { ReusableDatabase } from './reusable-database.ts'
 
 /** Does the same as `holdfast(url, options)`, but borrows the pool if tests take turns on that database. */
-export function openHoldfast(url: string, options: UrlOptions = {}): Holdfast<OwnTransaction> {
+export function openHoldfast(url: string, options: ConnectOptions = {}): Holdfast<OwnTransaction> {
   const database = ReusableDatabase.at(url)
   if (database === undefined) return holdfast(url, options)
   const { maxConnections = 10, synchronous, busyTimeoutMs, ...given } = options

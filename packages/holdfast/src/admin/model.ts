@@ -70,14 +70,14 @@ export interface Admin {
   /** Groups dead letters, and stuck and failed work, by their innermost cause. */
   failures(): Promise<Groups<FailureGroup> | null>
   /** Lists dead letters, newest first. */
-  deadLetters(query?: Query<DeadLetterViewFilter>): Promise<Page<DeadLetterSummary> | null>
+  deadLetters(query?: ListQuery<DeadLetterViewFilter>): Promise<Page<DeadLetterSummary> | null>
   /** Returns one dead letter with its payload and error. */
   deadLetter(id: string): Promise<DeadLetterDetails | null>
 
   /** Counts jobs and other work items in groups. */
   workGroups(): Promise<Groups<WorkGroup> | null>
   /** Lists jobs and other work items, newest first. */
-  work(query?: Query<WorkSelection>): Promise<Page<ListedWork> | null>
+  work(query?: ListQuery<WorkSelection>): Promise<Page<ListedWork> | null>
   /** Returns one work item with its timeline. */
   workItem(id: string): Promise<WorkDetailsView | null>
 
@@ -101,7 +101,7 @@ export interface Admin {
   /** Returns null if the store is not a replica. */
   replicas(): Promise<ReplicaView | null>
   /** Lists conflicts between replicas, newest first. */
-  conflicts(query?: Query<ConflictSelection>): Promise<Page<ConflictSummary> | null>
+  conflicts(query?: ListQuery<ConflictSelection>): Promise<Page<ConflictSummary> | null>
   /** Returns both sides of one conflict, and the decision. */
   conflict(id: string): Promise<ConflictDetails | null>
   /** Lists the entries of the audit log, newest first. */
@@ -133,12 +133,12 @@ export interface Admin {
   act(plan: Pick<ActionPlan, 'id' | 'action'>, by: Actor): Promise<ActionBatch>
 }
 
-interface Query<Filter> extends Paging {
+export interface ListQuery<Filter> extends Paging {
   /** All given fields must match. Empty strings and lists are invalid. */
   readonly filter?: Filter
 }
 
-interface Actor {
+export interface Actor {
   /** The operator's name for the audit log, at most 200 characters. */
   readonly actor: string
 }

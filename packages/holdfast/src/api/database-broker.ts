@@ -7,10 +7,10 @@ import {
   storedName,
   withEntries,
 } from '../core/validation/option-schemas.ts'
-import { createQueue, type StoreQueue, StoreQueueOptions } from '../messaging/queue/store-queue.ts'
+import { createQueue, type DatabaseBroker, QueueOptions } from '../messaging/queue/store-queue.ts'
 import { type AnyHoldfast, internalsOf } from './internals.ts'
 
-export interface DatabaseBrokerOptions extends StoreQueueOptions {
+export interface DatabaseBrokerOptions extends QueueOptions {
   /**
    * A name for the store whose outbox sends to this queue, such as `orders`. Each store needs a different
    * name. If it is set, the queue rejects messages from a relay once another relay has taken over its work.
@@ -23,10 +23,10 @@ export interface DatabaseBrokerOptions extends StoreQueueOptions {
 
 /** This is a function, because a constant would keep bundlers from dropping the queue's code when it is unused. */
 const optionsSchema = () =>
-  withEntries(StoreQueueOptions, {
+  withEntries(QueueOptions, {
     source: v.optional(storedName(100)),
     log: ownLog,
-  } satisfies EntriesOf<Omit<DatabaseBrokerOptions, keyof StoreQueueOptions>>)
+  } satisfies EntriesOf<Omit<DatabaseBrokerOptions, keyof QueueOptions>>)
 
 /**
  * Returns a broker that keeps events in the queue of another database. Services with separate databases can
@@ -41,7 +41,7 @@ const optionsSchema = () =>
  * const hf = holdfast(url, { broker: () => databaseBroker(shared) })
  * ```
  */
-export function databaseBroker(other: AnyHoldfast, options: DatabaseBrokerOptions = {}): StoreQueue {
+export function databaseBroker(other: AnyHoldfast, options: DatabaseBrokerOptions = {}): DatabaseBroker {
   const { store, log } = internalsOf('databaseBroker', other)
   const resolved = resolveOptions('databaseBroker', optionsSchema(), options)
   const { setMover: _, ...queue } = createQueue(store, {

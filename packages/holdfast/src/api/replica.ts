@@ -32,7 +32,7 @@ import {
   type ReplicationOptions,
   resolveReplicationOptions,
 } from '../replication/replica/replication-options.ts'
-import { RunningReplica, type RunningStats } from '../replication/replica/running.ts'
+import { type ReplicationStats, RunningReplica } from '../replication/replica/running.ts'
 import { servePeer } from '../replication/replica/serve-peer.ts'
 import {
   collectReplicaStatus,
@@ -58,7 +58,7 @@ import { type ChangesTopic, defineChangeTopics } from './replica-changes.ts'
 export interface ReplicationDefinition extends WorkDefinition {
   /** Exchanges records with the peer now, in both directions. @throws REPLICA_PEER_UNAVAILABLE */
   pull(peer: ReplicaId): Promise<PullReport>
-  stats(): RunningStats
+  stats(): ReplicationStats
 }
 
 type CollectionName<C> = keyof C & string

@@ -7,7 +7,7 @@ import {
   storedName,
 } from '../core/validation/option-schemas.ts'
 import { RelayOptions } from '../messaging/outbox/relay/relay-options.ts'
-import { StoreQueueOptions } from '../messaging/queue/store-queue.ts'
+import { QueueOptions } from '../messaging/queue/store-queue.ts'
 import { leaseTtlMs } from '../primitives/lease/acquire.ts'
 import { OWNER_LABEL_MAX } from '../primitives/lease/owner.ts'
 import { type WorkRunnerOptions, WorkRunnerSchema } from '../work/runner/runner-options.ts'
@@ -27,8 +27,8 @@ export interface WorkerOptions extends WorkRunnerOptions {
    * Default: see `RelayOptions`.
    */
   readonly relay?: RelayOptions | undefined
-  /** Tunes the queue in the database, for example its `partitions`. Default: see `StoreQueueOptions`. */
-  readonly queue?: StoreQueueOptions | undefined
+  /** Tunes the queue in the database, for example its `partitions`. Default: see `QueueOptions`. */
+  readonly queue?: QueueOptions | undefined
 }
 
 export interface WorkerDrainOptions {
@@ -44,7 +44,7 @@ export const WorkerSchema = v.object({
   owner: v.optional(storedName(OWNER_LABEL_MAX)),
   ttlMs: v.optional(leaseTtlMs),
   relay: v.optional(RelayOptions, {}),
-  queue: v.optional(StoreQueueOptions, {}),
+  queue: v.optional(QueueOptions, {}),
   ...WorkRunnerSchema.entries,
 } satisfies EntriesOf<WorkerOptions>)
 

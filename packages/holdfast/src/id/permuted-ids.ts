@@ -6,7 +6,7 @@ import type { Store } from '../store/store.ts'
 import { composeRaw, type IdParts, splitRaw } from './layout.ts'
 import type { HeldInstance, InstanceSource } from './leased-instance.ts'
 import type { Permutation } from './permutation.ts'
-import { type OpenSource, RESERVE_MAX, type SequenceSource } from './source.ts'
+import { type OpenSequence, RESERVE_MAX, type SequenceSource } from './source.ts'
 
 interface IdSettings {
   readonly instance: number | InstanceSource
@@ -63,7 +63,7 @@ const FILL_MAX = 2 ** 24
 const TWO_32 = 2 ** 32
 
 interface Opened {
-  readonly source: OpenSource
+  readonly source: OpenSequence
   readonly instance: number
   readonly held: HeldInstance | undefined
 }

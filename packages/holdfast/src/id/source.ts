@@ -6,10 +6,10 @@ export interface SequenceSource {
   /** True if all machines use the same counters. A leased instance number requires this. */
   readonly shared: boolean
   /** @throws ID_IN_USE, ID_STATE_INVALID, or an error of the store */
-  open(instance: number): Promise<OpenSource>
+  open(instance: number): Promise<OpenSequence>
 }
 
-export interface OpenSource {
+export interface OpenSequence {
   /**
    * Durably reserves `count` consecutive numbers and returns the first. If the call fails, the counter may
    * have advanced anyway. The skipped numbers are then never used.

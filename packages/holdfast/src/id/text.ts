@@ -157,7 +157,7 @@ export function notAnId(wanted: string): HoldfastError<'PAYLOAD_INVALID'> {
   })
 }
 
-export interface ReadId {
+export interface ParsedId {
   readonly id: bigint
   readonly text: 'decimal' | 'base62' | 'crockford32'
   /** The prefix without its underscore. */
@@ -176,11 +176,11 @@ export interface ReadId {
  * const { id } = readId('ORD_0000000000g', 'base62')
  * ```
  */
-export function readId(given: string, form?: ReadId['text']): ReadId {
+export function readId(given: string, form?: ParsedId['text']): ParsedId {
   const [, prefix, text = ''] = /^(?:([A-Za-z][A-Za-z0-9]{0,15})_)?(.*)$/s.exec(asText(given)) ?? []
   const digitsOnly = /^(0|[1-9][0-9]*)$/.test(text)
   const plain = crockfordLength(text)
-  const forms: ReadId['text'][] = []
+  const forms: ParsedId['text'][] = []
   if (digitsOnly && text.length <= 20) forms.push('decimal')
   if (text.length === 11 || text.length === 12) forms.push('base62')
   if ((plain === 13 || plain === 14) && !forms.includes('base62')) forms.push('crockford32')

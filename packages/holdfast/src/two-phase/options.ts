@@ -36,7 +36,7 @@ export interface CoordinatorOptions {
   readonly recovery?: RecoveryOptions | undefined
 }
 
-export interface RunOptions {
+export interface TwoPhaseOptions {
   /** The isolation level of all branches. Default: each database's own default. */
   readonly isolation?: 'read-committed' | 'repeatable-read' | 'serializable' | undefined
   /** The timeout for reaching a decision, across all attempts. Default 30,000. */
@@ -88,7 +88,7 @@ export const RunSchema = v.object({
   timeoutMs: v.optional(durationMs(), 30_000),
   retry: transactionRetry,
   signal: v.optional(abortSignal),
-} satisfies EntriesOf<RunOptions & { only: unknown }>)
+} satisfies EntriesOf<TwoPhaseOptions & { only: unknown }>)
 
 const timeoutMs = v.optional(durationMs())
 const inDoubtTimeoutMs = v.optional(ageMs)

@@ -19,7 +19,7 @@
 import { HoldfastError } from '../core/errors/errors.ts'
 import type { PreparedListing, Store } from '../store/store.ts'
 import {
-  type DecisionRow,
+  type DecisionRecord,
   LOG,
   type LogRequestLimits,
   listDecisions,
@@ -50,7 +50,7 @@ export type BranchState = 'applied' | 'prepared' | 'lost' | 'elsewhere'
  */
 export async function verifyBranches(
   witness: Witness,
-  decisions: readonly DecisionRow[],
+  decisions: readonly DecisionRecord[],
 ): Promise<Map<string, BranchState>> {
   const { listing, participant, logStore, log, limits } = witness
   const found = await findReceipts(witness, decisions, limits)
@@ -58,7 +58,14 @@ export async function verifyBranches(
     throw new HoldfastError('STORE_UNAVAILABLE', { reason: 'the server has changed during recovery' })
   const prepared = new Set(listing.transactions.map(({ gid }) => parseGid(gid)?.id))
 
-  function stateOf({ id, decision, databases, begunAtMs, finishedAtMs, lostIn }: DecisionRow): BranchState {
+  function stateOf({
+    id,
+    decision,
+    databases,
+    begunAtMs,
+    finishedAtMs,
+    lostIn,
+  }: DecisionRecord): BranchState {
     if (found.ids.has(id)) return 'applied'
     if (prepared.has(id)) return decision === 'commit' ? 'prepared' : 'applied'
     // Normally only the database that prepared a branch can verify it. Once the decision is finished, the
@@ -116,7 +123,7 @@ export async function verifyReceipts(witness: Witness, before: TransactionKey): 
 
 /** True if the decision's row already accounts for a receipt of `participant`, so that there is no new loss to record. */
 function explains(
-  { decision, lostIn, participants, finishedAtMs }: DecisionRow,
+  { decision, lostIn, participants, finishedAtMs }: DecisionRecord,
   participant: string,
 ): boolean {
   if (lostIn === undefined) return decision === 'commit'

@@ -20,7 +20,7 @@ export interface OutboxView {
   readonly oldestAgeMs: number
 }
 
-interface QueueGroupView {
+export interface QueueGroupView {
   readonly topic: string
   readonly group: string
   readonly backlog: number

@@ -3,7 +3,7 @@
  * backlog does not make it slow.
  */
 import { consumerScope, isInboxSource, scopeOfSource } from '../../messaging/consumer-id.ts'
-import { type GroupStats, readGroupStats } from '../../messaging/queue/stats.ts'
+import { type QueueGroupStats, readGroupStats } from '../../messaging/queue/stats.ts'
 import { sql } from '../../store/sql/sql.ts'
 import { scopeOf } from '../../work/rows/rows.ts'
 import { readRecent } from '../history.ts'
@@ -46,7 +46,7 @@ async function withoutWorker(
   reader: BoundedReader,
   workers: readonly WorkerView[],
   work: readonly { readonly name: string }[],
-  queued: readonly GroupStats[],
+  queued: readonly QueueGroupStats[],
 ): Promise<WorkerView[]> {
   const known = new Set(workers.map(({ id }) => id))
   const names = [...new Set(work.map(({ name }) => name))].filter((name) => !known.has(scopeOf(name)))

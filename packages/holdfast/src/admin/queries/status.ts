@@ -1,6 +1,6 @@
 /** Reads the data for `holdfast status`. The counts are exact, because alerts compare them with limits. */
 
-import { type GroupStats, readGroupStats } from '../../messaging/queue/stats.ts'
+import { type QueueGroupStats, readGroupStats } from '../../messaging/queue/stats.ts'
 import { type LeaseInfo, listLeases } from '../../primitives/lease/list.ts'
 import { sql } from '../../store/sql/sql.ts'
 import type { Store } from '../../store/store.ts'
@@ -39,7 +39,7 @@ export interface Status {
   readonly lags: readonly Lag[]
   readonly usesMessages: boolean
   readonly outboxes: readonly OutboxView[]
-  readonly queueGroups: readonly GroupStats[]
+  readonly queueGroups: readonly QueueGroupStats[]
   readonly retried: readonly RetriedGroup[]
   readonly parked: readonly ParkedView[]
   readonly leases: readonly LeaseInfo[]

@@ -1,7 +1,7 @@
 // holdfast/lock: distributed locks, leaders, fencing tokens, row locks and optimistic locking.
 
 export type { Leader, Term } from '../../concurrency/lock/election.ts'
-export type { LockInfo } from '../../concurrency/lock/engine.ts'
+export type { LockEntryInfo, LockInfo, LockMode } from '../../concurrency/lock/engine.ts'
 export type {
   ExclusiveLock,
   HeldLock,
@@ -15,7 +15,11 @@ export type {
   SemaphoreOptions,
   TryAcquireOptions,
 } from '../../concurrency/lock/locks.ts'
-export { type MergeOptions, mergeFields } from '../../concurrency/optimistic/merge.ts'
+export {
+  type MergeFieldsOptions,
+  type MergeOptions,
+  mergeFields,
+} from '../../concurrency/optimistic/merge.ts'
 export type {
   Changes,
   GivenVersion,
@@ -25,7 +29,8 @@ export type {
 } from '../../concurrency/optimistic/version.ts'
 export type { FencedLock, FenceOptions } from '../../primitives/fence/fence.ts'
 export type { RowOf, RowOptions, RowSchema } from '../../store/row-schema.ts'
-export type { LockRowsOptions } from '../../store/store.ts'
+export type { LockStrength, LockWait } from '../../store/sql/dialect.ts'
+export type { LockRowsOptions, Where } from '../../store/store.ts'
 export {
   type CreateLocksOptions,
   createLocks,

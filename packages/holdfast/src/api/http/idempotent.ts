@@ -14,11 +14,11 @@ import { refuseNesting } from '../../store/orm/application-tx.ts'
 import { isolation } from '../../store/transaction/transaction-options.ts'
 import type { Holdfast } from '../holdfast.ts'
 import { internalsOf } from '../internals.ts'
-import { inStore, isScope, NESTED_KEY, type OnceSettings, runOnce } from '../once.ts'
+import { inStore, isScope, NESTED_KEY, type OnceOptions, runOnce } from '../once.ts'
 import { isMalformedBody, problem, withWatchedParsers } from './client-errors.ts'
 import { fingerprintOf } from './request-fingerprint.ts'
 
-export interface IdempotentOptions<Context> extends Pick<OnceSettings, 'isolation' | 'timeoutMs'> {
+export interface IdempotentOptions<Context> extends Pick<OnceOptions, 'isolation' | 'timeoutMs'> {
   /**
    * Returns the authenticated owner of the request, such as a user id. Each owner has its own keys. This
    * function also runs before a replay, so throw here if the caller must not see the response.

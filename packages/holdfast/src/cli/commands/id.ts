@@ -4,7 +4,7 @@ import { fileCounter, inspectFileCounter } from '../../id/file-counter.ts'
 import { splitRaw } from '../../id/layout.ts'
 import { multiplicative } from '../../id/multiplicative.ts'
 import type { Permutation } from '../../id/permutation.ts'
-import { base62, crockford32, decimal, type ReadId, readId } from '../../id/text.ts'
+import { base62, crockford32, decimal, type ParsedId, readId } from '../../id/text.ts'
 import { usageError } from '../cli-error.ts'
 import { type Command, EXIT, hasFlag, type Invocation, type OptionSpec, textValue } from '../command.ts'
 import { wholeNumber } from '../whole-number.ts'
@@ -199,7 +199,7 @@ function permutationOf(invocation: Invocation): Permutation {
   throw usageError(`--permutation must be multiplicative or feistel, got "${name}"`)
 }
 
-function textForm(invocation: Invocation): ReadId['text'] | undefined {
+function textForm(invocation: Invocation): ParsedId['text'] | undefined {
   const form = textValue(invocation, 'text')
   if (form === undefined || form === 'decimal' || form === 'base62' || form === 'crockford32') return form
   throw usageError(`--text must be decimal, base62 or crockford32, got "${form}"`)

@@ -12,7 +12,7 @@ import { printAge } from '../../core/text/print-age.ts'
 import type { Store } from '../../store/store.ts'
 import {
   type DecisionFilter,
-  type DecisionRow,
+  type DecisionRecord,
   listDecisions,
   markFinished,
 } from '../../two-phase/decision-log.ts'
@@ -288,7 +288,7 @@ async function read({ store, participants, id }: OpenedLog, filter: DecisionFilt
   return { ...(await readLog(store, id, branches, filter)), unreachable }
 }
 
-function printDecisions(decisions: readonly DecisionRow[]): string[] {
+function printDecisions(decisions: readonly DecisionRecord[]): string[] {
   if (decisions.length === 0) return ['no unfinished decisions']
   const rows = decisions.map((d) => [
     d.id,
@@ -301,7 +301,7 @@ function printDecisions(decisions: readonly DecisionRow[]): string[] {
   return alignColumns([['id', 'decision', 'participants', 'state', 'age', 'decided by'], ...rows])
 }
 
-function printState({ finishedAtMs, lostIn }: DecisionRow): string {
+function printState({ finishedAtMs, lostIn }: DecisionRecord): string {
   if (finishedAtMs !== undefined) return lostIn === undefined ? 'finished' : 'forgotten'
   return lostIn === undefined ? 'open' : `LOST in ${lostIn.join(', ')}`
 }

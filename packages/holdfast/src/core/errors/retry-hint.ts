@@ -1,11 +1,25 @@
 /**
- * Returns what an application's error says about its retry. Jobs, steps and handlers all use this function.
+ * The properties with which your error controls the retry of its job, step or event handler. Holdfast ignores a
+ * misspelled property, so let the compiler check them.
+ * @example
+ * ```ts
+ * import type { RetryHints } from 'holdfast'
  *
- * - `final`: the error has `final: true`, so another attempt cannot succeed.
- * - `unavailable`: the error has `isUnavailable: true`, so the attempt does not count.
+ * throw Object.assign(new Error('too many requests'), { retryAfterMs: 60_000 } satisfies RetryHints)
+ * ```
  */
+export interface RetryHints {
+  /** If true, the work is not retried, because another attempt cannot succeed. */
+  readonly final?: boolean | undefined
+  /** If true, the attempt does not count towards `maxAttempts`, because a service that it needs is down. */
+  readonly isUnavailable?: boolean | undefined
+  /** The shortest delay before the next attempt, in milliseconds. It is capped at twelve hours. */
+  readonly retryAfterMs?: number | undefined
+}
+
+/** Returns what an application's error says about its retry. Jobs, steps and handlers all use this function. */
 export function retryHintOf(error: unknown): 'final' | 'unavailable' | undefined {
-  const { final, isUnavailable } = Object(error)
+  const { final, isUnavailable }: RetryHints = Object(error)
   if (final === true) return 'final'
   return isUnavailable === true ? 'unavailable' : undefined
 }

@@ -14,7 +14,7 @@
  * lock whose renewal had just been confirmed.
  */
 import { createHash, randomUUID } from 'node:crypto'
-import type { Grant, LockEngine, LockRequest } from '../../concurrency/lock/engine.ts'
+import type { LockEngine, LockGrant, LockRequest } from '../../concurrency/lock/engine.ts'
 import { nonRetryableError } from '../../concurrency/lock/errors.ts'
 import { HoldfastError } from '../../core/errors/errors.ts'
 import { throwIfAborted } from '../../core/time/abort.ts'
@@ -111,7 +111,7 @@ export class RemoteLocks {
     else if (found === undefined || entry.sweepAtMs <= this.#nowMs()) await this.#remove(request)
   }
 
-  async #wait(request: LockRequest, waitTimeoutMs: number, signal: AbortSignal): Promise<Grant> {
+  async #wait(request: LockRequest, waitTimeoutMs: number, signal: AbortSignal): Promise<LockGrant> {
     const endMs = this.#nowMs() + waitTimeoutMs
     const wait = waitTimeoutMs > 0
     const wakeup = new Wakeup()

@@ -3,7 +3,7 @@ import type { Store } from '../../store/store.ts'
 import { partitionNumbers } from './retention.ts'
 
 /** The backlog of one group in one topic. */
-export interface GroupStats {
+export interface QueueGroupStats {
   readonly topic: string
   readonly group: string
   /** The number of messages that the group has not finished. */
@@ -13,7 +13,7 @@ export interface GroupStats {
 }
 
 /** Returns the backlog of each registered group, sorted by topic and group. Counts up to `maxRows` per group. */
-export async function readGroupStats(store: Store, maxRows?: number): Promise<GroupStats[]> {
+export async function readGroupStats(store: Store, maxRows?: number): Promise<QueueGroupStats[]> {
   const pending = sql`from ${store.table('queue_pending')} where group_id = g.id`
   const limit = maxRows === undefined ? sql`` : sql`limit ${maxRows}`
   const rows = await store.read<{

@@ -137,7 +137,7 @@ type PayloadArguments<Payload> = undefined extends Payload
 
 export type SignalArguments = [name: string, payload?: unknown, options?: SignalOptions]
 
-interface SignalOptions {
+export interface SignalOptions {
   /** Identifies duplicates of the signal. Default: each call sends a new signal. */
   readonly id?: string
 }

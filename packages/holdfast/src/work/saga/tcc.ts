@@ -1,14 +1,18 @@
 import { checkArguments, isFunction } from '../../core/validation/arguments.ts'
 import { callFunction } from '../attempts/application-function.ts'
 import { laterContext } from '../attempts/single-attempt.ts'
-import type { Tcc } from '../definition/definition.ts'
+import type { TccStepOptions } from '../definition/definition.ts'
 import type { BranchPosition } from '../replay/branch-position.ts'
 import { commonSpec, perform, wrapCompensation } from '../replay/perform.ts'
 
 const PHASES = ['try', 'confirm', 'cancel'] as const
 
 /** Runs the `try` phase. The `confirm` or `cancel` phase runs later, in compensate.ts. */
-export function callTcc(branch: BranchPosition, name: string, phases: Tcc<unknown>): Promise<unknown> {
+export function callTcc(
+  branch: BranchPosition,
+  name: string,
+  phases: TccStepOptions<unknown>,
+): Promise<unknown> {
   return branch.begin('tcc', name, async (call) => {
     branch.assertRoot('tcc', name)
     const common = commonSpec(call.kind, name, phases, null, PHASES)

@@ -6,7 +6,7 @@ import { storeQueue } from '#support/message-engines'
 import { until } from '#support/wait'
 import { silentLog } from '../../../src/core/diagnostics/log.ts'
 import type { Delivery, Message } from '../../../src/messaging/broker/broker.ts'
-import type { StoreQueueOptions } from '../../../src/messaging/queue/store-queue.ts'
+import type { QueueOptions } from '../../../src/messaging/queue/store-queue.ts'
 import { sql } from '../../../src/store/sql/sql.ts'
 import type { Store } from '../../../src/store/store.ts'
 import { queueDatabases } from './store-queue-databases.ts'
@@ -28,7 +28,7 @@ describe.each(Object.entries(queueDatabases))('store queue on %s after a restore
     for (const end of cleanups.splice(0)) await end()
   })
 
-  function open(options: StoreQueueOptions = {}, wrap = (store: Store) => store) {
+  function open(options: QueueOptions = {}, wrap = (store: Store) => store) {
     const { store, close } = openStore(url)
     const queue = storeQueue(wrap(store), { partitions: 1, log: silentLog, ...options })
     cleanups.unshift(() => queue.close().then(close, close))

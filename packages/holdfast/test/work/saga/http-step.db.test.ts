@@ -11,7 +11,7 @@ import { readStepHeaders, STEP_HEADERS } from '../../../src/participant/http/wir
 import { idempotencyKey } from '../../../src/participant/step.ts'
 import { sql } from '../../../src/store/sql/sql.ts'
 import type { Store } from '../../../src/store/store.ts'
-import type { HttpCall, SagaContext } from '../../../src/work/definition/definition.ts'
+import type { HttpStepOptions, SagaContext } from '../../../src/work/definition/definition.ts'
 import {
   accountStep,
   frameworks,
@@ -41,7 +41,7 @@ afterAll(async () => {
 const balance = z.object({ balance: z.number() })
 
 /** Charges two accounts. If the second charge fails, the first is compensated. */
-const pay = (name: string, url: string, second: Partial<HttpCall<unknown>> = {}) =>
+const pay = (name: string, url: string, second: Partial<HttpStepOptions<unknown>> = {}) =>
   saga(name, async (s: SagaContext, account: string) => {
     const first = await s.http('first', {
       url,

@@ -13,9 +13,9 @@ import {
 import { ROUNDING_MS, TTL_MIN_MS } from '../../../primitives/lease/lease-deadline.ts'
 import {
   DEFAULT_TTL_MS,
-  type Grant,
   type LockEngine,
   type LockEntryInfo,
+  type LockGrant,
   type LockInfo,
   type LockMode,
   type LockReply,
@@ -72,7 +72,7 @@ export function redisLocks(client: RedisLike, options: RedisLocksOptions = {}): 
 
 interface Waiter {
   readonly ttlMs: number
-  readonly wake: (grant?: Grant) => void
+  readonly wake: (grant?: LockGrant) => void
   /** The time of the last request on both clocks. Used to convert Redis times to local times. */
   seen: { readonly localMs: number; readonly redisMs: number } | undefined
 }
@@ -158,7 +158,7 @@ class RedisEngine implements LockEngine {
     return (await this.#remove(name, [holder])) === 1
   }
 
-  watch({ holder, ttlMs }: LockRequest, wake: (grant?: Grant) => void): () => void {
+  watch({ holder, ttlMs }: LockRequest, wake: (grant?: LockGrant) => void): () => void {
     this.#waiters.set(holder, { ttlMs, wake, seen: undefined })
     return () => this.#waiters.delete(holder)
   }
