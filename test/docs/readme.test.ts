@@ -85,7 +85,7 @@ it('follows the README from the installation to a start without development pack
     python: ({ text }) => {
       writeFileSync(folder.file('pay.py'), text)
       run(
-        'python3 -m venv .venv; .venv/bin/pip install "$HOLDFAST/clients/python"; .venv/bin/python pay.py',
+        '.venv/bin/python pay.py',
         folder.path,
       )
     },
