@@ -3,6 +3,8 @@
  * @module-tag slow
  */
 import { expect, it } from 'vitest'
+import { tempFolder } from '#support/files'
+import { holdfast as command } from '../../packages/holdfast/test/cli/run.ts'
 import { runFlow } from './start-demo.ts'
 
 interface Run {
@@ -17,19 +19,28 @@ interface Run {
 const demo = (args: string) => runFlow<Run>('saga', ['--only', 'holdfast', ...args.split(' ')])
 
 it('completes or compensates every order while processes are killed and paused', async () => {
-  const { code, runs, ok, stderr } = await demo('--orders 60')
+  using folder = tempFolder('saga-flow')
+  const { code, runs, ok, stderr } = await demo(`--orders 60 --keep ${folder.path}`)
   expect([code, ok], stderr).toEqual([0, true])
   const [holdfast] = runs as [Run]
   expect(Object.values(holdfast.anomalies)).toEqual([0, 0, 0, 0, 0, 0, 0, 0])
   expect(holdfast.everythingEnded).toBe(true)
   expect(holdfast.kills).toBeGreaterThan(0)
   expect(holdfast.faults.pause).toBeGreaterThan(0)
+
+  // Declined cards and sold-out dishes are refusals, which leave nothing for an operator to repair.
+  const store = ['--store', `sqlite:${folder.file('holdfast/order.db')}`]
+  expect((await command(['sagas', 'list', '--state', 'failed', ...store])).out).toContain('place-order')
+  expect(await command(['status', ...store])).toMatchObject({
+    code: 0,
+    out: expect.not.stringContaining('FAILED'),
+  })
 })
 
 it('accepts a stale update from a paused process if the epoch check is disabled', async () => {
   const { code, runs } = await demo('--orders 60 --without epoch')
   expect(code).toBe(1)
-  const stale = runs[0]?.findings.filter(({ text }) => /but the tracking page shows "asked"$/.test(text))
+  const stale = runs[0]?.findings.filter(({ text }) => /but the tracking page shows "received"$/.test(text))
   expect(stale?.length, JSON.stringify(runs[0])).toBeGreaterThan(0)
 })
 

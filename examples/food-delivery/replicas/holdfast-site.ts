@@ -1,4 +1,5 @@
 /** A site that replicates its records with `holdfast/replica`. */
+import type { OwnTransaction } from 'holdfast'
 import {
   createReplica,
   defineCollection,
@@ -77,7 +78,7 @@ export async function startHoldfastSite(
     stop: () => worker.stop({ drainTimeoutMs: 1_000 }),
   }
 
-  async function perform(tx: Parameters<typeof logOperation>[0], operation: Operation) {
+  async function perform(tx: OwnTransaction, operation: Operation) {
     const { id, kind, collection: name, key, confirm } = operation
     if (name === 'likes') {
       await logOperation(tx, operation, { wrote: id, saw: [] })

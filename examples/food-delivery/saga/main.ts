@@ -6,7 +6,7 @@ import { helpOf, type OrderFlow } from '../options.ts'
 import { CAN_PAUSE } from '../process/child.ts'
 import { SAGA_MECHANISMS, SAGA_PREVENTS, type SagaMechanism } from './without.ts'
 
-const ORDERS = 500
+const ORDERS = 200
 
 const SAGA_FLOW: OrderFlow<SagaMechanism> = {
   help: helpOf({
@@ -18,7 +18,7 @@ have expired and the other process has taken over.`,
     usage: 'npm start -- --flow saga',
     orders: ORDERS,
     mechanisms: SAGA_MECHANISMS,
-    examples: ['npm start -- --flow saga --orders 150', 'npm start -- --flow saga --without barrier'],
+    examples: ['npm start -- --flow saga --orders 500', 'npm start -- --flow saga --without barrier'],
   }),
   helpCommand: 'npm start -- --flow saga --help',
   orders: ORDERS,

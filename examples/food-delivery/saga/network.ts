@@ -74,11 +74,11 @@ function trackedOrderKey(hostname: string, pathname: string): string | undefined
 }
 
 /**
- * Returns true if the request sets the first status, "asked". Every order gets another status later, so a
- * delayed write of "asked" is always wrong.
+ * Returns true if the request sets the first status, "received". Every order gets another status later, so a
+ * delayed write of "received" is always wrong.
  */
 function isFirstStatus(request: RequestInit | undefined): boolean {
-  return (JSON.parse(String(request?.body)) as { says?: unknown }).says === 'asked'
+  return (JSON.parse(String(request?.body)) as { says?: unknown }).says === 'received'
 }
 
 /** Retries a request until the response has a status below 500, as a retrying proxy would. */
