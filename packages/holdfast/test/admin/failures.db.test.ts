@@ -51,7 +51,8 @@ describe.each(inThisRun(storeKinds))('failed work on %s', (kind) => {
     const groups = (await admin.overview()).failures?.groups ?? []
     const reason = expect.stringMatching(/^step "send" failed: connect ECONNREFUSED 127/)
     expect(groups).toMatchObject([{ kind: 'work', name: 'send-mail', count: exactly(5), reason }])
-    expect(lines.map((line) => line.includes('ECONNREFUSED'))).toEqual(Array(5).fill(true))
+    // Each saga logs the failure of its step, and then its own.
+    expect(lines.map((line) => line.includes('ECONNREFUSED'))).toEqual(Array(2 * 5).fill(true))
     expect((await admin.workItem('mail-1'))?.error?.causes[0]).toMatchObject({ code: 'ECONNREFUSED' })
     expect((await admin.history())?.minutes).toMatchObject([{ handled: 0, failed: 6 }])
     const status = await holdfast(['status', '--max-dead', '0', '--store', url])

@@ -197,7 +197,9 @@ function textOf(thrown: unknown, isRetried: boolean): string {
   const reason = errorText(error, 'causes')
   if (isHoldfastError(error)) {
     const remedy = remedyOf(error, isRetried)
-    return [remedy === undefined ? reason : `${reason}. ${remedy}`, ...applicationFrames(error, 0)].join('\n')
+    // No line of the application is to blame for an outage.
+    const frames = error.code.endsWith('_UNAVAILABLE') ? [] : applicationFrames(error, 0)
+    return [remedy === undefined ? reason : `${reason}. ${remedy}`, ...frames].join('\n')
   }
   if (!isError(error) || !error.stack) return reason
   const stack = errorText(error, 'stack')
