@@ -1,7 +1,14 @@
 /** A process of the shop in growth.e2e.test.ts. It prints each call to the outside world, and takes orders over HTTP. */
 import { once } from 'node:events'
 import { createServer, type RequestListener } from 'node:http'
-import { databaseBroker, holdfast, type OwnTransaction, sql, type WorkDefinition } from 'holdfast'
+import {
+  databaseBroker,
+  holdfast,
+  type OwnTransaction,
+  sagaHandler,
+  sql,
+  type WorkDefinition,
+} from 'holdfast'
 import { sagaStep, toNodeHandler } from 'holdfast/http'
 import { createIdGenerator, feistel } from 'holdfast/id'
 import * as v from 'valibot'
@@ -27,10 +34,15 @@ const print = (line: object) => console.log(JSON.stringify(line))
 const write = (tx: OwnTransaction, order: string, what: string) =>
   tx.execute(sql`insert into ledger (order_id, what) values (${order}, ${what})`)
 
-const orders = hf.topic('orders', { events: { placed: v.string(), shipped: v.string() }, key: String })
+const orders = hf.topic('orders', {
+  events: { placed: v.string(), shipped: v.string(), chargeFee: v.string(), refundFee: v.string() },
+  key: String,
+})
 const invoices = hf.topic('invoices', { events: { issued: v.string() }, key: String })
 const billing = orders.consumer('billing', {
   placed: (tx, order) => write(tx, order, 'quoted'),
+  chargeFee: sagaHandler(hf, (tx, order) => write(tx, order, 'fee charged')),
+  refundFee: sagaHandler(hf, (tx, order) => write(tx, order, 'fee refunded')),
   async shipped(tx, order) {
     await write(tx, order, 'billed')
     await invoices.publish(tx, 'issued', order, { id: `${order}/issued` })
@@ -57,6 +69,7 @@ function openShop(): [RequestListener, WorkDefinition[]] {
       await s.transaction('charge', (tx) => write(tx, order, 'charged'), {
         compensate: (tx) => write(tx, order, 'refunded'),
       })
+    await s.message('fee', orders, 'chargeFee', order, { compensate: { type: 'refundFee', data: order } })
     await s.step('pick', () => print({ effect: `${order} picked` }))
     await s.receive('packed')
     if (order.endsWith('broken')) throw new Error('the item is broken')
