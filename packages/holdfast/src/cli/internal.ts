@@ -1,7 +1,7 @@
 // The parts of the command line that holdfast-devtools builds its commands with. Not public API.
 
 export { withoutLogins } from '../core/text/secrets.ts'
-export { isMalformed, MALFORMED } from '../core/validation/connection-string.ts'
+export { isMalformed, whyMalformed } from '../core/validation/connection-string.ts'
 export { CliError, usageError } from './cli-error.ts'
 export {
   type Command,

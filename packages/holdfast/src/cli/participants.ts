@@ -1,4 +1,4 @@
-import { isMalformed, MALFORMED } from '../core/validation/connection-string.ts'
+import { isMalformed, whyMalformed } from '../core/validation/connection-string.ts'
 import type { Store } from '../store/store.ts'
 import { usageError } from './cli-error.ts'
 import type { Invocation } from './command.ts'
@@ -28,6 +28,7 @@ function readParticipant(text: string): { name: string; url: string } {
     const shown = /^[\w.-]+$/.test(text) ? `"${text}"` : 'an invalid connection string'
     throw usageError(`a participant must have the form NAME=postgres://…, got ${shown}`)
   }
-  if (isMalformed(url)) throw usageError(`the connection string of participant "${name}" ${MALFORMED}`)
+  if (isMalformed(url))
+    throw usageError(`the connection string of participant "${name}" ${whyMalformed(url)}`)
   return { name, url }
 }

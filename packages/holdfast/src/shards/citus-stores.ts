@@ -12,7 +12,7 @@ import { type Internals, internalsOf } from '../api/internals.ts'
 import { HoldfastError, isHoldfastError } from '../core/errors/errors.ts'
 import { orAbort } from '../core/time/abort.ts'
 import { checkArguments } from '../core/validation/arguments.ts'
-import { isMalformed, MALFORMED } from '../core/validation/connection-string.ts'
+import { isMalformed, whyMalformed } from '../core/validation/connection-string.ts'
 import {
   count,
   type EntriesOf,
@@ -98,7 +98,7 @@ export function citusStores<Tx>(
   const url = typeof coordinatorUrl === 'string' ? coordinatorUrl : ''
   checkArguments(
     'citusStores',
-    !isMalformed(url) || `the connection string ${MALFORMED}`,
+    !isMalformed(url) || `the connection string ${whyMalformed(url)}`,
     (/^postgres(ql)?:/.test(url) && URL.canParse(url)) || 'the connection string must be postgres://…',
   )
   const resolved = resolveOptions('citusStores', Options, options)

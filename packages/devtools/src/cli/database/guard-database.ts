@@ -5,10 +5,10 @@ import {
   EXIT,
   type Invocation,
   isMalformed,
-  MALFORMED,
   storeAddress,
   textValue,
   usageError,
+  whyMalformed,
 } from 'holdfast/internal/cli'
 import type { Race } from '../../race/index.ts'
 import type { RawClient } from '../../race/postgres/intercept-pg.ts'
@@ -62,7 +62,8 @@ export async function guardDatabases(
     const pool = findRacePool(race)
     if (pool === undefined) continue
     const { connectionString } = pool.options as { connectionString?: string }
-    if (isMalformed(connectionString)) throw usageError(`the connection string of the pool ${MALFORMED}`)
+    if (isMalformed(connectionString))
+      throw usageError(`the connection string of the pool ${whyMalformed(connectionString)}`)
     pools.set(addressOf(new pool.Client(pool.options)), pool)
   }
   const confirmed = confirmedAddress([...pools.values()][0], invocation, temporaryUrl)
