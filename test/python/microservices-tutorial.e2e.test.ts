@@ -55,7 +55,7 @@ async function followTutorial(cwd: string): Promise<void> {
     async 'sh background'(commands) {
       for (const service of linesOf(commands).map((command) => openTerminal(cwd, command))) {
         services.push(service)
-        await until(() => service.hasEnded || /is ready/.test(service.out + service.err))
+        await until(() => service.hasEnded || /is ready|has started/.test(service.out + service.err))
         expect(service.hasEnded, service.err).toBe(false)
       }
     },

@@ -18,7 +18,7 @@ export function writeConfig(config: object | string) {
   return folder
 }
 
-const READY = /listening for Thrift|holdfast serve is ready/
+const READY = /listening for Thrift|holdfast serve has started/
 
 /** Runs `holdfast serve` until the test ends. */
 export async function serve(config: object) {

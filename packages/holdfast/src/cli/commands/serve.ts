@@ -53,7 +53,7 @@ export const serveCommand: Command = {
       for (const worker of workers) worker.start().catch(ended.reject)
       if (monitor !== undefined)
         io.err(terminalText([`serving /health and /metrics on ${monitor.host}:${monitor.port}`], io))
-      const ready = server ? `listening for Thrift on ${host}:${port}` : 'holdfast serve is ready'
+      const ready = server ? `listening for Thrift on ${host}:${port}` : 'holdfast serve has started'
       io.err(terminalText([ready], io))
       const failure = await ended.promise
       const exitCode = failure === undefined ? EXIT.ok : EXIT.problem
