@@ -418,3 +418,18 @@ def test_each_run_gets_a_fresh_copy_of_its_input(stack):
         service.run_step("create", StepCall("s", "create", phase, 1), {"lines": ["soup", "tea"]})
     service.handle_event(Event("orders", "placed", {"lines": ["soup", "tea"]}, "1", headers={"tenant": "a"}))
     assert seen[0::2] == seen[1::2] == [("tea",), ("tea", "last"), ("tea", "a")]
+
+
+@on("plain-sqlite3", "plain-psycopg")
+def test_warns_once_about_a_compensation_without_a_record_but_not_after_a_refusal(stack, caplog):
+    def decline(*_):
+        raise StepRefusedError("declined")
+
+    service = stack.service(do=decline, compensate=lambda db, *_: stack.insert(db, 1))
+    with pytest.raises(IDL.Refused):
+        call(service, "refused-order")
+    for saga in ("refused-order", "unknown-order", "unknown-order"):
+        extend(service)[1].holdfastStep(IDL.StepCall("a", saga, "a", "compensate", 1, "1"))
+    [warning] = caplog.messages
+    assert "no record" in warning and "unknown-order" in warning
+    assert stack.counts("item") == [0]

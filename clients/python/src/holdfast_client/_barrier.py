@@ -137,7 +137,16 @@ class Barrier:
             raise await self._stale(call)
         is_first = _key_of(call, call.phase) in written
         found = {} if is_first and call.phase in ("do", "try") else await self._find(call)
-        return _decide(call, is_first, found)
+        verdict = _decide(call, is_first, found)
+        if call.phase in ("compensate", "cancel") and _key_of(call, _FORWARD[call.phase]) in written:
+            # This is not an error, because the step may have failed or may still be on its way.
+            logging.getLogger("holdfast").warning(
+                "skipping %s, because this database has no record of the step; that is correct if it has"
+                " failed or not arrived, but undo it by hand if it ran in another database, under another"
+                " service name, or before the retention period",
+                _name_of(call),
+            )
+        return verdict
 
     async def _pass_gate(self, call: StepCall, rows: Mapping[str, str | None]) -> set[str]:
         """Locks the saga's row until COMMIT and inserts the missing rows. Returns the written keys."""
