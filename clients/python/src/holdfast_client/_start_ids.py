@@ -109,5 +109,5 @@ def _comparable(name: str, text: str) -> Any:
 
 
 def _taken(id: str, reason: str) -> WorkIdTakenError:
-    message = f'the id "{id}" is taken: {reason}; give each attempt its own id'
+    message = f'the id "{id}" is taken: {reason}; use another id only if this is different work'
     return WorkIdTakenError(message, details={"id": id, "reason": reason})

@@ -47,7 +47,7 @@ export function judgeSqlite(facts: SqliteFacts): DoctorFinding[] {
       : problem(
           'journal',
           `the journal mode is ${facts.journalMode}`,
-          'without WAL, readers and writers block each other: move the database to a file system that supports WAL',
+          'without WAL, readers and writers block each other: stop all processes, and move the database with any -journal file to a file system that supports WAL',
         ),
     fileSystem(facts),
     facts.freeBytes < 256 * 2 ** 20
@@ -100,7 +100,7 @@ function fileSystem(facts: SqliteFacts): DoctorFinding {
   return warning(
     'file-system',
     `the file is on ${name}`,
-    'WAL needs shared memory, which does not work over a network: move the file to a local disk',
+    'WAL needs shared memory, which does not work over a network: stop all processes, and move the file with any -wal file to a local disk',
   )
 }
 

@@ -23,5 +23,9 @@ export const ETCD_DIAGNOSES: Diagnoses = [
     'its database is full',
     'compact and defragment it, then run "etcdctl alarm disarm"',
   ],
-  [new RegExp(FOREIGN_VALUE), FOREIGN_VALUE, 'use a prefix that no other program uses'],
+  [
+    new RegExp(FOREIGN_VALUE),
+    FOREIGN_VALUE,
+    'use a prefix that no other program uses, and stop all processes before you change it',
+  ],
 ]

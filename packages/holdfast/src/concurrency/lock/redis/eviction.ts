@@ -14,7 +14,7 @@ export async function warnIfEvicting(client: RedisLike, key: string, log: Log): 
     if (policy === 'noeviction' || /^maxmemory:0\s/m.test(info)) return
     log.warn(
       `Redis evicts keys when its memory is full (maxmemory-policy ${policy}), and an evicted lock gets a second holder; ` +
-        'use a server with maxmemory-policy noeviction',
+        'use a server with maxmemory-policy noeviction, and stop all processes before you switch servers',
     )
   } catch (error) {
     log.debug('could not read the eviction policy of Redis', { error })

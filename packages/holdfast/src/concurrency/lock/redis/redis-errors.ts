@@ -37,6 +37,6 @@ export const REDIS_DIAGNOSES: Diagnoses = [
   [
     /\bWRONGTYPE\b|user_script:\d+: (attempt to|bad argument)/,
     'a key under the prefix has a value of the wrong type',
-    'use a prefix that no other program uses',
+    'use a prefix that no other program uses, and stop all processes before you change it',
   ],
 ]

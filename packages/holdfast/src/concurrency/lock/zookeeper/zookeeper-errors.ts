@@ -11,7 +11,7 @@ export const ZOOKEEPER_DIAGNOSES: Diagnoses = [
   [
     /\bNO_CHILDREN_FOR_EPHEMERALS\b/,
     'the root is an ephemeral node',
-    'use a root that no other program uses',
+    'use a root that no other program uses, and stop all processes before you change it',
   ],
   [/\bBAD_ARGUMENTS\b/, 'the root is not a valid path', 'use a root such as /holdfast/locks'],
   [/^the chroot /, 'the path in the connection string does not exist', 'create that node'],

@@ -44,7 +44,7 @@ export class PublisherChannel {
       const at = this.#returned.length === 0 ? -1 : this.#returned.indexOf(identityOf(content[0]))
       if (at < 0) return { kind: 'stored' }
       this.#returned.splice(at, 1)
-      const reason = `no queue of exchange ${to.exchange} is bound to its routing key; bind a queue, or set mandatory: false`
+      const reason = `no queue of exchange ${to.exchange} is bound to its routing key; bind a queue, or set mandatory: false if RabbitMQ may drop such messages`
       return refused('rabbitmq', reason)
     } catch (cause) {
       const { code = '', message } = cause as { code?: string; message: string }
