@@ -100,7 +100,7 @@ struct Lock {
   6: required i32 validMs
 }
 
-/** `holdfast serve` implements this service. */
+/** `holdfast serve` implements this service. To omit an optional argument, you can also pass 0 or an empty string. */
 service Holdfast {
   /** If the server requires a token, call this method first on each connection. */
   void authenticate(1: string token) throws (1: Unauthorized unauthorized, 2: Invalid invalid)

@@ -26,6 +26,7 @@ def extend(
     Pass both to ThriftPy's `make_server` or `TProcessor`, or with an `aio.Service` to `make_aio_server`. Your
     IDL, port, transport and clients do not change. The token protects only the added methods.
     `make_aio_server` needs `client_timeout=None`, because it otherwise cuts each connection after 3 seconds.
+    The server must decode strings: with `decode_response=False`, it rejects even the right token.
 
         make_server(*extend(service, shop.Catalog, Catalog()), "0.0.0.0", 9091).serve()
     """

@@ -46,12 +46,13 @@ export class RemoteLocks {
   }
 
   async acquire(
-    { name, ttlMs: given, waitTimeoutMs = 0, owner = 'thrift' }: ThriftValueOf<typeof acquireLock.args>,
+    { name, ttlMs: given, waitTimeoutMs = 0, owner }: ThriftValueOf<typeof acquireLock.args>,
     signal: AbortSignal,
   ): Promise<WireLock> {
     const receivedAtMs = this.#nowMs()
-    const lock = { name, ttlMs: given ?? this.#engine.ttlBounds().defaultMs, secret: randomUUID() }
-    const request = { ...this.#requestOf(lock, owner), isDefaultTtl: given === undefined }
+    // Go's generated client sends zero or an empty string in place of an omitted argument.
+    const lock = { name, ttlMs: given || this.#engine.ttlBounds().defaultMs, secret: randomUUID() }
+    const request = { ...this.#requestOf(lock, owner || 'thrift'), isDefaultTtl: !given }
     checkArguments('lock', isCount('waitTimeoutMs', waitTimeoutMs, 0, DURATION_MAX_MS))
     if (this.#entries.size >= this.#maxLocks) {
       const reason = `it has reached its limit of ${this.#maxLocks} locks`

@@ -21,7 +21,11 @@ import { firstLine } from './exceptions.ts'
 import { handler, type MethodHandler } from './handler.ts'
 import { DURATION_MAX_MS } from './options.ts'
 
-/** Returns the Thrift methods for `definitions`. Clients cannot see other work items in the same store. */
+/**
+ * Returns the Thrift methods for `definitions`. Clients cannot see other work items in the same store.
+ *
+ * Zero and an empty string count as an omitted argument, because Go's generated client cannot omit one.
+ */
 export function workHandlers(store: Store, definitions: readonly ResolvedDefinition[]): MethodHandler[] {
   const byName = new Map(definitions.map((definition) => [definition.name, definition]))
 
@@ -83,13 +87,13 @@ export function workHandlers(store: Store, definitions: readonly ResolvedDefinit
       // their key instead.
       if (definition?.options.debounce === undefined)
         checkArguments('startWork', isName('id', id, WORK_ID_LENGTH_MAX))
-      const totalTimeoutMs = limit === undefined ? undefined : Number(limit)
+      const totalTimeoutMs = limit ? Number(limit) : undefined
       checkArguments(
         'startWork',
         totalTimeoutMs === undefined || isCount('totalTimeoutMs', totalTimeoutMs, 1, TEN_YEARS_MS),
       )
-      const input = parseOptionalJson('input', inputJson)
-      const start = { id, totalTimeoutMs, trace: foreignTrace(decodeTrace(traceJson)) }
+      const input = parseOptionalJson('input', inputJson || undefined)
+      const start = { id: id || undefined, totalTimeoutMs, trace: foreignTrace(decodeTrace(traceJson)) }
       return (await startAlone(store, definition as ResolvedDefinition, input, start)).id
     }),
     handler(readWork, async ({ id, waitTimeoutMs = 0 }, signal) => {
@@ -111,10 +115,10 @@ export function workHandlers(store: Store, definitions: readonly ResolvedDefinit
       return isOver(info) ? describeEnd(info, signal) : { id, name: info.name, state: info.state }
     }),
     handler(signalSaga, async ({ id, name, signalId, payloadJson }) => {
-      const payload = parseOptionalJson('payload', payloadJson)
+      const payload = parseOptionalJson('payload', payloadJson || undefined)
       const definition = byName.get((await find(id)).name)
       await checkSignal('signalSaga', definition?.options.signals, name, payload)
-      return sendSignal(store, id, name, payload, signalId === undefined ? {} : { id: signalId })
+      return sendSignal(store, id, name, payload, signalId ? { id: signalId } : {})
     }),
     handler(cancelWork, async ({ id }) => {
       await find(id)

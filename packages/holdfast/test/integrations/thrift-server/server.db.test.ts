@@ -222,3 +222,21 @@ it('serves a lock holder while others send mutated frames and stall', async () =
     { numRuns: casesOf(200) },
   )
 })
+
+it('treats zero and an empty string as an omitted argument, which a generated Go client cannot send', async () => {
+  await using db = await freshStore('sqlite')
+  const debounced = saga('debounced', async () => {}, { debounce: { periodMs: 1_000 } })
+  await using server = await serve(db.store, { sagas: [...sagas, debounced] })
+  const client = await clientOf(server)
+  const start = (name: string, id: string) =>
+    client.call(startWork, { name, id, inputJson: '', totalTimeoutMs: 0n, traceJson: '' })
+  expect(await start('offered', 'a')).toEqual({ success: 'a' })
+  expect(await start('offered', '')).toHaveProperty('invalid')
+  expect(await start('debounced', '')).toHaveProperty('success')
+  const signal = () => client.call(signalSaga, { id: 'a', name: 'go', signalId: '', payloadJson: '' })
+  expect([await signal(), await signal()]).toEqual([{ success: true }, { success: true }])
+  expect(await db.store.read('select 1 from holdfast_work_signal')).toHaveLength(2)
+  expect(await client.call(acquireLock, { name: 'a', ttlMs: 0, waitTimeoutMs: 0, owner: '' })).toMatchObject({
+    success: { ttlMs: 10_000, holder: expect.stringMatching(/^thrift\//) },
+  })
+})
