@@ -74,7 +74,8 @@ export const ways: readonly Way[] = [
     async deposit({ bank }) {
       await bank.hf.transaction(async (tx) => {
         const [row] = await lockRows(bank.hf, tx, TABLE, { id: 1 }, { schema: Account })
-        const balance = await newBalance(row?.balance as number)
+        if (row === undefined) throw new Error('the account does not exist')
+        const balance = await newBalance(row.balance)
         await tx.execute(sql`update ${account} set balance = ${balance} where id = 1`)
       }, RETRY_LIMITS)
     },

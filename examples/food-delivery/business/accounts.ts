@@ -11,7 +11,8 @@ export type ReadBalance = (tx: OwnTransaction, account: string) => Promise<numbe
 
 export const lockBalance: ReadBalance = async (tx, account) => {
   const [row] = await tx.lockRows('account', { id: account })
-  return Number(row?.balance_cents)
+  if (row === undefined) throw new Error(`account ${account} does not exist`)
+  return Number(row.balance_cents)
 }
 
 /** Charges the account, or records a declined payment if the balance is too low. */

@@ -99,7 +99,8 @@ export async function withdrawTicket(tx: OwnTransaction, orderId: string): Promi
 /** Reads the stock and locks its row, so that the value stays valid until the transaction ends. */
 async function lockPortions(tx: OwnTransaction, dish: string): Promise<number> {
   const [row] = await tx.lockRows('dish', { id: dish })
-  return Number(row?.portions_left)
+  if (row === undefined) throw new Error(`dish ${dish} does not exist`)
+  return Number(row.portions_left)
 }
 
 /**

@@ -15,7 +15,7 @@ export class Refused extends Error {}
 
 async function charge(tx: OwnTransaction, { id, account, totalCents }: Order): Promise<void> {
   const [row] = await tx.lockRows('account', { id: account })
-  if (Number(row?.balance_cents ?? 0) < totalCents) throw new Refused('not enough money')
+  if (row === undefined || Number(row.balance_cents) < totalCents) throw new Refused('not enough money')
   await tx.execute(
     sql`update account set balance_cents = balance_cents - ${totalCents} where id = ${account}`,
   )
@@ -26,7 +26,7 @@ async function charge(tx: OwnTransaction, { id, account, totalCents }: Order): P
 
 async function reserve(tx: OwnTransaction, { id, dish, quantity }: Order): Promise<void> {
   const [row] = await tx.lockRows('dish', { id: dish })
-  if (Number(row?.portions_left ?? 0) < quantity) throw new Refused('sold out')
+  if (row === undefined || Number(row.portions_left) < quantity) throw new Refused('sold out')
   await tx.execute(sql`update dish set portions_left = portions_left - ${quantity} where id = ${dish}`)
   await tx.execute(sql`insert into ticket (order_id, dish, quantity) values (${id}, ${dish}, ${quantity})`)
 }
