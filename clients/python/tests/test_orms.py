@@ -2,13 +2,15 @@
 
 import sqlite3
 from contextlib import closing, suppress
+from datetime import datetime, timezone
 from functools import cache
 
 import psycopg
 import psycopg2
 import pytest
 import sqlalchemy
-from django.db import connections, models
+from django.db import connections, models, transaction
+from django.test import override_settings
 from opentelemetry.instrumentation.dbapi import instrument_connection
 from opentelemetry.sdk.trace import TracerProvider
 from opentelemetry.sdk.trace.export import SimpleSpanProcessor
@@ -167,6 +169,26 @@ def test_django_converts_values_and_updates_only_the_given_instance(dishes):
             update_versioned(instance, {"price": 9}, **expected)
     assert (stale.price, stale.version, stale.changed_at) == (0, *before)
     assert dishes.get(pk=dish.pk).price == 5
+
+
+@on("django-psycopg")
+def test_django_updates_the_same_row_with_the_same_date_as_the_orm(dishes):
+    own, versioned = dishes.create(), dishes.create()
+    changes = {"changed_at": datetime(2026, 1, 15, 2, tzinfo=timezone.utc)}
+    with (
+        override_settings(TIME_ZONE="America/New_York"),
+        transaction.atomic(dishes.db),
+        connections[dishes.db].cursor() as cursor,
+    ):
+        cursor.execute("create schema acme; create table acme.shop_dish as table shop_dish")
+        cursor.execute("alter table acme.shop_dish alter changed_at type timestamp")
+        cursor.execute("set local search_path = acme, public")
+        dishes.filter(pk=own.pk).update(**changes)
+        update_versioned(versioned, changes)
+        for schema, ids in (("acme", [(own.pk,), (versioned.pk,)]), ("public", [])):
+            cursor.execute(f"select id from {schema}.shop_dish where changed_at = '2026-01-15 02:00'")
+            assert sorted(cursor.fetchall()) == ids
+        transaction.set_rollback(True, dishes.db)
 
 
 @on("django")

@@ -174,3 +174,10 @@ describe('a version conflict', () => {
     expect([stock.runs, await stock.items()]).toEqual([1, 100])
   })
 })
+
+it('advises to omit a column whose new value is undefined', async () => {
+  const changes = { items: undefined } as never
+  const advice = { code: 'PAYLOAD_INVALID', message: expect.stringMatching(/items.*omit it/) }
+  await expect(updateVersioned(db.hf, 'stock', { id: 20 }, 1, changes)).rejects.toMatchObject(advice)
+  await expect(mergeVersioned(db.hf, 'stock', { id: 20 }, () => changes)).rejects.toMatchObject(advice)
+})

@@ -1,4 +1,4 @@
-import type { SizedPool } from '../../store/engine/engine.ts'
+import type { Library, SizedPool } from '../../store/engine/engine.ts'
 import type { DetectedTransaction } from '../../store/orm/link.ts'
 import type { PgPoolLike } from '../../store/postgres/postgres-client.ts'
 import type { Isolation } from '../../store/sql/dialect.ts'
@@ -61,7 +61,8 @@ export interface AdapterOptions<Tx> extends HoldfastOptions {
   readonly pool?: PgPoolLike | undefined
   /**
    * Opens the transactions of callbacks, instead of the library's usual call. Use it if your services find
-   * their transaction in the asynchronous context. Default: the library's usual call.
+   * their transaction in the asynchronous context. With this option, `readVersioned`, `updateVersioned` and
+   * `mergeVersioned` need a `tx`. Default: the library's usual call.
    *
    * @example
    * ```ts
@@ -123,6 +124,7 @@ export interface BuiltInAdapter<Tx>
   readonly hidesSql?: boolean
   /** True if the library stores UTC in columns that have no time zone. */
   readonly writesUtc?: boolean
+  readonly ambiguousDateTypes?: Library['ambiguousDateTypes']
   /** Returns true if the error is a conflict that the library's own optimistic locking has detected. */
   readonly isVersionConflict?: ((error: Error) => boolean) | undefined
   /** Returns the library's own pool, or undefined until the library has created it. */

@@ -12,7 +12,7 @@ import {
 import { type RetryOptions, retryOption } from '../../core/validation/retry-option.ts'
 import { type RowOf, type RowOptions, type RowSchema, rowSchema } from '../../store/row-schema.ts'
 import type { SqlValue } from '../../store/sql/sql.ts'
-import type { Row, Store, Transaction } from '../../store/store.ts'
+import type { Row, Store, Transaction, TransactionOptions } from '../../store/store.ts'
 import { runWithin } from '../../store/transaction/enclosing-scope.ts'
 import { runSteps } from '../../store/transaction/steps.ts'
 import { writeChecked } from '../../store/transaction/write-checked.ts'
@@ -121,13 +121,17 @@ const Options = v.object({
 /** Returns the new values by column name. `attempt` starts at 1. */
 export type Merge<R> = (current: R, attempt: number) => Changes | undefined | Promise<Changes | undefined>
 
-/** If `on` is a store, each attempt has its own transaction. If it is a transaction, all attempts run in it. */
+/**
+ * If `on` is a store, each attempt has its own transaction, which is opened with `mode`. If it is a transaction,
+ * all attempts run in it.
+ */
 export async function mergeVersioned<Schema extends RowSchema = undefined>(
   on: Store | Transaction,
   table: string,
   key: Key,
   merge: Merge<RowOf<Schema>>,
   options: MergeOptions<Schema> = {},
+  mode: TransactionOptions = {},
 ): Promise<Versioned<RowOf<Schema>>> {
   checkArguments('mergeVersioned', isFunction('merge', merge))
   checkRow('mergeVersioned', table, key)
@@ -140,6 +144,7 @@ export async function mergeVersioned<Schema extends RowSchema = undefined>(
       return 'store' in on
         ? await mergeOnce(on, attempt)
         : await on.transaction((tx) => runWithin(tx, () => mergeOnce(tx, attempt)), {
+            ...mode,
             signal,
             mayLackTables: true,
             hasCallback: true,

@@ -45,7 +45,8 @@ function noteBegins(client: { query: unknown }): void {
   const original = originalOf(client, 'query')
   client.query = (...given: unknown[]) => {
     // The statement that sets the idle timeout may already be appended to BEGIN.
-    const clients = /^begin(?:$|; set local )/i.test(String(textOf(given[0]))) ? begun.get() : undefined
+    const isBegin = /^(?:begin|start transaction[\w ]*)(?:$|; set local )/i.test(String(textOf(given[0])))
+    const clients = isBegin ? begun.get() : undefined
     if (clients !== undefined && clients.length < 2) clients.push(client)
     return original(client, given)
   }

@@ -21,6 +21,8 @@ export interface Library {
   /** Builds such a write without running it, if the library's queries are lazy. */
   lazyInsert?(tx: Foreign, id: number): unknown
   raw(tx: Foreign, text: string): unknown
+  /** Sets a column of `booking` in the library's usual way. */
+  setDate?(tx: Foreign, column: string, date: Date): unknown
   /** Changes row 1 of `stock` with the library's own version check. `meanwhile` runs after the read. */
   takeFromStock?(tx: Foreign, meanwhile: () => unknown): Promise<void>
   /** The pool that the library shares with Holdfast, if it accepts one. */
@@ -29,13 +31,15 @@ export interface Library {
 }
 
 /** `at` is the URL or the file of the database. `max` is the size of the library's pool, if not its default. */
-interface Place {
+export interface Place {
   readonly load: NodeJS.Require
   readonly driver: Driver
   readonly at: string
   readonly max: number | undefined
   /** More options for a library that has its own pool. */
   readonly settings?: object | undefined
+  /** The schema of `item`. An ORM gets it as its own setting, and a driver as its search path. */
+  readonly schema?: string | undefined
 }
 
 /**
@@ -62,6 +66,10 @@ function clientOf(place: Place): Foreign {
     return new (load('./package.json').workspaces ? load('libsql') : load('better-sqlite3'))(at)
   const postgres = load('postgres').default ?? load('postgres')
   return postgres(at, { ...(max && { max }), onnotice() {}, transform: postgres.camel, ...place.settings })
+}
+
+function withSearchPath(place: Place): Place {
+  return place.schema ? { ...place, at: `${place.at}?options=-csearch_path%3D${place.schema}` } : place
 }
 
 const closeClient = (client: Foreign) => (client.end ? client.end() : client.close())
@@ -99,9 +107,10 @@ function inPlainSql(raw: Library['raw']): Pick<Library, 'raw' | 'nested' | 'inse
 }
 
 async function pg(place: Place): Promise<Library> {
-  const root = poolOf(place)
+  const root = poolOf(withSearchPath(place))
   return {
     ...inPlainSql((tx, text) => tx.query(text)),
+    setDate: (tx, column, date) => tx.query(`update booking set ${column} = $1`, [date]),
     root,
     connect: (options, copy = adapters) => copy.onPg(root, options),
     async transaction(work) {
@@ -127,7 +136,14 @@ const drizzleOf =
       sqlite: 'better-sqlite3',
     }[driver]
     const { pgTable, sqliteTable, integer } = load(`${name}/${driver === 'sqlite' ? 'sqlite' : 'pg'}-core`)
-    const item = (pgTable ?? sqliteTable)('item', { id: integer('id') })
+    const core = load(`${name}/pg-core`)
+    const table = place.schema ? core.pgSchema(place.schema).table : (pgTable ?? sqliteTable)
+    const item = table('item', { id: integer('id') })
+    const booking = core.pgTable('booking', {
+      day: core.date('day', { mode: 'date' }),
+      starts: core.timestamp('starts'),
+      paid: core.timestamp('paid', { withTimezone: true }),
+    })
     const client = clientOf(place)
     const root = load(`${name}/${folder}`).drizzle({ client })
     const statement = (text: string) => load(name).sql.raw(text)
@@ -139,6 +155,7 @@ const drizzleOf =
       nested: async (tx, work) => tx.transaction(work),
       insert: (tx, id) => tx.insert(item).values({ id })[isSync ? 'run' : 'execute'](),
       lazyInsert: (tx, id) => tx.insert(item).values({ id }),
+      setDate: (tx, column, date) => tx.update(booking).set({ [column]: date }),
       raw: (tx, text) => (isSync ? tx.run(statement(text)) : tx.execute(statement(text)).execute()),
       close: () => closeClient(client),
     }
@@ -150,7 +167,7 @@ export const libraries = {
   'drizzle 1.0': drizzleOf('drizzle-orm-1'),
 
   async 'postgres.js'(place) {
-    const root = clientOf(place)
+    const root = clientOf(withSearchPath(place))
     return {
       ...inPlainSql((tx, text) => tx.unsafe(text).execute()),
       root,
@@ -158,16 +175,19 @@ export const libraries = {
       transaction: (work) => root.begin(work),
       nested: (tx, work) => tx.savepoint(work),
       lazyInsert: (tx, id) => tx`insert into item (id) values (${id})`,
+      setDate: (tx, column, date) => tx`update booking set ${tx(column)} = ${date}`,
       close: () => root.end({ timeout: 0 }),
     }
   },
 
   async pglite(place) {
     const root = clientOf(place)
+    if (place.schema) await root.exec(`set search_path = ${place.schema}`)
     return {
       ...inPlainSql((tx, text) => tx.query(text)),
       root,
       connect: (options, copy = adapters) => copy.onPglite(root, options),
+      setDate: (tx, column, date) => tx.query(`update booking set ${column} = $1`, [date]),
       transaction: (work) => root.transaction(work),
       close: () => root.close(),
     }
@@ -190,7 +210,8 @@ export const libraries = {
     const client = clientOf(place)
     const pool = place.driver === 'pg' ? client : undefined
     const dialect = pool ? new PostgresDialect({ pool }) : new SqliteDialect({ database: client })
-    const root = new Kysely({ dialect, plugins: [new CamelCasePlugin()] })
+    const kysely = new Kysely({ dialect, plugins: [new CamelCasePlugin()] })
+    const root = place.schema ? kysely.withSchema(place.schema) : kysely
     return {
       ...inPlainSql((tx, text) => tx.executeQuery(CompiledQuery.raw(text))),
       root,
@@ -199,18 +220,28 @@ export const libraries = {
       transaction: (work) => root.transaction().execute(async (tx: Foreign) => work(tx)),
       insert: (tx, id) => tx.insertInto('item').values({ id }).execute(),
       lazyInsert: (tx, id) => tx.insertInto('item').values({ id }),
+      setDate: (tx, column, date) => tx.updateTable('booking').set(column, date).execute(),
       close: () => closeClient(client),
     }
   },
 
-  async typeorm({ load, driver, at, max }) {
+  async typeorm({ load, driver, at, max, schema }) {
     const { DataSource, EntitySchema } = load('typeorm')
     const item = new EntitySchema({ name: 'item', columns: { id: { type: 'int', primary: true } } })
+    const booking = new EntitySchema({
+      name: 'booking',
+      columns: {
+        id: { type: 'int', primary: true },
+        day: { type: 'date' },
+        starts: { type: 'timestamp' },
+        paid: { type: 'timestamptz' },
+      },
+    })
     const place =
       driver === 'pg'
-        ? { type: 'postgres', url: at, poolSize: max }
-        : { type: 'better-sqlite3', database: at }
-    const source = await new DataSource({ ...place, entities: [item] }).initialize()
+        ? { type: 'postgres', url: at, poolSize: max, schema, entities: [item, booking] }
+        : { type: 'better-sqlite3', database: at, entities: [item] }
+    const source = await new DataSource(place).initialize()
     return {
       root: source.manager,
       connect: (options, copy = adapters) => copy.onTypeOrm(source, options),
@@ -218,15 +249,16 @@ export const libraries = {
       nested: (tx, work) => tx.transaction(work),
       insert: (tx, id) => tx.getRepository(item).save({ id }),
       lazyInsert: (tx, id) => tx.createQueryBuilder().insert().into(item).values({ id }),
+      setDate: (tx, column, date) => tx.update(booking, 1, { [column]: date }),
       raw: (tx, text) => tx.query(text),
       close: () => source.destroy(),
     }
   },
 
-  async knex({ load, driver, at, max, settings }) {
+  async knex({ load, driver, at, max, settings, schema }) {
     const place =
       driver === 'pg'
-        ? { client: 'pg', connection: at, ...(max && { pool: { min: 0, max } }) }
+        ? { client: 'pg', connection: at, searchPath: schema, ...(max && { pool: { min: 0, max } }) }
         : { client: 'better-sqlite3', connection: { filename: at }, useNullAsDefault: true }
     const root = load('knex')({ ...place, ...settings, log: { warn() {} } })
     return {
@@ -236,18 +268,25 @@ export const libraries = {
       nested: (tx, work) => tx.transaction(async (inner: Foreign) => work(inner)),
       insert: async (tx, id) => await tx('item').insert({ id }),
       lazyInsert: (tx, id) => tx('item').insert({ id }),
+      setDate: (tx, column, date) => tx('booking').update(column, date),
       raw: (tx, text) => tx.raw(text).then(),
       close: () => root.destroy(),
     }
   },
 
-  async sequelize({ load, at, max, settings }) {
+  async sequelize({ load, at, max, settings, schema }) {
     const root = new (load('sequelize').Sequelize)(at, {
       logging: false,
       ...settings,
       ...(max && { pool: { max } }),
     })
-    const item = root.define('item', {}, { tableName: 'item', timestamps: false })
+    const item = root.define('item', {}, { tableName: 'item', timestamps: false, schema })
+    const { DATE, DATEONLY } = load('sequelize').DataTypes
+    const booking = root.define(
+      'booking',
+      { day: DATEONLY, starts: DATE, paid: DATE },
+      { tableName: 'booking', timestamps: false },
+    )
     const stock = root.define(
       'stock',
       { items: 'integer' },
@@ -260,6 +299,7 @@ export const libraries = {
       transaction: (work) => root.transaction(work),
       nested: (transaction, work) => root.transaction({ transaction }, work),
       insert: async (tx, id) => await item.create({ id }, on(tx)),
+      setDate: (tx, column, date) => booking.update({ [column]: date }, { where: {}, ...on(tx) }),
       raw: (tx, text) => root.query(text, on(tx)),
       async takeFromStock(tx, meanwhile) {
         const row = await stock.findByPk(1, on(tx))
@@ -270,7 +310,7 @@ export const libraries = {
     }
   },
 
-  async 'mikro-orm'({ load, driver, at, max, settings }) {
+  async 'mikro-orm'({ load, driver, at, max, settings, schema }) {
     const sqlite =
       '@mikro-orm/better-sqlite' in load('./package.json').dependencies ? 'better-sqlite' : 'sqlite'
     const { MikroORM, EntitySchema } = load(`@mikro-orm/${driver === 'pg' ? 'postgresql' : sqlite}`)
@@ -284,7 +324,16 @@ export const libraries = {
         version: { type: 'integer', version: true },
       },
     })
-    const orm = await MikroORM.init({ ...place, ...settings, entities: [item, stock] })
+    const booking = new EntitySchema({
+      name: 'booking',
+      properties: {
+        id: { type: 'integer', primary: true },
+        day: { type: 'Date', columnType: 'date' },
+        starts: { type: 'Date', columnType: 'timestamp' },
+        paid: { type: 'Date' },
+      },
+    })
+    const orm = await MikroORM.init({ ...place, ...settings, schema, entities: [item, stock, booking] })
     return {
       root: orm.em.fork(),
       connect: (options, copy = adapters) => copy.onMikroOrm(orm, options),
@@ -292,6 +341,7 @@ export const libraries = {
       nested: (em, work) => em.transactional(work),
       insert: (em, id) => em.persist(em.create(item, { id })).flush(),
       lazyInsert: (em, id) => em.createQueryBuilder(item).insert({ id }),
+      setDate: (em, column, date) => em.nativeUpdate(booking, 1, { [column]: date }),
       raw: (em, text) => em.execute(text, [], /^select/.test(text) ? 'all' : 'run'),
       async takeFromStock(em, meanwhile) {
         const row = await em.findOne(stock, 1)
@@ -308,7 +358,7 @@ export const libraries = {
     const { PrismaClient } = load(pool ? 'generated-postgresql' : 'generated-sqlite')
     const drivers = load(`@prisma/adapter-${pool ? 'pg' : 'better-sqlite3'}`)
     const adapter = pool
-      ? new drivers.PrismaPg(pool)
+      ? new drivers.PrismaPg(pool, { schema: place.schema })
       : new (drivers.PrismaBetterSqlite3 ?? drivers.PrismaBetterSQLite3)({ url: `file:${at}` })
     const root = new PrismaClient({ adapter }).$extends({})
     const plain = inPlainSql((tx, text) => tx.$executeRawUnsafe(text).then())
@@ -323,6 +373,7 @@ export const libraries = {
         tx.$transaction?.(async (inner: Foreign) => work(inner)) ?? plain.nested(tx, work),
       insert: (tx, id) => tx.item.create({ data: { id } }).then(),
       lazyInsert: (tx, id) => tx.item.create({ data: { id } }),
+      setDate: (tx, column, date) => tx.$executeRawUnsafe(`update booking set ${column} = $1`, date),
       close: () => root.$disconnect().then(() => pool?.end()),
     }
   },

@@ -25,3 +25,17 @@ it.each(setups.filter((setup) => setup.name.startsWith('prisma') && hasServer(se
     expect(await hoursAhead({ timeZone: 'session' })).toBe(9)
   },
 )
+
+it.each(setups.filter((setup) => setup.name === 'prisma' && hasServer(setup)))(
+  '$version $name needs a view for a table with a column that it cannot read',
+  async (setup) => {
+    await using place = await freshPlace(setup)
+    await using on = await connect(setup, place.at, 2)
+    const run = (text: string) => on.db.raw(on.db.root, text)
+    await run("create table note as select 1 as id, '' as body, ''::tsvector as words, 1 as version")
+    await run('create view plain_note as select id, body, version from note')
+    const merge = (table: string) => mergeVersioned(on.hf, table, { id: 1 }, () => ({ body: 'new' }))
+    await expect(merge('note')).rejects.toThrow('tsvector')
+    expect(await merge('plain_note')).toMatchObject({ version: '2', row: { body: 'new' } })
+  },
+)
