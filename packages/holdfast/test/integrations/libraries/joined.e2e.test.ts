@@ -81,7 +81,8 @@ describe.each(guarded)('$version $name on $driver', (setup) => {
   it('still rejects a ROLLBACK that the callback itself sends', async () => {
     const ended = inOuter(() => joined.transaction((tx) => on.db.raw(tx, 'rollback')))
     const error: Foreign = await ended.catch((reason) => reason)
-    // Drizzle wraps the error, and Holdfast detects Prisma's raw SQL only afterwards.
-    expect(error.code ?? error.cause.code).toBe(setup.name === 'prisma' ? 'TRANSACTION_ENDED' : 'UNSUPPORTED')
+    // Some libraries wrap the error, and Holdfast detects Prisma's raw SQL only afterwards.
+    if (setup.name === 'prisma') expect(error.code).toBe('TRANSACTION_ENDED')
+    else expect(`${error} ${error.cause}`).toContain('cannot commit or roll back')
   })
 })
