@@ -54,6 +54,8 @@ const transactions = Object.entries<(work: Work) => unknown>({
 afterEach(() => void vi.unstubAllEnvs())
 
 describe.each(onPostgres)('$version $name on $driver with a schema and tenants', (setup) => {
+  // Roles belong to the whole server, so the tenant borrows a predefined one. On PGlite 0.3, others cannot read the catalog.
+  const role = hasServer(setup) ? 'pg_monitor' : 'pg_read_all_data'
   connectForSuite({ ...setup, schema: 'acme' }, [
     'create schema acme',
     'create table public.item (id integer primary key, note text, version numeric default 1)',
@@ -62,10 +64,8 @@ describe.each(onPostgres)('$version $name on $driver with a schema and tenants',
     "insert into public.orders values (2, 'globex', '', 1)",
     'alter table public.orders enable row level security',
     "create policy own_orders on public.orders using (tenant = current_setting('app.tenant'))",
-    // Roles belong to the whole server, so this borrows a predefined one as the tenant's role.
-    'grant usage on schema holdfast to pg_monitor',
-    'grant select on pg_attribute, pg_type, pg_trigger to public', // PGlite 0.3 lacks this default
-    'grant all on all tables in schema public, holdfast to pg_monitor',
+    `grant usage on schema holdfast to ${role}`,
+    `grant all on all tables in schema public, holdfast to ${role}`,
   ])
   const items = () =>
     valuesOf(
@@ -141,7 +141,7 @@ describe.each(onPostgres)('$version $name on $driver with a schema and tenants',
       const id = tenant.getStore()
       return db.transaction(async (tx) => {
         await db.raw(tx, `set local app.tenant = '${id}'`)
-        await db.raw(tx, 'set local role pg_monitor')
+        await db.raw(tx, `set local role ${role}`)
         await work(tx)
       })
     }
