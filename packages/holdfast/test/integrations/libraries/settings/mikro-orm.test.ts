@@ -5,9 +5,9 @@ import { holdfast } from 'holdfast/mikro-orm'
 import { afterEach, describe, expect, it, onTestFinished, vi } from 'vitest'
 import type { Foreign } from '#support/foreign'
 import { freshDatabase } from '#support/postgres'
+import { loader, poolOf } from '../libraries.ts'
+import { versions } from '../setups.ts'
 import { inBackground, inRequest } from './callers.ts'
-import { loader, poolOf } from './libraries.ts'
-import { versions } from './setups.ts'
 
 afterEach(() => void vi.unstubAllEnvs())
 

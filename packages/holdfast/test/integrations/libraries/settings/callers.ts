@@ -1,7 +1,7 @@
 import type { Holdfast } from 'holdfast'
 import { z } from 'zod'
 import type { Foreign } from '#support/foreign'
-import type { Work } from './libraries.ts'
+import type { Work } from '../libraries.ts'
 
 /** The ways to run `work` in a transaction of Holdfast. `name` must be new in each call. */
 type Callers = Record<string, (hf: Holdfast<Foreign>, name: string, work: Work) => Promise<unknown>>

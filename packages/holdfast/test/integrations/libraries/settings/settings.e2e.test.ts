@@ -8,9 +8,9 @@ import type { Holdfast } from 'holdfast'
 import { type Changes, lockRows, mergeVersioned, readVersioned, updateVersioned } from 'holdfast/lock'
 import { afterAll, afterEach, beforeAll, describe, expect, it, vi } from 'vitest'
 import type { Foreign } from '#support/foreign'
+import type { Library, Work } from '../libraries.ts'
+import { type Connected, connect, freshPlace, hasServer, setups } from '../setups.ts'
 import { inBackground, inRequest } from './callers.ts'
-import type { Library, Work } from './libraries.ts'
-import { type Connected, connect, freshPlace, hasServer, setups } from './setups.ts'
 
 const callers = Object.entries({ ...inRequest, ...inBackground })
 const onPostgres = setups

@@ -3,8 +3,8 @@ import { setImmediate as nextTurn } from 'node:timers/promises'
 import type { Holdfast } from 'holdfast'
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest'
 import type { Foreign } from '#support/foreign'
-import { deferred } from '../../../src/core/time/deferred.ts'
-import { type Connected, connect, createTables, freshPlace, hasServer, setups } from './setups.ts'
+import { deferred } from '../../../../src/core/time/deferred.ts'
+import { type Connected, connect, createTables, freshPlace, hasServer, setups } from '../setups.ts'
 
 const undo = new Error('undo')
 // Holdfast cannot see the COMMIT of a custom adapter.

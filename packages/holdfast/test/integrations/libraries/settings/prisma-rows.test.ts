@@ -1,7 +1,7 @@
 /** Prisma's `@updatedAt` is a `timestamp(3)` that holds UTC, whatever the time zone of the session is. */
 import { mergeVersioned } from 'holdfast/lock'
 import { expect, it } from 'vitest'
-import { connect, freshPlace, hasServer, setups } from './setups.ts'
+import { connect, freshPlace, hasServer, setups } from '../setups.ts'
 
 it.each(setups.filter((setup) => setup.name.startsWith('prisma') && hasServer(setup)))(
   '$version $name keeps a timestamp version in UTC',
