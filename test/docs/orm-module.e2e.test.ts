@@ -1,4 +1,4 @@
-/** Runs the README's module for an ORM, which the site's home page shows too. */
+/** Runs the module for an ORM that the site's home page shows. */
 import { execFile } from 'node:child_process'
 import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -26,7 +26,7 @@ it('saves one order and sends one event for three equal requests', async () => {
   await database.pool.query('create table orders (id text)')
   using folder = tempFolder('orm-module')
   linkPackages(folder.path, 'drizzle-orm', 'pg', 'zod', 'tsx')
-  writeFileSync(folder.file('shop.mts'), moduleOf('README.md'))
+  writeFileSync(folder.file('shop.mts'), moduleOf('site/home.md'))
   writeFileSync(folder.file('main.mts'), MAIN)
   const { stdout } = await promisify(execFile)(process.execPath, ['--import', 'tsx', 'main.mts'], {
     cwd: folder.path,
@@ -34,8 +34,4 @@ it('saves one order and sends one event for three equal requests', async () => {
   })
   expect(stdout.trimEnd().split('\n')).toEqual(['cooking soup'])
   expect((await database.pool.query('select id from orders')).rows).toEqual([{ id: 'soup' }])
-})
-
-it('is the same on the home page of the site', () => {
-  expect(moduleOf('site/home.md')).toBe(moduleOf('README.md'))
 })

@@ -1,6 +1,6 @@
 /**
  * Follows README.md from top to bottom in one empty folder, with its commands exactly as written. It skips only the
- * two commands for a checkout, which CI runs itself, and the module for an ORM, which needs PostgreSQL (orm-module.e2e.test.ts).
+ * two commands for a checkout, which CI runs itself.
  * The word after a block's language says how to treat the block. Only the port is replaced, by a free one.
  */
 import { spawn, spawnSync } from 'node:child_process'
@@ -46,18 +46,17 @@ it('follows the README from the installation to a start without development pack
     for (const file of readdirSync(root)) if (/^holdfast-.*\.tgz$/.test(file)) rmSync(join(root, file))
   })
 
-  let printed = ''
   const steps: Record<string, (block: Block) => unknown> = {
-    ts: () => {},
     'sh checkout': () => {},
     'text demo': () => {},
     'sh pack': ({ text }) =>
       (env.HOLDFAST = run(`${text}\necho "$HOLDFAST"`, root).trim().split('\n').at(-1)),
-    sh: ({ text }) => (printed = run(text, folder.path)),
+    sh: ({ text }) => run(text, folder.path),
+    'sh outbox': ({ text }) => expect(run(text, folder.path).match(/cooking soup/g)).toHaveLength(1),
     'sh services': ({ text }) => {
       const runServices = (status = 0) => run(`trap 'kill $!; wait' EXIT\n${text}`, folder.path, status)
       const ledger = () => column(folder.file('payments.db'), 'select cents from ledger')
-      printed = runServices()
+      expect(runServices()).toContain('soup is paid')
       expect(runServices()).toContain('soup is paid')
       expect(ledger()).toEqual([650])
       expect(column(folder.file('shop.db'), 'select dish from orders')).toEqual(['soup'])
@@ -73,21 +72,19 @@ it('follows the README from the installation to a start without development pack
       expect(ledger()).toEqual([650, 650, -650])
     },
     'sh finds': ({ text }) => {
-      printed = run(text, folder.path, 1)
+      const printed = run(text, folder.path, 1)
+      expect(printed).toContain('RACE  POST /withdraw × POST /withdraw')
+      expect(printed).toContain('account ada: balance is 70 instead of 40')
       // The race's regression test fails until the race is fixed.
       const repeat = /repeat: (.*)/.exec(printed)?.[1] ?? 'echo no regression test; exit 2'
       run(repeat, folder.path, 1)
       edit(folder.file('hunt-example/app.mjs'), RACING_WITHDRAWAL, ATOMIC_WITHDRAWAL)
       run(repeat, folder.path)
     },
-    text: ({ text }) => expect(printed).toContain(text),
     js: ({ text, file = '' }) => writeFileSync(folder.file(file), text),
     python: ({ text }) => {
       writeFileSync(folder.file('pay.py'), text)
-      run(
-        '.venv/bin/python pay.py',
-        folder.path,
-      )
+      run('.venv/bin/python pay.py', folder.path)
     },
     'sh serves': ({ text }) => visit(text, folder.path),
   }
