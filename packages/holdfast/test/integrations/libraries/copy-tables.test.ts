@@ -7,7 +7,7 @@ import { root } from '#support/checkout'
 import { tempFolder } from '#support/files'
 import { freshPool } from '#support/postgres'
 import { openSqlite } from '#support/sqlite'
-import { runScript, SEQUENCES_SQL, scriptWith } from '../../cli/growth-guide.ts'
+import { runScript, SEQUENCES_SQL, scriptWith } from '../../../../../test/docs/growth-guide.ts'
 import { holdfast as cli } from '../../cli/run.ts'
 import { ENV, installPackages } from './install.ts'
 

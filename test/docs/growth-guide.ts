@@ -4,7 +4,7 @@ import { existsSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
 import { root } from '#support/checkout'
-import { readBlocks } from '../../../../test/docs/blocks.ts'
+import { readBlocks } from './blocks.ts'
 
 export const GUIDE_BLOCKS = readBlocks(
   readFileSync(join(root, 'docs/how-to/scaling/grow-your-system.md'), 'utf8'),
