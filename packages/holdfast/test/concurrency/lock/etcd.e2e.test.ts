@@ -1,13 +1,14 @@
 import { randomUUID } from 'node:crypto'
-import { Etcd3 } from 'etcd3'
+import { Etcd3, WatchBuilder } from 'etcd3'
 import { etcdLocks } from 'holdfast/etcd'
-import { afterEach, beforeEach, describe, expect, it } from 'vitest'
+import { afterEach, beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest'
 import { locksOn } from '#support/on-store'
 import { describeWith, etcdServer } from '#support/servers'
 import { until } from '#support/wait'
 import { describeLockContract } from '../../../../../test/contracts/lock.ts'
 
 const kit = { describe, it, expect, beforeEach, afterEach }
+const PATIENT = { ttlMs: 3_600_000, waitTimeoutMs: 3_600_000 }
 
 describeWith(await etcdServer(), 'etcd', (url) => {
   describeLockContract(
@@ -31,6 +32,48 @@ describeWith(await etcdServer(), 'etcd', (url) => {
     // A longer lease would slow the semaphore test, whose waiter finds the free permit only when it renews.
     { ttlMs: 2_000, longTtlMs: 6_000, tooShortMs: 1_999, rounds: 4 },
   )
+
+  /** Returns a held lock, and an engine for a waiter. The leases are so long that no waiter polls in a test. */
+  async function contend() {
+    const [own, client] = [new Etcd3({ hosts: url }), new Etcd3({ hosts: url })]
+    const options = { prefix: `handover/${randomUUID()}/` }
+    const engine = etcdLocks(client, options)
+    const [holder, waiter] = [locksOn(etcdLocks(own, options)), locksOn(engine)]
+    onTestFinished(async () => {
+      await Promise.all([holder.close(), waiter.close()])
+      for (const one of [own, client]) one.close()
+    })
+    return { held: await holder.acquire('a', PATIENT), waiter, client, engine }
+  }
+
+  it('hands a lock over without a watch on past revisions, and without another write', async () => {
+    const { held, waiter, client, engine } = await contend()
+    const watches = vi.spyOn(WatchBuilder.prototype, 'watcher')
+    const pastWatches = vi.spyOn(WatchBuilder.prototype, 'startRevision')
+    onTestFinished(() => void vi.restoreAllMocks())
+    const [writes, replies] = [vi.spyOn(client.kv, 'txn'), vi.spyOn(engine, 'enqueue')]
+    const waiting = waiter.acquire('a', PATIENT)
+    await until(() => watches.mock.calls.length > 0)
+    const queuedAtMs = engine.clock.monotonic()
+    await held.release()
+    await waiting
+    expect(pastWatches).not.toHaveBeenCalled()
+    expect(writes).toHaveBeenCalledTimes(1)
+    // The lease was not renewed, so the lock's validity must count from before the wait.
+    const grant = await replies.mock.results.at(-1)?.value
+    expect(grant.validUntilMs).toBeLessThan(queuedAtMs + PATIENT.ttlMs)
+  })
+
+  it('notices a release between reading the queue and watching it', async () => {
+    const { held, waiter, client } = await contend()
+    const join = client.kv.txn.bind(client.kv)
+    vi.spyOn(client.kv, 'txn').mockImplementationOnce(async (...request) => {
+      const queue = await join(...request)
+      await held.release()
+      return queue
+    })
+    expect((await waiter.acquire('a', PATIENT)).token).toBeGreaterThan(held.token)
+  })
 
   it('show and list report the remaining time of each lease, rounded up to whole seconds', async () => {
     const client = new Etcd3({ hosts: url })

@@ -20,13 +20,12 @@ export interface EtcdLike {
 
 export interface EtcdWatchBuilder {
   key(key: string): EtcdWatchBuilder
-  startRevision(revision: string): EtcdWatchBuilder
   watcher(): EtcdWatcher
 }
 
 export interface EtcdWatcher {
   // biome-ignore lint/suspicious/noExplicitAny: the driver declares one overload per event
-  on(event: any, listener: () => void): unknown
+  on(event: any, listener: (reply: any) => void): unknown
   cancel(): Promise<unknown>
 }
 
