@@ -4,6 +4,7 @@
  */
 import { parseJsonOr } from '../../core/validation/json.ts'
 import { lockTopic } from '../../messaging/queue/log.ts'
+import { replanned } from '../../store/sql/planner.ts'
 import { type Sql, sql } from '../../store/sql/sql.ts'
 import type { Store, Transaction } from '../../store/store.ts'
 import { parseIdentity } from '../../work/rows/rows.ts'
@@ -53,7 +54,7 @@ export async function findMessages(tx: Transaction, where: Sql): Promise<StoredM
   ]
   const rows = await tx.query<
     Record<'place' | 'topic' | 'message_id', string> & Record<'headers' | 'obstacle', string | null>
-  >(sql.join(selects, ' union all '))
+  >(replanned(sql.join(selects, ' union all ')))
   return rows.map(({ place, topic, message_id, headers, obstacle }) => ({
     place,
     topic,

@@ -2,6 +2,7 @@
 
 import { COMPENSATED_MARK } from '../../participant/result-encoding.ts'
 import { ERASED_RESULT } from '../../primitives/idempotency/record-key.ts'
+import { replanned } from '../../store/sql/planner.ts'
 import { type Sql, sql } from '../../store/sql/sql.ts'
 import type { Transaction } from '../../store/store.ts'
 import { currentState } from '../../work/rows/current-state.ts'
@@ -296,11 +297,13 @@ const HAS_STEP_RESULT = sql`
   scope like 'participant/%' and result not in (${COMPENSATED_MARK}, ${ERASED_RESULT})`
 
 async function barriersOf(tx: Transaction, ids: readonly string[]): Promise<string[]> {
-  const rows = await tx.query<{ id: string }>(sql`
+  const rows = await tx.query<{ id: string }>(
+    replanned(sql`
     select distinct id
     from ${tx.store.table('idempotency_record')}
     where ${HAS_STEP_RESULT}
-      and ${contains('id', ids)}`)
+      and ${contains('id', ids)}`),
+  )
   return rows.map(({ id }) => id).filter((caller) => ids.includes(parseIdentity(caller)?.id ?? caller))
 }
 
@@ -321,7 +324,7 @@ function among(tx: Transaction, column: string, values: readonly string[]): Sql 
 
 /**
  * Returns an SQL condition that `column` contains one of `texts`. It can have false positives, so the caller
- * must check each row.
+ * must check each row. Its text varies with the number of `texts`, so the statement must be `replanned`.
  */
 function contains(column: string, texts: readonly string[]): Sql {
   const patterns = texts.map((text) => `%${text.replace(/[\\%]/g, '_')}%`)

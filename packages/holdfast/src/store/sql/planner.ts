@@ -48,6 +48,9 @@ export const REPLAN = ' /* replan */'
 /**
  * Makes PostgreSQL plan the statement at each execution. Use it for tables that are usually empty but
  * sometimes huge. A cached plan for the empty table would scan all rows until the next ANALYZE.
+ *
+ * Also use it if the statement's text varies with its input, because it is then not prepared. Each prepared
+ * text takes server memory on every connection.
  */
 export function replanned(statement: Sql): Sql {
   return sql`${statement}${sql.raw(REPLAN)}`

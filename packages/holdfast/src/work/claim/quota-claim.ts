@@ -1,7 +1,7 @@
 /**
  * PostgreSQL: claims a *quota*, a given number of items, of each due kind with one statement. If the journal
- * has writes waiting, the claim joins their statement. With a backlog, one round trip thus records the
- * results of finished jobs and claims the next ones.
+ * has only completions waiting, the claim joins their statement. With a backlog, one round trip thus records
+ * the results of finished jobs and claims the next ones.
  *
  * This claim takes only items that the scheduler would pick too, but may take fewer. It handles neither rates
  * nor items that are suspected of crashing their runner. It does not look past the first due items if their
@@ -9,14 +9,15 @@
  */
 
 import { failpoint } from '../../core/diagnostics/failpoint.ts'
+import { isHoldfastError } from '../../core/errors/errors.ts'
 import { byIndex, constantLimit, evaluatedOnce, unindexed } from '../../store/sql/planner.ts'
 import { type Sql, sql } from '../../store/sql/sql.ts'
 import type { Store } from '../../store/store.ts'
 import { limitReply } from '../../store/transaction/idle-limit.ts'
 import type { ResolvedDefinition } from '../definition/definition.ts'
 import type { Journal } from '../journal/journal.ts'
-import type { CarriedClaim } from '../journal/journal-statements.ts'
-import { columns, rowsOf } from '../rows/columns.ts'
+import { type CarriedClaim, limitLockWaits, SHARED_BATCH } from '../journal/journal-statements.ts'
+import { columns } from '../rows/columns.ts'
 import { type Holder, selectHeldWork } from '../rows/holders.ts'
 import { inIndex } from '../rows/tables.ts'
 import { WORK_COLUMNS } from '../rows/work-columns.ts'
@@ -61,9 +62,18 @@ export async function claimQuotas(
   await failpoint('work.picked')
   let rows = (await journal.carry(claim)) as readonly ClaimedRow[] | undefined
   if (rows === undefined && isLimited) await journal.answered()
-  rows ??= await query<ClaimedRow>(
-    byIndex(sql`with ${claim.expressions(sql`true`)} select ${CLAIMED} from claimed`),
-  )
+  // The statement takes its snapshot before it waits for the limits. After a long wait, it could overlook an
+  // item that was claimed and released meanwhile, and take a later one of its key. So it waits only briefly,
+  // as it does in a batch.
+  const first = limitsKeys(options.quotas) ? limitLockWaits(SHARED_BATCH) : sql`true`
+  try {
+    rows ??= await query<ClaimedRow>(
+      byIndex(sql`with ${claim.expressions(first)} select ${CLAIMED} from claimed`),
+    )
+  } catch (error) {
+    if (isHoldfastError(error, 'LOCK_TIMEOUT') && limitsKeys(options.quotas)) return []
+    throw error
+  }
   return withJournals(
     { store, query },
     rows.toSorted((a, b) => Number(a.turn) - Number(b.turn)),
@@ -110,7 +120,7 @@ function expressionsOf(store: Store, { holder, quotas, isContested }: QuotaClaim
     end`
   const top = isContested ? sql`top as materialized (${selectTopRank(store, quotas, search)}),` : sql``
   const heads = lockMostUrgent(store, search, limit, isContested ? sql`(select rank from top)` : sql`0`)
-  const hasKeyLimit = quotas.some(({ definition }) => definition.options.concurrencyPerKey !== undefined)
+  const hasKeyLimit = limitsKeys(quotas)
   const fitting = hasKeyLimit ? withinKeyLimits(store) : ALL_PICKED
   const ofOthers = selectHeldWork(store, sql`id`, sql`name = g.kind and holder <> ${holder.owner}`)
   const seenHeld = hasKeyLimit ? sql`array(${ofOthers})` : sql`cast('{}' as text[])`
@@ -123,7 +133,7 @@ function expressionsOf(store: Store, { holder, quotas, isContested }: QuotaClaim
           when g.lock_id is null then cast('{}' as text[])
           else ${store.table('work_lock_limits')}(g.kind, g.lock_id, ${seenHeld})
         end as keys
-      from ${rowsOf(store.dialect, 'g', QUOTA, given)}
+      from ${store.dialect.rowsAs('g', QUOTA, given)}
       where ${limitReply(store)}
     ),${top} picked as materialized (
       select
@@ -146,6 +156,10 @@ function expressionsOf(store: Store, { holder, quotas, isContested }: QuotaClaim
       from taken
       join picked using (id)
     )`
+}
+
+function limitsKeys(quotas: readonly Quota[]): boolean {
+  return quotas.some(({ definition }) => definition.options.concurrencyPerKey !== undefined)
 }
 
 const ALL_PICKED = sql`select id from picked`
