@@ -54,12 +54,14 @@ interface AcquireAllOptions {
   readonly timeoutMs: number
   /** If true, skips a lease instead of waiting for the open transactions of its former holder. */
   readonly skipLocked: boolean
+  /** The epoch of a lease that has no row yet. Default 1. */
+  readonly firstEpoch?: bigint
   readonly signal?: AbortSignal | undefined
 }
 
 /** Acquires all free leases of `names` in one transaction. */
 export async function acquireAll(store: Store, options: AcquireAllOptions): Promise<Lease[]> {
-  const { scope, owner, timeoutMs, skipLocked, signal } = options
+  const { scope, owner, timeoutMs, skipLocked, firstEpoch = 1n, signal } = options
   const ttlMs = Math.floor(options.ttlMs)
   // All processes lock the names in the same order, so that they cannot deadlock.
   const names = [...options.names].sort()
@@ -72,7 +74,8 @@ export async function acquireAll(store: Store, options: AcquireAllOptions): Prom
       if (renewed < names.length) {
         const ended = await lockExpired(tx, { scope, names }, skipLocked)
         if (ended.length > 0) await takeOver(tx, { scope, names: ended, owner, ttlMs })
-        if (renewed + ended.length < names.length) await insertMissing(tx, { scope, names, owner, ttlMs })
+        if (renewed + ended.length < names.length)
+          await insertMissing(tx, { scope, names, owner, ttlMs }, firstEpoch)
       }
       const leases = await readOwn(tx, { scope, names, owner, ttlMs }, sentAtMs)
       if (leases.length < names.length) await limitDeadlines(tx, scope, names)
@@ -150,7 +153,11 @@ async function takeOver(tx: Transaction, { scope, names, owner, ttlMs }: LeaseGr
  * Creates the leases that do not have a row yet. If two processes insert the same lease concurrently, the
  * second waits for the first and then inserts nothing.
  */
-async function insertMissing(tx: Transaction, { scope, names, owner, ttlMs }: LeaseGrant): Promise<void> {
+async function insertMissing(
+  tx: Transaction,
+  { scope, names, owner, ttlMs }: LeaseGrant,
+  epoch: bigint,
+): Promise<void> {
   const { store } = tx
   const { dialect } = store
   const wanted = dialect.rowsAs(
@@ -163,7 +170,7 @@ async function insertMissing(tx: Transaction, { scope, names, owner, ttlMs }: Le
       store.table('lease'),
       ['scope', 'name', 'owner', 'epoch', 'until_ms', 'ttl_ms'],
       sql`
-        select ${scope}, wanted.name, ${owner}, 1, ${dialect.nowMs} + ${ttlMs}, ${ttlMs}
+        select ${scope}, wanted.name, ${owner}, ${epoch}, ${dialect.nowMs} + ${ttlMs}, ${ttlMs}
         from ${wanted}
         where 1 = 1`,
       { skipExisting: '(scope, name)' },

@@ -34,7 +34,10 @@ export const leaseTables: Ddl = ({ table, index }, { bigint, updated }) => [
 )`,
 ]
 
-/** Deleting the membership lease of a former process is safe, because its name is never reused. */
+/**
+ * Deleting the membership lease of a former process is safe, because no other process uses its name. If the
+ * process was only frozen, it continues with a higher epoch. See `#acquire` in keeper-loop.ts.
+ */
 export const memberExpiry: Expiry = {
   table: 'lease',
   key: 'scope, name',
