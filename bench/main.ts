@@ -5,6 +5,7 @@ import { saveResult } from './lib/results.ts'
 import { startServer } from './lib/server.ts'
 
 const BENCHES: Readonly<Record<string, () => Promise<{ bench: Bench }>>> = {
+  application: () => import('./application/bench.ts'),
   messages: () => import('./messages/bench.ts'),
   relay: () => import('./relay/bench.ts'),
   growth: () => import('./growth/bench.ts'),
@@ -23,7 +24,17 @@ const BENCHES: Readonly<Record<string, () => Promise<{ bench: Bench }>>> = {
 }
 
 /** The benchmarks of the performance page. */
-const PUBLISHED = ['distance', 'messages', 'relay', 'saga', 'jobs', 'locks', 'two-phase', 'replicas']
+const PUBLISHED = [
+  'application',
+  'distance',
+  'messages',
+  'relay',
+  'saga',
+  'jobs',
+  'locks',
+  'two-phase',
+  'replicas',
+]
 
 const USAGE = `Usage: npm run bench [-- NAME] [--json] [--save] [--rounds N] [--scale X] [--only METRIC]
 NAME is one of: ${Object.keys(BENCHES).join(', ')}
