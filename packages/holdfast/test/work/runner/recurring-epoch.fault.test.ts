@@ -52,8 +52,12 @@ describe.each(stores)('a new runner gets the same epoch as the former runner, on
     const handle = await order.start(store, undefined, { id: 'a' })
     const goBack = await keepStateAt(at)
     await until(() => store.read('select 1'))
-    await using former = await startRunner(store, [order], UNAWARE)
+    // If the former runner notices the loss after all, it must not get a new lease before the next one has the saga.
+    let mayBegin = Promise.resolve()
+    const transaction: Store['transaction'] = (...given) => mayBegin.then(() => store.transaction(...given))
+    await using former = await startRunner({ ...store, transaction }, [order], UNAWARE)
     await early.reached
+    mayBegin = late.reached
     const { epoch } = await leaseOf(store, 'a')
     await goBack()
     // A copy of the store has its own lease loop, like another process.
