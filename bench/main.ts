@@ -59,15 +59,15 @@ if (!(Number.isInteger(rounds) && rounds > 0))
   exitWithUsage(`--rounds must be a positive integer, got ${values.rounds}`)
 if (!(scale > 0 && Number.isFinite(scale)))
   exitWithUsage(`--scale must be a positive number, got ${values.scale}`)
-if (values.save && (values.only !== undefined || !names.every((name) => PUBLISHED.includes(name))))
-  exitWithUsage('--save needs a whole benchmark of the performance page')
+if (values.save && !names.every((name) => PUBLISHED.includes(name)))
+  exitWithUsage('--save needs a benchmark of the performance page')
 
 for (const name of names) {
   const result = await run(name)
   if (values.json) console.log(JSON.stringify(result))
   else printReport(result)
   if (result.rows.some((row) => row.lost > 0)) process.exitCode = 1
-  if (isPublished) saveResult(result, { rounds, scale })
+  if (isPublished) saveResult(result, { rounds, scale, only: values.only })
 }
 if (isPublished) await import('./plots.mjs')
 process.exit()

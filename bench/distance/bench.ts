@@ -25,7 +25,10 @@ export const bench: Bench = {
     const cases = Object.entries(CASES).filter(([metric]) => metric.includes(options.only ?? ''))
     for (const [metric, systems] of cases)
       for (let round = 0; round < options.rounds; round++)
-        for (const system of Object.keys(systems)) samples.push(...(await measure(options, metric, system)))
+        for (const system of Object.keys(systems))
+          samples.push(
+            ...(await withDatabase(options.serverUrl, (other) => measure(options, metric, system, other))),
+          )
     return { bench: 'distance', rows: toRows(samples), targets: [] }
   },
 }
@@ -34,12 +37,20 @@ function measure(
   { serverUrl, scale, progress }: BenchOptions,
   metric: string,
   system: string,
+  otherUrl: string,
 ): Promise<Sample[]> {
   return withDatabase(serverUrl, async (url) => {
     const direct = openPool(url, 1)
     await direct.query(TABLES)
     const proxy = await startProxy(url, ADDED_MS)
-    const child = fork(new URL('./contender.ts', import.meta.url), [metric, system, proxy.url, String(scale)])
+    const other = Object.assign(new URL(otherUrl), { host: new URL(proxy.url).host })
+    const child = fork(new URL('./contender.ts', import.meta.url), [
+      metric,
+      system,
+      proxy.url,
+      other.href,
+      String(scale),
+    ])
     const exited = once(child, 'exit')
     const reply = () => once(child, 'message', { signal: AbortSignal.timeout(DEADLINE_MS) })
 

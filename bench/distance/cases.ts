@@ -1,23 +1,31 @@
-/** The cases of the benchmark `distance`. Holdfast has default options and a pool of ten connections. */
+/** The cases of the benchmark `distance`. Each system has a pool of ten connections, and Holdfast has default options. */
 import { randomUUID } from 'node:crypto'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { createLocks } from 'holdfast/lock'
 import { holdfast } from 'holdfast/pg'
+import { createTwoPhase } from 'holdfast/two-phase'
 import type pg from 'pg'
 import type { Foreign } from '../../test/support/foreign.ts'
+import { effectOf } from '../jobs/queue.ts'
 import { SYSTEMS, type System } from '../jobs/systems.ts'
 import { inTransaction } from '../lib/in-transaction.ts'
 import { openPool } from '../lib/server.ts'
 import { benchTopic } from '../lib/topic.ts'
+import { ADVISORY, BY_HAND, type Implementation, postgresImplementations } from '../locks/implementations.ts'
+import { byHand } from '../two-phase/by-hand.ts'
 
-/** Creates the tables and the backlog of a case, and returns the function that begins its work. */
-export type Prepare = (url: string, backlog: readonly number[]) => Promise<() => unknown>
+/**
+ * Creates the tables and the backlog of a case, and returns the function that begins its work. `otherUrl` is an
+ * empty database at the same distance.
+ */
+export type Prepare = (url: string, backlog: readonly number[], otherUrl: string) => Promise<() => unknown>
 
 export const TABLES = `
   create table effect (n integer);
   create table marker (job integer primary key);
   create table outbox (id bigserial primary key, payload text);
   create table request (key text primary key, result text);
+  create table decision (id text primary key, decision text not null);
   create table account as select 0 as balance`
 
 const CONNECTIONS = 10
@@ -47,11 +55,21 @@ export const CASES: Readonly<Record<string, Readonly<Record<string, Prepare>>>> 
   events: { holdfast: events },
   'jobs-once': jobs(['holdfast', 'graphile-worker (marker)', 'pg-boss (transactional)']),
   'jobs-plain': jobs(['holdfast (plain write)', 'graphile-worker', 'graphile-worker (local queue)']),
-  'jobs-three-keys': jobs(['holdfast (limit per key)', 'graphile-worker (limit per key)'], inThreeKeys),
+  'jobs-three-keys': jobs(['holdfast (limit per key)', 'graphile-worker (few keys, marker)'], inThreeKeys),
+  'jobs-three-keys-plain': jobs(
+    ['holdfast (limit per key, plain write)', 'graphile-worker (few keys)'],
+    inThreeKeys,
+  ),
   'jobs-beside-key': { holdfast: jobsBesideKey },
   'saga-steps': { holdfast: sagas, dbos: sagasOnDbos },
   children: { holdfast: children },
   lock: { holdfast: lock, 'advisory lock': advisoryLock },
+  'free-lock': {
+    holdfast: freeLock('holdfast'),
+    'by hand': freeLock(BY_HAND),
+    'advisory lock': freeLock(ADVISORY),
+  },
+  'two-phase': { holdfast: twoPhase, 'by hand': twoPhaseByHand },
 }
 
 /** Returns a function that starts `count` clients, each of which repeats `call` without a pause. */
@@ -120,17 +138,18 @@ function requests(work: Write): Prepare {
   }
 }
 
-/** Sends one statement after the other, as most applications do. */
+/** Sends one statement after the other, as most applications do. It prepares those that Holdfast would. */
 function requestsByHand(work: Write): Prepare {
   return async (url) => {
     const pool = openPool(url, CONNECTIONS)
     return clients(8, () =>
       inTransaction(pool, async (tx) => {
         const key = randomUUID()
-        await tx.query('insert into request values ($1) on conflict do nothing', [key])
+        const run = (name: string, text: string, value: unknown) => tx.query({ name, text, values: [value] })
+        await run('record', 'insert into request values ($1) on conflict do nothing', key)
         await work(tx)
-        await tx.query('insert into outbox (payload) values ($1)', [EVENT])
-        await tx.query("update request set result = 'placed' where key = $1", [key])
+        await run('publish', 'insert into outbox (payload) values ($1)', EVENT)
+        await run('finish', "update request set result = 'placed' where key = $1", key)
       }),
     )
   }
@@ -168,7 +187,7 @@ function jobs(systems: readonly System[], numberOf = (n: number) => n): Record<s
 async function jobsBesideKey(url: string, backlog: readonly number[]) {
   const { hf, pool } = await open(url)
   const kinds = [
-    hf.job('mail', (_: number) => write(pool)),
+    hf.job('mail', async (n: number) => void (await pool.query(effectOf({ n })))),
     hf.job('sync', (_: number) => sleep(50), { key: () => 'acme', concurrencyPerKey: 1 }),
   ]
   const items = backlog.map((input) => ({ input }))
@@ -236,4 +255,28 @@ async function advisoryLock(url: string) {
     await client.query('select pg_advisory_unlock(1)')
     client.release()
   })
+}
+
+/** Four clients each write under their own lock. More would fill the pool, since an advisory lock keeps a connection. */
+function freeLock(system: string): Prepare {
+  return async (url) => {
+    const pool = openPool(url, CONNECTIONS)
+    const all = await postgresImplementations(pool)
+    const { hold } = all.find((one) => one.system === system) as Implementation
+    return clients(4, (client) => hold(`n${client}`, () => write(pool)))
+  }
+}
+
+/** Writes a row in each of two databases. The first also has the log, and only its rows are counted. */
+async function twoPhase(url: string, _: unknown, otherUrl: string) {
+  const [a, b] = [await open(url), await open(otherUrl)]
+  await b.pool.query(TABLES)
+  const coordinator = createTwoPhase(a.hf, { a: a.hf, b: b.hf })
+  return clients(8, () => coordinator.transaction((tx) => Promise.all([write(tx.a), write(tx.b)])))
+}
+
+async function twoPhaseByHand(url: string, _: unknown, otherUrl: string) {
+  const [a, b] = [openPool(url, CONNECTIONS), openPool(otherUrl, CONNECTIONS)]
+  await b.query(TABLES)
+  return clients(8, byHand([a, b], a, randomUUID, write))
 }

@@ -1,12 +1,14 @@
 /**
  * The upper limit: hand-written SQL with the guarantees that a job has in Holdfast. A claim and an end check the worker's lease.
- * An end also checks the job's epoch and a cancellation, and keeps the result. A job's write commits once.
+ * An end also checks the job's epoch and a cancellation, and keeps the result. A job's write commits once,
+ * in a transaction that could contain any statements of the application.
  *
  * It has no retries, priorities or limits, and each turn waits for its slowest job.
  */
 import { setTimeout as sleep } from 'node:timers/promises'
+import { inTransaction } from '../lib/in-transaction.ts'
 import { openPool } from '../lib/server.ts'
-import { type Input, kindOf, namesOf, type Open } from './queue.ts'
+import { effectOf, type Input, kindOf, namesOf, type Open } from './queue.ts'
 
 const TABLES = `create table if not exists lease as select 'worker' as name, 1 as epoch;
   create table if not exists job (id text primary key default gen_random_uuid(), name text not null, input text, output text,
@@ -18,7 +20,7 @@ const TABLES = `create table if not exists lease as select 'worker' as name, 1 a
   create table if not exists job_write (id text primary key)`
 
 const PLANNER =
-  'set plan_cache_mode = force_generic_plan; set enable_seqscan = off; set enable_bitmapscan = off; set jit = off'
+  '-c plan_cache_mode=force_generic_plan -c enable_seqscan=off -c enable_bitmapscan=off -c jit=off'
 
 const LEASE = "held as (select from lease where name = 'worker' and epoch = 1 for key share)"
 
@@ -30,10 +32,9 @@ const END_AND_CLAIM = `with ${LEASE},
       order by due_at limit $5 for update skip locked))
     and exists (select from held) returning id, epoch, input`
 
-const WRITE = `with ${LEASE},
-  marked as (insert into job_write select id from job where id = $1 and epoch = $2 and exists (select from held) for key share
-    on conflict do nothing returning id)
-  insert into effect select $3 from marked`
+const MARK = `with ${LEASE}
+  insert into job_write select id from job where id = $1 and epoch = $2 and exists (select from held) for key share
+  on conflict do nothing`
 
 const ADD = 'insert into job (name, input) select * from unnest($1::text[], $2::text[])'
 
@@ -42,18 +43,20 @@ const POLL_MS = 5
 type Claimed = Record<'id' | 'epoch' | 'input', string>
 
 export const byHand: Open = async ({ url, slots, connections, kinds, writes }, work) => {
-  const pool = openPool(url, connections)
+  const pool = openPool(url, connections, { options: PLANNER })
   await pool.query(TABLES)
 
   async function runJob({ id, epoch, input: json }: Claimed): Promise<string | null> {
     const input: Input = JSON.parse(json)
-    if (writes) await pool.query({ name: 'write', text: WRITE, values: [id, epoch, input.n] })
+    if (writes)
+      await inTransaction(pool, async (tx) => {
+        const { rowCount } = await tx.query({ name: 'mark', text: MARK, values: [id, epoch] })
+        if (rowCount === 1) await tx.query(effectOf(input))
+      })
     return JSON.stringify(await work(input)) ?? null
   }
 
   async function runTurns(): Promise<never> {
-    const client = await pool.connect()
-    await client.query(PLANNER)
     for (let jobs: Claimed[] = [], outputs: (string | null)[] = []; ; ) {
       const values = [
         jobs.map(({ id }) => id),
@@ -62,7 +65,7 @@ export const byHand: Open = async ({ url, slots, connections, kinds, writes }, w
         namesOf(kinds),
         slots,
       ]
-      jobs = (await client.query<Claimed>({ name: 'turn', text: END_AND_CLAIM, values })).rows
+      jobs = (await pool.query<Claimed>({ name: 'turn', text: END_AND_CLAIM, values })).rows
       outputs = await Promise.all(jobs.map(runJob))
       if (jobs.length === 0) await sleep(POLL_MS)
     }

@@ -9,6 +9,7 @@ export interface Setup {
   readonly redisUrl: string | undefined
   /** The number of jobs that a worker runs at a time, of all kinds together. */
   readonly slots: number
+  /** The size of the one pool that the queue and its jobs share. */
   readonly connections: number
   readonly kinds: number
   /** If true, each job inserts a row into the table `effect`. */
@@ -25,6 +26,13 @@ export interface Queue {
 export type Work = (input: Input) => Promise<void>
 
 export type Open = (setup: Setup, work: Work) => Promise<Queue>
+
+/** The prepared statement with which every system's jobs write their row. */
+export const effectOf = ({ n }: Input) => ({
+  name: 'write',
+  text: 'insert into effect values ($1)',
+  values: [n],
+})
 
 export const kindOf = ({ n }: Input, kinds: number): string => `job${n % kinds}`
 

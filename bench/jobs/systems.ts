@@ -1,21 +1,37 @@
 /** Holdfast and other job queues. Each has its default options, except for its slots, unless its name says otherwise. */
+import type pg from 'pg'
+import { inTransaction } from '../lib/in-transaction.ts'
 import { openPool } from '../lib/server.ts'
 import { byHand } from './by-hand.ts'
-import { type Input, kindOf, namesOf, type Open, type Queue, type Setup, type Work } from './queue.ts'
+import {
+  effectOf,
+  type Input,
+  kindOf,
+  namesOf,
+  type Open,
+  type Queue,
+  type Setup,
+  type Work,
+} from './queue.ts'
 
 const keyOf = ({ n }: Input): string => `customer-${n % 200}`
+const PER_KEY = { key: keyOf, concurrencyPerKey: 1 }
+const queueOf = (input: Input) => ({ queueName: keyOf(input) })
+/** With few keys, most of Graphile Worker's slots find no job, and by default then rest for two seconds. */
+const EAGER = { pollInterval: 100 }
 
 export const SYSTEMS = {
   holdfast: onHoldfast({}),
-  'holdfast (plain write)': (setup, work) =>
-    onHoldfast({})({ ...setup, writes: false }, withWrite(setup, work)),
+  'holdfast (plain write)': onHoldfast({}, 'plain'),
   'holdfast (limit)': onHoldfast({ concurrency: 10 }),
-  'holdfast (limit per key)': onHoldfast({ key: keyOf, concurrencyPerKey: 1 }),
+  'holdfast (limit per key)': onHoldfast(PER_KEY),
+  'holdfast (limit per key, plain write)': onHoldfast(PER_KEY, 'plain'),
   'by hand': byHand,
   'graphile-worker': onGraphile({}, () => ({})),
-  'graphile-worker (marker)': (setup, work) =>
-    onGraphile({}, () => ({}))({ ...setup, writes: false }, withMarkedWrite(setup, work)),
-  'graphile-worker (limit per key)': onGraphile({}, (input) => ({ queueName: keyOf(input) })),
+  'graphile-worker (marker)': onGraphile({}, () => ({}), withMarkedWrite),
+  'graphile-worker (limit per key)': onGraphile({}, queueOf),
+  'graphile-worker (few keys)': onGraphile(EAGER, queueOf),
+  'graphile-worker (few keys, marker)': onGraphile(EAGER, queueOf, withMarkedWrite),
   'graphile-worker (local queue)': onGraphile(
     { localQueue: { size: 500 }, completeJobBatchDelay: 0, failJobBatchDelay: 0 },
     () => ({}),
@@ -28,17 +44,18 @@ export const SYSTEMS = {
 
 export type System = keyof typeof SYSTEMS
 
-function onHoldfast(limits: object): Open {
+function onHoldfast(limits: object, write: 'once' | 'plain' = 'once'): Open {
   return async ({ url, slots, connections, kinds, writes }, work) => {
-    const { holdfast, sql } = await import('holdfast')
-    const hf = holdfast(url, { maxConnections: connections })
+    const { holdfast } = await import('holdfast/pg')
+    const pool = openPool(url, connections)
+    const hf = holdfast(pool)
     await hf.migrate()
     const jobs = namesOf(kinds).map((name) =>
       hf.job(
         name,
         async (input: Input, { transaction }) => {
-          if (writes)
-            await transaction('write', (tx) => tx.execute(sql`insert into effect values (${input.n})`))
+          if (writes && write === 'plain') await pool.query(effectOf(input))
+          else if (writes) await transaction('write', async (tx) => void (await tx.query(effectOf(input))))
           await work(input)
         },
         limits,
@@ -54,47 +71,35 @@ function onHoldfast(limits: object): Open {
           )
       },
       startWorker: () => hf.worker(jobs, { concurrency: slots }).start(),
-      close: () => hf.close(),
+      close: () => hf.close().then(() => pool.end()),
     }
   }
 }
 
 /** Writes without a transaction of the job, so a repeated job repeats its write. */
-function withWrite({ url, connections, writes }: Setup, work: Work): Work {
-  if (!writes) return work
-  const pool = openPool(url, connections)
-  return async (input) => {
-    await pool.query({ name: 'write', text: 'insert into effect values ($1)', values: [input.n] })
-    await work(input)
-  }
+function withWrite(pool: pg.Pool, work: Work): Work {
+  return (input) => pool.query(effectOf(input)).then(() => work(input))
 }
 
 /** The recipe for a write that commits once, if the queue offers none: a transaction that also inserts a marker of the job. */
-function withMarkedWrite({ url, connections, writes }: Setup, work: Work): Work {
-  if (!writes) return work
-  const pool = openPool(url, connections)
+function withMarkedWrite(pool: pg.Pool, work: Work): Work {
+  const mark = { name: 'mark', text: 'insert into marker values ($1) on conflict do nothing' }
   return async (input) => {
-    const [client, values] = [await pool.connect(), [input.n]]
-    await client.query('begin')
-    const marked = await client.query({
-      name: 'mark',
-      text: 'insert into marker values ($1) on conflict do nothing',
-      values,
+    await inTransaction(pool, async (tx) => {
+      const { rowCount } = await tx.query({ ...mark, values: [input.n] })
+      if (rowCount === 1) await tx.query(effectOf(input))
     })
-    if (marked.rowCount === 1)
-      await client.query({ name: 'write', text: 'insert into effect values ($1)', values })
-    await client.query('commit')
-    client.release()
     await work(input)
   }
 }
 
-function onGraphile(worker: object, limitOf: (input: Input) => object): Open {
+function onGraphile(worker: object, limitOf: (input: Input) => object, addWrite = withWrite): Open {
   return async (setup, given) => {
     const { Logger, makeWorkerUtils, run } = await import('graphile-worker')
     const { url, slots, connections, kinds } = setup
-    const work = withWrite(setup, given)
-    const shared = { pgPool: openPool(url, connections), logger: new Logger(() => () => {}) }
+    const pgPool = openPool(url, connections)
+    const work = setup.writes ? addWrite(pgPool, given) : given
+    const shared = { pgPool, logger: new Logger(() => () => {}) }
     const utils = await makeWorkerUtils(shared)
     await utils.migrate()
     const taskList = Object.fromEntries(
@@ -117,8 +122,10 @@ function onGraphile(worker: object, limitOf: (input: Input) => object): Open {
 async function onBoss(setup: Setup, given: Work): Promise<Queue> {
   const { PgBoss } = await import('pg-boss')
   const { url, slots, connections, kinds } = setup
-  const work = withWrite(setup, given)
-  const boss = new PgBoss({ connectionString: url, max: connections }).on('error', console.error)
+  const pool = openPool(url, connections)
+  const work = setup.writes ? withWrite(pool, given) : given
+  const db = { executeSql: (text: string, values?: unknown[]) => pool.query(text, values) }
+  const boss = new PgBoss({ db }).on('error', console.error)
   await boss.start()
   const names = namesOf(kinds)
   for (const name of names) await boss.createQueue(name)
@@ -142,14 +149,14 @@ async function onBoss(setup: Setup, given: Work): Promise<Queue> {
         )
       }
     },
-    close: () => boss.stop(),
+    close: () => boss.stop().then(() => pool.end()),
   }
 }
 
 /** Its write commits with the end of its job. It works through a backlog without pauses only in batches, so two jobs share each transaction. */
-async function onTransactionalBoss({ url, slots }: Setup, work: Work): Promise<Queue> {
+async function onTransactionalBoss({ url, slots, connections }: Setup, work: Work): Promise<Queue> {
   const { PgBoss } = await import('pg-boss')
-  const boss = new PgBoss({ connectionString: url, max: slots + 3 }).on('error', console.error)
+  const boss = new PgBoss({ connectionString: url, max: connections }).on('error', console.error)
   const [name = ''] = namesOf(1)
   await boss.start()
   await boss.createQueue(name)
@@ -169,7 +176,7 @@ async function onTransactionalBoss({ url, slots }: Setup, work: Work): Promise<Q
     startWorker: () =>
       boss.work(name, { ...options, transactional: true }, async (jobs, tx) => {
         for (const { data } of jobs as { data: Input }[]) {
-          await tx.executeSql('insert into effect values ($1)', [data.n])
+          await tx.executeSql(effectOf(data) as never) // pg-boss passes it on to pg
           await work(data)
         }
       }),
@@ -181,17 +188,14 @@ function onBull(engine: 'postgres' | 'redis'): Open {
   return async (setup, given) => {
     const { createPostgresBackend, Queue, runMigrations, Worker } = await import('bullmq')
     const { url, redisUrl, slots, connections, kinds } = setup
-    const work = withWrite(setup, given)
+    const pool = openPool(url, connections, { options: '-c search_path=bullmq,public' })
+    const work = setup.writes ? withWrite(pool, given) : given
     if (engine === 'postgres') {
-      const pool = openPool(url, 1)
       const client = await pool.connect()
       await runMigrations(client).finally(() => client.release())
-      await pool.end()
     }
     // The two engines differ in their types, but not in the calls below.
-    const connection = (
-      engine === 'redis' ? { url: redisUrl } : { connectionString: url, max: connections }
-    ) as never
+    const connection = (engine === 'redis' ? { url: redisUrl } : pool) as never
     const backend = (engine === 'redis' ? undefined : createPostgresBackend) as never
     // All measurements share one Redis, but each has its own database.
     const name = new URL(url).pathname.slice(1)
@@ -201,7 +205,7 @@ function onBull(engine: 'postgres' | 'redis'): Open {
       addMany: (inputs) => queue.addBulk(inputs.map((data) => ({ name: kindOf(data, kinds), data }))),
       startWorker: async () =>
         new Worker(name, ({ data }) => work(data), { connection, concurrency: slots }, backend),
-      close: () => queue.close(),
+      close: () => queue.close().then(() => pool.end()),
     }
   }
 }

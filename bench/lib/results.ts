@@ -1,12 +1,19 @@
 import { readFileSync, writeFileSync } from 'node:fs'
 import { availableParallelism, cpus } from 'node:os'
 import { findPostgres } from 'holdfast-devtools/internal/postgres'
+import type { BenchOptions } from './bench.ts'
 import type { BenchResult } from './report.ts'
 
 const FILE = new URL('../results.json', import.meta.url)
 
-/** Replaces one benchmark's rows in bench/results.json. The plots are drawn from this file. */
-export function saveResult({ bench, rows }: BenchResult, plan: { rounds: number; scale: number }): void {
+/**
+ * Replaces one benchmark's rows in bench/results.json, from which the plots are drawn. With `only`, keeps the
+ * metrics that were not measured.
+ */
+export function saveResult(
+  { bench, rows }: BenchResult,
+  { only, ...plan }: Pick<BenchOptions, 'rounds' | 'scale' | 'only'>,
+): void {
   const { dependencies } = JSON.parse(readFileSync(new URL('../package.json', import.meta.url), 'utf8'))
   const compared = ['pg-boss', 'graphile-worker', 'bullmq', '@dbos-inc/dbos-sdk', 'redlock', 'pouchdb-node']
   const setup = {
@@ -19,8 +26,10 @@ export function saveResult({ bench, rows }: BenchResult, plan: { rounds: number;
       ...Object.fromEntries(compared.map((name) => [name, dependencies[name]])),
     },
   }
-  const stored: { readonly bench: string }[] = JSON.parse(readFileSync(FILE, 'utf8')).rows
-  const all = [...stored.filter((row) => row.bench !== bench), ...rows.map((row) => ({ bench, ...row }))]
+  const stored: Record<'bench' | 'metric', string>[] = JSON.parse(readFileSync(FILE, 'utf8')).rows
+  const isReplaced = (metric: string) => only === undefined || rows.some((row) => row.metric === metric)
+  const kept = stored.filter((row) => row.bench !== bench || !isReplaced(row.metric))
+  const all = [...kept, ...rows.map((row) => ({ bench, ...row }))]
   const lines = all.map((row) => JSON.stringify(row))
   writeFileSync(
     FILE,

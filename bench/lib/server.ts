@@ -21,8 +21,8 @@ export function startOwnServer(settings: Readonly<Record<string, string>> = {}):
 }
 
 /** Opens a pool that ignores connection errors, so that dropping its database does not crash the process. */
-export function openPool(url: string, max: number, { pipeline = false } = {}): pg.Pool {
-  const pool = new pg.Pool({ connectionString: url, max, ...(pipeline && { pipeline }) })
+export function openPool(url: string, max: number, { pipeline = false, options = '' } = {}): pg.Pool {
+  const pool = new pg.Pool({ connectionString: url, max, options, ...(pipeline && { pipeline }) })
   pool.on('error', () => {})
   pool.on('connect', (client) => client.on('error', () => {}))
   return pool
@@ -43,6 +43,7 @@ export async function withDatabase<T>(serverUrl: string, work: (url: string) => 
       return await work(url.href)
     } finally {
       await untilUnused(admin, name)
+      await rollBackPrepared(url.href)
       await admin.query(`drop database ${name} with (force)`)
       await admin.query('checkpoint')
     }
@@ -60,6 +61,14 @@ async function untilUnused(admin: pg.Client, database: string): Promise<void> {
     if (rows[0].n === 0) return
     await new Promise((resolve) => setTimeout(resolve, 20))
   }
+}
+
+/** A killed process can leave prepared transactions, which prevent dropping their database. */
+async function rollBackPrepared(url: string): Promise<void> {
+  const pool = openPool(url, 1)
+  const { rows } = await pool.query('select gid from pg_prepared_xacts where database = current_database()')
+  for (const { gid } of rows) await pool.query(`rollback prepared ${pg.escapeLiteral(gid)}`)
+  await pool.end()
 }
 
 export async function freePort(): Promise<number> {

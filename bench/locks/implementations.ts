@@ -27,6 +27,7 @@ const TTL_MS = 30_000
 
 export type Engine = 'postgres' | 'sqlite' | 'redis' | 'etcd' | 'zookeeper'
 
+export const BY_HAND = 'two UPDATEs by hand'
 export const ADVISORY = 'advisory lock (no token, not durable)'
 
 /** Opens Holdfast's locks with default options, and the peers of that engine. */
@@ -92,7 +93,7 @@ function redisImplementations(url: string): Implementation[] {
   ]
 }
 
-async function postgresImplementations(pool: pg.Pool): Promise<Implementation[]> {
+export async function postgresImplementations(pool: pg.Pool): Promise<Implementation[]> {
   const hf = connect(pool)
   await hf.migrate()
   await pool.query(
@@ -110,7 +111,7 @@ async function postgresImplementations(pool: pg.Pool): Promise<Implementation[]>
   return [
     ours('holdfast', createLocks(hf), hf.close),
     {
-      system: 'two UPDATEs by hand',
+      system: BY_HAND,
       waits: false,
       async hold(name, inside) {
         const { rows } = await pool.query({ ...take, values: [name] })

@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { inTransaction } from '../lib/in-transaction.ts'
 import { openPool } from '../lib/server.ts'
-import { type Job, type SagaSystem, WAIT_MS } from './job.ts'
+import { insertRow, type Job, type SagaSystem, WAIT_MS } from './job.ts'
 
 /**
  * The baseline: a minimal saga journal that does not batch its writes. It commits once when a saga starts,
@@ -19,11 +19,7 @@ export async function open(job: Job): Promise<SagaSystem> {
     if (job.kind === 'waiting') await sleep(WAIT_MS)
     if (job.kind !== 'row') return pool.query(record(id, seq))
     return inTransaction(pool, async (client) => {
-      await client.query({
-        name: 'row',
-        text: 'insert into business (id, v) values ($1, $2)',
-        values: [`${id}/${seq}`, 'x'],
-      })
+      await client.query(insertRow(id, seq))
       await client.query(record(id, seq))
     })
   }

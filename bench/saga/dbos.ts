@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { DBOS } from '@dbos-inc/dbos-sdk'
 import { openPool } from '../lib/server.ts'
-import { type Job, type SagaSystem, WAIT_MS } from './job.ts'
+import { insertRow, type Job, type SagaSystem, WAIT_MS } from './job.ts'
 
 export async function open(job: Job): Promise<SagaSystem> {
   const pool = openPool(job.url, 20)
@@ -10,8 +10,7 @@ export async function open(job: Job): Promise<SagaSystem> {
       for (let i = 0; i < steps; i++) {
         await DBOS.runStep(
           async () => {
-            if (job.kind === 'row')
-              await pool.query('insert into business (id, v) values ($1, $2)', [`${id}/${i}`, 'x'])
+            if (job.kind === 'row') await pool.query(insertRow(id, i))
             if (job.kind === 'waiting') await sleep(WAIT_MS)
             return i
           },
@@ -29,7 +28,7 @@ export async function open(job: Job): Promise<SagaSystem> {
   DBOS.setConfig({
     name: 'bench',
     systemDatabaseUrl: job.url,
-    systemDatabasePoolSize: 20,
+    systemDatabasePool: pool,
     applicationVersion: '1',
     runAdminServer: false,
     logLevel: 'error',
@@ -46,7 +45,7 @@ export async function open(job: Job): Promise<SagaSystem> {
     },
     async stop() {
       await DBOS.shutdown()
-      await pool.end()
+      if (!pool.ending) await pool.end()
     },
   }
 }

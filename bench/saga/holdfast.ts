@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { holdfast } from 'holdfast/pg'
 import { openPool } from '../lib/server.ts'
-import { type Job, type SagaSystem, WAIT_MS } from './job.ts'
+import { insertRow, type Job, type SagaSystem, WAIT_MS } from './job.ts'
 
 export async function open(job: Job): Promise<SagaSystem> {
   const pool = openPool(job.url, 20)
@@ -12,11 +12,7 @@ export async function open(job: Job): Promise<SagaSystem> {
     for (let i = 0; i < steps; i++) {
       if (job.kind === 'trivial') await s.step('step', async () => i)
       else if (job.kind === 'waiting') await s.step('step', () => sleep(WAIT_MS, i))
-      else {
-        await s.transaction('step', (tx) =>
-          tx.query('insert into business (id, v) values ($1, $2)', [`${s.sagaId}/${i}`, 'x']),
-        )
-      }
+      else await s.transaction('step', async (tx) => void (await tx.query(insertRow(s.sagaId, i))))
       if (hanging && i === 0) await s.step('hang', () => new Promise(() => {}))
       else if (job.mode !== 'measure' && i === 0) await s.step('hang', () => {})
     }

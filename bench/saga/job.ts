@@ -16,6 +16,15 @@ export interface Job {
 
 export const WAIT_MS = 100
 
+/** The prepared statement with which every system's steps write their row. */
+export function insertRow(sagaId: string, step: number) {
+  return {
+    name: 'row',
+    text: 'insert into business (id, v) values ($1, $2)',
+    values: [`${sagaId}/${step}`, 'x'],
+  }
+}
+
 export interface Answer {
   readonly perSecond: number
   readonly p50Ms: number

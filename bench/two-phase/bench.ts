@@ -5,6 +5,7 @@ import type { Bench } from '../lib/bench.ts'
 import { sampleOneAndMany } from '../lib/clients.ts'
 import { atLeast, pairedRatio, type Sample, toRows } from '../lib/report.ts'
 import { openPool, withDatabase } from '../lib/server.ts'
+import { byHand } from './by-hand.ts'
 import { measureTransfers, transferTargets } from './transfers.ts'
 
 const MOVED = 'insert into moved (id, v) values ($1, $2)'
@@ -44,9 +45,16 @@ export const bench: Bench = {
           Promise.all([tx.orders.query(insert(id)), tx.payments.query(insert(id))]),
         )
       }
+      const baseline = (decisions: pg.Pool) =>
+        byHand(
+          [pools[0], pools[1]],
+          decisions,
+          () => `${round}-${n++}`,
+          (tx, id) => tx.query(insert(id)),
+        )
       const ways: Record<string, () => Promise<unknown>> = {
-        'by hand, log apart': byHand([pools[0], pools[1]], pools[2], () => `${round}-${n++}`),
-        'by hand, log in a participant': byHand([pools[0], pools[1]], pools[0], () => `${round}-${n++}`),
+        'by hand, log apart': baseline(pools[2]),
+        'by hand, log in a participant': baseline(pools[0]),
         'holdfast, log apart': holdfast(apart),
         'holdfast, log in a participant': holdfast(inside),
       }
@@ -71,41 +79,4 @@ export const bench: Bench = {
       ],
     }
   },
-}
-
-/**
- * The baseline: prepares the branches concurrently, stores the decision, and commits them concurrently. If a
- * participant has the log, its branch is not prepared, but commits with the decision. Decisions are deleted in
- * batches of 100.
- */
-function byHand(participants: readonly pg.Pool[], log: pg.Pool, newId: () => string): () => Promise<void> {
-  const done: string[] = []
-  return async () => {
-    const id = newId()
-    const clients = await Promise.all(participants.map((pool) => pool.connect()))
-    const decider = clients[participants.indexOf(log)]
-    await Promise.all(
-      clients.map(async (client, i) => {
-        await client.query('begin')
-        await client.query({
-          name: 'moved',
-          text: MOVED,
-          values: [id, 'x'],
-        })
-        if (client !== decider) await client.query(`prepare transaction 'hand:${id}:${i}'`)
-      }),
-    )
-    await (decider ?? log).query({
-      name: 'decide',
-      text: "insert into decision (id, decision) values ($1, 'commit')",
-      values: [id],
-    })
-    await decider?.query('commit')
-    await Promise.all(
-      clients.map((client, i) => client !== decider && client.query(`commit prepared 'hand:${id}:${i}'`)),
-    )
-    for (const client of clients) client.release()
-    done.push(id)
-    if (done.length >= 100) await log.query('delete from decision where id = any($1)', [done.splice(0)])
-  }
 }
