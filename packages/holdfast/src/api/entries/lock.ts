@@ -19,10 +19,12 @@ export {
   type MergeFieldsOptions,
   type MergeOptions,
   mergeFields,
+  type RowMerge,
 } from '../../concurrency/optimistic/merge.ts'
 export type {
   Changes,
   GivenVersion,
+  RowKey,
   Version,
   Versioned,
   VersionOptions,

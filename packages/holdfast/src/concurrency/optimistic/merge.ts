@@ -19,8 +19,8 @@ import { writeChecked } from '../../store/transaction/write-checked.ts'
 import {
   type Changes,
   checkRow,
-  type Key,
   keyAfter,
+  type RowKey,
   readRow,
   updateRow,
   type Versioned,
@@ -119,7 +119,7 @@ const Options = v.object({
 } satisfies EntriesOf<MergeOptions>)
 
 /** Returns the new values by column name. `attempt` starts at 1. */
-export type Merge<R> = (current: R, attempt: number) => Changes | undefined | Promise<Changes | undefined>
+export type RowMerge<R> = (current: R, attempt: number) => Changes | undefined | Promise<Changes | undefined>
 
 /**
  * If `on` is a store, each attempt has its own transaction, which is opened with `mode`. If it is a transaction,
@@ -128,8 +128,8 @@ export type Merge<R> = (current: R, attempt: number) => Changes | undefined | Pr
 export async function mergeVersioned<Schema extends RowSchema = undefined>(
   on: Store | Transaction,
   table: string,
-  key: Key,
-  merge: Merge<RowOf<Schema>>,
+  key: RowKey,
+  merge: RowMerge<RowOf<Schema>>,
   options: MergeOptions<Schema> = {},
   mode: TransactionOptions = {},
 ): Promise<Versioned<RowOf<Schema>>> {
