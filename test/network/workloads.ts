@@ -50,7 +50,12 @@ const PG_CLIENT = { connectionTimeoutMillis: 10_000, keepAlive: true, keepAliveI
 function settingsOf(name: string, version: string, url: string): object | undefined {
   const pool = { min: 0, idleTimeoutMillis: 10_000 }
   return {
-    'postgres.js': { connect_timeout: 10, idle_timeout: 10, query_timeout: 30 },
+    'postgres.js': {
+      connect_timeout: 10,
+      idle_timeout: 10,
+      query_timeout: 30,
+      target_session_attrs: 'read-write',
+    },
     knex: { connection: { connectionString: url, ...PG_CLIENT }, pool },
     sequelize: { dialectOptions: PG_CLIENT },
     'mikro-orm': version === 'oldest' ? { driverOptions: { connection: PG_CLIENT }, pool } : undefined,

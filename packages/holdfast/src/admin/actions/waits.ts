@@ -14,7 +14,7 @@ import { findLogId, markFinished } from '../../two-phase/decision-log.ts'
 import { type MessageAddress, parseAddress } from '../input.ts'
 import type { FailingMessageFilter, WaitingMessage } from '../model.ts'
 import { COUNT_MAX, type Context } from '../paging/reader.ts'
-import { readBlockers, TRANSACTION_OF_SESSION } from '../queries/database.ts'
+import { readBlockers, TRANSACTION_OF_SESSION, WAITS_FOR_STANDBY } from '../queries/database.ts'
 import { listMessages, showMessage } from '../queries/messages.ts'
 import { readTransactions } from '../queries/two-phase.ts'
 import { readWorkers } from '../queries/workers.ts'
@@ -162,7 +162,7 @@ export function workers(
 
 /**
  * Ends a database session only if it blocks others, and is still in the transaction that the operator saw in
- * the preview.
+ * the preview. Spares a session that has since begun to wait for a synchronous standby.
  */
 export function sessions({ store, read }: Context, ids: readonly string[]): Targets {
   return oneByOne(
@@ -175,7 +175,8 @@ export function sessions({ store, read }: Context, ids: readonly string[]): Targ
         select pg_terminate_backend(pid) as ended
         from pg_stat_activity as b
         where pid = cast(${id} as integer)
-          and ${TRANSACTION_OF_SESSION} = ${seen}`)
+          and ${TRANSACTION_OF_SESSION} = ${seen}
+          and not ${WAITS_FOR_STANDBY}`)
       return row?.ended === true
     },
   )

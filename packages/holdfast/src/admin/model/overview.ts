@@ -69,6 +69,7 @@ export interface Warning {
     | 'start'
     | 'interrupted'
     | 'snapshot'
+    | 'standby'
     | 'schedule'
     | 'replica'
     | 'unreadable'

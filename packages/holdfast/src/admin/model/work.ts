@@ -122,7 +122,10 @@ export interface ScheduleView {
   readonly isPaused: boolean
 }
 
-/** A PostgreSQL session that has been blocking other sessions with its locks for at least a second. */
+/**
+ * A PostgreSQL session that has been blocking other sessions with its locks for at least a second. If it is
+ * waiting for a synchronous standby, it appears as a `standby` warning instead.
+ */
 export interface BlockingSession {
   /** The process id. `0` stands for a prepared transaction. */
   readonly id: string

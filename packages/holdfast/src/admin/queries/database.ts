@@ -30,8 +30,12 @@ const STATEMENT_MAX = 500
 /** Identifies a session's transaction, because PostgreSQL reuses process ids. */
 export const TRANSACTION_OF_SESSION = sql`coalesce(cast(coalesce(b.xact_start, b.backend_start) as text), '')`
 
+/** Terminating such a session would expose its commit, which a failover can still lose. */
+export const WAITS_FOR_STANDBY = sql`(wait_event is not distinct from 'SyncRep')`
+
 /**
  * Lists the sessions at the head of each chain of lock waits in this database, longest transaction first.
+ * Omits those that wait for a standby, because they must not be ended. `findStandbyWaits` reports them.
  * @see PostgreSQL manual, System Information Functions: pg_blocking_pids
  */
 export async function readBlockers(reader: BoundedReader): Promise<(BlockingSession & { seen: string })[]> {
@@ -78,6 +82,7 @@ export async function readBlockers(reader: BoundedReader): Promise<(BlockingSess
       group by blocker
     ) as heads
     left join pg_stat_activity as b on b.pid = blocker
+    where not ${WAITS_FOR_STANDBY}
     order by xact_start
     limit 20`)
   return rows.map(({ id, seen, role, state, statement, age_ms, waiters, ...row }) => {
@@ -99,6 +104,27 @@ export async function readBlockers(reader: BoundedReader): Promise<(BlockingSess
 
 export async function listBlockers(reader: BoundedReader): Promise<BlockingSession[]> {
   return (await readBlockers(reader)).map(({ seen: _, ...session }) => session)
+}
+
+/** Reports commits whose wait for a synchronous standby has lasted over a second, if the role can see their sessions. */
+export async function findStandbyWaits({ store }: BoundedReader) {
+  if (store.dialect.name !== 'postgres') return []
+  const rows = await store.read<{ age_ms: number }>(sql`
+    select cast(extract(epoch from clock_timestamp() - query_start) * 1000 as float8) as age_ms
+    from pg_stat_activity
+    where ${WAITS_FOR_STANDBY}
+      and query_start < clock_timestamp() - interval '1 s'
+    order by query_start
+    limit 1`)
+  return rows.map(({ age_ms }) => ({
+    kind: 'standby' as const,
+    level: 'warning' as const,
+    subject: 'the synchronous standby',
+    found: `commits have been waiting for a synchronous standby for ${printAge(age_ms)}`,
+    advice:
+      'workers resume once you restore or replace the standby; ' +
+      'do not end the waiting sessions, because that exposes commits that a failover can lose',
+  }))
 }
 
 /**
@@ -130,6 +156,7 @@ export async function findOldSnapshot({ store }: BoundedReader) {
       ) as tables
     where coalesce(datname = current_database(), true)
       and pid <> pg_backend_pid()
+      and not ${WAITS_FOR_STANDBY}
       and pid not in (select pid from pg_stat_progress_vacuum)
       and passed >= ${HARMFUL.transactions}
       and dead >= ${HARMFUL.deadRows}

@@ -134,9 +134,10 @@ export interface BuiltInAdapter<Tx>
   /**
    * Returns the `tx` to pass to a callback. Needed if the library's own `tx` still accepts statements after
    * its transaction has ended. The result is either a wrapper that stops working when the callback finishes,
-   * or `tx` itself, patched to stop working when the transaction ends.
+   * or `tx` itself, patched to stop working when the transaction ends. If the library's statements bypass
+   * the `CommitGate`, pass their errors to `onFailure`.
    */
-  guard?(tx: Tx, ends: Ends): Tx
+  guard?(tx: Tx, ends: Ends, onFailure: (error: unknown) => void): Tx
   /**
    * Makes `tx` reject all statements except those that end a two-phase branch (see branch-end.ts). Needed if
    * the `CommitGate` does not see the library's SQL.

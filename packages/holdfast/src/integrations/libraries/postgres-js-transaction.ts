@@ -81,24 +81,28 @@ export async function queryPostgresJs(
 interface Scopes {
   readonly all: Scope[]
   readonly runningSavepoints: Set<Promise<unknown>>
+  readonly onFailure: (error: unknown) => void
 }
 
 /** The scopes of two-phase commit branches that are ending, and the query handlers of those scopes. */
 const ending = sharedByCopies('postgresJs.ending', () => new WeakSet<object>())
+/** Each key is a scope or its query handler. */
 const scopesOf = sharedByCopies('postgresJs.scopesOf', () => new WeakMap<object, Scopes>())
 const queryClasses = sharedByCopies('postgresJs.queryClasses', () => new WeakSet<object>())
 
 /**
  * Tracks open savepoints. postgres.js sends their ROLLBACK TO in a way that Holdfast cannot intercept, so a
- * two-phase branch must wait for them before it ends.
+ * two-phase branch must wait for them before it ends. Also reports the error of each query to `onFailure`.
  */
-export function trackSavepoints<Tx extends object>(tx: Tx): Tx {
-  if (!scopesOf.has(tx)) track(tx as Scope, { all: [], runningSavepoints: new Set() })
+export function trackSavepoints<Tx extends object>(tx: Tx, onFailure: Scopes['onFailure']): Tx {
+  if (!scopesOf.has(tx)) track(tx as Scope, { all: [], runningSavepoints: new Set(), onFailure })
   return tx
 }
 
 function track(tx: Scope, scopes: Scopes): Scope {
-  scopesOf.set(tx, scopes)
+  const example = tx.unsafe('')
+  guardQueries(Object.getPrototypeOf(example))
+  scopesOf.set(tx, scopes).set(example.handler, scopes)
   scopes.all.push(tx)
   guardFiles(tx)
   const tracking = (work: unknown) =>
@@ -124,9 +128,7 @@ export async function endBranchOfPostgresJs(tx: object): Promise<void> {
 }
 
 function endScope(tx: Scope): void {
-  const example = tx.unsafe('')
-  ending.add(tx).add(example.handler)
-  guardQueries(Object.getPrototypeOf(example))
+  ending.add(tx).add(tx.unsafe('').handler)
 }
 
 /**
@@ -155,7 +157,11 @@ function guardFiles(tx: Scope): void {
 function guardQueries(prototype: Query): void {
   if (queryClasses.has(prototype)) return
   queryClasses.add(prototype)
-  const { run } = prototype
+  const { run, reject } = prototype
+  prototype.reject = function (this: Query, error) {
+    scopesOf.get(this.handler)?.onFailure(error)
+    reject.call(this, error)
+  }
   prototype.run = function (this: Query) {
     const isRefused = ending.has(this.handler) && !isBranchEnd(this.strings[0])
     return isRefused ? this.reject(transactionEndedError()) : run.call(this)

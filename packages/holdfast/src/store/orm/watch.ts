@@ -47,14 +47,24 @@ export function watch<Name extends string>(
   const direct: Method = (...given) => original(target, given)
 
   function sendAndFollow(given: unknown[]): unknown {
-    const { lateUndo } = gate
-    // Watch for failed statements only on PostgreSQL, because SQLite can still commit after one.
-    if (dialect !== 'postgres' || !lateUndo?.isWatching()) return direct(...given)
+    const { lateUndo, onFailure } = gate
+    if (lateUndo === undefined) return direct(...given)
+    const follow = (sent: unknown): void => {
+      // A handler would start a lazy promise.
+      if (onFailure && sent instanceof Promise && sent.constructor === Promise) sent.catch(onFailure)
+      // Unlike PostgreSQL, SQLite can still commit after a statement has failed.
+      if (dialect === 'postgres') lateUndo.follow(sent)
+    }
     const callback = given.at(-1)
     if (typeof callback !== 'function') {
-      const sent = direct(...given)
-      lateUndo.follow(sent)
-      return sent
+      try {
+        const sent = direct(...given)
+        follow(sent)
+        return sent
+      } catch (error) {
+        onFailure?.(error) // on SQLite, older versions of Kysely throw synchronously
+        throw error
+      }
     }
     const answered = deferred<void>()
     const sent = direct(...given.slice(0, -1), (error: unknown, result: unknown) => {
@@ -62,7 +72,7 @@ export function watch<Name extends string>(
       else answered.resolve()
       callback(error, result)
     })
-    lateUndo.follow(answered.promise)
+    follow(answered.promise)
     return sent
   }
 

@@ -6,13 +6,18 @@ import { inTransaction, type SqliteDatabaseLike } from './sqlite-client.ts'
 /**
  * Lends an SQLite connection to a library. It wraps the connection, and throws if used after the transaction.
  */
-export function borrowSqliteClient(db: SqliteDatabaseLike, borrowed: BorrowedClient): object {
+export function borrowSqliteClient(
+  db: SqliteDatabaseLike,
+  borrowed: BorrowedClient,
+  onFailure: (error: unknown) => void,
+): object {
   function checked<T>(use: () => T): T {
     borrowed.owner.assertOpen()
     if (!inTransaction(db)) throw new HoldfastError('TRANSACTION_ABORTED', undefined)
     try {
       return use()
     } catch (error) {
+      onFailure(error)
       // If the error made SQLite roll back, reject later statements so that they do not autocommit.
       if (!inTransaction(db)) borrowed.owner.doom(error)
       throw error

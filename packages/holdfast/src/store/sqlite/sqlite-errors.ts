@@ -103,11 +103,6 @@ export function isBusy(error: unknown): boolean {
   return code !== undefined && (code & 0xff) === 5
 }
 
-/** Returns whether a write failed because the disk is full. */
-export function isFull(error: unknown): boolean {
-  return resultCode(error) === 13
-}
-
 /**
  * Matches the error messages that are safe to show, because they mention only tables, columns and functions,
  * and never a value. The message has to be matched because SQLite uses the same code for most errors.

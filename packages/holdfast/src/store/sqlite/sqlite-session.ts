@@ -5,12 +5,13 @@ import type { BorrowedClient } from '../engine/borrowed-client.ts'
 import { expiryOf } from '../engine/deadline.ts'
 import type { BeginOptions, RowLockRequest, Session, Statement, StatementResult } from '../engine/engine.ts'
 import { ownCallback } from '../engine/own-callback.ts'
+import { isFull, refusesWrites } from '../engine/server-refusal.ts'
 import type { Row } from '../store.ts'
 import { enclosingScopes } from '../transaction/enclosing-scope.ts'
 import { borrowSqliteClient } from './sqlite-borrowed-client.ts'
 import { inTransaction } from './sqlite-client.ts'
 import type { SqliteConnection } from './sqlite-connection.ts'
-import { isBusy, isFull, translateSqliteError } from './sqlite-errors.ts'
+import { isBusy, translateSqliteError } from './sqlite-errors.ts'
 import { toLockStatement } from './sqlite-lock.ts'
 import type { SqlitePool } from './sqlite-pool.ts'
 
@@ -40,6 +41,7 @@ export class SqliteSession implements Session {
   /** The number of statements that are waiting for BEGIN. A later statement must not overtake them. */
   #waitingForBegin = 0
   #released = false
+  refusal: HoldfastError | undefined
   /** Set after a rollback. Later statements throw this error, because they would otherwise autocommit. */
   #ended: HoldfastError<'TRANSACTION_STATE'> | HoldfastError<'TRANSACTION_ABORTED'> | undefined
 
@@ -76,7 +78,12 @@ export class SqliteSession implements Session {
 
   lend(borrowed: BorrowedClient): object {
     if (this.#open === undefined) throw endedError()
-    return borrowSqliteClient(this.#open.connection.db, borrowed)
+    return borrowSqliteClient(this.#open.connection.db, borrowed, (error) => this.#noteRefusal(error))
+  }
+
+  #noteRefusal(error: unknown): void {
+    const translated = translateSqliteError(error)
+    if (refusesWrites(translated) && !this.#options.readOnly) this.refusal ??= translated
   }
 
   commit(): void | Promise<void> {
@@ -137,6 +144,7 @@ export class SqliteSession implements Session {
     try {
       return connection.run(statement)
     } catch (error) {
+      this.#noteRefusal(error)
       if (!inTransaction(connection.db))
         this.#ended = new HoldfastError('TRANSACTION_ABORTED', undefined, { cause: error })
       throw error

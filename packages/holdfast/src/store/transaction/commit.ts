@@ -62,18 +62,22 @@ export async function commitTransaction(
     const isRolledBack = isRejected || afterCancel === 'not-applied'
     session.release(!isRolledBack || isDisconnected)
     if (isRolledBack) throw error
-    throw commitUnknown(error)
+    throw commitUnknown(error, session)
   }
   session.release(false)
 }
 
 /**
  * Creates the COMMIT_UNKNOWN error. If the server replied with an error that leaves the outcome open, as
- * during a crash or a shutdown, includes that reason.
+ * during a crash or a shutdown, or if a synchronous standby is involved, includes that reason.
  */
-export function commitUnknown(cause: unknown): HoldfastError {
+export function commitUnknown(
+  cause: unknown,
+  { isStandbyInDoubt }: Pick<Session, 'isStandbyInDoubt'>,
+): HoldfastError {
   const hasReplied = isHoldfastError(cause, 'STORE_UNAVAILABLE') && isFromServer(cause.cause)
-  return new HoldfastError('COMMIT_UNKNOWN', hasReplied ? { reason: cause.details.reason } : undefined, {
+  const standby = isStandbyInDoubt ? { reason: 'the synchronous standby has not confirmed it' } : undefined
+  return new HoldfastError('COMMIT_UNKNOWN', hasReplied ? { reason: cause.details.reason } : standby, {
     cause: asCommitTimeout(cause),
   })
 }
@@ -92,7 +96,7 @@ function asCommitTimeout(error: unknown): unknown {
 
 /**
  * Cancels the writes that were sent together with COMMIT, because one may be waiting for a lock. Returns the
- * outcome that the server then reports, or undefined if no reply arrives.
+ * outcome that the server then reports, or undefined if no reply arrives or the standby may lack the commit.
  */
 async function cancelWrites(session: Session, sent: Promise<unknown>): Promise<KnownOutcome | undefined> {
   const outcome = sent.then(
@@ -100,5 +104,6 @@ async function cancelWrites(session: Session, sent: Promise<unknown>): Promise<K
     (error) => ((error as HoldfastError).outcome === 'not-applied' ? ('not-applied' as const) : undefined),
   )
   const cancelled = Promise.resolve(session.cancel()).then(() => outcome)
-  return awaitReply(ROLLBACK_TIMEOUT_MS, cancelled).catch(() => undefined)
+  const reported = await awaitReply(ROLLBACK_TIMEOUT_MS, cancelled).catch(() => undefined)
+  return reported === 'applied' && session.isStandbyInDoubt ? undefined : reported
 }

@@ -3,6 +3,7 @@ import type { ClientOwner } from '../engine/borrowed-client.ts'
 import { BorrowedClient, borrowedClients } from '../engine/borrowed-client.ts'
 import type { Deadline } from '../engine/deadline.ts'
 import type { Membership, Session } from '../engine/engine.ts'
+import { isReadOnly } from '../engine/server-refusal.ts'
 import type { WriteLock } from '../engine/write-lock.ts'
 import type { BegunTransaction, Flush, Store } from '../store.ts'
 import { lateUndoError } from './late-undo.ts'
@@ -83,6 +84,28 @@ export class OwnScope extends Scope implements ClientOwner {
   /** True once an autocommit statement has been sent. It may have committed even if no reply arrives. */
   get mayHaveCommitted(): boolean {
     return this.#session.mayHaveCommitted === true
+  }
+
+  get isStandbyInDoubt(): boolean {
+    return this.#session.isStandbyInDoubt === true
+  }
+
+  get refusal(): Error | undefined {
+    return this.#session.refusal
+  }
+
+  inspectFailure(thrown: unknown): Promise<void> | undefined {
+    return this.hasEnded ? undefined : this.#session.inspectFailure?.(thrown)
+  }
+
+  /** Throws `refusal`, unless the callback has caused it by making a savepoint read-only, which has since ended. */
+  async throwIfRefused(): Promise<void> {
+    if (isReadOnly(this.refusal?.cause) && !this.hasEnded) {
+      const text = "select 1 as writable where current_setting('transaction_read_only') = 'off'"
+      const writable = await this.#session.run({ text, values: [], prepare: false }).catch(() => undefined)
+      if (writable?.rows.length) this.#session.refusal = undefined
+    }
+    if (this.refusal !== undefined) throw this.refusal
   }
 
   /**
