@@ -5,7 +5,7 @@ import { migrations } from '../packages/holdfast/src/migrations/index.ts'
 import { OUTAGES_BEFORE_HANDLER } from '../packages/holdfast/src/participant/outage.ts'
 import { LOSSES_MAX, STORE_FAILURES } from '../packages/holdfast/src/primitives/callback/blame.ts'
 import { createStore } from '../packages/holdfast/src/store/create-store.ts'
-import { TOO_SLOW_STATES } from '../packages/holdfast/src/store/engine/server-refusal.ts'
+import { REFUSAL_STATES, TOO_SLOW_STATES } from '../packages/holdfast/src/store/engine/server-refusal.ts'
 import { finalSql, preludeSql, versionSql } from '../packages/holdfast/src/store/migrations/migration-sql.ts'
 import { PostgresEngine } from '../packages/holdfast/src/store/postgres/postgres-engine.ts'
 import {
@@ -44,6 +44,7 @@ write('errors.json', {
   postgres: Object.fromEntries(SQL_STATES.map((state) => [state, codeOf(state)])),
   outages: [...STORE_FAILURES],
   outages_before_handler: OUTAGES_BEFORE_HANDLER,
+  refusals: REFUSAL_STATES,
   too_slow: TOO_SLOW_STATES,
   losses_max: LOSSES_MAX,
 })

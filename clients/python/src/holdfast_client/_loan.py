@@ -25,7 +25,7 @@ from types import AsyncGeneratorType, GeneratorType
 from typing import Any, Literal
 
 from ._coroutines import InFlight, current_runner, settle
-from ._driver_errors import is_from
+from ._driver_errors import is_from, is_read_only, refusal_in, store_error
 from .errors import TransactionStateError, UnsupportedError
 
 _LIBRARIES = ("django", "sqlalchemy", "psycopg", "psycopg2", "asyncpg", "sqlite3")
@@ -46,6 +46,9 @@ class Loan:
         self._stand_ins: dict[int, Any] = {}
         self.open_blocks: dict[int, Callable[..., object]] = {}
         """The `__exit__` of each context manager that the function has entered and not left."""
+        self.refusal: BaseException | None = None
+        """The error of a write that this database has refused. The call fails even if it was caught."""
+        self.has_work_failed = False
 
     def lend(self, value: Any) -> Any:
         """Returns the cached stand-in for a value that can send statements, and other values unchanged."""
@@ -55,18 +58,39 @@ class Loan:
 
     async def work_ended(self, has_failed: bool) -> None:
         self._state = "recalled"
+        self.has_work_failed = has_failed
         await self._in_flight.drained(self._is_async)
         while self.open_blocks:
             error = _too_late()
             with suppress(Exception):  # a broken transaction fails at Holdfast's next statement
                 await settle(self.open_blocks.popitem()[1](type(error), error, None))
+        if self.refusal is not None:
+            raise store_error("STORE_UNAVAILABLE") from self.refusal
 
     def end(self) -> None:
         self._state = "ended"
         self._stand_ins.clear()
 
     @contextmanager
+    def noting_refusals(self) -> Iterator[None]:
+        # SQLite may have rolled back, so another write could commit by itself.
+        if self._state == "lent" and is_from(self.refusal, "sqlite3"):
+            raise store_error("STORE_UNAVAILABLE") from self.refusal
+        try:
+            yield
+        except Exception as error:
+            # A read-only server rejects Holdfast's record before the function runs.
+            if not is_read_only(error):
+                self.refusal = self.refusal or refusal_in(error)
+            raise
+
+    @contextmanager
     def use(self) -> Iterator[None]:
+        with self.hold(), self.noting_refusals():
+            yield
+
+    @contextmanager
+    def hold(self) -> Iterator[None]:
         # Count first, so that a recall in another thread either waits for this use or rejects it.
         with self._in_flight.count():
             if self._state == "ended" or (self._state == "recalled" and current_runner() != self._owner):
@@ -110,7 +134,7 @@ def target_of(value: Any) -> Any:
 def in_use(given: object) -> AbstractContextManager[None]:
     """Marks a lent connection or cursor as in use during a Holdfast call, so that a recall waits."""
     loan: Loan | None = getattr(given, "_holdfast_loan", None)
-    return nullcontext() if loan is None else loan.use()
+    return nullcontext() if loan is None else loan.hold()
 
 
 class _StandIn:

@@ -36,6 +36,8 @@ class Evidence:
     """True if the handler was called."""
     was_alive: bool = False
     """True if the connection still answered after the handler had raised."""
+    is_refused: bool = False
+    """True if the call's own database has refused a write, for example because its disk is full."""
 
 
 class Outcomes:
@@ -61,6 +63,8 @@ class Outcomes:
 
     def _is_outage(self, error: Exception, evidence: Evidence) -> bool:
         losses = self._losses.pop(evidence.subject, 0) + 1
+        if evidence.is_refused:
+            return True
         is_unavailable = isinstance(error, UnavailableError) or code_of(error) in RULES["outages"]
         if not evidence.has_begun:
             return is_unavailable or code_of(error) in RULES["outages_before_handler"]
