@@ -3,8 +3,15 @@ import * as v from 'valibot'
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest'
 import type { Foreign } from '#support/foreign'
 import { freshPool } from '#support/postgres'
-import { libraries, loader } from './libraries.ts'
-import { type Connected, connect, createTables, freshPlace, hasServer, setups } from './setups.ts'
+import { libraries, loader } from '../../integrations/libraries/libraries.ts'
+import {
+  type Connected,
+  connect,
+  createTables,
+  freshPlace,
+  hasServer,
+  setups,
+} from '../../integrations/libraries/setups.ts'
 
 const OUTAGE = { code: 'STORE_UNAVAILABLE', outcome: 'not-applied' }
 const raise = (state: string) => `do $$ begin raise ${state}; end $$`
