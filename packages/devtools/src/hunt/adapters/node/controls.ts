@@ -3,7 +3,8 @@ import { callStack, traceCallStacks } from '../../../race/scheduler/call-stacks.
 import type { Adapter } from './adapter.ts'
 
 /**
- * Installs both controls.
+ * Lets the search shift the clock and turn on call stacks.
+ *
  * @param isInRequest true in the asynchronous context of a request that has no response yet
  */
 export function acceptControls(adapter: Adapter, isInRequest = (): boolean => false): void {

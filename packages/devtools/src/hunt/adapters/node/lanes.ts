@@ -28,8 +28,8 @@ export function noteLanes(adapter: Adapter): void {
 }
 
 /**
- * Doubles each pool of `pg`, so that two calls have as many connections as two processes would have. Also keeps the
- * caller's asynchronous context for the callback of `connect`.
+ * Doubles the size of each `pg` pool, so that two calls have as many connections as two processes would have. Also
+ * preserves the caller's asynchronous context in the callback of `connect`.
  */
 function sharePools(prototype: Any): void {
   const doubled = new WeakSet<object>()

@@ -90,9 +90,9 @@ export function startRecorder(adapter: Adapter): void {
 }
 
 /**
- * Returns a function that starts collecting call stacks for one call. That function returns another, which takes the
- * call's status and stops the collection. Once a call with a given name has succeeded, later calls of that name are
- * skipped, because one success is enough to know the lines of a route.
+ * Returns a function that starts collecting call stacks for one call, and returns a callback that stops the collection.
+ * Pass the call's status to that callback. After a route's first success, its later calls are not traced, because its
+ * source lines are already known.
  */
 function tracer(isInCall: () => boolean): (name: string) => (status: number) => void {
   const known = new Set<string>()

@@ -1,4 +1,6 @@
-/** Names a request by its route pattern. NestJS registers its routes with Express or Fastify. */
+/**
+ * Finds a request's route pattern in Express, Fastify and Hono. That covers NestJS, which uses one of the first two.
+ */
 import { subscribe } from 'node:diagnostics_channel'
 import type { Any } from './adapter.ts'
 

@@ -1,6 +1,6 @@
 /**
- * The adapter, the hunt's code inside the application, for a server that --serve has started. Nothing is paused here,
- * because requests reach the server through its own port.
+ * The code that the hunt loads into a server that was started with --serve. Unlike a test process, the server does not
+ * have to be paused, because the search sends its requests to the server's own port.
  */
 import { AsyncLocalStorage } from 'node:async_hooks'
 import type { Adapter } from './adapter.ts'

@@ -66,7 +66,9 @@ function isVitestFilter(args: readonly string[], at: number): boolean {
   return !arg.startsWith('-') && !isCommand && !mayBeValue
 }
 
-/** Returns the major version of Vitest, or 0 if it is unknown. Versions before 2 reject the options that are added. */
+/**
+ * Returns the major version of Vitest, or 0 if it is unknown. Versions before 2 reject the options of `adjustRunner`.
+ */
 function majorVersionOf(main: string): number {
   try {
     const { version } = JSON.parse(readFileSync(join(dirname(realpathSync(main)), 'package.json'), 'utf8'))

@@ -39,7 +39,8 @@ WANTED = SETTINGS.get("entry", {}).get("operations", [])
 TESTS = SETTINGS.get("entry", {}).get("tests")
 # The startup code with which a fork asks the proxy to restore a saved session. See proxy/proxy.ts.
 RESUME = 80877200
-# This header names the Django Ninja router of a request, so that a moved request reaches the same router.
+# This header identifies a request's Django Ninja router, so that the request reaches the same router when it
+# is replayed inside another test.
 NINJA_ROUTER = "x-ninja-router"
 STAYS_IN_TRANSACTION = "a fork cannot leave the test's transaction: use --serve"
 
@@ -133,7 +134,7 @@ def leave_image(key, request):
             shift_clock()
         if "sqlalchemy.orm.session" in sys.modules:
             leave_sqlalchemy_transaction(lambda: required("sqlalchemy", STAYS_IN_TRANSACTION))
-        # Garbage collection would write to the memory that the forks share, and so make each copy it.
+        # Garbage collection would write to memory pages that the forks share, forcing each fork to copy them.
         gc.freeze()
         signal_children(signal.SIG_IGN)
         while True:
@@ -237,14 +238,14 @@ def leave_django_transaction():
 
 
 def leave_sqlalchemy_transaction(guarded):
-    """Makes a session that has joined the transaction of its test behave like the new session of a request.
+    """Makes a session that has joined its test's transaction behave like a request's own session.
 
-    `guarded()` returns a context that reports an error and ends the fork. If an error were ignored here, the
-    request might never commit, and the search would pass without testing anything.
+    `guarded()` returns a context manager that reports any error and exits the fork. If an error were ignored
+    here, the request might never commit, and the search would pass without testing anything.
     """
 
-    # When such a session commits, it only releases a savepoint or sends nothing. So send a real COMMIT
-    # afterwards. For any other session, the extra COMMIT has no effect.
+    # A session that has joined the test's transaction never really commits: at most, it releases a savepoint.
+    # So send a real COMMIT afterwards. For any other session, the extra COMMIT has no effect.
     def commit(session):
         connections = set()
         with guarded():
@@ -391,7 +392,8 @@ def patch_django(base):
             other = type(request)(moved_scope(request.scope, moved), io.BytesIO(body_of(moved)))
         else:
             other = type(request)(moved_environ(request.environ, moved))
-        # Test clients store a forced login and the CSRF exemption on the request. Copy them to the moved one.
+        # Test clients store a forced login and the CSRF exemption on the request. Copy them to its
+        # replacement.
         vars(other).update(
             {
                 name: value
@@ -472,7 +474,7 @@ def patch_ninja(clients):
         with ninja_call(self, request) as outcome:
             return noted(outcome, await original(self, *chosen(outcome, self, view, request, parameters)))
 
-    # These paths are relative to a router, so the server of --serve could not repeat the requests.
+    # These paths are relative to a router, so the server of --serve could not replay the requests.
     if not IS_SERVED:
         wrap(clients.TestClient, "_call", respond)
         wrap(clients.TestAsyncClient, "_call", respond_async)

@@ -20,8 +20,8 @@ from holdfast_hunt_base import is_own, wrap
 # so the fork does not wait for them.
 POOLS = ("AnyIO", "asyncio", "ThreadPool")
 POLL_SECONDS = 0.005
-# The request may just have handed a function of the application to a library's thread. The fork waits this
-# many polls for that function to start, before it ignores the thread.
+# The request may just have queued an application function on a library's thread. Wait this many polls for the
+# function to start, before ignoring the thread.
 GRACE_POLLS = 12
 
 # The libraries that have a daemon thread for which this fork has not waited.
@@ -64,7 +64,7 @@ def waiting_threads():
 
 
 def watch_lost_threads(waiting, give_up):
-    """Calls `give_up` if the request hands the application's work to a lost thread.
+    """Calls `give_up` if the request hands application work to a thread that did not survive the fork.
 
     That work would never be done. `waiting` is the result of `waiting_threads`.
     """
@@ -77,7 +77,8 @@ def watch_lost_threads(waiting, give_up):
             if waiting[lock] is None or has_own_function([item, *getattr(item, "__dict__", {}).values()]):
                 give_up()
             skipped_libraries.add(waiting[lock])
-            # Remove the lost waiter, so that a thread which the library starts anew gets the notification.
+            # The waiting thread did not survive the fork. Remove its lock, so that the notification goes to
+            # any new thread that the library starts.
             self._waiters.remove(lock)
         return original(self, *args, **kwargs)
 
@@ -91,13 +92,13 @@ def watch_lost_threads(waiting, give_up):
 
 
 def is_daemon_of_library(thread):
-    """True for a daemon thread that neither runs the application's code nor holds a function of it for later.
-    """
+    """True for a daemon thread that is not running application code, and holds no application callback."""
     innermost = sys._current_frames().get(thread.ident)
     frames = [frame for frame, _ in traceback.walk_stack(innermost)] if innermost else []
     if not thread.daemon or any(is_own(frame.f_code.co_filename) for frame in frames):
         return False
-    # Ignore the variables of a worker that waits for its next task, because one may still hold its last task.
+    # Ignore the local variables of an idle worker, because they may still refer to the task that it finished
+    # last.
     is_idle = any(frame.f_globals.get("__name__") == "queue" and frame.f_code.co_name == "get" for frame in frames)
     variables = [] if is_idle else [value for frame in frames for value in list(frame.f_locals.values())]
     # Check the thread's attributes too. They hold the target of a thread that has just started, and the

@@ -70,7 +70,7 @@ def patch_psycopg(psycopg):
             )[0],
         )
     psycopg.connect = psycopg.Connection.connect
-    # This patch only names the lines that send SQL, so the hunt can go on if it fails.
+    # This patch only finds the source lines that send SQL, so the hunt can continue if it fails.
     with optional("psycopg"):
         for cursor in (psycopg.Cursor, psycopg.AsyncCursor):
             wrap(cursor, "execute", lambda run, self, query, *args, **kwargs: run(self, located(query), *args, **kwargs))
@@ -220,8 +220,9 @@ def watch_cache(class_name, *methods):
     """
 
     def claim(original, self, key, *args, **kwargs):
-        # Django's `get_or_set` calls `add`, which must not be reported a second time. With a function as its
-        # default, `get_or_set` only fills the cache. With a plain value, it may store the owner of a lock.
+        # Ignore the `add` that Django's `get_or_set` calls internally, which would be reported twice. Also
+        # ignore `get_or_set` with a callable default, which only fills the cache. With a plain value, it may
+        # be taking a lock.
         is_nested = sys._getframe(2).f_code.co_name == "get_or_set"
         fills = any(callable(one) for one in (*args, *kwargs.values()))
         if not is_nested and not fills and ("run" in SETTINGS or SETTINGS["role"] == "copy"):
@@ -241,8 +242,8 @@ def watch_cache(class_name, *methods):
 def watch_outside():
     """Asks the `holdfast` process for permission before the application sends data or starts a program.
 
-    Libraries that do so in C are not seen. The question is called "outside", and its answer also covers the
-    ports that `--allow localhost` admits.
+    That process also decides which ports `--allow localhost` covers. Calls from C libraries are not
+    intercepted.
     """
     allowed = {target.replace("localhost:", "127.0.0.1:") for target in SETTINGS["allow"]}
     hosts, targets = {}, {}

@@ -46,7 +46,7 @@ module HoldfastHunt
     end
 
     # Raises an error if a request or a job may not reach `target`. Unless --allow names the target, this asks the
-    # `holdfast` process, which also knows the ports that `--allow localhost` admits.
+    # `holdfast` process, which also knows the ports that `--allow localhost` permits.
     def check_outside(target)
       return unless run || Thread.current[:holdfast_call]
       allowed = settings['allow'].map { |one| one.sub('localhost:', '127.0.0.1:') }
@@ -142,8 +142,9 @@ module HoldfastHunt
                  'rack.input' => StringIO.new(body))
     end
 
-    # Forks an image of the test at this call, and returns only in the test. No connections are reported for the forks
-    # to resume, because Rails drops its connections after a fork, and with them the transaction of the test.
+    # Forks a process that waits before this call and replays it on demand. Returns only in the original test process.
+    # The proxy has no sessions to restore, because Rails drops its connections after a fork, along with the test's
+    # transaction.
     def leave_image(key, request, env)
       ask('image', { key: key, request: request, connections: [], hasThreads: Thread.list.size > 1 })
       queues = ObjectSpace.each_object(Queue).select { |one| one.num_waiting > 0 }
@@ -182,7 +183,8 @@ module HoldfastHunt
     end
   end
 
-  # Extends a queue whose reading thread has not survived the fork. A push reports that the work would never be done.
+  # Extends a queue whose consumer thread did not survive the fork. Work that is pushed to it would never run, so a push
+  # reports the replay as failed.
   module LostQueue
     %i[push << enq].each do |name|
       define_method(name) { |*|
