@@ -1,15 +1,15 @@
 /**
- * Lets a request use the stub of another test. Pure.
+ * Adapts a recorded request, so that it works inside another test that stubs the logged-in user. Pure.
  *
- * Many suites sign in by stubbing a function, so that it returns the user whom the test has just inserted. For a
- * search, the tests run again and are paused, and the paused process is called a *copy* of the application. A copy that
- * is paused in such a test treats every request as that user's. The request of another test then fails, because its
- * recorded rows do not have this user. It works if its own user gets the stubbed user's id, in the rows and in the
- * request. This saves a start of the tests for each route.
+ * Many suites log in by stubbing a function to return the user that the test has just inserted. The search runs the
+ * tests again, pauses them, and sends its requests to the paused process. While such a stub is active, every request is
+ * authenticated as the stubbed user. A request from another test then fails, because that user is not in its recorded
+ * rows. So we replace the id of the request's own user with the stubbed id, both in the rows and in the request. This
+ * avoids restarting the tests for each route.
  *
- * The recording does not say which ids a stub has supplied. So for each table, the first primary key that the request
- * has used is renamed, preferably one that it has not sent itself. Renaming too many ids does no harm, because each is
- * renamed everywhere. The search checks that the request still behaves as recorded.
+ * The recording does not show which ids came from a stub. So we replace the first primary key that the request used in
+ * each table, preferring a key that the client did not send. Replacing too many ids is harmless, because each is
+ * replaced everywhere. The search checks that the request still behaves as recorded.
  */
 import { literalsOf } from '../../sql/format.ts'
 import { bareName, type DatabaseState } from '../database-state.ts'
@@ -18,9 +18,8 @@ import { DISTINCTIVE_LENGTH, type PausedCall, renamedRequest, renamedState } fro
 import { sends } from './uses.ts'
 
 /**
- * Returns the ids of `call` to rename, so that the call can run in copies that are paused at `lender`, a request of
- * another test. Each id is replaced by that of the row which `lender` uses in the same table, or else of the newest
- * row.
+ * Returns the ids to replace so that `call` can run inside another test, which is paused at the request `lender`. Each
+ * id maps to the row that `lender` uses in the same table, or to the table's newest row if it uses none.
  */
 export function borrowedIdsOf(call: RecordedCall, lender: RecordedCall): BorrowedId[] {
   const theirs = firstKeysOf(lender)
@@ -30,12 +29,13 @@ export function borrowedIdsOf(call: RecordedCall, lender: RecordedCall): Borrowe
   }))
 }
 
-/** Returns the scenario with each of its `borrowedIds` replaced by the id from the paused test. */
+/** Returns the scenario with each of its `borrowedIds` replaced by the corresponding id from the paused test. */
 export function withBorrowedIds<S extends HuntScenario | CrashScenario>(scenario: S, paused: PausedCall): S {
   const names = new Map(
     (scenario.borrowedIds ?? []).flatMap(({ value, table, column, fromLast }) => {
       const theirs = cellsOf(paused.state, table, column).at(-1 - fromLast)
-      // If the recorded rows have the new id too, as with a seeded role, renaming would give two rows the same key.
+      // Skip an id if its replacement is already in the recorded rows, as a seeded role would be. Otherwise two rows
+      // would get the same key.
       return theirs && !cellsOf(scenario.state, table, column).includes(theirs)
         ? [[value, theirs] as const]
         : []

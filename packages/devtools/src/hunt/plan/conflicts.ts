@@ -1,19 +1,20 @@
 /**
- * Lists the conflicts between the recorded statements. Pure. See docs/design/hunt.md.
+ * Lists the possible races between the recorded statements. Pure. See docs/design/hunt.md.
  *
- * A *conflict* is two statements of one call, and a statement of another call, the *rival*, that may come between them
- * and cause a race. An *example* is two recorded calls with which a conflict can be searched. Two calls *meet* if they
- * use a common row. A *branch* is the calls of one route that have the same SQL and status.
+ * A *conflict* consists of two statements of one call, and a statement of another call (the *rival*) that may cause a
+ * race if it runs between them. An *example* is a pair of recorded calls with which the search can test a conflict. A
+ * *branch* groups the calls of one route that have the same SQL and status.
  *
  * SQL text cannot prove that a lock works, because the locked row may not exist. A lock therefore only makes a conflict
  * less suspicious, and the search decides whether there is a race.
  *
- * By default, only these pairs are considered, so that the conflicts grow with the routes and not with their pairs:
+ * By default, only the following are paired, so that the work grows linearly with the number of routes:
  * - a route and itself;
- * - a *refusal*, which is a call with a 4xx status, and the earlier call that has caused it;
- * - a route that writes back a value which it has read, and a few routes that change that value.
+ * - a call that was rejected with a 4xx status (a *refusal*), and the earlier call that caused the rejection;
+ * - a route that does a read-modify-write, and a few routes that change the same value.
  *
- * Most tests create their own rows. So two different calls conflict by their tables and columns, whatever their keys.
+ * Most tests create their own rows, so different calls rarely use the same keys. Their conflicts are therefore found by
+ * comparing only tables and columns.
  *
  * @see Warszawski, Bailis 2017, ACIDRain: Concurrency-Related Attacks on Database-Backed Web Applications
  */
@@ -54,26 +55,29 @@ export interface Conflict {
   readonly suspicion: (typeof SUSPICIONS)[number]
   /** Every route that takes part in the conflict. */
   readonly routes: readonly string[]
-  /** The two routes of the first example. */
+  /** The routes of the first pair of calls in `examples`. */
   readonly pair: readonly [string, string]
-  /** The pairs of calls with which to search the conflict, the most promising first. One that works is enough. */
+  /** The pairs of calls that may expose the conflict, most promising first. The search needs only one working pair. */
   readonly examples: readonly Example[]
-  /** The conflicting statements. An example counts only if it sends them, and its calls meet in their table. */
+  /** The conflicting statements. To test the conflict, a pair of calls must send them and access the same row. */
   readonly split?: Split
   /** True if the routes differ, and are paired only because the first may overwrite a write of the second. */
   readonly isOverwrite?: boolean
-  /** True for a refusal that is probably not a race, such as a failed check of a role. It is searched last. */
+  /**
+   * True if the second call's 4xx status probably has nothing to do with a race, as with a failed permission check.
+   * Such conflicts are searched last.
+   */
   readonly isUnlikely?: boolean
 }
 
 const EXAMPLES_MAX = 8
 
-/** One occurrence of a conflict in a pair of branches. The sightings with the same id are merged into a `Conflict`. */
+/** One occurrence of a conflict between two code paths. Occurrences with the same id are merged into a `Conflict`. */
 interface Sighting extends Omit<Conflict, 'examples' | 'routes'> {
   readonly examples: () => readonly Example[]
 }
 
-/** The most rival routes to search for one write that may overwrite them. One fix protects against all rivals. */
+/** A read-modify-write is raced against at most this many other routes, because one fix protects it against all. */
 const RIVALS_MAX = 3
 
 /**
@@ -120,8 +124,8 @@ export function conflictsOf(
         ...sighted('two calls', [a, b], examples, usesIn),
         ...sighted('two calls', [b, a], examples, usesIn),
       ]
-      // `anyRow` has no keys, and so omits the case in which one call uses the row that the other has inserted. Two
-      // calls of one test, with their real keys, show that case.
+      // `anyRow` ignores keys, so it misses the case in which one call uses a row that the other has inserted. To cover
+      // that case, also compare two calls from the same test with their real keys.
       const near = neighboursOf(one, other)
       return [...both([one[0], other[0]], (call) => anyRow.get(call) ?? []), ...(near ? both(near) : [])]
     }),
@@ -133,9 +137,7 @@ export function conflictsOf(
     .sort(bySuspicion)
 }
 
-/**
- * Counts the pairs of different routes that have conflicting statements, but are not among the examples of `searched`.
- */
+/** Counts the pairs of different routes that have conflicting statements, but that no conflict in `searched` covers. */
 export function pairsLeftOut(calls: readonly RecordedCall[], searched: readonly Conflict[]): number {
   const keyOf = (routes: readonly string[]) => String(routes.toSorted())
   const covered = new Set(
@@ -165,8 +167,8 @@ function mayOverwrite(call: RecordedCall, rival: RecordedCall): boolean {
 }
 
 /**
- * For each write that can overwrite the writes of other routes, keeps the sightings of up to `RIVALS_MAX` such routes.
- * Prefers routes that change different columns.
+ * For each write that may overwrite other routes' changes, keeps its conflicts with at most `RIVALS_MAX` of those
+ * routes. Prefers routes that change different columns.
  */
 function overwritesAmong(all: readonly Sighting[]): Sighting[] {
   const overwriting = all.filter(({ pair: [a, b], split }) => a !== b && split?.overwrite !== undefined)
@@ -185,8 +187,9 @@ export function bySuspicion(a: Pick<Conflict, 'suspicion'>, b: Pick<Conflict, 's
 }
 
 /**
- * Pairs each refusal with its cause. A refused call has stopped before its writes, so the recording does not show where
- * to interrupt it. These sightings therefore have no `split`, and the search finds the points itself.
+ * Pairs each call that got a 4xx status with the earlier call that caused it. The rejected call never reached its
+ * writes, so the recording does not show where to interrupt it. The results therefore have no `split`, and the search
+ * finds those points by running the calls.
  */
 function refusalSightings(calls: readonly RecordedCall[]): Sighting[] {
   return refusalsOf(calls).map((example) => ({
@@ -213,8 +216,9 @@ function merged(all: readonly Sighting[]): Conflict | undefined {
     .sort((a, b) => doubts(a.example) - doubts(b.example) || a.rank - b.rank)
     .slice(0, EXAMPLES_MAX)
     .map(({ example }) => example)
-  // If two routes conflict but have no example, the conflict stays, so that the report can list it as a gap in the
-  // tests. A single route may simply have been called only once, so its conflict is dropped.
+  // There may be no pair of calls with which to test the conflict. If it involves two routes, keep it, so that the
+  // report lists it as a coverage gap. If it involves one route, drop it, because the tests may call that route only
+  // once.
   if (examples.length === 0 && best.pair[0] === best.pair[1]) return undefined
   const { pair } = all.find((one) => examples[0] && one.examples().includes(examples[0])) ?? best
   return { ...best, pair, routes: [...new Set(all.flatMap((one) => one.pair))], examples }

@@ -11,12 +11,14 @@ import { grouped, kindOf, pathOf, varied } from '../record/calls.ts'
 import type { Conflict } from './conflicts.ts'
 import { actionOf } from './scenario.ts'
 
-/** A check for crashes is planned and reported like a conflict of two routes. This text stands for the second route. */
+/**
+ * A crash check is planned and reported like a conflict between two routes, with this text as the second route's name.
+ */
 export const CRASH = 'a crash'
 
 /**
- * The most requests with the same SQL to check. One is not enough, because only later requests show the harm. For
- * example, the first user that a test registers may never sign in.
+ * How many requests with the same SQL are checked. One is not enough, because damage only shows if a later request
+ * depends on the missing write. For example, the first user that a test registers may never sign in.
  */
 const CALLS_MAX = 6
 const LATER_MAX = 30
@@ -45,7 +47,8 @@ export function crashScenarioOf(call: RecordedCall, calls: readonly RecordedCall
       [...rowsOnlyIn(now, state, table), ...rowsOnlyIn(state, now, table)].map(([key]) => `${table} ${key}`),
     )
   const own = new Set(changedIn(after))
-  // Once the rows show none of the request's changes, a test has reset them. Later requests cannot show any harm.
+  // Stop where the request's changes have disappeared from the database. A test has reset the rows there, so the crash
+  // cannot affect the requests that follow.
   const end = following.findIndex((one) => !changedIn(one.state).some((row) => own.has(row)))
   const later = following
     .slice(0, end < 0 ? undefined : end)

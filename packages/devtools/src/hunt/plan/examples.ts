@@ -1,8 +1,8 @@
 /**
- * Chooses the recorded calls with which a conflict, a possible race between statements, is searched. Pure.
+ * Chooses the pairs of recorded calls with which the search tests a conflict (a possible race). Pure.
  *
- * The *distance* of two calls is how far apart they are in the recording. Calls that are near each other probably use
- * the same test data. A *forked* call is one of a Python or Ruby test, which is repeated in a fork of that test.
+ * The *distance* between two calls is how far apart they are in the recording. Nearby calls are preferred, because they
+ * probably use the same test data.
  */
 import { isDeepStrictEqual } from 'node:util'
 import type { RecordedCall } from '../model.ts'
@@ -16,12 +16,12 @@ import { conflicts, type Use, usesOf } from './uses.ts'
 export type Example = readonly [RecordedCall, RecordedCall]
 
 /**
- * The calls of one route that have the same SQL and status. Calls that cannot be repeated are included only if the
+ * The calls of one route that have the same SQL and status. Calls that cannot be replayed are included only if the
  * branch has no others.
  */
 export type Branch = readonly [RecordedCall, ...RecordedCall[]]
 
-/** Two branches can form many pairs of calls. Only this many, the nearest ones, are checked for a common row. */
+/** There can be many possible pairs of calls, so only this many of the closest pairs are checked for a shared row. */
 const NEAREST = 50
 
 export function branchesOf(calls: readonly RecordedCall[]): Branch[] {
@@ -35,14 +35,14 @@ export function branchesOf(calls: readonly RecordedCall[]): Branch[] {
   })
 }
 
-/** Returns the first and the last call of a branch. If one of them cannot be repeated, the other may still work. */
+/** Returns the first and the last call of a branch. If one of them cannot be replayed, the other may still work. */
 export function endsOf(branch: Branch): RecordedCall[] {
   return [...new Set([branch[0], branch.at(-1) as RecordedCall])]
 }
 
 /**
- * Pairs a call with itself: the last call of the test that uses this branch most often. That call is the closest to a
- * limit, such as the number of failed logins. Returns nothing if no test uses the branch twice.
+ * Finds the test that takes this code path most often, and pairs its last such call with itself. That call is the
+ * closest to reaching a limit, such as the number of failed logins. Returns nothing if no test takes the path twice.
  */
 export function lastOfSeries(branch: Branch): Example[] {
   const [longest = []] = [...grouped(branch, ({ script }) => script).values()].sort(
@@ -55,8 +55,8 @@ export function lastOfSeries(branch: Branch): Example[] {
 }
 
 /**
- * Simulates two users who send the same request. The second gets the credentials of the nearest request by another
- * user. Returns nothing for a forked call, because a fork sends the credentials of its own test.
+ * Simulates two users who send the same request. The second request gets the credentials of the nearest request by
+ * another user. Returns nothing for Python and Ruby tests, whose forks always send their own test's credentials.
  */
 export function withOtherUser([call]: Branch, calls: readonly RecordedCall[]): Example[] {
   const user = userOf(call.request)
@@ -70,7 +70,7 @@ export function withOtherUser([call]: Branch, calls: readonly RecordedCall[]): E
   return [[call, { ...call, request: withCredentialsOf(call.request, other.request) }]]
 }
 
-/** Returns the nearest two calls of one test that use a common row. */
+/** Returns the closest pair of calls that belong to the same test and access the same row. */
 export function neighboursOf(ones: Branch, others: Branch): Example | undefined {
   const keysOf = (call: RecordedCall, writes: boolean) =>
     usesOf(call).flatMap((use) =>
@@ -91,13 +91,14 @@ export function neighboursOf(ones: Branch, others: Branch): Example | undefined 
 }
 
 /**
- * Returns pairs of different calls from two branches that may use a common row, the most promising first: two calls of
- * one test, a request that is moved into the test of the other call (see `move.ts`), and calls of two tests.
+ * Returns pairs of calls, one from each branch, that may access the same row. The most promising come first: two calls
+ * from the same test, then a pair in which one request is rewritten to use the other's ids (see `move.ts`), and then
+ * unchanged calls from different tests.
  */
 export function meetingsOf(ones: Branch, others: Branch, calls: readonly RecordedCall[]): Example[] {
   const isFixed = !isMovable(ones[0]) || !isMovable(others[0])
-  // A job or an operation cannot be moved to another test, and its keys may not show the common row. So the nearest
-  // pair in one test is tried anyway.
+  // A job or an operation cannot be rewritten to use another test's ids. So fall back to the closest pair within one
+  // test, which may share a row even if its SQL does not show that.
   const near =
     neighboursOf(ones, others) ?? (isFixed && ones !== others ? pairsInOneTest(ones, others)[0] : undefined)
   const far = nearestPairs(endsOf(ones), () => others).find(
@@ -127,7 +128,7 @@ function nearestPairs(
     .filter(([a, b]) => !isSameRequest(a, b) && !needsIdFrom(a, b))
 }
 
-/** False for forked calls, because their bodies are not recorded and may differ. */
+/** Always false for calls in Python and Ruby tests, because their bodies are not recorded and may differ. */
 function isSameRequest(a: RecordedCall, b: RecordedCall): boolean {
   return a.request !== undefined && a.image === undefined && isDeepStrictEqual(a.request, b.request)
 }
@@ -150,7 +151,7 @@ function movedInto(hosts: Branch, guests: Branch, calls: readonly RecordedCall[]
     .flatMap((host) => {
       const plain = moved(guest, host)
       const renewed = moved({ ...guest, request: withTokensOf(guest, host, calls) }, host)
-      // The moved request may need the token of the host's test, or its own, such as an administrator's. Try both.
+      // The rewritten request may need a token from the other test, or its original token (an admin's, say). Try both.
       const requests = isDeepStrictEqual(plain, renewed) ? [plain] : [plain, renewed]
       return requests.map((request): Example => [host, { ...guest, request, isMoved: true }])
     })
@@ -161,22 +162,22 @@ function isMovable({ request }: RecordedCall): boolean {
 }
 
 /**
- * A test of a limit sends one call that passes, and then one that is refused with a 4xx status. If both were sent at
- * once, both might pass. So each refused call is paired with its *cause*: the last call that wrote what it has read.
+ * Pairs each call that got a 4xx status with its *cause*: the last call that wrote the data it read. A test of a limit
+ * typically sends one call that succeeds and then one that is rejected. If they ran concurrently, both might succeed.
  */
 export function refusalsOf(calls: readonly RecordedCall[]): Example[] {
   return calls
     .filter(({ status }) => status >= 400 && status < 500)
     .flatMap((refused): Example[] => {
       const reads = usesOf(refused)
-      // The keys of some inserts are unknown. Such an insert may have made the very row that the refused call has
-      // found. `conflicts` would rule that out for a read with `isPinned`.
+      // If an insert's keys are unknown, it may have created the row that the rejected call found. Clear `isPinned` in
+      // that case, because `conflicts` assumes that an insert cannot affect a pinned read.
       const isRead = (write: Use) =>
         write.writes &&
         reads.some((read) => conflicts(write, write.keys.size === 0 ? { ...read, isPinned: false } : read))
       const earlier = calls.filter(({ id, script }) => id < refused.id && script === refused.script)
-      // Any earlier call may have written a session that the refused call reads too. The table that the refused call
-      // has read last is more likely the reason for the refusal, so a write to that table is preferred.
+      // Prefer a call that wrote the table which the rejected call read last, because that read probably led to the
+      // rejection. Earlier reads are often unrelated, such as loading the session.
       const last = reads.findLast(({ writes }) => !writes)
       const cause =
         earlier.findLast((one) => usesOf(one).some((use) => use.table === last?.table && isRead(use))) ??
@@ -186,21 +187,21 @@ export function refusalsOf(calls: readonly RecordedCall[]): Example[] {
 }
 
 /**
- * Guesses whether the refused call competes with its cause, so that both might pass if they were sent at once. The
- * status does not tell, because a limit may answer 403, and a check of the owner 404. These look like competition:
+ * Guesses whether a rejected call competes with the earlier call that caused the rejection, so that both might succeed
+ * if they ran concurrently. The status is no help, because a limit may return 403 and an ownership check 404. The calls
+ * are assumed to compete in these cases:
+ * - Both go to the same route.
+ * - The earlier call updates what the rejected call reads, as when it cancels an order that then cannot be shipped.
+ * - Both routes insert into the same table, as with two ways to book a seat.
  *
- * - Both calls go to one route.
- * - The cause updates what the refused call reads, as when it cancels an order that then cannot be shipped.
- * - The cause inserts into a table into which the refused route inserts too, as with two ways to book a seat.
- *
- * Otherwise the cause has probably just prepared the test, by adding a member without the role or by deleting the row.
+ * Otherwise the earlier call was probably just test setup, such as adding a member who lacks the required role.
  */
 export function mayPassLimit([cause, refused]: Example, calls: readonly RecordedCall[]): boolean {
   if (cause.name === refused.name) return true
   const successes = calls.filter(({ name, status }) => name === refused.name && status < 400)
   const own = usesOf(refused)
   const sent = new Set(usesOf(refused).map(({ statement }) => statement))
-  // A statement that the refused call has sent too, such as the update of a session, belongs to a middleware.
+  // Ignore writes that the rejected call also made, such as updating the session, because they come from a middleware.
   const writesOf = (call: RecordedCall) =>
     usesOf(call).filter((use) => use.writes && !sent.has(use.statement))
   const writes = successes.flatMap(writesOf)
@@ -213,8 +214,8 @@ export function mayPassLimit([cause, refused]: Example, calls: readonly Recorded
 }
 
 /**
- * For each call, returns the tables in which it writes what the other call reads. The second call is omitted unless the
- * search starts from the very rows that preceded it in the recording, because it may otherwise write other tables.
+ * For each call, returns the tables in which it writes data that the other call reads. The second call is included only
+ * if both were recorded with the same initial rows, because with other rows it may write different tables.
  */
 export function contestedTables([a, b]: Example): string[][] {
   const tablesOf = (own: Use[], other: Use[]): string[] =>
@@ -230,8 +231,8 @@ export function contestedTables([a, b]: Example): string[][] {
 }
 
 /**
- * True if the same rows preceded both requests. False for forked calls and operations, because their search does not
- * start from the recorded rows, but from those of a second run of the tests.
+ * True if the database had the same rows before both requests. Always false for operations and for Python and Ruby
+ * tests, because their search uses the rows from a second run of the tests instead of the recorded ones.
  */
 function startAlike(a: RecordedCall, b: RecordedCall): boolean {
   const isPlain = [a, b].every(({ image, operation }) => (image ?? operation) === undefined)

@@ -1,14 +1,14 @@
 /**
  * Plans at which calls a run of Python or Ruby tests is forked. See `search/forks.ts`.
  *
- * - An *image* is a forked test process that waits just before one call, so that the search can repeat the call.
+ * - An *image* is a forked test process that waits just before one call, so that the search can replay the call.
  * - A *key* names an image by its test and the number of its call: `test_pay#2` is the second call of `test_pay`.
  * - An *entry* is a `StopCondition`: the point at which the tests are paused. Here, that is once all images exist.
  */
 import { totalmem } from 'node:os'
 import type { Action, RecordedCall, StopCondition } from '../model.ts'
 
-/** The most images in one run of the tests. Each image is a process, and holds a socket to the `holdfast` process. */
+/** The maximum number of images per test run. Each image costs a process, and a socket to the `holdfast` process. */
 const MAX_IMAGES = 256
 /** The fraction of the machine's memory that all images together may take. */
 const MEMORY_SHARE = 0.25
@@ -24,11 +24,9 @@ export function imageAfter(key: string): string {
 }
 
 /**
- * Returns the keys of the images that the search of a scenario needs: one for each action that comes from a forked
- * test.
- *
- * A check for crashes may also have `after`: the rows before its second action. Rows are saved with each image, so the
- * call that follows the first action in its test then needs an image too.
+ * Returns the keys of the images (paused test processes) that a scenario needs: one for each action from a Python or
+ * Ruby test. A crash check may also need the rows as they were after its first action. Rows are only saved with an
+ * image, so the test's next call then gets an image too.
  */
 export function imagesOf({
   actions,
@@ -42,9 +40,11 @@ export function imagesOf({
 }
 
 /**
- * Returns two entries that make the same images. The first runs only the tests that these calls belong to. The second
- * is the fallback if the first fails: it runs all tests, because a test may depend on earlier ones.
- * @param operations the keys of the images, and not calls of `hunt.operation`. `StopCondition` has one field for both.
+ * Returns two ways to run the tests, which create the same images. The first runs only the tests that contain these
+ * calls. The second is a fallback that runs all tests, because a test may depend on earlier ones.
+ *
+ * @param operations the keys of the images, such as `test_pay#2`. `StopCondition` stores them in its `operations`
+ *   field.
  */
 export function forkEntries(operations: readonly string[]): [StopCondition, StopCondition] {
   const entry = { script: '', operations, isForked: true }
@@ -52,10 +52,11 @@ export function forkEntries(operations: readonly string[]): [StopCondition, Stop
 }
 
 /**
- * Returns the keys of the images for as many searches as one run of the tests can hold in memory. The images of the
- * first search are always included, even if they exceed the limit.
- * @param needs for each search, the keys of its images, with the most urgent search first
- * @param calls the recorded calls, which tell the size of a test process
+ * Chooses the images (paused test processes) for the next test run, covering as many searches as fit in memory. The
+ * images for the first search are always included, even if they exceed the limit.
+ *
+ * @param needs the keys of the images that each search needs, with the most urgent search first
+ * @param calls the recorded calls, which show how much memory a test process uses
  */
 export function packImages(needs: readonly (readonly string[])[], calls: readonly RecordedCall[]): string[] {
   const bytes = calls.reduce((most, { memoryBytes }) => Math.max(most, memoryBytes ?? 0), 1)

@@ -26,8 +26,8 @@ interface Exchange {
 type Replace = (value: string, name: string, isInPath?: boolean) => string
 
 /**
- * A shorter value, such as a quantity of 1, can equal a key by accident. It is replaced only if it is in the path, or
- * if its name suggests a key.
+ * A value shorter than this, such as a quantity of 1, can equal a key by accident. It is replaced only if it is in the
+ * URL path, or if its field name suggests a key.
  */
 const DISTINCTIVE_LENGTH = 5
 const KEY_NAME = /(^|[^a-z])(id|pk)s?\W*$|I[dD]s?$/
@@ -58,11 +58,11 @@ export function moved(guest: ObservedCall, host: ObservedCall): HttpRequest {
 }
 
 /**
- * Returns the guest's request with tokens from the host's test. Each token that the guest got from an earlier response
- * is replaced by the last token that the same route has issued before the host.
+ * Returns the request of `guest`, with tokens from the test that contains `host`. If a token came from an earlier
+ * response, it is replaced with the last token that the same route issued before `host` ran.
  *
- * `moved` cannot do this. The SQL does not show the ids inside a token, and a host such as a login sends no credentials
- * that could be copied.
+ * `moved` cannot do this, because the SQL does not reveal the ids inside a token, and `host` may have no credentials to
+ * copy (if it is a login, for example).
  */
 export function withTokensOf(
   guest: RecordedCall,
@@ -87,8 +87,8 @@ function stemOf(name: string): string {
 }
 
 /**
- * Returns the call's accesses to tables, with those first that most likely show the row which the call is about. Writes
- * come before reads, and later statements before earlier ones, because a request begins by reading its session.
+ * Sorts the call's table accesses by how likely they are to identify the row that the call is about. Writes come before
+ * reads, and later statements before earlier ones, because a request begins by reading its session.
  */
 function byRelevance(call: ObservedCall): Use[] {
   return usesOf(call)
@@ -109,8 +109,8 @@ function exchangesOf(guest: ObservedCall, host: ObservedCall): Exchange[] {
       let to: string | null | undefined
       if (rows.length > 0) to = row?.[column] ?? named ?? (exists() ? undefined : present.at(-1)?.[column])
       else if (KEY_NAME.test(column) && column !== 'id') to = named ?? row?.[column]
-      // The guest has searched for a value and found no row, as when it checks that a name is free. It gets the value
-      // that the host has found free, so that both compete for that value.
+      // The guest looked up a value and found no row, as when checking that a name is available. Use the value that the
+      // host looked up instead, so that both requests compete for it.
       else if (!inserts) to = named
       return typeof to === 'string' ? { table, column, from, to } : []
     })

@@ -1,14 +1,15 @@
 /**
- * Gives each split the id of its conflict. Splits with the same id are searched only once. Pure.
+ * Assigns ids to conflicts (possible races), so that duplicates are searched only once. Pure.
  *
- * A *split* is two statements of a call, and a statement of another call, the *rival*, that may come between them.
+ * A conflict is described by a *split*: two statements of one call, and a statement of another call (the *rival*) that
+ * may run between them.
  *
- * Different code can send the same SQL, so equal statements of different routes normally get different ids. There are
- * two exceptions. Call stacks can show that two routes run the same code. Without stacks, a statement that many routes
- * send is assumed to come from one middleware.
+ * Different code can send the same SQL, so equal statements in different routes normally get different ids. They share
+ * an id only if call stacks show that the routes run the same code or, without stacks, if so many routes send the
+ * statements that they probably come from a middleware.
  *
- * Both exceptions need the routes to have sent the same SQL earlier. A middleware begins each route alike, but the callers
- * of a helper differ, and one of them may have forgotten the lock that the others take.
+ * In both cases, the routes must also have sent the same SQL up to that point. That is usually true for a middleware.
+ * It is not true for the callers of a shared helper, one of which may have forgotten a lock that the others take.
  */
 import type { Frame } from '../../race/scheduler/task.ts'
 import { digest, type RecordedCall } from '../model.ts'
@@ -16,26 +17,27 @@ import { grouped, kindOf, shapesOf } from '../record/calls.ts'
 import type { Split } from './splits.ts'
 import { type Use, usesOf } from './uses.ts'
 
-/** How the two calls of an example are related. The same statements can race in one relation, and not in another. */
+/**
+ * Why two calls were paired. Each kind is searched separately, because the same statements may race for two users, for
+ * example, but not for one request that is sent twice.
+ */
 export type Relation = 'twice' | 'last of a series' | 'other user' | 'two calls' | 'refusal' | 'crash'
 
 /**
- * A statement counts as shared code if at least this many routes send it, and their other SQL differs. Fewer routes may
- * well send the same statement from different code.
+ * A statement is assumed to come from shared code if at least this many otherwise different routes send it. With fewer
+ * routes, the match could be a coincidence.
  */
 const MANY_ROUTES = 4
-/**
- * A statement counts as sent everywhere, as by a session middleware, if at least this fraction of the routes sends it.
- */
+/** If at least this fraction of all routes sends a statement, it is assumed to come from a global middleware. */
 const EVERYWHERE = 0.75
 /**
- * The code of a rival's statement is identified by this many of its innermost callers. That is usually enough to get
- * past the helper functions that all queries go through.
+ * How many stack frames identify the code that sent the other call's statement. This is usually enough to get past the
+ * helper functions that all queries go through.
  */
 const RIVAL_CALLERS = 3
 
 export class ConflictNames {
-  /** For each statement, the number of routes with otherwise different SQL that send it. */
+  /** For each statement, how many routes send it. Routes whose SQL is identical count as one. */
   readonly #counts: ReadonlyMap<string, number>
   readonly #routes: number
   /**
@@ -44,7 +46,7 @@ export class ConflictNames {
    */
   readonly #senders = new Map<string, Map<string, Map<string, readonly string[]>>>()
   readonly #codes = new Map<string, string | undefined>()
-  /** For a route and a statement, a hash of the SQL before that statement on each of the route's paths. */
+  /** For each route and statement, hashes of the SQL that precedes the statement, one for each code path. */
   readonly #earlierSql = new Map<string, Set<string>>()
 
   constructor(calls: readonly RecordedCall[]) {
@@ -71,15 +73,17 @@ export class ConflictNames {
     return (this.#counts.get(statement) ?? 0) >= MANY_ROUTES
   }
 
-  /** Returns the id of the split's conflict. The second argument names the interrupted route and its rival. */
+  /**
+   * Returns the id of the split's conflict. The second argument names the interrupted route, and then the other route.
+   */
   idOf(relation: Relation, [own = '', other = '']: readonly string[], { first, next, rival }: Split): string {
     // Both calls conflict in a middleware that almost all routes run. The rest of each route does not matter then, so
     // the id names only the middleware's statements.
     if (this.#isEverywhere(first) && this.#isEverywhere(rival) && first.table !== next.table)
       return [relation, this.#sqlBefore(own, first), first.statement, rival.statement].join(' ')
     const isShared = this.isShared(first) && this.isShared(next)
-    // If a route races with itself, equal call stacks do not merge it with other routes, because each route may pass
-    // other values to the shared code. Statements that many routes send are the exception.
+    // A route that races with itself gets its own id even if other routes have the same call stacks, because each may
+    // pass different values to the shared code. The exception is a pair of statements that many routes send.
     const known = isShared || relation === 'two calls' ? this.#codeOf(own, first, next) : undefined
     const callers = this.#stacksOf(other, rival)[0]?.slice(0, RIVAL_CALLERS)
     const rivalCode = this.isShared(rival) ? '' : (callers ?? other)
@@ -88,7 +92,10 @@ export class ConflictNames {
     return [relation, earlier, code, first.statement, next.statement, rivalCode, rival.statement].join(' ')
   }
 
-  /** Returns the routes that are not searched separately for a race between these two statements of `route`. */
+  /**
+   * Returns the routes that send these two statements from the same code as `route`, so that one search covers them
+   * all.
+   */
   routesSharing(route: string, first: Use, next: Use): string[] {
     if (!this.isShared(first) || !this.isShared(next)) return []
     const code = this.#codeOf(route, first, next)
@@ -111,7 +118,7 @@ export class ConflictNames {
     }
   }
 
-  /** Returns a text that is equal for routes that send the same SQL before each of these statements. */
+  /** Returns a string that is equal for routes that send the same SQL before each of these statements. */
   #sqlBefore(route: string, ...uses: Use[]): string {
     return uses.map(({ statement }) => [...(this.#earlierSql.get(route + statement) ?? [])].sort()).join('/')
   }

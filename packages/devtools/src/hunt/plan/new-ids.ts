@@ -9,8 +9,8 @@ import type { RecordedCall } from '../model.ts'
 import { comparable, FOREIGN_KEY, isStored, rowsOf, sends, type Use, usesOf } from './uses.ts'
 
 /**
- * Returns the call's uses without their keys, so that they conflict with any row of their tables. Omits the uses of a
- * row that the call has just inserted, and of that row's children, because no other call knows the row yet.
+ * Returns the call's table accesses with their keys removed, so that each matches any row of its table. Omits accesses
+ * to a row that the call has just inserted, and to its child rows, because no other call can know that row yet.
  */
 export function onAnyRow(call: RecordedCall): Use[] {
   const uses = usesOf(call)
@@ -41,8 +41,8 @@ export function needsIdFrom(earlier: RecordedCall, later: RecordedCall): boolean
   const uses = usesOf(later)
   return creationsOf(earlier).some((creation) => {
     const { table, primaryKey } = creation
-    // The later call may have found the row by its name, and learned the id from the database. So an id counts only if
-    // the request has sent it, or if it is in the call's first use of the table.
+    // The later call may have looked the row up by name, and so learned its id from the database. It depends on the
+    // earlier response only if the id is in its request, or in its first access to the table.
     const opening = uses.find((use) => use.table === table)
     const isNewId = (use: Use, column: string, id: string) =>
       (use.table === table ? column === primaryKey : refersTo(column, table)) &&

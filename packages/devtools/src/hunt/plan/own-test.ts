@@ -1,10 +1,12 @@
 /**
- * Adapts a recorded scenario, so that its first request can be repeated inside its own test. Pure.
+ * Adapts a recorded scenario, so that its first request can be replayed inside its own test. Pure.
  *
- * For a search, the tests run a second time and are paused. If a stub, a signing key or a cache of the paused test
- * holds the ids of that second run, the recorded request and rows do not work there. The test is then paused at that
- * very request, and the search uses the request and the rows of the second run. The scenario's other requests get the
- * new ids too. Old and new ids are matched by position, because both runs have made their rows in the same order.
+ * The search runs the tests a second time, and that run may generate different ids. If a stub, a signing key or a cache
+ * depends on the new values, the recorded request and rows no longer work. The search then pauses the test just before
+ * that request, and uses the request and rows of the second run instead.
+ *
+ * The scenario's other requests are rewritten to use the new ids. Old and new ids are matched by position, because both
+ * runs insert their rows in the same order.
  */
 import type { DatabaseState } from '../database-state.ts'
 import { type Action, type CrashScenario, digest, type HttpRequest, type HuntScenario } from '../model.ts'
@@ -19,7 +21,9 @@ export interface PausedCall {
   readonly atMs: number
 }
 
-/** A shorter value, such as a quantity of 1, can equal an id by accident. It is replaced only in a path. */
+/**
+ * A value shorter than this, such as a quantity of 1, can equal an id by accident, so it is replaced only in URL paths.
+ */
 export const DISTINCTIVE_LENGTH = 6
 
 export function inOwnTest<S extends HuntScenario | CrashScenario>(scenario: S, paused: PausedCall): S {

@@ -2,7 +2,7 @@
  * Turns recorded calls into what a search needs: actions, rows, and where to pause the command. Pure.
  *
  * For a search, the user's command runs a second time. An *entry* is the point at which that run is paused, so that its
- * process can repeat the calls. An *example* is two recorded calls to search.
+ * process can replay the calls. An *example* is a pair of recorded calls to search.
  */
 import { EMPTY_CATALOG } from '../../sql/catalog.ts'
 import type { DatabaseState } from '../database-state.ts'
@@ -16,16 +16,17 @@ import type { ConflictNames } from './names.ts'
 import { usesOf } from './uses.ts'
 
 /**
- * True if the calls can be repeated at this entry. The callback of `hunt.operation` exists only in the script that
- * created it, so an operation needs an entry in that script.
+ * True if the calls can be replayed while this script is paused. Requests can run in any script, but the callback of
+ * `hunt.operation` exists only in the script that created it.
  */
 export function canRunAt(example: Example, { script }: StopCondition): boolean {
   return example.every((call) => call.operation === undefined || call.script === script)
 }
 
 /**
- * Returns the entries to try for these calls, the best first. The first is at the first request of their test file,
- * because that is reached soonest. The fallback is at the example's own request, which may need the stubs of its test.
+ * Returns the points at which the tests can be paused to replay these calls, best first. The first request of their
+ * test file is preferred, because it is reached soonest. The fallback is to pause at the recorded request itself, in
+ * case it needs its test's stubs.
  */
 export function entriesOf(example: Example, { calls, exitCode }: HuntRecording): StopCondition[] {
   const { script, isTest } = example[0]
@@ -54,9 +55,9 @@ export function entriesOf(example: Example, { calls, exitCode }: HuntRecording):
 }
 
 /**
- * Returns a pattern such as `POST /orders/*`, by which the second run recognizes this request. Any segment of the path
- * may be an id that differs in that run. So the pattern spells out only as many segments of the call's name as it takes
- * to exclude the earlier requests of other routes.
+ * Returns a pattern such as `POST /orders/*`, which identifies this request when the tests run again. Any path segment
+ * may be an id that changes between runs, so the pattern keeps only as many literal segments as it needs to exclude
+ * earlier requests to other routes.
  */
 function patternOf({ id, script, name, request }: RecordedCall, calls: readonly RecordedCall[]): string {
   const segments = segmentsOf(`${request?.method} ${request?.url}`)

@@ -1,11 +1,11 @@
 /**
- * Finds the points at which another call, the *rival*, can come between two statements of a call. Pure.
+ * Finds the points at which interrupting a call with another call (the *rival*) could expose a race. Pure.
  *
- * A *use* is one access of a statement to a table. Two uses conflict if their order can matter.
+ * A *use* is one statement's access to one table. Two uses conflict if their order can matter.
  *
- * Two calls are not serializable only if their conflicts form a cycle. So one call has a statement that conflicts with
- * the rival, and a later one that does too. One schedule shows that cycle: the call runs up to the later statement, the
- * whole rival runs, and the call ends. This is a *split*. See docs/design/hunt.md.
+ * Two calls can only be non-serializable if their conflicts form a cycle, which requires one call to have two
+ * statements that both conflict with the rival. A single schedule exposes that cycle: the call pauses before its second
+ * statement, the rival runs completely, and then the call finishes. This is a *split*. See docs/design/hunt.md.
  *
  * @see Ketsman, Koch, Neven, Vansummeren 2020, Deciding Robustness for Lower SQL Isolation Levels
  */
@@ -13,16 +13,17 @@ import { conflicts, type Use } from './uses.ts'
 
 export interface Split {
   /**
-   * The call's use before the interruption: a read that the rival can make stale, or a write that it sees too early.
+   * The conflicting access before the interruption: either a read that the other call makes stale, or a write that the
+   * other call sees too early.
    */
   readonly first: Use
-  /** The call's second use that conflicts with the rival, and so closes the cycle. */
+  /** The interrupted call's second access that conflicts with the other call. */
   readonly next: Use
-  /** The rival's use that conflicts with `first`. */
+  /** The other call's access that conflicts with `first`. */
   readonly rival: Use
-  /** A later write of the call that would undo the rival's write, because it stores a value that `first` has read. */
+  /** A later write that stores a value which `first` has read, and so would undo the other call's write. */
   readonly overwrite?: Use | undefined
-  /** How many statements the call sends before the rival runs. */
+  /** How many statements the call sends before it is interrupted. */
   readonly steps: number
 }
 
@@ -66,8 +67,8 @@ export function overwrites(read: Use, write: Use, rival: Use): boolean {
 }
 
 /**
- * True if the rival inserts a row that `use` cannot find. That is so if `use` addresses a row that its own call has
- * just inserted, or reaches an existing parent row through a foreign key.
+ * True if `rival` inserts a row that cannot affect `use`. That is the case if `use` selects a row that its own call has
+ * just inserted, or joins an existing parent row through a foreign key.
  */
 function isBlindTo(use: Use, rival: Use, own: readonly Use[]): boolean {
   if (!rival.inserts || use.inserts) return false

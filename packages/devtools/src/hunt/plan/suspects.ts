@@ -15,7 +15,10 @@ export interface Suspect {
   readonly routes: readonly string[]
   /** For example `reads a row of account, and then overwrites it`. */
   readonly text: string
-  /** The places of the read and the write, as `file:line` or only as the file. Empty if no call stack was recorded. */
+  /**
+   * The source locations of the read and the write, as `file:line` or just the file. Empty without a recorded call
+   * stack.
+   */
   readonly lines: readonly string[]
 }
 

@@ -1,8 +1,8 @@
 /**
- * Describes how a call uses tables and rows, and when the uses of two calls conflict. Pure.
+ * Describes how a call accesses tables and rows, and decides when two calls conflict. Pure.
  *
- * A *use* is one access of a statement to a table. Its `keys` are the column values by which it selects or inserts
- * rows. Two uses *conflict* if their order can matter.
+ * A *use* is one statement's access to one table. Its `keys` are the column values by which it selects or inserts rows.
+ * Two uses *conflict* if their order can matter.
  */
 import { unescape as decoded } from 'node:querystring'
 import type { StepStatement } from '../../race/scheduler/task.ts'
@@ -100,12 +100,10 @@ function analyzed(call: Call): Use[] {
   })
 }
 
-/**
- * Matches an id that is long enough to be generated. A shorter one may be a constant, or a value that was read plus 1.
- */
+/** Matches an id that is long enough to be randomly generated. A shorter one may be a constant, or `max(id) + 1`. */
 const GENERATED_ID = /^\S{16,}$/
 /**
- * Matches a UUID of version 4 or 7, which is random. Another id may be a hash, which a second call would compute too.
+ * Matches a random UUID (version 4 or 7). Other ids may be hashes, for which two calls could compute the same value.
  */
 const RANDOM_UUID = /^[\da-f]{8}-?[\da-f]{4}-?[47][\da-f-]{19,21}$/
 
@@ -200,8 +198,8 @@ export function conflicts(a: Use, b: Use): boolean {
 }
 
 /**
- * True if the insert cannot have made the one existing row that the other use looks up. The insert has a generated id,
- * and the look-up is by primary key. A look-up whose keys `onAnyRow` has removed is assumed to be by primary key.
+ * True if an insert cannot affect a lookup, because the insert generates a new id while the lookup selects one existing
+ * row by primary key. If `onAnyRow` has removed the lookup's keys, it is assumed to use the primary key.
  */
 function addsOtherRow(insert: Use, { isPinned, keys, primaryKey }: Use): boolean {
   return (
@@ -210,7 +208,7 @@ function addsOtherRow(insert: Use, { isPinned, keys, primaryKey }: Use): boolean
 }
 
 /**
- * Returns the tables in which two calls conflict on a common row.
+ * Returns the tables in which two calls conflict on the same row.
  * @param sent the statements of each call
  * @param state the rows before both calls
  */

@@ -1,13 +1,12 @@
 /**
- * Recognizes the tables in which a library keeps a copy of each version of a row, as SQLAlchemy-Continuum,
- * django-simple-history and Hibernate Envers do. Pure.
+ * Recognizes history tables, in which a library such as SQLAlchemy-Continuum, django-simple-history or Hibernate Envers
+ * keeps each version of a row. Pure.
  *
- * Almost any two concurrent writes leave such a table in a state that no serial order has, even if the original rows
- * are right. If the original rows are wrong, their own table shows it. So the search neither interrupts a call for the
- * version tables, nor compares them.
+ * The search ignores these tables, because almost any two concurrent writes leave a history that no serial order
+ * produces, even if the original rows are correct. A real race still shows in the original table.
  *
- * A ledger must not be mistaken for a version table. It differs by an extra column such as an amount, or by a primary
- * key that has the name of one of the original table's columns.
+ * A ledger must not be ignored in this way. So a table does not count as a history table if it adds a data column, such
+ * as an amount, or if its primary key has the same name as a column of the original table.
  */
 import { isBookkeeping } from '../../sql/accesses.ts'
 import type { SqlCatalog } from '../../sql/catalog.ts'
