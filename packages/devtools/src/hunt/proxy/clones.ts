@@ -10,7 +10,9 @@ import { databaseCommandOf } from '../../sql/rewrite.ts'
 import { type DatabaseAddress, databaseName, digest } from '../model.ts'
 import { connectTo, withClient } from './upstream.ts'
 
-/** A statement without an effect, to send in place of a suppressed one. Some drivers reject the reply to empty SQL. */
+/**
+ * A no-op to send instead of a suppressed statement. Empty SQL would not work, because some drivers reject its reply.
+ */
 export const NO_OPERATION = 'unlisten holdfast'
 
 /**
@@ -52,7 +54,7 @@ export class Clones {
   readonly #current = new Map<string, Promise<string>>()
   /** Maps the name of each clone to an address from which the clone can be dropped. */
   readonly #all = new Map<string, DatabaseAddress>()
-  /** The clones that stand for databases which the command has created itself, as test runners do. */
+  /** The clones that were created in place of the command's own CREATE DATABASE, which test runners often send. */
   readonly #created = new Set<string>()
   /** The reason why a clone could not be made. */
   failure: Error | undefined
@@ -62,9 +64,10 @@ export class Clones {
   }
 
   /**
-   * Returns a new set of clones, which are copied from these clones and not from the user's databases.
-   * @param used the clone that the recording has used. If the tests have created it, every new clone is copied from it,
-   *   because the tests may give their database another name in each run.
+   * Returns a new set of clones, which are copied from these clones instead of the user's databases.
+   *
+   * @param used the clone on which the tests were recorded. If the tests created that database themselves, every new
+   *   clone is copied from it, because they may choose a different database name in each run.
    */
   derive(used = ''): Clones {
     return new Clones(async (address) =>
@@ -86,7 +89,10 @@ export class Clones {
     this.#current.set(databaseName(address), Promise.resolve(clone))
   }
 
-  /** If the SQL creates, changes or drops a database, returns SQL that does so with a clone. */
+  /**
+   * Rewrites CREATE, ALTER and DROP DATABASE, so that they cannot affect the user's databases. Returns undefined for
+   * other SQL.
+   */
   async confine(sql: string, from: DatabaseAddress): Promise<string | undefined> {
     const command = databaseCommandOf(sql)
     if (command === undefined) return undefined

@@ -1,8 +1,8 @@
 /**
- * The PostgreSQL proxy of one launched command. It has one loopback port for each database server and each process of
- * the application that asks for one, so that the port tells which process has connected.
+ * The PostgreSQL proxy for one run of the user's command. Each application process gets its own loopback port for each
+ * database server, so the port identifies the process that has connected.
  *
- * A *clone* is a temporary copy of a database. A *fork* is a forked Python or Ruby test process that repeats one call.
+ * A *clone* is a temporary copy of a database. A *fork* is a forked Python or Ruby test process that replays one call.
  * It cannot share its parent's connections, so it reconnects, and the proxy restores the state of each session.
  */
 import { once } from 'node:events'
@@ -32,7 +32,9 @@ interface Clones {
 const CANCEL = 80_877_102
 const SSL = 80_877_103
 const GSS = 80_877_104
-/** Holdfast's own code for a startup message. A fork sends it in place of a login, to continue a saved session. */
+/**
+ * A custom startup code. A forked test process sends it instead of logging in, to resume its parent's saved session.
+ */
 const RESUME = 80_877_200
 const CLEARTEXT_PASSWORD = 3
 
@@ -46,11 +48,11 @@ export class PgProxy {
   readonly #clones: Clones | undefined
   readonly #warn: (text: string) => void
   readonly #routes = new Map<number, { readonly listener: Server; readonly server: ServerAddress }>()
-  /** The sessions that a client can ask to continue. Set only if the clients are forks. */
+  /** The saved sessions that clients can resume. Set only if the clients are forked test processes. */
   readonly #saved: readonly (SavedSession | undefined)[] | undefined
   /**
-   * For each set of login parameters, the server connection of the last fork, which the next fork reuses. A new
-   * connection would be slower, because PostgreSQL would have to load its catalog caches again.
+   * For each set of login parameters, the server connection that the last forked test process used, kept for the next
+   * one. A new connection would be slower, because PostgreSQL would have to load its catalog caches again.
    */
   readonly #spares = new Map<string, Upstream>()
   readonly #clients = new Set<Socket>()
@@ -117,8 +119,8 @@ export class PgProxy {
     try {
       if (saved === undefined) client.write(upstream.greeting)
       else await session.restore(saved)
-      // A search moves all sessions of its second copy of the application to the clone of the first. A session that was
-      // still logging in has missed that move, so check its clone again.
+      // Before a search, the second application instance's sessions are moved to the first instance's database clone. A
+      // session that was still logging in at that time was missed, so move it now.
       const target = (await this.#clones?.of(login.address)) ?? session.target
       if (target.database !== session.target.database) await session.moveTo(target)
       await session.serve(incoming, (group) => this.#handle(session, group))
@@ -165,9 +167,10 @@ function withDefaultHost(server: ServerAddress): ServerAddress {
 }
 
 /**
- * Reads the startup message, and declines TLS. The client is asked for its password only if the server wants one. It is
- * asked for clear text, because `hunt` needs the password for its own connections to the same database. For a fork,
- * returns the number of its saved session instead.
+ * Reads the startup message, and declines TLS. If the server requires a password, asks the client for it in clear text,
+ * because `hunt` needs it for its own connections to the same database.
+ *
+ * If the client is a forked test process that resumes a saved session, returns that session's number instead.
  */
 async function readLogin(
   client: Socket,

@@ -1,8 +1,8 @@
 /**
- * One connection of the application through the proxy. The session cuts the client's messages into
- * statements, one per Query or Execute. Its handler decides when each runs, and when the client gets the reply.
+ * One connection of the application through the proxy. The session cuts the client's messages into statements, one per
+ * Query or Execute. Its handler decides when each runs, and when the client gets the reply.
  *
- * A *fork* is a forked Python or Ruby test process that repeats one call. It gets a new connection, on which the saved
+ * A *fork* is a forked Python or Ruby test process that replays one call. It gets a new connection, on which the saved
  * state of its test's session is restored.
  */
 import type { Socket } from 'node:net'
@@ -61,14 +61,14 @@ interface Exchange {
 }
 
 export interface Login {
-  /** The database as the application has named it. */
+  /** The database that the application asked to connect to. */
   readonly address: DatabaseAddress
   readonly parameters: Readonly<Record<string, string>>
   /** Identifies the application's process, if its adapter has redirected this connection to the proxy. */
   readonly owner: object | undefined
 }
 
-/** The state that a fork of the client expects on its connection. */
+/** The session state that a forked test process expects to find after it has reconnected. */
 export interface SavedSession {
   readonly login: Login
   readonly settings: readonly string[]
@@ -122,14 +122,20 @@ export class Session implements DriverClient {
   status = 'I'
   /** True between an Execute outside a transaction and the Sync that commits it. */
   isImplicit = false
-  /** `_ending` and `_ended` are named as in a client of `pg`. They tell the scheduler that the locks may be free. */
+  /**
+   * The scheduler reads `_ending` and `_ended`, as on a `pg` client, to learn that this session's locks may be
+   * released.
+   */
   _ending = false
   _ended = false
-  /** Set while a fork believes that it is still in its test's transaction. Holds the savepoints made since the fork. */
+  /**
+   * The savepoints that a forked test process has created since it was forked. Set only while that process believes
+   * that it is still inside its test's transaction.
+   */
   ownSavepoints: Set<string> | undefined
   /**
-   * True if the proxy has begun a transaction in place of the test's. The fork's code may never commit it, so the
-   * search ends it after the response.
+   * True if the proxy began the current transaction to replace the one that wrapped the test. The application may never
+   * commit it, so the search ends it after the response.
    */
   hasProxyTransaction = false
   readonly #client: Socket
@@ -165,7 +171,7 @@ export class Session implements DriverClient {
     return this.#upstream.processID
   }
 
-  /** The database that the session really uses. */
+  /** The database that the session actually uses. */
   get target(): DatabaseAddress {
     return this.#upstream.address
   }
@@ -256,7 +262,7 @@ export class Session implements DriverClient {
     await this.query('begin')
   }
 
-  /** Continues on another database, with the same settings and prepared statements. */
+  /** Reconnects the session to another database, and restores its settings and prepared statements. */
   moveTo(target: DatabaseAddress): Promise<void> {
     return this.borrow(async (query) => {
       const { rows } = await query(`rollback; ${SETTINGS}`)
@@ -439,7 +445,7 @@ function parseOwn(sql: string, declared: Buffer | string = '\0\0'): Buffer[] {
   return [message('C', 'Sholdfast\0'), message('P', `holdfast\0${sql}\0`, declared)]
 }
 
-/** Binds the client's parameters to other SQL. The client's prepared statement stays as it is. */
+/** Returns messages that run `sql` with the client's parameters, without changing the client's prepared statement. */
 function rewritten(messages: readonly Buffer[], sql: string, { declared }: Prepared): Buffer[] {
   if (typeOf(messages.at(-1)) === 'Q') return [...messages.slice(0, -1), message('Q', `${sql}\0`)]
   const rebound = (bytes: Buffer): Buffer => {

@@ -13,7 +13,7 @@ class QuietClient extends pg.Client {
   }
 }
 
-/** The SQLSTATE for a client that no line of `pg_hba.conf` admits. The server may admit the same client with TLS. */
+/** The SQLSTATE when no rule in `pg_hba.conf` allows the connection. The server may still accept it with TLS. */
 const NO_ACCESS_RULE = '28000'
 
 export async function connectTo(
@@ -28,7 +28,7 @@ export async function connectTo(
   } catch (error) {
     client.connection.stream.destroy()
     if ((error as { code?: string }).code !== NO_ACCESS_RULE || address.ssl) throw error
-    // Do not verify the certificate, as libpq does not by default.
+    // Skip certificate verification, which is also libpq's default.
     const ssl = { rejectUnauthorized: false }
     const secure = await connectTo({ ...address, ssl }, prepare).catch(() => Promise.reject(error))
     address.ssl = ssl
@@ -64,7 +64,7 @@ export interface Upstream {
   readonly greeting: Buffer
 }
 
-/** Logs in with the application's startup parameters, and returns the bare socket. */
+/** Logs in with the application's startup parameters, and returns the raw socket. */
 export async function openUpstream(
   address: DatabaseAddress,
   parameters: Readonly<Record<string, string>>,
