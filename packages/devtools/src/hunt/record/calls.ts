@@ -35,8 +35,8 @@ export function writtenTables(statements: readonly StepStatement[], catalog: Sql
 }
 
 /**
- * Takes the first item of each kind, then the second of each kind, and so on, up to `limit` items. The first item of
- * each kind is always taken, even beyond `limit`.
+ * Picks items round-robin: the first of each kind, then the second of each kind, and so on, up to `limit` items. Every
+ * kind gets at least one item, even if that exceeds `limit`.
  */
 export function varied<T>(items: readonly T[], kindOf: (item: T) => string, limit: number): T[] {
   return [...grouped(items, kindOf).values()]

@@ -13,7 +13,7 @@ export function credentialHeaders(request: HttpRequest | undefined): Record<stri
   )
 }
 
-/** Returns a text that is equal for requests of one session, or '' for a request without credentials. */
+/** Returns a string that is equal for requests of one session, or '' for a request without credentials. */
 export function userOf(request: HttpRequest | undefined): string {
   return Object.values(credentialHeaders(request)).join('\n')
 }

@@ -5,9 +5,9 @@ import { literalsOf } from '../../sql/format.ts'
 import type { RecordedCall } from '../model.ts'
 
 /**
- * Returns a name for the call's route. Replaces each segment of the path that the call has passed to the database, and
- * that is therefore a parameter: `GET /users/ada.json` becomes `GET /users/*.json`. Not every framework names its
- * routes, and the name must stay the same from run to run, because race files are named after it. Pure.
+ * Returns a stable name for the call's route, even if the framework provides none. Race files are named after it. A
+ * path segment that the call passed to the database is treated as a parameter, so `GET /users/ada.json` becomes
+ * `GET /users/*.json`. Pure.
  */
 export function labelOf({
   name,
@@ -22,7 +22,8 @@ export function labelOf({
     .flatMap((one) => accessesOf(one, EMPTY_CATALOG))
     .flatMap(({ kind, keys }) => (kind === 'insert' ? [] : [...keys.values()]))
   // A plain word may be a fixed part of the route even if it is sent to the database, as when `/orders/7/cancel` logs
-  // its action. So a word counts only if the route's pattern is unknown, and a query has searched for the word.
+  // its action. So treat a word as a parameter only if the route's pattern is unknown and a query has filtered by that
+  // word.
   const isParameter = (text: string, at: number): boolean =>
     /^[a-z_-]*$/i.test(text)
       ? !route && at > 1 && text !== '' && lookedUp.includes(text.toLowerCase())

@@ -26,12 +26,12 @@ export interface Project {
   readonly root: string
   readonly env: Environment
   readonly allow: readonly string[]
-  /** The local ports that were already listening when the hunt started. Undefined if the system does not tell. */
+  /** The local ports that were already listening when the hunt started. Undefined if they could not be listed. */
   readonly earlierPorts?: readonly number[] | undefined
   /** True if the database is on a temporary server. */
   readonly isTemporary?: boolean | undefined
   /**
-   * With `serve`, the cloned databases on which the recording runs. Otherwise it runs on the command's own databases.
+   * With `serve`, the database clones on which the tests are recorded. Without it, the tests use their own databases.
    */
   readonly clones?: Clones | undefined
   progress(text: string): void
@@ -165,7 +165,7 @@ export async function launch(project: Project, options: LaunchOptions): Promise<
 
 const warnings = new WeakMap<Project, Set<string>>()
 
-/** Each process of each run of the command sends the same warning. The user sees it once. */
+/** Shows a warning only once, although every process sends it again in each run of the command. */
 function warnOnce(project: Project, text: string): void {
   const shown = warnings.get(project) ?? new Set<string>()
   if (!shown.has(text)) project.progress(text)

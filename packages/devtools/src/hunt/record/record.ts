@@ -85,7 +85,7 @@ interface Open {
     isCertain: boolean
   }[]
   readonly obstacles: Set<string>
-  /** The outside services that the call has used, and that --allow does not admit. */
+  /** The outside services that the call has used, and that --allow does not permit. */
   readonly blocked: Set<string>
   readonly writes: WriteLog
   /**
@@ -339,9 +339,9 @@ class Recorder {
       for (const table of writtenTables([{ task: '', text, values: [] }], EMPTY_CATALOG))
         this.#outsideWrites.add(table)
     if (call === undefined) return void (this.#all.length > 0 && this.#background.add(transaction))
-    // A statement surely belongs to the call if the Node adapter says so, or if a Python or Ruby test is waiting for
-    // the call. Such a test's own code often sends the same queries as a request, which would otherwise look like a
-    // poller's.
+    // A statement certainly belongs to the call if the Node adapter says so, or if a Python or Ruby test is waiting for
+    // the call. Those tests often send the same queries between requests, so the statement could otherwise be mistaken
+    // for background work.
     const isCertain = group.note.call !== undefined || (call.source !== 'server' && !call.source.isNode)
     const statement = {
       task: '',

@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import { parseEnv } from 'node:util'
 import { HoldfastError } from 'holdfast/internal'
 
-/** Names and values. A name can occur several times, and its first value is the one that is in effect. */
+/** The names and values of secret variables. If a name occurs several times, its first value is the one in effect. */
 export type Secrets = readonly (readonly [name: string, value: string])[]
 
 const SECRET_NAME = /SECRET|TOKEN|PASS(WORD|WD|PHRASE|$|_)|KEY|CREDENTIAL|PRIVATE|SALT|PEPPER|DSN|WEBHOOK/i
