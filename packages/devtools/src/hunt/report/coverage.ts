@@ -16,7 +16,7 @@ export interface CallCoverage {
 export const NO_SQL = 'no SQL'
 const SEARCHED = 'searched'
 /**
- * The text for each result of a call's search. A call can be in several searches, and gets the first text that applies.
+ * The label for each kind of search result. If a call took part in several searches, the first matching label is used.
  */
 export const STATES = {
   searched: SEARCHED,
@@ -45,8 +45,8 @@ export function coverageOf(
   const reasonOf = (call: RecordedCall): string => {
     if (call.statements.length === 0) return NO_SQL
     if (call.status >= 400) return call.status < 500 ? 'refused' : 'failed'
-    // A call counts as covered if a searched call sends the same SQL. It also counts if its route shares all its
-    // conflicts (possible races) with other routes, whose calls were searched in its place.
+    // A call counts as covered if a searched call sends the same SQL, or if all of its route's possible races are in
+    // shared code that was searched through another route.
     const isCovered = kinds.has(kindOf(call)) || (suspected.has(call.name) && !represented.has(call.name))
     return isCovered ? STATES.clean : 'no conflict suspected'
   }

@@ -1,7 +1,7 @@
 /**
- * Lists the *gaps*: the conflicts, or possible races, that the hunt cannot decide with the existing tests. Usually no
- * test makes the two routes *meet*, that is, use a common row. A hunt is incomplete until the user has closed each gap
- * with a test, or has accepted it. Pure.
+ * Lists the coverage *gaps*: possible races that the hunt cannot check with the existing tests, usually because no test
+ * runs both routes on the same row. A hunt is incomplete until the user has added a test for each gap, or has accepted
+ * it. Pure.
  */
 import { ANY_TABLE } from '../../sql/accesses.ts'
 import type { Gap } from '../model.ts'
@@ -23,8 +23,9 @@ export function gapsOf(results: ReadonlyMap<Conflict, ConflictResult>): Gap[] {
         return [{ id: idOf(label, []), pair, reason: result.reason, remedy: result.remedy ?? '' }]
       const table = conflict.split?.first.table
       if (result.kind !== 'apart' || table === undefined || pair[0] === pair[1]) return []
-      // Some paths through two routes can never run on the same row. So there is no gap if the routes have met in this
-      // table in any search. For a write that may overwrite several routes, meeting one of them is enough.
+      // Some code paths of two routes can never run on the same row, so report no gap if any search got these routes to
+      // share a row of this table. For a write that may overwrite several routes, sharing a row with one of them is
+      // enough.
       const rivals = all.filter(
         (one) =>
           conflict.isOverwrite && one.conflict.isOverwrite && one.conflict.pair[0] === conflict.pair[0],

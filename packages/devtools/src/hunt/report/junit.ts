@@ -18,8 +18,8 @@ import {
 import { raceLines } from './terminal.ts'
 
 /**
- * A pair of routes can have several results, and its test case shows the first kind in this list. `apart` (the calls
- * need different rows) is last, so that it shows only if nothing of the pair could be searched.
+ * If a pair of routes has several results, its test case shows the one that comes first in this list. `apart` (the
+ * calls need different rows) is last, so that it shows only if the pair could not be searched at all.
  */
 const WORST_FIRST = ['unknown', 'untried', 'doubtful', 'clean', 'apart']
 
@@ -30,8 +30,8 @@ function worstOf(all: readonly ReportedResult[]): ReportedResult {
 }
 
 /**
- * Returns JUnit XML with one test case for the recording, and one for each race, each gap in the tests, and each pair
- * of routes without a race. A route in whose place another was searched is a skipped test case.
+ * Returns JUnit XML with one test case for the recording, and one for each race, each coverage gap, and each pair of
+ * routes without a race. A route that was only covered through another route with the same code is marked as skipped.
  */
 export function junitOf(report: HuntReport): string {
   const { results, problems, accepted, gaps = [] } = report

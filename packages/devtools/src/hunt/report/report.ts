@@ -21,12 +21,12 @@ import { type HuntFinding, placeOf } from '../search/findings/finding.ts'
 import type { UnfinishedRoute } from '../search/rounds.ts'
 import { type CallCoverage, NO_SQL, STATES } from './coverage.ts'
 
-/** The result of a conflict, or of a check for crashes. */
+/** The result of a conflict, or of a crash check. */
 export type ReportedResult = ConflictResult & {
   readonly pair: readonly [string, string]
-  /** Every route that takes part in the conflict or the check. */
+  /** Every route that is involved in this conflict or crash check. */
   readonly routes: readonly string[]
-  /** The routes whose own calls were run. The other routes only share the conflict or the check. */
+  /** The routes whose calls actually ran. The remaining `routes` were skipped because they send the same statements. */
   readonly searchedRoutes?: readonly string[]
   readonly isRemembered: boolean
 }
@@ -40,11 +40,13 @@ export interface HuntReport {
   readonly gaps?: readonly Gap[]
   /** The number of pairs of different routes that only --all-pairs would search. */
   readonly pairsLeftOut?: number
-  /** Set if the time limit has expired: an estimate of the --seconds that would have been enough. */
+  /** Set if the timeout has expired: an estimate of the --seconds that would have been enough. */
   readonly secondsNeeded?: number | undefined
-  /** Set if calls to outside services were blocked: the values that --allow lacks, and the command line with them. */
+  /**
+   * Set if calls to outside services were blocked: the missing --allow values, and a command line that includes them.
+   */
   readonly allowCommand?: { readonly missing: readonly string[]; readonly line: string } | undefined
-  /** The routes that still had conflicts to search when the time limit expired. */
+  /** The routes that still had conflicts to search when the timeout expired. */
   readonly unfinished?: readonly UnfinishedRoute[]
   /** Reasons why the recording is not complete. */
   readonly problems: readonly string[]
@@ -75,7 +77,7 @@ export function failuresOf(report: HuntReport): HuntFinding[] {
     .map(({ finding }) => finding)
 }
 
-/** Returns the results of the conflicts, without the checks for crashes. */
+/** Returns the results of the conflicts, without the crash checks. */
 export function conflictResultsOf({ results }: Pick<HuntReport, 'results'>): ReportedResult[] {
   return results.filter(({ pair }) => pair[1] !== CRASH)
 }
@@ -113,7 +115,9 @@ export function isComplete(report: HuntReport): boolean {
   return openGapsOf(report).length === 0 && !isAllApart(report)
 }
 
-/** True if the calls of every conflict needed different rows, so that nothing was searched, and no gap reports that. */
+/**
+ * True if nothing could be searched because every pair of calls needed different rows, and the report lists no gaps.
+ */
 export function isAllApart(report: HuntReport): boolean {
   const pairs = conflictResultsOf(report)
   return !report.gaps?.length && pairs.length > 0 && pairs.every(({ kind }) => kind === 'apart')
@@ -146,7 +150,7 @@ const LABELS = {
   none: 'without a conflict',
 } as const
 
-/** Maps each route to its key in `LABELS`. A route counts as racing or as searched only if it has run itself. */
+/** Maps each route to its key in `LABELS`. A route is labeled as racing or searched only if its own calls were run. */
 function routeVerdictsOf(report: HuntReport): Map<string, string> {
   const { calls = [] } = report
   const routesWith = (...standings: Standing[]) =>
@@ -154,7 +158,7 @@ function routeVerdictsOf(report: HuntReport): Map<string, string> {
       .flatMap((one) => findingsOf(report, one))
       .flatMap(({ pair, otherRoutes }) => [...pair, ...otherRoutes])
   const searched = searchedRoutesOf(conflictResultsOf(report))
-  // The search of a route skips the conflicts that another route has decided, so it says nothing about a race in them.
+  // Do not label a route as clean if it shares code that races in another route. Its own search skipped that code.
   for (const route of findingsOf(report, 'race').flatMap(unconfirmedRoutesOf)) searched.delete(route)
   const states = new Set([
     ...routesWith('race').map((route) => `${route} race`),
@@ -180,7 +184,7 @@ export function sharingRoutesOf(report: HuntReport): string[] {
   return [...routeVerdictsOf(report)].flatMap(([route, kind]) => (kind === 'sharing' ? route : []))
 }
 
-/** Returns the routes that run the racing code of a finding, but have not shown the race themselves. */
+/** Returns the routes that share the finding's racing code, but in which the race was not reproduced. */
 export function unconfirmedRoutesOf(finding: HuntFinding): string[] {
   const { pair, otherRoutes, alike = [] } = finding
   const routes = new Set([finding, ...alike].flatMap(({ cause }) => cause.routes))
@@ -296,7 +300,7 @@ export function reasonsOf(report: HuntReport): PairGroup[] {
   })
 }
 
-/** If outside services were blocked, returns a sentence for the user and the command that admits those services. */
+/** If outside services were blocked, returns a sentence for the user and the command that permits those services. */
 export function allowTexts({ allowCommand }: HuntReport): [] | [sentence: string, command: string] {
   if (allowCommand === undefined) return []
   const names = allowCommand.missing.map((one) =>
@@ -332,7 +336,9 @@ export function pairText({ pair }: { readonly pair: readonly string[] }): string
   return oneLine(pair.join(' × '))
 }
 
-/** Names the further routes of an entry. A route that needs its own fix is followed by the `file:line` of its write. */
+/**
+ * Lists the other routes that a finding affects. A route that needs its own fix includes the `file:line` of its write.
+ */
 export function otherRouteTexts({ otherRoutes, alike = [] }: HuntFinding): string[] {
   const placed = alike.map((one) =>
     [[...new Set(one.pair)].join(' × '), placeOf(one) ?? []].flat().join(' at '),

@@ -30,7 +30,7 @@ import {
   verdictOf,
 } from './report.ts'
 
-/** The most pairs of routes that are listed below one reason. */
+/** The maximum number of route pairs to list under one reason. */
 const MAX_PAIRS = 3
 /** How many unfinished or unconfirmed routes are listed. */
 const MAX_ROUTES = 10
@@ -76,7 +76,7 @@ export function titleOf(finding: HuntFinding): string {
 function otherRouteLines(finding: HuntFinding): string[] {
   const { otherRoutes, alike, cause } = finding
   if (otherRoutes.length === 0 && alike === undefined) return []
-  // A further route may only be the victim, whose write is lost.
+  // The text says "affects", because another route may be correct itself, and merely have its write overwritten.
   const what = alike === undefined ? 'cause affects' : `unhandled ${cause.unhandledError} is in`
   const where = otherRoutes.length > 0 ? plural(otherRoutes.length, 'more route') : 'other code of this route'
   return [`  the same ${what} ${where}:`, ...otherRouteTexts(finding).map((text) => `    ${text}`)]
@@ -210,7 +210,7 @@ function groupLines(label: string, { text, pairs }: PairGroup, width: number): s
   ].flatMap((line) => fitted(line, width))
 }
 
-/** Breaks a line that is too long at spaces. Its further lines are indented by four more columns than the first. */
+/** Wraps a long line at spaces. Continuation lines are indented by four more columns than the first. */
 function fitted(line: string, width: number): string[] {
   const indent = line.search(/\S/)
   const end = line.lastIndexOf(' ', width)
