@@ -1,9 +1,9 @@
 import { setTimeout as delay } from 'node:timers/promises'
 
-/** After an uncaught error, a request that sends no SQL for this long is assumed never to answer. */
+/** After an uncaught error, a request that sends no SQL for this long is assumed never to respond. */
 const SILENCE_TIMEOUT_MS = 500
 const SILENCE_POLL_INTERVAL_MS = 50
-/** Not every change is announced, so a waiting caller checks its condition again after this long. */
+/** Not every change triggers `notify`, so a waiting caller also rechecks its condition at this interval. */
 const RECHECK_INTERVAL_MS = 100
 
 /** Tracks the protocol messages that one copy of the application has in progress, and lets callers wait for a change. */
@@ -23,7 +23,7 @@ export class Activity {
     this.#messagesInProgress += 1
   }
 
-  /** Stops counting a message that has no reply yet. Call `beginMessage` when it continues. */
+  /** Marks a message as paused, so that it no longer counts toward `isBusy`. Call `beginMessage` when it resumes. */
   suspendMessage(): void {
     this.#messagesInProgress -= 1
     this.notify()

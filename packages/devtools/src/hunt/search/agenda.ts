@@ -1,12 +1,12 @@
 /**
- * Tracks which conflicts are decided, and what is left to try for the others. Does no I/O.
+ * Tracks which conflicts have a result, and what is left to try for the others. Does no I/O.
  *
- * - A *conflict* is a possible race between statements of two calls. It is *open* until a search has decided it, or
- *   until nothing is left to try.
- * - A *candidate* is two recorded calls that may show a conflict. A conflict has up to eight, and most candidates serve
- *   several conflicts. The calls *meet* if they use a common row.
- * - An *entry* is a point at which the tests are paused, so that their process can repeat the calls.
- * - The *first pass* runs one interleaving for each conflict. The *deeper search* follows it, and runs more.
+ * - A *conflict* is a possible race between statements of two calls. It is *open* until a search has reached a verdict,
+ *   or until nothing is left to try.
+ * - A *candidate* is a pair of recorded calls that may expose a conflict. A conflict has up to eight candidates, and
+ *   most candidates belong to several conflicts.
+ * - An *entry* is a point at which the tests are paused, so that the calls can be replayed in their process.
+ * - The *first pass* runs one interleaving for each conflict. The *deeper search* then runs more of them.
  */
 
 import type { HuntScenario, PairVerdict, StopCondition } from '../model.ts'
@@ -24,25 +24,25 @@ import type { Search } from './search.ts'
 export type Searched = Extract<PairVerdict, { kind: 'searched' }>
 
 /**
- * If the paused test has stubbed the sign-in, the recorded ids do not fit the stubbed user. Says how the calls then get
- * fitting ids: by running in their own test, or by borrowing the ids of the paused test.
+ * How the calls are adapted to a test that stubs the logged-in user, whose id differs from the recorded one. They
+ * either run inside their own test, or are rewritten to use the ids of the test that is paused.
  */
 export type Stubbing = Pick<HuntScenario, 'isInOwnTest' | 'borrowedIds'>
 
-/** Two recorded calls to search, and how far their search has got. */
+/** A pair of recorded calls to search, with the progress of that search. */
 export interface Candidate {
   readonly example: Example
   readonly relation: Relation
   /** For Python and Ruby, the keys of the calls at which the tests must be forked. Otherwise empty. */
   readonly images: readonly string[]
-  /** The entries at which the calls can still be tried. Empty when their search has ended. */
+  /** The remaining points at which the tests can be paused to try these calls. Empty once their search has finished. */
   entries: readonly StopCondition[]
-  /** How many starts of the application have failed to repeat the calls. */
+  /** How many times the calls could not be replayed, each time on a newly started application. */
   failures: number
   result?: ConflictResult
   /**
-   * The entry at which the calls were last searched. The next two fields say how the calls were made to work there, and
-   * what that search has seen.
+   * Where the tests were paused during the last search of these calls. `stubbing` says how the calls were adapted to
+   * that test, and `seen` holds what the search observed.
    */
   searchedAt?: StopCondition
   stubbing?: Stubbing
@@ -55,18 +55,18 @@ export interface Candidate {
   readonly deeper: ConflictResult[]
 }
 
-/** The placeholder entry with --serve. The search then sends its requests to a running server, and pauses nothing. */
+/** A placeholder for --serve, where the search sends its requests to a running server and has no tests to pause. */
 const SERVED: StopCondition = { script: '', operations: [] }
 
 /**
- * A *near miss* is a candidate whose calls have met, but have not sent the conflict's statements. After this many, the
- * conflict is closed, because its two paths through the code probably cannot run on the same row.
+ * A *near miss* is a pair of calls that accessed the same row, but did not send the conflicting statements. After this
+ * many, the conflict is closed, because its two code paths probably cannot run on the same row.
  */
 const NEAR_MISSES = 2
 
 /**
- * If this many candidates of a route fail even inside their own tests, the tests are not started again to pause at that
- * route's requests.
+ * Once this many of a route's candidates have failed even inside their own tests, the hunt stops restarting the tests
+ * to pause them at that route's requests.
  */
 const OWN_TEST_FAILURES = 2
 
@@ -85,9 +85,9 @@ const OTHER_ROWS: ConflictResult = { kind: 'apart', findings: [], reason: 'the c
 export class Agenda {
   readonly conflicts: readonly Conflict[]
   readonly #candidates = new Map<Example, Candidate>()
-  /** Maps the id of each conflict whose interleaving has run to the candidate that has run it. */
+  /** For each conflict whose interleaving has run, the pair of calls that ran it. Keyed by the conflict's id. */
   readonly #searchedBy = new Map<string, Candidate>()
-  /** Maps each candidate that has a finding to the conflicts of which it is an example. */
+  /** Maps each candidate that has produced a finding to the conflicts that it belongs to. */
   readonly #finders = new Map<Candidate, readonly Conflict[]>()
   readonly #ownTestFailures = new Map<string, number>()
   /**
@@ -129,8 +129,8 @@ export class Agenda {
   }
 
   /**
-   * Returns the candidates that still need a search, the most urgent first: the best candidate of each conflict, then
-   * the further candidates of races, and then the further candidates of checks for crashes.
+   * Returns the candidates that still need a search, most urgent first. The best candidate of each conflict comes
+   * first, then the fallback candidates for races, and finally those for crash checks.
    */
   waiting(conflicts: readonly Conflict[]): Candidate[] {
     const hasFailed = ({ result, pausedFor }: Candidate) => Number(result !== undefined && !pausedFor)
@@ -147,7 +147,7 @@ export class Agenda {
       .map(({ candidate }) => candidate)
   }
 
-  /** Notes what a search has seen, and which interleavings it has run. */
+  /** Stores what a search observed, and which interleavings it ran. */
   record(candidate: Candidate, entry: StopCondition, verdict: Searched, result: ConflictResult): void {
     const { statements, met, passesFirst, conflicts } = verdict
     const hasNotes = verdict.hasNotes || candidate.seen?.hasNotes === true
@@ -161,7 +161,7 @@ export class Agenda {
       )
   }
 
-  /** Reorders the entries of each candidate, so that the entry inside its own test is tried first. */
+  /** Makes each candidate try pausing inside its own test first, before any other point in the test run. */
   preferOwnTests(): void {
     const isLater = ({ occurrence }: StopCondition) => Number(occurrence === undefined)
     for (const candidate of this.#candidates.values())
@@ -169,8 +169,8 @@ export class Agenda {
   }
 
   /**
-   * Call this when some calls have worked only with the stub of a test. The suite evidently needs stubs, which explains
-   * the failures so far. So those failures are forgotten, and entries inside tests are preferred from now on.
+   * Call this when some calls worked only with a test's stub. Missing stubs probably explain the earlier failures too,
+   * so this resets the failure counts, and from now on prefers to run each call inside its own test.
    */
   noteStub(): void {
     if (this.#hasStubs) return
@@ -193,10 +193,11 @@ export class Agenda {
   }
 
   /**
-   * Returns the work of the default deeper search, in three parts. Each has its most suspicious candidate first.
-   * - `bodies`: the candidates without a finding in which the body of a response has differed.
-   * - `splits`: the candidates that were never tried, beginning with pairs of routes that were not searched yet.
-   * - `schedules`: the candidates without a finding, for schedules with more interruptions.
+   * Returns the extra searches to run after the first pass, in three groups. Each starts with its most suspicious
+   * candidate.
+   * - `bodies`: candidates that had no finding, but in which a response body differed.
+   * - `splits`: candidates that were never tried, beginning with pairs of routes that have not been searched yet.
+   * - `schedules`: candidates that had no finding, which are now run with more interruptions.
    */
   deeper(): [Search['depth'], Candidate[]][] {
     const all = this.conflicts.filter(({ relation, isOverwrite }) => relation !== 'crash' && !isOverwrite)
@@ -220,8 +221,8 @@ export class Agenda {
   }
 
   /**
-   * Returns the candidates for a search with --schedules: all that have worked in the first pass, and one untried
-   * candidate for each further pair of routes.
+   * Returns the candidates to search with --schedules: all that worked in the first pass, plus one untried candidate
+   * for each pair of routes that those do not cover.
    */
   explorable(): Candidate[] {
     const all = [...this.#candidates.values()].filter(({ relation }) => relation !== 'crash')
@@ -277,8 +278,8 @@ export class Agenda {
   }
 
   /**
-   * If the conflict is about a write that overwrites another route, returns the candidate in which the same write has
-   * already lost the update of some route. One fix protects against all routes, so this conflict needs no search.
+   * For a possible lost update between two routes, returns a candidate in which the same write has already caused a
+   * lost update. If there is one, this conflict needs no search, because the same fix protects against every route.
    */
   #overwriterOf({ isOverwrite, pair: [route], split }: Conflict): Candidate | undefined {
     if (!isOverwrite) return undefined
@@ -325,7 +326,7 @@ export class Agenda {
   }
 
   /**
-   * Returns the candidates whose calls have worked and used a common row, even if they have not sent the statements of
+   * Returns the candidates whose calls have worked and used the same row, even if they have not sent the statements of
    * the conflict.
    */
   #nearMissesOf(conflict: Conflict): Candidate[] {
@@ -335,12 +336,12 @@ export class Agenda {
   }
 }
 
-/** True if the calls have worked, and all their interleavings have run. */
+/** True if the calls could be replayed, and all their interleavings have run. */
 function isFinished({ result, pausedFor }: Candidate): boolean {
   return result?.kind === 'clean' && pausedFor === undefined
 }
 
-/** True if the first pass or the deeper search has run these very calls. */
+/** True if this pair of calls was itself searched, either in the first pass or in the deeper search. */
 function wasSearched(candidate: Candidate): boolean {
   return isFinished(candidate) || candidate.deeper.some(({ kind }) => kind === 'clean')
 }
@@ -348,10 +349,10 @@ function wasSearched(candidate: Candidate): boolean {
 function decides(candidate: Candidate, { relation, split }: Conflict): boolean {
   const { result, seen } = candidate
   if (!isFinished(candidate)) return result?.kind === 'doubtful'
-  // A remark means that a crash left rows out, but that no later request failed. The check then stays open, because the
-  // requests that follow another candidate may show the harm.
+  // A remark means that a crash lost some writes, but no later request failed. Keep the check open in that case,
+  // because the requests that follow another candidate may reveal the damage.
   if (relation === 'crash') return result?.remarks === undefined
-  // If the request is refused even when it runs first, the other call is not the cause, and no limit was tested.
+  // If the request is rejected even when it runs first, the other call did not cause that, so this pair proves nothing.
   if (relation === 'refusal') return seen?.passesFirst === true
   if (relation !== 'two calls' || split === undefined) return true
   const { first, next, rival } = split

@@ -1,8 +1,8 @@
 /**
  * Manages the folder `.holdfast`, which caches results between hunts.
  *
- * A result belongs to a *conflict*: a possible race between statements of two calls. An *example* is two recorded calls
- * with which the conflict is searched.
+ * A result belongs to a *conflict*: a possible race between statements of two calls. An *example* is a pair of recorded
+ * calls with which the conflict is searched.
  */
 
 import { existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
@@ -21,20 +21,21 @@ type Progress =
       readonly kind: 'apart' | 'doubtful' | 'unknown' | 'untried'
       readonly reason: string
       readonly remedy?: string | undefined
-      /** The outside services that the calls need, and that --allow does not admit. */
+      /** The outside services that the calls need, and that --allow does not permit. */
       readonly blocked?: readonly string[] | undefined
     }
 
 /**
- * The result of a conflict. Even one without a verdict can have findings, because each example is searched separately.
+ * The result of a conflict. It can have findings even without a verdict, because each pair of calls is searched
+ * separately.
  */
 export type ConflictResult = Progress & {
   readonly findings: readonly HuntFinding[]
-  /** The indexes of the examples that were searched. */
+  /** The indexes of the pairs of calls in `Conflict.examples` that were searched. */
   readonly searched?: readonly number[]
-  /** True if the conflict's own interleaving has run. A later hunt with the same code need not run it again. */
+  /** True if the interleaving that tests this conflict has run, so a later hunt of the same code can skip it. */
   readonly hasRun?: boolean
-  /** The tables in which the two calls have used a common row. */
+  /** The tables in which both calls accessed the same row. */
   readonly met?: readonly string[]
   /** Observations that are not findings. */
   readonly remarks?: readonly string[]
@@ -84,8 +85,8 @@ export class HuntCache {
   }
 
   /**
-   * Returns the cached results that are still valid. An accepted finding gets no race file. If the user has withdrawn
-   * the acceptance since, its results are omitted here, so that the search runs again and writes the file.
+   * Returns the cached results that are still valid. Omits a finding that fails the build but has no race file, as
+   * happens when the user removes it from `accepted.json`. The search then runs again and writes the file.
    */
   recallAll(
     conflicts: readonly Conflict[],

@@ -24,8 +24,8 @@ function withoutJwts(text: string): string {
 }
 
 export function plainResponse({ status, headers, body }: Response): PlainResponse {
-  // An HTML page shows much data that its request has not decided, and would differ in harmless ways. So only the title
-  // of an error page is compared, and nothing of a successful page's body.
+  // An HTML page includes a lot of data that is unrelated to the request, and would differ in harmless ways. So compare
+  // only the title of an error page, and ignore the body of a successful one.
   const isPage = /html/.test(headers['content-type'] ?? '') && (status < 400 || /<html\b/i.test(body))
   const title = () => (status < 400 ? undefined : /<title>([^<]*)/i.exec(body)?.[1]?.replace(/\s+/g, ' '))
   return { status, location: headers.location, body: isPage ? title() : parsed(withoutJwts(body)) }

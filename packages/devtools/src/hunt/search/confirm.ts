@@ -1,23 +1,23 @@
 /**
- * Searches the conflicts until all are decided or the time limit expires. See docs/design/hunt.md.
+ * Searches the conflicts until all have a result or the timeout expires. See docs/design/hunt.md.
  *
  * - A *conflict* is a possible race between statements of two calls.
- * - A *candidate* is two recorded calls that may show a conflict. `agenda.ts` tracks them, and `rounds.ts` orders them.
- * - A *host* is two running copies of the application, on which candidates are searched.
- * - An *entry* is the point at which the tests of a host are paused. A candidate's *own* entries are in its test file.
- * - A *remedy* is a possible fix, such as a row lock, which the hunt tries out by changing the SQL in its proxy.
+ * - A *candidate* is a pair of recorded calls that may expose a conflict. `agenda.ts` tracks the candidates, and
+ *   `rounds.ts` orders them.
+ * - A *host* is a pair of running application instances, on which candidates are searched.
+ * - An *entry* is the point at which a host's tests are paused. A candidate's *own* entries are those in its test file.
+ * - A *remedy* is a possible fix, such as a row lock, which the hunt tests by rewriting the SQL in its proxy.
  *
- * Starting the command is slow, so each host tries the candidates of all test files, unless it keeps failing them.
+ * Starting the command is slow, so each host tries candidates from all test files, unless they keep failing on it. If
+ * the tests stub the login, a request only works on a host that is paused inside a test with that stub. That can be the
+ * request's own test (`plan/own-test.ts`) or another one (`plan/borrowed-stub.ts`).
  *
- * If the tests sign in through a stub, a request needs a host that is paused inside such a test, just before a request.
- * That can be its own test (`plan/own-test.ts`) or another one (`plan/borrowed-stub.ts`).
+ * There are three phases. The *first pass* runs one interleaving for each conflict, and the crash checks. The *deeper
+ * search* runs more interleavings. The last phase tries remedies. For the three most harmful races, remedies are tried
+ * immediately, so that the report has them even if the hunt times out.
  *
- * There are three phases. The *first pass* runs one interleaving for each conflict, and checks for crashes. The *deeper
- * search* runs more interleavings. The last phase tries remedies. The three most harmful races get their remedies at
- * once, so that a hunt that runs out of time has them too.
- *
- * Accepting a finding never shortens the search, and a finding spares only the searches that would show the same race
- * again. Otherwise one race would hide another, which would appear only after the user has accepted the first.
+ * Accepting a finding never shortens the search, and after a finding, only searches that would find the same race again
+ * are skipped. Otherwise one race could hide another until the user had accepted the first.
  */
 
 import { hasKind } from '../../sql/analyze.ts'
@@ -56,35 +56,35 @@ export interface SearchProgress {
   readonly seconds: number
 }
 
-/** How many runs of a pair of calls each phase has made. The checks for crashes are not counted. */
+/** How many runs of a pair of calls each phase has made. The crash checks are not counted. */
 export interface RunCounts {
   firstPass: number
   deeper: number
   remedies: number
 }
 
-/** The fraction of the time limit that the deeper search leaves for remedies. One race's remedies may take as much. */
+/**
+ * The fraction of the timeout that the deeper search leaves for trying fixes. It also caps the time for any one race.
+ */
 const REMEDY_SHARE = 0.2
 /**
- * Each part of the deeper search may make `share` times the runs of the first pass, but at least `minRuns`. `schedules`
- * is the default limit on the schedules of one candidate.
+ * Each part of the deeper search has a budget of runs: `share` of the number in the first pass, but at least `minRuns`.
+ * `schedules` is the default maximum number of schedules for one pair of calls.
  */
 const DEEPER = { share: 0.1, minRuns: 20, schedules: 24 }
-/**
- * The `count` most harmful races get their remedies as soon as they are found. Each race may take `seconds` for that.
- */
+/** For the `count` most harmful races, fixes are tried as soon as the race is found, for up to `seconds` each. */
 const FIRST_REMEDIES = { count: 3, seconds: 20 }
 const START_MS = 60_000
 /**
- * A host that is still starting at the time limit is abandoned this much later. The limit has then surely expired, so
- * its conflicts are reported as unfinished and not as failed.
+ * If the application is still starting at the timeout, wait this much longer before giving up. The timeout has then
+ * certainly expired, so the remaining conflicts are reported as unfinished instead of failed.
  */
 const LATE_MS = 100
-/** How long work that is under way at the time limit may go on. After that, the search is aborted. */
+/** How long work in progress may continue after the timeout, before the search is aborted. */
 const GRACE_SECONDS = 7
 
 export interface SearchPlan {
-  /** The most suspicious first. */
+  /** The possible races to search, most suspicious first. */
   readonly conflicts: readonly Conflict[]
   readonly names: ConflictNames
   /** The routes that write after an unlocked read. */
@@ -93,23 +93,27 @@ export interface SearchPlan {
   readonly remembered: readonly string[]
 }
 
-/** The state of one host, from its start until it is stopped. */
+/** The state of one host (a pair of running application instances), from its start until it is stopped. */
 interface Visit {
   readonly host: Host
   readonly entry: StopCondition
-  /** The candidate for which the host was started. */
+  /** The pair of calls for which the application was started. */
   readonly wanted: Candidate
   readonly startSeconds: number
-  /** False once the host has failed, or once no more than `reserveSeconds` of the time limit are left. */
+  /** False once the host has failed, or once no more than `reserveSeconds` of the timeout are left. */
   goesOn(reserveSeconds?: number): boolean
-  /** The recorded call at which the host is paused, if the host is inside a test. Other calls may borrow its stub. */
+  /**
+   * The recorded call at which the tests are paused, if that is inside a test. Other calls can use that test's stubs.
+   */
   readonly lender: RecordedCall | undefined
-  /** True if the latest calls have worked only with the stub of the paused test. The next calls try that stub first. */
+  /**
+   * True if the last calls worked only after being adapted to the paused test's stub, so the next calls try that first.
+   */
   needsStub: boolean
 }
 
 /**
- * The result of one search. `paused` means that it has more to run, and `failed` that the calls could not be repeated.
+ * The result of one search. `paused` means that it has more to run, and `failed` that the calls could not be replayed.
  */
 interface Attempt {
   readonly result: ConflictResult
@@ -126,15 +130,15 @@ export class Confirmation {
   readonly #rounds: Rounds
   readonly #races: Races
   readonly #remembered: readonly string[]
-  /** Aborts `GRACE_SECONDS` after the time limit. */
+  /** Aborts `GRACE_SECONDS` after the timeout. */
   readonly #overrun = new AbortController()
   #overrunTimer: NodeJS.Timeout | undefined
   /**
-   * With --schedules, the candidates that the deeper search has yet to explore. Without it, an empty set once the
-   * deeper search has begun. Undefined before that.
+   * The candidates that the deeper search has yet to explore with --schedules. Always empty without that option, and
+   * undefined until the deeper search begins.
    */
   #unexplored: Set<Candidate> | undefined
-  /** When the first host became ready. The time limit counts from here, so it includes the starts of later hosts. */
+  /** When the application first became ready. The timeout is measured from here, so it includes any restarts. */
   #beganMs: number | undefined
 
   constructor(
@@ -207,8 +211,8 @@ export class Confirmation {
         this.#overrunTimer ??= setTimeout(() => this.#overrun.abort(), (seconds + GRACE_SECONDS) * 1_000)
         const startSeconds = (performance.now() - launchedMs) / 1_000
         const hasStarted = host.isAlive
-        // The first start serves all routes, so no route is charged for it. A later start is charged to the route of
-        // the most urgent conflict.
+        // The first start-up benefits all routes, so it counts against no route's time budget. A restart counts against
+        // the route with the most urgent conflict.
         if (!isFirst && open[0] !== undefined) this.#rounds.chargeStart(open[0], startSeconds)
         const goesOn = (reserve = 0) => this.#secondsLeft() > reserve && host.isAlive === hasStarted
         const lender = entry.occurrence === undefined ? undefined : call
@@ -218,8 +222,9 @@ export class Confirmation {
   }
 
   /**
-   * Chooses where to pause the next host.
-   * @param waiting the candidates that need a host, the most urgent first
+   * Chooses where to pause the tests when they are next started.
+   *
+   * @param waiting the pairs of calls that still need a search, most urgent first
    */
   #entryFor(waiting: readonly Candidate[], isFirst: boolean): StopCondition {
     const entryOf = ({ entries, searchedAt }: Candidate) => (entries[0] ?? searchedAt) as StopCondition
@@ -230,8 +235,8 @@ export class Confirmation {
       const needs = alike.map(({ images }) => images)
       return forkEntries(packImages(needs, calls))[entry.tests ? 0 : 1]
     }
-    // To reach a later test file, the command may have to run all earlier ones again. So if requests come from several
-    // files, the first host pauses at the very first request, where most candidates work too.
+    // To reach a later test file, the command may have to run all earlier ones again. So if the requests come from
+    // several files, begin by pausing at the suite's first request, where most calls can be replayed too.
     const isLate = calls.some(({ request, script }) => request !== undefined && script !== entry.script)
     const isRequest = entry.request !== undefined && entry.operations.length === 0
     return isFirst && isLate && isRequest ? { ...EARLIEST, ports: entry.ports } : entry
@@ -258,7 +263,8 @@ export class Confirmation {
   }
 
   /**
-   * Searches the open conflicts until this host can do no more, or until other routes need a new host more urgently.
+   * Searches the open conflicts until none is left that this host can run, or until the application should be restarted
+   * to give another route its turn.
    */
   async #firstPass(visit: Visit): Promise<void> {
     const { entry, wanted, startSeconds } = visit
@@ -268,7 +274,8 @@ export class Confirmation {
       this.#agenda.pendingOf(conflict).some((one) => fitness.isLeft(one))
     for (let isFirst = true; visit.goesOn(); isFirst = false) {
       const open = this.#rounds.inSearchOrder(this.#agenda.open())
-      // The candidate for which the host was started goes first. Its search shows whether the paused test has a stub.
+      // Begin with the calls for which the application was started. Their search shows whether the paused test has a
+      // stub.
       const [conflict, candidate] =
         (isFirst ? this.#nextAmong(open, (one) => one === wanted && fitness.accepts(one)) : undefined) ??
         this.#nextAmong(open, (one) => fitness.accepts(one)) ??
@@ -298,8 +305,8 @@ export class Confirmation {
   }
 
   /**
-   * Searches a candidate on this host, and stores the result. Returns false if the host could not repeat the calls. If
-   * the host is paused at one of the candidate's own entries, that entry is then not tried again.
+   * Searches a pair of calls on this host, and stores the result. Returns false if the calls could not be replayed. In
+   * that case, the tests will not be paused at the same point again for these calls.
    */
   async #tryCandidate(visit: Visit, conflict: Conflict, candidate: Candidate): Promise<boolean> {
     const { host, entry } = visit
@@ -317,18 +324,18 @@ export class Confirmation {
       candidate.entries = isHopeless ? [] : rest
       candidate.failures += 1
       if (isOwn && entry.occurrence !== undefined) this.#agenda.noteOwnTestFailure(candidate, result)
-      // Prefer hosts inside tests from now on. Such a host can do whatever a host at the beginning of the test file
-      // can, and has the test's stubs too.
+      // From now on, prefer pausing inside each call's own test. That works wherever pausing at the start of the file
+      // does, and the test's stubs are active too.
       else if (isOwn) this.#agenda.preferOwnTests()
-      // Keep the reason of the first failure, which usually says more than the failure at a fallback entry.
+      // Keep the reason for the first failure, which is usually more informative than those of the fallbacks.
       if (isOwn) candidate.result ??= result
       if (!candidate.pausedFor || candidate.entries.length > 0) return false
     }
     candidate.result = earlier ? joined(earlier, result) : result
     candidate.pausedFor = state === 'paused' ? (candidate.pausedFor ?? conflict) : undefined
     if (state !== 'paused') candidate.entries = []
-    // Trying the remedies of a slow route now would take time from the other routes. So only a quick search gets them
-    // at once, and the others wait for the last phase.
+    // Try fixes right away only if the search was quick. For a slow route, that would take time away from other routes,
+    // so its fixes wait for the last phase.
     if (state === 'ended' && !earlier && seconds < FIRST_REMEDIES.seconds)
       await this.#tryFirstRemedies(host, candidate)
     return state !== 'failed'
@@ -470,8 +477,8 @@ export class Confirmation {
   async #tryRemedies(host: Host, entry: StopCondition, goesOn: () => boolean): Promise<void> {
     for (const [id, candidate] of this.#races.withoutRemedy()) {
       if (!goesOn() || !canRun(candidate, entry)) continue
-      // Remedies are tried on a finding, whose rows and ids are valid only on the host that found it. If the race was
-      // found on an earlier host, find it again here.
+      // A finding's rows and ids are valid only in the application instances that produced it. If the application has
+      // been restarted since, reproduce the race before trying fixes.
       if (!this.#races.isFoundOn(host, id)) {
         const verdict = await this.#search(host, candidate, true, { depth: 'splits' })
         if (verdict.kind === 'searched')
@@ -494,7 +501,10 @@ export class Confirmation {
   }
 }
 
-/** Returns how the calls can use the stub of the test that is paused at `lender`. Undefined if they cannot. */
+/**
+ * Returns how to adapt the calls to the stubs of the test that is paused at the call `lender`, or undefined if that is
+ * not possible.
+ */
 function stubbingOf(
   { example: [call] }: Candidate,
   lender: RecordedCall | undefined,

@@ -1,12 +1,12 @@
 /**
  * Handles the SQL of one *copy*, a running instance of the application, during a search.
  *
- * A search sends two requests, each to its own copy, and a scheduler decides the order of their statements. One such run
- * is a *schedule*, and each statement in it is a *step*.
+ * A search sends two requests, each to its own copy, and a scheduler decides the order of their statements. One such
+ * run is a *schedule*, and each statement in it is a *step*.
  *
  * A copy serves one request at a time, so each transaction that reaches its proxy has one of three senders:
  * - A scheduled request (`run`). Each of its statements waits until the scheduler chooses it.
- * - A request that runs alone (`runAlone`), as in a check for crashes. Its statements go through the caller's `Relay`.
+ * - A request that runs alone (`runAlone`), as in a crash check. Its statements go through the caller's `Relay`.
  * - Background work. It is paused until the schedule has ended. See `pollers.ts`.
  *
  * A request does not end with its response, because the application may send more statements afterwards.
@@ -46,8 +46,8 @@ interface ScheduledRequest {
 }
 
 /**
- * Runs a protocol message of a request that is sent without a scheduler, as in a check for crashes. `statement` is
- * undefined if the message executes no SQL.
+ * Runs a protocol message of a request that is sent without a scheduler, as in a crash check. `statement` is undefined
+ * if the message executes no SQL.
  */
 export type Relay = (
   session: Session,
@@ -58,8 +58,8 @@ export type Relay = (
 /** The current transaction of a session, or its single statement outside a transaction. */
 interface Transaction {
   /**
-   * The statements that have opened the transaction, such as BEGIN. They run at once and are not steps, because they
-   * affect no other session, and do not show yet whether a request or a poller has sent them.
+   * The statements that opened the transaction, such as BEGIN. They bypass the scheduler, because they affect no other
+   * session, and it is not yet known whether a request or background work sent them.
    */
   before: string[]
   sender?: ScheduledRequest | 'alone' | 'background'
@@ -69,7 +69,7 @@ interface Transaction {
 
 type Sent = Pick<WireStatement, 'text'> & Partial<WireStatement> & Pick<Step, 'with' | 'autocommit'>
 
-/** How long a request that has answered may keep a transaction open without using it. */
+/** How long to wait for a request that has sent its response, but has left a transaction open and idle. */
 const IDLE_TRANSACTION_TIMEOUT_MS = 1_000
 const DRAIN_TIMEOUT_MS = 5_000
 const TRANSACTION_CONTROL: readonly StatementKind[] = [
@@ -90,7 +90,10 @@ export class Copy implements ProxyHandler {
    * - `searching`: the search is running. A request's statements become steps, and background work is paused.
    */
   phase: 'starting' | 'learning' | 'searching' | 'login' = 'starting'
-  /** The other copy. Set only if a request can wait for it outside PostgreSQL: in another server, or in one process. */
+  /**
+   * The handler for the other request of the pair. Set only if the requests can block each other outside PostgreSQL,
+   * either through a service such as Redis or because they run in the same process.
+   */
   otherCopy: Copy | undefined
   /** The writes of the latest request. */
   writes = new WriteLog()
@@ -221,7 +224,7 @@ export class Copy implements ProxyHandler {
     this.#transactions.clear()
   }
 
-  /** Lets the paused background work, and any request of an aborted schedule, run to their ends. */
+  /** Waits for paused background work to resume and finish, along with any request from an aborted schedule. */
   async drain(): Promise<void> {
     await this.pollers.resumeAll()
     const isActive = (): boolean =>
@@ -233,8 +236,9 @@ export class Copy implements ProxyHandler {
   }
 
   /**
-   * True if the request seems to wait for a lock that the other request holds in another server, such as Redis. The
-   * scheduler then gives the other request a step. That step may release the lock, so the silence is measured again.
+   * True if the request has been idle for so long that it is probably waiting for a lock that the other request holds
+   * outside PostgreSQL, for example in Redis. The scheduler then runs the other request's next statement. That may
+   * release the lock, so the idle time is measured from zero again.
    */
   #waitsForOutsideLock({ activeMs, isAnswered }: ScheduledRequest): boolean {
     if (this.otherCopy === undefined || isAnswered) return false
@@ -325,8 +329,9 @@ export class Copy implements ProxyHandler {
   }
 
   /**
-   * Runs a statement as a step. A write outside a transaction gets its commit as a second step, so that the other request
-   * can run between the two. A simple query (`Q`) commits here, and an extended one at its Sync message.
+   * Runs a statement under the scheduler's control. For a write outside a transaction, the commit is scheduled as a
+   * separate step, so that the other request can run in between. A simple query (`Q`) is committed by this method, and
+   * an extended query by the client's Sync message.
    */
   async #schedule(
     request: ScheduledRequest,

@@ -44,7 +44,7 @@ export type CrashVerdict =
       readonly halfDone?: HalfDone
       /** True if a crash can leave some writes of the request missing, even if no later request is affected. */
       readonly leavesRowsOut: boolean
-      /** False if the last of the later requests failed even without a crash, so that it could not show any harm. */
+      /** False if the last follow-up request failed even without a crash, so that it could not reveal any damage. */
       readonly reachesLast?: boolean
       readonly needsLogin?: boolean
       /** True if `sliceSeconds` has expired, so that some commits were not checked. */
@@ -62,8 +62,8 @@ export interface CrashCheckOptions {
 }
 
 /**
- * Matches the headers of a webhook or an idempotent request. The sender of such a request relies on its retry, so
- * missing writes count as harm even if no later request fails.
+ * Matches the headers of a webhook or an idempotent request. Its sender expects a retry to complete the work, so
+ * missing writes are reported even if no later request fails.
  */
 const KEY_HEADER = /signature|hmac|idempotency/
 /**
@@ -72,8 +72,8 @@ const KEY_HEADER = /signature|hmac|idempotency/
  */
 const REQUEST_ID = /request-id/
 /**
- * One extra run starts with each sequence higher by this much. Its generated ids then differ from those of the first
- * run, so the comparison learns to ignore them like random values.
+ * One extra run advances every sequence by this much. It then generates different ids than the first run, which teaches
+ * the comparison to ignore them like random values.
  */
 const SEQUENCE_SHIFT = 1_000n
 
@@ -106,8 +106,8 @@ export async function checkCrash(
   const once = effects.of(whole)
   const twice = effects.of(second.rows)
   /**
-   * Returns the changes of one complete request that `end` lacks. After a retry, nothing counts as missing if the rows
-   * are as after zero or two complete requests, because an atomic request could have left those rows too.
+   * Returns the changes that a complete request makes, but that are missing from `end`. After a retry, it is also fine
+   * if the request took effect twice or not at all, because an atomic request could have the same outcome.
    */
   const missingIn = (end: Change[], isRetried: boolean): Change[] =>
     isRetried && (end.length === 0 || (end.length === twice.length && minus(end, twice).length === 0))
@@ -151,8 +151,9 @@ export async function checkCrash(
 }
 
 /**
- * False if the last of the later requests has failed without a crash.
- * @param control the results of the later requests without a crash, if they were sent
+ * False if the last follow-up request failed even without a crash.
+ *
+ * @param control the results of the follow-up requests without a crash, if they were sent
  */
 function reachesLast(control: readonly string[] = []): boolean {
   return control.at(-1) !== FAILED
@@ -188,8 +189,8 @@ function causeOf(
 const FAILED = ''
 
 /**
- * Sends the later requests from `rows`, and returns their results. If `control` has the results without a crash, stops
- * at the first result that differs.
+ * Restores `rows`, sends the follow-up requests, and returns their results. If `control` has the results without a
+ * crash, stops at the first result that differs.
  */
 async function laterResults(
   [, ...later]: CrashScenario['actions'],

@@ -84,11 +84,11 @@ export class Effects {
 }
 
 /**
- * The requests that follow in a test refer to the ids and tokens of the recording, but a repeated request generates new
- * ones. Returns a function that gives the rows of a repeated request their recorded values, and merges them into
- * `recorded`, so that those requests can be sent unchanged.
+ * Returns a function that replaces newly generated ids and tokens in a snapshot with their recorded values, and merges
+ * the result into `recorded`. A replayed request generates new values, but the test's later requests still refer to the
+ * recorded ones, and would otherwise fail.
  *
- * `before` has the rows before the request. `whole` has the rows after a complete repeat, and `recorded` those after
+ * `before` holds the rows before the request, `whole` the rows after a complete replay, and `recorded` the rows after
  * the request in the recording.
  */
 export function asRecorded(

@@ -1,6 +1,6 @@
 /**
- * Sends single requests to one running copy of the application, and saves the rows at each of their commits. A check
- * for crashes restores those rows, because a crash after that commit would leave them.
+ * Sends single requests to one running copy of the application, and saves the rows at each of their commits. A crash
+ * check restores those rows, because a crash after that commit would leave them.
  */
 import { setTimeout as delay } from 'node:timers/promises'
 import { traceCallStacks } from '../../race/scheduler/call-stacks.ts'

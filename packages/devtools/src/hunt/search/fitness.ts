@@ -1,22 +1,22 @@
 /**
- * Decides which recorded calls are worth trying on a *host*: two running copies of the application. Does no I/O.
+ * Decides which recorded calls are worth trying on a *host*, a pair of running application instances. Does no I/O.
  *
- * A *candidate* is two recorded calls to search. An *entry* is the point at which the tests of a host are paused. Each
- * candidate has its *own* entries, which lie in its test file, but it usually works at those of other files too.
+ * A *candidate* is a pair of recorded calls to search. An *entry* is the point at which a host's tests are paused. A
+ * candidate's *own* entries are in its test file, but its calls usually also work while another file is paused.
  */
 import { digest, type StopCondition } from '../model.ts'
 import { canRunAt } from '../plan/scenario.ts'
 import type { Candidate } from './agenda.ts'
 
 /**
- * A host stops trying calls once this many routes have failed on it in a row, if more routes have failed than worked.
- * Its paused test probably runs another application, or has a stub that the calls do not fit.
+ * A host stops trying calls once this many routes have failed on it in a row, provided that more routes have failed
+ * than worked. Its paused test probably runs a different application, or has a stub that breaks the calls.
  */
 const FAILED_ROUTES_MAX = 3
-/** A candidate that has failed on this many hosts is tried again only on a host that is paused in its own test file. */
+/** Once a pair of calls has failed on this many hosts, it is retried only while its own test file is paused. */
 const FAILED_HOSTS_MAX = 2
 
-/** Tracks how well one host repeats the calls of other tests, so that no time is spent on hopeless ones. */
+/** Tracks which routes work on one host, so that no time is spent on calls that are likely to fail there. */
 export class Fitness {
   readonly #entry: StopCondition
   /** The candidates that have failed on this host, or that it has skipped as hopeless. */
@@ -29,14 +29,14 @@ export class Fitness {
     this.#entry = entry
   }
 
-  /** True if the host has what the candidate needs, and has not declined it. */
+  /** True if the candidate can run on this host, and has not already failed or been skipped here. */
   isLeft(candidate: Candidate): boolean {
     return !this.#declined.has(candidate) && canRun(candidate, this.#entry)
   }
 
   /**
-   * True if the host should try the candidate now. If the host declines a candidate at one of the candidate's own
-   * entries, that entry is removed, so that no further host is started there.
+   * True if this host should try the candidate now. If the candidate is not worth trying, this host's pause point is
+   * also removed from its `entries`, so that the tests are not restarted just to pause at the same point again.
    */
   accepts(candidate: Candidate): boolean {
     if (!this.isLeft(candidate)) return false
@@ -72,7 +72,7 @@ export class Fitness {
   }
 }
 
-/** Returns the entries that are left to try if the candidate fails at `entry`. */
+/** Returns the other points at which the tests can be paused for this candidate, in case it fails at `entry`. */
 export function otherEntriesOf({ entries }: Candidate, entry: StopCondition): StopCondition[] {
   return entries.filter((one) => !covers(entry, one))
 }
@@ -85,8 +85,8 @@ export function canRun(candidate: Candidate, entry: StopCondition): boolean {
 }
 
 /**
- * True if trying a candidate at `entry` also counts as trying it at its entry `own`. For forked Python and Ruby tests,
- * a run of all tests counts as a run of only some, but not the other way round.
+ * True if an attempt with the tests paused at `entry` makes an attempt at `own` unnecessary. For Python and Ruby,
+ * running all tests covers running a subset, but not the other way round.
  */
 function covers(entry: StopCondition, own: StopCondition): boolean {
   return entry.isForked && own.isForked

@@ -1,13 +1,15 @@
 /**
- * Repeats the calls of tests in Python and Ruby. The tests run once more, on a clone of the database, and fork before
- * each call that the search needs. The child waits as a frozen *image*, whose *key* names the test and the number of
- * the call. For each run the image forks again. That *fork* makes the call through the proxy for call A or B, and
- * exits. So each run has the login, the stubs and the memory of its test.
+ * Replays the calls of Python and Ruby tests by forking the test process. See docs/design/hunt-forks-tests.md.
  *
- * A *moved* request comes from another test, and is sent by an image in place of its own. See `plan/move.ts`.
+ * The tests run again on a clone of the database, and fork before each call that the search needs. The child process,
+ * called an *image*, stays paused there. Its *key*, such as `test_pay#2`, names the test and the number of the call.
+ *
+ * For each replay, the image forks again. That *fork* makes the call and exits, so every replay starts with the test's
+ * login, stubs and memory. A fork can also send a request from another test instead of its own, which is called a
+ * *moved* request (see `plan/move.ts`).
  *
  * The tests stay paused after the last of these calls, so that they do not drop their tables. All forks are in the
- * process group of the command, and end with it. See docs/design/hunt-forks-tests.md.
+ * command's process group, and are killed with it.
  */
 
 import { errorText } from 'holdfast/internal'
@@ -33,7 +35,7 @@ import type { Server } from './server.ts'
 type Outcome =
   | (Omit<Response, 'bytes'> & { readonly remarks?: readonly string[] })
   | {
-      /** Why the fork has no response. The text completes a sentence that begins with "the call": "does not answer". */
+      /** Why the fork produced no response, as a phrase that follows "the call", such as "does not respond". */
       readonly problem: string
       /** True if the cause may be that the call needs another thread of its test. Threads do not survive a fork. */
       readonly needsThread?: boolean
@@ -47,7 +49,7 @@ interface Run {
   finish(outcome: Outcome): void
 }
 
-/** Tells an image how to run its next fork. */
+/** Instructions for one replay of a call, which are sent to the paused test process before it forks. */
 interface Order {
   readonly port: number
   readonly aheadMs: number
@@ -61,14 +63,14 @@ interface ImageStart {
   readonly request: HttpRequest
   /** The process's connections to the proxy, identified by their local ports. */
   readonly connections: readonly { readonly port: number; readonly isAutocommit: boolean }[]
-  /** True if the test has other threads than the one that forks. */
+  /** True if the test process has other threads besides the one that forks. */
   readonly hasThreads: boolean
 }
 
 interface Image extends ImageStart {
   readonly atMs: number
   /**
-   * The statements that the test itself has sent for this call. They have the ids of this run, not of the recording.
+   * The statements that the call sent when the test itself ran it. Their ids may differ from those in the recording.
    */
   readonly statements: StepStatement[]
   /** The status that the test itself has received for this call. */
@@ -76,12 +78,12 @@ interface Image extends ImageStart {
   readonly sessions: (SavedSession | undefined)[]
   /** The port of the connection that has sent each statement. */
   readonly senders: (number | undefined)[]
-  /** The runs for which the image has yet to fork. */
+  /** The requested replays for which no process has been forked yet. */
   readonly orders: (Order & { readonly id: number })[]
   wake?: (value?: unknown) => void
-  /** Why the call cannot be repeated, as a whole sentence. */
+  /** Why the call cannot be replayed, as a whole sentence. */
   problem?: string
-  /** Remarks for the report from the image's latest fork, such as that it did not wait for a library's thread. */
+  /** Remarks for the report from the latest replay, for example that it did not wait for a library's thread. */
   remarks?: readonly string[] | undefined
 }
 
@@ -189,7 +191,7 @@ export class ForkedTests {
     )
   }
 
-  /** Waits until all images exist. Returns two servers, which run the forks for call A and for call B. */
+  /** Waits until the tests have forked at every required call. Returns two servers, which replay call A and call B. */
   async servers(): Promise<[Server, Server]> {
     const paused = await Promise.race([this.#paused, this.ended])
     if (typeof paused === 'string') throw new Error(paused)
@@ -284,7 +286,7 @@ export class ForkedTests {
       image.remarks = remarks
       return { response: { ...response, bytes: Buffer.from(response.body) } }
     }
-    // If a moved request fails, the image may still repeat its own call. So do not mark the image as broken.
+    // A request from another test has failed, but this image's own call may still work, so do not mark it as broken.
     if (order.request !== undefined) throw new Error(`it ${outcome.problem} in another test`)
     const cause = outcome.needsThread ? '. Threads do not survive a fork: use --serve' : ''
     image.problem = `the call ${key} ${outcome.problem} in a fork of its test${cause}`
@@ -296,7 +298,7 @@ export class ForkedTests {
     return this.#images.get(key)?.problem
   }
 
-  /** Returns the notes for the report that the forks of this call have sent. */
+  /** Returns the remarks for the report from the latest replay of this call. */
   remarksOf(key = ''): readonly string[] {
     return this.#images.get(key)?.remarks ?? []
   }
@@ -340,8 +342,8 @@ function markHeldSessions({ connections, statements, senders, sessions }: Image)
     const sent = statements.filter((_, step) => senders[step] === port)
     if (session === undefined) continue
     session.isHeldByTest = !sent.some((one) => hasKind(one, 'commit') || hasKind(one, 'rollback'))
-    // Inside a test's transaction, the application's BEGIN arrives as a savepoint. A savepoint of SQLAlchemy does not
-    // count, because the application may really have asked for one.
+    // Inside a test's transaction, the application's BEGIN arrives as a savepoint. SQLAlchemy's savepoints are not
+    // treated as a BEGIN, because the application may have requested them explicitly.
     const { kind, savepoint = '' } = analyze(sent[0]?.text ?? '')[0] ?? {}
     session.beginsItself = isAutocommit || (kind === 'savepoint' && !savepoint.startsWith('sa_savepoint_'))
   }

@@ -1,7 +1,7 @@
 /**
  * Starts two running *copies* of the application, which together are called a *host*. With --serve, a copy is the
  * server. Otherwise it is the user's command, paused at a point called the *entry* (see `StopCondition`), so that its
- * process can repeat recorded calls. Python and Ruby tests are forked instead: see `forks.ts`.
+ * process can replay recorded calls. Python and Ruby tests are forked instead: see `forks.ts`.
  *
  * Each copy starts on its own clone of the database, because two start-ups would disturb each other. The connections of
  * the second copy then move to the clone of the first.
@@ -66,8 +66,8 @@ export interface Host {
   /** Tries possible fixes for a finding, until one removes the race. */
   remedy(search: RemedySearch): Promise<RemedyResult[]>
   /**
-   * True if a forked test has made this call just as in the recording. If the call still cannot be repeated, running
-   * the earlier tests too would not help.
+   * True if the call behaved as recorded when its Python or Ruby test ran again. If its replay still fails, the cause
+   * is not a skipped test, so running the whole suite would not help.
    */
   isAsRecorded(call: RecordedCall): boolean
   /** Runs actions serially, with the clock and login that worked for the last search, and returns what they did. */
@@ -86,9 +86,7 @@ interface HostOptions {
   readonly signal: AbortSignal
 }
 
-/**
- * How long to wait for a search beyond its time limit. A search always finishes its serial runs, even if it is late.
- */
+/** How long to wait for a search after its timeout, because a search always completes its serial runs. */
 const OVERTIME_MS = 60_000
 const PAUSE_MS = 10_000
 const QUIET_MS = 30
@@ -232,7 +230,7 @@ class RunningCopy implements Server {
   readonly #options: HostOptions
   readonly #blocked: Set<string>
   #launched: Launched | undefined
-  /** The channel to the process that has reached the entry, and serves the search's requests. */
+  /** The channel to the process whose tests are paused, and which serves the search's requests. */
   #paused: AdapterChannel | undefined
   /** Reuses connections. That is safe only for a paused process, whose adapter never closes an idle connection. */
   readonly #agent = new Agent({ keepAlive: true })
@@ -383,8 +381,8 @@ class RunningCopy implements Server {
   }
 
   /**
-   * Returns the database to search: the one of the recording, if the application has connected to it again. Otherwise
-   * returns the one that it has used last, because tests may create a database with another name in each run.
+   * Returns the database to search. That is the recorded one if the application has connected to it again, and
+   * otherwise the one that it used last, because tests may choose a new database name in each run.
    */
   async #findDatabase(owner: object | undefined): Promise<UsedDatabase> {
     const { recorded } = this.#options

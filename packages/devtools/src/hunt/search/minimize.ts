@@ -23,7 +23,10 @@ type Removal = (
   | { readonly table: string; readonly column?: string }
   | { readonly header: string; readonly cookie?: string }
 ) & {
-  /** True if the replay probably does not need this part. One experiment usually confirms all such removals. */
+  /**
+   * True if the replay probably does not need this part. These parts are removed together, so one run usually checks
+   * them all.
+   */
   readonly isLikely: boolean
 }
 
@@ -45,8 +48,8 @@ export async function minimize<S extends Scenario>(
   const likely = all.filter(({ isLikely }) => isLikely)
   const first = await observe(scenario)
   const reduced = await observe(without(scenario, likely, 'empty'))
-  // If the reduced scenario behaves differently, that may be chance. A second run of the full scenario shows which
-  // observations vary by themselves.
+  // The reduced scenario may behave differently just by chance. So run the full scenario a second time, to learn which
+  // observations vary between identical runs.
   const second = isDeepStrictEqual(first, reduced) ? first : await observe(scenario)
   const behavesAsBefore = (now: readonly string[] | undefined): boolean =>
     now !== undefined &&
@@ -63,8 +66,8 @@ export async function minimize<S extends Scenario>(
     await remove(some.slice(0, some.length >> 1))
     await remove(some.slice(some.length >> 1))
   }
-  // If the full scenario fails or sends a varying number of statements, experiments prove nothing. Then remove only the
-  // tables that the actions do not use.
+  // If the full scenario fails or sends a varying number of statements, there is no baseline to compare with. In that
+  // case, remove only the tables that the actions do not use.
   if (!behavesAsBefore(second))
     return without(
       scenario,
@@ -77,7 +80,9 @@ export async function minimize<S extends Scenario>(
   return without(scenario, removed, 'omit')
 }
 
-/** Removes all rows and credentials. A Python or Ruby test is replayed in a fork of itself, which has its own. */
+/**
+ * Removes all rows and credentials. A Python or Ruby test does not need them, because it recreates them when it runs.
+ */
 function withoutTestData<S extends Scenario>(scenario: S): S {
   const state = { tables: {}, sequences: {} }
   const after = 'after' in scenario && scenario.after !== undefined && { after: state }

@@ -13,7 +13,7 @@ import type { Activity } from './activity.ts'
 
 /** How long to watch an idle server, so that each poller with an interval of up to a second sends a statement. */
 export const POLLER_MS = 1_100
-/** How often a statement must arrive without a request to count as a poller's. */
+/** How often a statement must arrive while no request is running, before it is attributed to a background poller. */
 const MIN_ARRIVALS = { usual: 2, ifRequestsSendIt: 5 }
 /** The pool is assumed to be exhausted if this many pollers are paused, and no statement arrives for this long. */
 const EXHAUSTED_POOL = { pausedPollers: 3, silenceMs: 100 }
@@ -21,7 +21,7 @@ const RESUME_INTERVAL_MS = 20
 
 export class Pollers {
   readonly #activity: Activity
-  /** For the first statement of a transaction, how often it has arrived without a request. */
+  /** For each statement, how often it has begun a transaction while no request was running. */
   readonly #arrivals = new Map<string, number>()
   /** The statements with which requests have begun their transactions. */
   readonly #requestShapes = new Set<string>()
@@ -48,7 +48,10 @@ export class Pollers {
     if (this.#arrivalsOf(shape) < MIN_ARRIVALS.usual) this.#requestShapes.add(shape)
   }
 
-  /** Notes a statement that arrives before the first request. No request can have sent it, so one arrival is enough. */
+  /**
+   * Marks a statement as coming from a poller. Call this only before the first request, when nothing else can have sent
+   * it.
+   */
   notePoller(shape: string): void {
     this.#arrivals.set(shape, this.#arrivalsOf(shape) + MIN_ARRIVALS.usual)
   }
@@ -66,8 +69,8 @@ export class Pollers {
   }
 
   /**
-   * Resumes the pollers in rounds. More of them may be queued for the connections of the paused ones, and would otherwise
-   * take those connections before the next request gets one.
+   * Resumes the paused pollers, repeatedly if necessary. More pollers may be waiting for a pooled connection, and would
+   * otherwise take the freed connections before the next request gets one.
    */
   async resumeAll(): Promise<void> {
     const endMs = performance.now() + POLLER_MS

@@ -34,7 +34,7 @@ import type { Application, Server } from './server.ts'
 import { RESPONSE, withoutPlaces } from './unstable.ts'
 
 /**
- * The ways to repeat an action, in the order in which they are tried:
+ * The ways to replay an action, in the order in which they are tried:
  * - `no cache` changes nothing, and requires two rehearsals to send the same number of statements.
  * - `advancing clock` moves the clock forward between runs, so that cache entries expire.
  * - `warm cache` changes nothing, and accepts that later runs use cached values.
@@ -43,8 +43,8 @@ import { RESPONSE, withoutPlaces } from './unstable.ts'
  */
 const SETTINGS = ['no cache', 'advancing clock', 'warm cache', 'new login', 'recorded clock'] as const
 /**
- * The ways to repeat an action in a fork. `looping clock` sets the clock back to the time of the image every `LOOP_MS`,
- * for tokens that would otherwise expire during the search.
+ * The ways to replay an action in a forked test. `looping clock` resets the clock every `LOOP_MS` to the time at which
+ * the test was paused, so that short-lived tokens do not expire during the search.
  */
 const FORK_SETTINGS = ['recorded clock', 'looping clock', 'warm cache'] as const
 export type Setting = (typeof SETTINGS | typeof FORK_SETTINGS)[number]
@@ -54,9 +54,9 @@ export type Setting = (typeof SETTINGS | typeof FORK_SETTINGS)[number]
  */
 const LOOP_MS = 2_000
 /**
- * With `recorded clock`, a fork's clock starts this long after the time of its image. The search treats a timestamp
- * near the present as written by the current run. Without this offset, the rows that the test has just made would count
- * as such in the first runs, but not in later ones. The offset also covers times that are rounded to seconds.
+ * With `recorded clock`, a forked test's clock starts this long after the time at which the test was paused. The search
+ * assumes that a very recent timestamp was written by the current run. Without the offset, it would wrongly assume that
+ * for the test's own rows, but only in the first few runs. The offset also allows for rounding to seconds.
  */
 const AFTER_IMAGE_MS = 1_600
 
@@ -80,7 +80,7 @@ export class Preparer {
   #versions: Promise<ReadonlySet<string>> | undefined
   /** For each pair of actions, the columns and response fields that vary by chance, and so are not compared. */
   readonly #unstable = new Map<string, Set<string>>()
-  /** For each pair of actions that may have to run in one process, the server that `secondServer` has chosen for B. */
+  /** Caches the result of `secondServer` for each pair of actions. */
   readonly #seconds = new Map<string, Server>()
   /**
    * How far the application's clock is moved forward. The value never decreases, because cache entries from
@@ -107,7 +107,7 @@ export class Preparer {
     return scenario.isInOwnTest ? inOwnTest(scenario, pausedCall) : withBorrowedIds(scenario, pausedCall)
   }
 
-  /** Returns the names of the actions, with the requests that are really sent. Pass the result of `resolved`. */
+  /** Returns the names of the actions, with the requests that are actually sent. Pass the result of `resolved`. */
   callsOf({ actions }: HuntScenario): Calls {
     const [server] = this.#application.servers
     return actions.map(({ name, request, image, isMoved }) => ({
@@ -137,8 +137,8 @@ export class Preparer {
   }
 
   /**
-   * Prepares a check for crashes. Returns the scenario with the rows and credentials to use, and a `Replayer` that
-   * sends its requests one by one.
+   * Prepares a crash check. Returns the scenario with the rows and credentials to use, and a `Replayer` that sends its
+   * requests one by one.
    */
   async prepareCrash(
     scenario: CrashScenario,
@@ -197,7 +197,8 @@ export class Preparer {
       compared: ({ t, r }) =>
         unstable.has(t) || versions.has(bareName(t)) ? [] : { t, r: withoutPlaces(plainRow(r), t, unstable) },
       rejectsServerErrors: true,
-      // Each fork starts from the memory of its image, so no state outlives a run, unless an outside service keeps it.
+      // Each forked run starts from the same memory, so only an outside service could carry state from one run to the
+      // next.
       isSteady: first.image !== undefined && !this.#application.hasOutside,
       remote: {
         intercept: (interception: Interception) => {
@@ -209,9 +210,10 @@ export class Preparer {
   }
 
   /**
-   * Chooses the process for action B. Normally that is the second copy, because two processes share no mutex that could
-   * hide a race. But an operation or a test's stub is a closure over the ids and secrets that its own process has
-   * generated. If B therefore behaves differently in the second copy, it runs beside A in the first, as its `guest`.
+   * Chooses the process for action B. Normally that is the second application instance, so that an in-memory mutex
+   * cannot hide a race. But an operation or a test's stub is a closure over ids and secrets that differ between
+   * processes. If that makes B behave differently in the second instance, B runs in the same process as A, on its
+   * `guest` server.
    */
   async secondServer(scenario: HuntScenario): Promise<Server> {
     const [{ guest }, second] = this.#application.servers
@@ -229,7 +231,8 @@ export class Preparer {
 
   /** Returns a function that tells how far ahead the application's clock is in the next run. */
   #clockOf(scenario: HuntScenario | CrashScenario, setting: Setting): () => number {
-    // Use the time of the latest image. At an earlier time, the token of that call would seem to come from the future.
+    // If the calls were forked at different times, use the latest. Otherwise the later call's token would appear to
+    // have been issued in the future.
     const times = scenario.actions.flatMap(({ image = '', isMoved }) =>
       isMoved ? [] : (this.#application.servers[0].timeOf?.(image) ?? []),
     )
@@ -244,8 +247,8 @@ export class Preparer {
   }
 
   /**
-   * For a forked call, returns the rows that were saved with its image, and those before the test's next call. The
-   * recorded rows would not work, because the image holds the ids of its own run of the tests.
+   * For a call in a forked test, returns the rows before that call and before the test's next call. They come from the
+   * current test run, because the forked process refers to that run's ids instead of the recorded ones.
    */
   #forkedRows({ actions: [{ image }] }: HuntScenario | CrashScenario) {
     if (image === undefined) return undefined
@@ -256,8 +259,8 @@ export class Preparer {
   }
 
   /**
-   * Returns the rows from which the runs start. If the first action is an operation, these are the rows that the first
-   * copy has saved before it, because its callback holds the ids of that copy. Otherwise they are the recorded rows.
+   * Returns the rows from which each run starts, normally the recorded ones. If the first action is an operation, its
+   * callback refers to ids from the current test run, so this returns the rows that were saved in that run.
    */
   #rowsOf({ actions, state }: HuntScenario): DatabaseState {
     for (const { name, operation } of actions)

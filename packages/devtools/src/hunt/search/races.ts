@@ -2,9 +2,9 @@
  * Collects the findings of all searches. If several searches find the same race, the first finding is kept, and the
  * routes of the others are added to it.
  *
- * The report groups the findings that need the same fix into one *entry* (see `findings/entries.ts`), and *shows* the
- * most harmful of them. If the entry fails the build, that finding gets a *race file*, which reproduces it, and a
- * *remedy*, a fix that the hunt has tried out. A *host* is a running pair of copies of the application.
+ * The report groups findings that need the same fix into one *entry* (see `findings/entries.ts`), and shows only the
+ * most harmful of them. If that finding fails the build, the hunt writes a *race file* that reproduces it, and tries
+ * out fixes (*remedies*). A *host* is a pair of running application instances.
  */
 import { existsSync, rmSync } from 'node:fs'
 import type { RaceFinding } from '../../race/index.ts'
@@ -34,7 +34,7 @@ export interface RacesOptions {
   progress(text: string): void
 }
 
-/** A finding as the search on one host has returned it. Its rows and ids are valid only on that host. */
+/** A raw finding from a search. Its rows and ids are valid only in the application instances that produced it. */
 interface Sighting {
   readonly finding: RaceFinding
   readonly calls: Calls
@@ -47,7 +47,7 @@ export class Races {
   readonly #options: RacesOptions
   readonly #first = new Map<string, HuntFinding>()
   readonly #sightings = new WeakMap<Host, Map<string, Sighting>>()
-  /** For each new race whose remedies are not tried yet, the recorded calls that have shown it. */
+  /** For each new race whose fixes have not been tried yet, the pair of calls that exposed it. */
   readonly #untried = new Map<string, Candidate>()
   /** The ids whose race files this hunt has created. Only these files may be removed again. */
   readonly #created = new Set<string>()
@@ -68,8 +68,9 @@ export class Races {
   }
 
   /**
-   * True if this race needs no confirmation: its id is known, or a known race of the same code and rank damages more of
-   * the same data, so that the report would show that race instead.
+   * True if this race needs no confirmation, because its id is already known, or because the report would show a known
+   * race instead. The latter applies if the known race has the same code and kind of harm, but damages more of the same
+   * data.
    */
   isKnown(finding: RaceFinding, scenario: HuntScenario, calls: Calls): boolean {
     return identify([finding], originOf(scenario, calls, this.#project.root)).some(
@@ -86,7 +87,8 @@ export class Races {
   }
 
   /**
-   * Returns the id and the recorded calls of each failing entry whose remedies are not tried yet.
+   * Returns the id and the recorded calls of each race that fails the build, and whose fixes have not been tried yet.
+   *
    * @param count considers only this many entries from the top of the report
    */
   withoutRemedy(count?: number): [string, Candidate][] {
@@ -101,7 +103,10 @@ export class Races {
     return this.#sightings.get(host)?.has(id) === true
   }
 
-  /** Tries the remedies for a race, at most once per hunt. If this host has not found the race, gives up on them. */
+  /**
+   * Tries fixes for a race, at most once per hunt. They are skipped for good if the race was not reproduced on this
+   * host.
+   */
   async tryRemedies(host: Host, id: string, seconds: number): Promise<void> {
     this.#untried.delete(id)
     const sighting = this.#sightings.get(host)?.get(id)
@@ -119,8 +124,8 @@ export class Races {
   }
 
   /**
-   * Returns the current state of these findings, once for each id, the most harmful first. A finding in which only a
-   * response's body differs is returned only if there is no other kind, and then only one.
+   * Returns the latest version of each finding, without duplicates, most harmful first. Findings in which only a
+   * response body differs are dropped, except that one is kept if there is nothing worse.
    */
   latest(findings: readonly HuntFinding[]): HuntFinding[] {
     return [...new Set(findings.map(({ id }) => this.#first.get(id) as HuntFinding))]
@@ -154,8 +159,9 @@ export class Races {
       const isNew = !this.#first.has(id)
       if (!sightings.has(id)) sightings.set(id, { finding, calls, catalog })
       this.#gather(shown, finding)
-      // Compare the finding only with those of the same code. A worse finding of other code may share its entry now,
-      // but the entry is split if a later search shows that other routes run that code too. Both then need a file.
+      // To decide whether this finding needs a race file, compare it only with findings in the same code. The report
+      // may currently group it under a worse finding in other code, but separates the two if a later search shows that
+      // other routes share that code. Each then needs its own file.
       const ofSameCode = this.all.filter(({ cause }) => cause.code === shown.cause.code)
       if (isNew && this.#shownIds(ofSameCode).includes(id)) {
         const needed = await neededPartOf(verdict, finding, host)
@@ -173,7 +179,9 @@ export class Races {
     return reason === undefined ? { ...result, kind: 'clean' } : { ...result, kind: 'unknown', reason }
   }
 
-  /** Removes the race files that this hunt has written, but whose entry now shows a worse or an accepted finding. */
+  /**
+   * Deletes the race files that this hunt wrote for findings that are now grouped under a worse or an accepted finding.
+   */
   removeSuperseded(): void {
     const shown = this.#shownIds()
     for (const id of [...this.#created].filter((one) => !shown.includes(one))) {
@@ -191,8 +199,8 @@ export class Races {
   }
 
   /**
-   * Stores the finding if its id is new. Adds its routes to the stored finding. Routes that only share its code are added
-   * to the cause alone, because they have not shown the race.
+   * Stores a new finding, or adds its routes to the stored finding with the same id. Routes that merely share the
+   * racing code are added only to `cause.routes`, because the race was not reproduced in them.
    */
   #gather(shown: HuntFinding, finding: RaceFinding): void {
     const first = this.#first.get(shown.id) ?? shown

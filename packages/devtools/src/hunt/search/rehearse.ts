@@ -1,8 +1,8 @@
 /**
  * Runs the two actions of a scenario one after the other, to check that they still behave as in the recording. This is
- * called a *rehearsal*. Without it, a search could pass only because both requests are declined.
+ * called a *rehearsal*. Without it, a search could pass only because both requests are rejected.
  *
- * A *setting* is a way to repeat the actions, such as with a new login. See `preparer.ts`.
+ * A *setting* is a way to replay the actions, such as with a new login. See `preparer.ts`.
  */
 
 import { errorText } from 'holdfast/internal'
@@ -23,9 +23,12 @@ const NOT_FOUND = 404
 export type Declined = Exclude<PairVerdict, { kind: 'searched' }> & {
   readonly isUnauthorized?: boolean
   readonly isUnstable?: boolean
-  /** True if the first action has failed on its own rows, before the second has run. */
+  /** True if the first action failed by itself, before the second one ran. */
   readonly failsAlone?: boolean
-  /** True if the running application does not have this route, so that no other setting would help. */
+  /**
+   * True if the running application does not have this route, so that retrying with another login or clock is
+   * pointless.
+   */
   readonly lacksRoute?: boolean
 }
 
@@ -36,14 +39,14 @@ export function unknown(reason: string): Declined {
 interface Rehearsal {
   /** The serial orders AB and BA. The second is undefined if A and B are the same request. */
   readonly orders: readonly [PairRun, PairRun | undefined]
-  /** True if the second action was recorded as refused, and succeeds when it goes first. */
+  /** True if the second action was rejected in the recording, but succeeds when it runs before the first. */
   readonly passesFirst: boolean
   /**
-   * One sentence for each expected write that did not happen or was not committed. If there is one, the search can
-   * still find a race, but does not count as passed.
+   * A message for each expected write that did not happen or was not committed. Unless this list is empty, the search
+   * does not pass even if it finds no race.
    */
   readonly untested: readonly string[]
-  /** The tables in which the actions have used a common row. */
+  /** The tables in which both actions accessed the same row. */
   readonly met: readonly string[]
 }
 
@@ -100,8 +103,8 @@ export async function rehearse(
   const reversed = isSame && worksSecond ? undefined : await runOrder([1, 0])
   const other = worksSecond ? run : (reversed as PairRun)
   const deviation = deviationOf(second, other, 1)
-  // The second action has succeeded on these very rows before, so different test data (`apart`) cannot explain this
-  // failure. The cause must be in the application's memory.
+  // The second action is known to work with these rows, so incompatible test data (`apart`) cannot explain its failure.
+  // The cause must be state in the application's memory.
   if (deviation !== undefined && (isSame || contested[1] !== undefined)) return unknown(deviation)
   if (deviation !== undefined)
     return {
@@ -115,8 +118,8 @@ export async function rehearse(
     ...uncommitted(first, logs.get(run)?.[0]),
     ...uncommitted(second, logs.get(other)?.[1]),
   ]
-  // Calls without a common row cannot race, so they prove nothing. The exception is a run of a race file, which has no
-  // `contested`: its calls may rightly stop sharing a row once the code is fixed.
+  // Calls that share no row cannot race, so searching them would prove nothing. Skip this check when replaying a race
+  // file (`contested` is then empty), because a fix may legitimately stop the calls from sharing a row.
   if (met.size + untested.length === 0 && contested.length > 0 && !isSame)
     return { kind: 'apart', reason: 'the calls used different rows' }
   const passesFirst = second.status >= 400 && statusOf(second, (reversed ?? run).results[1]) < 400
@@ -124,8 +127,8 @@ export async function rehearse(
 }
 
 /**
- * Returns a sentence if the action has not committed a write that it kept in the recording. Such a write leaves the
- * same rows in every schedule, so the search would pass without testing it.
+ * Returns a message if the replay did not commit a write that took effect in the recording. An uncommitted write leaves
+ * the same rows in every schedule, so the search would pass without testing it.
  */
 function uncommitted({ name, kept = [] }: Action, log: WriteLog | undefined): string[] {
   const tables = kept.filter((table) => log?.written.has(table) && !log.committed.has(table))
@@ -158,11 +161,10 @@ export function observe(race: Race, { actions }: HuntScenario): Promise<string[]
 }
 
 /**
- * Checks that a repeated action behaves like its recording. Returns the difference, or undefined
- * if it passes.
+ * Checks that a replayed action behaves like its recording. Returns the difference, or undefined if it passes.
  *
- * The check is lenient, because a race file must still work after the user has fixed the code. The action may
- * send different SQL, and needs to write only half of the recorded tables.
+ * The check is lenient, because a race file must still work after the user has fixed the code. The action may send
+ * different SQL, and needs to write only half of the recorded tables.
  */
 function deviationOf(action: Action, { results, sent, catalog }: PairRun, task: 0 | 1): string | undefined {
   const { name } = action

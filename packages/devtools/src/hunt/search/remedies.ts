@@ -2,7 +2,8 @@
  * Tries out *remedies*, possible fixes such as a row lock, for a race of two actions.
  *
  * A *trial* repeats the search while the proxy changes the application's SQL as the remedy would. It usually runs only
- * the *splits*: the schedules in which one action is interrupted once, and the whole other action runs in the gap.
+ * the *splits*: the schedules in which one action is interrupted once, while the other action runs from start to
+ * finish.
  */
 
 import { exploreOnce } from '../../race/explore.ts'
@@ -28,7 +29,7 @@ export interface Explored {
   readonly options: ResolvedOptions
   /** The report, with the most harmful finding first. */
   readonly report: RaceReport
-  /** False if there is no finding, or only harmless ones that fail no build. */
+  /** False if there is no finding, or only harmless ones that do not fail the build. */
   readonly hasRace: boolean
 }
 
@@ -52,14 +53,14 @@ export async function firstRemedy(
     const tried = await tryRemedies(
       {
         ...race,
-        // The search has already checked that no state outlives a run, so the trial skips that check.
+        // The search has already checked that no state carries over between runs, so do not check that again.
         isSteady: true,
         stopsEarly: true,
         guesses: splitsOn(scenario, race.state),
         onlyGuesses: schedules === undefined,
       },
-      // A trial normally counts only if it runs as many schedules as the search needed for the finding. `run: 0` lifts
-      // that rule, because running all splits is enough here, however few they are.
+      // A fix is normally trusted only after as many schedules as it took to find the race. `run: 0` disables that
+      // minimum, because it is enough here to run every schedule with a single interruption, however few there are.
       { ...found, report: { ...found.report, finding: schedules ? finding : { ...finding, run: 0 } } },
       limits,
       (treated, options, trial) =>
@@ -72,7 +73,7 @@ export async function firstRemedy(
   return results
 }
 
-/** Returns the report with the trials of all remedies, if the options ask for them. */
+/** Tries every possible fix if the options ask for that, and returns the report with the results. */
 export async function withAllRemedies(
   race: PreparedRace,
   scenario: HuntScenario,
@@ -86,8 +87,8 @@ export async function withAllRemedies(
 }
 
 /**
- * Returns a function that finds the splits in a trial's own serial runs. The splits of the search would not fit,
- * because a remedy changes the statements.
+ * Returns a function that computes where to interrupt the actions, from serial runs with the fix applied. The original
+ * search's schedules cannot be reused, because a fix changes the statements.
  */
 function splitsOn(
   { actions: [a, b] }: HuntScenario,
@@ -100,8 +101,8 @@ function splitsOn(
 }
 
 /**
- * Returns the remedies to try. A version check is listed as not tried, because its trial would have to remove an added
- * column from the rows that the application receives, and the proxy cannot do that.
+ * Returns the fixes to try. Optimistic locking (`version check`) is reported as not tried, because it adds a column to
+ * query results, and the proxy cannot hide that column from the application.
  */
 function proposalsFor(...given: Parameters<typeof propose>): Proposal[] {
   return propose(...given).map((proposal) =>

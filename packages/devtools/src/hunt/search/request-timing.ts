@@ -4,16 +4,16 @@ import { type Action, digest, TRAIL_MS } from '../model.ts'
 const SILENCE_MS = { min: 400, max: 5_000 }
 
 /**
- * Learns how long to wait for a request that sends nothing. Requests are of one kind if they have the same route, status
- * and writes. A method without an action refers to the request that has begun last.
+ * Learns how long to wait for a request's next statement. It tracks each *kind* of request separately: those with the
+ * same route, status and written tables. Methods without an `action` parameter refer to the most recent request.
  */
 export class RequestTiming {
   /** True if each request runs in a forked process that ends with the response, so that no statement can follow. */
   endsWithResponse = false
   #kind = ''
-  /** For each kind, whether it sends statements after its response. */
+  /** For each kind of request, whether it sends statements after its response. */
   #sendsLateStatements = new Map<string, boolean>()
-  /** For each kind, the longest time without a statement while no other request was running. */
+  /** For each kind of request, its longest pause between statements while no other request was running. */
   readonly #usualSilenceMs = new Map<string, number>()
 
   /** How long to wait for statements that follow the response. */
@@ -26,7 +26,9 @@ export class RequestTiming {
     return Math.min(SILENCE_MS.max, SILENCE_MS.min + 2 * (this.#usualSilenceMs.get(this.#kind) ?? 0))
   }
 
-  /** Both copies run the same code, so a late statement in one copy is also expected in the other. */
+  /**
+   * Shares what two application instances learn about statements that follow a response, since both run the same code.
+   */
   shareLateStatementsWith(other: RequestTiming): void {
     this.#sendsLateStatements = other.#sendsLateStatements
   }
@@ -45,7 +47,7 @@ export class RequestTiming {
 
   /**
    * If no statement has followed the response, later runs need not wait for one. That holds only if `status` is the
-   * recorded one, because a declined request may skip the work that a successful one does.
+   * recorded one, because a rejected request may skip the work that a successful one does.
    */
   end(action: Action, status: number): void {
     const kind = kindOf(action)

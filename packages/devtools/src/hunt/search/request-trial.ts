@@ -17,7 +17,10 @@ export class RequestTrial {
   session: Session | undefined
   readonly #task: Task
   readonly #trial: InterceptedTrial | undefined
-  /** True while the application believes that it has its own transaction. Inside the trial's, that is a savepoint. */
+  /**
+   * True while the application believes that it has a transaction open. That transaction is really a savepoint inside
+   * the one that wraps the whole request.
+   */
   #isOpen = false
 
   constructor(task: Task, trial: InterceptedTrial | undefined) {
@@ -25,7 +28,10 @@ export class RequestTrial {
     this.#trial = trial
   }
 
-  /** The statement that ends the transaction around the request: ROLLBACK after an error that the fix would retry. */
+  /**
+   * The statement that ends the wrapping transaction: ROLLBACK after an error that the fix would retry, otherwise
+   * COMMIT.
+   */
   get ending(): string {
     return hasSqlState(this.#task.databaseError, this.#trial?.againOn ?? []) ? 'rollback' : 'commit'
   }

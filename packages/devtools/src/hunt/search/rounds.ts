@@ -1,47 +1,52 @@
 /**
- * Decides in which order the conflicts are searched, so that no route uses up the time of the others. Does no I/O.
+ * Decides in which order conflicts are searched, so that no route uses up the time of the others. Does no I/O.
  *
- * A *conflict* is a possible race between statements of two calls. A *refusal* is a conflict between a call with a 4xx
- * status and the call that has caused it. A search needs two running *copies* of the application. If those cannot
- * repeat the calls, it needs another *start* of the tests, which is slow.
+ * A *conflict* is a possible race between statements of two calls. A search needs two running instances (*copies*) of
+ * the application. If they cannot replay the calls, the tests have to be restarted, which is slow.
  *
- * Each conflict belongs to one route, its *owner*, which is charged for the time that its search takes. A route's
- * *share* is the time limit divided by the number of routes. The search goes in rounds:
+ * Each conflict belongs to one route, its *owner*, and its search counts against that route's time budget. The budget,
+ * called the route's *share*, is the timeout divided by the number of routes. The search goes in rounds:
  *
- * 1. The *suspects*, routes that write after an unlocked read, with up to three conflicts each.
- * 2. One conflict of each other route, and the checks for crashes.
+ * 1. Up to three conflicts of each *suspect*, a route that writes after an unlocked read.
+ * 2. One conflict of every other route, and the crash checks.
  * 3. The remaining conflicts.
- * 4. The refusals that are probably not races, such as a failed check of a role.
+ * 4. Calls whose 4xx status probably has nothing to do with a race, such as failed permission checks.
  *
  * A route that has used its share waits until all others have finished round 4 or have used theirs. The shares then
- * double, and rounds 3 and 4 repeat. A route's first check for crashes never waits, and a route that is nearly finished
- * may exceed a small share.
+ * double, and rounds 3 and 4 repeat. A route's first crash check never waits, and a route that is nearly finished may
+ * exceed a small share.
  *
- * Within a round, the conflicts keep their given order. So the order does not depend on timing as long as all routes
- * stay within their shares. That matters because the order decides which pair of calls shows a race in the report.
+ * Within a round, the conflicts keep their given order, so timing has no effect as long as all routes stay within their
+ * shares. That matters because the order decides which pair of calls the report shows for a race.
  */
 import type { Conflict } from '../plan/conflicts.ts'
 import { grouped } from '../record/calls.ts'
 
 const ROUND = { suspects: 1, first: 2, rest: 3, unlikely: 4 } as const
-/** A search must have enough time to confirm an ordinary race before it pauses, however many routes there are. */
+/**
+ * The minimum time before a search is paused. It is long enough to confirm a typical race, however many routes there
+ * are.
+ */
 const SLICE_MIN_SECONDS = 5
-/** A route with so few open conflicts is close to its verdict, and does not wait before it has used this part of the time limit. */
+/**
+ * A route with at most `conflicts` open conflicts is nearly finished. It may exceed its time budget, until it has used
+ * the fraction `partOfLimit` of the hunt's timeout.
+ */
 const NEARLY_FINISHED = { conflicts: 3, partOfLimit: 1 / 20 }
 /** A route with more conflicts than this is probably slow to search, and so comes last in each round. */
 const MANY_CONFLICTS = 100
 /**
- * A suspect gets this many starts of the tests ahead of other routes. One is not enough, because the first start may
- * only show that the route needs the stub of its own test.
+ * A route that writes after an unlocked read has priority for this many restarts of the tests. One is not enough,
+ * because the first may only reveal that the route needs the stubs of its own test.
  */
 const SUSPECT_STARTS = 2
 /**
- * Once the running copies have been used for this fraction of the time limit, they are stopped in favor of a route that
- * needs another start and has not had one.
+ * After the same application instances have been in use for this fraction of the timeout, they are stopped if another
+ * route needs a restart and has not had one yet.
  */
 const PATIENCE = 1 / 3
 
-/** The time and the starts that one route has used. */
+/** How much time and how many test restarts one route has used. */
 interface Account {
   readonly conflicts: number
   searchSeconds: number
@@ -50,12 +55,12 @@ interface Account {
   hasCrashCheck: boolean
 }
 
-/** The conflicts of one route that the time limit has left open. */
+/** The work that was left for one route when the timeout expired. */
 export interface UnfinishedRoute {
   readonly route: string
   readonly conflicts: number
   readonly crashChecks: number
-  /** The time that the route's searches and its starts of the tests have taken. */
+  /** The time spent on searching this route, and on restarting the tests for it. */
   readonly seconds: number
 }
 
@@ -74,7 +79,7 @@ export class Rounds {
   readonly #accounts = new Map<string, Account>()
   /** Maps each conflict of rounds 1 and 2 to its round. */
   readonly #early = new Map<Conflict, number>()
-  /** The conflicts for which one pair of calls has been searched. */
+  /** The conflicts for which at least one pair of calls has been searched. */
   readonly #searched = new Set<Conflict>()
 
   /**
@@ -95,7 +100,7 @@ export class Rounds {
       for (const one of suspectedAmong(conflicts, route)) this.#early.set(one, ROUND.suspects)
   }
 
-  /** Returns the conflicts in the order in which running copies should search them. */
+  /** Sorts the conflicts into the order in which to search them while the application is running. */
   inSearchOrder(open: readonly Conflict[]): Conflict[] {
     const openOf = grouped(open, ownerOf)
     return sortedBy(open, (one) => {
@@ -108,7 +113,7 @@ export class Rounds {
     })
   }
 
-  /** Returns the conflicts in the order in which the tests should be started for them. */
+  /** Sorts the conflicts by their priority for the next restart of the tests. */
   inStartOrder(open: readonly Conflict[]): Conflict[] {
     return sortedBy(this.inSearchOrder(open), (one) => {
       const { starts, startSeconds } = this.#accountOf(one)
@@ -120,9 +125,10 @@ export class Rounds {
   }
 
   /**
-   * True if the running copies should be stopped in favor of another route, although they could still search `next`.
-   * Coming back to `next` may cost another start, so a small advantage is not enough.
-   * @param waiting the open conflicts that these copies cannot search
+   * True if the application should be restarted for another route, although the running instances could still search
+   * `next`. Returning to `next` may cost another restart, so the other route must be well behind.
+   *
+   * @param waiting the open conflicts that the running instances cannot search
    */
   shouldGiveWay(next: Conflict, waiting: readonly Conflict[], copies: RunningCopies): boolean {
     const { startSeconds, usedSeconds, secondsLeft } = copies
@@ -137,18 +143,19 @@ export class Rounds {
   }
 
   /**
-   * Returns how long one search of this conflict may go on before it pauses to let other routes run. That is at least
-   * the time that its owner has used so far, so pauses become rarer.
+   * Returns how long a search of this conflict may run before it yields to other routes. This is at least the time that
+   * its route has used so far, so pauses become rarer.
    */
   sliceSecondsOf(conflict: Conflict): number {
     const seconds = Math.max(SLICE_MIN_SECONDS, this.#shareSeconds, this.#chargedFor(conflict))
-    // A check for crashes cannot resume after a pause, but has to begin again. So it gets twice the time.
+    // A crash check cannot resume after a pause, but has to begin again. So it gets twice the time.
     return isCrashCheck(conflict) ? 2 * seconds : seconds
   }
 
   /**
-   * Charges the conflict's owner for a search.
-   * @param hasWorked false if the calls could not be repeated
+   * Counts the time of a search against the budget of the conflict's route.
+   *
+   * @param hasWorked false if the calls could not be replayed
    */
   chargeSearch(conflict: Conflict, seconds: number, hasWorked: boolean): void {
     const account = this.#accountOf(conflict)
@@ -164,7 +171,7 @@ export class Rounds {
     account.startSeconds += seconds
   }
 
-  /** Returns the owners of the open conflicts, the route with the most conflicts first. */
+  /** Returns the routes that have open conflicts, starting with the one that has the most. */
   unfinished(open: readonly Conflict[]): UnfinishedRoute[] {
     const routes = [...grouped(open, ownerOf)].map(([route, own]) => {
       const crashChecks = own.filter(isCrashCheck).length
@@ -184,22 +191,27 @@ export class Rounds {
 
   #roundOf(conflict: Conflict): number {
     const isSearched = this.#searched.has(conflict)
-    // A refusal that is still open after a search was probably refused in either order, so it moves to the last round.
+    // If a conflict with a 4xx response is still open after one search, the request was probably rejected in either
+    // order. A race is then unlikely, so move the conflict to the last round.
     if (conflict.isUnlikely || (isSearched && conflict.relation === 'refusal')) return ROUND.unlikely
     return (isSearched ? undefined : this.#early.get(conflict)) ?? ROUND.rest
   }
 
-  /** Returns 0 while the owner is within its share, 1 within twice its share, 2 within four times, and so on. */
+  /**
+   * Returns 0 if the conflict's route is within its time budget, 1 if within twice that, 2 if within four times, and so
+   * on.
+   */
   #sharesUsed(conflict: Conflict, extraSeconds = 0): number {
-    // A conflict in a middleware keeps all of its routes from a verdict, so it can draw on the shares of all.
+    // A conflict in a middleware delays the verdict for all routes that use it, so it may use their combined time
+    // budgets.
     const { length } = conflict.routes
     const seconds = (this.#chargedFor(conflict) + extraSeconds) / (length > 2 ? length : 1)
     return seconds < this.#shareSeconds ? 0 : 1 + Math.floor(Math.log2(seconds / this.#shareSeconds))
   }
 
   /**
-   * Returns the time that the owner's searches have taken. Returns 0 for the owner's first check for crashes, so that
-   * this check never waits.
+   * Returns the search time that the conflict's route has used. Returns 0 for the route's first crash check, so that
+   * this check is never postponed.
    */
   #chargedFor(conflict: Conflict): number {
     const { searchSeconds, hasCrashCheck } = this.#accountOf(conflict)
@@ -212,7 +224,8 @@ export class Rounds {
 }
 
 /**
- * Returns the route that is charged for a conflict: the refused route of a refusal, and otherwise the interrupted one.
+ * Returns the route whose time budget pays for a conflict. That is the route that got the 4xx status in a `refusal`,
+ * and otherwise the route that is interrupted.
  */
 function ownerOf({ relation, pair }: Conflict): string {
   return pair[relation === 'refusal' ? 1 : 0]

@@ -62,9 +62,9 @@ export async function withRuns<T>(
       isFaulty: (deadlock ?? faultWithoutConcurrency(names, executed)) !== undefined,
     }
   }
-  // Returns an earlier run that the explorer may reuse. It samples each serial order twice, and an earlier run can be
-  // the second sample (`draw` 1). That needs `isSteady`, because state that outlives a run shows only in consecutive
-  // runs.
+  // Returns an earlier run that the explorer can reuse. The explorer runs each serial order twice, and an earlier run
+  // can replace the second of these (`draw` 1). That is allowed only with `isSteady`, because detecting state that
+  // leaks between runs requires two consecutive runs.
   const earlier = (unit: WorkUnit) =>
     unit.kind === 'guess' || (unit.kind === 'serial' && unit.draw === 1 && race.isSteady)
       ? latest.get(keyOf(unit))

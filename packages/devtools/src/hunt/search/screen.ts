@@ -1,10 +1,12 @@
 /**
- * Runs each split of two calls once, and keeps the *suspects*: the splits that do not end like a serial order. A
- * *split* is a schedule in which one call is interrupted once, and the whole other call, the *rival*, runs in the gap.
- * It tests one or more *conflicts*: statements of the two calls that may race.
+ * Quickly screens two calls for races. Runs each split once, and keeps those whose outcome matches neither serial order
+ * as *suspects*.
  *
- * Only the suspects go to the explorer, the search engine of `race`, which learns what varies by chance and confirms a
- * race. So a needless suspect costs runs, but cannot cause a false report.
+ * A *split* is a schedule in which one call is interrupted once, while the other call (the *rival*) runs from start to
+ * finish. It tests one or more *conflicts*: statements of the two calls that may race.
+ *
+ * Only the suspects go to the explorer, the search engine of `race`, which filters out random differences and confirms
+ * a race. So a false positive here costs extra runs, but is never reported.
  */
 import { isDeepStrictEqual } from 'node:util'
 import { isMarked } from '../../race/oracle/generated-value-names.ts'
@@ -21,13 +23,11 @@ import { grouped, shapesOf } from '../record/calls.ts'
 import type { PairRun, RunPair } from './runs.ts'
 import type { Search } from './search.ts'
 
-/**
- * For each of the first steps, the call that takes it: 0 for A, and 1 for B. The call named last then runs to its end.
- */
+/** Lists which call runs at each step: 0 for A, and 1 for B. The last call in the list then runs to completion. */
 export type Schedule = readonly number[]
 
 export interface Screened {
-  /** The ids of the calls' conflicts. If the search has paused, those whose splits have not run are omitted. */
+  /** The ids of the conflicts between the two calls. If the search paused early, omits those that it did not reach. */
   readonly conflicts: readonly string[]
   /** False if the search has paused before the last split. */
   readonly isComplete: boolean
@@ -43,13 +43,16 @@ type Task = 0 | 1
 
 /** Matches an id, a token or a hash, but not a number or a date. */
 const GENERATED = /^(?!\d{4}-\d\d-\d\d)(?![\d.-]+$)\S{12,}$/
-/** Limits the schedules with two interruptions that follow from one split. */
+/**
+ * The maximum number of schedules with two interruptions that are derived from one schedule with a single interruption.
+ */
 const DOUBLE_SPLITS_MAX = 6
 
 /**
- * Runs the splits. `forward` and `reversed` are the serial runs AB and BA. `reversed` is undefined if A and B are the
- * same request, whose two orders mirror each other.
- * @param pauseAtMs no split begins after this time, except the first, so that each call of `screen` makes progress
+ * Runs each schedule that interrupts one call once. `forward` and `reversed` are the serial runs AB and BA. `reversed`
+ * is undefined if A and B are the same request, because both orders are then equivalent.
+ *
+ * @param pauseAtMs when to stop starting new schedules. The first one always runs, so that `screen` makes progress.
  */
 export async function screen(
   run: RunPair,
@@ -69,8 +72,8 @@ export async function screen(
     const ran = await run({ kind: 'guess', choices: schedule })
     const endsLike = (view: (one: Snapshot) => Snapshot) =>
       ends.some((end) => endsAlike(view(end), view(ran.snapshot), known))
-    // If a token has expired since the serial runs, both calls are declined in every split, which proves nothing. Make
-    // such a split a suspect, so that it gets a closer look.
+    // If a token has expired since the serial runs, both calls are rejected in every schedule, which proves nothing.
+    // Treat such a run as suspicious, so that it gets a closer look.
     const isDeclined = succeeds(forward.snapshot) && !succeeds(ran.snapshot)
     if (ran.isFaulty || isDeclined || !endsLike(withoutBodies)) return void suspects.push(schedule)
     if (!endsLike((one) => one)) notes.push(schedule)
@@ -85,7 +88,7 @@ export async function screen(
     })
     return [...grouped(fresh, ({ steps }) => String(steps)).values()]
   })
-  // One run decides all conflicts that interrupt the same call after the same number of steps.
+  // Conflicts that interrupt the same call at the same step have the same schedule, so one run tests them all.
   for (let point = points.shift(); point?.[0] !== undefined; point = points.shift()) {
     const { task, steps } = point[0]
     const ran = await judge(scheduleOf(task, [steps]))
@@ -109,8 +112,8 @@ export function splitSchedulesOf(
 }
 
 /**
- * Returns the splits that interrupt `task`. The rival may send other statements when it runs first than when it runs
- * second, so its statements of both orders are considered.
+ * Returns the points at which to interrupt `task`. The other call may send different statements depending on whether it
+ * runs first or second, so both serial orders are considered.
  */
 function splitsIn(orders: readonly [Sent, Sent], task: Task, state: DatabaseState): Split[] {
   const own = orders[task][task]
@@ -120,9 +123,9 @@ function splitsIn(orders: readonly [Sent, Sent], task: Task, state: DatabaseStat
 }
 
 /**
- * Returns the schedules in which both calls are interrupted. A split can make a write fail, and so send the interrupted
- * call down a path that no serial order takes, such as a fallback or a retry. That path can race too. To test it, the
- * first part of the rival makes the write fail, and the rest of the rival interrupts the new path.
+ * Returns schedules in which both calls are interrupted. One interruption can make a write fail, so that the call runs
+ * code that it never runs serially, such as a fallback or a retry. That code can race too. To test it, the other call
+ * runs in two parts: the first makes the write fail, and the second interrupts the fallback.
  */
 function doubleSplitsOf(
   { sent }: PairRun,
@@ -153,7 +156,9 @@ function doubleSplitsOf(
     .slice(0, DOUBLE_SPLITS_MAX)
 }
 
-/** Returns the schedule in which the calls alternate, beginning with `task`. `turns` has the steps of each turn. */
+/**
+ * Returns a schedule in which the calls take turns, beginning with `task`. `turns` is the number of steps in each turn.
+ */
 function scheduleOf(task: Task, turns: readonly number[]): Schedule {
   return [...turns, 1].flatMap((length, turn) => Array.from({ length }, () => (task + turn) % 2))
 }
@@ -194,7 +199,8 @@ function withoutEqualTables(one: Snapshot, other: Snapshot): [Snapshot, Snapshot
   const theirs = grouped(other.rows, ({ t }) => t)
   const equal = [...ours].flatMap(([table, rows]) => {
     const text = JSON.stringify(rows)
-    // Keep a table with a marked, generated id. The comparison names such an id after all rows that hold it.
+    // Keep a table that contains a generated id, even if it is equal in both runs. The comparison matches such ids
+    // between runs by all the rows in which they occur.
     return !isMarked(text) && text === JSON.stringify(theirs.get(table)) ? table : []
   })
   const rest = (run: Snapshot) => ({ ...run, rows: run.rows.filter(({ t }) => !equal.includes(t)) })

@@ -1,12 +1,12 @@
 /**
  * Searches a pair of recorded actions for races. Each action runs in its own copy of the application.
  *
- * A repeated request may be declined because a token has expired, or may get a stale value from a cache. Two
- * declined requests never race, so their search would pass without testing anything. Each search therefore
- * starts with a rehearsal: a serial run in which each action must behave as it did in the recording. If the
- * rehearsal fails, the searcher tries the next setting. See `preparer.ts`.
+ * A replayed request may be rejected because a token has expired, or may get a stale value from a cache. Two rejected
+ * requests never race, so their search would pass without testing anything. Each search therefore starts with a
+ * rehearsal: a serial run in which each action must behave as it did in the recording. If the rehearsal fails, the
+ * searcher tries the next setting. See `preparer.ts`.
  *
- * A *setting* is a way to repeat the actions, such as with a new login or another clock. After the rehearsal, the
+ * A *setting* is a way to replay the actions, such as with a new login or another clock. After the rehearsal, the
  * searcher runs the *splits*: the schedules in which one action is interrupted once. The suspicious ones go as
  * *guesses* to the *explorer*, the search engine of `race`, which confirms a race.
  */
@@ -51,10 +51,11 @@ export class Searcher {
   readonly #application: Application
   readonly #preparer: Preparer
   readonly #found = new Map<RaceFinding, Found>()
-  /** Caches the verdict for each first action that fails even without a second one, so that it is not tried again. */
+  /** Caches the verdict for each action that fails even when it runs alone, so that it is not tried again. */
   readonly #failing = new Map<string, Declined>()
   /**
-   * The actions that have sent as many statements in two consecutive runs, and so need no further check for a cache.
+   * The actions that sent the same number of statements in two consecutive runs, and so need no more checks for
+   * caching.
    */
   readonly #steady = new Set<string>()
   /**
@@ -103,8 +104,8 @@ export class Searcher {
       // Forget the fields that this failed attempt has marked as varying by chance. If a token has expired between two
       // runs, every written field would seem to vary.
       else this.#preparer.setUnstable(search.scenario, unstable)
-      // After a 401, another setting may help. That is not so for a forked Python or Ruby test, which already has the
-      // clock of its test and cannot log in again.
+      // After a 401, a new login or a different clock may help. That does not apply to a forked Python or Ruby test,
+      // which already uses its test's clock and cannot log in again.
       const mayLogIn = search.scenario.actions[0].image === undefined
       if (verdict.kind === 'apart' && verdict.isUnauthorized && mayLogIn) apart = verdict
       else if (verdict.kind !== 'unknown' || isFinal || verdict.lacksRoute) return verdict
@@ -149,8 +150,8 @@ export class Searcher {
   }
 
   /**
-   * Searches once. If equal runs had different outcomes, finds the fields that vary by chance, and searches again
-   * without comparing them.
+   * Runs the search. If identical runs had different outcomes, finds the fields that vary by chance, and searches again
+   * while ignoring them.
    */
   async #attemptTwice(
     search: Search,
@@ -227,7 +228,7 @@ export class Searcher {
     }
   }
 
-  /** Rehearses the actions, and runs their splits. */
+  /** Checks that the actions still work serially, and then runs the schedules that interrupt one of them once. */
   async #screen(
     race: PreparedRace,
     given: RunPair,
@@ -259,7 +260,8 @@ export class Searcher {
   }
 
   /**
-   * Lets the explorer confirm or reject the guesses. With the depth `schedules`, it also tries schedules of its own.
+   * Has the search engine of `race` confirm or reject the suspicious schedules in `guesses`. If `search.depth` is
+   * `schedules`, the engine also tries other schedules.
    */
   async #explore(
     { race, run, explore }: { race: PreparedRace; run: RunPair; explore: Explore },

@@ -10,7 +10,7 @@ import type { Copy } from './copy.ts'
  */
 export interface Server {
   readonly copy: Copy
-  /** The rows before each call of `hunt.operation` or each image that this copy has reached, keyed by its name. */
+  /** The rows before each call of `hunt.operation` or of a forked test, by the call's key, such as `settle#2`. */
   readonly operations: ReadonlyMap<string, DatabaseState>
   /**
    * The request before which the copy's test is paused. Set only if the copy was told to pause at a specific request.
@@ -19,13 +19,18 @@ export interface Server {
   /** A second `Server` in the same process, for two calls that work only if they share a process. */
   readonly guest?: Server
   readonly lanes?: { readonly overlaps: number }
-  /** Returns the request that a fork of this image sends. The recording cannot tell, because it lacks the body. */
+  /**
+   * Returns the full request that this forked test sends. The recorded request is not enough, because it lacks the
+   * body.
+   */
   requestOf?(image: string, into: string | undefined): HttpRequest
-  /** Returns the time at which the test has forked this image. */
+  /** Returns the time at which this paused test process was forked. */
   timeOf?(image: string): number
   /**
-   * Sends a request or calls an operation. In Node and in forks, the clock is `aheadMs` ahead from then on.
-   * @param into another image, whose fork then sends this action's request in place of its own
+   * Sends a request or calls an operation. In Node and in forked tests, also moves the clock `aheadMs` ahead of real
+   * time.
+   *
+   * @param into the key of another paused test process, which then sends this action's request instead of its own
    */
   perform(
     action: Pick<Action, 'request' | 'operation' | 'image'>,

@@ -1,8 +1,9 @@
 /**
- * Finds the fields that take one of a few values by chance, such as the group of an A/B test. The search cannot
- * seed the random numbers of another process, and two serial runs are too few to see such a field vary.
+ * Finds the fields that randomly take one of a few values, such as the group of an A/B test, so that the search can
+ * ignore them. It cannot seed the random numbers of another process, and two serial runs are too few to see such a
+ * field vary.
  *
- * A *place* is the path of such a field in a table or a response. The search does not compare these places.
+ * A *place* is the path of such a field in a table or a response.
  */
 import { learnNoise } from '../../race/oracle/learn-noise.ts'
 import { Noise, type Snapshot } from '../../race/oracle/noise.ts'

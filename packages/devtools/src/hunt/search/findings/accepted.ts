@@ -2,7 +2,7 @@ import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { errorText, HoldfastError } from 'holdfast/internal'
 
-/** The user's reason for each finding or gap in the tests that should not fail the build, keyed by its id. */
+/** Maps the id of each accepted finding or coverage gap to the user's reason why it should not fail the build. */
 export type Accepted = ReadonlyMap<string, string>
 
 export const ACCEPTED_FILE = 'accepted.json'

@@ -86,7 +86,8 @@ function entryOf(same: readonly HuntFinding[], all: readonly HuntFinding[], acce
       Number(b.file !== undefined) - Number(a.file !== undefined),
   ) as [HuntFinding]
   const routes = new Set(same.flatMap(({ pair, otherRoutes }) => [...pair, ...otherRoutes]))
-  // Anonymous shared code gets an entry for each route that has shown the race. Those routes are not listed again here.
+  // If the shared code is an anonymous function, each route that reproduced the race has its own entry in the report.
+  // Do not list those routes here as well.
   const shownElsewhere = all
     .filter((one) => !same.includes(one) && one.rank === worst.rank)
     .filter((one) => one.cause.targets.some((target) => worst.cause.targets.includes(target)))

@@ -25,7 +25,7 @@ import { shownBody } from './shown-body.ts'
 import { headlineOf, remedyOf } from './wording.ts'
 
 export interface HuntFinding {
-  /** Identifies the race in files, alerts and acceptances. See `identity.ts`. */
+  /** Identifies the race in file names, code-scanning alerts and `accepted.json`. See `identity.ts`. */
   readonly id: string
   readonly cause: Cause
   readonly rank: Rank
@@ -35,7 +35,7 @@ export interface HuntFinding {
   readonly pair: readonly [string, string]
   /** The bodies of these requests, without the fields that look secret. */
   readonly bodies: readonly string[]
-  /** The further routes that have shown this race. */
+  /** The other routes in which this race was reproduced. */
   readonly otherRoutes: readonly string[]
   /** Findings of the same kind in other code, which the report lists under this one. Each needs its own fix. */
   readonly alike?: readonly HuntFinding[]
@@ -68,7 +68,7 @@ export interface ShownStep {
 }
 
 /**
- * A count of consecutive statements of one request that take no part in the race. The report shows only their number.
+ * A run of one request's consecutive statements that are irrelevant to the race. The report shows only their number.
  */
 export interface FoldedSteps {
   readonly request: string
@@ -82,10 +82,7 @@ export function findingsIn({ finding, others }: RaceReport): RaceFinding[] {
   return finding === undefined ? [] : [finding, ...others]
 }
 
-/**
- * Converts one finding.
- * @param calls the actions of `scenario`, with the requests that were really sent
- */
+/** Converts one finding. ¦ @param calls the actions of `scenario`, with the requests that were actually sent */
 export function huntFindingOf(
   identified: Identified,
   scenario: HuntScenario,
@@ -172,7 +169,7 @@ export function shownSteps({ steps }: HuntFinding): ShownStep[] {
   return steps.filter((step) => 'sql' in step)
 }
 
-/** Returns the place of the last statement that the finding shows, as `file:line`. That is usually the write. */
+/** Returns the `file:line` of the last statement that the finding shows, which is usually the write. */
 export function placeOf(finding: HuntFinding): string | undefined {
   const location = shownSteps(finding).findLast((step) => step.location !== undefined)?.location
   return location && placeText(location)

@@ -1,17 +1,19 @@
 /**
  * Gives each finding a stable id, which names its race file, its code-scanning alert, and its line in `accepted.json`.
  *
- * In a typical race, one call makes a *stale read*: the other call, the *rival*, changes the row before the first call
- * writes. The *rank* of a finding is its kind of harm, such as a lost update. A *note* is a finding that fails no
+ * In a typical race, one call makes a *stale read*: the other call (the *rival*) changes the row before the first call
+ * writes. A finding's *rank* is its kind of harm, such as a lost update. A *note* is a finding that does not fail the
  * build.
  *
- * A race is identified by its rank, the data that ends up wrong, and the code that acts on the stale read. Pairs of
- * calls are only its examples. Line numbers, values, other statements and the rival's code are left out, so that
- * unrelated changes keep the id. If the code's functions have no distinctive names, the route is used instead. Two ids
- * for one race are a nuisance, but one id for two races would hide the second behind the acceptance of the first.
+ * The id is derived from the rank, the data that ends up wrong, and the functions that act on the stale read. It does
+ * not depend on which pair of calls exposed the race, or on line numbers, values, other statements or the rival's code,
+ * so it survives unrelated changes.
  *
- * If a request fails only because its rival has deleted a row, the id names the rival's delete. One such delete breaks
- * every route that reads the row twice, and all these failures become one note.
+ * If the functions have no distinctive names, the route is used instead. That can give one race two ids, but the
+ * opposite would be worse: if two races shared an id, accepting one would hide the other.
+ *
+ * If a request fails only because its rival has deleted a row, the id is derived from that delete. One delete can break
+ * every route that reads the row twice, so all these failures become a single note.
  *
  * @see SARIF 2.1.0, appendix B, "Use of fingerprints by result management systems"
  */
@@ -39,7 +41,7 @@ export interface Cause {
   readonly code: string
   /** The routes that run the racing code. */
   readonly routes: readonly string[]
-  /** What a fix has to protect: a table whose row is read and then written, or the key of a check before an insert. */
+  /** What a fix has to protect: the table of a read-modify-write, or the columns that are checked before an insert. */
   readonly targets: readonly string[]
   /** The number of tables and columns that end up wrong. */
   readonly extent: number
@@ -52,7 +54,7 @@ type UnhandledError = 'duplicate key' | 'serialization failure'
 export interface Identified extends Ranked {
   readonly id: string
   readonly cause: Cause
-  /** The finding as the search has returned it, before ranking has removed its differing timestamps. */
+  /** The original finding from the search, before harmless differences in timestamps were removed. */
   readonly explored: RaceFinding
 }
 
@@ -68,8 +70,8 @@ export function identify(findings: readonly RaceFinding[], origin: Origin): Iden
     .map((one) => {
       const { finding, rank } = one
       const { label, code, route } = culpritOf(finding, origin)
-      // If the routes differ, name only the wrong tables. Which column is overwritten depends on the rival route, so
-      // the id would otherwise change with the tests.
+      // For a race between two different routes, the id includes only the affected tables. The overwritten column
+      // depends on which other route was chosen, so including it would make the id change whenever the tests do.
       const wrong = wrongDataOf(finding, origin.calls[0]?.name === origin.calls[1]?.name)
       const cause = {
         code: digest(code),
@@ -128,7 +130,10 @@ function unhandledErrorOf({ rank, finding }: Ranked): UnhandledError | undefined
     .at(-1)
 }
 
-/** Gives the finding the id of the rival's delete, so that all routes which that delete breaks share one note. */
+/**
+ * Derives the finding's id from the other call's delete, so that all routes that this delete breaks are reported
+ * together.
+ */
 function asRemoval(one: Identified, { calls }: Origin): Identified {
   const { task = '', table = '' } = removalOf(one.finding, calls) ?? {}
   const route = calls['AB'.indexOf(task)]?.name as string
@@ -154,9 +159,9 @@ function racingSteps({ steps, responsible }: RaceFinding): ReportedStep[] {
 }
 
 /**
- * Names the data that ends up wrong, for the id: the wrong columns, or else the columns by which the stale read has
- * searched. Wrong rows in tables other than that of the racing write, such as links or an audit trail, are omitted if
- * that table has wrong rows too. They only follow from the race, and vary with the test.
+ * Lists the data that ends up wrong, as input for the id: the wrong columns or, if there are none, the columns by which
+ * the stale read filtered. If the racing write's own table has wrong rows, extra or missing rows in other tables (such
+ * as an audit trail) are ignored, because they are side effects that vary from test to test.
  */
 function wrongDataOf(finding: RaceFinding, namesColumns: boolean): string[] {
   const { difference, deadlock, anomaly } = finding
@@ -254,7 +259,7 @@ function culpritOf(
     : { label, code: sorted(chain.map(({ file }, at) => `${relative(root, file)} ${functions[at]}`)), route }
 }
 
-/** Matches a line that reads and writes by itself, such as `get_or_create` and `find_or_create_by`. */
+/** Matches an ORM call that both reads and writes, such as `get_or_create` or `find_or_create_by`. */
 const READS_AND_WRITES = /or_?create/i
 
 function chainOf(read: ReportedStep, write: ReportedStep): Frame[] {

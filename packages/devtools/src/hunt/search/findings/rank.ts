@@ -1,11 +1,11 @@
 /**
- * Gives a race its *rank*: its kind of harm, such as a lost update. The rank follows from what was observed: the
- * statuses, the columns that end up wrong, and the values of surplus rows. Pure.
+ * Classifies a race by its kind of harm, called its *rank*, such as a lost update. The rank is derived from the HTTP
+ * statuses, the columns that end up wrong, and the values of extra rows. Pure.
  *
- * A race is compared with the *serial orders*, in which the calls A and B run one after the other.
+ * A race is compared with the *serial orders*, in which calls A and B run one after the other.
  *
- * A *note* is a finding with a harmless rank, and fails no build. So each kind of note needs evidence that nothing is
- * lost. In doubt, a race is not a note.
+ * A finding with a harmless rank is a *note*, and does not fail the build. A race is therefore downgraded to a note
+ * only if there is evidence that no data is lost.
  */
 import { unescape as decoded } from 'node:querystring'
 import type { RaceFinding, ReportedStep } from '../../../race/index.ts'
@@ -46,7 +46,7 @@ export interface Ranked {
   readonly finding: RaceFinding
 }
 
-/** The calls A and B, with the requests that were really sent. */
+/** The calls A and B, with the requests that were actually sent. */
 export type Calls = readonly Pick<Action, 'name' | 'request'>[]
 
 /** Compares two ranks for sorting, so that the more harmful one comes first. */
@@ -75,16 +75,16 @@ function rankOf(finding: RaceFinding, calls: Calls): Rank {
     if (removalOf(finding, calls) !== undefined) return 'error beside a delete'
     return second === 'is rejected' ? 'passed limit' : 'wrong status'
   }
-  // The rows are wrong, and the second call would normally get another answer. That counts as a passed limit even
-  // without a 4xx status, because an HTML form refuses by showing itself again with status 200.
+  // The rows are wrong, and the second call would get a different response in a serial run. Treat that as an exceeded
+  // limit even without a 4xx status, because an HTML form reports an error by rendering again with status 200.
   if (second !== undefined) return 'passed limit'
   if (anomaly === 'lost update' && hasWrongColumn(finding)) return 'lost update'
   return recordsHarmlessEdit(finding, calls) ? 'repeated record' : 'wrong rows'
 }
 
 /**
- * If both calls have succeeded in the race, says what happens instead to the second call of each serial order. Returns
- * undefined if a call has failed in the race, or ends as it does when it runs second.
+ * If both calls succeeded in the race, returns what happens to the second call when they run serially. Returns
+ * undefined if a call failed in the race, or had the same result as when it runs second.
  */
 export function secondCallOf(finding: RaceFinding): 'is rejected' | 'gets a different response' | undefined {
   if (missingSerialError(finding) !== undefined) return 'is rejected'
@@ -146,15 +146,15 @@ function withoutTimeDrift(finding: RaceFinding): RaceFinding {
     return columns.length === 0 ? [] : [{ ...change, columns }]
   })
   const [harm = 'body'] = changes.map(harmOf).sort(byHarm)
-  // The search may have seen a harm that no changed value shows, such as a transaction that stays open. So keep the
-  // finding's own harm, unless removing the timestamps has made the difference milder.
+  // Some harm is not visible in the changed values, such as a transaction that is left open. So keep the finding's
+  // original `harm`, unless ignoring the timestamps has made the difference less severe.
   const isSame = harm === difference.harm
   return { ...finding, harm: isSame ? finding.harm : harm, difference: { ...difference, changes, harm } }
 }
 
 /**
- * Matches the name of a route that deletes or signs out, where a second success is harmless. The name has to decide,
- * because the SQL looks like the use of a one-time code, which must succeed only once.
+ * Matches the name of a route that deletes something or logs out, which may safely succeed twice. We have to rely on
+ * the name, because the SQL is the same as for redeeming a one-time code, which must succeed only once.
  */
 const REMOVAL = /^DELETE |(\b|_)(delete|destroy|(log|sign)[-_]?out|log[-_]?off)(\b|_)/i
 /** These words can also name a withdrawal or an approval, so they count as a removal only if a row is deleted. */
@@ -174,8 +174,8 @@ function isRepeatedDelete({ difference, steps }: RaceFinding, calls: Calls): boo
 }
 
 /**
- * True if both calls change the name by which their path addresses the row, such as a slug. In a serial order, the
- * second call fails only because that path no longer exists, so two successes are harmless.
+ * True if both calls rename the value that identifies the row in their URL, such as a slug. In a serial run, the second
+ * call fails only because that URL no longer exists, so it is harmless if both succeed.
  */
 function isRepeatedRename({ steps }: RaceFinding, calls: Calls): boolean {
   return calls.every(({ request }, at) => {

@@ -1,9 +1,9 @@
 /**
  * Recognizes a harmless race: two requests make the same edit, and a history table records that edit twice. Pure.
  *
- * A doubled payment can look the same: an update that is harmless to repeat, and one surplus row. So the surplus row
- * must hold the edited text, and nothing that the edit does not explain. An amount, an address or a change of state
- * counts as a real effect.
+ * A double payment can look the same, with one idempotent update and one extra row. So the race counts as harmless only
+ * if the extra row contains the edited text, and otherwise just metadata. An amount, an address or a status change is
+ * treated as a real effect.
  */
 import { unescape as decoded } from 'node:querystring'
 import type { RaceFinding } from '../../../race/index.ts'
@@ -56,7 +56,7 @@ export function recordsHarmlessEdit(
   })
 }
 
-/** True if `value` is a text that occurs in the request's URL or body, also in the encoding of a form. */
+/** True if `value` is a string that occurs in the request's URL or body, either as it is or form-encoded. */
 export function isSentBy(request: HttpRequest | undefined, value: unknown): boolean {
   const plain = (text: string) => text.replaceAll('+', ' ')
   return isText(value) && plain(decoded(`${request?.url} ${request?.body}`)).includes(plain(value))

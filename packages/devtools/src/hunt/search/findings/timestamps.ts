@@ -1,6 +1,8 @@
-/** Tells a timestamp that only says when a row was written from one that holds data, such as an expiry. Pure. */
+/**
+ * Distinguishes timestamps that only record when a row was written from meaningful ones, such as an expiry date. Pure.
+ */
 
-/** Two calls that overlap store the current time within this span of each other. */
+/** If two concurrent calls each store the current time, the values are assumed to differ by at most this much. */
 const DRIFT_MS = 10_000
 const UNITS_MS: Readonly<Record<string, number>> = { s: 1_000, min: 60_000, h: 3_600_000, d: 86_400_000 }
 

@@ -44,8 +44,10 @@ export function headlineOf({ rank, finding }: Ranked): string | undefined {
 }
 
 /**
- * Returns the text of the remedies that have removed the race when they were tried, or else of the standard ones.
- * @param isOfTwoRoutes true if the calls have different routes
+ * Describes how to fix the race. Recommends the fixes that worked when they were tried, and otherwise the standard
+ * ones.
+ *
+ * @param isOfTwoRoutes true if the calls go to different routes
  */
 export function remedyOf(
   { rank, finding }: Ranked,
@@ -68,8 +70,9 @@ export function remedyOf(
 }
 
 /**
- * Says which read to lock. That is the *stale read*, whose result the other call has changed. If the stale read has
- * found no row or counts rows, names the parent row by whose key it selects. Returns nothing if there is no row to lock.
+ * Returns advice on which row to lock. That is normally the row that one call read before the other changed it. If that
+ * read found no row or was a count, the advice names the parent row instead. Returns nothing if there is no row to
+ * lock.
  */
 function lockAdviceOf({ steps, responsible }: RaceFinding, advice: Advice, catalog: SqlCatalog): Advice[] {
   const all = rowAccessesOf(steps, catalog)
@@ -84,7 +87,8 @@ function lockAdviceOf({ steps, responsible }: RaceFinding, advice: Advice, catal
     (read) => staleReads.includes(read) || staleReads.some((one) => selectsByKeyOf(one, read, catalog)),
   )
   const lockable = protecting.findLast(({ step }) => whyNotLockable(step.text) === undefined)
-  // The general advice names no table. For a count, it is to lock the row that defines the limit.
+  // No specific read can be locked, so fall back to the generic advice. For a count, that advice is to lock the row
+  // that defines the limit.
   if (lockable === undefined) return (stale.counts ? found : protecting).length > 0 ? [advice] : []
   const text = rowLockText(
     protecting.filter(({ step }) => step === lockable.step),
@@ -93,7 +97,7 @@ function lockAdviceOf({ steps, responsible }: RaceFinding, advice: Advice, catal
   return [{ ...advice, text }]
 }
 
-/** For each extension of a source file, how its usual libraries spell the SQL of a remedy. */
+/** For each source file extension, how to express each SQL fix in that language's common ORMs. */
 const SPELLINGS: Readonly<Record<string, readonly (readonly [sql: string, spelling: string])[]>> = {
   '.py': [
     [
