@@ -19,7 +19,7 @@ export interface DatabaseState {
   readonly sequences: Readonly<Record<string, readonly [value: string, isCalled: boolean]>>
   /** A hash of columns, indexes, constraints, triggers, views, functions and the default isolation level. */
   readonly schema?: string
-  /** The keys and other facts of the schema. A snapshot from a race file has neither `catalog` nor `schema`. */
+  /** The primary keys, foreign keys and other metadata. Snapshots in race files have neither `catalog` nor `schema`. */
   readonly catalog?: SqlCatalog
 }
 
@@ -87,8 +87,8 @@ interface Catalog {
 }
 
 /**
- * Settings with which rows are read and written without loss. If a policy would hide rows, `row_security = off` raises
- * an error instead.
+ * Settings that let rows be read and written back without loss. With `row_security = off`, a query fails instead of
+ * silently omitting the rows that a row-level security policy hides.
  */
 const EXACT = `set local row_security = off; set local datestyle = iso; set local extra_float_digits = 3;
 set local standard_conforming_strings = on; set local jit = off`

@@ -1,15 +1,19 @@
 /**
  * The values that the `holdfast` process and the application's processes exchange. See docs/design/hunt-at-the-wire.md.
  *
- * A hunt records the user's tests once, and then repeats pairs of the recorded calls to search for races.
- * - A *call* is an HTTP request, a job, or a run of `hunt.operation`. An *action* is a call in repeatable form.
+ * A hunt records one run of the user's tests, and then replays pairs of the recorded calls to search for races.
+ * - A *call* is an HTTP request, a job, or a run of `hunt.operation`. An *action* holds what is needed to replay a
+ *   call.
  * - An *adapter* is the code that the hunt loads into each process of the application.
- * - A *copy* is a further start of the application. A search runs its calls A and B in two copies.
- * - An *entry* is the point at which the tests of a copy are paused, so that their process can repeat calls.
- * - An *image* is a forked Python or Ruby test process that waits just before one call, and repeats it on demand.
- * - A *conflict* is a set of statements of two calls that may race.
- * - A *split* is a schedule in which one call is interrupted once, and the whole other call runs in the gap.
- * - A *serial order* runs one call after the other. A race ends differently from both serial orders.
+ * - A *copy* is an instance of the application that is started for the search. Calls A and B each run in their own
+ *   copy.
+ * - An *entry* is the point at which a copy's tests are paused, so that the search can replay calls in their process.
+ * - An *image* is a forked Python or Ruby test process that is paused just before one call, and replays it on demand.
+ * - A *conflict* is a possible race: statements of two calls that access the same data.
+ * - A *schedule* is one interleaving of the statements of two calls.
+ * - A *split* is a schedule in which one call is interrupted once, while the other runs from start to finish.
+ * - A *serial order* runs one call after the other. A schedule shows a race if its outcome matches neither serial
+ *   order.
  */
 import { createHash } from 'node:crypto'
 import type { RaceFinding, RaceReport } from '../race/index.ts'
@@ -46,8 +50,8 @@ export interface AdapterSettings {
   /** Outside servers that requests may use, as `host:port`, `localhost` or `any`. */
   readonly allow: readonly string[]
   /**
-   * The local ports that were already listening when the hunt started. `--allow localhost` does not admit them, because
-   * such a port may be a tunnel to production.
+   * The local ports that were already listening when the hunt started. `--allow localhost` does not permit them,
+   * because such a port may be a tunnel to production.
    */
   readonly earlierPorts: readonly number[] | undefined
   /**
@@ -85,9 +89,9 @@ export interface DatabaseAddress {
 
 /** A database that the application has used. */
 export interface UsedDatabase {
-  /** The database as the application has named it. */
+  /** The database that the application asked to connect to. */
   readonly address: DatabaseAddress
-  /** The database to which the proxy has really connected the application. This may be a clone of `address`. */
+  /** The database to which the proxy actually connected the application. This may be a clone of `address`. */
   readonly target: DatabaseAddress
 }
 
@@ -99,25 +103,26 @@ export interface HttpRequest {
   readonly encoding: 'utf8' | 'base64'
 }
 
-/** A request or an operation, with everything that is needed to repeat it. */
+/** A request or an operation, with everything that is needed to replay it. */
 export interface Action {
   readonly name: string
   readonly request?: HttpRequest | undefined
   /** For a call of `hunt.operation`, its name and the number of the call: `settle#2` is the second call of `settle`. */
   readonly operation?: string | undefined
-  /** For a call of a Python or Ruby test, the key of its image: `test_pay#2` is the second call of `test_pay`. */
+  /**
+   * Set for a call in a Python or Ruby test. Identifies the forked process that can replay the call: `test_pay#2` is
+   * paused before the second call of `test_pay`.
+   */
   readonly image?: string | undefined
   /** The recorded HTTP status. For an operation, this is 200 if it returned and 500 if it threw. */
   readonly status: number
   /** The tables that the recorded run wrote. */
   readonly writes: readonly string[]
-  /**
-   * The tables whose writes the recorded run did not roll back. A repeat of the action must commit its writes to them.
-   */
+  /** The tables that the recorded call wrote without rolling back. A replay must commit its writes to these tables. */
   readonly kept?: readonly string[] | undefined
   /**
-   * True if this request was recorded in another test than the scenario's first action, and is sent with that action's
-   * ids, so that both address the same rows. See `plan/move.ts`.
+   * True if this request comes from a different test than the scenario's first action. Its ids are then replaced with
+   * the first action's ids, so that both use the same rows. See `plan/move.ts`.
    */
   readonly isMoved?: boolean | undefined
   /** The login request that issued the credentials for this action. */
@@ -134,7 +139,7 @@ interface Login {
 export type IssuedCredentials = Readonly<Record<string, string>>
 
 export interface CallStart extends Pick<Action, 'image'> {
-  /** The memory of the test's process. It limits how many images can exist at once. */
+  /** The memory usage of the test process, which limits how many forks of it the search can keep at once. */
   readonly memoryBytes?: number | null
   /** The test file or main script, relative to the project. If `image` is set, this is the name of the test instead. */
   readonly script: string
@@ -158,9 +163,9 @@ export interface RecordedCall extends CallStart, CallEnd, Pick<Action, 'kept' | 
   readonly statements: readonly (StepStatement & { readonly frames?: readonly Frame[] | undefined })[]
   /** The number of transactions in which the call may have written. */
   readonly commits: number
-  /** Reasons why the call cannot be repeated. */
+  /** Reasons why the call cannot be replayed. */
   readonly obstacles: ReadonlySet<string>
-  /** The outside services that the call has used, and that --allow does not admit. `obstacles` mentions them too. */
+  /** The outside services that the call has used, and that --allow does not permit. `obstacles` mentions them too. */
   readonly blocked?: readonly string[]
   readonly database: UsedDatabase | undefined
   /** The rows before the call. */
@@ -168,21 +173,24 @@ export interface RecordedCall extends CallStart, CallEnd, Pick<Action, 'kept' | 
 }
 
 /**
- * Defines an entry: where to pause the application for a search. The application is paused as soon as all of these
- * conditions are met.
+ * Says where to pause the user's command, so that the search can replay calls in its process. This point is called an
+ * *entry*. The command is paused as soon as all of these conditions are met.
  */
 export interface StopCondition {
   readonly script: string
   readonly isForked?: boolean
   /** Runs only a part of the suite: these tests if `isForked` is set, and otherwise this one file of Jest or Vitest. */
   readonly tests?: readonly string[] | undefined
-  /** The keys of the operations that must have been called. If `isForked` is set, the keys of the images to make. */
+  /**
+   * The calls of `hunt.operation` that the command must have reached, such as `settle#2`. If `isForked` is set, these
+   * are instead the calls before which the tests must fork, such as `test_pay#2`.
+   */
   readonly operations: readonly string[]
   /** The method and path of a request that must arrive, where `*` stands for any one segment. */
   readonly request?: string | undefined
   /**
-   * Pause at the nth request that matches `request`. The first is 1. The copy then reports that request and the rows
-   * before it, so that the search can use them in place of the recorded ones.
+   * Pause at the nth request that matches `request`, counting from 1. The search then uses that request and the current
+   * rows instead of the recorded ones.
    */
   readonly occurrence?: number | undefined
   /** The index of an HTTP server that must be listening. */
@@ -192,8 +200,8 @@ export interface StopCondition {
 }
 
 /**
- * The entry at the first request of any test file, which is reached soonest. One server usually has all routes, so most
- * searches can run there.
+ * Pauses the tests at their very first request, whichever file sends it. This is the quickest point to reach, and it
+ * works for most searches because one server usually handles all routes.
  */
 export const EARLIEST: StopCondition = { script: '*', operations: [], request: '*' }
 
@@ -202,26 +210,26 @@ export interface HuntScenario {
   readonly actions: readonly [Action, Action]
   readonly atMs: number
   readonly state: DatabaseState
-  /** True if the copies are paused just before the first action, inside its test. See `plan/own-test.ts`. */
+  /** True if the search pauses the first action's own test, just before that action. See `plan/own-test.ts`. */
   readonly isInOwnTest?: boolean | undefined
   /**
-   * Set if the copies are paused in another test, which has stubbed the sign-in. These ids of the actions are replaced
-   * by the ids of that test, so that the stubbed user fits the rows. See `plan/borrowed-stub.ts`.
+   * Set if the actions run inside a different test, which stubs the logged-in user. Lists the recorded ids to replace
+   * with that test's ids, so that the stubbed user exists in the database. See `plan/borrowed-stub.ts`.
    */
   readonly borrowedIds?: readonly BorrowedId[] | undefined
   /**
-   * The names of the actions' statements that many routes send, probably from a middleware. Set only if the recording
-   * has no call stacks to show such shared code. See `search/findings/identity.ts`.
+   * The statements of these actions that many other routes also send, probably from a middleware. Set only if the
+   * recording has no call stacks, which would identify shared code directly. See `search/findings/identity.ts`.
    */
   readonly shared?: readonly string[] | undefined
 }
 
-/** A primary key from the recording, and the row of the paused test whose key replaces it. */
+/** A recorded primary key (`value`), and where to find its replacement among the rows of the paused test. */
 export interface BorrowedId {
   readonly value: string
   readonly table: string
   readonly column: string
-  /** The position of the paused test's row in its table, counted from the end. The last row is 0. */
+  /** The position of the row with the replacement key, counted from the end of its table. The last row is 0. */
   readonly fromLast: number
 }
 
@@ -235,7 +243,7 @@ export interface CrashScenario extends Omit<HuntScenario, 'actions'> {
 }
 
 export interface RemedySearch {
-  /** The race for which to try fixes. This must be the very object that an earlier search has returned. */
+  /** The race for which to try fixes. It is looked up by identity, so pass the same object that the search returned. */
   readonly finding: RaceFinding
   readonly seconds: number
 }
@@ -244,40 +252,46 @@ export type PairVerdict =
   | {
       readonly kind: 'searched'
       readonly scenario: HuntScenario
-      /** The actions, with the requests that were really sent. */
+      /** The actions, with the requests that were actually sent. */
       readonly calls: readonly Pick<Action, 'name' | 'request'>[]
-      /** The result of exploring the suspicious schedules. Undefined if each split has ended like a serial order. */
+      /** The result of exploring the suspicious schedules. Undefined if no schedule needed to be explored. */
       readonly report: RaceReport | undefined
-      /** The schema's keys and views, by which the statements in `report` are interpreted. */
+      /** The schema's keys and views, which are needed to interpret the statements in `report`. */
       readonly catalog: SqlCatalog
       /**
-       * One sentence for each expected write that did not happen or was not committed. If there is one, a search
-       * without a finding does not count as passed.
+       * A message for each expected write that did not happen or was not committed. Unless this list is empty, the
+       * search does not pass even if it finds no race.
        */
       readonly untested: readonly string[]
-      /** The ids of the actions' conflicts. If the search has paused, those whose splits have not run are omitted. */
+      /**
+       * The ids of the conflicts between the two actions. If the search paused early, omits those that it did not
+       * reach.
+       */
       readonly conflicts: readonly string[]
-      /** The names of the statements that the serial orders have sent. See `Use.statement` in `plan/uses.ts`. */
+      /**
+       * The statements that the actions sent when they ran serially, as hashes. See `Use.statement` in `plan/uses.ts`.
+       */
       readonly statements: readonly string[]
-      /** True if the second action was refused in the recording, but succeeds when it runs before the first. */
+      /** True if the second action was rejected in the recording, but succeeds when it runs before the first. */
       readonly passesFirst: boolean
-      /** True if some split has differed from the serial orders only in the body of a response. */
+      /** True if some schedule's outcome differed from the serial orders only in a response body. */
       readonly hasNotes: boolean
       /** False if the search has paused to let other routes run, or has run out of time. */
       readonly isComplete: boolean
-      /** True if the actions worked only after their logins were repeated. */
+      /** True if the actions worked only after their logins were replayed. */
       readonly needsLogin: boolean
       /** The tables that the actions use, including those that the application has read into a cache. */
       readonly tables: readonly string[]
-      /** The tables in which the actions have used a common row. */
+      /** The tables in which both actions accessed the same row. */
       readonly met: readonly string[]
       /** Remarks on what the search could not see, such as fields that vary by chance. */
       readonly ignored: readonly string[]
     }
   /**
-   * The search has no result. `apart` means that the two actions need different test data, so they cannot run together.
-   * `doubtful` means that the test locks differently from production, so the result says nothing. `unknown` means that
-   * the actions could not be repeated.
+   * The search reached no verdict. `kind` says why:
+   * - `apart`: the two actions need different test data, so they cannot run together.
+   * - `doubtful`: locks work differently in the test than in production, so the result would be meaningless.
+   * - `unknown`: the actions could not be replayed.
    */
   | {
       readonly kind: 'apart' | 'doubtful' | 'unknown'
@@ -289,7 +303,7 @@ export type PairVerdict =
 
 /** A conflict that the hunt cannot decide with the existing tests. The user must add a test or accept the gap. */
 export interface Gap {
-  /** Stays the same between hunts: it depends only on the two routes, and on the table in which they shared no row. */
+  /** Stable across hunts, because it depends only on the two routes and the table that could not be tested. */
   readonly id: string
   readonly pair: readonly string[]
   readonly reason: string
@@ -297,8 +311,8 @@ export interface Gap {
 }
 
 /**
- * Says which of two calls has sent a statement, if both run in one process. `own` is the call of that copy. `guest` is
- * the call that would normally run in the second copy.
+ * Identifies which of two racing calls sent a statement, if both run in one process. `own` is the call that this
+ * process always runs, and `guest` is the call that would normally run in a second process.
  */
 export type Lane = 'own' | 'guest'
 

@@ -4,7 +4,7 @@ import type { IncomingMessage } from 'node:http'
 import type { HttpRequest } from '../model.ts'
 
 const ASSET = /^[^?]*\.(m?js|css|map|png|jpe?g|gif|svg|ico|webp|woff2?)(\?|$)/
-/** Transport headers, which are not recorded because they do not apply to a repeated request. */
+/** Transport headers, which are not recorded because they do not apply to a replayed request. */
 const TRANSPORT = /^(:.*|connection|keep-alive|content-length|transfer-encoding|accept-encoding|expect)$/
 
 export function isAsset({ method, url = '' }: IncomingMessage): boolean {
