@@ -146,11 +146,14 @@ export interface Race {
   readonly definition: RaceDefinition
   /** @internal Set by `holdfast hunt`. Returns how far the tasks' clock is ahead in the next run. */
   readonly aheadMs?: () => number
-  /** @internal Set by `holdfast hunt`. Returns the first choices of the schedules to run first, given the serial orders. */
+  /**
+   * @internal Set by `holdfast hunt`. Given the statements of the serial runs, returns schedule prefixes to try
+   * first.
+   */
   readonly guesses?: (orders: readonly (readonly StepStatement[])[]) => readonly (readonly number[])[]
-  /** @internal Set by `holdfast hunt`. No other schedules than `guesses` are searched. */
+  /** @internal Set by `holdfast hunt`. Limits the search to the schedules from `guesses`. */
   readonly onlyGuesses?: boolean
-  /** @internal Set by `holdfast hunt`. No state outlives a run, so no extra run has to look for it. */
+  /** @internal Set by `holdfast hunt` if each run starts from the same state. Skips the check for leftover state. */
   readonly isSteady?: boolean
   /** @internal Set by `holdfast hunt`. True for a `RaceFinding` that an earlier search has confirmed. */
   isKnown?(finding: object): boolean

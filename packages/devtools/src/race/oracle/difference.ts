@@ -48,7 +48,7 @@ export interface Difference {
   readonly order: readonly string[]
   /** The changed rows, followed by the changed results of tasks. */
   readonly changes: readonly OutcomeChange[]
-  /** The changed values that another serial order does produce, as `valuesOf` names them. They may well be right. */
+  /** Keys (see `valuesOf`) of the changed values that match another serial order, and so may be correct. */
   readonly fitting?: readonly string[]
   /** The harm of the worst change. */
   readonly harm: Harm
@@ -64,17 +64,17 @@ export interface OrderOutcome {
 interface ComparedOutcomes {
   readonly outcome: RunOutcome
   readonly serial: readonly OrderOutcome[]
-  /** The serial orders of the tasks that were not refused. They count only if they show less harm. */
+  /** Serial orders that leave out the refused tasks. They are used only if they make the difference less harmful. */
   readonly partial?: readonly OrderOutcome[]
-  /** Places in which serial runs differ from each other, as `placesOf` names them. They are not compared. */
+  /** Columns and fields (see `placesOf`) that are not compared, because they vary even between serial runs. */
   readonly unstable?: ReadonlySet<string>
-  /** The task that has written last. */
+  /** The task that sent the last write. */
   readonly lastWriter?: string | undefined
 }
 
 /**
- * Returns the difference from the serial order that shows the least harm and the fewest changes. Returns
- * undefined if no serial order has run.
+ * Compares the outcome with each serial order, and returns the least harmful difference. In a tie, the smaller
+ * difference wins. Returns undefined if no serial order has run.
  */
 export function differenceOf(
   tasks: readonly string[],
@@ -113,15 +113,16 @@ export function differenceOf(
     return { order, changes, harm, kind, ...(fitting.length > 0 && { fitting }) }
   }
   const difference = described(nearest)
-  // If each value fits some order, a row that both tasks write rightly has the value of the last writer. The order that
-  // ends with that task therefore shows what is stale.
+  // If every value matches some serial order, the order that we compare with decides which value looks wrong. A row
+  // that both tasks write should hold the last writer's value, so we use the order that ends with that task. The
+  // remaining differences are then the stale values.
   const natural = complete.find(({ order, harm }) => order.at(-1) === lastWriter && harm === nearest.harm)
   if (natural === undefined || !isOnlyCombination(difference)) return difference
-  // Mirrored schedules with one outcome are one finding, so the kind must not depend on the last writer.
+  // Keep the original `kind`, so that schedules with the same outcome form one finding, whichever task wrote last.
   return { ...described(natural), kind: difference.kind }
 }
 
-/** Names each changed column of a row. A surplus or a missing row is one value, and a task's result is none. */
+/** Returns a key for each changed column, one key for an extra or missing row, and no key for a task's result. */
 function valuesOf(change: OutcomeChange): string[] {
   if (change.kind === 'result') return []
   return change.kind === 'row'
@@ -129,7 +130,10 @@ function valuesOf(change: OutcomeChange): string[] {
     : [JSON.stringify([change.table])]
 }
 
-/** True if a serial order produces this value of `change`. `differing` is how the outcome differs from that order. */
+/**
+ * True if the outcome agrees with a serial order on `value`, which is a key from `valuesOf(change)`.
+ * @param differing all differences between the outcome and that serial order
+ */
 function produces(differing: readonly OutcomeChange[], change: OutcomeChange, value: string): boolean {
   return !differing.some(
     (other) =>
@@ -150,7 +154,10 @@ function withoutFitting({ changes, fitting = [] }: Difference): OutcomeChange[] 
   })
 }
 
-/** True if the rows are wrong only in combination: each value, apart from the current time, fits some serial order. */
+/**
+ * True if each stored value matches some serial order, but no single order produces all of them together. Timestamps
+ * that depend on the current time are ignored.
+ */
 export function isOnlyCombination(difference: Difference): boolean {
   const isWrong = (change: OutcomeChange) =>
     harmOf(change) === 'rows' &&
@@ -162,7 +169,7 @@ export function isOnlyCombination(difference: Difference): boolean {
   )
 }
 
-/** Returns the changes to show. If some stored values differ from every serial order, the others are left out. */
+/** Returns the changes to report. If some stored values match no serial order, omits the values that do match one. */
 export function tellingChanges(difference: Difference): readonly OutcomeChange[] {
   return difference.harm !== 'rows' || isOnlyCombination(difference)
     ? difference.changes
@@ -183,10 +190,11 @@ export function harmOf(change: OutcomeChange): Harm {
 export function signatureOf({ changes, harm }: Difference): string {
   const worst = changes.filter((change) => harmOf(change) === harm)
   const texts = worst.map((change) => {
-    // No serial order has a surplus row, so none has shown which of its values vary.
+    // Compare extra rows by table only. They occur in no serial run, so we do not know which of their values are
+    // random.
     if (change.kind === 'surplus row') return `${change.kind} of ${change.table}`
     const text = JSON.stringify(change.kind === 'result' ? resultEvidence(change, harm) : rowEvidence(change))
-    // The distance to a fixed time changes from one replay to the next.
+    // Mask offsets such as `<now - 3 s>`, because the offset of a fixed timestamp changes with each replay.
     return text
       .replace(GENERATED, '#')
       .replace(change.kind === 'row' ? /<now [^<>]* s>/g : /<now[^<>]*>/g, '<time>')
@@ -197,7 +205,10 @@ export function signatureOf({ changes, harm }: Difference): string {
 /** Matches a word that may be random, such as the suffix of a slug. */
 const RANDOM_WORD = /\b((?=\w*\d)\w{6,}|[a-f]{6,})\b/g
 
-/** A path that only a race takes may add a random word to a text. No serial order has shown that it varies. */
+/**
+ * Masks random-looking words in a changed row, so that replays have the same signature. Code that runs only in a race
+ * may add such a word, for example as the suffix of a duplicate slug, so serial runs cannot reveal that it is random.
+ */
 function rowEvidence(change: Exclude<OutcomeChange, ResultChange>): unknown {
   if (change.kind !== 'row') return change
   const isText = (value: unknown): value is string =>
@@ -247,7 +258,7 @@ export function fieldChanges(is: unknown, instead: unknown, path = ''): FieldCha
   return all.some(isRealChange) ? all.filter(isRealChange) : all
 }
 
-/** Names the columns and fields that a change concerns. Tasks that run the same code share their places. */
+/** Returns the names of the changed columns and fields. They omit the task, because tasks often run the same code. */
 export function placesOf(change: OutcomeChange): string[] {
   if (change.kind === 'row') return change.columns.map(({ column }) => `${change.table}: ${column}`)
   if (change.kind !== 'result') return [`rows of ${change.table}`]

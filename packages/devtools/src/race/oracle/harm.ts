@@ -1,11 +1,11 @@
 import { httpStatusOf } from '../refusal.ts'
 
 /**
- * How much a difference matters. This one order decides when a search stops, how findings are sorted, and
- * whether `holdfast hunt` fails.
+ * How harmful a difference is. This ranking decides when a search stops, how findings are sorted, and whether
+ * `holdfast hunt` fails.
  * - `rows`: the stored rows differ.
- * - `status`: the rows are the same, but a task succeeds, is refused or fails in another way.
- * - `body`: only a returned value, the text of a refusal or a random value differs.
+ * - `status`: the rows are the same, but a task ends differently. For example, it succeeds instead of being rejected.
+ * - `body`: only a returned value, an error message or a random value differs.
  */
 export type Harm = 'rows' | 'status' | 'body'
 
@@ -17,8 +17,8 @@ export function byHarm(a: Harm, b: Harm): number {
 }
 
 /**
- * Returns the class of a task's result. Two results of one class mean the same to the caller, as status 400
- * and status 404 do.
+ * Classifies a task's result as a success, redirect, refusal or failure. Results in the same class, such as the
+ * statuses 400 and 404, count as equivalent for the caller.
  */
 export function statusClassOf(value: unknown): string {
   const status = httpStatusOf(value) ?? 200

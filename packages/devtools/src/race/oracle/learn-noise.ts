@@ -253,7 +253,7 @@ function wordsOf(path: string, one: string, other: string, at: Snapshot, then: S
       },
     ]
   })
-  // A token or signature may have other separators in the next run, so its words cannot be counted on.
+  // Treat a token or signature as one random value, because it may split into different words in the next run.
   const isToken = ({ kind, one: word }: WordDifference): boolean =>
     kind === 'chance' && !/^-?[\d.]+\p{L}{0,2}$/u.test(word)
   return words.length > 1 && !/\s/.test(one) && differences.some(isToken) ? whole : differences

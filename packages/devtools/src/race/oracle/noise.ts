@@ -154,7 +154,7 @@ function normalizeLeaf(
     const kind = noise.kinds.get(`${path}\n${place}`)
     if (kind === 'measured' && /^-?\d/.test(word)) return '<measured>'
     if (kind === undefined || noise.constants.has(`${path}\n${place}\n${word}`)) return word
-    // A random text may contain a generated id, as a link with a token does.
+    // A random string may also contain a generated id, as in a URL with both an id and a token.
     if (isMarked(word)) return place === WHOLE_TEXT ? mark(unmarked(word)) : word
     const distance = kind === 'time' ? distanceText(word, period) : undefined
     if (distance !== undefined) return `<${distance}>`

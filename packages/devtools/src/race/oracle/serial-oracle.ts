@@ -12,7 +12,7 @@ interface OracleParts {
   readonly refused: ((given: unknown) => boolean) | undefined
   /** See `Race.rejectsServerErrors`. */
   readonly rejectsServerErrors?: boolean
-  /** True if the tasks are recorded requests, for which nobody can define `refused`. */
+  /** True if the tasks are requests that `hunt` has recorded. The user cannot supply a `refused` callback for them. */
   readonly isRemote?: boolean
 }
 
@@ -118,12 +118,16 @@ export class SerialOracle {
       }
       partial.push({ order: this.#names(order), outcome: expected })
     }
-    // The rows may differ only in the placeholder of an id that an error page shows.
+    // Check for status 500 even though the rows did not match. An error page that shows a generated id changes the
+    // placeholder of that id, so correct rows can look different.
     const rows = partial.map((one) => one.outcome.rows)
     return (await this.#judgeCrash(run, outcome, refused, rows)) ?? { serial: false, explanation, partial }
   }
 
-  /** Returns a verdict if a refusal became status 500. `rightRows` are the rows without the refused tasks. */
+  /**
+   * Returns a failing verdict if a task was refused only because of concurrency, and responded with status 500.
+   * @param rightRows the rows that would be correct if the refused tasks had not run
+   */
   async #judgeCrash(
     { results }: Pick<Run, 'results'>,
     outcome: RunOutcome,

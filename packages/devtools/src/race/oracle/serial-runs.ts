@@ -65,7 +65,8 @@ export function learnSerialRuns(
     const times = early.differences.filter(({ kind }) => kind === 'time')
     const timed = new Noise(noise)
     for (const { path, word, kind } of times) timed.learn(path, word, kind)
-    // A time in whole seconds may also have looked constant in the later runs, and then is not normalized yet.
+    // A timestamp in whole seconds looks constant if the later runs fell in the same second. So also check whether
+    // the first run matches once such timestamps are normalized.
     if (
       (times.length > 0 && isExplained && early.unexplained === undefined) ||
       sameOutcome(outcomeOf(first, timed), outcomeOf(again, timed))

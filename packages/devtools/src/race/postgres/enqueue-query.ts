@@ -1,4 +1,4 @@
-/** Turns a task's call of `client.query` into steps of the scheduler. `intercept-pg.ts` leads the calls here. */
+/** Turns a task's call of `client.query` into scheduler steps. The patch in `intercept-pg.ts` calls this module. */
 import { PIPELINED_CONTROL, type PipelinedControl } from 'holdfast/internal'
 import { commitsItself } from '../../sql/accesses.ts'
 import { withoutComments } from '../../sql/format.ts'

@@ -9,7 +9,7 @@ import { transactionStatus, watchTransactionStatus } from './transaction-status.
 export interface PoolLike {
   readonly options: { readonly max?: number }
   readonly Client: new (options: object) => RawClient
-  /** If set, control connections are kept here for the next search. A new one has to read the catalog again. */
+  /** If set, idle control connections are kept here for reuse, because a new connection must load the catalog again. */
   readonly spares?: RawClient[]
 }
 

@@ -30,7 +30,7 @@ interface PgLockWaitOptions {
   readonly blockedAfterMs: number[]
   /** Decides when to check for a lock wait. All schedules of one search share this object. */
   readonly timing: LockCheckTiming
-  /** The statements of other processes are not cancelled after an abort. The error could crash them. */
+  /** True if the tasks run in other processes. An abort does not cancel their statements, as that could crash them. */
   readonly isRemote: boolean
 }
 
@@ -104,7 +104,7 @@ export class PgLockWaitDetector implements LockWaitDetector {
     }
   }
 
-  /** Spinning is faster, but would take a core from a remote application. */
+  /** Waits briefly for the reply. Busy-waiting is faster, but would take CPU time from tasks in other processes. */
   #pause(op: Op): Promise<unknown> {
     return this.#parts.isRemote ? settledWithin(op, 1) : eventLoopTurn()
   }

@@ -1,9 +1,9 @@
 /**
  * Wraps a whole task in one transaction, which some remedies need.
  *
- * All statements use the first connection that the task takes from any `pg.Pool`. If the task starts with
- * another client, as it does under Knex, they use a connection of the search. The task's own transactions
- * become savepoints, so ORMs and HTTP handlers keep working.
+ * All statements use the first connection that the task takes from any `pg.Pool`. If the task's client does not come
+ * from such a pool, as with Knex, the search opens a connection for it. The task's own transactions become
+ * savepoints, so ORMs and HTTP handlers keep working.
  */
 import { replaceStatements } from '../../sql/rewrite.ts'
 import { currentTask, type Task } from '../scheduler/task.ts'
@@ -160,7 +160,7 @@ export function withTaskRetry(
   }
 }
 
-/** The connections for the outer transactions of tasks whose clients do not come from a `pg.Pool`. */
+/** Provides the connection for a task's outer transaction if the task does not use a `pg.Pool`. */
 export class SpareConnections {
   readonly #all: Any[] = []
   readonly #idle = new Set<Any>()

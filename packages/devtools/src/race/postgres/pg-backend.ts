@@ -58,7 +58,7 @@ export interface PgBackend {
   end(): Promise<void>
 }
 
-/** Opens the backend for PostgreSQL. Unless the tasks are remote, they run in this thread and use the patched `pg` driver. */
+/** Opens the PostgreSQL backend. If the tasks run in this process, also patches the `pg` driver and the globals. */
 export async function openPgBackend(
   race: Race,
   { stallTimeoutMs, seconds }: Pick<ResolvedOptions, 'stallTimeoutMs' | 'seconds'>,

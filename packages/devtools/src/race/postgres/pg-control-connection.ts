@@ -33,7 +33,9 @@ export async function openControl(
   return client
 }
 
-/** Ends a control connection, or returns it to the pool's spares without its tables and locks. */
+/**
+ * Closes a control connection. If the pool has `spares`, keeps it there, with its temporary tables and locks cleared.
+ */
 export async function closeControl({ spares }: PoolLike, client: RawClient): Promise<void> {
   if (spares === undefined) return client.end()
   await client.query('discard temp; select pg_catalog.pg_advisory_unlock_all()').then(
@@ -42,7 +44,7 @@ export async function closeControl({ spares }: PoolLike, client: RawClient): Pro
   )
 }
 
-/** Prepares a statement, because planning a union of all tables or a query of the catalog takes longer than running it. */
+/** Returns a prepared query. Queries over all tables or the catalog take longer to plan than to run. */
 export function prepared(text: string, values: unknown[] = []): Parameters<RawClient['query']>[0] {
   return { name: `holdfast_race_${createHash('sha1').update(text).digest('hex')}`, text, values }
 }

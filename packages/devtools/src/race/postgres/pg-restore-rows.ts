@@ -11,7 +11,7 @@ import { prepared } from './pg-control-connection.ts'
 
 interface SavedTable {
   readonly name: string
-  /** The temporary table that holds the saved rows. It exists only if there are any. */
+  /** The temporary table that holds the saved rows. It is not created for an empty table. */
   readonly copy: string
   /** The quoted columns to insert. Generated columns are omitted, because the server recomputes them. */
   readonly columns: string
@@ -91,7 +91,7 @@ export class PgRowRestorer {
     return found.rows.map(({ rows, added }) => ({ rows: Number(rows), added: Number(added) }))
   }
 
-  /** Foreign keys and triggers are off in this transaction, so the order of the tables does not matter. */
+  /** Restores the saved rows. Foreign keys and triggers are disabled, so the order of the tables does not matter. */
   async #write(tables: readonly SavedTable[]): Promise<void> {
     const statements = tables.flatMap(({ name, copy, columns, key, rows }) => {
       if (rows === 0) return `delete from only ${name}`

@@ -13,7 +13,7 @@ type Query = (text: string) => Promise<{ readonly rows: readonly unknown[] }>
 interface Session {
   readonly task: Task
   readonly query: Query
-  /** The step that first asked for a lock of the session. */
+  /** The first step that requested a session-level advisory lock. */
   lockStep: number | undefined
   holdsLock: boolean
   /** The step that changed each setting, and whether another statement has followed on this connection. */
@@ -58,7 +58,7 @@ export class SessionStates {
       }
     }
     if (takesSessionLock(step.text, catalog)) session.lockStep ??= step.number
-    // Inside a transaction, the server would also list the locks that end with it.
+    // Check only outside a transaction, because `pg_locks` would otherwise list transaction-level locks too.
     if (session.lockStep === undefined || transactionStatus(client) !== 'I') return undefined
     return query(HELD_LOCKS).then(({ rows }) => {
       session.holdsLock = rows.length > 0
@@ -71,15 +71,16 @@ export class SessionStates {
     if (session === undefined) return
     const { task, changes, holdsLock, lockStep = 0 } = session
     if (holdsLock) task.leftStates.push({ state: 'an advisory lock', step: lockStep, isFault: true })
-    // A setting that the same checkout has used may be set again by each request, so it is only a note.
+    // If the task ran a statement after changing a setting, each request may set it on purpose, so report only a
+    // note.
     for (const [state, { step, isUsed }] of changes) task.leftStates.push({ state, step, isFault: !isUsed })
     changes.clear()
     if (!holdsLock) this.#sessions.delete(client)
   }
 
   /**
-   * Call this after a schedule. It finds the locks that remain in pools whose releases cannot be seen, such as
-   * that of Knex. It releases them, because they would block the next schedule.
+   * Call this after a schedule. Reports advisory locks that are still held, and releases them so that they do not
+   * block the next schedule. This covers pools such as Knex's, for which `released` is never called.
    */
   async settle(): Promise<void> {
     for (const [client, { task, query, holdsLock, lockStep = 0 }] of this.#sessions) {

@@ -3,11 +3,11 @@ import { keyText } from '../../sql/conditions.ts'
 import type { RowAccess } from '../report/row-access.ts'
 
 /**
- * True if `read` selects its rows by the key of a row that `parent` has read, as a count of one member's drafts does.
- * Everyone who competes for those rows has the same parent, so a lock on it keeps them apart. A lock on any other row,
- * such as the caller's session, only works while both tasks come from one user.
+ * True if `read` selects the child rows of a row that `parent` has read, for example by counting one member's drafts.
+ * All tasks that compete for those rows share that parent row, so locking it serializes them. Locking an unrelated
+ * row, such as the caller's session, would work only if both tasks came from the same user.
  *
- * An equal value is not enough, because all ids in a test may be 1. The column must also refer to the parent's table.
+ * Equal values are not enough, because all ids in a test may be 1. The column must also refer to the parent's table.
  */
 export function selectsByKeyOf(read: RowAccess, parent: RowAccess, catalog: SqlCatalog): boolean {
   return [...read.keys].some(([column, value]) => {
@@ -16,7 +16,7 @@ export function selectsByKeyOf(read: RowAccess, parent: RowAccess, catalog: SqlC
   })
 }
 
-/** Returns the column of `parent` to which a column of `table` refers. Without a foreign key, its name decides. */
+/** Returns the column of `parent` that `column` refers to. If there is no foreign key, guesses from the names. */
 function referencedColumn(
   table: string,
   column: string,
@@ -33,7 +33,7 @@ function referencedColumn(
   return isNamedAfter(column, parent) ? primaryKey : undefined
 }
 
-/** True for columns such as `user`, `user_id` and `userId`, and tables such as `users` and `auth_user`. */
+/** True if the column is named after the table: `user`, `user_id` and `userId` all match `users` and `auth_user`. */
 function isNamedAfter(column: string, table: string): boolean {
   const noun = column.replace(/(_id|Id)$/, '').toLowerCase()
   const spellings = [noun, `${noun}s`, `${noun}es`, noun.replace(/y$/, 'ies')]

@@ -50,13 +50,13 @@ const EMPTY_TRIAL: Trial = { how: '', change: '', wrapped: [], begin: 'begin', a
 const AROUND_ALL = 'in one transaction around all statements'
 const NO_DEADLOCK = 'the finding is not a deadlock'
 
-/** The accesses of a finding's steps, and those of them that cause the race. */
+/** All table accesses in a finding's schedule, and the subset that causes the race. */
 interface Accesses {
   readonly all: readonly RowAccess[]
   readonly responsible: readonly RowAccess[]
 }
 
-/** These faults are in the handling of connections or of state, which no trial changes. */
+/** No remedy is tried for these anomalies, because a trial cannot change how code manages connections or memory. */
 const WITHOUT_TRIAL: readonly FindingToRemedy['anomaly'][] = [
   'shared connection',
   'transaction left open',
@@ -80,7 +80,7 @@ export function propose(finding: FindingToRemedy, tasks: readonly string[], cata
   ]
 }
 
-/** The isolation level has protected the rows. No lock or constraint prevents that error, so only a retry helps. */
+/** True if the finding is just an unhandled serialization failure. The rows are correct, so the fix is a retry. */
 function isUnhandledSerializationFailure({ anomaly, steps, responsible }: FindingToRemedy): boolean {
   return (
     anomaly === 'error' &&
@@ -134,8 +134,9 @@ function rowLock(
 }
 
 /**
- * True if `read` repeats the stale read, or reads a table whose existing rows the tasks compete for. A race about a count
- * or a missing row has no such table: locking the caller's row in `users` does not keep a name in `users` free.
+ * True if `read` is worth locking: it has the same SQL as a stale read, or it reads a table in which the racing
+ * writes change existing rows. The second case does not apply to a race on a count or a missing row. For example,
+ * locking the caller's row in `users` does not stop another task from taking a free user name.
  */
 function takesPart(read: RowAccess, responsible: readonly RowAccess[]): boolean {
   const stale = responsible.filter((access) => !isWrite(access))
@@ -150,8 +151,8 @@ export function hasFoundRow({ step, counts, isDirect }: RowAccess): boolean {
 }
 
 /**
- * Returns the tables of which one task locks or changes two different rows, in separate statements, as a transfer does.
- * Inside a transaction, such a task deadlocks with one that takes the same rows in the opposite order.
+ * Returns the tables in which a task locks or changes two different rows in separate statements, as in a transfer.
+ * Two such transactions can deadlock if they lock the rows in opposite orders.
  */
 function tablesToOrder(accesses: readonly RowAccess[], locked: readonly RowAccess[] = []): string[] {
   const locking = [...locked, ...accesses.filter((one) => isWrite(one) && one.kind !== 'insert')]
@@ -164,14 +165,15 @@ function tablesToOrder(accesses: readonly RowAccess[], locked: readonly RowAcces
   return [...new Set(locking.filter((b) => locking.some((a) => isSecondRow(a, b))).map(({ table }) => table))]
 }
 
-/** True if the task of `access` has written something before it. */
+/** True if the same task has sent a write before `access`. */
 function followsWrite(access: RowAccess, all: readonly RowAccess[]): boolean {
   return all.some((own) => own.task === access.task && own.step.number < access.step.number && isWrite(own))
 }
 
 /**
- * FOR UPDATE also conflicts with the check of a foreign key, so tasks that have inserted a child row deadlock on it. It is
- * needed only if a task deletes the locked row, or inserts rows without taking the lock.
+ * Chooses the lock mode. FOR UPDATE also conflicts with foreign key checks, so it deadlocks if both tasks have
+ * already inserted a child row. We therefore use it only if a task deletes the locked row, or inserts without taking
+ * the lock.
  */
 function lockFor(locked: readonly RowAccess[], all: readonly RowAccess[]): RowLockClause {
   const needsKey = all.some(({ kind, table, task }) =>
@@ -204,7 +206,8 @@ export function rowLockText(
     tablesAt.set(line ?? '', (tablesAt.get(line ?? '') ?? new Set<string>()).add(table))
   }
   const places = [...tablesAt].map(([line, tables]) => `on ${[...tables].join(', ')}${line}`).join(' and ')
-  // A trial runs the whole task in one transaction, where an earlier write holds its lock too. The remedy may depend on that.
+  // A trial wraps the whole task in one transaction, so earlier writes keep their locks too. The remedy may depend on
+  // those locks, so if the reads follow a write, tell the user to wrap all statements as well.
   const isFirst = found.some((read) => !followsWrite(read, all))
   const extent = isFirst ? 'in one transaction with the writes that follow' : AROUND_ALL
   const ordered = tablesToOrder(all, found)
@@ -310,7 +313,8 @@ function uniqueConstraint({ all, responsible }: Accesses, facts: readonly Transa
   const table = [insert.schema ?? [], insert.table].flat().map(quotedName).join('.')
   const numbered = numberedColumn(read, insert)
   const key = read.isDirect ? checkedKey(read.condition) : undefined
-  // A task that starts again must not repeat the writes that it has committed before its insert.
+  // If the task writes before its insert, wrap it in a transaction, so that a retry does not apply those writes
+  // twice.
   const tasks = {
     again: facts.map(({ task }) => task),
     wrapped: followsWrite(insert, all) ? tasksToWrap(facts) : [],
@@ -403,10 +407,12 @@ function retryRemedy(facts: readonly TransactionUsage[], on: string): Proposal {
 }
 
 /**
- * Finds the tasks with several transactions. Their locks may be released between a read and a write.
+ * Returns the tasks to wrap in one transaction. These tasks use several transactions, so they could release a lock
+ * between their read and their write.
  *
- * A task that raises its isolation level is left out, because an outer transaction would replace that level. A lock that
- * works under READ COMMITTED may be useless under REPEATABLE READ, where the task goes on reading its old snapshot.
+ * A task that raises its isolation level is not wrapped, because the outer transaction would override that level. The
+ * trial could then pass under READ COMMITTED, although under REPEATABLE READ the task would still read its old
+ * snapshot.
  */
 function tasksToWrap(facts: readonly TransactionUsage[]): string[] {
   return facts.flatMap(({ task, transactions, alone, raisesIsolation }) =>

@@ -72,7 +72,7 @@ export class CheckedVersions implements StatementRewriter {
   bypassed = false
   readonly #reads: ReadonlySet<string>
   readonly #rows = new WeakMap<Task, ReadRow[]>()
-  /** The UPDATE statements that have a check. */
+  /** The UPDATE statements to which a version check was added. */
   readonly #checked = new Set<string>()
 
   constructor(reads: readonly string[]) {
@@ -128,7 +128,7 @@ export class CheckedVersions implements StatementRewriter {
   }
 }
 
-/** Returns the access of the outermost query. */
+/** Returns the table access of the statement's outermost query. */
 function mainAccessOf(statement: TaskStatement): TableAccess | undefined {
   return accessesOf(statement, EMPTY_CATALOG).at(-1)
 }

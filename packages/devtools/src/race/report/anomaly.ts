@@ -35,7 +35,7 @@ export interface Evidence {
   readonly decision?: number | undefined
 }
 
-/** After `read`, another task's write `other` becomes visible, and the reader makes its `own` write. */
+/** A task reads (`read`) and later writes (`own`), but its read has missed another task's write (`other`). */
 interface StaleRead {
   readonly read: RowAccess
   readonly other: RowAccess
@@ -78,7 +78,8 @@ export function diagnose(evidence: Evidence, catalog: SqlCatalog): Diagnosis {
   const stale = staleReadsOf(accesses)
   const explains = explainer(evidence.changes ?? [])
   const decided = stale.filter(({ read }) => read.step.number === evidence.decision)
-  // Large applications have many stale reads. Try those first for which there is the most evidence.
+  // A large application has many stale reads. Prefer those that explain a wrong value or directly precede the
+  // preemption.
   for (const some of [decided.filter(explains), stale.filter(explains), decided, stale]) {
     const found = fromStaleReads(some, accesses)
     if (found !== undefined) return found
@@ -105,7 +106,7 @@ function diagnosisOf(
 
 export const CATCH_VIOLATION = 'catch the unique violation (or use INSERT … ON CONFLICT)'
 
-/** The advice for errors with which the database has protected the rows, keyed by SQLSTATE. */
+/** Advice for unhandled errors by which the database rejected a conflicting write, keyed by SQLSTATE. */
 const REFUSALS: Readonly<Record<string, readonly [RaceAnomaly, string]>> = {
   23505: ['check-then-insert', `${CATCH_VIOLATION} and repeat the check`],
   23503: ['error', 'catch the foreign key violation, and respond as if the row had never existed'],
@@ -147,7 +148,7 @@ function staleReadsOf(accesses: readonly RowAccess[]): StaleRead[] {
   const doubts = ({ read, other, own }: StaleRead): boolean[] => [
     other.sets?.every(isBookkeeping) || !changesColumnsOf(other, read),
     own.sets?.every(isBookkeeping) === true,
-    // A write without keys, such as the deletion of expired rows, rarely follows from one read.
+    // A write that names no specific row, such as deleting expired rows, rarely depends on the read of a single row.
     own.keys.size === 0 && read.keys.size > 0,
     own.kind !== other.kind,
     other.at < read.at,
@@ -157,7 +158,7 @@ function staleReadsOf(accesses: readonly RowAccess[]): StaleRead[] {
   return all.sort((a, b) => weight(a) - weight(b))
 }
 
-/** True for a write such as the deletion of expired rows that found nothing, and did not aim at the row of `other`. */
+/** True if `own` looks like unrelated cleanup: it changed nothing and, unlike `other`, names no specific row. */
 function isIdleCleanup(own: RowAccess, other: RowAccess): boolean {
   return isInVain(own) && own.keys.size === 0 && other.keys.size > 0
 }
@@ -172,7 +173,7 @@ function isInVain({ step, isDirect }: RowAccess): boolean {
   )
 }
 
-/** Returns a test for stale reads after which the task writes something that ends up wrong. */
+/** Returns a predicate that is true if the write after a stale read touches a table or column that ends up wrong. */
 function explainer(changes: readonly OutcomeChange[]): (stale: StaleRead) => boolean {
   return ({ own, other }) =>
     own.table === other.table &&
@@ -198,7 +199,7 @@ function fromStaleReads(stale: readonly StaleRead[], accesses: readonly RowAcces
       ROW_LOCK,
     )
   if (lost !== undefined) {
-    // An UPDATE like `SET n = n - 1` only needs a condition.
+    // An UPDATE like `SET n = n - 1` is already atomic, so the fix is to move the check into its WHERE clause.
     const text = lost.own.computes
       ? 'the condition in the UPDATE itself (such as WHERE balance >= amount) with a check of the affected row count'
       : 'one UPDATE that computes the new value'

@@ -35,13 +35,13 @@ export function headline(finding: RaceFinding, tasks: readonly string[]): string
   if (first === undefined) return oneLine(explanation)
   const more = others.length === 0 ? '' : `, and ${plural(others.length, 'more difference')}`
   const text = `${changeText(first)}${more}`
-  // Another serial order has this value, so the reader must know which order is meant.
+  // If the value would be correct in another serial order, say which order we are comparing with.
   return difference !== undefined && isOnlyCombination(difference)
     ? oneLine(`the other rows are as after ${difference.order.join(', then ')}, but ${text}`)
     : text
 }
 
-/** Returns the changes, the worst first. Among those, the tables that the racing steps wrote come first. */
+/** Sorts the changes by harm, worst first. In a tie, tables that the racing steps wrote come first. */
 export function sortedChanges({ difference, steps, responsible }: RaceFinding): OutcomeChange[] {
   const written = steps.flatMap(({ number, writes }) => (responsible.includes(number) ? writes : []))
   const isElsewhere = (change: OutcomeChange): number =>
@@ -51,7 +51,7 @@ export function sortedChanges({ difference, steps, responsible }: RaceFinding): 
   )
 }
 
-/** Returns the error that was expected: all tasks succeeded, although one fails in every serial order. */
+/** If all tasks succeeded although one of them fails in every serial order, returns the error that was expected. */
 export function missingSerialError({ outcome, serial }: RaceFinding): string | undefined {
   if (outcome.errors.some((error) => error !== undefined)) return undefined
   const errors = serial.map((one) => one.outcome.errors.find((error) => error !== undefined))

@@ -27,7 +27,7 @@ export interface Advice {
   readonly text: string
   /** The trial that tests this advice, if there is one. */
   readonly remedy?: RemedyName
-  /** True for advice that cannot be tried, but is worth naming next to a remedy that works. */
+  /** True for advice that the search cannot test, but that the report lists alongside the successful remedies. */
   readonly isAlternative?: boolean
 }
 
@@ -38,7 +38,7 @@ export type RemedyResult =
       readonly result: 'removes'
       /** Describes how the remedy was applied. */
       readonly how: string
-      /** The change to the code that has this effect. */
+      /** The code change with which the user can apply this remedy. */
       readonly change: string
       /** The number of runs, including two for each serial order. */
       readonly schedules: number
@@ -75,8 +75,8 @@ export function remedyText(tried: RemedyResult): string {
 }
 
 /**
- * Returns the advice for the report, which lists the successful remedies. If no remedy removed the race,
- * returns the standard advice without the parts that a trial has refuted, and names the failed remedies.
+ * Returns the advice for the report, which lists the successful remedies. If no remedy removed the race, returns the
+ * standard advice without the remedies that failed their trials, and says which ones failed.
  */
 export function recommended(advice: readonly Advice[], remedies: readonly RemedyResult[] = []): string {
   const removing = remedies.flatMap((tried) => (tried.result === 'removes' ? tried.change : []))

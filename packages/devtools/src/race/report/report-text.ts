@@ -14,7 +14,7 @@ export function locationText(location: SourceLocation): string {
   return placeText(path.startsWith('..') ? location : { ...location, file: path })
 }
 
-/** Returns each line of code that sent a responsible step, with the numbers of those steps. */
+/** Returns the source lines of the steps that cause the race, each with its step numbers. */
 export function racingLines({
   steps,
   responsible,

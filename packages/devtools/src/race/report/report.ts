@@ -14,7 +14,7 @@ export interface ReportedStep extends Omit<Step, 'callStack'> {
   readonly sql: string
   /** `sql` without long column lists. */
   readonly shortSql: string
-  /** The tables that the statement reads, also through views, functions and triggers. */
+  /** The tables that the statement reads, directly or through views, functions and triggers. */
   readonly reads: readonly string[]
   readonly writes: readonly string[]
   /** The line of code that sent the statement, or else the nearest line that is known. */
@@ -68,7 +68,7 @@ export interface RaceReport {
   readonly failing: readonly { readonly task: string; readonly error: string }[]
   /** Describes each thing that the search could not test. */
   readonly untested: readonly string[]
-  /** Tasks that were rejected only under concurrency, as by a serialization failure. The data is intact. */
+  /** Tasks that were rejected only under concurrency, for example by a serialization failure. The data is intact. */
   readonly refused: readonly RefusedTask[]
   /** Observations that do not make the search fail. */
   readonly notes: readonly string[]

@@ -7,7 +7,7 @@ import type { ReportedStep } from './report.ts'
 import type { SourceLocation } from './source-location.ts'
 import { valueText } from './value-text.ts'
 
-/** Adds everything to a step that a report shows, so that rendering needs neither the parser nor the database. */
+/** Adds the details that a report shows to a step, so that rendering needs neither the parser nor the database. */
 export function reportedStep(
   { callStack, ...step }: Step,
   location: SourceLocation | undefined,

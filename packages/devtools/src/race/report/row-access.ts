@@ -16,7 +16,10 @@ export interface RowAccess extends TableAccess {
   readonly visibleAt: number
 }
 
-/** Lists the accesses of the steps. A step that waited for a lock read before the wait, and wrote after it. */
+/**
+ * Lists the steps' table accesses. If a step waited for a lock, its writes and locking reads count as happening after
+ * the wait, and its plain reads before it.
+ */
 export function rowAccessesOf(steps: readonly Step[], catalog: SqlCatalog): RowAccess[] {
   const commits = commitStepsOf(steps)
   return steps.flatMap((step) =>
@@ -51,13 +54,13 @@ export function whereOf({ condition, step }: RowAccess): string {
   return conditionText(condition, step.values.map(valueText))
 }
 
-/** True if nothing shows that the accesses concern different rows, and their conditions suggest the same. */
+/** Stricter than `mayTouchSameRow`: if both accesses filter by column values, they must also share such a column. */
 export function touchSameRows(a: RowAccess, b: RowAccess): boolean {
   if (!mayTouchSameRow(a, b)) return false
   return a.keys.size === 0 || b.keys.size === 0 || [...a.keys.keys()].some((column) => b.keys.has(column))
 }
 
-/** True if `row` has all values by which `access` identifies its row. */
+/** True if `access` has conditions such as `id = 7`, and `row` satisfies all of them. */
 export function isIdentifiedBy(
   { keys }: Pick<TableAccess, 'keys'>,
   row: Readonly<Record<string, unknown>>,

@@ -9,13 +9,16 @@ export interface SourceLocation {
   readonly file: string
   /** Undefined if only the file is known. */
   readonly line: number | undefined
-  /** Set if the line defines a class, and a method that the class inherits from a dependency has sent the statement. */
+  /**
+   * Set if the statement came from a method that this class inherits from a dependency. `line` then defines the
+   * class.
+   */
   readonly className?: string | undefined
   /** The text of that line, or '' if the file cannot be read. */
   readonly source: string
 }
 
-/** Returns `file:line`, or only the file if the line is unknown. A class follows, as in `views.py:7 in OrderView`. */
+/** Returns `file:line`, or only the file if the line is unknown. Appends any class name: `views.py:7 in OrderView`. */
 export function placeText({ file, line, className }: SourceLocation): string {
   return `${file}${line === undefined ? '' : `:${line}`}${className === undefined ? '' : ` in ${className}`}`
 }
@@ -26,7 +29,7 @@ export class StepLocations {
   readonly #stacks = new Map<string, readonly Frame[]>()
   readonly #traced = new Set<string>()
 
-  /** True if a traced run has already had all of these statements. */
+  /** True if all of these statements have already occurred in a run with stack traces. */
   knows(steps: readonly Step[]): boolean {
     return keysOf(steps).every(([key = '']) => this.#traced.has(key))
   }
@@ -57,7 +60,10 @@ export class StepLocations {
   }
 }
 
-/** Returns the keys of each step, the most specific first. A task may send one statement from several lines. */
+/**
+ * Returns two lookup keys for each step: its task and SQL with an occurrence number, and the same without the number.
+ * The number is needed because a task may send the same SQL from several lines.
+ */
 function keysOf(steps: readonly Step[]): string[][] {
   const counts = new Map<string, number>()
   return steps.map(({ task, text }) => {
@@ -72,9 +78,10 @@ type Call = readonly [shape: string, frames: readonly Frame[]]
 const placeOf = (frame: Frame | undefined): string => `${frame?.file}:${frame?.line}`
 
 /**
- * Chooses one frame for each statement of a task. The application's own lines are best. If they are the same
- * for all statements, the application only mounts a dependency, and the lines of that dependency say more.
- * A class that inherits its methods from a dependency is the exception: the application must be fixed in that class.
+ * Chooses the stack frame to report for each statement of a task, preferring the application's own code. If all
+ * statements lead to the same application line, that line just delegates to a dependency, so the dependency's lines
+ * are more useful. But an application class that inherits the dependency's methods is always reported, because the
+ * fix belongs there.
  */
 function chooseFrames(calls: readonly Call[]): (Frame | undefined)[] {
   const own = withoutHelpers(calls.map(([shape, frames]) => [shape, frames.filter(({ isOwn }) => isOwn)]))
@@ -90,7 +97,10 @@ function chooseFrames(calls: readonly Call[]): (Frame | undefined)[] {
   return first.map((frame, at) => (own[at]?.isClass ? own[at] : (frame ?? second[at])))
 }
 
-/** Returns the innermost frames outside helpers. A helper sends different statements for different callers. */
+/**
+ * Returns each statement's innermost frame that is not in a generic helper such as `query(sql)`. A line counts as a
+ * helper if it sends different SQL for different callers.
+ */
 function withoutHelpers(calls: readonly Call[]): (Frame | undefined)[] {
   const callers = new Map<string, Map<string, Set<string>>>()
   for (const [shape, frames] of calls)
@@ -109,11 +119,11 @@ function withoutHelpers(calls: readonly Call[]): (Frame | undefined)[] {
 }
 
 /**
- * Returns the frames in the function that sends the most statements from different lines. In a dependency with
- * many layers, that function is usually the handler of the request.
+ * For each statement, returns its frame in the calling function that sends SQL from the most distinct lines. In a
+ * dependency with many layers, that function is usually the request handler.
  */
 function inHandlers(calls: readonly Call[]): (Frame | undefined)[] {
-  // Frames have no function, but the lines of one function share their file and their caller.
+  // Identify a function by its file and the line that called it, because a frame may have no function name.
   const functionOf = (frames: readonly Frame[], at: number): string =>
     `${frames[at]?.file}\n${placeOf(frames[at + 1])}`
   const lines = new Map<string, Set<number>>()

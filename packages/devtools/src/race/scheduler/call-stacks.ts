@@ -1,9 +1,9 @@
 /**
- * Records which code has asked for a statement.
+ * Records which code sent each statement.
  *
- * Pools and ORMs send a statement from a callback, whose stack no longer has the application's frames. While
- * `traceCallStacks` runs, each promise and timer of a task therefore remembers the stack that created it, and
- * the resource that was running then. This is slow, so only the replay that confirms a finding is traced.
+ * Pools and ORMs send statements from callbacks, whose stacks no longer contain the application's frames. So while
+ * `traceCallStacks` runs, we record for each promise and timer the stack that created it, and its parent async
+ * resource. That chain leads back to the application. Tracing is slow, so it is used only to replay a finding.
  */
 import { createHook, executionAsyncResource } from 'node:async_hooks'
 import { existsSync } from 'node:fs'
@@ -13,7 +13,7 @@ import { isUsersFile } from 'holdfast/internal'
 import { currentTask, type Frame } from './task.ts'
 
 interface Origin {
-  /** V8 formats this text at the first read, with the source maps that Node or the test runner knows. */
+  /** V8 formats the stack when it is first read, using the source maps of Node or the test runner. */
   stack?: string
   frames?: readonly Frame[]
   readonly parent: Origin | undefined
@@ -23,7 +23,7 @@ const MAX_FRAMES = 40
 /** How many asynchronous calls are followed back from a statement. */
 const MAX_ORIGINS = 60
 
-/** Packages that only pass statements on. Their lines do not tell a reader anything. */
+/** Drivers, ORMs and similar packages. Their frames are skipped, because they only forward statements. */
 const PLUMBING = new RegExp(
   [
     /[\\/]node_modules[\\/](pg(-[\w-]+)?|postgres|knex|tarn|kysely|typeorm|drizzle-orm|sequelize(-pool)?)[\\/]/,
@@ -40,7 +40,7 @@ export function isTracing(): boolean {
   return origins !== undefined
 }
 
-/** Runs `work`. In the meantime, `callStack` returns frames. */
+/** Runs `work` with tracing enabled, which `callStack` requires. */
 export async function traceCallStacks<T>(
   work: () => Promise<T>,
   isTraced = (): boolean => currentTask.getStore() !== undefined,
@@ -91,7 +91,7 @@ function originHere(): Origin {
 
 /** Matches `at NAME (PLACE)` and `at PLACE`. A path may contain parentheses. */
 const FRAME = /^\s*at (?:.*? \((.+):(\d+):(\d+)\)|(?:async )?(.+):(\d+):(\d+))$/
-/** Matches the NAME, without the parts that depend on how the function was called. */
+/** Captures a frame's function name, without additions such as `async`, `Object.` and `[as alias]`. */
 const FUNCTION = /^\s*at (?:async )?(?:(?:Object|Module|Function|Proxy)\.)?(.*?)(?: \[as .*\])? \(.*\)$/
 
 function framesOf(stack: string): Frame[] {

@@ -290,7 +290,10 @@ export class RaceScheduler {
     return (await this.#resumeRemote()) || woke
   }
 
-  /** Waits for tasks in other processes, whose lock in another server may be free now. True if there is one. */
+  /**
+   * Waits for idle tasks in other processes, because the last step may have released a lock that they need, for
+   * example in Redis. Returns true if there are any such tasks.
+   */
   async #resumeRemote(): Promise<boolean> {
     const waiting = this.#tasks.filter(
       (task) => this.#isIdle(task) && [...task.exchanges].some(({ changed }) => changed),

@@ -38,11 +38,11 @@ export interface Frame {
   readonly isOwn: boolean
   /** The function, as the runtime names it. */
   readonly name?: string | undefined
-  /** True if this is not a call, but the application's class `name`, whose inherited method a dependency runs. */
+  /** True for a synthetic frame that points to the application class `name`, whose inherited method is running. */
   readonly isClass?: boolean
 }
 
-/** State that a task left in a connection of a pool. */
+/** Session state, such as a lock or a setting, that a task left on a pooled connection. */
 export interface LeftState {
   /** For example `an advisory lock`. */
   readonly state: string

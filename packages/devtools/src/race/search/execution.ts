@@ -66,7 +66,7 @@ export class Execution {
   }
 
   async run(choose: Choose, options: ScheduleRunOptions = {}): Promise<ExecutedSchedule> {
-    // Spinning would take a core from the application.
+    // Do not busy-wait if the application runs in other processes, because that would take CPU time from it.
     if (this.#race.remote !== undefined) return this.#run(choose, options)
     const allowSleep = stayAwake(watchdogHeartbeat)
     const unwatch = watchSpinning({
@@ -112,7 +112,7 @@ export class Execution {
       stallTimeoutMs,
     })
     const start = (): Promise<Run> => scheduler.run(slowly(choose, pauseMs))
-    // A remote application records its own stacks.
+    // An application in another process records its own stack traces, so nothing is traced here in that case.
     const run = await (isTraced ? traceCallStacks(start, this.#race.remote && (() => false)) : start())
     this.#tasksReadDate ||= run.hasReadDate
     await backend.settle()

@@ -48,7 +48,7 @@ export interface Exploration {
   readonly report: RaceReport
   readonly serial: readonly SerialOutcome[]
   readonly catalog: SqlCatalog
-  /** The places that were not compared, because they vary by chance. */
+  /** The columns and fields that were not compared, because they vary randomly. */
   readonly ignored: readonly string[]
 }
 

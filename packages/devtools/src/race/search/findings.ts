@@ -3,9 +3,9 @@ import { byHarm, type Harm } from '../oracle/harm.ts'
 import type { RaceFinding } from '../report/report.ts'
 
 /**
- * How long the search continues after its worst finding. After wrong rows it only looks for related findings.
- * After a lesser finding it may still find wrong rows. A slow search gets more time: if the finding took 25
- * seconds, the limit is another 25 seconds.
+ * How long the search continues after its worst finding so far. Wrong rows are the worst possible harm, so it then
+ * looks only briefly for related findings. After a milder finding it continues longer, because it may still find
+ * wrong rows. A slow search gets more time: if the finding took 25 seconds, the limit is another 25 seconds.
  */
 const FURTHER: Readonly<Record<Harm, SearchProgress>> = {
   rows: { runs: 16, seconds: 10 },
@@ -61,7 +61,9 @@ export class Findings {
   }
 }
 
-/** True if a request was needlessly refused. Its rows are then missing, but its caller knows that. */
+/**
+ * True if a request got an error status instead of succeeding. Missing rows then matter less, as the caller was told.
+ */
 function endsInRefusal({ difference }: RaceFinding): boolean {
   const fields =
     difference?.changes.flatMap((change) => (change.kind === 'result' ? change.fields : [])) ?? []

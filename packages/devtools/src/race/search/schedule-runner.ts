@@ -29,9 +29,9 @@ import { chooseOf, type UnitResult, type WorkUnit } from './work-unit.ts'
 const CHECKED_ORDERS = 6
 /** How far the tasks' clock advances between runs to make in-memory caches expire. */
 export const CACHE_MS = 10 * 60_000
-/** How many replays must show the same difference. One further replay may differ. */
+/** How many replays must show the same difference to confirm a finding. One replay with another outcome is tolerated. */
 const REPLAYS = 3
-/** How often a serial order is rerun before the first finding, and how often if there is a sign of chance. */
+/** How many times to rerun each serial order: to confirm the first finding, and after a replay had another outcome. */
 const SAMPLES = { first: 3, doubtful: 12 }
 /** Reruns of a serial order are slowed by this total time, as if by lock waits. This reveals durations. */
 const SLOWER_MS = 20
@@ -41,7 +41,7 @@ const SLOWER_MS = 20
  */
 const MEANINGFUL = /^(-?\d{1,6}(\.\d+)?|\p{L}{1,16})$|\s/u
 
-/** Returns a run of this unit that the same `Execution` has made before the search. */
+/** Returns an existing run of this schedule, if the same `Execution` ran it before the search started. */
 type EarlierRun = (unit: WorkUnit) => ExecutedSchedule | undefined
 
 /**
@@ -67,7 +67,7 @@ export class ScheduleRunner {
   #checkedMs = 0
   /** The findings that were reproduced. Another schedule with the same difference needs no confirmation. */
   readonly #confirmed = new Set<string>()
-  /** The places in which reruns of a serial order differ by chance. They are not compared. */
+  /** Columns and fields that are not compared, because they vary randomly between reruns of a serial order. */
   readonly #unstable = new Set<string>()
   readonly #locations = new StepLocations()
   #noted = 0
@@ -160,7 +160,7 @@ export class ScheduleRunner {
   }
 
   async #execute(unit: WorkUnit): Promise<ExecutedSchedule> {
-    // Such a guess has differed before, and its lines tell whether the finding is known.
+    // `hunt` has already seen this schedule go wrong. Trace it right away, because `isKnown` needs its source lines.
     const isTraced =
       unit.kind === 'guess' && this.#race.onlyGuesses === true && this.#race.isKnown !== undefined
     const executed = await this.#execution.run(chooseOf(unit, this.#names), {
@@ -172,8 +172,9 @@ export class ScheduleRunner {
   }
 
   /**
-   * True if a run is correct, or shows a known finding. It cannot be the start of a new finding: it is older than the
-   * serial orders, so their reruns would not show which of its values depend on the time.
+   * True if an earlier run is correct or shows a known finding, so that its schedule need not run again. A new
+   * finding needs a fresh run: the earlier one predates the serial runs, so it may differ from them just because time
+   * has passed.
    */
   async #showsNothingNew(earlier: ExecutedSchedule): Promise<boolean> {
     if (faultWithoutConcurrency(this.#names, earlier) !== undefined) return false
@@ -233,7 +234,8 @@ export class ScheduleRunner {
         continue
       }
       different += 1
-      // A difference in a returned value alone would be a note, so it does not cast doubt on the search.
+      // Give up at the second mismatch. If only a returned value differed, that is too minor to report as
+      // unreproducible.
       if (different > 1)
         return { unrepeated: wrong.difference?.harm !== 'body' || executed.violated !== undefined }
       await this.#serialOrdersChanged(executed, SAMPLES.doubtful)
@@ -319,8 +321,8 @@ export class ScheduleRunner {
   }
 
   /**
-   * Tells chance from leftover state: by chance, an outcome comes back after another one. In that case, records
-   * the places that vary and returns true.
+   * Reruns a serial order to distinguish randomness from leftover state. If an earlier outcome comes back (A, B, A),
+   * the variation is random. In that case, records the varying columns and fields, and returns true.
    */
   async #learnUnstable(samples: Snapshot[], run: () => Promise<Snapshot>): Promise<boolean> {
     const differ = (a: Snapshot, b: Snapshot): string[] => this.#placesThatDiffer(a, b)
@@ -428,7 +430,7 @@ export class ScheduleRunner {
     const stacks = this.#race.remote === undefined ? [] : this.#locations.stacksOf(run.steps)
     return {
       ...fault,
-      // A fault that needs no comparison, such as a lock that stays in the pool, ranks like a failed request.
+      // A bug that is found without comparing outcomes, such as a leaked advisory lock, ranks like a failed request.
       harm: violated === undefined ? (difference?.harm ?? 'status') : 'rows',
       difference,
       remedy: recommended(fault.advice),
@@ -447,7 +449,7 @@ export class ScheduleRunner {
   }
 }
 
-/** An outcome that no serial order has. */
+/** An outcome that no serial order produces. */
 interface Wrong {
   readonly explanation: string
   readonly difference: Difference | undefined

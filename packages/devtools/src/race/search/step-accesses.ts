@@ -7,7 +7,7 @@ import type { StepStatement } from '../scheduler/task.ts'
 export interface StepAccess extends TableAccess {
   /** The index of the statement among the steps of its task. */
   readonly step: number
-  /** Orders the accesses, also within a statement that reads and then writes. */
+  /** A sort key for execution order. It also orders the read and the write within a single statement. */
   readonly at: number
   /** Identifies the transaction. A statement outside a transaction has its own identifier. */
   readonly unit: string

@@ -68,7 +68,10 @@ function scoreWindows(
   return [...found].map(([after, score]) => ({ after, score }))
 }
 
-/** Returns the accesses after `read` that conflict with the other task, unless a lock keeps `write` out. */
+/**
+ * Returns the accesses after `read` that conflict with the other task, except those that a lock protects from
+ * `write`.
+ */
 function exposedAccesses(
   own: readonly StepAccess[],
   others: readonly StepAccess[],
