@@ -3,5 +3,5 @@ import { huntCommand } from './hunt/command.ts'
 import { withExample } from './hunt/example.ts'
 import { raceCommand } from './race/command.ts'
 
-/** The development tools. `cli/load-tools.ts` in holdfast imports this file, and repeats their summaries. */
+/** This package's CLI commands. Holdfast's `cli/load-tools.ts` imports them, and has a copy of their summaries. */
 export const toolCommands: readonly Command[] = [withExample(huntCommand), raceCommand]

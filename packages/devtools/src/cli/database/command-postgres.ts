@@ -1,4 +1,4 @@
-/** Ties a temporary PostgreSQL server to the life of a command. */
+/** Runs a temporary PostgreSQL server for the duration of a CLI command. */
 import { constants } from 'node:os'
 import { CliError, EXIT } from 'holdfast/internal/cli'
 import type { InstalledPostgres } from '../../postgres/binaries.ts'

@@ -6,8 +6,8 @@ import type { HuntReport } from '../../hunt/report/report.ts'
 import { localSecrets } from '../../hunt/search/host.ts'
 
 /**
- * Returns the user's command again, with an --allow that also admits the outside services whose calls were blocked.
- * Returns undefined if no call was blocked.
+ * Returns the user's command line, with --allow extended by the external services whose calls were blocked. Returns
+ * undefined if no call was blocked.
  */
 export function allowCommandOf(
   { values }: Pick<Invocation, 'values'>,
@@ -16,8 +16,8 @@ export function allowCommandOf(
 ): HuntReport['allowCommand'] {
   const { command, allow, earlierPorts } = project
   const newPorts = new NewLocalPorts(earlierPorts)
-  // A server that the tests start usually has another port in the next run, so only `localhost` can admit it.
-  // If `localhost` was given and has not admitted a port, nothing was seen listening there.
+  // A server that the tests start usually gets a new port in each run, so suggest `localhost` instead of its port. If
+  // `localhost` is already allowed, hunt saw no server listening on the blocked port, so suggest the port itself.
   const allowValueOf = (target: string) =>
     !allow.includes(LOCALHOST) && newPorts.candidateOf(target) !== undefined ? LOCALHOST : target
   const blocked = results.flatMap((result) => (result.kind === 'unknown' && result.blocked) || [])
@@ -33,7 +33,7 @@ export function allowCommandOf(
     },
   )
   const words = ['npx', 'holdfast', 'hunt', ...options, ...(command.length > 0 ? ['--', ...command] : [])]
-  // Reports end up in the logs of CI.
+  // Remove secrets, because reports end up in CI logs.
   const shown = withoutSecrets(words.map(withoutPassword), localSecrets(project))
   return { missing, line: shown.map(quoted).join(' ') }
 }

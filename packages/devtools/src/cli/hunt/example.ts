@@ -1,4 +1,4 @@
-/** `holdfast hunt --example` hunts the application in the package's folder `example`. */
+/** `holdfast hunt --example` runs a hunt on the application in this package's `example` folder. */
 import { spawn } from 'node:child_process'
 import { cpSync, existsSync, mkdirSync, rmSync, symlinkSync } from 'node:fs'
 import { createRequire } from 'node:module'
@@ -8,7 +8,7 @@ import { type Command, hasFlag, type Invocation, textValue, usageError } from 'h
 
 const FOLDER = 'hunt-example'
 
-/** Adds the option `--example` to the command `hunt`. */
+/** Adds the `--example` option to the `hunt` command. */
 export function withExample(hunt: Command): Command {
   return {
     ...hunt,
@@ -39,7 +39,7 @@ async function runExample(hunt: Command, invocation: Invocation): ReturnType<Com
   io.err(`holdfast: the report is in ${html}\n`)
   const opener = process.platform === 'darwin' ? 'open' : 'xdg-open'
   const browser = io.env.BROWSER || (process.stdout.isTTY && opener)
-  // Without a browser, the user has the path.
+  // Ignore a failure to open the browser, because the report's path has already been printed.
   if (browser)
     spawn(browser, [resolve(html)], { stdio: 'ignore', detached: true })
       .on('error', () => {})
@@ -47,7 +47,7 @@ async function runExample(hunt: Command, invocation: Invocation): ReturnType<Com
   return report
 }
 
-/** Keeps existing files, so that the user can fix the race and hunt again. */
+/** Copies the example without overwriting existing files, so that the user can fix the race and hunt again. */
 function copyExample(): void {
   const example = fileURLToPath(new URL('../../../example', import.meta.url))
   if (existsSync(FOLDER) && !existsSync(join(FOLDER, 'app.test.mjs')))

@@ -1,4 +1,4 @@
-/** Tells the user where a hunt stands. A terminal gets one bar that is redrawn, and a log gets a line now and then. */
+/** Shows the progress of a hunt: as a progress bar in a terminal, and otherwise as a log line every few seconds. */
 import { oneLine, plural } from 'holdfast/internal'
 import type { Suspect } from '../../hunt/plan/suspects.ts'
 import { wrapped } from '../../hunt/report/terminal.ts'
@@ -8,7 +8,7 @@ const BAR_WIDTH = 20
 const LOG_INTERVAL_S = 5
 const MAX_SUSPECTS = 12
 const CLEAR_LINE = '\r\u001b[K'
-/** A later run may be slower than this one. */
+/** A safety factor for the suggested timeout, because the next run may be slower than this one. */
 const MARGIN = 1.25
 
 interface Terminal {
@@ -21,7 +21,7 @@ export class Progress {
   #loggedSeconds = 0
   #hasBar = false
 
-  /** `write` escapes control characters, so those that redraw the bar go directly to `terminal`. */
+  /** Control sequences that redraw the bar go directly to `terminal`, because `write` would escape them. */
   constructor(write: (text: string) => void, terminal: Terminal | undefined) {
     this.#write = write
     this.#terminal = terminal
@@ -70,8 +70,9 @@ export class Progress {
 }
 
 /**
- * Returns the time limit that would be enough for `total` conflicts, in whole tens of seconds.
- * @param toFinish an estimate for the open conflicts. They are often slower than the average, because slow routes go last.
+ * Estimates the timeout needed to search `total` conflicts, rounded up to a multiple of 10 seconds.
+ * @param toFinish the estimated seconds for the remaining conflicts. The average so far is often too low for them,
+ * because slow routes are searched last.
  */
 export function secondsNeeded({ done, seconds }: SearchProgress, total: number, toFinish = 0): number {
   const needed = Math.max((seconds * total) / Math.max(1, done), seconds + toFinish)

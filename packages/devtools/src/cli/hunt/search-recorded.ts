@@ -16,7 +16,7 @@ import { localSecrets, startingText, withHost } from '../../hunt/search/host.ts'
 import type { RaceOptions, RaceReport } from '../../race/index.ts'
 import { withProject } from './with-project.ts'
 
-/** The result of a file that `holdfast hunt` has written for a half-done request. */
+/** The result of a regression test that `holdfast hunt` generated for a request that a crash leaves half done. */
 export interface CrashResult {
   readonly file: string
   readonly name: string
@@ -78,7 +78,7 @@ export async function searchRecorded(
   )
 }
 
-/** Turns the findings that do not fail a hunt into notes. */
+/** Moves accepted and harmless findings to the report's notes, so that only findings that would fail a hunt remain. */
 function withRacesOnly(
   { scenario, calls, catalog, ...verdict }: Searched,
   root: string,

@@ -21,8 +21,8 @@ export interface HuntSession {
 const DUPLICATE_SIGINT_MS = 1_000
 
 /**
- * Prepares the database for the user's command, calls `use`, and drops the clones. SIGINT, SIGTERM and
- * SIGHUP do not end the process until they are dropped.
+ * Prepares the database for the user's command, calls `use`, and drops the cloned databases. SIGINT, SIGTERM and
+ * SIGHUP end the process only after that cleanup.
  */
 export async function withProject<T>(
   invocation: Invocation,
