@@ -4,15 +4,15 @@ import { bodyOf, type SqlCatalog } from './catalog.ts'
 import { columnOf, keyText, type Operand } from './conditions.ts'
 import type { Reference } from './references.ts'
 
-/** The table of an access that is not understood. It conflicts with every table. */
+/** The placeholder table name for SQL that cannot be analyzed. It conflicts with every table. */
 export const ANY_TABLE = '*'
 
 export interface TableAccess extends Omit<Reference, 'keys' | 'assigned' | 'alias'> {
-  /** The plain values that an update sets, as they were sent. */
+  /** The literals and parameter values that an update assigns, keyed by column. Computed values are omitted. */
   readonly assigned: ReadonlyMap<string, unknown>
-  /** The values that identify the rows, in the form of `keyText`. */
+  /** The column values that identify the rows, as in `id = 7`, normalized with `keyText`. */
   readonly keys: ReadonlyMap<string, string>
-  /** Orders the accesses of one text. Accesses that share a snapshot or are atomic have the same number. */
+  /** The execution order within one SQL string. Accesses that share a snapshot or are atomic have the same number. */
   readonly order: number
   /** False if the table is reached through a view, a function or a trigger. */
   readonly isDirect: boolean
@@ -54,7 +54,7 @@ interface BoundSql {
 class Resolver {
   readonly accesses: TableAccess[] = []
   readonly #catalog: SqlCatalog
-  /** The functions and views that are being expanded. This stops a recursion. */
+  /** The functions and views that are being expanded. Tracking them prevents endless recursion. */
   readonly #open = new Set<object>()
   #order = 0
 
@@ -81,7 +81,7 @@ class Resolver {
       operand && ('literal' in operand ? operand.literal : values[operand.parameter - 1])
     const bound = keys.flatMap(([column, operand]) => {
       const text = keyText(sent(operand))
-      // A condition on a column that the statement changes does not identify the row for others.
+      // Skip columns that the statement changes, because other statements may find the same row under its new value.
       return text === undefined || reference.sets?.includes(column) ? [] : [[column, text] as const]
     })
     return {
@@ -108,7 +108,7 @@ class Resolver {
         this.#addCall(trigger.calls)
   }
 
-  /** Applies an access to the tables of a view. Keys carry over for the columns that the view only renames. */
+  /** Expands a view into its base tables. Conditions such as `id = 7` are kept if they map directly to a base column. */
   #addView(outer: TableAccess, query: string): void {
     const [statement] = analyze(query)
     if (statement?.kind !== 'query') {
@@ -170,7 +170,7 @@ class Resolver {
   }
 }
 
-/** Returns the partitioned or inherited table that includes the rows of `table`. */
+/** Returns the topmost parent of a partition or child table, or `table` itself if it has no parent. */
 export function rootOf(table: string, children: SqlCatalog['children']): string {
   const link = children.find(({ name }) => name === table)
   if (link === undefined) return table
@@ -184,7 +184,7 @@ export function isWrite({ kind }: TableAccess): boolean {
   return kind !== 'read'
 }
 
-/** False only if the tables or the keys show that the accesses concern different rows. */
+/** True unless the accesses use different tables, or have conditions that exclude each other (`id = 1`, `id = 2`). */
 export function mayTouchSameRow(a: TableAccess, b: TableAccess): boolean {
   if (a.table !== b.table) return a.table === ANY_TABLE || b.table === ANY_TABLE
   for (const [column, value] of a.keys)
@@ -192,7 +192,7 @@ export function mayTouchSameRow(a: TableAccess, b: TableAccess): boolean {
   return true
 }
 
-/** True if `write` changes whole rows, or a column that `other` reads or sets. */
+/** True if the given write changes whole rows, or a column that `other` reads or sets. */
 export function changesColumnsOf({ sets }: Pick<TableAccess, 'sets'>, other: TableAccess): boolean {
   if (sets === undefined) return true
   const uses = (column: string): boolean =>

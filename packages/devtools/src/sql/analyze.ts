@@ -28,7 +28,7 @@ export interface Statement {
   /** The parse tree, which all callers share. It is empty if the text cannot be parsed. */
   readonly tree: SqlNode
   readonly references: readonly Reference[]
-  /** The functions and procedures that it calls, without their schemas. */
+  /** The functions and procedures that the statement calls, without their schemas. */
   readonly functions: readonly string[]
   /** The level that BEGIN or SET TRANSACTION asks for, such as `repeatable read`. */
   readonly isolation: string | undefined

@@ -1,4 +1,4 @@
-/** The definitions that decide which tables a statement really uses. */
+/** Reads views, functions, triggers and keys from the catalog, to find the tables that a statement uses indirectly. */
 import { analyze, type Statement } from './analyze.ts'
 import { cachedByText, findNodes, parsePlPgSql, type SqlNode, tokensOf } from './parser.ts'
 
@@ -17,7 +17,7 @@ export interface SqlCatalog {
     readonly calls: string
     readonly events: readonly string[]
   }[]
-  /** The relations that have rules, which can replace a statement by any other. */
+  /** The tables and views that have rewrite rules (CREATE RULE), which can turn a statement into any other. */
   readonly ruled: readonly string[]
   /** Partitions and inheriting tables. */
   readonly children: readonly { readonly name: string; readonly parent: string }[]
@@ -47,7 +47,7 @@ const FIRST_USER_OID = 16_384
 
 const list = (select: string): string => `(select coalesce(json_agg(x), '[]') from (${select}) x)`
 
-/** Functions of extensions that are written in C, such as `uuid_generate_v4`, count as built in. */
+/** Reads the catalog as one JSON value. C functions such as `uuid_generate_v4` are skipped, like built-in functions. */
 const CATALOG = `select json_build_object(
   'views', ${list(`
     select relname as name, pg_catalog.pg_get_viewdef(oid) as query
@@ -124,7 +124,7 @@ export const bodyOf = cachedByText((source): readonly Statement[] => {
   const option = (name: string): SqlNode | undefined =>
     findNodes(tree, 'DefElem').find(({ defname }) => defname === name)?.arg
   const language = option('language')?.String.sval ?? 'plpgsql'
-  // A body in the style of the SQL standard is part of the tree.
+  // An SQL-standard body (BEGIN ATOMIC … END) is already part of the parse tree.
   if (tree.CreateFunctionStmt?.sql_body !== undefined)
     return analyze(source).map((one) => ({ ...one, kind: 'query' }))
   if (language === 'sql') return analyze(option('as')?.List.items[0].String.sval ?? '?')

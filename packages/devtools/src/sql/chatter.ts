@@ -4,8 +4,8 @@ import type { SqlCatalog } from './catalog.ts'
 const HAS_EFFECT = /^(pg_(try_)?advisory_(?!unlock_all)\w+|nextval|setval)$/
 
 /**
- * True for what drivers and pools send at times that vary: pings, settings and look-ups of types. Such SQL
- * names no relation or function of the user, and takes no lock.
+ * True for housekeeping SQL that drivers and pools send at unpredictable times: pings, settings and type lookups.
+ * Such SQL uses none of the application's tables or functions, and takes no locks.
  */
 export function isChatter(text: string, catalog: SqlCatalog): boolean {
   const isNeutral = ({ kind, tree, references, functions }: Statement): boolean =>

@@ -28,7 +28,7 @@ export function operandOf(expression: SqlNode | undefined): Operand | undefined 
   if (expression?.TypeCast !== undefined) return operandOf(expression.TypeCast.arg)
   if (expression?.ParamRef !== undefined) return { parameter: expression.ParamRef.number }
   const { ival, fval, sval, boolval } = expression?.A_Const ?? {}
-  // The tree omits zero and false.
+  // The parser omits the value field if the value is 0 or false.
   const value = ival ? (ival.ival ?? 0) : boolval ? (boolval.boolval ?? false) : (fval?.fval ?? sval?.sval)
   return value === undefined ? undefined : { literal: String(value) }
 }
@@ -57,8 +57,8 @@ export function equalitiesOf(condition: SqlNode | undefined): [ColumnName, Opera
 }
 
 /**
- * Returns a text that is equal for values that PostgreSQL may consider equal. Returns undefined for dates,
- * objects and NULL, which have too many spellings or equal nothing.
+ * Normalizes a value, so that values that PostgreSQL may consider equal, such as 1 and '1.0', give the same string.
+ * Returns undefined for dates and objects, which have too many representations, and for NULL, which equals nothing.
  */
 export function keyText(value: unknown): string | undefined {
   if (value === undefined || typeof value === 'object') return undefined

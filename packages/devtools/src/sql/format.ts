@@ -1,4 +1,4 @@
-/** Formats SQL for comparisons and for reports. These functions use the scanner, and keep the spelling. */
+/** Formats SQL for comparisons and reports. It works on tokens where possible, to preserve the original text. */
 import { cachedByText, printSql, type SqlNode, type Token, tokensOf } from './parser.ts'
 
 function joined(tokens: readonly Token[]): string {
@@ -9,11 +9,11 @@ function joined(tokens: readonly Token[]): string {
 export const withoutComments = cachedByText((text) => {
   if (!text.includes('--') && !text.includes('/*')) return text.trim()
   const tokens = tokensOf(text)
-  // A line comment ends before its line break, so the next token keeps its distance.
+  // The line break after a `--` comment is not part of the comment token, so it is preserved.
   return joined(tokens.map((token) => (token.kind === 'comment' ? { ...token, text: ' ' } : token))).trim()
 })
 
-/** Returns a text that is equal for statements that differ only in their values and the lengths of lists. */
+/** Returns a fingerprint of the SQL that ignores its values and the lengths of value lists. */
 export const shapeOf = cachedByText((text) =>
   tokensOf(text)
     .flatMap((token) => (token.kind === 'comment' ? [] : token.kind === 'other' ? token.text : '?'))

@@ -38,7 +38,7 @@ function attempt<T>(use: (parser: NonNullable<typeof library>) => T): T | undefi
   }
 }
 
-/** Returns new trees, which the caller may change. Returns undefined for a syntax error. */
+/** Parses SQL without caching, so the caller may modify the trees. Returns undefined for a syntax error. */
 export function parseSql(text: string): ParsedStatement[] | undefined {
   if (text.trim() === '') return []
   const bytes = Buffer.from(text)
@@ -84,7 +84,7 @@ const TOKEN_KINDS: Readonly<Record<string, Token['kind']>> = {
   C_COMMENT: 'comment',
 }
 
-/** Calls `visit` for each field that holds an object, parents first. Skips its children if it returns false. */
+/** Calls `visit` for each nested object, parents first. If `visit` returns false, skips that object's children. */
 export function walk(tree: unknown, visit: (type: string, node: SqlNode) => boolean | undefined): void {
   if (typeof tree !== 'object' || tree === null) return
   for (const [type, node] of Object.entries(tree))
@@ -111,7 +111,7 @@ export function lastName(parts: readonly SqlNode[]): string {
   return parts.at(-1)?.String?.sval ?? '*'
 }
 
-/** Applications that write values into their SQL send an unlimited number of different texts. */
+/** Limits the cache, because an application that inlines values in its SQL can send any number of distinct strings. */
 const MAX_CACHED_TEXTS = 5_000
 
 export function cachedByText<T>(compute: (text: string) => T): (text: string) => T {

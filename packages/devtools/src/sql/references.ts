@@ -16,7 +16,7 @@ export interface Reference {
   readonly columns: readonly string[]
   /** The columns that an update sets. Undefined for reads, and for writes of whole rows. */
   readonly sets: readonly string[] | undefined
-  /** The columns that an update or an upsert sets to a plain value. The value is undefined for NULL. */
+  /** The columns that an update or upsert sets to a literal or parameter. The value is undefined for NULL. */
   readonly assigned: readonly (readonly [column: string, value: Operand | undefined])[]
   /** Values that all affected rows have. They come from equality conditions, or from a single inserted row. */
   readonly keys: readonly (readonly [column: string, value: Operand])[]
@@ -128,7 +128,7 @@ export function referencesOf(tree: SqlNode): Reference[] {
         columns: columnsOf(alias),
         sets: undefined,
         assigned: [],
-        // Without the catalog, a column without a qualifier can be attributed only if there is one table.
+        // Without the catalog, we know the table of an unqualified column only if the query has a single table.
         keys: equalities.flatMap(([{ qualifier, name }, value]) =>
           (qualifier === undefined ? isAlone : qualifier === alias) ? [[name, value] as const] : [],
         ),
@@ -164,7 +164,7 @@ function writeOf(type: string, node: SqlNode): Partial<Reference> {
   })
   const conflict = node.onConflictClause
   if (conflict === undefined) return { kind: 'insert', keys }
-  // The existing row may differ from the new one in all columns but those of the unique key.
+  // Keep only the columns of the unique key, because the conflicting row may have other values in the rest.
   const unique = findNodes(conflict.infer, 'IndexElem').map(({ name }) => name)
   return {
     kind: conflict.action === 'ONCONFLICT_UPDATE' ? 'upsert' : 'insert',
@@ -187,7 +187,7 @@ function mergeOf(node: SqlNode): Partial<Reference> {
   return { ...keys, kind: 'update', ...assignmentsOf(clauses.flatMap(({ targetList = [] }) => targetList)) }
 }
 
-/** @param excluded the values of the row that an upsert has proposed */
+/** @param excluded the values that an upsert tried to insert, which SQL refers to as `excluded.column` */
 function assignmentsOf(
   targets: readonly SqlNode[],
   excluded: Reference['keys'] = [],
@@ -207,7 +207,7 @@ function assignmentsOf(
   }
 }
 
-/** Returns a function that lists the columns of an alias. A column without a qualifier counts for all. */
+/** Returns a function that lists the columns used from a table alias. Unqualified columns count for every alias. */
 function columnFinder(tree: SqlNode): (alias: string) => string[] {
   const columns = findNodes(tree, 'ColumnRef').flatMap((ColumnRef) => columnOf({ ColumnRef }) ?? [])
   const joined = findNodes(tree, 'JoinExpr').flatMap(({ isNatural, usingClause = [] }): string[] =>

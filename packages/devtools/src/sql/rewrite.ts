@@ -3,7 +3,7 @@ import { analyze, type Statement } from './analyze.ts'
 import { findNodes, parseSql, printSql, type SqlNode, unwrap } from './parser.ts'
 import { aggregates, aliasOf, hasOneSource, type Query, queriesIn } from './references.ts'
 
-/** Replaces each statement for which `replace` returns a text. Returns `text` itself if there is none. */
+/** Replaces each statement for which `replace` returns a string. Returns `text` unchanged if nothing was replaced. */
 export function replaceStatements(
   text: string,
   replace: (statement: Statement) => string | undefined,
@@ -14,7 +14,7 @@ export function replaceStatements(
   return statements.map((one, at) => replaced[at] ?? one.text).join(';\n')
 }
 
-/** Lets `change` edit a copy of each statement's tree. It returns true if it has changed the tree. */
+/** Lets `change` edit a copy of each statement's parse tree. `change` must return true if it modified the tree. */
 function changeTrees(text: string, change: (tree: SqlNode, statement: Statement) => boolean): string {
   return replaceStatements(text, (statement) => {
     const tree = structuredClone(statement.tree)
@@ -26,7 +26,7 @@ function mergesRows(node: SqlNode): boolean {
   return aggregates(node) || (node.groupClause ?? node.distinctClause) !== undefined
 }
 
-/** The reads to which PostgreSQL accepts a locking clause. */
+/** Returns the SELECTs to which a locking clause such as FOR UPDATE can be added. */
 function lockableIn(tree: SqlNode): Query[] {
   return queriesIn(tree).filter(
     ({ type, node, sources }) =>
@@ -47,7 +47,7 @@ export function whyNotLockable(text: string): string | undefined {
   return reads.length > 0 ? 'it has no SELECT that can lock its rows' : 'it does not read a table itself'
 }
 
-/** Returns the tables and views whose rows `withRowLocks` does not lock, because an outer join adds them. */
+/** Returns the tables and views on the nullable side of an outer join, which `withRowLocks` cannot lock. */
 export function outerJoinedTables(text: string): string[] {
   return analyze(text)
     .flatMap(({ tree }) => queriesIn(tree))
@@ -58,7 +58,7 @@ export function outerJoinedTables(text: string): string[] {
 
 export type RowLockClause = 'FOR NO KEY UPDATE' | 'FOR UPDATE'
 
-/** Adds `lock` to each SELECT that accepts it, also in subqueries and common table expressions. */
+/** Adds `lock` to each SELECT that accepts it, including subqueries and common table expressions. */
 export function withRowLocks(text: string, lock: RowLockClause = 'FOR NO KEY UPDATE'): string {
   return changeTrees(text, (tree) => {
     const queries = lockableIn(tree)
@@ -88,7 +88,7 @@ function fragment(select: string): SqlNode {
   return parseSql(select)?.[0]?.tree.SelectStmt
 }
 
-/** True for a single SELECT that returns rows of one table or view, without merging them. */
+/** True for a single SELECT from one table or view, without aggregates, GROUP BY or DISTINCT. */
 export function isPlainSelect(text: string): boolean {
   const [statement, ...others] = analyze(text)
   const query = queriesIn(statement?.tree).at(-1)
@@ -138,7 +138,7 @@ export interface DatabaseCommand {
   readonly action: 'create' | 'alter' | 'drop'
   readonly name: string
   readonly template: string | undefined
-  /** Returns the same statement for other databases. */
+  /** Returns the statement with the database and template names replaced. */
   renamed(name: string, template?: string): string
 }
 
