@@ -30,7 +30,7 @@ it.each([
   expect(cacheWith('after').recall(conflict, [])?.kind).toBe(kind)
 })
 
-it('recalls a verdict although Django names its savepoints differently in each run', async () => {
+it('reuses a cached verdict even though Django names its savepoints differently in each run', async () => {
   await loadSqlParser()
   const folder = tempFolder('hunt')
   onTestFinished(() => folder.remove())

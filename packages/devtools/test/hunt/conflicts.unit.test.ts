@@ -49,7 +49,7 @@ it.each([
 it.each([
   ['begin', 'commit'],
   ['savepoint s1', 'release savepoint s1'],
-])('ranks a read that is locked after "%s" lower', (begin, end) => {
+])('gives lower priority to a read that locks its row after "%s"', (begin, end) => {
   const locked = call('/a', [begin, `${READ} for update`, WRITE, end], { row: 2 })
   const interrupted = predict([locked, call('/b', [READ, WRITE])]).map(({ pair }) => pair[0])
   expect(interrupted.lastIndexOf('POST /b')).toBe(interrupted.indexOf('POST /a') - 1)
@@ -60,7 +60,7 @@ it('pairs a request with the same request of another user', () => {
   expect(conflicts.map(({ examples }) => examples[0]?.[1].request?.headers.cookie)).toEqual(['ada', 'bob'])
 })
 
-it('sends a request in the test of a login with the tokens of that test', () => {
+it('pairs a request with a login from another test, using the tokens from that test', () => {
   const signUp = (token: string) => ({ ...call('/sign-up', []), issued: { 'field token': token } })
   const signOut = (token: string) => call('/sign-out', [READ, WRITE], { cookie: token })
   const signIn = () => call('/sign-in', [READ, WRITE], { row: 2, cookie: '' })
@@ -94,7 +94,7 @@ it.each([
   ['/users/a%40b.org', "select from t where name = 'a@b.org'", '/users/*'],
   ['/api/2/oauth2-authorize', READ, '/api/2/oauth2-authorize'],
   ['/orders/1/cancel', "insert into t (id, action) values ($1, 'cancel')", '/orders/*/cancel'],
-])('labels %s by its SQL', (url, text, label) => {
+])('uses the SQL to recognize path parameters in %s', (url, text, label) => {
   expect(labelOf({ name: `GET ${url}`, statements: [{ task: '', text, values: ['1'] }] })).toBe(
     `GET ${label}`,
   )
@@ -113,14 +113,17 @@ const routes = (count: number, lineOf?: (route: number) => number) =>
     return { ...own, statements: own.statements.map((one, step) => ({ ...one, frames: framesOf(step) })) }
   })
 
-it.each([undefined, () => 7])('has the same conflicts for a middleware in 5 routes and in 20', (lineOf) => {
-  const conflicts = predict(routes(20, lineOf))
-  expect(conflicts.map(({ relation }) => relation).sort()).toEqual(['twice', 'two calls'])
-  expect(conflicts.map(({ routes }) => routes.length)).toEqual([20, 20])
-  expect(predict(routes(5, lineOf))).toHaveLength(2)
-})
+it.each([undefined, () => 7])(
+  'finds the same conflicts whether a middleware is shared by 5 routes or by 20',
+  (lineOf) => {
+    const conflicts = predict(routes(20, lineOf))
+    expect(conflicts.map(({ relation }) => relation).sort()).toEqual(['twice', 'two calls'])
+    expect(conflicts.map(({ routes }) => routes.length)).toEqual([20, 20])
+    expect(predict(routes(5, lineOf))).toHaveLength(2)
+  },
+)
 
-it('gives each route that can overwrite the others a few rivals by default', () => {
+it('by default, pairs a read-modify-write route with itself and only three other routes', () => {
   const calls = Array.from({ length: 30 }, (_, row) => call(`/route${row}`, [READ, WRITE], { row }))
   expect(byDefault(calls)).toHaveLength(30 * (1 + 3))
 })
@@ -135,7 +138,7 @@ it.each([
   [false, "update t set name = 'new' where id = $1"],
   [false, "update t set title = 'mine' where id = $1"],
   [false, "update t set title = title || '!' where id = $1"],
-])('lets two routes meet by default (%s) if one sends: %s', (expected, write) => {
+])('by default, pairs two routes only if one may write back a stale value (%s): %s', (expected, write) => {
   const table = { columns: ['id', 'name', 'title'], types: [], rows: [['1', 'ada', 'old']] }
   const calls = [
     call('/save', ['select * from t where id = $1', write]),
@@ -152,21 +155,24 @@ it.each([
   ['a row that the route only shows', true, [WRITE], [READ]],
   ['a state', false, [READ, 'update t set n = 0 where id = $1'], [READ, WRITE]],
   ['a limit of two routes', false, BOOK, BOOK],
-])('takes a failed check of %s for unlikely (%s), and keeps it', (_, isUnlikely, cause, route) => {
-  const calls = [
-    { ...call('/refused', route), script: 'other.js' },
-    call('/cause', cause),
-    { ...call('/refused', route.slice(0, 1)), status: 403 },
-  ]
-  expect(byDefault(calls).filter(({ relation }) => relation === 'refusal')).toMatchObject([{ isUnlikely }])
-})
+])(
+  'keeps the conflict of a request that was rejected after checking %s (marked as unlikely: %s)',
+  (_, isUnlikely, cause, route) => {
+    const calls = [
+      { ...call('/refused', route), script: 'other.js' },
+      call('/cause', cause),
+      { ...call('/refused', route.slice(0, 1)), status: 403 },
+    ]
+    expect(byDefault(calls).filter(({ relation }) => relation === 'refusal')).toMatchObject([{ isUnlikely }])
+  },
+)
 
-it('searches each route that sends a common statement from its own line', () => {
+it('searches routes separately if they send the same SQL from different source lines', () => {
   const interrupted = predict(routes(20, (route) => route)).map(({ pair }) => pair[0])
   expect(new Set(interrupted).size).toBe(20)
 })
 
-it('finds the only common row of two routes in the last of many calls', () => {
+it('finds the only row that two routes share, even if it appears in the last of many calls', () => {
   const reader = call('/b', [READ, READ], { row: 299 })
   const writes = Array.from({ length: 300 }, (_, row) => call('/a', [WRITE], { row }))
   expect(predict([reader, ...writes])[0]?.examples[0]).toContain(writes.at(-1))
@@ -179,7 +185,7 @@ it.each([
   ['takes no advisory lock', ['begin', 'select pg_advisory_xact_lock($1)'], ['begin']],
   ['locks outside its transaction', ['begin', LOCK], [LOCK, 'begin']],
   ['takes no lock after a middleware with the same read', [READ, 'begin', LOCK], [READ, 'begin']],
-])('gives a caller of a helper its own conflicts if it %s', (_, usual, faulty) => {
+])('searches a route separately from other callers of the same helper if it %s', (_, usual, faulty) => {
   const calls = [usual, usual, usual, usual, faulty].map((before, at) =>
     call(`/route${at}`, [...before, READ, WRITE, 'commit', `select from table${at}`]),
   )

@@ -35,7 +35,10 @@ const MISSED_LATE_WRITE: CrashVerdict = { kind: 'checked', leavesRowsOut: false 
 const REPAIRED: CrashVerdict = { kind: 'checked', leavesRowsOut: true }
 const SERVER_DIED: CrashVerdict = { kind: 'unknown', reason: 'the application stopped replying' }
 
-/** Returns these verdicts in turn. The finding counts as accepted, so that no file is written. */
+/**
+ * Runs the crash check on a fake host that returns `verdicts` in order. The finding counts as accepted, so that no
+ * file is written.
+ */
 function check(...verdicts: CrashVerdict[]) {
   const host = { secrets: [], checkCrash: async () => verdicts.shift() }
   const context = {
@@ -49,7 +52,7 @@ function check(...verdicts: CrashVerdict[]) {
   return checkForCrash(call, context as never)
 }
 
-it('confirms again if a repetition has missed a late write', async () => {
+it('retries the confirmation if a rerun missed a write that came after the response', async () => {
   const result = await check(HALF_DONE, MISSED_LATE_WRITE, HALF_DONE)
   expect(result?.findings).toHaveLength(1)
 })
@@ -59,7 +62,7 @@ it('has no result if some commits were not checked in time', async () => {
 })
 
 it.each([MISSED_LATE_WRITE, SERVER_DIED])(
-  'returns unknown if both repetitions return %j',
+  'returns unknown if both attempts to confirm the finding return %j',
   async (verdict) => {
     expect(await check(HALF_DONE, verdict, verdict)).toEqual({
       kind: 'unknown',

@@ -23,11 +23,11 @@ it.each([
   ['url', '/posts/1/comments/1.json?page=1', `/posts/7/comments/${LARGE}.json?page=1`],
   ['body', '{"postId":1,"ids":[1],"stars":1}', `{"postId":7,"ids":[${LARGE}],"stars":1}`],
   ['body', 'post_id=1&stars=1&text=a+b', 'post_id=7&stars=1&text=a+b'],
-])('exchanges only the keys in the %s %s', (part, given, expected) => {
+])('replaces only the row ids in the %s %s', (part, given, expected) => {
   expect(moved(call('1', '1', { [part]: given }), call('7', LARGE))).toMatchObject({ [part]: expected })
 })
 
-it("takes the host's credentials, unless it has none", () => {
+it('uses the credentials of the test that a request is moved to, if that test has any', () => {
   const guest = call('1', '1', { headers: { cookie: 'ada' } })
   expect(moved(guest, call('7', '8', { headers: { cookie: 'bob' } })).headers).toEqual({ cookie: 'bob' })
   expect(moved(guest, call('7', '8')).headers).toEqual({ cookie: 'ada' })

@@ -3,7 +3,7 @@ import { expect, it, onTestFinished } from 'vitest'
 import { freshDatabase } from '#support/postgres'
 import { PgProxy } from '../../src/hunt/proxy/proxy.ts'
 
-it('leads a connection to the new clone if the clone is replaced while the connection opens', async () => {
+it('routes a connection to the new database clone if the clone is replaced while the connection opens', async () => {
   await using first = await freshDatabase()
   await using second = await freshDatabase()
   const [url, next] = [new URL(first.url), new URL(second.url).pathname.slice(1)]

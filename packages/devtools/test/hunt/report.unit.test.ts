@@ -25,7 +25,7 @@ it.each(['clean', 'apart', 'clean apart', 'clean unknown', 'untried'])(
   },
 )
 
-it('lists the conflicts that the time limit has left, says which limit would do, and does not pass', () => {
+it('after a timeout, lists the unsearched conflicts, suggests a longer timeout, and does not pass', () => {
   const conflict = { findings: [], pair: ['a', 'b'], routes: ['a', 'b'], isRemembered: false } as const
   const results: ReportedResult[] = [
     { ...conflict, kind: 'clean' },
@@ -50,7 +50,7 @@ it('lists the conflicts that the time limit has left, says which limit would do,
   expect(isComplete(report)).toBe(false)
 })
 
-it('counts a route that has not run apart in each format, and still passes', () => {
+it('counts a route separately in each format if it was covered only through another route, and still passes', () => {
   const shared = {
     kind: 'clean',
     findings: [],

@@ -26,16 +26,16 @@ const [load, loadTwo, loadCrash] = [
 ]
 const [pay, book] = [conflict('pay', 'twice'), conflict('book', 'twice')]
 const ALL = [role, load, loadTwo, edit, editTwo, pay, book, loadCrash]
-/** Each of the four routes has a share of 75 s. */
+/** The timeout of 300 s gives each of the four routes a time share of 75 s. */
 const newRounds = () => new Rounds(ALL, ['pay', 'book'], 300)
 
-it('searches the suspects, one conflict and the crashes of each route, the rest, and then the checks of a role', () => {
+it('searches suspected races first, then one conflict and the crash check per route, and permission checks last', () => {
   expect(idsOf(newRounds().inSearchOrder(ALL))).toEqual(
     idsOf([pay, book, load, edit, loadCrash, loadTwo, editTwo, role]),
   )
 })
 
-it('lets a route that has used its share wait for all others, except for its first check for crashes', () => {
+it('postpones a route that has used up its time share, except for its first crash check', () => {
   const rounds = newRounds()
   rounds.chargeSearch(load, 80, true)
   expect(idsOf(rounds.inSearchOrder(ALL))).toEqual(
@@ -45,7 +45,7 @@ it('lets a route that has used its share wait for all others, except for its fir
   expect(rounds.inSearchOrder(ALL).at(-1)).toBe(loadCrash)
 })
 
-it('gives each suspect one start before any gets a second, and then turns to the other routes', () => {
+it('restarts the application for each suspected route in turn, twice, before it does so for other routes', () => {
   const rounds = newRounds()
   const started = Array.from({ length: 6 }, () => {
     const [next] = rounds.inStartOrder(ALL) as [Conflict]
@@ -61,14 +61,17 @@ it.each([
   ['beyond its share, if a start takes longer', false, 80, { startSeconds: 90 }],
   ['beyond its share, if the time is nearly over', false, 80, { secondsLeft: 15 }],
   ['within its share, after a third of the time', true, 70, { usedSeconds: 110 }],
-])('ends the copies of a route %s (%s) for one that needs a start', (_, expected, seconds, given) => {
-  const rounds = newRounds()
-  rounds.chargeSearch(load, seconds, true)
-  const copies = { startSeconds: 10, usedSeconds: seconds, secondsLeft: 200, ...given }
-  expect(rounds.shouldGiveWay(loadTwo, [pay], copies)).toBe(expected)
-})
+])(
+  'decides whether to restart for a waiting route when the current route is %s (%s)',
+  (_, expected, seconds, given) => {
+    const rounds = newRounds()
+    rounds.chargeSearch(load, seconds, true)
+    const copies = { startSeconds: 10, usedSeconds: seconds, secondsLeft: 200, ...given }
+    expect(rounds.shouldGiveWay(loadTwo, [pay], copies)).toBe(expected)
+  },
+)
 
-it('counts an open refusal for the refused route, and lists the route with the most conflicts first', () => {
+it('attributes an unsearched rejection to the rejected route, and lists the route with most conflicts first', () => {
   const rounds = newRounds()
   rounds.chargeSearch(load, 80, true)
   expect(rounds.unfinished([role, load, loadTwo, loadCrash])).toEqual([
@@ -77,7 +80,7 @@ it('counts an open refusal for the refused route, and lists the route with the m
   ])
 })
 
-it('shares the time among a hundred routes, and lets one that is nearly finished go on for a while', () => {
+it('divides the time among a hundred routes, and lets a nearly finished route exceed its share for a while', () => {
   const routes = Array.from({ length: 98 }, (_, n) => conflict(`show ${n}`, 'refusal', { isUnlikely: true }))
   const many = Array.from({ length: 9 }, (_, n) => conflict('load', 'two calls', { id: `load ${n}` }))
   const all = [...many, edit, editTwo, ...routes]
@@ -89,7 +92,7 @@ it('shares the time among a hundred routes, and lets one that is nearly finished
   expect(idsOf(rounds.inSearchOrder(all))).toEqual(idsOf([...routes, ...many, edit, editTwo]))
 })
 
-it('does not let a conflict that many routes share wait for the share of one', () => {
+it('does not postpone a conflict of several routes because one of them has used up its time share', () => {
   const shared = conflict('load', 'other user', { routes: ['load', 'edit', 'pay', 'book'] })
   const rounds = new Rounds([...ALL, shared], [], 300)
   rounds.chargeSearch(load, 80, true)

@@ -5,7 +5,7 @@ import { loadSqlParser } from '../../src/sql/parser.ts'
 
 beforeAll(loadSqlParser)
 
-/** Two routes that send the same statements. Without `line`, the adapter has reported no callers. */
+/** Returns the suspected races of two routes with the same SQL. If `line` is undefined, they have no stack traces. */
 function suspectsAt(line: number | undefined) {
   const frames = line === undefined ? undefined : [{ file: '/app/views.py', line, column: 1, isOwn: true }]
   const calls = ['/a', '/b'].map(
@@ -32,14 +32,14 @@ function suspectsAt(line: number | undefined) {
   return suspectsOf(calls, '/app')
 }
 
-it('merges the suspects of routes that share a line', () => {
+it('merges the suspected races of routes that share a source line', () => {
   expect(suspectsAt(7)).toMatchObject([{ routes: ['POST /a', 'POST /b'], lines: ['views.py:7'] }])
 })
 
 it.each([
   ['the line', 0, ['views.py']],
   ['the file', undefined, []],
-])('keeps the suspects of routes apart if %s is unknown', (_, line, lines) => {
+])('does not merge the suspected races of different routes if %s is unknown', (_, line, lines) => {
   expect(suspectsAt(line)).toMatchObject([
     { routes: ['POST /a'], lines },
     { routes: ['POST /b'], lines },

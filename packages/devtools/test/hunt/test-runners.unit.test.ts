@@ -10,7 +10,7 @@ function adjusted(runner: string, args: string): string[] {
   return argv.slice(2).filter((arg) => !/Timeout=|passWithNoTests/.test(arg))
 }
 
-// Both runners take each file that matches any of their patterns, so a further pattern would select no fewer.
+// Jest and Vitest run every file that matches any pattern, so adding a pattern cannot narrow the run to one file.
 it('makes Jest ignore all other files, although the command has patterns of its own', () => {
   const args = adjusted('jest/bin/jest.js', 'test/api --runInBand')
   const ignored = new RegExp(String(args.at(-1)).replace('--testPathIgnorePatterns=', ''))

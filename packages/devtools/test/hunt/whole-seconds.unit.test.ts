@@ -1,4 +1,7 @@
-/** Two logins return an expiry in whole seconds, and a token that is signed with it. A second can begin at any moment. */
+/**
+ * Two logins each return an expiry time in whole seconds, and a signed token that contains it. These values must be
+ * recognized as time-dependent, no matter when during the runs the clock reaches the next second.
+ */
 import { createHash, randomUUID } from 'node:crypto'
 import { expect, it } from 'vitest'
 import { plainResponse } from '../../src/hunt/search/compared.ts'

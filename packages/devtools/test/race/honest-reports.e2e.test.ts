@@ -1,4 +1,4 @@
-/** A report states only what the search has observed, and says where. */
+/** A report must claim only what the search has observed, and point to the responsible source lines. */
 import { readFileSync } from 'node:fs'
 import Knex from 'knex'
 import { afterAll, beforeAll, expect, it, onTestFinished } from 'vitest'
@@ -29,7 +29,7 @@ it.each([
   ['an advisory lock', 'select pg_try_advisory_lock(7)', 'select pg_advisory_unlock_all()'],
   ['the setting app.tenant', `set app.tenant = 'a'`, 'reset app.tenant'],
   ['the setting app.tenant', `select set_config('app.tenant', 'a', false)`, 'reset all'],
-])('reports %s that returns to the pool after "%s"', async (state, acquire, release) => {
+])('reports %s that is left on a pooled connection by "%s"', async (state, acquire, release) => {
   const guarded = async (on: Pick<FreshPool['pool'], 'query'>) => {
     await on.query(acquire)
     await on.query('update item set stock = stock - 1 where id = 1')
@@ -49,7 +49,7 @@ it.each([
   expect(await search(onOneClient, onOneClient, { schedules: 20 })).toMatchObject({ ok: true, notes: [] })
 })
 
-it('only notes a setting that each checkout makes for itself', async () => {
+it('reports only a note if a task changes a setting and uses it before releasing the connection', async () => {
   const task = () =>
     inTransaction(db.pool, (on) => on.query(`set app.tenant = 'a'`).then(() => on.query('select 1')))
   const report = await search(task, task, { schedules: 20 })
@@ -86,8 +86,8 @@ it('retries a deadlock that the task turns into status 500', async () => {
   expect(finding?.steps.find(({ waitedFor }) => waitedFor)?.location?.source).toContain('stock + 1')
 })
 
-it('does not report a value that the serial orders also change now and then', async () => {
-  // The first five runs, from which the search learns its noise, all see the usual value.
+it('does not report a value that occasionally varies in serial runs too', async () => {
+  // The search learns which values vary from the first five runs, so keep the value constant in those.
   let calls = 0
   const rare = async () => {
     await take()
@@ -102,7 +102,7 @@ it('does not report a value that the serial orders also change now and then', as
   expect(report).toMatchObject({ finding: undefined, coverage: { unrepeated: 0 } })
 })
 
-it('does not confirm a finding whose replays each show another difference', async () => {
+it('does not confirm a finding if the outcome changes with every replay', async () => {
   let [active, overlaps] = [0, 0]
   const task = async () => {
     active += 1
@@ -116,7 +116,7 @@ it('does not confirm a finding whose replays each show another difference', asyn
   expect(report.coverage.unrepeated).toBeGreaterThan(0)
 })
 
-it('never starts with advice that a trial has refuted', () => {
+it('does not recommend a remedy that failed its trial', () => {
   const advice = [
     { remedy: 'serializable', text: 'SERIALIZABLE' },
     { remedy: 'row lock', text: 'a lock' },

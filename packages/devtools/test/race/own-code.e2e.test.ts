@@ -97,7 +97,7 @@ function withStoppedClock(pool: FreshPool['pool']): FreshPool['pool'] {
 const hasOneRow = (text: string) => async (on: { query(text: string): Promise<{ rows: unknown[] }> }) =>
   (await on.query(text)).rows.length === 1
 
-/** These leases have no heartbeats. The statement that deletes expired ones would only multiply the schedules. */
+/** Skips the cleanup of expired heartbeats. These leases have none, so that statement would only add schedules. */
 const skipHeartbeats = (store: Store) => vi.spyOn(store, 'autocommit').mockResolvedValue([])
 
 const FOR_UPDATE = { find: / for (?:no key )?update( skip locked)?( \/\* replan \*\/)?$/, put: '' }
@@ -270,7 +270,7 @@ describe.each(Object.entries(guarantees))('%s', (name, { tasks, invariant, witho
         tasks: tasks(postgres(stopsClock ? withStoppedClock(pool) : pool)),
         ...(invariant && { invariant }),
       }),
-      // On a busy machine, the default time limit could end the search before it is exhaustive.
+      // On a busy machine, the default timeout could end the search before it is exhaustive.
       { schedules: 1_000, seconds: 200, remedies: false },
     )
 
@@ -363,6 +363,6 @@ it.each([1, 2])('explores urgent statements while transactions fill a pool of %i
     const [row] = await urgently(sql`select n from counter`)
     await urgently(sql`update counter set n = ${Number(row?.n) + 1}`)
   })
-  // One connection runs the transactions one after the other.
+  // With a single connection, the transactions run one after the other, so they cannot race.
   expect(finding?.anomaly).toBe(max === 1 ? undefined : 'lost update')
 })

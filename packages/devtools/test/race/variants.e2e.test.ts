@@ -191,7 +191,7 @@ describe('the comparison detects a race that involves', () => {
 })
 
 describe('the rows of a query without ORDER BY', () => {
-  it('keep their columns and their stored lists', async () => {
+  it('keep the order of their columns and of stored arrays', async () => {
     const text = `select 'z', json_agg(list), 'a', '[2, 1]'::json from counter`
     const { activity } = await runSearch(
       two(async () => (await db.pool.query({ text, rowMode: 'array' })).rows),
@@ -280,7 +280,7 @@ describe('noise:', () => {
 })
 
 describe('there is no verdict', () => {
-  it('if a limit in memory changes the serial orders during the search', async () => {
+  it('if an in-memory rate limit changes the serial outcomes during the search', async () => {
     let calls = 0
     const limited = two(async () => {
       await read()
@@ -314,7 +314,7 @@ describe('there is no verdict', () => {
     }
   })
 
-  it('if the time limit expires during the serial orders', async () => {
+  it('if the timeout expires during the serial orders', async () => {
     expect(
       await runSearch(
         two(() => run(JOIN)),

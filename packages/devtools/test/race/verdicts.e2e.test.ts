@@ -189,7 +189,7 @@ describe('reports', () => {
     }
   })
 
-  it('a refusal that no serial order has, without a race', async () => {
+  it('a unique violation that occurs only under concurrency as a refusal, not as a race', async () => {
     const visit = async () => {
       const { rows } = await query('select from seat where id = 7')
       if (rows.length === 0) await query('insert into seat values (7)')

@@ -55,7 +55,7 @@ function runSearch(tasks: Record<string, () => unknown>, options: RaceOptions = 
 describe('withdraw', () => {
   const tasks = { alice: () => withdraw('a', 80), bob: () => withdraw('a', 50) }
 
-  it('loses an update within 50 schedules for 20 of 20 seeds, with no assertion', async () => {
+  it('finds the lost update within 50 schedules for each of 20 seeds, without an invariant', async () => {
     for (let seed = 1; seed <= 20; seed += 1) {
       const { finding, coverage } = await runSearch(tasks, { seed })
       expect(finding?.anomaly).toBe('lost update')

@@ -8,7 +8,7 @@ let db: FreshPool
 let catalog: SqlCatalog
 beforeAll(async () => {
   db = await freshPool()
-  // PostgreSQL 14 has added bodies that are not strings.
+  // BEGIN ATOMIC function bodies require PostgreSQL 14 or later.
   const { rows } = await db.pool.query('show server_version_num')
   const body = (text: string) =>
     Number(rows[0].server_version_num) < 140_000 ? `as $$ ${text} $$` : `begin atomic ${text}; end`

@@ -7,7 +7,7 @@ const START_CACHE = `const { spawn } = await import('node:child_process')
   const code = "const server = require('http').createServer((_, response) => response.end()).listen(0, '127.0.0.1', () => console.log(String(server.address().port))); process.stdin.on('end', process.exit).resume()"
   const cache = 'http://127.0.0.1:' + String(await once(spawn('sh', ['-c', 'unset HOLDFAST_HUNT; exec node -e "$0"', code]).stdout, 'data')).trim()`
 
-it('admits with --allow localhost only the ports that the tests have opened, and prints the command once', async () => {
+it('--allow localhost allows only ports that the tests opened, and the suggested command is printed once', async () => {
   const tunnel = await paymentStub()
   const withdraw = (url: string) => `await fetch(${url})
     const [{ balance }] = await q('select balance from account')
@@ -33,6 +33,6 @@ it('admits with --allow localhost only the ports that the tests have opened, and
   const { out, all } = await hunt('--no-remedies --allow localhost')
   expect(out.match(/^RACE .*/gm), all).toEqual(['RACE  POST /withdraw × POST /withdraw'])
   expect(out).toMatch(command)
-  // Only the two recordings have called the server that was there before.
+  // The server that was already running got one call from each recording, and none from the searches.
   expect(tunnel.calls).toBe(2)
 })

@@ -12,7 +12,7 @@ import { project } from './project.ts'
 const clonesOf = (pid?: number) =>
   `select datname from pg_database where datname ~ '^holdfast_hunt_.*_${pid}_'`
 
-it('finds the races of the example shop, remembers them, and finds none after the repair', async () => {
+it('finds the races of the example shop, caches the results, and finds none after the fix', async () => {
   const { run, rows, folder } = await project('examples/shop')
   const line = 'hunt --json --no-remedies --junit hunt.xml -- node --test'
   const first = await run(line)
@@ -49,7 +49,7 @@ it('finds the races of the example shop, remembers them, and finds none after th
       expect.objectContaining({ pair: [buy, buy], otherRoutes: ['POST /products/:sku/restock'] }),
     ]),
   })
-  // TypeORM has lost the stack by the time that it sends a statement.
+  // The source lines must be found even though they are no longer on the stack when TypeORM sends a statement.
   const steps = JSON.parse(first.out).races.flatMap((one: HuntFinding) => one.steps)
   for (const call of ["tx.findOne('product'", "manager.findOneBy('customer', { email })"])
     expect(steps).toContainEqual(
@@ -72,7 +72,7 @@ it('finds the races of the example shop, remembers them, and finds none after th
   expect(repaired.err).toContain('4 routes searched without a finding')
 })
 
-it('records clicks until Ctrl-C, logs in again, and writes a race file that fails until the fix', async () => {
+it('records manual requests until Ctrl-C, logs in again, and writes a race file that fails until the fix', async () => {
   const { clickThrough, run, rows, url, folder } = await project()
   const { ended } = await clickThrough(async (post) => {
     const { token } = (await (await post('/login')).json()) as { token: string }
@@ -91,7 +91,7 @@ it('records clicks until Ctrl-C, logs in again, and writes a race file that fail
   expect(readdirSync(folder.file('.holdfast')).sort()).toEqual(['.gitignore', 'hunt.json'])
 })
 
-it('repeats a race whose token has expired', async () => {
+it('replays a race even if its recorded token has expired', async () => {
   const { clickThrough, run, url, folder } = await project()
   const until = Date.now() + 3_600_000
   await (await clickThrough((post) => post('/expiring', { 'x-until': String(until) }))).ended
@@ -103,7 +103,7 @@ it('repeats a race whose token has expired', async () => {
   expect(await run(`race races --no-remedies --store ${url}`)).toMatchObject({ code: 1 })
 })
 
-it('has no verdict for a request that calls another server or is declined when repeated', async () => {
+it('has no verdict for a request that calls another server or is rejected when replayed', async () => {
   const { clickThrough, run, url, folder } = await project()
   let charges = 0
   const provider = createServer((_, response) => response.end(String(++charges))).listen(0, '127.0.0.1')
@@ -140,7 +140,7 @@ it('has no verdict for a request that calls another server or is declined when r
   expect(charges).toBe(1)
 })
 
-it('leaves the rows and no clone when a signal ends the search', async () => {
+it('leaves the rows unchanged and drops the cloned databases when a signal stops the search', async () => {
   const { clickThrough, rows } = await project()
   const { child, output, ended } = await clickThrough(
     async (post) => [await post('/pay'), await post('/pay'), await post('/pay')],
@@ -155,7 +155,7 @@ it('leaves the rows and no clone when a signal ends the search', async () => {
 })
 
 it.each(['forks', 'threads'])(
-  'searches an operation in the %s of Vitest, whose test creates and drops its table',
+  'searches an operation in the Vitest %s pool, even if the test creates and drops its table',
   async (pool) => {
     const { run, rows, folder } = await project()
     cpSync(folder.file('jobs.mjs'), folder.file('jobs.test.mjs'))
@@ -189,7 +189,7 @@ it('has no verdict without requests, and says why a database cannot be cloned', 
   expect(readFileSync(folder.file('hunt.xml'), 'utf8')).toContain('errors="1"')
 })
 
-it('keeps the writes of other clients, and removes what kill -9 has left', async () => {
+it('preserves the writes of other clients, and drops cloned databases left behind by kill -9', async () => {
   const { clickThrough, rows, run } = await project()
   const { child, ended } = await clickThrough((post) => post('/pay'), {}, '--schedules 1000')
   const sessions = `select from pg_stat_activity where datname in (${clonesOf(child.pid)})`
@@ -218,7 +218,7 @@ it.each([
   ['SQLite', 'alone', `new (require('libsql'))(':memory:').exec('select 1')`],
   ['SQLite', 'with pg', `await pool.query('select 1'); new (require('libsql'))(':memory:').exec('select 1')`],
   ['the package mysql2', 'with pg', `await pool.query('select 1'); require('mysql2').connect()`],
-])('has no verdict for %s %s', async (name, _, code) => {
+])('has no verdict if the application uses %s %s', async (name, _, code) => {
   const { run, folder } = await project()
   mkdirSync(folder.file('node_modules/mysql2'))
   writeFileSync(
@@ -263,7 +263,7 @@ it.each([
   expect(code, all).toBe(expected)
 })
 
-it('repeats calls to a server that --allow names, also from the race file', async () => {
+it('lets both the hunt and its race file call a server listed in --allow', async () => {
   const { clickThrough, run, url } = await project()
   let calls = ''
   const counter = createTcpServer((socket) =>

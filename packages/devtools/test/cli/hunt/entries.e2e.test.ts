@@ -47,7 +47,7 @@ it('proposes no unique constraint that the table already has', async () => {
   )
 })
 
-it('orders the locks of a transfer, so that the next hunt finds no deadlock of opposite transfers', async () => {
+it('proposes ordered locks for a transfer, so that opposite transfers do not deadlock after the fix', async () => {
   const schema = 'create table account (id int primary key, balance int)'
   const transfer = `const [from] = await q('select balance from account where id = $1', [body.from])
     const [to] = await q('select balance from account where id = $1', [body.to])
@@ -66,7 +66,7 @@ it('orders the locks of a transfer, so that the next hunt finds no deadlock of o
   expect(repaired.code, repaired.all).toBe(0)
 })
 
-it('names the stale title of a notification, and not the assignee, which is right', async () => {
+it('reports the stale title of a notification, but not the correct assignee', async () => {
   const { races, all } = await hunted(
     'create table task (id int primary key, title text, assignee text); create table notification (id int, title text)',
     {
@@ -84,7 +84,7 @@ it('names the stale title of a notification, and not the assignee, which is righ
   expect(races[0]?.difference).not.toContain('assignee')
 })
 
-it('shows one server error on a duplicate key once, and accepts it only for the routes that had it', async () => {
+it('groups unhandled duplicate key errors in one entry, and accepting it does not cover new routes', async () => {
   const tables = ['tag', 'team', 'topic']
   const { hunt, folder } = await application(
     tables.map((table) => `create table ${table} (name text unique)`).join(';'),
@@ -114,7 +114,7 @@ it('shows one server error on a duplicate key once, and accepts it only for the 
   expect(readFileSync(folder.file('h.html'), 'utf8')).toContain('2 calls to 2 routes sent no SQL')
   expect(out).not.toContain('/health')
   expect(readFileSync(folder.file('h.html'), 'utf8').match(/<details/g)).toHaveLength(1)
-  // Code scanning marks lines, so each route keeps its alert.
+  // SARIF still has one alert per route, because code scanning attaches alerts to source lines.
   expect(readFileSync(folder.file('h.sarif'), 'utf8').match(/holdfastFinding/g)).toHaveLength(2)
 
   writeFileSync(
@@ -130,7 +130,7 @@ it('shows one server error on a duplicate key once, and accepts it only for the 
   })
 })
 
-it('names the write of the route, and not the time stamp of a middleware that all routes have', async () => {
+it("reports the route's own write instead of the timestamp update in a shared middleware", async () => {
   const schema = 'create table member (id int primary key, is_admin boolean, last_active timestamptz)'
   const signIn = `const [me] = await q('select * from member where id = 1')
     await q('update member set last_active = $1 where id = 1', [new Date()])`

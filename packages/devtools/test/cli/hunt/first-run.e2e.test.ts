@@ -1,5 +1,5 @@
 /**
- * Tests as teams write them: each with its own rows and generated ids, and often without a socket.
+ * Runs hunt on typical test suites: each test has its own rows and generated ids, and often opens no socket.
  * @module-tag slow
  */
 import { readFileSync, writeFileSync } from 'node:fs'
@@ -68,27 +68,33 @@ it.each(['10', '1'])(
 it.each([
   ['generated', 'await create()', 2],
   ['fixed', `await q("insert into monitor (id, token) values (md5('')::uuid, 'a') returning *")`, 1],
-])('says whether a mutex has protected an operation with %s ids', async (_, row, expected) => {
-  const { hunt } = await suite(`await q('delete from monitor')
+])(
+  'reports whether an operation with an in-memory mutex and %s ids ran in one process or two',
+  async (_, row, expected) => {
+    const { hunt } = await suite(`await q('delete from monitor')
     const row = ${row}
     let last = Promise.resolve()
     await hunt.operation('ping', () => (last = last.catch(() => {}).then(() => ping(row))))`)
-  const { code, out, all } = await hunt()
-  expect(code, all).toBe(expected)
-  expect(out).toContain(expected === 2 ? 'ran in one process' : 'ran in two processes')
-})
+    const { code, out, all } = await hunt()
+    expect(code, all).toBe(expected)
+    expect(out).toContain(expected === 2 ? 'ran in one process' : 'ran in two processes')
+  },
+)
 
 it.each([
   ['monitor', 0],
   ['invoice', 2],
-])('passes a request with one statement unless the tests bypass it to write %s', async (table, expected) => {
-  const { hunt, rows } = await suite(`await q('delete from ${table}')
+])(
+  'passes a single-statement request only if it covers the table that the tests write directly: %s',
+  async (table, expected) => {
+    const { hunt, rows } = await suite(`await q('delete from ${table}')
     const app = new Hono().post('/monitors', async (c) => c.json(await create()))
     await app.request('/monitors', { method: 'POST' })`)
-  await rows('create table invoice ()')
-  const { code, all } = await hunt()
-  expect(code, all).toBe(expected)
-})
+    await rows('create table invoice ()')
+    const { code, all } = await hunt()
+    expect(code, all).toBe(expected)
+  },
+)
 
 it('does not let the timeout of a test runner fail the recording', async () => {
   const { run, folder, url } = await suite('')
@@ -108,7 +114,7 @@ it('does not let the timeout of a test runner fail the recording', async () => {
   expect(all).not.toContain('the command exited with status')
 })
 
-/** Each route has its own test, row and token. They name the row by different columns. */
+/** Two routes, each with its own test, row and token. One looks the row up by slug, and the other by id. */
 const twoTests = (encode: string, decode: string) => `
   const app = new Hono()
   app.post('/ping', async (c) => {
@@ -127,7 +133,7 @@ const twoTests = (encode: string, decode: string) => `
     await app.request(path + '?m=' + ${encode}(slug), { method: 'POST', headers: { authorization: token }, body: JSON.stringify({ id: ${encode}(id) }) })
   }`
 
-it('lets routes from different tests meet, and repeats their race', async () => {
+it('finds and replays a race between routes that were recorded in different tests', async () => {
   const { hunt, repeat } = await suite(twoTests('', ''))
   const { out, all } = await hunt()
   expect(out, all).toMatch(/RACE .*ping.*pings is 0\s+instead\s+of\s+1/s)
@@ -135,7 +141,7 @@ it('lets routes from different tests meet, and repeats their race', async () => 
   expect(await repeat()).toMatchObject({ code: 1 })
 })
 
-it('sends a request in the test of a login, with the token of that test', async () => {
+it('races a request against a login from another test, using the token from that test', async () => {
   const { hunt } = await suite(`const app = new Hono()
     app.post('/sign-up', async (c) => c.json({ token: btoa((await create()).id) }))
     app.post('/ping', async (c) => {
@@ -154,7 +160,7 @@ it('sends a request in the test of a login, with the token of that test', async 
   expect(out, all).toMatch(/RACE .*sign-in.*pings is 0\s+instead\s+of\s+1/s)
 })
 
-it('is incomplete until the team accepts that two routes did not meet', async () => {
+it('is incomplete if two routes cannot be run on the same row, until the user accepts that gap', async () => {
   const { hunt, run, folder } = await suite(twoTests('btoa', 'atob'))
   expect(await run('hunt --accept-gaps early')).toMatchObject({ code: 64 })
   const first = await hunt()

@@ -14,7 +14,7 @@ const SHOPS = 'packages/devtools/test/cli/hunt/shops'
 const summaryOf = (all: readonly HalfDone[]) =>
   Object.fromEntries(all.map(({ request, changes, remedy }) => [request, [...changes, remedy].join('\n')]))
 
-it('finds the three faults of the shop, whose files fail until the repair', async () => {
+it('finds the three half-done requests of the shop, and writes a regression test that fails until the fix', async () => {
   const { run, folder } = await project(SHOPS)
   const reports = ['--html', 'hunt.html', '--sarif', 'hunt.sarif', '--junit', 'hunt.xml']
   const hunt = (env = {}) => run([...QUICK, '--fresh', ...reports, '--', 'node', 'half-done.mjs'], env)
@@ -52,7 +52,7 @@ one transaction around these writes`,
   expect(await run(`race ${file}`)).toMatchObject({ code: 0 })
 })
 
-it('knows stored request ids, late writes, used tokens, and repairs by a poller', async () => {
+it('handles stored request ids, writes after the response, consumed tokens, and repairs by a poller', async () => {
   const { run, rows, folder } = await project(SHOPS)
   const routes = ['stored', 'late', 'repaired', 'token']
   await rows(`create table expiring as select now() + '1 hour' as until;

@@ -1,4 +1,4 @@
-/** An acceptance follows its race through unrelated changes, and covers no other race. */
+/** An accepted race must stay accepted after unrelated code changes, and accepting it must not hide other races. */
 import { mkdirSync, writeFileSync } from 'node:fs'
 import { expect, it } from 'vitest'
 import type { HuntFinding } from '../../../src/hunt/search/findings/finding.ts'
@@ -24,7 +24,7 @@ async function hunted(routes: Record<string, string>, { schema = SCHEMA, tests =
   return JSON.parse(out) as Record<'races' | 'accepted', HuntFinding[]>
 }
 
-it('keeps an acceptance after unrelated changes, and reports new races on the same lines', async () => {
+it('keeps a race accepted after unrelated changes, and reports new races on the same lines', async () => {
   const { races } = await hunted({ 'POST /view': view() }, {})
   expect(races).toHaveLength(1)
   const id = races[0]?.id as string

@@ -1,5 +1,6 @@
 /**
- * Tests which calls meet by default, and that a request is repeated in a copy that matches its test.
+ * Tests which calls hunt races against each other by default, and that it replays each request in a process that has
+ * the stubs and routes of the request's original test.
  * @module-tag slow
  */
 import { readFileSync, writeFileSync } from 'node:fs'
@@ -10,7 +11,7 @@ const ACCOUNTS = 'create table account (id uuid primary key, name text, balance 
 const own = (code: string) => `const [account] = await q('select * from account where id = $1', [server.user])
   if (account === undefined) return [403]
   ${code}`
-/** Each request has a test of its own, which signs in by a stub. */
+/** Simulates a separate test for each request. Each test stubs the logged-in user. */
 const STUBBED = `for (const route of Object.keys(routes)) {
   server.user = crypto.randomUUID()
   await q('truncate account')
@@ -18,7 +19,7 @@ const STUBBED = `for (const route of Object.keys(routes)) {
   await send(route, { id: server.user })
 }`
 
-it('finds the race of a test that signs in by a stub, and its file fails until the fix', async () => {
+it('finds a race in a test that stubs the login, and writes a race file that fails until the fix', async () => {
   const { hunt, run, url } = await application(ACCOUNTS, {
     routes: {
       'GET /balance': own('return [200, account]'),
@@ -43,7 +44,7 @@ it('finds the race of a test that signs in by a stub, and its file fails until t
   expect(await run(line, { FIXED: '1' })).toMatchObject({ code: 0 })
 })
 
-it('lets two routes meet, and checks for crashes, behind a stub', async () => {
+it('races two routes against each other and checks for crashes, even if the login is stubbed', async () => {
   const { hunt } = await application(ACCOUNTS, {
     routes: {
       'POST /deposit': own(`await q('update account set balance = balance + 1 where id = $1', [body.id])
@@ -62,7 +63,7 @@ it('lets two routes meet, and checks for crashes, behind a stub', async () => {
   })
 })
 
-it("runs only the needed file of Vitest again, and repeats Hono's request behind a spy", async () => {
+it('reruns only the Vitest file that it needs, and replays a Hono request that depends on a spy', async () => {
   const { run, rows, folder } = await project()
   await rows(ACCOUNTS)
   const suite = (test: string) => `import { appendFileSync } from 'node:fs'
@@ -95,7 +96,7 @@ it("runs only the needed file of Vitest again, and repeats Hono's request behind
   expect(readFileSync(folder.file('ended.txt'), 'utf8')).toBe('.')
 })
 
-it('leaves a copy that lacks the routes of later suites', async () => {
+it('stops using a test process that lacks the routes of later test suites', async () => {
   const tables = ['stock', 'carts', 'orders', 'pages', 'users', 'lists']
   const { hunt, folder } = await application(
     ['exports', ...tables].map((name) => `create table ${name} as select 1 as id, 10 as n`).join(';'),
@@ -112,7 +113,8 @@ it('leaves a copy that lacks the routes of later suites', async () => {
   writeFileSync(folder.file('misdirected.txt'), '')
   const { code, all } = await hunt()
   expect(code, all).toBe(1)
-  // The copy fails the suspect, serves its own route, and is left after three failures in a row.
+  // The first process returns 404 for the suspected route (stock), and then serves its own route (exports). After
+  // three more 404s in a row, hunt stops using it.
   const misdirected = readFileSync(folder.file('misdirected.txt'), 'utf8').trim().split(' ')
   expect([...new Set(misdirected)]).toEqual(['stock', 'carts', 'orders', 'pages'])
 })
@@ -121,7 +123,7 @@ it.each([
   ['the application', 'crypto.randomUUID()', ''],
   ['the application', 'crypto.randomUUID()', '--all-pairs '],
   ['the server', 'undefined', '--all-pairs '],
-])('passes a create and an edit if %s makes the id (%s) %s', async (_, id, option) => {
+])('finds no race between a create and an edit if %s generates the id (%s) %s', async (_, id, option) => {
   const { hunt } = await application(
     `create table product (id uuid primary key default gen_random_uuid(), name text, slug text);
     create table variant (product_id uuid references product, name text)`,

@@ -28,13 +28,13 @@ it('redraws one bar in a terminal, and clears it before a message', () => {
   ])
 })
 
-it('writes a line now and then to a log', () => {
+it('logs a progress line every few seconds if the output is not a terminal', () => {
   expect(shown(false)).toEqual([
     'holdfast: [#####...............] 30 of 40 conflicts left, about 18 s\n',
     'holdfast: confirmed a race\n',
   ])
 })
 
-it('asks for more time than the search has needed so far, in proportion', () => {
+it('extrapolates the required timeout from the progress so far, with a margin', () => {
   expect(secondsNeeded({ done: 100, left: 300, seconds: 300 }, 400)).toBe(1_500)
 })

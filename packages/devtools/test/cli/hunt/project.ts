@@ -10,7 +10,7 @@ import { freshDatabase } from '#support/postgres'
 
 export const BANK = `create table account as select 100 as balance; create table poll as select 0 as count`
 
-/** Runs `work` in a transaction, and again after an error with one of the codes. */
+/** Source code of a function that runs `work` in a transaction, and retries on the SQLSTATEs in `codes`. */
 export const TRANSACTION = `async function transaction(begin, codes, work) {
   const client = await pool.connect()
   try {
@@ -30,7 +30,7 @@ export const TRANSACTION = `async function transaction(begin, codes, work) {
   }
 }`
 
-/** Joins the lines of a reason or a problem that the report has wrapped. */
+/** Undoes the line wrapping of a report, so that tests can match whole messages. */
 export const unwrapped = (report: string): string => report.replaceAll('\n    ', ' ')
 
 /** A user's project with its own database. */
@@ -80,7 +80,7 @@ export async function project(sources = 'packages/devtools/test/cli/hunt/fixture
     started.child.kill('SIGINT')
     return started
   }
-  /** Leaves no session open, because that would prevent a clone. */
+  /** Runs SQL and disconnects, because PostgreSQL cannot clone a database that has open sessions. */
   async function rows(text: string) {
     const client = new pg.Client(url)
     await client.connect()
@@ -99,7 +99,7 @@ export async function project(sources = 'packages/devtools/test/cli/hunt/fixture
 interface Program {
   /** Maps `METHOD /path`, or `*`, to the body of `async (body, request) => [status, json]`, which may use `q(sql, values)`. */
   readonly routes: Readonly<Record<string, string>>
-  /** Runs once. It may use `q` and `send(route, body, headers)`. */
+  /** Source code that plays the role of the application's tests. It may use `q` and `send(route, body, headers)`. */
   readonly client: string
 }
 

@@ -1,5 +1,5 @@
 /**
- * Tests how `holdfast hunt` reaches an application. test/python/hunt.test.ts has the shops in Python.
+ * Tests how `holdfast hunt` connects to an application. For Python applications, see test/python/hunt.test.ts.
  * @module-tag slow
  */
 import { once } from 'node:events'
@@ -32,7 +32,7 @@ it('shows the requests that it records, and survives malformed traffic', async (
   expect(code, all).toBe(0)
 })
 
-it('asks for consent without an adapter, and stops if the server bypasses the proxy', async () => {
+it('requires --allow any for a server without a hunt adapter, and stops if the server bypasses the proxy', async () => {
   const { run, url } = await shop()
   const serve = ['--serve', `DATABASE_URL=${url} env -u HOLDFAST_HUNT node postgresjs.mjs`]
   const client = ['--', 'node', 'client.mjs']
@@ -46,7 +46,7 @@ it('asks for consent without an adapter, and stops if the server bypasses the pr
   })
 })
 
-it('reports no race for random values, and repeats a payment only with consent', async () => {
+it('reports no race for random values, and replays a call to a payment service only with --allow', async () => {
   const [{ run }, stub] = [await shop(), await paymentStub()]
   const env = { PAY_URL: `http://${stub.host}`, POLL_MS: '50' }
   const hunt = async (ONLY = '', ...options: string[]) => {

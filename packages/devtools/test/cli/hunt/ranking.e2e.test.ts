@@ -25,7 +25,7 @@ const edit = (record: string) => `const [{ name }] = await q('select name from m
   if (name === body.name) return
   await q("with edit as (update member set name = $1 where id = 1) insert into history (name, amount) values (${record})", [body.name])`
 
-it('puts a double spend first, and shows its rank and its body on the page', async () => {
+it('lists a double spend first, and shows its rank and request body in the HTML report', async () => {
   const { races, folder, all } = await hunted(
     MEMBER,
     {
@@ -59,7 +59,7 @@ it.each([
     if ((await q('delete from member where id = 1 returning 1')).length === 0) return [500]`,
     'error beside a delete',
   ],
-])('only notes %s', async (_, code, rank) => {
+])('reports a note instead of a race for %s', async (_, code, rank) => {
   const result = await hunted(
     MEMBER,
     { 'PUT /member': code },
@@ -72,19 +72,22 @@ it.each([
 it.each([
   ['a copy of each version', 'change_id int', 'null', 0],
   ['a ledger', 'amount int', '50', 1],
-])('exits as it should if %s gets a row twice', async (_, column, value, expected) => {
-  const { code, all } = await hunted(
-    `create table wallet (id int primary key, balance int); create table wallet_history (id int, balance int, ${column})`,
-    {
-      'POST /close': `if ((await q('select from wallet where id = 1 and balance > 0')).length === 0) return
+])(
+  'fails on a duplicate history row only if the row records an amount: %s',
+  async (_, column, value, expected) => {
+    const { code, all } = await hunted(
+      `create table wallet (id int primary key, balance int); create table wallet_history (id int, balance int, ${column})`,
+      {
+        'POST /close': `if ((await q('select from wallet where id = 1 and balance > 0')).length === 0) return
         await q('with closed as (update wallet set balance = 0 where id = 1) insert into wallet_history values (1, 0, ${value})')`,
-    },
-    `await q('truncate wallet, wallet_history; insert into wallet values (1, 50)'); await send('POST /close')`,
-  )
-  expect(code, all).toBe(expected)
-})
+      },
+      `await q('truncate wallet, wallet_history; insert into wallet values (1, 50)'); await send('POST /close')`,
+    )
+    expect(code, all).toBe(expected)
+  },
+)
 
-it('only notes that one rename succeeds twice', async () => {
+it('reports only a note if the same rename succeeds twice', async () => {
   const result = await hunted(
     MEMBER,
     {
@@ -109,7 +112,7 @@ it('fails if an extension of a subscription is lost, although only a timestamp d
   expect(races, all).toMatchObject([{ rank: 'lost update' }])
 })
 
-it('shows the worst example of a route and fix, with one file and one acceptance', async () => {
+it('merges findings with the same route and fix into the worst one, with one race file and one id to accept', async () => {
   const { races, folder, hunt, all } = await hunted(
     BANK,
     {
@@ -129,7 +132,7 @@ it('shows the worst example of a route and fix, with one file and one acceptance
   expect(readdirSync(folder.file('races'))).toHaveLength(2)
 })
 
-it('confirms a surplus row with random values, in a table that each serial order leaves empty', async () => {
+it('confirms an extra row with random values, in a table that each serial order leaves empty', async () => {
   const { races, all } = await hunted(
     'create table token (id uuid primary key, code text)',
     {

@@ -1,5 +1,5 @@
 /**
- * Tests how a hunt spends its time and its starts of the tests.
+ * Tests how a hunt divides its time among routes, and how often it restarts the tests.
  * @module-tag slow
  */
 import { readFileSync, writeFileSync } from 'node:fs'
@@ -13,7 +13,7 @@ const BANK = 'create table account as select 1 as id, 100 as balance'
 const WITHDRAW = `const [{ balance }] = await q('select balance from account where id = 1')
   await q('update account set balance = $1 where id = 1', [balance - 30])`
 
-it('searches its suspects first and the checks of a role last, and still finds a passed limit', async () => {
+it('searches suspected races first and permission checks last, but still finds an exceeded limit', async () => {
   const guarded = ['a', 'b', 'c', 'd'].map((name) => `POST /report-${name}`)
   const routes = {
     'POST /member': `await q("insert into member values ('ada', 'guest') on conflict do nothing")`,
@@ -98,16 +98,16 @@ async function stubbedSuite(idColumn: string) {
     races: [{ pair: ['POST /figs', 'POST /figs'] }],
     notSearched: [],
   })
-  // The recording runs the command once, and each later start runs it twice.
+  // The command runs once for the recording, and twice per restart (once for each copy of the application).
   return { ...user, starts: (readFileSync(folder.file('starts.txt'), 'utf8').length - 1) / 2 }
 }
 
-it('starts the tests once for each stubbed route, and twice to learn that', async () => {
+it('restarts the tests at most once per route with a stubbed login, plus twice to detect the stubs', async () => {
   const { starts } = await stubbedSuite('id serial primary key')
   expect(starts).toBeLessThanOrEqual(4 + 2)
 })
 
-it('searches all routes behind one stub if ids are random, and its file fails until the fix', async () => {
+it('reuses one stubbed login for all routes if ids are random, and writes a race file that fails until the fix', async () => {
   const { starts, run, url } = await stubbedSuite('id uuid primary key default gen_random_uuid()')
   expect(starts).toBeLessThanOrEqual(3)
   const line = `race races --no-remedies --schedules 10 --store ${url}`
@@ -115,7 +115,7 @@ it('searches all routes behind one stub if ids are random, and its file fails un
   expect(await run(line, { FIXED: '1' })).toMatchObject({ code: 0 })
 })
 
-/** The import is correct, and has one split for each of its 20 tables. */
+/** The import route has no race, but is slow to search, because it can be interrupted at each of its 20 tables. */
 const TABLES = Array.from({ length: 20 }, (_, at) => `item${at}`)
 const IMPORT = `await q('select pg_sleep(0.6)')
   for (const table of ${JSON.stringify(TABLES)}) await q('update ' + table + ' set n = n + 1')`
@@ -144,7 +144,7 @@ it('checks for crashes although one route cannot finish, and names that route', 
   expect(err).toContain('1 route not finished in time')
 })
 
-it('interrupts a search whose first runs alone would overrun the time limit', async () => {
+it('interrupts a search whose first runs alone would exceed the timeout', async () => {
   const { hunt, folder } = await application(BANK, {
     routes: { 'POST /withdraw': `${log('requests.txt', "'.'")} await q('select pg_sleep(3)'); ${WITHDRAW}` },
     client: `await send('POST /withdraw')`,
@@ -154,6 +154,7 @@ it('interrupts a search whose first runs alone would overrun the time limit', as
     code: 2,
     notSearched: [{ text: 'not finished in time' }],
   })
-  // One request is recorded, and one warms up each copy. Two runs of two requests can begin in the limit and the 10 s after it.
+  // One request for the recording, and one to warm up each of the two application copies. At most two runs of two
+  // requests each can start within the timeout and its grace period of 10 s.
   expect(linesOf(folder.file('requests.txt')).length).toBeLessThanOrEqual(1 + 2 + 4)
 })

@@ -56,7 +56,7 @@ it('finishes five routes on one table with few runs', async () => {
   expect(runs.firstPass + runs.deeper).toBeLessThanOrEqual(150)
 })
 
-it('finds the race of a route that the tests have only seen refused', async () => {
+it('finds a race in a route whose requests were all rejected in the tests', async () => {
   const unless = (
     other: string,
     own: string,
@@ -70,7 +70,7 @@ it('finds the race of a route that the tests have only seen refused', async () =
   expect(races, all).toMatchObject([{ pair: ['POST /ship', 'POST /cancel'], harm: 'rows' }])
 })
 
-it('reports the routes that fail if a row is deleted between two reads as one note', async () => {
+it('groups routes in one note if they all fail when a row is deleted between two reads', async () => {
   const reader = (column: string) =>
     withPost(
       `return [200, (await q('select ${column} from post where title = $1', [post.title]))[0].${column}]`,
@@ -91,7 +91,7 @@ it('reports the routes that fail if a row is deleted between two reads as one no
   expect(notes.flatMap(({ pair, otherRoutes }) => [...pair, ...otherRoutes])).toHaveLength(4)
 })
 
-it('reports one stale write once, and spares its further rivals', async () => {
+it('reports a stale write once, and does not race it against more routes', async () => {
   const { races, all } = await hunted(
     POSTS,
     {
@@ -106,7 +106,7 @@ it('reports one stale write once, and spares its further rivals', async () => {
   expect(races, all).toMatchObject([{ otherRoutes: [], id: expect.stringMatching(/^post-save-/) }])
 })
 
-it('interrupts a call that writes and then checks before its commit', async () => {
+it('interrupts a call just before its commit if it writes first and checks afterwards', async () => {
   const { races, all } = await hunted(
     'create table seat (id serial primary key)',
     {
@@ -156,7 +156,7 @@ it('interrupts both calls to reach a race in the fallback after a failed insert'
   expect(races, all).toMatchObject([{ difference: expect.stringContaining('last is null') }])
 })
 
-it('searches and reports a middleware once, after naming its lines as a suspect', async () => {
+it('lists a shared middleware as a suspected race, and searches and reports it only once', async () => {
   const tables = ['a', 'b', 'c', 'd', 'e', 'f']
   const { races, sharingRoutes, runs, suspects, err, all } = await hunted(
     `${BANK}; ${tables.map((table) => `create table ${table} ()`).join(';')}; alter table account add id int default 1`,
@@ -180,7 +180,7 @@ it('searches and reports a middleware once, after naming its lines as a suspect'
   )
 })
 
-it('passes although the recording has a suspect', async () => {
+it('passes if a race that was suspected from the recording is not confirmed', async () => {
   const { code, suspects, all } = await hunted(
     POSTS,
     { 'POST /hide': withPost(`await q('update post set is_hidden = true where id = 1')`) },
@@ -189,7 +189,7 @@ it('passes although the recording has a suspect', async () => {
   expect({ code, suspects }, all).toMatchObject({ code: 0, suspects: [{ routes: ['POST /hide'] }] })
 })
 
-it('says which time limit would finish the search', async () => {
+it('suggests a timeout that would let the search finish', async () => {
   const slow = `await q('select pg_sleep(0.3)'); ${WITHDRAW}`
   const { hunt } = await application(BANK, {
     routes: { 'POST /a': slow, 'POST /b': slow },
@@ -199,7 +199,7 @@ it('says which time limit would finish the search', async () => {
   expect(out, all).toMatch(/--seconds \d+0 would finish.*not finished in time/s)
 })
 
-it('does not run earlier test files to their ends again', async () => {
+it('does not rerun earlier test files to completion', async () => {
   const { run, folder, url } = await application(BANK, {
     routes: { 'GET /balance': `await q('select balance from account')`, 'POST /withdraw': WITHDRAW },
     client: `await send(process.argv[1].endsWith('c.test.mjs') ? 'POST /withdraw' : 'GET /balance')

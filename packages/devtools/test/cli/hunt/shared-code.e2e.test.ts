@@ -50,19 +50,22 @@ it('finds the one caller of a helper that forgets the lock', async () => {
 it.each([
   { isAtomic: true, exitCode: 0, label: 'searched without a finding' },
   { isAtomic: false, exitCode: 1, label: 'with a race' },
-])('counts only the callers that it has run as "$label"', async ({ isAtomic, exitCode, label }) => {
-  const { code, races, calls, sharingRoutes, err, all } = await huntPayments(() => false, isAtomic)
-  expect(code, all).toBe(exitCode)
-  const notRun = calls.filter(({ searched }) => searched === 0).map(({ name }) => name)
-  expect(notRun).toContain('POST /donate')
-  expect(sharingRoutes).toEqual(notRun)
-  expect(err).toContain(`${PAYMENTS.length - notRun.length} routes ${label}`)
-  expect(races.flatMap(({ otherRoutes }) => otherRoutes)).not.toContain('POST /donate')
-  for (const { unconfirmedRoutes } of races) expect(unconfirmedRoutes).toEqual(notRun)
-})
+])(
+  'counts a route that calls a shared helper as "$label" only if that route was run',
+  async ({ isAtomic, exitCode, label }) => {
+    const { code, races, calls, sharingRoutes, err, all } = await huntPayments(() => false, isAtomic)
+    expect(code, all).toBe(exitCode)
+    const notRun = calls.filter(({ searched }) => searched === 0).map(({ name }) => name)
+    expect(notRun).toContain('POST /donate')
+    expect(sharingRoutes).toEqual(notRun)
+    expect(err).toContain(`${PAYMENTS.length - notRun.length} routes ${label}`)
+    expect(races.flatMap(({ otherRoutes }) => otherRoutes)).not.toContain('POST /donate')
+    for (const { unconfirmedRoutes } of races) expect(unconfirmedRoutes).toEqual(notRun)
+  },
+)
 
 it.each(['--json', '--json --no-remedies'])(
-  'proposes only locks that keep two users apart: %s',
+  'proposes only locks that also work for requests from different users: %s',
   async (options) => {
     const signIn = `const [session] = await q("select member_id from session where token = 'one'")
     const [member] = await q('select id from member where id = $1', [session.member_id])`

@@ -1,4 +1,6 @@
-/** One shop on several stacks. Each has four races, and none with FIXED=1. */
+/**
+ * Helpers for a sample shop that is implemented on several stacks. Each version has four races, or none with FIXED=1.
+ */
 import { once } from 'node:events'
 import { readFileSync } from 'node:fs'
 import { createServer } from 'node:http'

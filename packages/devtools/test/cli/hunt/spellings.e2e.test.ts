@@ -1,5 +1,6 @@
 /**
- * One lost update in many spellings. Each must be suspected, confirmed, named, and removed by a tried remedy.
+ * The same lost update, written in many forms of SQL. For each form, hunt must confirm the race, classify it as a
+ * lost update, and find a remedy that passes its trial.
  * @module-tag slow
  */
 import { expect, it } from 'vitest'
@@ -57,7 +58,7 @@ const SPELLINGS: Readonly<Record<string, { read?: string; write?: string; schema
   },
 }
 
-it('finds, names and repairs each spelling', async () => {
+it('finds, classifies and fixes the lost update in each form of SQL', async () => {
   const entries = Object.entries(SPELLINGS)
   const schemas = entries.map(([name, { schema = '' }]) =>
     `create table @ (id text primary key, owner text, opened date, note text, balance int, "余额" int, data jsonb);
@@ -88,7 +89,8 @@ it('finds, names and repairs each spelling', async () => {
         expect.objectContaining({
           anomaly: 'lost update',
           difference: expect.stringMatching(/ ada: (balance|余额|data\.n) is 70 instead of 40$/),
-          // Only a successful trial prints these words. A function's SELECT cannot be locked from outside.
+          // This wording appears only after a successful trial. The `called` route needs SERIALIZABLE, because hunt
+          // cannot add a lock to a SELECT inside a database function.
           remedy: expect.stringMatching(
             name === 'called'
               ? /^SERIALIZABLE with retry, in one/

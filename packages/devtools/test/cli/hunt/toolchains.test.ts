@@ -30,7 +30,7 @@ it.each(['ruby', 'rspec'])(
   },
 )
 
-it('lets actions from different Rails tests meet, and confirms no race behind a lock in the cache', async () => {
+it('races actions from different Rails tests, and reports a gap instead of a race if a cache lock is used', async () => {
   const { out, all } = await (await shop()).run([...QUICK, '--', 'ruby', 'rails_separate.rb'])
   expect(JSON.parse(out), all).toMatchObject({
     races: [
@@ -43,7 +43,7 @@ it('lets actions from different Rails tests meet, and confirms no race behind a 
   })
 })
 
-it('admits with --allow localhost the port that a Rails test has opened, and no earlier one', async () => {
+it('--allow localhost allows a port that a Rails test opened, but not one that was already open', async () => {
   const [{ run, folder }, tunnel] = [await shop(), await paymentStub()]
   writeFileSync(
     folder.file('calls.rb'),

@@ -1,5 +1,5 @@
 /**
- * Tests that `holdfast hunt` passes correct code, and nothing that it has not seen.
+ * Tests that `holdfast hunt` passes correct code, but never passes code that it could not check.
  * @module-tag slow
  */
 import { once } from 'node:events'
@@ -12,7 +12,7 @@ const QUICK = '--no-remedies'
 const WITHDRAW = `const [{ balance }] = await q('select balance from account')
   await q('update account set balance = $1', [balance - 30])`
 
-it('passes a version check that answers 422, and notes a double delete', async () => {
+it('passes a version check that returns 422, and reports a double delete only as a note', async () => {
   const { hunt } = await application(
     'create table ticket as select 1 as version; create table tag (id int); create table pin (id int)',
     {
@@ -37,29 +37,32 @@ it('passes a version check that answers 422, and notes a double delete', async (
 it.each([
   [true, 0],
   [false, 1],
-])('with a lock in another server that excludes (%s), exits with %i', async (excludes, expected) => {
-  let isHeld = false
-  const locks = createServer(({ url }, response) => {
-    const isGranted = url === '/release' || !isHeld
-    if (isGranted) isHeld = excludes && url === '/take'
-    response.writeHead(isGranted ? 200 : 423).end()
-  }).listen(0, '127.0.0.1')
-  onTestFinished(() => void locks.close())
-  await once(locks, 'listening')
-  const host = `127.0.0.1:${(locks.address() as AddressInfo).port}`
-  const { hunt } = await application(BANK, {
-    routes: {
-      'POST /withdraw': `while (!(await fetch('http://${host}/take')).ok) await new Promise((go) => setTimeout(go, 20))
+])(
+  'passes only if an external lock service really is exclusive (exclusive: %s, exit code: %i)',
+  async (excludes, expected) => {
+    let isHeld = false
+    const locks = createServer(({ url }, response) => {
+      const isGranted = url === '/release' || !isHeld
+      if (isGranted) isHeld = excludes && url === '/take'
+      response.writeHead(isGranted ? 200 : 423).end()
+    }).listen(0, '127.0.0.1')
+    onTestFinished(() => void locks.close())
+    await once(locks, 'listening')
+    const host = `127.0.0.1:${(locks.address() as AddressInfo).port}`
+    const { hunt } = await application(BANK, {
+      routes: {
+        'POST /withdraw': `while (!(await fetch('http://${host}/take')).ok) await new Promise((go) => setTimeout(go, 20))
         ${WITHDRAW}
         await fetch('http://${host}/release')`,
-    },
-    client: `await send('POST /withdraw')`,
-  })
-  const { code, all } = await hunt(`${QUICK} --allow ${host}`)
-  expect(code, all).toBe(expected)
-})
+      },
+      client: `await send('POST /withdraw')`,
+    })
+    const { code, all } = await hunt(`${QUICK} --allow ${host}`)
+    expect(code, all).toBe(expected)
+  },
+)
 
-it('pairs a refusal with its cause, and tells the actions of one path by their SQL', async () => {
+it('pairs a rejected request with the one that caused it, and distinguishes actions on one path by their SQL', async () => {
   const { hunt } = await application(
     `${BANK}; create table member as select generate_series(1, 2) as id, true as admin`,
     {
@@ -83,7 +86,7 @@ it('pairs a refusal with its cause, and tells the actions of one path by their S
   })
 })
 
-it('names the writes outside any call, and does not pass without a search', async () => {
+it('reports writes outside any recorded call, and does not pass if nothing was searched', async () => {
   const { hunt } = await application(BANK, {
     routes: { 'GET /balance': `await q('select balance from account')` },
     client: `${WITHDRAW}; await send('GET /balance')`,
@@ -94,7 +97,7 @@ it('names the writes outside any call, and does not pass without a search', asyn
   })
 })
 
-it('names and reaches a request whose path differs in each run', async () => {
+it('labels and replays a request whose path differs in each run', async () => {
   const { hunt } = await application(`${BANK}; create table card (code text)`, {
     routes: {
       '*': `await q('select from card where code = $1', [request.url.split('/')[2]])

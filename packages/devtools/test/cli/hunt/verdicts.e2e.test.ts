@@ -105,7 +105,7 @@ it('sorts races by harm, searches each branch of a route, and passes once they a
   })
 })
 
-it('names the lines through a source map, and commits nothing that the replay does not need', async () => {
+it('resolves lines through a source map, and keeps secrets and unneeded data out of the race file', async () => {
   const { hunt, run, url, folder } = await application(
     `create table account (id text primary key, balance int, password text);
      create table integration (value text); create table diary (entry text)`,
@@ -209,7 +209,7 @@ it("reports status 500 for a duplicate, even if the error shows the winner's gen
   expect(await hunt()).toMatchObject({ code: 1, out: expect.stringContaining('status 500 instead of 409') })
 })
 
-it('takes an uncaught error for a server error, unless the request still answers', async () => {
+it('treats an uncaught error as status 500, unless the request still gets a response', async () => {
   const { hunt } = await application('create table tag (name text unique); create table poll (votes int)', {
     routes: {
       // As in Express 4, nobody catches the error of the handler.

@@ -148,7 +148,7 @@ describe('without a database', () => {
 describe('with a database', () => {
   const own = () => `new pg.Pool({ connectionString: ${JSON.stringify(db.url)} })`
 
-  it('does not start a server if the pool has its own address', () => {
+  it('does not start a server if the pool has its own connection string', () => {
     const user = project('own', ['pg'], { 'race.mjs': esModule(own()) })
     const { stdout, stderr } = run(user, 'race.mjs')
     expect(stdout).toContain(LOST)

@@ -67,7 +67,7 @@ describe('the difference', () => {
     ])
   })
 
-  it('ranks a success instead of a failure above a returned value', () => {
+  it('treats an unexpected success as more harmful than a different return value', () => {
     const same = [['a', { id: 1 }]] as const
     const value = against(outcome(same, ['200', '200']), outcome(same, ['200', '409']))
     expect(texts(value?.changes)).toEqual(['ben returned 200 instead of 409'])
@@ -132,7 +132,7 @@ it.each([
   expect([difference?.harm, ...texts(difference?.changes)]).toEqual([harm, text])
 })
 
-it('compares with the serial order that shows the least harm', () => {
+it('compares with the serial order from which the difference is least harmful', () => {
   const [granted, unknown, used] = [
     '{"status":200}',
     '{"status":400,"body":"unknown"}',

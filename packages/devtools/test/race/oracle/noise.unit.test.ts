@@ -31,7 +31,7 @@ function learned(one: Snapshot, other: Snapshot): Noise {
   return noise
 }
 
-describe('instants', () => {
+describe('timestamps', () => {
   const period = { fromMs: NOON, toMs: NOON + 40, aheadMs: 0 }
   it.each([
     ['2026-05-04T12:00:00.017123+00:00', 'now'],

@@ -21,7 +21,7 @@ it.each([
   ['page', 'where team_id = 1', []],
   ['page', 'where id = 1', []],
   ['users', "where name = 'bob'", []],
-])('protects a check of %s %s with locks on %j', (table, condition, locked) => {
+])('for an existence check on %s %s, proposes locks on %j', (table, condition, locked) => {
   const statements = [
     { text: 'select id from session where id = 1', rows: [{ id: 1 }] },
     { text: 'select id from users where id = 1', rows: [{ id: 1 }] },

@@ -33,7 +33,7 @@ it('runs the searches of one process one at a time', async () => {
   expect(reports.map(({ name, ok }) => [name, ok])).toEqual(names.map((name) => [name, true]))
 })
 
-it('waits while another process searches the database, and throws RACE_BUSY after the time limit', async () => {
+it('waits while another process searches the database, and throws RACE_BUSY after the timeout', async () => {
   const control = await openControl(db.pool as unknown as Parameters<typeof openControl>[0])
   await claimDatabase('theirs', control, 1_000)
   const mine = additions('mine', 'update shared set n = n + $1')
@@ -46,7 +46,7 @@ it('waits while another process searches the database, and throws RACE_BUSY afte
   expect((await waiting).ok).toBe(true)
 })
 
-it('refuses a search within a task', async () => {
+it('rejects a search that is started inside a task', async () => {
   const inner = additions('inner', 'update shared set n = n + $1')
   const outer = defineRace('outer', { store: db.pool, tasks: { a: () => explore(inner), b: () => 1 } })
   expect((await explore(outer)).failing).toMatchObject([
@@ -54,7 +54,7 @@ it('refuses a search within a task', async () => {
   ])
 })
 
-it('reports a race within the time limit of the test, although remedies would take longer', async () => {
+it("reports a race within the test's timeout, even if trying remedies would take longer", async () => {
   const slow = additions('slow', 'update shared set n = (select n from shared) + $1')
   const add = (n: number) => async () => {
     const { rows } = await db.pool.query('select n from shared')

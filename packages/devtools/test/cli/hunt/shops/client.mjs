@@ -1,4 +1,4 @@
-// One ordinary use of each endpoint. With the argument "login", it first signs in as a browser would.
+// Calls each endpoint of the shop. With the argument "login", it first signs in as a browser would.
 const jar = {}
 async function call(method, path) {
   const headers = {

@@ -1,4 +1,4 @@
-"""Tests whose login, host, client and transaction no server could repeat."""
+"""Tests that hunt must fork to replay: they use a mocked login, a custom host or client, or an open transaction."""
 import hashlib, os
 from concurrent.futures import ThreadPoolExecutor
 from unittest.mock import patch
@@ -30,7 +30,7 @@ TEST_PROCESS = os.getpid()
 def reserve():
     if hashlib.pbkdf2_hmac("sha256", b"secret", b"salt", 1000, 4).hex() != "a8df899f":
         return {}, 401
-    # In a fork, this would take minutes.
+    # In a forked process, this hash would take minutes unless hunt reduces its cost.
     hashlib.pbkdf2_hmac("sha256", b"new", os.urandom(8), 1 if os.getpid() == TEST_PROCESS else 2**31 - 1)
     return decrement("stock", "units")
 

@@ -1,4 +1,4 @@
-"""Flask with psycopg, whose address is in a file. One route calls a payment service."""
+"""Flask with psycopg. The connection string is read from a file. One route calls a payment service."""
 import os, pathlib, urllib.request
 import flask, psycopg
 

@@ -74,7 +74,8 @@ await post('signup')
 const cookie = await post('login')
 await post('webhook', { 'x-signature': 's' })
 const order = await post('orders', { cookie })
-// A proxy adds such a header to every request. It is not a key, because no request stores it.
+// Proxies add x-request-id to every request. It must not count as an idempotency key here, because no route stores
+// it.
 for (const path of [`ship?${order}`, 'archive', 'like', 'tags'])
   await post(path, { cookie, 'x-request-id': path })
 process.exit()

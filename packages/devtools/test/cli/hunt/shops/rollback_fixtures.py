@@ -21,7 +21,7 @@ def withdraw():
                 (balance,) = app.db.execute("select balance from account" + " for update" * FIXED).fetchone()
             app.db.execute("update account set balance = %s", [balance - 30])
         return {}
-    if FIXTURE == "plain":  # In production, the code that lends the connection commits.
+    if FIXTURE == "plain":  # In production, the caller that provides the connection would commit.
         (balance,) = app.db.execute("select balance from account" + " for update" * FIXED).fetchone()
         app.db.execute("update account set balance = %s", [balance - 30])
         return {}

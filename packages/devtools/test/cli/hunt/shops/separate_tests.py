@@ -1,4 +1,4 @@
-"""Each test has its own row and token, and calls one route. FRAMEWORK chooses who serves it."""
+"""Each test has its own row and token, and calls one route. FRAMEWORK selects the web framework."""
 import datetime, json, os, secrets, time
 import psycopg2, pytest
 
@@ -33,7 +33,7 @@ def handle(action, key, token, body):
     if action in ("locked", "owned"):
         cache.delete(key)
     if action == "expiring" and os.getpid() == TEST_PID and os.path.exists("recorded"):
-        time.sleep(30)  # The code expires between the image and its forks.
+        time.sleep(30)  # Lets the request expire after hunt has captured the process, but before it is replayed.
     return 200 if row else 404
 
 
@@ -87,7 +87,7 @@ else:
 
     @app.post("/{action}/{key}")
     async def view(action, key, request: fastapi.Request):
-        body = await asyncio.wait_for(request.json(), 60)  # This needs the current task.
+        body = await asyncio.wait_for(request.json(), 60)  # wait_for requires a current asyncio task.
         return fastapi.Response(status_code=handle(action, key, request.headers["authorization"], body))
 
 
