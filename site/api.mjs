@@ -64,6 +64,8 @@ export async function writeApi(folder) {
     page.contents = shorten(page.contents)
     // TypeDoc numbers the anchor of `ShardsWorker`, which it takes for that of `Shards.worker`.
     page.contents = page.contents.replaceAll('#shardsworker-1', '#shardsworker')
+    // It also miscounts the anchors of the function `databaseBroker` and of its type, which differ only in case.
+    page.contents = page.contents.replaceAll('#databasebroker-3', '#databasebroker-1')
   })
   const project = await app.convert()
   if (project === undefined) throw new Error('TypeDoc could not read the build')
