@@ -17,7 +17,7 @@ import { limitReply } from '../../store/transaction/idle-limit.ts'
 import type { ResolvedDefinition } from '../definition/definition.ts'
 import type { Journal } from '../journal/journal.ts'
 import { type CarriedClaim, limitLockWaits, SHARED_BATCH } from '../journal/journal-statements.ts'
-import { columns } from '../rows/columns.ts'
+import { columns, rowsOf } from '../rows/columns.ts'
 import { type Holder, selectHeldWork } from '../rows/holders.ts'
 import { inIndex } from '../rows/tables.ts'
 import { WORK_COLUMNS } from '../rows/work-columns.ts'
@@ -121,6 +121,12 @@ function expressionsOf(store: Store, { holder, quotas, isContested }: QuotaClaim
   const top = isContested ? sql`top as materialized (${selectTopRank(store, quotas, search)}),` : sql``
   const heads = lockMostUrgent(store, search, limit, isContested ? sql`(select rank from top)` : sql`0`)
   const hasKeyLimit = limitsKeys(quotas)
+  // Plain parameters are faster for a single kind. Only the most common claim has that form, because each form
+  // is another prepared statement.
+  const kinds =
+    hasKeyLimit || isContested
+      ? store.dialect.rowsAs('g', QUOTA, given)
+      : rowsOf(store.dialect, 'g', QUOTA, given)
   const fitting = hasKeyLimit ? withinKeyLimits(store) : ALL_PICKED
   const ofOthers = selectHeldWork(store, sql`id`, sql`name = g.kind and holder <> ${holder.owner}`)
   const seenHeld = hasKeyLimit ? sql`array(${ofOthers})` : sql`cast('{}' as text[])`
@@ -133,7 +139,7 @@ function expressionsOf(store: Store, { holder, quotas, isContested }: QuotaClaim
           when g.lock_id is null then cast('{}' as text[])
           else ${store.table('work_lock_limits')}(g.kind, g.lock_id, ${seenHeld})
         end as keys
-      from ${store.dialect.rowsAs('g', QUOTA, given)}
+      from ${kinds}
       where ${limitReply(store)}
     ),${top} picked as materialized (
       select
