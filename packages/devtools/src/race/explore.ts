@@ -27,8 +27,8 @@ export async function explore(race: Race, overrides: RaceOptions = {}): Promise<
 }
 
 /**
- * Like `explore`, but stops trying remedies `remedySeconds` after this call. `options.seconds` still applies
- * if it is shorter.
+ * Like `explore`, but with a deadline for trying remedies: `remedySeconds`, counted from the start of this call. If
+ * `options.seconds` runs out first, the trials stop then.
  */
 export async function exploreWithin(
   race: Race,

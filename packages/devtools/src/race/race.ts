@@ -127,8 +127,8 @@ function taskCountProblem({ received }: { readonly received: string }): string {
 }
 
 /**
- * Trying a remedy can add a `setup` to a race that had none. These callbacks do not reset the tables, so the
- * search must still restore the rows before each run.
+ * The `setup` callbacks that we added ourselves to try a remedy, for example to create a unique index. Unlike a user's
+ * `setup`, they do not reset the tables, so the search must still restore the rows before each run.
  */
 const addedSetups = new WeakSet<object>()
 
@@ -159,7 +159,10 @@ export interface Race {
   isKnown?(finding: object): boolean
   /** @internal Set by `holdfast hunt`. Ends the search as soon as the stored rows differ. */
   readonly stopsEarly?: boolean
-  /** @internal Set by `holdfast hunt`. A refusal by the database is a finding if it ends in status 500. */
+  /**
+   * @internal Set by `holdfast hunt`. Reports a conflict, such as a unique violation, if the application responds to
+   * it with status 500.
+   */
   readonly rejectsServerErrors?: boolean
   /** @internal Set by `holdfast hunt`. Returns the part of a row that is compared. */
   readonly compared?: (row: SnapshotRow) => SnapshotRow | []

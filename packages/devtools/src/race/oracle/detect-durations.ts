@@ -15,8 +15,8 @@ const PAUSE_MS = 100
 const PAUSES_MS_MAX = 1_000
 
 /**
- * Detects durations and records them in `noise`. If small numbers do not vary between the samples, skips the
- * experiment and returns false.
+ * Finds the numbers that grow when a run is slowed down, and records them in `noise` as durations. A slow run is
+ * expensive, so it is skipped unless some small number varies between the samples. Returns false if it was skipped.
  * @param samples runs of one serial order
  * @param steps the number of steps in that order
  * @param run runs that order again, with a pause before each step

@@ -48,7 +48,10 @@ export interface Difference {
   readonly order: readonly string[]
   /** The changed rows, followed by the changed results of tasks. */
   readonly changes: readonly OutcomeChange[]
-  /** Keys (see `valuesOf`) of the changed values that match another serial order, and so may be correct. */
+  /**
+   * The values that differ from this serial order but match another one, and so may be correct. Each entry is a key
+   * from `valuesOf`.
+   */
   readonly fitting?: readonly string[]
   /** The harm of the worst change. */
   readonly harm: Harm
@@ -64,7 +67,10 @@ export interface OrderOutcome {
 interface ComparedOutcomes {
   readonly outcome: RunOutcome
   readonly serial: readonly OrderOutcome[]
-  /** Serial orders that leave out the refused tasks. They are used only if they make the difference less harmful. */
+  /**
+   * The outcomes to expect if the rejected tasks had never run, such as a task that got a serialization failure. We
+   * compare with one of these only if that gives a less harmful difference than any order in `serial`.
+   */
   readonly partial?: readonly OrderOutcome[]
   /** Columns and fields (see `placesOf`) that are not compared, because they vary even between serial runs. */
   readonly unstable?: ReadonlySet<string>
@@ -113,9 +119,9 @@ export function differenceOf(
     return { order, changes, harm, kind, ...(fitting.length > 0 && { fitting }) }
   }
   const difference = described(nearest)
-  // If every value matches some serial order, the order that we compare with decides which value looks wrong. A row
-  // that both tasks write should hold the last writer's value, so we use the order that ends with that task. The
-  // remaining differences are then the stale values.
+  // Each value may be correct in some serial order, while no order produces them all. Which value then looks wrong
+  // depends on the order that we compare with. We pick an order that ends with the task that wrote last. That task's
+  // overwrites are expected in this order, so the differences that remain are the stale values.
   const natural = complete.find(({ order, harm }) => order.at(-1) === lastWriter && harm === nearest.harm)
   if (natural === undefined || !isOnlyCombination(difference)) return difference
   // Keep the original `kind`, so that schedules with the same outcome form one finding, whichever task wrote last.
@@ -131,8 +137,9 @@ function valuesOf(change: OutcomeChange): string[] {
 }
 
 /**
- * True if the outcome agrees with a serial order on `value`, which is a key from `valuesOf(change)`.
- * @param differing all differences between the outcome and that serial order
+ * True if a given serial order produces the same value as the schedule under test. `value` identifies the column or
+ * row to check, and comes from `valuesOf(change)`.
+ * @param differing all differences between the schedule's outcome and that serial order
  */
 function produces(differing: readonly OutcomeChange[], change: OutcomeChange, value: string): boolean {
   return !differing.some(
@@ -169,7 +176,10 @@ export function isOnlyCombination(difference: Difference): boolean {
   )
 }
 
-/** Returns the changes to report. If some stored values match no serial order, omits the values that do match one. */
+/**
+ * Returns the changes that are worth reporting. A stored value that no serial order produces is certainly wrong. If
+ * there is such a value, we omit the values that some serial order does produce, because they may be correct.
+ */
 export function tellingChanges(difference: Difference): readonly OutcomeChange[] {
   return difference.harm !== 'rows' || isOnlyCombination(difference)
     ? difference.changes
@@ -186,7 +196,10 @@ export function harmOf(change: OutcomeChange): Harm {
     : 'status'
 }
 
-/** Returns a text that is equal for two differences if their worst changes have the same places and values. */
+/**
+ * Returns a fingerprint of a difference, which is used to check that a replay goes wrong in the same way. It covers
+ * only the most harmful changes: where they are, and their values.
+ */
 export function signatureOf({ changes, harm }: Difference): string {
   const worst = changes.filter((change) => harmOf(change) === harm)
   const texts = worst.map((change) => {
@@ -206,8 +219,10 @@ export function signatureOf({ changes, harm }: Difference): string {
 const RANDOM_WORD = /\b((?=\w*\d)\w{6,}|[a-f]{6,})\b/g
 
 /**
- * Masks random-looking words in a changed row, so that replays have the same signature. Code that runs only in a race
- * may add such a word, for example as the suffix of a duplicate slug, so serial runs cannot reveal that it is random.
+ * Masks random-looking words in a changed row, so that every replay gets the same signature.
+ *
+ * We normally learn from the serial runs which words are random, but some code runs only during a race. For example,
+ * it may rename a duplicate slug to `post-3f9a1c`.
  */
 function rowEvidence(change: Exclude<OutcomeChange, ResultChange>): unknown {
   if (change.kind !== 'row') return change

@@ -24,7 +24,8 @@ export function statusClassOf(value: unknown): string {
   const status = httpStatusOf(value) ?? 200
   if (status >= 400) return status >= 500 ? 'failure' : 'refusal'
   const { location, body } = (value ?? {}) as { location?: unknown; body?: { errors?: unknown } | null }
-  // Forms report their result by the target of a redirect, and GraphQL by a list of errors.
+  // The status alone can hide a failure. A form handler may redirect to `/login?error=1`, and a GraphQL server
+  // responds with status 200 and a list of errors.
   if (status >= 300 && typeof location === 'string')
     return `redirect to ${location.replace(/\?.*/s, '')}${/[?&]error=/.test(location) ? ' with an error' : ''}`
   return Array.isArray(body?.errors) && body.errors.length > 0 ? 'refusal' : 'success'

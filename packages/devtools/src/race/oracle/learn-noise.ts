@@ -59,8 +59,8 @@ export function learnNoise(
     if (typeof compared === 'string') return { differences: [...found.values()], unexplained: compared }
     let learned = false
     const known = new Map(noise.kinds)
-    // Handle new differences first. The known ones may be false alarms, because `compare` lists all
-    // timestamps of a row if any column differs.
+    // Handle the words that are not yet known as noise first. If one column of a row differs, `compare` also lists all
+    // timestamps of that row, so a word that is already known may be a false alarm.
     const fresh = compared.filter(({ path, word }) => !known.has(`${path}\n${word}`))
     for (const difference of fresh.length > 0 ? fresh : compared) {
       const { path, word } = difference
@@ -75,7 +75,7 @@ export function learnNoise(
         learned = true
         continue
       }
-      // If a known timestamp still differs after normalization, treat it as a random value.
+      // If this word was recorded as a timestamp, but it still differs as an offset from "now", treat it as random.
       const kind = known.has(`${path}\n${word}`) ? 'chance' : difference.kind
       learned = noise.learn(path, word, kind) || learned
       found.set(`${path}\n${word}`, { ...difference, kind })
@@ -253,7 +253,8 @@ function wordsOf(path: string, one: string, other: string, at: Snapshot, then: S
       },
     ]
   })
-  // Treat a token or signature as one random value, because it may split into different words in the next run.
+  // Treat a token or signature as one random value instead of word by word. Its punctuation is random too, so it may
+  // split into a different number of words in the next run.
   const isToken = ({ kind, one: word }: WordDifference): boolean =>
     kind === 'chance' && !/^-?[\d.]+\p{L}{0,2}$/u.test(word)
   return words.length > 1 && !/\s/.test(one) && differences.some(isToken) ? whole : differences
@@ -277,12 +278,14 @@ export function findLeftoverState(
     const samples = [one, other, next.other]
     const [a, b, c] = samples.map(Number) as [number, number, number]
     const isNumber = samples.every((text) => /^-?\d+(\.\d+)?$/.test(text))
-    // Ignore a counter inside a longer text, because it is part of a name such as `request 17`.
+    // Skip a number inside a longer text, because it is probably part of a name such as `request 17`. The position
+    // `1.0` means that the number is the only word of the value.
     if (isNumber && word !== '1.0') continue
     const isTrace = isNumber ? b - a === c - b : new Set(samples).size < samples.length
     if (isTrace) return `${placeText(path, names)} is ${samples.join(', then ')}`
-    // Do not ignore integers with four or more digits. They may be confirmation codes, and the search should
-    // notice if a task sends one code but stores another.
+    // The number varies without a pattern, so treat it as a measurement, which comparisons ignore. But an integer with
+    // four or more digits may be a confirmation code. Keep comparing those, to notice a task that sends one code and
+    // stores another.
     const isCode = samples.some((text) => /^\d{4,}$/.test(text))
     if (isNumber && !isCode && Math.abs(a) < 1e6) noise.learn(path, word, 'measured')
   }

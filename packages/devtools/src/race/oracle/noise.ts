@@ -39,8 +39,11 @@ export interface NoiseData {
 }
 
 /**
- * Records which values depend on randomness or time. A key consists of a column or field, a word count and a
- * word index. For example, only the last of the three words in `paid at 12:00:01` varies.
+ * Records which values depend on randomness or time. It tracks single words, because often only part of a text varies,
+ * such as the last word of `paid at 12:00:01`.
+ *
+ * Each key has two parts: the path of the column or field, and the word's position. In the example, the position is
+ * `3.2`: three words, index 2.
  */
 export class Noise implements NoiseData {
   readonly kinds: Map<string, NoiseKind>
@@ -120,7 +123,7 @@ export function normalizeSnapshot(
     ...returned.map((one, task) => one && mapLeaves(one.value, taskResultPath(task), normalize)),
     ...errors.map((error, task) => error && normalize(error, taskErrorPath(task))),
   ]
-  // Also mark the copies of random values that appear in other places.
+  // A random value may have been copied elsewhere, such as a token into an email. Mark those copies as random too.
   if (randomWords.size > 0)
     trees = trees.map((tree) => mapLeaves(tree, '', (leaf) => marked(leaf, randomWords)))
   const lines = nameMarks(
@@ -154,7 +157,8 @@ function normalizeLeaf(
     const kind = noise.kinds.get(`${path}\n${place}`)
     if (kind === 'measured' && /^-?\d/.test(word)) return '<measured>'
     if (kind === undefined || noise.constants.has(`${path}\n${place}\n${word}`)) return word
-    // A random string may also contain a generated id, as in a URL with both an id and a token.
+    // A generated id is already marked. If it is part of a text that is random as a whole, such as a URL with an id
+    // and a token, mark the whole text instead.
     if (isMarked(word)) return place === WHOLE_TEXT ? mark(unmarked(word)) : word
     const distance = kind === 'time' ? distanceText(word, period) : undefined
     if (distance !== undefined) return `<${distance}>`

@@ -10,8 +10,8 @@ export interface SnapshotRow {
 export interface Tables {
   readonly statement: string
   /**
-   * True if a table is too large to read in full. In that case, pass a transaction id to `statement`, so that
-   * it can select the rows written after `setup`.
+   * True if some table is too large to read after every run. `statement` then takes one parameter, a transaction id
+   * from just after `setup`, which it uses to find the rows that the tasks wrote.
    */
   readonly large?: boolean
 }

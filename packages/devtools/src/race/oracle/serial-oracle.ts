@@ -20,7 +20,7 @@ interface OracleParts {
 type SerialVerdict =
   | {
       readonly serial: true
-      /** The tasks that were refused only because of concurrency. Their callers got an error. */
+      /** The tasks that were rejected only because they ran concurrently, for example with a serialization failure. */
       readonly refused: readonly number[]
     }
   /** `explanation` is one sentence on how the run differs from every serial order. */
@@ -118,14 +118,15 @@ export class SerialOracle {
       }
       partial.push({ order: this.#names(order), outcome: expected })
     }
-    // Check for status 500 even though the rows did not match. An error page that shows a generated id changes the
-    // placeholder of that id, so correct rows can look different.
+    // The rows match no serial order, but the real problem may still be just a status 500. Generated ids are compared
+    // by where they occur, so an error page that prints an id can make correct rows look different.
     const rows = partial.map((one) => one.outcome.rows)
     return (await this.#judgeCrash(run, outcome, refused, rows)) ?? { serial: false, explanation, partial }
   }
 
   /**
-   * Returns a failing verdict if a task was refused only because of concurrency, and responded with status 500.
+   * Detects a conflict that the application did not handle, such as a unique violation that ends in status 500.
+   * Returns a failing verdict if that happened only because the tasks ran concurrently.
    * @param rightRows the rows that would be correct if the refused tasks had not run
    */
   async #judgeCrash(
@@ -166,7 +167,8 @@ export class SerialOracle {
     const given = 'error' in result ? result.error : result.value
     const alone = async (): Promise<string> => (await this.serial([index])).values[index] ?? ''
     if ('error' in result ? isRefusal(given) : isRefusingResponse(given)) {
-      // 409 may be an amount and not an HTTP status. To decide, look at the task's result when it runs alone.
+      // A task that returns the plain number 409 may mean an HTTP status or an amount, such as a balance. If the task
+      // returns an amount when it runs alone, we assume that 409 is an amount too.
       if (typeof given !== 'number' || !isAmount(await alone())) return true
     }
     if (this.#parts.refused?.(given) === true) return true
@@ -174,7 +176,8 @@ export class SerialOracle {
     if (this.#parts.isRemote && hasGivenUp(given, own)) return true
     if (refusals[index] === undefined) return false
     if ('error' in result || given === undefined) return true
-    // If the task hid the error and reported success, it is not refused: its caller relies on the write.
+    // The task caught a database error. If it still returns what it returns when it runs alone, its caller will
+    // believe that the write succeeded. So it counts as refused only if it returns something else.
     return outcome.values[index] !== (await alone())
   }
 
@@ -216,7 +219,7 @@ function hasGivenUp(response: unknown, steps: Run['steps']): boolean {
   return Math.floor((httpStatusOf(response) ?? 0) / 100) === 4
 }
 
-/** True for a number that is not the status of a successful HTTP request. */
+/** True if the value is a number, but not an HTTP success or redirect status such as 200 or 302. */
 function isAmount(json: string): boolean {
   return /^-?\d/.test(json) && !/^(20[0-6]|30[1-8])$/.test(json)
 }

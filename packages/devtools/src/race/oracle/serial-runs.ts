@@ -6,8 +6,9 @@ import { Noise, type NoiseData, outcomeOf, type Snapshot } from './noise.ts'
 import { sameOutcome } from './outcome.ts'
 
 /**
- * Two runs of one serial order, with different random numbers. The first order starts with an extra run,
- * which uses the same random numbers as the next run.
+ * The runs of one serial order. There are normally two, with different random numbers, which reveals random values.
+ * The first order has three. Its first two runs use the same random numbers, which reveals state that `setup` does not
+ * reset.
  */
 export interface SerialRuns {
   readonly order: readonly number[]
@@ -58,15 +59,17 @@ export function learnSerialRuns(
     const trace = findLeftoverState(noise, early.differences, learned.differences, names)
     if (trace !== undefined) fail(trace)
     if (sameOutcome(outcomeOf(first, noise), outcomeOf(again, noise))) continue
-    // The clock may have reached a new second between the two runs.
+    // The first run differs from the second. The cause may be leftover state, or just a timestamp in whole seconds.
+    // Such a timestamp is not yet known as noise if the second and third runs fell in the same second.
     const isExplained = early.differences.every(
       ({ path, word, kind }) => kind === 'time' || noise.kinds.has(`${path}\n${word}`),
     )
     const times = early.differences.filter(({ kind }) => kind === 'time')
     const timed = new Noise(noise)
     for (const { path, word, kind } of times) timed.learn(path, word, kind)
-    // A timestamp in whole seconds looks constant if the later runs fell in the same second. So also check whether
-    // the first run matches once such timestamps are normalized.
+    // The clock explains the difference if either condition holds:
+    // 1. A timestamp differs, and every other difference is known noise.
+    // 2. The two runs are equal once the differing timestamps are normalized.
     if (
       (times.length > 0 && isExplained && early.unexplained === undefined) ||
       sameOutcome(outcomeOf(first, timed), outcomeOf(again, timed))

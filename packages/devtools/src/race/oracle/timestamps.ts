@@ -66,13 +66,14 @@ function distances(
   { atMs, unitMs, ofDay }: ParsedTime,
   { fromMs, toMs }: Period,
 ): [least: number, most: number] {
-  // Code may either truncate or round to whole seconds.
+  // A timestamp in whole seconds may have been rounded up, so the real time can be half a second earlier.
   const rounded = unitMs === SECOND ? unitMs / 2 : 0
   const least = atMs - rounded - toMs - SLACK_MS
   const most = atMs + unitMs - fromMs + SLACK_MS
   if (!ofDay) return [least, most]
-  // A time of day has no date, so assume the nearest day. The time zone counts as part of the offset. The 7
-  // minutes avoid a tie between two days when a 12-hour clock is exactly 12 hours off.
+  // A time such as `14:30:00` has no date, so remove whole days to get the offset closest to zero. Any time zone
+  // difference stays in the offset. A 12-hour clock can be exactly 12 hours off, which is halfway between two days.
+  // Shifting by 7 minutes makes that case round the same way in every run.
   const turns = Math.round(((least + most) / 2 - 7 * MINUTE) / DAY) * DAY
   return [least - turns, most - turns]
 }
@@ -82,7 +83,8 @@ export function isSameDistance(one: string, at: Period, other: string, then: Per
   const a = parseTime(one)
   const b = parseTime(other)
   if (a === undefined || b === undefined || a.ofDay !== b.ofDay) return false
-  // Either both timestamps come from the database's clock, or both come from the tasks' clock.
+  // The tasks' clock can be ahead of the database's clock, and we do not know which one produced the timestamps. Try
+  // each clock in turn.
   return [at, byTasks(at)].some((period, index) => {
     const [leastA, mostA] = distances(a, period)
     const [leastB, mostB] = distances(b, index === 0 ? then : byTasks(then))
@@ -108,7 +110,8 @@ export function distanceText(text: string, period: Period): string | undefined {
   const written = parseTime(text)
   if (written === undefined) return undefined
   if (period.aheadMs === 0) return roundest(written, period)
-  // The timestamp may come from the database's clock or from the tasks' clock. Use the simpler offset.
+  // The tasks' clock is ahead of the database's clock, and the timestamp may come from either. Compute the offset from
+  // both clocks and keep the shorter text, because `now` is more plausible than "now plus 10 minutes".
   const a = roundest(written, period)
   const b = roundest(written, byTasks(period))
   return b.length < a.length ? b : a

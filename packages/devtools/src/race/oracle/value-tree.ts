@@ -22,7 +22,10 @@ export function mapLeaves(
   )
 }
 
-/** Returns the path of a field. Fields whose names look like ids share one path, like the items of a list. */
+/**
+ * Appends a field name to a path. A name that looks like an id, such as a UUID, may change with each run, so it is
+ * replaced by `*`.
+ */
 export function fieldPath(path: string, name: string): string {
   return `${path}.${/\d{10}|[\da-f]{12}/i.test(name) ? '*' : name}`
 }

@@ -205,7 +205,8 @@ function enqueueSubmittable(call: Call, args: Any[]): unknown {
     text: withoutComments(submittable.text ?? submittable.cursor?.text ?? 'cursor'),
     values: submittable.values ?? [],
   }
-  // Do not add a transaction to a cursor, or to a Holdfast query that carries its own BEGIN or COMMIT.
+  // `Autocommit` wraps a write in BEGIN and COMMIT, and an empty text turns that off. It must be off for a cursor, and
+  // for a Holdfast query that carries its own BEGIN or COMMIT.
   const autocommit = new Autocommit(call, holds && pipelined === undefined ? sent.text : '')
   const perform = (): Promise<unknown> =>
     new Promise((resolve, reject) => {

@@ -144,8 +144,8 @@ function poolPrototype(pool: object): Any {
 }
 
 /**
- * Makes `pool.connect()` a step, because a task can block on a pool just as on a lock. No step is needed if
- * the pool has enough connections for all tasks.
+ * Lets the scheduler decide when `pool.connect()` proceeds, because a task can block on a pool just as on a lock. If
+ * the pool allows two connections per task and one is available, the checkout proceeds at once.
  */
 function enqueueCheckout(task: Task, pool: Any, checkout: Any, callback: Any, taskCount: number): unknown {
   const free = (): boolean => pool.idleCount > 0 || pool.totalCount < pool.options.max

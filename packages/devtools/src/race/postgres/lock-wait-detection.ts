@@ -113,12 +113,12 @@ export class PgLockWaitDetector implements LockWaitDetector {
     return again || this.#parts.timing.hidden || this.#locks.mayWait(op)
   }
 
-  /** Records the time until the reply. A repeated check has `sentAt` 0 and is not recorded. */
+  /** Records how long the reply took. Skips a statement that was blocked earlier, for which `sentAt` is 0. */
   #recordAnswered(op: Op, sentAt: number): void {
     if (sentAt !== 0) this.#parts.timing.answered(op.text, realNow() - sentAt)
   }
 
-  /** Records the time until the lock wait was seen. A repeated check is not recorded. */
+  /** Records how long it took to detect the lock wait. Skips a statement that was already known to be blocked. */
   #recordBlocked(op: Op, sentAt: number, hidden: boolean): void {
     if (sentAt === 0) return
     this.#parts.timing.blocked(op.text, hidden)
@@ -194,7 +194,10 @@ function mayKeepLocks({ kind, functions }: Statement): boolean {
   return kind === 'prepare' || functions.some((name) => name.includes('advisory'))
 }
 
-/** These waits last until the blocking transaction ends. Waits for a tuple lock may end earlier. */
+/**
+ * The PostgreSQL wait events that last until the blocking transaction ends. `tuple` is not listed, because that wait
+ * can end earlier.
+ */
 const UNTIL_END = new Set(['transactionid', 'relation'])
 
 const BLOCKERS_QUERY = {
@@ -224,7 +227,10 @@ class LockHolders {
 
   /** Counts the events that may have released a lock. */
   #releases = 0
-  /** The value of `#releases` when each statement was last seen waiting for a transaction to end. */
+  /**
+   * For each statement that waits for another transaction, the value of `#releases` at its last check. While the
+   * counter has not changed, the statement must still be blocked, so we need not ask the server again.
+   */
   readonly #untilEnd = new WeakMap<Op, number>()
 
   constructor(control: RawClient) {

@@ -18,7 +18,8 @@ interface OuterTransaction {
   /** Identifies the server and database of the client. */
   address: string
   /**
-   * Set when the checkout starts. Resolves after BEGIN to a proxy of the client whose `release` does nothing.
+   * The connection that all of the task's statements share. The promise is created at the task's first checkout, and
+   * resolves once BEGIN has run. Calling `release` on this connection does nothing, so the transaction stays open.
    */
   shared: Promise<Any> | undefined
   /** How many transactions the task itself has open. Each of them runs as a savepoint. */
@@ -41,7 +42,8 @@ export function inOneTransaction(body: () => unknown, begin: string): () => Prom
     }
     outerTransactions.set(task, outer)
     const end = async (command: string): Promise<void> => {
-      // The task may end during the checkout. The caller of the checkout receives its error.
+      // The task may end while it is still acquiring its connection, so wait for that. An error can be ignored here,
+      // because the code that asked for the connection receives it.
       await outer.shared?.catch(() => {})
       outerTransactions.delete(task)
       await outer.client?.query(command)

@@ -56,10 +56,12 @@ function reached(from: string, edges: ReadonlyMap<string, readonly string[]>): s
 }
 
 /**
- * For each relation, selects whether statements on it behave in the usual way (`plain`), whether it can run
- * code that a statement does not show (`opaque`), its column defaults, the tables that share a foreign key
- * with it (`tied`), and those to which its changes cascade. `pg_depend` has no rows for built-in functions,
- * so every function found there is user-defined.
+ * Selects the column defaults of each relation, the tables to which its changes cascade, and these fields:
+ * - `plain`: the database has no default isolation level or user-defined overload that defeats our SQL analysis.
+ * - `opaque`: a statement on the relation can run hidden code, such as a trigger.
+ * - `tied`: the tables that share a foreign key with the relation.
+ *
+ * `pg_depend` has no rows for built-in functions, so every function found there is user-defined.
  */
 const RELATIONS = `
   select

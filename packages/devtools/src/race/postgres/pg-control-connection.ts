@@ -34,7 +34,8 @@ export async function openControl(
 }
 
 /**
- * Closes a control connection. If the pool has `spares`, keeps it there, with its temporary tables and locks cleared.
+ * Closes a connection that the search used for its own queries. If the pool has a `spares` list, the connection is
+ * kept there for reuse instead, after its temporary tables and advisory locks are cleared.
  */
 export async function closeControl({ spares }: PoolLike, client: RawClient): Promise<void> {
   if (spares === undefined) return client.end()

@@ -72,7 +72,8 @@ function readQueryOf(table: CatalogTable, at: number, size: string | undefined):
   const isExtra = table.key === null ? `(x.tableoid, x.ctid) in (${extraCopies(from, at)})` : 'false'
   const isChanged = `(${IS_NEW} and ((${seen}) is null or ${isExtra}))`
   const kept = `from ${from} x where not ${isChanged}`
-  // The checksum of the keys shows which rows remain. It is computed only if the row count has changed.
+  // For a large table, return the changed rows plus one summary row that counts the rest. If that count differs from
+  // the original size, add a checksum of the keys, so that deleting row 1 differs from deleting row 2.
   return `${all} where ${isChanged} union all
     select ${text(`${table.name} (unchanged)`)}, json_build_object('rows', n, 'keys',
       case when n <> ${size} then (select sum(pg_catalog.hashtext(${key}::text)) ${kept}) end)::text

@@ -15,7 +15,7 @@ import type { RawClient } from './intercept-pg.ts'
 /** The start of the first range. It is below 2^31, because most ids are stored as `int`. */
 const FIRST = 1_100_000_000
 const SPACE = 1_000_000
-/** How many numbers, from a sequence's `start`, are recognized as its ids. */
+/** A number counts as an id from a sequence if it is among the first `IDS_MAX` values from that sequence's `start`. */
 const IDS_MAX = 20_000
 /** The size of the range for a sequence with a low maximum, such as a `smallserial`. */
 const SMALL_SPACE = 100
@@ -54,7 +54,10 @@ export class PgSequences {
     for (const [sequence, last] of used) sequence.used ||= last !== null
   }
 
-  /** Moves each sequence to its high range. Called between `setup` and the tasks. */
+  /**
+   * Moves each sequence to its own range of high numbers, so that generated ids can be told from other numbers. Called
+   * after `setup`, before the tasks start.
+   */
   async moveToHighRanges(): Promise<void> {
     // List the sequences again, because the first `setup` may have created new ones.
     if (this.#sequences === undefined) {

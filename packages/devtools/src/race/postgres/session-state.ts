@@ -71,8 +71,8 @@ export class SessionStates {
     if (session === undefined) return
     const { task, changes, holdsLock, lockStep = 0 } = session
     if (holdsLock) task.leftStates.push({ state: 'an advisory lock', step: lockStep, isFault: true })
-    // If the task ran a statement after changing a setting, each request may set it on purpose, so report only a
-    // note.
+    // A changed setting is a bug only if the task released the connection without running another statement on it.
+    // Otherwise it may be deliberate, as when each request sets its tenant first, so it gets only a note.
     for (const [state, { step, isUsed }] of changes) task.leftStates.push({ state, step, isFault: !isUsed })
     changes.clear()
     if (!holdsLock) this.#sessions.delete(client)

@@ -24,7 +24,7 @@ function referencedColumn(
   catalog: SqlCatalog,
 ): string | undefined {
   const primaryKey = catalog.primaryKeys.find((key) => key.table === parent)?.column ?? 'id'
-  // A read can also select by the parent's own key, through a join.
+  // A query that joins the parent table may filter on the parent's primary key itself, as in `member.id = 7`.
   if (table === parent && column === primaryKey) return primaryKey
   const declared = catalog.foreignKeys.filter((key) => key.table === table && key.column === column)
   if (declared.length > 0) return declared.find((key) => key.parent === parent)?.parentColumn
@@ -42,7 +42,7 @@ function isNamedAfter(column: string, table: string): boolean {
 
 function hasValue({ keys, step }: RowAccess, column: string, value: string): boolean {
   if (keys.has(column)) return keys.get(column) === value
-  // ORMs rename the columns of a result, so the key may be in any of them.
+  // Look for the value in every column of the result, because ORMs use aliases such as `member_id` for `id`.
   const rows = (step.result?.rows ?? []) as Record<string, unknown>[]
   return rows.some((row) => Object.values(row).some((cell) => keyText(cell) === value))
 }

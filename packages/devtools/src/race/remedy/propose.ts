@@ -34,7 +34,10 @@ export interface Trial {
   readonly again: readonly string[]
   readonly againOn: readonly string[]
   readonly index?: UniqueKey
-  /** Explains why the trial can apply only part of the remedy. A failure then counts as "not tried". */
+  /**
+   * Set if the trial can apply only part of the remedy, and says why. If the race then still occurs, the remedy is
+   * reported as "not tried", because the full remedy might have worked.
+   */
   readonly incomplete?: string
 }
 
@@ -134,9 +137,13 @@ function rowLock(
 }
 
 /**
- * True if `read` is worth locking: it has the same SQL as a stale read, or it reads a table in which the racing
- * writes change existing rows. The second case does not apply to a race on a count or a missing row. For example,
- * locking the caller's row in `users` does not stop another task from taking a free user name.
+ * True if locking the rows of `read` could prevent the race. A racing write must target the same table, and one of
+ * these must hold:
+ * - `read` has the same SQL as one of the stale reads.
+ * - The race is about existing rows: every stale read found a row, and the write is not an insert.
+ *
+ * The second rule excludes races on a count or a missing row. For example, locking the caller's row in `users` does
+ * not stop another task from taking a free user name.
  */
 function takesPart(read: RowAccess, responsible: readonly RowAccess[]): boolean {
   const stale = responsible.filter((access) => !isWrite(access))
@@ -171,9 +178,10 @@ function followsWrite(access: RowAccess, all: readonly RowAccess[]): boolean {
 }
 
 /**
- * Chooses the lock mode. FOR UPDATE also conflicts with foreign key checks, so it deadlocks if both tasks have
- * already inserted a child row. We therefore use it only if a task deletes the locked row, or inserts without taking
- * the lock.
+ * Chooses the lock mode. We prefer FOR NO KEY UPDATE, because FOR UPDATE conflicts with foreign key checks, and so
+ * deadlocks if both tasks have already inserted a child row. FOR UPDATE is needed in two cases:
+ * - A task deletes from a table whose rows are locked.
+ * - A task inserts without taking the lock, so only its foreign key check can make it wait.
  */
 function lockFor(locked: readonly RowAccess[], all: readonly RowAccess[]): RowLockClause {
   const needsKey = all.some(({ kind, table, task }) =>
@@ -189,7 +197,8 @@ function stepsOf(accesses: readonly RowAccess[]): Step[] {
 }
 
 /**
- * Names the table and the line of each read to lock. A read that has found no row locks nothing, and is omitted.
+ * Describes the row lock remedy for the report, as in `a row lock on account at app.ts:12`. Reads that returned no row
+ * are omitted, because they have nothing to lock.
  * @param all every access of the schedule
  */
 export function rowLockText(
@@ -206,8 +215,9 @@ export function rowLockText(
     tablesAt.set(line ?? '', (tablesAt.get(line ?? '') ?? new Set<string>()).add(table))
   }
   const places = [...tablesAt].map(([line, tables]) => `on ${[...tables].join(', ')}${line}`).join(' and ')
-  // A trial wraps the whole task in one transaction, so earlier writes keep their locks too. The remedy may depend on
-  // those locks, so if the reads follow a write, tell the user to wrap all statements as well.
+  // The advice must match what was tested. The trial runs the whole task in one transaction, so a write before the
+  // reads keeps its locks too, and the fix may depend on that. In that case, tell the user to put all statements in
+  // one transaction.
   const isFirst = found.some((read) => !followsWrite(read, all))
   const extent = isFirst ? 'in one transaction with the writes that follow' : AROUND_ALL
   const ordered = tablesToOrder(all, found)
@@ -280,7 +290,8 @@ function isSameRow(read: RowAccess, update: RowAccess): boolean {
 
 /** @param mayDeadlock true if other arguments could make the tasks lock the same rows in the opposite order */
 function serializableTasks(facts: readonly TransactionUsage[], mayDeadlock: boolean): Proposal {
-  // A statement outside a transaction would keep the default isolation level.
+  // Wrap a task in one transaction if it uses several, or if it sends statements outside a transaction. Those
+  // statements would otherwise run at the default isolation level.
   const wrapped = facts.flatMap(({ task, transactions, alone }) =>
     alone > 0 || transactions > 1 ? task : [],
   )
@@ -344,7 +355,7 @@ function uniqueTrials(
   { again, wrapped, isRefused }: Pick<Trial, 'again' | 'wrapped'> & { readonly isRefused: boolean },
 ): Trial[] {
   const how = `UNIQUE ${keyText(index)} on ${index.table}`
-  // If the database has refused the duplicate, the constraint exists, and only the handling is missing.
+  // If the database rejected the duplicate, the constraint already exists, so only advise catching its error.
   const change = (steps: string) =>
     isRefused
       ? `${CATCH_VIOLATION} and ${steps}`

@@ -25,7 +25,8 @@ export function transactionUsageOf(task: string, steps: readonly ReportedStep[])
     if (step.task !== task || step.kind !== 'statement') continue
     raisesIsolation ||= statementsOf(step).some(({ isolation = '' }) => HIGHER_LEVELS.includes(isolation))
     const ends = hasKind(step, 'commit', 'rollback')
-    // The COMMIT of a write outside a transaction appears as a separate step. Count only the write.
+    // The scheduler splits an autocommit write into two steps, the write and its COMMIT. Skip the COMMIT, so that it
+    // is not counted twice.
     if (step.autocommit && ends) continue
     if (hasKind(step, 'begin')) transactions += 1
     else if (!open && !ends) {

@@ -100,7 +100,8 @@ async function tryOne(
         },
         used,
       ]
-    // The BEGIN of an outer transaction passes through the rewriter too, so it counts as a change.
+    // If no statement was rewritten, the trial tested nothing. The count includes the BEGIN that we add when we wrap a
+    // task in a transaction.
     if (rewriter?.changed === 0)
       return [
         { result: 'not tried', reason: 'the remedy does not apply to any statement of the tasks' },

@@ -78,8 +78,8 @@ export function diagnose(evidence: Evidence, catalog: SqlCatalog): Diagnosis {
   const stale = staleReadsOf(accesses)
   const explains = explainer(evidence.changes ?? [])
   const decided = stale.filter(({ read }) => read.step.number === evidence.decision)
-  // A large application has many stale reads. Prefer those that explain a wrong value or directly precede the
-  // preemption.
+  // A large application has many stale reads, so try the likeliest causes first. A read is a likely cause if the write
+  // after it touches data that ended up wrong (`explains`), or if the task was interrupted right after it (`decided`).
   for (const some of [decided.filter(explains), stale.filter(explains), decided, stale]) {
     const found = fromStaleReads(some, accesses)
     if (found !== undefined) return found
@@ -148,7 +148,7 @@ function staleReadsOf(accesses: readonly RowAccess[]): StaleRead[] {
   const doubts = ({ read, other, own }: StaleRead): boolean[] => [
     other.sets?.every(isBookkeeping) || !changesColumnsOf(other, read),
     own.sets?.every(isBookkeeping) === true,
-    // A write that names no specific row, such as deleting expired rows, rarely depends on the read of a single row.
+    // The task read one row but then wrote in bulk, say to delete expired rows. The two are probably unrelated.
     own.keys.size === 0 && read.keys.size > 0,
     own.kind !== other.kind,
     other.at < read.at,
@@ -158,7 +158,10 @@ function staleReadsOf(accesses: readonly RowAccess[]): StaleRead[] {
   return all.sort((a, b) => weight(a) - weight(b))
 }
 
-/** True if `own` looks like unrelated cleanup: it changed nothing and, unlike `other`, names no specific row. */
+/**
+ * True if the write `own` looks like routine cleanup, such as a DELETE of expired rows that found none. It changed
+ * nothing and targets no specific row, whereas the other task's write does target one.
+ */
 function isIdleCleanup(own: RowAccess, other: RowAccess): boolean {
   return isInVain(own) && own.keys.size === 0 && other.keys.size > 0
 }
@@ -173,7 +176,10 @@ function isInVain({ step, isDirect }: RowAccess): boolean {
   )
 }
 
-/** Returns a predicate that is true if the write after a stale read touches a table or column that ends up wrong. */
+/**
+ * Returns a test for whether a stale read can explain the wrong outcome. It can if the task's later write touches a
+ * table or column that is listed in `changes`.
+ */
 function explainer(changes: readonly OutcomeChange[]): (stale: StaleRead) => boolean {
   return ({ own, other }) =>
     own.table === other.table &&

@@ -75,8 +75,9 @@ export function remedyText(tried: RemedyResult): string {
 }
 
 /**
- * Returns the advice for the report, which lists the successful remedies. If no remedy removed the race, returns the
- * standard advice without the remedies that failed their trials, and says which ones failed.
+ * Returns the fix that the report recommends. If some remedies removed the race when they were tried, it lists those.
+ * Otherwise it falls back to the standard advice for the anomaly, leaves out the remedies that failed, and says that
+ * they failed.
  */
 export function recommended(advice: readonly Advice[], remedies: readonly RemedyResult[] = []): string {
   const removing = remedies.flatMap((tried) => (tried.result === 'removes' ? tried.change : []))

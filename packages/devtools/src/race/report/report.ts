@@ -90,9 +90,12 @@ export interface RaceReport {
     readonly upToEquivalence: boolean
     /** Every schedule with at most this many preemptions was run. */
     readonly preemptionBound: number
-    /** For each depth, the probability that the schedules with random priorities missed a race. */
+    /** How likely it is that the random-priority schedules missed a race. See `PriorityBound`. */
     readonly priorities: readonly PriorityBound[]
-    /** The number of steps in the longest serial run. `priorities` covers races within this many steps. */
+    /**
+     * The number of steps in the longest serial run. The probabilities in `priorities` hold only for races that occur
+     * within this many steps.
+     */
     readonly prioritySteps: number
     /** The number of runs with a wrong outcome that could not be reproduced. */
     readonly unrepeated: number

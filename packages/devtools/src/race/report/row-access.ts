@@ -10,15 +10,19 @@ import { valueText } from './value-text.ts'
 export interface RowAccess extends TableAccess {
   readonly step: Step
   readonly task: string
-  /** Orders the accesses in time. It is about 7 for step 7, and about 7.5 if a lock wait ended after step 7. */
+  /**
+   * A sort key for when the access took effect. It is normally about the step's number. An access that waited for a
+   * lock until step 7 gets about 7.5, which places it between steps 7 and 8.
+   */
   readonly at: number
   /** The time from which other tasks can see a write. */
   readonly visibleAt: number
 }
 
 /**
- * Lists the steps' table accesses. If a step waited for a lock, its writes and locking reads count as happening after
- * the wait, and its plain reads before it.
+ * Lists the tables that each step reads or writes, and when. If a step waited for a lock, its writes and locking reads
+ * are dated after the wait. Its plain reads are dated before the wait, because they use the snapshot from the start of
+ * the statement.
  */
 export function rowAccessesOf(steps: readonly Step[], catalog: SqlCatalog): RowAccess[] {
   const commits = commitStepsOf(steps)
@@ -54,7 +58,10 @@ export function whereOf({ condition, step }: RowAccess): string {
   return conditionText(condition, step.values.map(valueText))
 }
 
-/** Stricter than `mayTouchSameRow`: if both accesses filter by column values, they must also share such a column. */
+/**
+ * True if both accesses probably touch the same rows. This is stricter than `mayTouchSameRow`: filters with no column
+ * in common, such as `id = 7` and `name = 'ann'`, do not count as a match.
+ */
 export function touchSameRows(a: RowAccess, b: RowAccess): boolean {
   if (!mayTouchSameRow(a, b)) return false
   return a.keys.size === 0 || b.keys.size === 0 || [...a.keys.keys()].some((column) => b.keys.has(column))

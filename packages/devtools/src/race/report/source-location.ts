@@ -10,8 +10,8 @@ export interface SourceLocation {
   /** Undefined if only the file is known. */
   readonly line: number | undefined
   /**
-   * Set if the statement came from a method that this class inherits from a dependency. `line` then defines the
-   * class.
+   * Set if an application class, such as `OrderView`, sent the statement through a method that it inherits from a
+   * library. `line` then points to the definition of that class.
    */
   readonly className?: string | undefined
   /** The text of that line, or '' if the file cannot be read. */
@@ -61,8 +61,9 @@ export class StepLocations {
 }
 
 /**
- * Returns two lookup keys for each step: its task and SQL with an occurrence number, and the same without the number.
- * The number is needed because a task may send the same SQL from several lines.
+ * Returns two keys per step, for finding the same statement in another run. The exact key means, for example, "the
+ * second time that Alice sends this SQL", because she may send it from several lines. The fallback key has only the
+ * task and the SQL.
  */
 function keysOf(steps: readonly Step[]): string[][] {
   const counts = new Map<string, number>()
@@ -78,10 +79,10 @@ type Call = readonly [shape: string, frames: readonly Frame[]]
 const placeOf = (frame: Frame | undefined): string => `${frame?.file}:${frame?.line}`
 
 /**
- * Chooses the stack frame to report for each statement of a task, preferring the application's own code. If all
- * statements lead to the same application line, that line just delegates to a dependency, so the dependency's lines
- * are more useful. But an application class that inherits the dependency's methods is always reported, because the
- * fix belongs there.
+ * Chooses the stack frame that the report shows for each statement of a task.
+ * - Normally, it is a frame in the application's own code.
+ * - If all statements come from one application line, that line just calls a library, so we show the library's lines.
+ * - If an application class inherits the library's methods, we always show the class, because the fix belongs there.
  */
 function chooseFrames(calls: readonly Call[]): (Frame | undefined)[] {
   const own = withoutHelpers(calls.map(([shape, frames]) => [shape, frames.filter(({ isOwn }) => isOwn)]))
@@ -119,8 +120,9 @@ function withoutHelpers(calls: readonly Call[]): (Frame | undefined)[] {
 }
 
 /**
- * For each statement, returns its frame in the calling function that sends SQL from the most distinct lines. In a
- * dependency with many layers, that function is usually the request handler.
+ * Guesses which frame of each statement's stack belongs to the request handler. A library's lower layers send all SQL
+ * through the same few lines, whereas a handler has a line for each query. So we pick the function that appears in the
+ * stacks with the most distinct lines.
  */
 function inHandlers(calls: readonly Call[]): (Frame | undefined)[] {
   // Identify a function by its file and the line that called it, because a frame may have no function name.
@@ -138,7 +140,7 @@ function inHandlers(calls: readonly Call[]): (Frame | undefined)[] {
   })
 }
 
-/** How many frames identify a caller. Helpers often call each other. */
+/** How many stack frames are compared to tell two callers apart. One is too few, because helpers call other helpers. */
 const CALLER_FRAMES = 8
 
 /** Applies the file's source map. Node does so only with `--enable-source-maps`. */

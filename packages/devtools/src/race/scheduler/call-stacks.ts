@@ -104,7 +104,7 @@ function framesOf(stack: string): Frame[] {
       const isOwn = isUsersFile(file)
       // The source map of a dependency can point into the project, at a file that is not there.
       if (isOwn && !existsSync(file)) return []
-      // The remaining files outside node_modules belong to a linked checkout of Holdfast.
+      // Skip Holdfast's own frames when it is linked from a checkout: they are neither the user's nor in node_modules.
       if (!isOwn && !file.includes('node_modules')) return []
       return { file, line: Number(line), column: Number(column), isOwn, name: FUNCTION.exec(text)?.[1] }
     })

@@ -47,7 +47,7 @@ export interface Run {
   readonly hasReadDate: boolean
   /** For each task, the last refusal by the database, such as a unique violation. See `Task.refusal`. */
   readonly refusals: readonly unknown[]
-  /** Detects tasks that released a connection in the middle of a transaction. See `Task.leftOpen`. */
+  /** For each task, whether it released a connection in the middle of a transaction. See `Task.leftOpen`. */
   readonly leftOpen: readonly (Task['leftOpen'] | undefined)[]
   /** For each task, the locks and settings that it left in a pool. `PgBackend.settle` may add entries. */
   readonly leftStates: readonly (readonly LeftState[])[]

@@ -132,8 +132,9 @@ export class RaceScheduler {
           started.add(task)
           this.#begin(task)
           await this.#runUntilWaiting(task)
-          // A task shares no state before its first statement, so starting it is not a separate step. The
-          // exception is a yield point, which signals that the task has already used shared state.
+          // Starting a task and sending its first statement count as one step, because the code before that statement
+          // normally cannot affect other tasks. If the task first reaches a `yieldPoint`, it has already used shared
+          // state, so stop there and give the other tasks a chance to run.
           const first = this.#nextOp(task)
           if (first !== undefined && first.kind !== 'yield') {
             op = first

@@ -38,7 +38,10 @@ export interface Frame {
   readonly isOwn: boolean
   /** The function, as the runtime names it. */
   readonly name?: string | undefined
-  /** True for a synthetic frame that points to the application class `name`, whose inherited method is running. */
+  /**
+   * True if this entry is not a real call, but points to the definition of the application class `name`. It is added
+   * when that class runs a method that it inherits from a library.
+   */
   readonly isClass?: boolean
 }
 
@@ -48,7 +51,9 @@ export interface LeftState {
   readonly state: string
   /** The number of the step that created the state. */
   readonly step: number
-  /** False if the state may be intended. */
+  /**
+   * True if leaving this state behind is a bug. False if it may be deliberate, like a setting that each request sets.
+   */
   readonly isFault: boolean
 }
 

@@ -34,7 +34,10 @@ interface ScheduleRunOptions {
   readonly isTraced?: boolean
 }
 
-/** The distance between the seeds of two draws. It is large to avoid typical user seeds such as 2 or 3. */
+/**
+ * A run's seed is the user's seed plus `draw` times this step. The step is large, so that the result does not collide
+ * with another seed that the user is likely to try, such as 2 or 3.
+ */
 const SEED_STEP_PER_DRAW = 7_919
 
 /** Runs one schedule at a time: calls `setup`, runs the tasks, reads the rows and checks the invariant. */

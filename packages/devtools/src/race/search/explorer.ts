@@ -244,8 +244,9 @@ export class Explorer {
   }
 
   /**
-   * Finds the step that exposes a task to the race, usually a read. Interrupting the task before that step is
-   * harmless, so a binary search can locate it. Applies only to findings with one preemption.
+   * Finds the earliest step after which interrupting the task causes the race. It is usually the read that becomes
+   * stale. Interrupting the task any earlier is harmless, so a binary search can find the step. This works only for
+   * findings with one preemption.
    */
   async #narrow(found: RaceFinding): Promise<RaceFinding> {
     const choices = decodeSchedule(found.schedule, this.#names.length)
@@ -257,8 +258,8 @@ export class Explorer {
     let nearest = found
     let serial = 0
     let racing = end
-    // Start the binary search just one step before the known preemption. Suggested schedules interrupt the
-    // task right after the critical read, so this first probe often ends the search.
+    // First try interrupting the task one step earlier than the finding did, instead of halfway. Many findings already
+    // interrupt it right after the critical read, so this one run often ends the binary search.
     for (let at = end - 1; racing - serial > 1 && this.#hasBudget(); at = (serial + racing) >> 1) {
       const unit: WorkUnit = { kind: 'guess', choices: [...Array.from({ length: at }, () => first), next] }
       const finding = this.#learn({ unit }, await this.#run(unit))

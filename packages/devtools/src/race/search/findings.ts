@@ -3,9 +3,11 @@ import { byHarm, type Harm } from '../oracle/harm.ts'
 import type { RaceFinding } from '../report/report.ts'
 
 /**
- * How long the search continues after its worst finding so far. Wrong rows are the worst possible harm, so it then
- * looks only briefly for related findings. After a milder finding it continues longer, because it may still find
- * wrong rows. A slow search gets more time: if the finding took 25 seconds, the limit is another 25 seconds.
+ * How long the search continues after a finding, depending on the finding's harm. Nothing is worse than wrong rows, so
+ * the search stops soon after it finds them. After a milder finding it runs longer, because it may still find wrong
+ * rows.
+ *
+ * A slow search gets more time: if the finding took 40 seconds to reach, the limit is another 40 seconds.
  */
 const FURTHER: Readonly<Record<Harm, SearchProgress>> = {
   rows: { runs: 16, seconds: 10 },
@@ -62,7 +64,8 @@ export class Findings {
 }
 
 /**
- * True if a request got an error status instead of succeeding. Missing rows then matter less, as the caller was told.
+ * True if a request got an error status where the serial order succeeds. Such a finding ranks lower, because the
+ * caller at least knows that the request failed.
  */
 function endsInRefusal({ difference }: RaceFinding): boolean {
   const fields =

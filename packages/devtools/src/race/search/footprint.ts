@@ -174,7 +174,10 @@ function waitsStill(op: Op, now: Op): boolean {
   return wokenAfter >= (now.step?.number ?? 0)
 }
 
-/** Merges `other` into `to`. A step includes the footprints of waiting statements, as it may unblock them. */
+/**
+ * Adds the tables of `other` to `to`. A step may unblock a waiting statement, so we count that statement's tables as
+ * touched by the step too.
+ */
 function add(to: FootprintDraft, other: FootprintDraft): void {
   to.reads = new Set([...to.reads, ...other.reads])
   to.locks = new Set([...to.locks, ...other.locks])

@@ -32,8 +32,9 @@ export interface Prefix {
 /** A point in a schedule at which several tasks are ready. */
 interface BranchPoint {
   /**
-   * The sleep set. Choosing one of these tasks here would only reorder independent steps, because the search
-   * has already tried the task's next step at an earlier point.
+   * The sleep set: the tasks that need not be tried at this point. The search has already tried each one's next step
+   * earlier in the schedule, and nothing since then conflicts with that step. Running it here would give the same
+   * outcome.
    */
   readonly asleep: ReadonlyMap<number, Footprint>
   /** Tasks whose next step was already explored from this point. */
@@ -49,7 +50,10 @@ export type NextSchedule =
 /** Every third schedule is random, so that races with many preemptions can be found early. */
 const RANDOM_EVERY = 3
 
-/** Above this number of preemptions, a schedule is postponed if it only reorders independent steps. */
+/**
+ * Schedules with up to this many preemptions run in their normal turn. A schedule with more is postponed if it only
+ * reorders independent steps of another schedule.
+ */
 const PLAIN_PREEMPTIONS = 2
 
 /** Decides which schedule runs next. Does no I/O. */
@@ -121,8 +125,10 @@ export class PreemptionSearch {
   }
 
   /**
-   * Queues a new prefix for each choice that the finished run could have made differently. Pass one footprint
-   * per choice. Without `footprints`, the search permanently stops detecting equivalent schedules.
+   * Queues a new prefix for each choice that the finished run could have made differently.
+   *
+   * `footprints` lists the tables that each step touched. If it is missing, we cannot tell which steps are
+   * independent, so the search stops detecting equivalent schedules from then on.
    */
   learn(
     prefix: Prefix,

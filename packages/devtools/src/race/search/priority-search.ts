@@ -35,7 +35,7 @@ export class PrioritySearch {
     this.#schedules.set(depth, (this.#schedules.get(depth) ?? 0) + 1)
   }
 
-  /** Returns the probability bound for each depth that was tried. */
+  /** For each depth that was tried, returns an upper bound on the probability that a race of that depth was missed. */
   bounds(): readonly PriorityBound[] {
     return [...this.#schedules]
       .filter(([, schedules]) => schedules > 0)
@@ -59,7 +59,8 @@ export function byPriority({
   readonly depth: number
   readonly random: () => number
 }): Choose {
-  // Priorities start at `depth` or higher. Each change moves one task below all others.
+  // The initial priorities are `depth` or higher. That leaves the lower numbers free for the `depth - 1` points at
+  // which the running task is demoted below all others.
   const priorities = shuffled(
     Array.from({ length: tasks }, (_, index) => depth + index),
     random,

@@ -31,9 +31,15 @@ const CHECKED_ORDERS = 6
 export const CACHE_MS = 10 * 60_000
 /** How many replays must show the same difference to confirm a finding. One replay with another outcome is tolerated. */
 const REPLAYS = 3
-/** How many times to rerun each serial order: to confirm the first finding, and after a replay had another outcome. */
+/**
+ * How often the serial orders are rerun to see whether their outcomes vary by chance. `first` applies before the first
+ * finding is confirmed. `doubtful` applies after a replay has failed to reproduce a finding.
+ */
 const SAMPLES = { first: 3, doubtful: 12 }
-/** Reruns of a serial order are slowed by this total time, as if by lock waits. This reveals durations. */
+/**
+ * The total delay that is added to one rerun of a serial order. If the tasks store an elapsed time, the delay changes
+ * it, so we recognize it as a duration instead of reporting it as a race.
+ */
 const SLOWER_MS = 20
 /**
  * Matches values that time alone should not change: small numbers, words and sentences. It does not match a
@@ -151,7 +157,10 @@ export class ScheduleRunner {
     }
   }
 
-  /** Adds the step after which a preemption causes the race, and diagnoses the finding again with it. */
+  /**
+   * Records `decision`, the step after which interrupting the task causes the race. Then classifies the anomaly again,
+   * because that step shows which stale read matters.
+   */
   withDecision(finding: RaceFinding, decision: number | undefined): RaceFinding {
     const diagnosis = diagnose({ ...finding, changes: finding.difference?.changes, decision }, this.catalog)
     if (diagnosis.anomaly === 'not serializable' || finding.difference === undefined)
@@ -160,7 +169,8 @@ export class ScheduleRunner {
   }
 
   async #execute(unit: WorkUnit): Promise<ExecutedSchedule> {
-    // `hunt` has already seen this schedule go wrong. Trace it right away, because `isKnown` needs its source lines.
+    // If `hunt` has already seen this schedule go wrong, record stack traces on the first run. `isKnown` needs the
+    // source lines to recognize a finding.
     const isTraced =
       unit.kind === 'guess' && this.#race.onlyGuesses === true && this.#race.isKnown !== undefined
     const executed = await this.#execution.run(chooseOf(unit, this.#names), {
@@ -172,9 +182,9 @@ export class ScheduleRunner {
   }
 
   /**
-   * True if an earlier run is correct or shows a known finding, so that its schedule need not run again. A new
-   * finding needs a fresh run: the earlier one predates the serial runs, so it may differ from them just because time
-   * has passed.
+   * True if a run from before the search can be reused, because it was correct or shows a known finding. If it seems
+   * to show a new finding, the schedule must run again: the run is older than the serial runs, so it may differ from
+   * them just because time has passed.
    */
   async #showsNothingNew(earlier: ExecutedSchedule): Promise<boolean> {
     if (faultWithoutConcurrency(this.#names, earlier) !== undefined) return false
@@ -185,7 +195,10 @@ export class ScheduleRunner {
     return this.#confirmed.has(wrong.signature) || this.#isKnown(earlier, wrong)
   }
 
-  /** @param earlier another run of this schedule, which may count as a replay */
+  /**
+   * Decides whether a run shows a bug, and confirms a new finding by replaying it.
+   * @param earlier a previous run of this schedule. If it went wrong in the same way, it saves one replay.
+   */
   async #judge(executed: ExecutedSchedule, earlier?: ExecutedSchedule): Promise<Judged> {
     const alone = await this.#findingWithoutConcurrency(executed)
     if (alone !== undefined) return { finding: alone }
@@ -234,8 +247,8 @@ export class ScheduleRunner {
         continue
       }
       different += 1
-      // Give up at the second mismatch. If only a returned value differed, that is too minor to report as
-      // unreproducible.
+      // Drop the finding once two replays have failed to reproduce it. The report counts it as unreproducible, unless
+      // the only difference was a returned value, which is too minor to mention.
       if (different > 1)
         return { unrepeated: wrong.difference?.harm !== 'body' || executed.violated !== undefined }
       await this.#serialOrdersChanged(executed, SAMPLES.doubtful)
@@ -257,7 +270,10 @@ export class ScheduleRunner {
     }
   }
 
-  /** Replays a run only to find its lines of code. Skips it if the replay could block on an exhausted pool. */
+  /**
+   * Replays a run with stack traces, to find the source line of each statement. Skips the replay if it could block on
+   * an exhausted pool.
+   */
   async #locate(run: Run): Promise<void> {
     const isInDatabase = run.deadlock?.every(({ waitsFor }) => waitsFor.length > 0) ?? true
     const isSafe = isInDatabase && run.steps.every(({ kind }) => kind !== 'checkout')
@@ -275,8 +291,8 @@ export class ScheduleRunner {
     { run: { choices }, snapshot: { period } }: ExecutedSchedule,
     samples?: number,
   ): Promise<boolean> {
-    // One check per half second is enough. A timestamp in whole seconds changes only at .0 (if truncated) or
-    // at .5 (if rounded).
+    // Skip the reruns if the last ones started in the same half second. A timestamp in whole seconds cannot have
+    // changed since then, because it changes only at .0 (if truncated) or at .5 (if rounded).
     if (samples === undefined && Math.floor(this.#checkedMs / 500) === Math.floor(period.toMs / 500))
       return false
     // Simulated sleeps may have moved a task's clock into the next second. Let the real clock catch up.
@@ -403,7 +419,10 @@ export class ScheduleRunner {
     return unexplained === undefined
   }
 
-  /** Builds the finding "state outlives setup". Returns undefined if no schedule has run. */
+  /**
+   * Builds the finding for a first run that differs from later runs, because `setup` does not reset some in-memory
+   * state, such as a cache. Returns undefined if no schedule has run.
+   */
   describeFirstRun(difference: string): JudgedFinding | undefined {
     if (this.#first === undefined) return undefined
     return this.#findingOf(
@@ -430,7 +449,7 @@ export class ScheduleRunner {
     const stacks = this.#race.remote === undefined ? [] : this.#locations.stacksOf(run.steps)
     return {
       ...fault,
-      // A bug that is found without comparing outcomes, such as a leaked advisory lock, ranks like a failed request.
+      // Some bugs, such as a leaked advisory lock, have no `difference`. They rank as `status`, like a failed request.
       harm: violated === undefined ? (difference?.harm ?? 'status') : 'rows',
       difference,
       remedy: recommended(fault.advice),
@@ -453,7 +472,7 @@ export class ScheduleRunner {
 interface Wrong {
   readonly explanation: string
   readonly difference: Difference | undefined
-  /** Equal for runs that are wrong in the same way. */
+  /** A fingerprint of what went wrong. A replay reproduces the finding if it has the same signature. */
   readonly signature: string
 }
 

@@ -49,7 +49,10 @@ export function suggestPreemptions(
   return found.sort((a, b) => b.score - a.score).slice(0, SUGGESTIONS_MAX)
 }
 
-/** Finds the points where the other task could invalidate a read before this task acts on it. */
+/**
+ * Finds the steps after which it is worth interrupting this task, and scores each by how likely it is to expose a
+ * race. Most are reads whose rows the other task could change before this task acts on them.
+ */
 function scoreWindows(
   own: readonly StepAccess[],
   others: readonly StepAccess[],
@@ -69,8 +72,10 @@ function scoreWindows(
 }
 
 /**
- * Returns the accesses after `read` that conflict with the other task, except those that a lock protects from
- * `write`.
+ * Suppose that this task runs `read`, and the other task's `write` then makes the result stale. Returns this task's
+ * later accesses that could turn that into a race. An access qualifies if both hold:
+ * - It conflicts with some access of the other task.
+ * - No lock prevents `write` from running between `read` and that access.
  */
 function exposedAccesses(
   own: readonly StepAccess[],
@@ -87,8 +92,8 @@ function exposedAccesses(
 }
 
 function windowScore(read: StepAccess, write: StepAccess, later: StepAccess): number {
-  // A race is more likely if `read` and `write` name specific rows, if `later` is a write, or if
-  // `later` uses the same table as `read`.
+  // The sequence is: this task runs `read`, the other task runs `write`, and this task continues with `later`. The
+  // more it resembles a lost update (read one row, then write to the same table), the higher it scores.
   return (
     (read.keys.size > 0 && write.keys.size > 0 ? 2 : 0) +
     (isWrite(later) ? 2 : 0) +
@@ -96,7 +101,7 @@ function windowScore(read: StepAccess, write: StepAccess, later: StepAccess): nu
   )
 }
 
-/** Ranks a possible deadlock below a read-then-write of a specific row, which scores 4 or 5. */
+/** The score of a possible deadlock. A possible lost update gets 4 or 5 from `windowScore`, so it is tried first. */
 const DEADLOCK_SCORE = 3
 
 /**
