@@ -42,7 +42,7 @@ it.each([
   [false, [READ, READ]],
   [false, ['update t set n = n + 1 where id = $1']],
   [false, ['begin isolation level serializable', READ, WRITE, 'commit']],
-])('suspects a conflict (%s) in %j', (expected, texts) => {
+])('predicts from the SQL alone whether a route can race with itself (%s for %j)', (expected, texts) => {
   expect(predict([call('/a', texts)]).length > 0).toBe(expected)
 })
 
@@ -73,20 +73,23 @@ it('pairs a request with a login from another test, using the tokens from that t
 it.each([
   ['primary', [{ table: 'token', column: 'token_id' }], 0],
   ['foreign', [], 1],
-])('knows whether an insert can change a lookup by a %s key', (_, primaryKeys, count) => {
-  const state = {
-    tables: { 'public.token': { columns: ['token_id'], types: ['integer'], rows: [['1']] } },
-    sequences: {},
-    catalog: { ...EMPTY_CATALOG, primaryKeys },
-  }
-  const signIn = call('/sign-in', ['insert into token (user_id) values ($1)'])
-  const signOut = call('/sign-out', [
-    'select * from token where token_id = $1',
-    'delete from token where token_id = $1',
-  ])
-  const conflicts = predict([signIn, signOut].map((one) => ({ ...one, state })))
-  expect(conflicts.filter(({ routes }) => routes.includes(signIn.name))).toHaveLength(count)
-})
+])(
+  'pairs an insert with a lookup only if the lookup is not by primary key (%s key)',
+  (_, primaryKeys, count) => {
+    const state = {
+      tables: { 'public.token': { columns: ['token_id'], types: ['integer'], rows: [['1']] } },
+      sequences: {},
+      catalog: { ...EMPTY_CATALOG, primaryKeys },
+    }
+    const signIn = call('/sign-in', ['insert into token (user_id) values ($1)'])
+    const signOut = call('/sign-out', [
+      'select * from token where token_id = $1',
+      'delete from token where token_id = $1',
+    ])
+    const conflicts = predict([signIn, signOut].map((one) => ({ ...one, state })))
+    expect(conflicts.filter(({ routes }) => routes.includes(signIn.name))).toHaveLength(count)
+  },
+)
 
 it.each([
   ['/issues/1.json', READ, '/issues/*.json'],
@@ -156,7 +159,7 @@ it.each([
   ['a state', false, [READ, 'update t set n = 0 where id = $1'], [READ, WRITE]],
   ['a limit of two routes', false, BOOK, BOOK],
 ])(
-  'keeps the conflict of a request that was rejected after checking %s (marked as unlikely: %s)',
+  'pairs a request that failed a check of %s with the request that made it fail (ranked as unlikely: %s)',
   (_, isUnlikely, cause, route) => {
     const calls = [
       { ...call('/refused', route), script: 'other.js' },

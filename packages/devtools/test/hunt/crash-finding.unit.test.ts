@@ -1,4 +1,4 @@
-/** A half-done request whose confirmation goes wrong must not count as clean. */
+/** If a crash seems to leave a request half done but the rerun is inconclusive, the request must not pass. */
 import { expect, it } from 'vitest'
 import type { RecordedCall } from '../../src/hunt/model.ts'
 import type { CrashVerdict } from '../../src/hunt/search/crash-check.ts'
@@ -72,6 +72,6 @@ it.each([MISSED_LATE_WRITE, SERVER_DIED])(
   },
 )
 
-it('only makes a remark if background work repairs the rows', async () => {
+it('passes with a remark if background work repairs the rows that a crash left behind', async () => {
   expect(await check(HALF_DONE, REPAIRED)).toMatchObject({ kind: 'clean', remarks: [expect.any(String)] })
 })

@@ -27,7 +27,7 @@ it.each([
   expect(moved(call('1', '1', { [part]: given }), call('7', LARGE))).toMatchObject({ [part]: expected })
 })
 
-it('uses the credentials of the test that a request is moved to, if that test has any', () => {
+it('gives a request the credentials of the test in which it is replayed, or keeps its own if that test has none', () => {
   const guest = call('1', '1', { headers: { cookie: 'ada' } })
   expect(moved(guest, call('7', '8', { headers: { cookie: 'bob' } })).headers).toEqual({ cookie: 'bob' })
   expect(moved(guest, call('7', '8')).headers).toEqual({ cookie: 'ada' })

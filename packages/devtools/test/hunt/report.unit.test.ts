@@ -50,7 +50,7 @@ it('after a timeout, lists the unsearched conflicts, suggests a longer timeout, 
   expect(isComplete(report)).toBe(false)
 })
 
-it('counts a route separately in each format if it was covered only through another route, and still passes', () => {
+it('lists a route as skipped, and still passes, if its shared code was searched through another route', () => {
   const shared = {
     kind: 'clean',
     findings: [],

@@ -45,7 +45,7 @@ it('postpones a route that has used up its time share, except for its first cras
   expect(rounds.inSearchOrder(ALL).at(-1)).toBe(loadCrash)
 })
 
-it('restarts the application for each suspected route in turn, twice, before it does so for other routes', () => {
+it('gives each route with a suspected race two application restarts before any other route gets one', () => {
   const rounds = newRounds()
   const started = Array.from({ length: 6 }, () => {
     const [next] = rounds.inStartOrder(ALL) as [Conflict]
@@ -62,7 +62,7 @@ it.each([
   ['beyond its share, if the time is nearly over', false, 80, { secondsLeft: 15 }],
   ['within its share, after a third of the time', true, 70, { usedSeconds: 110 }],
 ])(
-  'decides whether to restart for a waiting route when the current route is %s (%s)',
+  'decides from its time share whether a route yields to a waiting route (%s: %s)',
   (_, expected, seconds, given) => {
     const rounds = newRounds()
     rounds.chargeSearch(load, seconds, true)
@@ -71,7 +71,7 @@ it.each([
   },
 )
 
-it('attributes an unsearched rejection to the rejected route, and lists the route with most conflicts first', () => {
+it('lists the unfinished work per route, starting with the route that has the most conflicts left', () => {
   const rounds = newRounds()
   rounds.chargeSearch(load, 80, true)
   expect(rounds.unfinished([role, load, loadTwo, loadCrash])).toEqual([
@@ -92,7 +92,7 @@ it('divides the time among a hundred routes, and lets a nearly finished route ex
   expect(idsOf(rounds.inSearchOrder(all))).toEqual(idsOf([...routes, ...many, edit, editTwo]))
 })
 
-it('does not postpone a conflict of several routes because one of them has used up its time share', () => {
+it('does not postpone a conflict that several routes share if only one of them has used up its time', () => {
   const shared = conflict('load', 'other user', { routes: ['load', 'edit', 'pay', 'book'] })
   const rounds = new Rounds([...ALL, shared], [], 300)
   rounds.chargeSearch(load, 80, true)

@@ -28,12 +28,15 @@ function run(fromMs: number, durationMs: number): Snapshot {
   }
 }
 
-it.each([100, 400, 700, 1_300, 2_500])('sees no nondeterminism in runs of %i ms', (durationMs) => {
-  for (let offsetMs = 0; offsetMs < 1_000; offsetMs += 50) {
-    const runs = [0, 1, 2].map((at) => run(1_800_000_000_000 + offsetMs + at * durationMs, durationMs))
-    expect(
-      learnSerialRuns('logins', ['A', 'B'], [{ order: [0, 1], runs }]).firstRun,
-      `at ${offsetMs}`,
-    ).toBeUndefined()
-  }
-})
+it.each([100, 400, 700, 1_300, 2_500])(
+  'does not mistake an expiry time for leftover state if each run takes %i ms',
+  (durationMs) => {
+    for (let offsetMs = 0; offsetMs < 1_000; offsetMs += 50) {
+      const runs = [0, 1, 2].map((at) => run(1_800_000_000_000 + offsetMs + at * durationMs, durationMs))
+      expect(
+        learnSerialRuns('logins', ['A', 'B'], [{ order: [0, 1], runs }]).firstRun,
+        `at ${offsetMs}`,
+      ).toBeUndefined()
+    }
+  },
+)

@@ -46,7 +46,7 @@ describe.each(examples)('%s with %s', (anomaly, _, load) => {
     expect(finding?.anomaly).toBe(anomaly)
   })
 
-  it('is clean in every schedule once repaired', async () => {
+  it('has no race in any schedule once it is repaired', async () => {
     const { finding, coverage } = await explore(example.default[1])
     expect(finding?.explanation).toBeUndefined()
     expect(coverage.exhaustive).toBe(true)

@@ -76,14 +76,14 @@ describe.each(Object.keys(libraries))('%s', (name) => {
     )
   }
 
-  it('loses an update, which the row lock removes', async () => {
+  it('finds the lost update, and confirms that a row lock fixes it', async () => {
     const { finding, coverage } = await runSearch(false)
     expect(finding).toMatchObject({ anomaly: 'lost update', preemptions: 1 })
     expect(coverage.schedules).toBeLessThanOrEqual(50)
     expect(finding?.remedies[0]).toMatchObject({ remedy: 'row lock', result: 'removes', exhaustive: true })
   })
 
-  it('is clean with the row lock, in every schedule', async () => {
+  it('finds no race in any schedule if the row is locked', async () => {
     const { finding, coverage } = await runSearch(true)
     expect(finding).toBeUndefined()
     expect(coverage.exhaustive).toBe(true)

@@ -224,12 +224,12 @@ const guarantees: Record<string, Guarantee> = {
     breaks: 'write skew',
   },
   'only one of two owners acquires a lock': {
-    // The second request changes `token`, `behind` and `leftMs` by the time since the first request. That
-    // time is often equal in two runs, so the explorer cannot reliably learn that these values are noise.
+    // Stop the clock, because `token`, `behind` and `leftMs` depend on the time between the two requests. That time is
+    // often equal in two runs, so the explorer cannot reliably learn that these values vary.
     stopsClock: true,
     tasks: (store) => {
-      // Each schedule calls `locksOn` again, because an instance numbers its holders and stores the
-      // number in the row.
+      // Create a new `locksOn` instance in each run. An instance numbers its lock holders and stores that number in
+      // the row, so a reused instance would write different rows in each run.
       const ask = (owner: string) => async () =>
         (await locksOn(store, { owner }).tryAcquire('job', { ttlMs: 60_000 })) !== undefined
       return { ann: ask('ann'), ben: ask('ben') }
@@ -288,7 +288,7 @@ describe.each(Object.entries(guarantees))('%s', (name, { tasks, invariant, witho
   })
 })
 
-it('treats a failed statement with a pipelined BEGIN as refused, not as blocked', async () => {
+it('finds no race if an insert that is sent together with its BEGIN fails on a duplicate key', async () => {
   const store = postgres(db.pool)
   const open = () =>
     store.transaction(async (tx) => void (await tx.execute(sql`insert into account values (${'b'}, 0, 1)`)))
@@ -299,7 +299,7 @@ it('treats a failed statement with a pipelined BEGIN as refused, not as blocked'
   expect(report.coverage.exhaustive).toBe(true)
 })
 
-it('does not time out a COMMIT that waits for an unawaited publish', async () => {
+it('finds no race if a task commits without awaiting `publish`, so that the COMMIT has to wait for it', async () => {
   const topic = onPg(db.pool, { schema: 'public' }).topic('t', { events: { e: v.number() }, key: () => 'k' })
   async function publish(): Promise<void> {
     const client = await db.pool.connect()
@@ -322,7 +322,7 @@ it('restores the tables in the schema holdfast between schedules', async () => {
   const hf = holdfast(own.pool)
   await hf.migrate()
   const paid = hf.topic('paid', { events: { paid: v.string() }, key: (id) => id })
-  // If the key were left from the first schedule, all later calls would be replays.
+  // If the idempotency key survived the first schedule, the callback would never run again.
   let runs = 0
   const pay = () =>
     hf.once({ scope: 'ann', idempotencyKey: 'k' }, async (tx) => {
@@ -341,28 +341,31 @@ it('restores the tables in the schema holdfast between schedules', async () => {
   await hf.close()
 })
 
-it.each([1, 2])('explores urgent statements while transactions fill a pool of %i', async (max) => {
-  const small = await freshPool({ max })
-  onTestFinished(() => small.drop())
-  await small.pool.query('create table counter (id int primary key, n int)')
-  const store = postgres(small.pool)
-  const urgently = (statement: Sql) => store.autocommit<{ n: number }>(statement, { urgent: true })
-  function runSearch(add: () => Promise<unknown>) {
-    const task = () => store.transaction(async () => void (await add()))
-    const definition = defineRace('urgent', {
-      store: small.pool,
-      setup: (on) => on.query('delete from counter; insert into counter values (1, 0)'),
-      tasks: { ann: task, ben: task },
-      invariant: hasOneRow('select from counter where n = 2'),
+it.each([1, 2])(
+  'can search tasks that send `urgent` statements while their transactions fill a pool of size %i',
+  async (max) => {
+    const small = await freshPool({ max })
+    onTestFinished(() => small.drop())
+    await small.pool.query('create table counter (id int primary key, n int)')
+    const store = postgres(small.pool)
+    const urgently = (statement: Sql) => store.autocommit<{ n: number }>(statement, { urgent: true })
+    function runSearch(add: () => Promise<unknown>) {
+      const task = () => store.transaction(async () => void (await add()))
+      const definition = defineRace('urgent', {
+        store: small.pool,
+        setup: (on) => on.query('delete from counter; insert into counter values (1, 0)'),
+        tasks: { ann: task, ben: task },
+        invariant: hasOneRow('select from counter where n = 2'),
+      })
+      return explore(definition, { schedules: 60, remedies: false })
+    }
+    const atomic = await runSearch(() => urgently(sql`update counter set n = n + 1`))
+    expect(atomic.finding && renderReport(atomic)).toBeUndefined()
+    const { finding } = await runSearch(async () => {
+      const [row] = await urgently(sql`select n from counter`)
+      await urgently(sql`update counter set n = ${Number(row?.n) + 1}`)
     })
-    return explore(definition, { schedules: 60, remedies: false })
-  }
-  const atomic = await runSearch(() => urgently(sql`update counter set n = n + 1`))
-  expect(atomic.finding && renderReport(atomic)).toBeUndefined()
-  const { finding } = await runSearch(async () => {
-    const [row] = await urgently(sql`select n from counter`)
-    await urgently(sql`update counter set n = ${Number(row?.n) + 1}`)
-  })
-  // With a single connection, the transactions run one after the other, so they cannot race.
-  expect(finding?.anomaly).toBe(max === 1 ? undefined : 'lost update')
-})
+    // With a single connection, the transactions run one after the other, so they cannot race.
+    expect(finding?.anomaly).toBe(max === 1 ? undefined : 'lost update')
+  },
+)

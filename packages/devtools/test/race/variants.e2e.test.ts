@@ -61,10 +61,12 @@ describe('a statement outside of a transaction', () => {
     `select 1; ${JOIN}`,
     'call join_once()',
     `do $$ begin ${JOIN}; end $$`,
-  ])('is not atomic: %s', (text) => expectRace(two(() => run(text))))
+  ])('can race with itself, although it is a single statement: %s', (text) =>
+    expectRace(two(() => run(text))),
+  )
 
   it.each(['call add_and_commit()', 'begin; update counter set n = n + 1; commit'])(
-    'may commit by itself: %s',
+    'is not reported as a race if it contains its own COMMIT: %s',
     (text) => expectClean(two(() => run(text))),
   )
 })
@@ -137,16 +139,16 @@ describe('a version of pg without getTransactionStatus', () => {
   })
 })
 
-describe('the comparison detects a race that involves', () => {
+describe('comparing outcomes', () => {
   it.each([
     ['the last decimal of a long number', '123456789012.12345678', '0.00000001'],
     ['an amount that resembles a generated id', '1100999000', '1'],
-  ])('%s', async (_, start, step) => {
+  ])('finds a lost update in %s', async (_, start, step) => {
     await run('update counter set n = $1', [start])
     await expectRace(two(async () => run('update counter set n = $1::numeric + $2', [await read(), step])))
   })
 
-  it('a table with a column named x', async () => {
+  it('finds a race in a table with a column named `x`, which is also an alias in our own queries', async () => {
     await run('insert into point values (1, 0)')
     await expectRace(two(async () => run('update point set n = $1', [(await read('point')) + 1])))
   })
@@ -154,7 +156,7 @@ describe('the comparison detects a race that involves', () => {
   it.each([
     ['status', (n: string) => new Response(null, { status: n === '0' ? 201 : 200 })],
     ['body', (n: string) => Response.json({ n })],
-  ])('the %s of a returned Response', (_, respond) =>
+  ])('finds a race that changes only the %s of a returned `Response`', (_, respond) =>
     expectRace(
       two(async () => {
         const n = await read()
@@ -164,10 +166,10 @@ describe('the comparison detects a race that involves', () => {
     ),
   )
 
-  it('a sum that resembles an HTTP status', () =>
+  it('finds a race in a returned sum of 409, instead of treating the sum as an HTTP status', () =>
     expectRace({ add, sum: async () => 408 + Number(await read()) + Number(await read()) }))
 
-  it('a refusal that the task reports as a success', () =>
+  it('finds a race if a task swallows a serialization failure and reports success', () =>
     expectRace(
       two(async () => {
         const begin = 'begin isolation level serializable'
@@ -176,7 +178,7 @@ describe('the comparison detects a race that involves', () => {
       }),
     ))
 
-  it('tasks that all fail, although one task succeeds in each serial order', async () => {
+  it('finds a race if all tasks fail, although one task succeeds in each serial order', async () => {
     const report = await runSearch(
       two(async (who) => {
         await run('insert into member (name) values ($1)', [who])
@@ -204,15 +206,15 @@ describe('the rows of a query without ORDER BY', () => {
     'with everyone as (select name from member) select name from everyone',
     'select name from (select name from member) everyone',
     'select name, (select n from counter order by id limit 1) from member',
-  ])('do not depend on their place in the table: %s', async (text) => {
+  ])('are sorted, so that their physical order in the table does not matter: %s', async (text) => {
     await run(`insert into member (name) values ('b'), ('a')`)
     const { activity } = await runSearch(two(async () => (await query(text)).rows.map(({ name }) => name)))
     expect(activity[0]?.returned).toBe('["a","b"]')
   })
 })
 
-describe('noise:', () => {
-  it('a duration in whole milliseconds', () =>
+describe('telling races from harmless variation', () => {
+  it('finds no race if the tasks store and return an elapsed time in milliseconds', () =>
     expectClean(
       two(async (who) => {
         const began = Date.now()
@@ -229,7 +231,7 @@ describe('noise:', () => {
     ['an HTTP date', () => new Date().toUTCString()],
     ['a timestamp with a prefix', () => `INV-${Date.now()}`],
     ['a duration', (beganMs) => performance.now() - beganMs],
-  ])('%s that each retry generates again', async (_, make) => {
+  ])('finds no race if a task returns %s that each retry generates again', async (_, make) => {
     const tasks = two(async () => {
       const beganMs = performance.now()
       for (;;) {
@@ -243,7 +245,7 @@ describe('noise:', () => {
     expect(report.ok, renderReport(report)).toBe(true)
   })
 
-  it('a row of a large table that gets its old value back', async () => {
+  it('finds no race if an update leaves a row of a large table unchanged', async () => {
     await run('insert into member (took_ms) select 0 from generate_series(1, 2000)')
     await expectClean(
       two(async () => {
@@ -258,18 +260,21 @@ describe('noise:', () => {
     ['gets its old value back', 'update point set n = 0 where x = 1', expectClean],
     ['becomes equal to another row', 'update point set x = 2 where x = 1', expectRace],
     ['is inserted once more', 'insert into point values (1, 0)', expectRace],
-  ])('a row of a large table without a key that %s', async (_, write, expectVerdict) => {
-    await run('insert into point select x / 2, 0 from generate_series(1, 2000) x')
-    await expectVerdict(
-      two(async () => {
-        if ((await read()) !== '0') return
-        const { rowCount } = await query('update counter set n = 1 where n = 0')
-        await run(rowCount === 0 ? write : 'update point set n = 5 where x = 9')
-      }),
-    )
-  })
+  ])(
+    'reports a race in a large table without a key only if its contents differ: a row %s',
+    async (_, write, expectVerdict) => {
+      await run('insert into point select x / 2, 0 from generate_series(1, 2000) x')
+      await expectVerdict(
+        two(async () => {
+          if ((await read()) !== '0') return
+          const { rowCount } = await query('update counter set n = 1 where n = 0')
+          await run(rowCount === 0 ? write : 'update point set n = 5 where x = 9')
+        }),
+      )
+    },
+  )
 
-  it('a random number from the database must still match the stored value', () =>
+  it('finds a race if a task returns a random number that another task has overwritten', () =>
     expectRace(
       two(async () => {
         const n = await read()
@@ -279,8 +284,8 @@ describe('noise:', () => {
     ))
 })
 
-describe('there is no verdict', () => {
-  it('if an in-memory rate limit changes the serial outcomes during the search', async () => {
+describe('a search that cannot test the tasks', () => {
+  it('throws if an in-memory rate limit changes the serial outcomes during the search', async () => {
     let calls = 0
     const limited = two(async () => {
       await read()
@@ -299,11 +304,11 @@ describe('there is no verdict', () => {
     ],
     ['returns status 500', () => read().then(() => ({ status: 500 }))],
     ['returns status 401', () => read().then(() => new Response(null, { status: 401 }))],
-  ])('if a task always %s', async (_, task) => {
+  ])('does not pass if a task always %s', async (_, task) => {
     expect(await runSearch({ ann: add, ben: task })).toMatchObject({ ok: false, failing: [{ task: 'ben' }] })
   })
 
-  it('if the tasks and the store use different databases', async () => {
+  it('throws if the tasks and `store` use different databases', async () => {
     const other = await freshPool()
     try {
       await expect(runSearch(two(async () => void (await other.pool.query('select 1'))))).rejects.toThrow(
@@ -314,7 +319,7 @@ describe('there is no verdict', () => {
     }
   })
 
-  it('if the timeout expires during the serial orders', async () => {
+  it('does not pass if the timeout expires during the serial orders', async () => {
     expect(
       await runSearch(
         two(() => run(JOIN)),
@@ -327,16 +332,16 @@ describe('there is no verdict', () => {
   })
 })
 
-describe('a search restores sequences', () => {
+describe('the cleanup after a search', () => {
   const next = async (table: string) =>
     (await query(`insert into ${table} default values returning id`)).rows[0].id
 
-  it('if no task used them', async () => {
+  it('leaves a sequence at its first value if no task used it', async () => {
     await runSearch(two(add))
     expect(await next('unused')).toBe(1)
   })
 
-  it('if they were restarted at a number', async () => {
+  it('restores a sequence to the value that RESTART WITH gave it', async () => {
     await run('alter sequence member_id_seq restart with 500')
     await runSearch(two(() => run(JOIN)))
     expect(await next('member')).toBe(500)

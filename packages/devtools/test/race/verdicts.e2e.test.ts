@@ -83,8 +83,8 @@ describe('finds the race:', () => {
   })
 })
 
-describe('tasks see a job as due when the setup scheduled it for now,', () => {
-  it('even if the query for the database time is slow', async () => {
+describe('a job that `setup` schedules for the current time', () => {
+  it('is due for the tasks, even if the query for the database time is slow', async () => {
     const { query: send } = pg.Client.prototype
     onTestFinished(() => void Object.assign(pg.Client.prototype, { query: send }))
     Object.assign(pg.Client.prototype, {
@@ -97,7 +97,7 @@ describe('tasks see a job as due when the setup scheduled it for now,', () => {
     expect(report.finding?.preemptions, renderReport(report)).toBe(1)
   })
 
-  it('in every run, even if the final rows do not contain a date', async () => {
+  it('is due for the tasks in every run, even if the final rows do not contain a date', async () => {
     let dueMs = 0
     let early = 0
     const setup = async (on: RaceDatabase) => {
@@ -160,8 +160,8 @@ describe('finds no race in', () => {
   })
 })
 
-describe('reports', () => {
-  it('a transaction that is sent through pool.query', async () => {
+describe('a search', () => {
+  it('reports a transaction that is sent through `pool.query`', async () => {
     const { finding } = await runSearch(
       two(async () => {
         await query('begin')
@@ -172,7 +172,7 @@ describe('reports', () => {
     expect(finding).toMatchObject({ anomaly: 'transaction left open', preemptions: 0 })
   })
 
-  it('a client that all requests share', async () => {
+  it('reports a shared connection if all requests use the same client', async () => {
     const client = new pg.Client(db.pool.options)
     await client.connect()
     try {
@@ -189,7 +189,7 @@ describe('reports', () => {
     }
   })
 
-  it('a unique violation that occurs only under concurrency as a refusal, not as a race', async () => {
+  it('passes, and lists the tasks as refused, if a unique violation occurs only under concurrency', async () => {
     const visit = async () => {
       const { rows } = await query('select from seat where id = 7')
       if (rows.length === 0) await query('insert into seat values (7)')
@@ -200,7 +200,7 @@ describe('reports', () => {
     expect(renderReport(report)).toMatch(/ann was refused in some schedules.*duplicate key/)
   })
 
-  it('tasks that never reach the database or always fail', async () => {
+  it('does not pass if the tasks never reach the database or always fail', async () => {
     expect(await runSearch(two(async (who) => who))).toMatchObject({
       ok: false,
       finding: undefined,
@@ -217,7 +217,7 @@ describe('reports', () => {
     })
   })
 
-  it('an in-memory cache that outlives the setup, unless the cache expires', async () => {
+  it('reports an in-memory cache that `setup` does not reset, unless the cache expires', async () => {
     let known = false
     const once = async () => {
       if (!known) await query(`insert into ticket (code) values ('first')`)
@@ -238,7 +238,7 @@ describe('reports', () => {
     expect((await runSearch({ ann: forAMinute, ben: forAMinute })).finding?.anomaly).toBe('check-then-insert')
   })
 
-  it('an invariant that fails without concurrency', async () => {
+  it('reports a violated invariant even if it fails without concurrency', async () => {
     const tasks = two((who) => query('update session set owner = $1', [who]))
     const invariant = async (on: RaceDatabase) =>
       (await on.query('select from session where owner is null')).rows.length > 0

@@ -79,7 +79,7 @@ describe('withdraw', () => {
     expect(page).not.toMatch(/<script|src=|href=/)
   })
 
-  it('is clean with the row lock, in every schedule', async () => {
+  it('finds no race in any schedule if the row is locked', async () => {
     const hf = holdfast(pool)
     const locked = (amount: number) => () =>
       hf.transaction(async (tx) => {
@@ -101,7 +101,7 @@ describe('the other classic races', () => {
     const { rows } = await pool.query(`select 1 from slot where room = 'blue'`)
     if (rows.length === 0) await pool.query(`insert into slot (room, who) values ('blue', $1)`, [who])
   }
-  it('check-then-insert', async () => {
+  it('reports check-then-insert if two tasks book the same free slot', async () => {
     expect((await runSearch({ a: book('a'), b: book('b') })).finding?.anomaly).toBe('check-then-insert')
   })
   it('reports two identical rows as a duplicate', async () => {
@@ -115,13 +115,13 @@ describe('the other classic races', () => {
       const { rows } = await client.query('select name from doctor where on_call')
       if (rows.length > 1) await client.query('update doctor set on_call = false where name = $1', [name])
     }, begin)
-  it('write skew, at REPEATABLE READ', async () => {
+  it('finds write skew at REPEATABLE READ', async () => {
     const begin = 'begin isolation level repeatable read'
     expect((await runSearch({ ann: leave('ann', begin), ben: leave('ben', begin) })).finding?.anomaly).toBe(
       'write skew',
     )
   })
-  it('no write skew at SERIALIZABLE: a refused task leaves no effect', async () => {
+  it('finds no write skew at SERIALIZABLE, because the rejected task has no effect', async () => {
     const begin = 'begin isolation level serializable'
     const report = await runSearch({ ann: leave('ann', begin), ben: leave('ben', begin) })
     expect(report.finding).toBeUndefined()
@@ -146,7 +146,7 @@ describe('the other classic races', () => {
     expect(page).toMatch(/waits for ba[\s\S]*ERROR 40P01/)
     expect(page).toMatch(/rowspan="\d+">(?:(?!<td)[\s\S])*waits for ab until step \d+/)
   })
-  it('no deadlock when both lock in one order', async () => {
+  it('finds no deadlock if both tasks lock the rows in the same order', async () => {
     const report = await runSearch({ one: transfer('a', 'b'), two: transfer('a', 'b') })
     expect(report.finding).toBeUndefined()
     expect(report.coverage.exhaustive).toBe(true)
@@ -159,10 +159,10 @@ describe('the other classic races', () => {
       return [first.rows[0].n, second.rows[0].n]
     }, begin)
   const add = () => pool.query(`insert into slot (room) values ('red')`).then(() => {})
-  it('phantom', async () => {
+  it('finds a phantom read at READ COMMITTED', async () => {
     expect((await runSearch({ count: count('begin'), add })).finding?.anomaly).toBe('phantom')
   })
-  it('no phantom at REPEATABLE READ', async () => {
+  it('finds no phantom read at REPEATABLE READ', async () => {
     const report = await runSearch({ count: count('begin isolation level repeatable read'), add })
     expect(report.finding).toBeUndefined()
     expect(report.coverage.exhaustive).toBe(true)

@@ -92,7 +92,7 @@ describe('statements that may change the meaning of other statements', () => {
     'delete from before',
   ])('%s', (text) => expect(meaning(text)).toEqual({ kind: 'global' }))
 
-  it('a statement with "now" as a parameter', () => {
+  it('classifies a statement as `global` if a parameter is "now"', () => {
     expect(meaning('insert into account values ($1)', ['now'])).toEqual({ kind: 'global' })
   })
 })

@@ -72,7 +72,7 @@ it('finds the races of the example shop, caches the results, and finds none afte
   expect(repaired.err).toContain('4 routes searched without a finding')
 })
 
-it('records manual requests until Ctrl-C, logs in again, and writes a race file that fails until the fix', async () => {
+it('finds a race in requests sent by hand after a login, and writes a race file that fails until the fix', async () => {
   const { clickThrough, run, rows, url, folder } = await project()
   const { ended } = await clickThrough(async (post) => {
     const { token } = (await (await post('/login')).json()) as { token: string }
@@ -103,7 +103,7 @@ it('replays a race even if its recorded token has expired', async () => {
   expect(await run(`race races --no-remedies --store ${url}`)).toMatchObject({ code: 1 })
 })
 
-it('has no verdict for a request that calls another server or is rejected when replayed', async () => {
+it('exits with 2 if a request cannot be replayed, because it calls another server or is rejected', async () => {
   const { clickThrough, run, url, folder } = await project()
   let charges = 0
   const provider = createServer((_, response) => response.end(String(++charges))).listen(0, '127.0.0.1')
@@ -174,7 +174,7 @@ it.each(['forks', 'threads'])(
   },
 )
 
-it('has no verdict without requests, and says why a database cannot be cloned', async () => {
+it('exits with 2 and says why if no request was recorded or the database cannot be cloned', async () => {
   const { run, url, folder } = await project()
   expect(await run('hunt -- node -e 0')).toMatchObject({
     code: 2,
@@ -218,7 +218,7 @@ it.each([
   ['SQLite', 'alone', `new (require('libsql'))(':memory:').exec('select 1')`],
   ['SQLite', 'with pg', `await pool.query('select 1'); new (require('libsql'))(':memory:').exec('select 1')`],
   ['the package mysql2', 'with pg', `await pool.query('select 1'); require('mysql2').connect()`],
-])('has no verdict if the application uses %s %s', async (name, _, code) => {
+])('exits with 2 and names the unsupported database if the application uses %s %s', async (name, _, code) => {
   const { run, folder } = await project()
   mkdirSync(folder.file('node_modules/mysql2'))
   writeFileSync(
@@ -253,7 +253,7 @@ it('keeps the secrets of the environment out of a race file', async () => {
 it.each([
   ['ada', 0],
   ['bob', 1],
-])("tries ada's request with the session of %s, and exits with %i", async (other, expected) => {
+])('races ada against %s on a route that locks per user, and exits with %i', async (other, expected) => {
   const { clickThrough } = await project()
   const { ended } = await clickThrough(async (post) => {
     await post('/me', { cookie: `user=${other}` })

@@ -13,7 +13,7 @@ async function hunted(schema: string, routes: Record<string, string>, client: st
   return { ...result, races: JSON.parse(out).races as HuntFinding[] }
 }
 
-it('proposes no lock on a row that does not exist, and the next hunt passes with its remedy', async () => {
+it('proposes a unique constraint instead of locking a missing row, and passes once it is added', async () => {
   const schema = 'create table post (id int primary key, seen int); create table vote (post int, voter text)'
   const vote = `await q('update post set seen = seen + 1 where id = 1')
     if ((await q("select from vote where post = 1 and voter = 'ada'")).length > 0) return [200]
@@ -66,7 +66,7 @@ it('proposes ordered locks for a transfer, so that opposite transfers do not dea
   expect(repaired.code, repaired.all).toBe(0)
 })
 
-it('reports the stale title of a notification, but not the correct assignee', async () => {
+it('reports only the column with a stale value, and omits a column that some serial order explains', async () => {
   const { races, all } = await hunted(
     'create table task (id int primary key, title text, assignee text); create table notification (id int, title text)',
     {

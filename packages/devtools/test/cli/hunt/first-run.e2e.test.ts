@@ -56,7 +56,7 @@ it.each([
 })
 
 it.each(['10', '1'])(
-  'searches an operation with a generated id and secret, on a pool of %s',
+  'finds a race in an operation whose row has a generated id and secret, with a pool size of %s',
   async (POOL) => {
     const { hunt } = await suite(`const row = await create(); await hunt.operation('ping', () => ping(row))`)
     const { code, out, all } = await hunt({ POOL })
@@ -69,7 +69,7 @@ it.each([
   ['generated', 'await create()', 2],
   ['fixed', `await q("insert into monitor (id, token) values (md5('')::uuid, 'a') returning *")`, 1],
 ])(
-  'reports whether an operation with an in-memory mutex and %s ids ran in one process or two',
+  'says whether it used one process or two for an operation that has an in-memory mutex and %s ids',
   async (_, row, expected) => {
     const { hunt } = await suite(`await q('delete from monitor')
     const row = ${row}
@@ -85,7 +85,7 @@ it.each([
   ['monitor', 0],
   ['invoice', 2],
 ])(
-  'passes a single-statement request only if it covers the table that the tests write directly: %s',
+  'passes only if a recorded request also writes the table that the tests write directly (table: %s)',
   async (table, expected) => {
     const { hunt, rows } = await suite(`await q('delete from ${table}')
     const app = new Hono().post('/monitors', async (c) => c.json(await create()))
@@ -160,7 +160,7 @@ it('races a request against a login from another test, using the token from that
   expect(out, all).toMatch(/RACE .*sign-in.*pings is 0\s+instead\s+of\s+1/s)
 })
 
-it('is incomplete if two routes cannot be run on the same row, until the user accepts that gap', async () => {
+it('exits with 2 if it cannot run two routes on the same row, and with 0 after `--accept-gaps`', async () => {
   const { hunt, run, folder } = await suite(twoTests('btoa', 'atob'))
   expect(await run('hunt --accept-gaps early')).toMatchObject({ code: 64 })
   const first = await hunt()

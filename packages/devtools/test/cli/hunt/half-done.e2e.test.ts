@@ -52,7 +52,7 @@ one transaction around these writes`,
   expect(await run(`race ${file}`)).toMatchObject({ code: 0 })
 })
 
-it('handles stored request ids, writes after the response, consumed tokens, and repairs by a poller', async () => {
+it('reports a write that a crash loses for good, but not a leftover token or rows that a poller repairs', async () => {
   const { run, rows, folder } = await project(SHOPS)
   const routes = ['stored', 'late', 'repaired', 'token']
   await rows(`create table expiring as select now() + '1 hour' as until;

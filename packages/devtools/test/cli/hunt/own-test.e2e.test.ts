@@ -96,7 +96,7 @@ it('reruns only the Vitest file that it needs, and replays a Hono request that d
   expect(readFileSync(folder.file('ended.txt'), 'utf8')).toBe('.')
 })
 
-it('stops using a test process that lacks the routes of later test suites', async () => {
+it('stops sending requests to a test process that keeps responding with 404', async () => {
   const tables = ['stock', 'carts', 'orders', 'pages', 'users', 'lists']
   const { hunt, folder } = await application(
     ['exports', ...tables].map((name) => `create table ${name} as select 1 as id, 10 as n`).join(';'),
@@ -113,8 +113,8 @@ it('stops using a test process that lacks the routes of later test suites', asyn
   writeFileSync(folder.file('misdirected.txt'), '')
   const { code, all } = await hunt()
   expect(code, all).toBe(1)
-  // The first process returns 404 for the suspected route (stock), and then serves its own route (exports). After
-  // three more 404s in a row, hunt stops using it.
+  // The first test process serves only /exports. It returns 404 for /stock, which hunt tries first, and then serves
+  // /exports. After three more 404s in a row, hunt stops using that process.
   const misdirected = readFileSync(folder.file('misdirected.txt'), 'utf8').trim().split(' ')
   expect([...new Set(misdirected)]).toEqual(['stock', 'carts', 'orders', 'pages'])
 })

@@ -71,7 +71,7 @@ const WITHDRAW = `const [{ balance }] = await q('select balance from account'); 
 const SEED = `await q('delete from account; insert into account values (100)')`
 const FOUND = { code: 1, out: expect.stringContaining('balance is 70 instead of 40') }
 
-it('finds the database in an .env file, under a script that sets NODE_OPTIONS, a fixed port and Date.now', async () => {
+it('finds a race if the tests load an .env file, override NODE_OPTIONS and `Date.now`, and use a fixed port', async () => {
   const probe = createServer().listen(0, '127.0.0.1')
   await once(probe, 'listening')
   const { port } = probe.address() as AddressInfo
@@ -93,7 +93,7 @@ it('finds the database in an .env file, under a script that sets NODE_OPTIONS, a
   )
 })
 
-it('searches a test that rolls back its rows', async () => {
+it('finds a race even if the test runs in a transaction that it rolls back', async () => {
   const { hunt } = await application(ACCOUNT, {
     routes: { 'POST /withdraw': `await q('savepoint own'); ${WITHDRAW}; await q('release own')` },
     client: `await q('begin'); ${SEED}; await send('POST /withdraw'); await q('rollback')`,

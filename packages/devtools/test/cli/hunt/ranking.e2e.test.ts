@@ -112,7 +112,7 @@ it('fails if an extension of a subscription is lost, although only a timestamp d
   expect(races, all).toMatchObject([{ rank: 'lost update' }])
 })
 
-it('merges findings with the same route and fix into the worst one, with one race file and one id to accept', async () => {
+it('reports only the worst of several findings that have the same route and the same fix', async () => {
   const { races, folder, hunt, all } = await hunted(
     BANK,
     {
@@ -132,7 +132,7 @@ it('merges findings with the same route and fix into the worst one, with one rac
   expect(readdirSync(folder.file('races'))).toHaveLength(2)
 })
 
-it('confirms an extra row with random values, in a table that each serial order leaves empty', async () => {
+it('confirms a race that leaves an extra row, even though the id of that row differs in each replay', async () => {
   const { races, all } = await hunted(
     'create table token (id uuid primary key, code text)',
     {
@@ -146,7 +146,7 @@ it('confirms an extra row with random values, in a table that each serial order 
   expect(races, all).toMatchObject([{ rank: 'passed limit' }])
 })
 
-it('confirms a wrong column with a random suffix, which no serial order adds', async () => {
+it('confirms a race that appends a random suffix to a name, even though the suffix differs in each replay', async () => {
   const { races, all } = await hunted(
     MEMBER,
     {
@@ -183,7 +183,7 @@ it('names the row to lock, and says how to handle the violation of a unique cons
   ])
 })
 
-it('tries the remedy of its first finding although the time runs out', async () => {
+it('still tries a remedy for the first finding if the search runs out of time', async () => {
   const withdraw = `const [{ balance }] = await q('select balance from account')
     await q('update account set balance = $1', [balance - 30])`
   const slow = `await q('select pg_sleep(0.5)'); await q('select count from poll'); await q('update poll set count = 1')`

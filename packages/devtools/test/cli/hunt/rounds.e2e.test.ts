@@ -102,7 +102,7 @@ async function stubbedSuite(idColumn: string) {
   return { ...user, starts: (readFileSync(folder.file('starts.txt'), 'utf8').length - 1) / 2 }
 }
 
-it('restarts the tests at most once per route with a stubbed login, plus twice to detect the stubs', async () => {
+it('restarts tests that stub the login at most six times: once for each of four routes, and twice to detect the stubs', async () => {
   const { starts } = await stubbedSuite('id serial primary key')
   expect(starts).toBeLessThanOrEqual(4 + 2)
 })
@@ -154,7 +154,7 @@ it('interrupts a search whose first runs alone would exceed the timeout', async 
     code: 2,
     notSearched: [{ text: 'not finished in time' }],
   })
-  // One request for the recording, and one to warm up each of the two application copies. At most two runs of two
-  // requests each can start within the timeout and its grace period of 10 s.
+  // The sum is: 1 recorded request, 2 to warm up the two copies of the application, and 4 for the search. Only two
+  // runs, of two requests each, can start before the timeout and its 10 s grace period are over.
   expect(linesOf(folder.file('requests.txt')).length).toBeLessThanOrEqual(1 + 2 + 4)
 })

@@ -91,7 +91,7 @@ it('groups routes in one note if they all fail when a row is deleted between two
   expect(notes.flatMap(({ pair, otherRoutes }) => [...pair, ...otherRoutes])).toHaveLength(4)
 })
 
-it('reports a stale write once, and does not race it against more routes', async () => {
+it('reports a route that writes back stale values once, even if it can overwrite several other routes', async () => {
   const { races, all } = await hunted(
     POSTS,
     {
@@ -106,7 +106,7 @@ it('reports a stale write once, and does not race it against more routes', async
   expect(races, all).toMatchObject([{ otherRoutes: [], id: expect.stringMatching(/^post-save-/) }])
 })
 
-it('interrupts a call just before its commit if it writes first and checks afterwards', async () => {
+it('finds the race in a transaction that inserts first and checks the limit afterwards', async () => {
   const { races, all } = await hunted(
     'create table seat (id serial primary key)',
     {
@@ -122,7 +122,7 @@ it('interrupts a call just before its commit if it writes first and checks after
   expect(races, all).toMatchObject([{ difference: expect.stringContaining('seat: 1 row too many') }])
 })
 
-it('confirms a deleted row that comes back with a new timestamp', async () => {
+it('confirms a race in which an upsert recreates a deleted row with a new timestamp', async () => {
   const { races, all } = await hunted(
     `${POSTS}; alter table post add created timestamptz default now()`,
     {
@@ -137,7 +137,7 @@ it('confirms a deleted row that comes back with a new timestamp', async () => {
   expect(races, all).toMatchObject([{ difference: expect.stringContaining('post: 1 row too many') }])
 })
 
-it('interrupts both calls to reach a race in the fallback after a failed insert', async () => {
+it('finds a race in the code that handles a failed insert, which requires interrupting both requests', async () => {
   const { races, all } = await hunted(
     'create table member (name text primary key, first text, last text)',
     {
@@ -156,7 +156,7 @@ it('interrupts both calls to reach a race in the fallback after a failed insert'
   expect(races, all).toMatchObject([{ difference: expect.stringContaining('last is null') }])
 })
 
-it('lists a shared middleware as a suspected race, and searches and reports it only once', async () => {
+it('reports a race in a middleware once, although six routes use that middleware', async () => {
   const tables = ['a', 'b', 'c', 'd', 'e', 'f']
   const { races, sharingRoutes, runs, suspects, err, all } = await hunted(
     `${BANK}; ${tables.map((table) => `create table ${table} ()`).join(';')}; alter table account add id int default 1`,
@@ -199,7 +199,7 @@ it('suggests a timeout that would let the search finish', async () => {
   expect(out, all).toMatch(/--seconds \d+0 would finish.*not finished in time/s)
 })
 
-it('does not rerun earlier test files to completion', async () => {
+it('does not run unrelated test files to their end again when it replays a request', async () => {
   const { run, folder, url } = await application(BANK, {
     routes: { 'GET /balance': `await q('select balance from account')`, 'POST /withdraw': WITHDRAW },
     client: `await send(process.argv[1].endsWith('c.test.mjs') ? 'POST /withdraw' : 'GET /balance')

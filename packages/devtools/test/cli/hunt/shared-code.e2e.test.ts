@@ -51,7 +51,7 @@ it.each([
   { isAtomic: true, exitCode: 0, label: 'searched without a finding' },
   { isAtomic: false, exitCode: 1, label: 'with a race' },
 ])(
-  'counts a route that calls a shared helper as "$label" only if that route was run',
+  'counts a route as "$label" only if it was run, and not because it shares a helper with one that was',
   async ({ isAtomic, exitCode, label }) => {
     const { code, races, calls, sharingRoutes, err, all } = await huntPayments(() => false, isAtomic)
     expect(code, all).toBe(exitCode)
@@ -96,7 +96,7 @@ it.each(['--json', '--json --no-remedies'])(
   },
 )
 
-it('shows an unhandled serialization failure once, with a retry as its remedy, within 80 columns', async () => {
+it('reports two routes with an unhandled serialization failure as one race, and recommends a retry', async () => {
   const tables = ['tag', 'team']
   const routeOf = (table: string) => `await q('select from member')
     await transaction('begin isolation level serializable', [], async (q) => {

@@ -19,7 +19,7 @@ export async function shop(): Promise<Shop> {
 
 export const QUICK = ['hunt', '--json', '--no-remedies']
 
-/** Hunts before and after the repair, and returns the races. */
+/** Expects hunt to find the shop's four races, and none with FIXED=1. Returns the races. */
 export async function expectFourRaces(
   { run, rows }: Shop,
   args: readonly string[],

@@ -30,7 +30,7 @@ it.each(['ruby', 'rspec'])(
   },
 )
 
-it('races actions from different Rails tests, and reports a gap instead of a race if a cache lock is used', async () => {
+it('finds a race across two Rails tests, and reports an action that locks through the cache as untested', async () => {
   const { out, all } = await (await shop()).run([...QUICK, '--', 'ruby', 'rails_separate.rb'])
   expect(JSON.parse(out), all).toMatchObject({
     races: [

@@ -12,7 +12,7 @@ const QUICK = '--no-remedies'
 const WITHDRAW = `const [{ balance }] = await q('select balance from account')
   await q('update account set balance = $1', [balance - 30])`
 
-it('passes a version check that returns 422, and reports a double delete only as a note', async () => {
+it('finds no race in optimistic locking that responds with 422, and only notes a delete that succeeds twice', async () => {
   const { hunt } = await application(
     'create table ticket as select 1 as version; create table tag (id int); create table pin (id int)',
     {
@@ -62,7 +62,7 @@ it.each([
   },
 )
 
-it('pairs a rejected request with the one that caused it, and distinguishes actions on one path by their SQL', async () => {
+it('finds a race in a request that the tests saw rejected, and in one of 13 actions that share a path', async () => {
   const { hunt } = await application(
     `${BANK}; create table member as select generate_series(1, 2) as id, true as admin`,
     {
@@ -154,7 +154,7 @@ it.each<{ what: string; routes: Record<string, string>; code: number; text: stri
     code: 2,
     text: 'nothing to search',
   },
-])('does not pass $what', async ({ routes, code, text }) => {
+])('exits with a non-zero code for $what', async ({ routes, code, text }) => {
   const { hunt } = await application(BANK, {
     routes,
     client: `for (const route of Object.keys(routes)) {

@@ -16,7 +16,7 @@ const redeem = (table: string, check: string) => `
   const taken = await q('delete from ${table} returning id')
   ${check}`
 
-it('passes if only bodies and random tokens differ', async () => {
+it('passes if schedules differ only in their response bodies and random tokens', async () => {
   const signUp = (table: string) => `
     const { createHmac } = await import('node:crypto')
     const [{ id }] = await q('insert into ${table} (active) values (false) returning id')

@@ -116,7 +116,7 @@ describe('without a database', () => {
     expect(readdirSync(user.temporary)).toEqual([])
   })
 
-  it('the file may fill the temporary database while it is loaded', () => {
+  it('lets the race file write to the temporary database while the file is being imported', () => {
     const user = project('seeded', ['pg'], {
       'race.mjs': esModule(`new pg.Pool(); await pool.query('create table country as select 1 as id')`),
     })

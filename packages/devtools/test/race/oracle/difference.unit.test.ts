@@ -77,7 +77,7 @@ describe('the difference', () => {
     expect(failure?.harm).toBe('status')
   })
 
-  it('has the same kind if the same column differs, whatever the values', () => {
+  it('gives two differences the same `kind` if they are in the same column, whatever their values', () => {
     const kinds = [against(stock(25), stock(20)), against(stock(7), stock(9))].map((one) => one?.kind)
     expect(kinds[0]).toBe(kinds[1])
     expect(kinds[0]).not.toBe(against(stock(20, 'y'), stock(20))?.kind)

@@ -58,7 +58,7 @@ describe('timestamps', () => {
 describe('noise', () => {
   const row = (r: SnapshotRow['r'], t = 'abo'): SnapshotRow => ({ t, r })
 
-  it('durations in two rows are found although their sum is the same in each run', async () => {
+  it('detects durations in two rows, even if their sum is the same in each run', async () => {
     const took = (...ms: number[]) => run(names.map((who, at) => row({ who, ms: ms[at] })))
     const runs = [took(3, 4), took(3, 4), took(4, 3)]
     const durations = new Noise()
@@ -83,7 +83,7 @@ describe('noise', () => {
     expect(outcomeOf(both(NOON, '2040-01-02T00:00:00Z'), noise)).not.toEqual(outcomeOf(both(NOON), noise))
   })
 
-  it('distinguishes two equal random codes from two different codes', () => {
+  it('notices if two rows get the same random code instead of different codes', () => {
     const codes = (a: string, b: string) => run([row({ who: 'ann', code: a }), row({ who: 'ben', code: b })])
     const noise = learned(codes('V1StGXR8', 'Zn29fkQp'), codes('a8Kd72mN', 'Lk3jd9sW'))
     expect(outcomeOf(codes('Qw8erTy1', 'pL0oKm9N'), noise)).toEqual(
@@ -106,7 +106,7 @@ describe('noise', () => {
     )
   })
 
-  it('compares generated ids by the rows that refer to them', () => {
+  it('ignores the values of generated ids, but notices a row that refers to the wrong parent', () => {
     const order = (id: number, who: string): SnapshotRow => row({ id: mark(String(id)), who }, 'orders')
     const item = (id: number, of: number, dish: string): SnapshotRow =>
       row({ id: mark(String(id)), order: mark(String(of)), dish }, 'item')
@@ -142,7 +142,7 @@ describe('serial orders', () => {
     )
   })
 
-  it('may contain a counter that equals another number in the same text', () => {
+  it('do not report a counter inside a text as leftover state, even if the text repeats its number', () => {
     const holder = (n: number) => balance(`ann:${n}:1`)
     expect(learn(holder(1), holder(3), holder(5)).firstRun).toBeUndefined()
   })
@@ -152,7 +152,7 @@ describe('serial orders', () => {
     expect(outcomeOf(balance(12), new Noise(noise))).toEqual(outcomeOf(balance(0), new Noise(noise)))
   })
 
-  it('reveal state that outlives the setup if only the first run differs', () => {
+  it('report state that `setup` does not reset if only the first run differs', () => {
     expect(learn(balance('new'), balance('old'), balance('old')).firstRun).toBe(
       'account.balance is new, then old',
     )

@@ -52,7 +52,7 @@ describe('the serial oracle', () => {
     ['savepoint s; update t set n = 1; rollback to s; commit', true],
     ['update t set n = 1; savepoint s; rollback; commit', true],
     ['update t set n = 1; savepoint s; rollback to s; commit', false],
-  ])('accepts status 401 as a refusal only if no change was committed by "%s": %s', async (sql, serial) => {
+  ])('accepts a 401 response only if the request committed no change ("%s": %s)', async (sql, serial) => {
     await loadSqlParser()
     const steps = sql.split('; ').map((text) => {
       const result = { command: text.split(' ')[0]?.toUpperCase(), rowCount: 1 }
@@ -86,7 +86,7 @@ describe('the serial oracle', () => {
     expect(verdict).toEqual({ serial: true, refused: [] })
   })
 
-  it('reports an error that occurs in no serial order, unless the refused callback accepts it', async () => {
+  it('reports an error that occurs in no serial order, unless the `refused` callback returns true for it', async () => {
     const error = new Error('version changed')
     const seen = outcome('first', [undefined, text(error)])
     expect(await oracle().judge(bobFails(error), seen)).toMatchObject({
@@ -128,7 +128,7 @@ describe('refusals', () => {
     [{ status: 200 }, false],
     ['409', false],
     [undefined, false],
-  ])('include the response %j: %s', (given, is) => {
+  ])('include a response only if it asks the client to retry (%j: %s)', (given, is) => {
     expect(isRefusingResponse(given)).toBe(is)
   })
 })

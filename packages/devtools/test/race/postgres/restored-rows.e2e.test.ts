@@ -67,7 +67,7 @@ describe('on PostgreSQL', () => {
     expect(await everything()).toEqual(before)
   })
 
-  it('compares a large table by its changes', async () => {
+  it('finds races in a table that is too large to read in full after each run', async () => {
     const rename = (ending: string) => async () => {
       const { rows } = await db.pool.query('select name from country where id = 7')
       await db.pool.query('update country set name = $1 where id = 7', [rows[0].name + ending])

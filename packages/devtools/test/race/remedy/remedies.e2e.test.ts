@@ -177,7 +177,7 @@ describe('remedies', () => {
     expect(rows).toEqual([])
   })
 
-  it('fix a phantom by locking the row with the limit, but not with a unique key', async () => {
+  it('fix an overbooking by locking the row of the room, but not with a unique key', async () => {
     const book = () =>
       inTransaction(db.pool, async (on) => {
         const { rows: rooms } = await on.query('select seats from room where id = 7')

@@ -96,7 +96,7 @@ describe('finds no race if a transaction with a row lock is surrounded by', () =
   })
 })
 
-it('repeats random numbers and durations in every schedule, except in one run of each serial order', async () => {
+it('gives a task the same random numbers in every run, except in the runs that detect random values', async () => {
   const drawn = new Set<string>()
   const draw = async () => {
     await take(0)
@@ -138,7 +138,7 @@ const unseen = () => {
   return waitAsync(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 100).value
 }
 
-it('does not mistake an invisible wait under a row lock for a deadlock', async () => {
+it('reports no deadlock if a task holds a row lock during a wait that async hooks cannot see', async () => {
   const { ok, coverage } = await runSearch({ alice: () => take(1, unseen), bob: () => take(2, unseen) })
   expect({ ok, exhaustive: coverage.exhaustive, outcomes: coverage.outcomes }).toEqual({
     ok: true,
@@ -276,7 +276,7 @@ it('reports a dirty read between two writes, unless the writes share a transacti
   expect((await runSearch({ alice: whole, bob: read }, 100)).ok).toBe(true)
 })
 
-it('without a setup, the rows are restored before each schedule and at the end', async () => {
+it('restores the rows before each schedule and at the end if the race has no `setup`', async () => {
   const read = async () => (await db.pool.query('select * from account')).rows
   const before = await read()
   const tasks = { alice: () => take(1), bob: () => take(2) }

@@ -161,7 +161,7 @@ describe.each(Object.entries(apps))('%s', (name, open) => {
     ])
   })
 
-  it('is clean with the row lock, in every schedule', async () => {
+  it('finds no race in any schedule if the row is locked', async () => {
     const { finding, coverage } = await runSearch(true)
     expect(finding?.explanation).toBeUndefined()
     expect(coverage.exhaustive).toBe(true)

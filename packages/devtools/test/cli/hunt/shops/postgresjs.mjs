@@ -1,4 +1,4 @@
-// postgres.js: pipelined statements, two connections in one request, and a poller on an interval timer.
+// A shop on postgres.js. It pipelines statements, uses two connections in one request, and writes on a timer.
 import { createServer } from 'node:http'
 import postgres from 'postgres'
 
