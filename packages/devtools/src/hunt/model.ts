@@ -193,7 +193,9 @@ export interface StopCondition {
    * rows instead of the recorded ones.
    */
   readonly occurrence?: number | undefined
-  /** The index of an HTTP server that must be listening. */
+  /**
+   * Wait until this HTTP server is listening. A process's servers are numbered in the order of their `listen` calls.
+   */
   readonly server?: number | undefined
   /** The fixed ports on which the command listens. */
   readonly ports?: readonly number[] | undefined
@@ -210,7 +212,10 @@ export interface HuntScenario {
   readonly actions: readonly [Action, Action]
   readonly atMs: number
   readonly state: DatabaseState
-  /** True if the search pauses the first action's own test, just before that action. See `plan/own-test.ts`. */
+  /**
+   * True if the first action is replayed inside the test that originally sent it, for example because it needs that
+   * test's stubbed login. See `plan/own-test.ts`.
+   */
   readonly isInOwnTest?: boolean | undefined
   /**
    * Set if the actions run inside a different test, which stubs the logged-in user. Lists the recorded ids to replace
@@ -218,8 +223,9 @@ export interface HuntScenario {
    */
   readonly borrowedIds?: readonly BorrowedId[] | undefined
   /**
-   * The statements of these actions that many other routes also send, probably from a middleware. Set only if the
-   * recording has no call stacks, which would identify shared code directly. See `search/findings/identity.ts`.
+   * The statements that probably come from a middleware, because many other routes send them too. They let the report
+   * show a race in that middleware once instead of once per route. Not set if the recording has call stacks, because
+   * those identify shared code directly. See `search/findings/identity.ts`.
    */
   readonly shared?: readonly string[] | undefined
 }
@@ -236,7 +242,7 @@ export interface BorrowedId {
 /** A request to check for crashes, followed by the requests that came after it in the recording. */
 export interface CrashScenario extends Omit<HuntScenario, 'actions'> {
   readonly actions: readonly [Action, ...Action[]]
-  /** The rows before the second action. */
+  /** The recorded rows after the checked request, from which the following requests start. */
   readonly after: DatabaseState | undefined
   /** The tables that hold login sessions. The check ignores changes to them. */
   readonly sessions: readonly string[]
@@ -264,15 +270,19 @@ export type PairVerdict =
        */
       readonly untested: readonly string[]
       /**
-       * The ids of the conflicts between the two actions. If the search paused early, omits those that it did not
-       * reach.
+       * The ids of the possible races between the two calls. If the search ran out of time, the untested ones are
+       * omitted.
        */
       readonly conflicts: readonly string[]
       /**
-       * The statements that the actions sent when they ran serially, as hashes. See `Use.statement` in `plan/uses.ts`.
+       * A hash of each statement that the actions sent when they ran one after the other. This shows whether the replay
+       * reached the statements that may race. See `Use.statement` in `plan/uses.ts`.
        */
       readonly statements: readonly string[]
-      /** True if the second action was rejected in the recording, but succeeds when it runs before the first. */
+      /**
+       * True if action B was rejected in the recording, but succeeds when it runs before A. That shows that A caused
+       * the rejection, for example by booking the last seat.
+       */
       readonly passesFirst: boolean
       /** True if some schedule's outcome differed from the serial orders only in a response body. */
       readonly hasNotes: boolean

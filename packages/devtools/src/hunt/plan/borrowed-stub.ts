@@ -18,8 +18,11 @@ import { DISTINCTIVE_LENGTH, type PausedCall, renamedRequest, renamedState } fro
 import { sends } from './uses.ts'
 
 /**
- * Returns the ids to replace so that `call` can run inside another test, which is paused at the request `lender`. Each
- * id maps to the row that `lender` uses in the same table, or to the table's newest row if it uses none.
+ * Plans which ids to replace, so that `call` can run inside another test. For example, the id of its user becomes the
+ * id of the user whom that test has logged in.
+ *
+ * @param lender the request at which the other test is paused. The new ids come from the rows that it uses. For a table
+ *   that it does not use, they come from the newest row.
  */
 export function borrowedIdsOf(call: RecordedCall, lender: RecordedCall): BorrowedId[] {
   const theirs = firstKeysOf(lender)
@@ -34,8 +37,8 @@ export function withBorrowedIds<S extends HuntScenario | CrashScenario>(scenario
   const names = new Map(
     (scenario.borrowedIds ?? []).flatMap(({ value, table, column, fromLast }) => {
       const theirs = cellsOf(paused.state, table, column).at(-1 - fromLast)
-      // Skip an id if its replacement is already in the recorded rows, as a seeded role would be. Otherwise two rows
-      // would get the same key.
+      // The new id may already be in the recorded rows, for example that of a role which all tests share. Keep the old
+      // id in that case, because two rows would otherwise have the same key.
       return theirs && !cellsOf(scenario.state, table, column).includes(theirs)
         ? [[value, theirs] as const]
         : []
@@ -55,8 +58,8 @@ export function withBorrowedIds<S extends HuntScenario | CrashScenario>(scenario
 }
 
 /**
- * For each table, returns one primary key that the call has used, with the position of its row. Skips short keys, which
- * could equal other values by accident and so cannot be renamed safely.
+ * Returns one primary key that the call used in each table, and the position of its row. These keys will be replaced
+ * wherever they occur. A short key such as `1` is therefore skipped, because it could also be a quantity.
  */
 function firstKeysOf(call: RecordedCall): BorrowedId[] {
   const { state, statements } = call

@@ -61,7 +61,9 @@ export interface Conflict {
   readonly examples: readonly Example[]
   /** The conflicting statements. To test the conflict, a pair of calls must send them and access the same row. */
   readonly split?: Split
-  /** True if the routes differ, and are paired only because the first may overwrite a write of the second. */
+  /**
+   * True if this is a possible lost update between two different routes: `pair[0]` may overwrite a change by `pair[1]`.
+   */
   readonly isOverwrite?: boolean
   /**
    * True if the second call's 4xx status probably has nothing to do with a race, as with a failed permission check.
@@ -124,8 +126,9 @@ export function conflictsOf(
         ...sighted('two calls', [a, b], examples, usesIn),
         ...sighted('two calls', [b, a], examples, usesIn),
       ]
-      // `anyRow` ignores keys, so it misses the case in which one call uses a row that the other has inserted. To cover
-      // that case, also compare two calls from the same test with their real keys.
+      // Calls from different tests use different ids, so `anyRow` compares them only by table and column. That misses a
+      // call that uses a row which the other call has inserted. So also compare two calls from one test by their real
+      // ids.
       const near = neighboursOf(one, other)
       return [...both([one[0], other[0]], (call) => anyRow.get(call) ?? []), ...(near ? both(near) : [])]
     }),
@@ -167,8 +170,9 @@ function mayOverwrite(call: RecordedCall, rival: RecordedCall): boolean {
 }
 
 /**
- * For each write that may overwrite other routes' changes, keeps its conflicts with at most `RIVALS_MAX` of those
- * routes. Prefers routes that change different columns.
+ * Selects the possible lost updates between different routes. One write, such as `user.save()`, may overwrite the
+ * changes of many other routes, but a single fix protects them all. So each write is tested against at most
+ * `RIVALS_MAX` routes, preferably ones that change different columns.
  */
 function overwritesAmong(all: readonly Sighting[]): Sighting[] {
   const overwriting = all.filter(({ pair: [a, b], split }) => a !== b && split?.overwrite !== undefined)
@@ -187,9 +191,9 @@ export function bySuspicion(a: Pick<Conflict, 'suspicion'>, b: Pick<Conflict, 's
 }
 
 /**
- * Pairs each call that got a 4xx status with the earlier call that caused it. The rejected call never reached its
- * writes, so the recording does not show where to interrupt it. The results therefore have no `split`, and the search
- * finds those points by running the calls.
+ * Pairs each call that got a 4xx status with the earlier call that caused the rejection, such as two bookings of one
+ * seat. The rejected call never reached its writes, so the recording does not show where to interrupt it. `split` is
+ * therefore left unset, and the search works it out by running the calls.
  */
 function refusalSightings(calls: readonly RecordedCall[]): Sighting[] {
   return refusalsOf(calls).map((example) => ({
@@ -216,9 +220,9 @@ function merged(all: readonly Sighting[]): Conflict | undefined {
     .sort((a, b) => doubts(a.example) - doubts(b.example) || a.rank - b.rank)
     .slice(0, EXAMPLES_MAX)
     .map(({ example }) => example)
-  // There may be no pair of calls with which to test the conflict. If it involves two routes, keep it, so that the
-  // report lists it as a coverage gap. If it involves one route, drop it, because the tests may call that route only
-  // once.
+  // The recording may have no pair of calls that can test this conflict. If a route conflicts with itself, drop the
+  // conflict, because the tests may simply call that route once. A conflict between two routes is kept, so that the
+  // report lists it as untested.
   if (examples.length === 0 && best.pair[0] === best.pair[1]) return undefined
   const { pair } = all.find((one) => examples[0] && one.examples().includes(examples[0])) ?? best
   return { ...best, pair, routes: [...new Set(all.flatMap((one) => one.pair))], examples }

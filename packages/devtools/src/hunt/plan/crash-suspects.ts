@@ -41,14 +41,14 @@ export function crashScenarioOf(call: RecordedCall, calls: readonly RecordedCall
   const state = call.state as DatabaseState
   const following = followersOf(call, calls)
   const after = following[0]?.state
-  /** Lists the rows that differ between `now` and `state`. Each row is named by its table and its first column. */
+  /** Lists the rows of `now` that have changed since the request began, by table and first column (usually the id). */
   const changedIn = (now = state): string[] =>
     changedTables(now, state).flatMap((table) =>
       [...rowsOnlyIn(now, state, table), ...rowsOnlyIn(state, now, table)].map(([key]) => `${table} ${key}`),
     )
   const own = new Set(changedIn(after))
-  // Stop where the request's changes have disappeared from the database. A test has reset the rows there, so the crash
-  // cannot affect the requests that follow.
+  // Find the first later request that no longer sees any of this request's changes. The tests must have reset the
+  // database by then, so a crash cannot affect that request or any after it.
   const end = following.findIndex((one) => !changedIn(one.state).some((row) => own.has(row)))
   const later = following
     .slice(0, end < 0 ? undefined : end)

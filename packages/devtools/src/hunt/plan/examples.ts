@@ -97,8 +97,8 @@ export function neighboursOf(ones: Branch, others: Branch): Example | undefined 
  */
 export function meetingsOf(ones: Branch, others: Branch, calls: readonly RecordedCall[]): Example[] {
   const isFixed = !isMovable(ones[0]) || !isMovable(others[0])
-  // A job or an operation cannot be rewritten to use another test's ids. So fall back to the closest pair within one
-  // test, which may share a row even if its SQL does not show that.
+  // Only requests can be rewritten to use another test's ids. For a job or an operation, fall back to the two closest
+  // calls of one test. They may share a row even if their SQL does not show it.
   const near =
     neighboursOf(ones, others) ?? (isFixed && ones !== others ? pairsInOneTest(ones, others)[0] : undefined)
   const far = nearestPairs(endsOf(ones), () => others).find(
@@ -128,7 +128,10 @@ function nearestPairs(
     .filter(([a, b]) => !isSameRequest(a, b) && !needsIdFrom(a, b))
 }
 
-/** Always false for calls in Python and Ruby tests, because their bodies are not recorded and may differ. */
+/**
+ * True if both calls sent an identical request. Always false in Python and Ruby tests, whose request bodies are not
+ * recorded and so cannot be compared.
+ */
 function isSameRequest(a: RecordedCall, b: RecordedCall): boolean {
   return a.request !== undefined && a.image === undefined && isDeepStrictEqual(a.request, b.request)
 }
@@ -143,7 +146,10 @@ function inBothOrders(example: Example | undefined): Example[] {
   return startAlike(...example) ? [example] : [example, [example[1], example[0]]]
 }
 
-/** Pairs calls of `hosts` with a request of `guests` that is rewritten to use the ids of the host's test. */
+/**
+ * Builds pairs of calls that use the same rows. Each pair has an unchanged call from `hosts`, and a request from
+ * `guests` that is rewritten to use that call's ids. For example, `DELETE /orders/9` becomes `DELETE /orders/4`.
+ */
 function movedInto(hosts: Branch, guests: Branch, calls: readonly RecordedCall[]): Example[] {
   const guest = hosts === guests ? (guests.at(-1) as RecordedCall) : guests[0]
   return endsOf(hosts)
@@ -170,8 +176,8 @@ export function refusalsOf(calls: readonly RecordedCall[]): Example[] {
     .filter(({ status }) => status >= 400 && status < 500)
     .flatMap((refused): Example[] => {
       const reads = usesOf(refused)
-      // If an insert's keys are unknown, it may have created the row that the rejected call found. Clear `isPinned` in
-      // that case, because `conflicts` assumes that an insert cannot affect a pinned read.
+      // `conflicts` assumes that an insert cannot affect a read of one existing row (`isPinned`). But here the insert
+      // ran earlier, and may have created that very row. So drop the assumption if the inserted values are unknown.
       const isRead = (write: Use) =>
         write.writes &&
         reads.some((read) => conflicts(write, write.keys.size === 0 ? { ...read, isPinned: false } : read))
@@ -214,8 +220,11 @@ export function mayPassLimit([cause, refused]: Example, calls: readonly Recorded
 }
 
 /**
- * For each call, returns the tables in which it writes data that the other call reads. The second call is included only
- * if both were recorded with the same initial rows, because with other rows it may write different tables.
+ * Returns the tables that a replay must write in order to test the race. The first list has the tables that `a` writes
+ * and `b` reads, and the second list has the reverse.
+ *
+ * The replay starts from the rows that were recorded before `a`. If `b` was recorded with other rows, its writes cannot
+ * be predicted, so the second list is omitted.
  */
 export function contestedTables([a, b]: Example): string[][] {
   const tablesOf = (own: Use[], other: Use[]): string[] =>

@@ -24,9 +24,11 @@ export function imageAfter(key: string): string {
 }
 
 /**
- * Returns the keys of the images (paused test processes) that a scenario needs: one for each action from a Python or
- * Ruby test. A crash check may also need the rows as they were after its first action. Rows are only saved with an
- * image, so the test's next call then gets an image too.
+ * Returns the keys of the images (paused test processes) that a scenario needs, one per action of a Python or Ruby
+ * test.
+ *
+ * If `after` is set, the scenario also needs the rows after its first action. Rows are only saved when an image is
+ * created, so the next call gets an image too: `test_pay#3` provides the rows after `test_pay#2`.
  */
 export function imagesOf({
   actions,

@@ -58,11 +58,11 @@ export function moved(guest: ObservedCall, host: ObservedCall): HttpRequest {
 }
 
 /**
- * Returns the request of `guest`, with tokens from the test that contains `host`. If a token came from an earlier
- * response, it is replaced with the last token that the same route issued before `host` ran.
+ * Returns the request of `guest`, with its tokens replaced by those from the test that sent `host`. For example, a
+ * token from `POST /login` becomes the last token that `POST /login` returned before `host` ran.
  *
- * `moved` cannot do this, because the SQL does not reveal the ids inside a token, and `host` may have no credentials to
- * copy (if it is a login, for example).
+ * This is separate from `moved`, which finds ids through the SQL and so cannot see those inside a token. Copying the
+ * credentials of `host` is not enough either, because it may have none.
  */
 export function withTokensOf(
   guest: RecordedCall,
@@ -109,8 +109,8 @@ function exchangesOf(guest: ObservedCall, host: ObservedCall): Exchange[] {
       let to: string | null | undefined
       if (rows.length > 0) to = row?.[column] ?? named ?? (exists() ? undefined : present.at(-1)?.[column])
       else if (KEY_NAME.test(column) && column !== 'id') to = named ?? row?.[column]
-      // The guest looked up a value and found no row, as when checking that a name is available. Use the value that the
-      // host looked up instead, so that both requests compete for it.
+      // The request being rewritten looked up a value and found no row, as when checking that a name is available. Give
+      // it the name that the other request checked, so that both compete for it.
       else if (!inserts) to = named
       return typeof to === 'string' ? { table, column, from, to } : []
     })

@@ -18,8 +18,15 @@ import type { Split } from './splits.ts'
 import { type Use, usesOf } from './uses.ts'
 
 /**
- * Why two calls were paired. Each kind is searched separately, because the same statements may race for two users, for
- * example, but not for one request that is sent twice.
+ * Why two calls were paired:
+ * - `twice`: one request is sent twice.
+ * - `last of a series`: a test repeats a request, and the last one, which is closest to a limit, is sent twice.
+ * - `other user`: two users send the same request.
+ * - `two calls`: two different calls access the same data.
+ * - `refusal`: the first call caused the second to be rejected with a 4xx status.
+ * - `crash`: a single request is checked for damage after a crash.
+ *
+ * Each kind is searched separately, because code that is safe for one user may still race for two.
  */
 export type Relation = 'twice' | 'last of a series' | 'other user' | 'two calls' | 'refusal' | 'crash'
 
@@ -46,7 +53,10 @@ export class ConflictNames {
    */
   readonly #senders = new Map<string, Map<string, Map<string, readonly string[]>>>()
   readonly #codes = new Map<string, string | undefined>()
-  /** For each route and statement, hashes of the SQL that precedes the statement, one for each code path. */
+  /**
+   * For each route and statement, a hash of the SQL that the route sends before that statement. There are several
+   * hashes if several code paths lead to it.
+   */
   readonly #earlierSql = new Map<string, Set<string>>()
 
   constructor(calls: readonly RecordedCall[]) {
@@ -77,13 +87,14 @@ export class ConflictNames {
    * Returns the id of the split's conflict. The second argument names the interrupted route, and then the other route.
    */
   idOf(relation: Relation, [own = '', other = '']: readonly string[], { first, next, rival }: Split): string {
-    // Both calls conflict in a middleware that almost all routes run. The rest of each route does not matter then, so
-    // the id names only the middleware's statements.
+    // If almost all routes send both statements, they come from a global middleware, such as one that updates the
+    // session. Leave the routes out of the id, so that the middleware is not searched again for each route.
     if (this.#isEverywhere(first) && this.#isEverywhere(rival) && first.table !== next.table)
       return [relation, this.#sqlBefore(own, first), first.statement, rival.statement].join(' ')
     const isShared = this.isShared(first) && this.isShared(next)
-    // A route that races with itself gets its own id even if other routes have the same call stacks, because each may
-    // pass different values to the shared code. The exception is a pair of statements that many routes send.
+    // Identifying the code by its call stack lets routes with a common helper share one search. But each route may pass
+    // different values to the helper. So do this only if many routes send both statements, or for a race between two
+    // different calls. Otherwise the id contains the route's name.
     const known = isShared || relation === 'two calls' ? this.#codeOf(own, first, next) : undefined
     const callers = this.#stacksOf(other, rival)[0]?.slice(0, RIVAL_CALLERS)
     const rivalCode = this.isShared(rival) ? '' : (callers ?? other)
@@ -110,7 +121,8 @@ export class ConflictNames {
     for (const [statement, [use]] of grouped(uses, (one) => one.statement)) {
       const { step, unit } = use as Use
       const shapes = shapesOf({ statements: call.statements.slice(0, step) })
-      // A lock ends with its transaction, so it also matters which of the statements are in the current one.
+      // An earlier `SELECT … FOR UPDATE` protects this statement only if both are in the same transaction. So the hash
+      // also records which of the earlier statements are in this statement's transaction.
       const inTransaction = uses.filter((one) => one.step < step && one.unit === unit)
       const hash = digest([shapes, [...new Set(inTransaction.map((one) => one.statement))]])
       const key = call.name + statement
@@ -124,8 +136,9 @@ export class ConflictNames {
   }
 
   /**
-   * Returns a hash of the lines that lead to the two statements, up to the function that calls both. Routes with the
-   * same hash run the same code. Undefined if the call stacks are not known.
+   * Returns a hash that identifies the code which sends both statements, or undefined without call stacks. The outer
+   * frames that both stacks share are ignored. So if `withdraw()` sends both, all routes that call it get the same
+   * hash.
    */
   #codeOf(route: string, first: Use, next: Use): string | undefined {
     const key = route + first.statement + next.statement

@@ -41,8 +41,9 @@ export function needsIdFrom(earlier: RecordedCall, later: RecordedCall): boolean
   const uses = usesOf(later)
   return creationsOf(earlier).some((creation) => {
     const { table, primaryKey } = creation
-    // The later call may have looked the row up by name, and so learned its id from the database. It depends on the
-    // earlier response only if the id is in its request, or in its first access to the table.
+    // Using the new id does not prove that the later call needed the earlier response: it may have found the row by
+    // name, and read the id from there. So the id counts only if it is in the request, or in the call's first query of
+    // the table.
     const opening = uses.find((use) => use.table === table)
     const isNewId = (use: Use, column: string, id: string) =>
       (use.table === table ? column === primaryKey : refersTo(column, table)) &&

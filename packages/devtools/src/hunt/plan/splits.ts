@@ -34,21 +34,22 @@ export function splitsOf(own: readonly Use[], theirs: readonly Use[]): Split[] {
   const isContested = (use: Use): boolean => rivalsOf.get(use)?.length !== 0
   return [...rivalsOf].flatMap(([first, rivals]) =>
     rivals.flatMap((rival) => {
-      // The rival can also make a later statement fail: by deleting a row that a foreign key needs, or by inserting the
-      // same unique value. The SQL does not show these conflicts.
+      // The other call can also make a later statement violate a constraint, by deleting a parent row or by inserting
+      // the same unique value. Constraints are not visible in the SQL, so assume that they exist.
       const mayViolate = (use: Use): boolean =>
         rival.kind === 'delete' || (use.inserts && rival.inserts && use.table === rival.table)
       const later = own.filter((use) => use.step > first.step && (isContested(use) || mayViolate(use)))
-      // If `first` locks its row, the rival cannot lock that row or see a write to it before the commit. So the call is
-      // also interrupted after that transaction.
+      // If `first` locks its row, the other call cannot change that row until the transaction ends. A race is still
+      // possible once the lock is released, so also interrupt the call after its commit.
       const afterCommit = first.locks ? later.find(({ unit }) => unit !== first.unit) : undefined
       const overwrite = later.find((use) => overwrites(first, use, rival))
       const nexts = new Set([first.locks && !rival.locks ? undefined : later[0], afterCommit])
       const splits = [...nexts].flatMap((next) =>
         next ? { first, next, rival, overwrite, steps: next.step } : [],
       )
-      // If a call writes and then checks a condition in the same transaction, two such calls can miss each other's
-      // uncommitted write. So the call is also interrupted after the check, before its commit.
+      // Suppose that a transaction inserts a booking, and then counts the bookings to check a limit. Two such
+      // transactions can both pass, because neither sees the other's uncommitted row. So also interrupt the call
+      // between the check and the commit.
       const unseen = own.findLast(
         (use) => use.writes && use.unit === first.unit && use.step <= first.step && isContested(use),
       )
@@ -59,7 +60,10 @@ export function splitsOf(own: readonly Use[], theirs: readonly Use[]): Split[] {
   )
 }
 
-/** True if `write` stores a value from `read` in a column that the rival changes, as the `save` of an ORM does. */
+/**
+ * True if `write` may undo a change by `rival`. For example, an ORM loads a user (`read`), another call changes the
+ * email address (`rival`), and `user.save()` writes the old address back (`write`).
+ */
 export function overwrites(read: Use, write: Use, rival: Use): boolean {
   if (read.writes || read.table !== write.table || rival.table !== write.table) return false
   const isRead = (column: string) => read.columns.includes(column) || read.columns.includes('*')
@@ -67,8 +71,9 @@ export function overwrites(read: Use, write: Use, rival: Use): boolean {
 }
 
 /**
- * True if `rival` inserts a row that cannot affect `use`. That is the case if `use` selects a row that its own call has
- * just inserted, or joins an existing parent row through a foreign key.
+ * True if the other call's insert (`rival`) cannot change the result of `use`. There are two such cases:
+ * - `use` reads back a row that its own call has just inserted.
+ * - `use` joins an existing parent row, such as the customer of an order.
  */
 function isBlindTo(use: Use, rival: Use, own: readonly Use[]): boolean {
   if (!rival.inserts || use.inserts) return false

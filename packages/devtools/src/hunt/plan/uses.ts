@@ -25,18 +25,21 @@ export interface Use extends StepAccess {
   readonly statement: string
   readonly writes: boolean
   readonly inserts: boolean
-  /** True if the statement reads this table only through a join, as the parent of another table's rows. */
+  /** True if this table is only joined as a parent, as `customer` is in a query for orders with their customers. */
   readonly isJoinedParent: boolean
   /** The rows that matched the keys of this use before the call began. Empty if the use has no keys. */
   readonly rows: readonly Row[]
   /**
-   * True if the use looks up exactly one existing row, and not by a foreign key alone. An insert by another call cannot
-   * change the result of such a look-up.
+   * True if the statement looks up exactly one existing row, as with `id = 7`, so that another call's insert cannot
+   * change the result. A foreign key such as `order_id = 7` does not count, because a new row could match it too.
    */
   readonly isPinned: boolean
   /** The column that identifies a row of the table. */
   readonly primaryKey: string
-  /** The columns that a write sets to a value which the call may have read, or have derived from a read. */
+  /**
+   * The written columns whose values may be based on an earlier read, and so may be stale. Examples are a balance that
+   * the application has computed, and a field that an ORM writes back unchanged.
+   */
   readonly carried: readonly string[]
   /** The columns to which a write may give a new value. */
   readonly changed: readonly string[]
@@ -108,14 +111,14 @@ const GENERATED_ID = /^\S{16,}$/
 const RANDOM_UUID = /^[\da-f]{8}-?[\da-f]{4}-?[47][\da-f-]{19,21}$/
 
 /**
- * True if the call has generated this id. An id that an earlier statement has looked up normally comes from elsewhere.
- * A random UUID can be an exception, because some ORMs look up a new id before they insert it.
+ * True if the call itself generated the id that it inserts, as opposed to getting it from the request or the database.
  */
 function isGenerated(id: string | undefined, earlier: readonly StepAccess[], call: Call): boolean {
   if (id === undefined || !GENERATED_ID.test(id) || sends(call, id)) return false
   const isLookedUp = earlier.some(({ keys }) => [...keys.values()].includes(id))
-  // A random UUID counts as generated if the request did not send it and no row has it. We cannot tell that for a call
-  // of a Python or Ruby test (one with an `image`), whose request body is not recorded.
+  // If the call has queried by this id before, the id normally came from elsewhere. But some ORMs look up a new UUID
+  // before inserting it, so accept a random UUID that no row contains. This exception does not apply to Python and Ruby
+  // tests (`image`), where the UUID may have come from the request body, which is not recorded.
   return (
     !isLookedUp ||
     (RANDOM_UUID.test(id) && call.request !== undefined && call.image === undefined && !isStored(id, call))
@@ -143,7 +146,8 @@ function columnsWrittenBy(
   const columns = (sets ?? [...assigned.keys()]).filter((column) => !isBookkeeping(column))
   const isKept = (column: string) =>
     assigned.has(column) && row !== undefined && isSameValue(assigned.get(column), row[column])
-  // A number or a JSON document is often computed from the old value. A new text probably comes from the request.
+  // Guess whether the new value was computed from the old one. That is likely for a number or a JSON document, such as
+  // a balance. Text, such as a name, probably comes straight from the request.
   const isDerived = (column: string) =>
     assigned.has(column) &&
     !FOREIGN_KEY.test(column) &&
@@ -174,8 +178,8 @@ function nameOf({ kind, table, keys, sets, columns, locks, computes, yields, cou
 }
 
 /**
- * If a test wraps the call in a transaction, the application's transactions run as savepoints. Replaces the outermost
- * savepoints by BEGIN and COMMIT, as production would send them.
+ * Replaces the outermost savepoints with the BEGIN and COMMIT that production would send. The application sends
+ * savepoints instead if its test has wrapped it in a transaction.
  */
 function withTestTransactionsAsReal(statements: readonly StepStatement[]): StepStatement[] {
   let isOpen = false
@@ -198,8 +202,8 @@ export function conflicts(a: Use, b: Use): boolean {
 }
 
 /**
- * True if an insert cannot affect a lookup, because the insert generates a new id while the lookup selects one existing
- * row by primary key. If `onAnyRow` has removed the lookup's keys, it is assumed to use the primary key.
+ * True if the inserted row gets a new id, and so cannot match a lookup of an existing row by primary key. A lookup
+ * without `keys` is assumed to be by primary key, because `onAnyRow` in `new-ids.ts` removes the keys.
  */
 function addsOtherRow(insert: Use, { isPinned, keys, primaryKey }: Use): boolean {
   return (
@@ -214,8 +218,8 @@ function addsOtherRow(insert: Use, { isPinned, keys, primaryKey }: Use): boolean
  */
 export function tablesMet(sent: readonly (readonly StepStatement[])[], state: DatabaseState): string[] {
   const [own = [], other = []] = sent.map((statements) => usesOf({ statements, state }))
-  // Compare the matched rows and not the keys, because one call may name a row by id, and the other by slug. An update
-  // of a column by which the other call searches also counts, because it can add a row to that result.
+  // Compare the rows that the statements match, because one call may find a row by id, and the other by slug. An update
+  // can also bring a row into the other call's result, as `SET status = 'open'` does for `WHERE status = 'open'`.
   const enters = (write: Use, { keys }: Use) => write.sets?.some((column) => keys.has(column)) === true
   const sharesRow = (a: Use, b: Use): boolean =>
     a.rows.length === 0 ||

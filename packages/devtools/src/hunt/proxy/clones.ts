@@ -66,8 +66,8 @@ export class Clones {
   /**
    * Returns a new set of clones, which are copied from these clones instead of the user's databases.
    *
-   * @param used the clone on which the tests were recorded. If the tests created that database themselves, every new
-   *   clone is copied from it, because they may choose a different database name in each run.
+   * @param used the database on which the tests were recorded. Tests that create their own database may name it
+   *   differently in each run. For such tests, `used` is copied whichever name they connect to.
    */
   derive(used = ''): Clones {
     return new Clones(async (address) =>

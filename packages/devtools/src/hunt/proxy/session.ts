@@ -31,8 +31,10 @@ export interface Group {
   readonly values: readonly unknown[]
   readonly note: Note
   /**
-   * Sends the messages to the server. `sql` replaces the client's text. With `holdsCommit`, a statement outside a
-   * transaction is not committed at once: an Execute waits for the client's Sync, and a Query for the caller's COMMIT.
+   * Sends the messages to the server.
+   * - `sql` replaces the client's SQL.
+   * - `holdsCommit` delays the commit of a statement outside a transaction. An extended query is then committed by the
+   *   client's Sync message. For a simple query, the caller must send COMMIT.
    */
   run(options?: { readonly sql?: string | undefined; readonly holdsCommit?: boolean }): Promise<WireResult>
 }
@@ -129,8 +131,9 @@ export class Session implements DriverClient {
   _ending = false
   _ended = false
   /**
-   * The savepoints that a forked test process has created since it was forked. Set only while that process believes
-   * that it is still inside its test's transaction.
+   * The savepoints that a forked test process has created since the fork. Older savepoints do not exist on its new
+   * connection, so statements that refer to them must be rewritten. Set only while the process believes that its test's
+   * transaction is still open.
    */
   ownSavepoints: Set<string> | undefined
   /**
@@ -347,7 +350,10 @@ export class Session implements DriverClient {
     return result
   }
 
-  /** Sends messages and collects their replies. Adds a Flush, so that a pipeline can be cut after any Execute. */
+  /**
+   * Sends messages and collects their replies. Adds a Flush if needed, because the server would otherwise buffer its
+   * replies until the client's next Sync.
+   */
   async #send(messages: readonly Buffer[]): Promise<Buffer[]> {
     if (this._ended) throw new Error('the server has closed the connection')
     const untilReady = isOneOf(AWAITS_READY)(messages.at(-1))

@@ -21,9 +21,8 @@ export function labelOf({
   const lookedUp = statements
     .flatMap((one) => accessesOf(one, EMPTY_CATALOG))
     .flatMap(({ kind, keys }) => (kind === 'insert' ? [] : [...keys.values()]))
-  // A plain word may be a fixed part of the route even if it is sent to the database, as when `/orders/7/cancel` logs
-  // its action. So treat a word as a parameter only if the route's pattern is unknown and a query has filtered by that
-  // word.
+  // A word can appear in the SQL without being a parameter: `/orders/7/cancel` may insert "cancel" into a log. So a
+  // word counts as a parameter only if a query filters by it, and the framework has not reported the route's pattern.
   const isParameter = (text: string, at: number): boolean =>
     /^[a-z_-]*$/i.test(text)
       ? !route && at > 1 && text !== '' && lookedUp.includes(text.toLowerCase())

@@ -63,8 +63,8 @@ export interface HuntRecording {
 }
 
 /**
- * A transaction of the application. `shape` is its first query, without values. If the same query also begins a
- * transaction outside any call, both are assumed to come from a poller.
+ * A transaction of the application. `shape` is its first query without the values, and serves to recognize background
+ * work: if a transaction with that shape also runs between calls, this one probably does not belong to a call either.
  */
 interface Transaction {
   shape?: string
@@ -328,7 +328,8 @@ class Recorder {
   #note(active: Open | undefined, session: Session, group: Group): void {
     if (group.sql === undefined) return
     const { text, values, frames } = statementOf(group)
-    // During a recording, the Python adapter appends a call stack to the SQL only if it comes from background work.
+    // While recording, the Python adapter marks background work by appending a call stack to its SQL. A statement with
+    // that mark belongs to no call.
     const isMarked = frames !== undefined && group.note.frames === undefined
     const call = isMarked ? undefined : (active ?? this.#all[group.note.call ?? -1])
     const transaction = this.#transactions.get(session) ?? { call }
@@ -339,9 +340,9 @@ class Recorder {
       for (const table of writtenTables([{ task: '', text, values: [] }], EMPTY_CATALOG))
         this.#outsideWrites.add(table)
     if (call === undefined) return void (this.#all.length > 0 && this.#background.add(transaction))
-    // A statement certainly belongs to the call if the Node adapter says so, or if a Python or Ruby test is waiting for
-    // the call. Those tests often send the same queries between requests, so the statement could otherwise be mistaken
-    // for background work.
+    // A query that also runs between calls is normally treated as background work. Skip that guess if the sender is
+    // known. In Node, the adapter names the call. A Python or Ruby test is blocked during its call, so it cannot be the
+    // sender.
     const isCertain = group.note.call !== undefined || (call.source !== 'server' && !call.source.isNode)
     const statement = {
       task: '',
@@ -377,8 +378,8 @@ function callOf(call: Open, id: number, background: ReadonlySet<string>): Record
   if (second !== undefined) obstacles.add('uses more than one database')
   if (state === undefined)
     obstacles.add(`has no recorded rows (${problem ?? 'its database was not known yet'})`)
-  // Count the transactions with a write. If a transaction began before the call, it belongs to the test and hides the
-  // application's commits, so each write in it counts as one commit.
+  // Count the call's commits: one per transaction that writes. If the test has wrapped the call in a transaction, the
+  // commits that production would make are not visible, so assume one per write.
   const commits = new Set(
     sent.flatMap((one) =>
       mayWrite(one.statement.text, catalog) ? (one.transaction.call === call ? one.transaction : one) : [],

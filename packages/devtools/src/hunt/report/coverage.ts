@@ -45,8 +45,9 @@ export function coverageOf(
   const reasonOf = (call: RecordedCall): string => {
     if (call.statements.length === 0) return NO_SQL
     if (call.status >= 400) return call.status < 500 ? 'refused' : 'failed'
-    // A call counts as covered if a searched call sends the same SQL, or if all of its route's possible races are in
-    // shared code that was searched through another route.
+    // This call was not searched itself, but it still counts as covered in two cases:
+    // - Another call with the same SQL was searched.
+    // - Its route can only race in shared code, which was searched through another route.
     const isCovered = kinds.has(kindOf(call)) || (suspected.has(call.name) && !represented.has(call.name))
     return isCovered ? STATES.clean : 'no conflict suspected'
   }

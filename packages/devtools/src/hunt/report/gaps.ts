@@ -23,9 +23,9 @@ export function gapsOf(results: ReadonlyMap<Conflict, ConflictResult>): Gap[] {
         return [{ id: idOf(label, []), pair, reason: result.reason, remedy: result.remedy ?? '' }]
       const table = conflict.split?.first.table
       if (result.kind !== 'apart' || table === undefined || pair[0] === pair[1]) return []
-      // Some code paths of two routes can never run on the same row, so report no gap if any search got these routes to
-      // share a row of this table. For a write that may overwrite several routes, sharing a row with one of them is
-      // enough.
+      // These two calls used different rows, so they tested nothing. That is not a gap if other calls of the same
+      // routes did share a row of this table, because some code paths can never meet on one row. If a write was tested
+      // for lost updates against several routes, it is enough that one of them shared a row with it.
       const rivals = all.filter(
         (one) =>
           conflict.isOverwrite && one.conflict.isOverwrite && one.conflict.pair[0] === conflict.pair[0],

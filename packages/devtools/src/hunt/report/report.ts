@@ -116,7 +116,8 @@ export function isComplete(report: HuntReport): boolean {
 }
 
 /**
- * True if nothing could be searched because every pair of calls needed different rows, and the report lists no gaps.
+ * True if nothing was tested, because the two calls of every pair needed different test data (`apart`). False if the
+ * report lists coverage gaps, which already tell the user what is untested.
  */
 export function isAllApart(report: HuntReport): boolean {
   const pairs = conflictResultsOf(report)
@@ -179,7 +180,9 @@ function searchedRoutesOf(results: readonly ReportedResult[]): Set<string> {
   return new Set(results.flatMap(({ searchedRoutes = [] }) => searchedRoutes))
 }
 
-/** Returns the routes that have no verdict of their own, because another route was searched in their place. */
+/**
+ * Returns the routes that were not searched themselves, because another route with the same code was searched instead.
+ */
 export function sharingRoutesOf(report: HuntReport): string[] {
   return [...routeVerdictsOf(report)].flatMap(([route, kind]) => (kind === 'sharing' ? route : []))
 }
@@ -289,8 +292,8 @@ function groupPairs(
 const NEEDS_ALLOW = 'calls to outside services are not repeated without --allow'
 
 /**
- * Groups the pairs of routes without a verdict by the reason. Pairs whose calls need different rows are listed only if
- * nothing at all could be searched.
+ * Lists each reason why a search reached no verdict, with the pairs of routes that it affects. The reason that two
+ * calls need different test data (`apart`) is listed only if nothing at all could be searched.
  */
 export function reasonsOf(report: HuntReport): PairGroup[] {
   return groupPairs(report, (result) => {

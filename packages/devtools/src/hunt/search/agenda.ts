@@ -24,8 +24,9 @@ import type { Search } from './search.ts'
 export type Searched = Extract<PairVerdict, { kind: 'searched' }>
 
 /**
- * How the calls are adapted to a test that stubs the logged-in user, whose id differs from the recorded one. They
- * either run inside their own test, or are rewritten to use the ids of the test that is paused.
+ * How to replay calls if the tests stub the login. Such a stub returns a user from the current test run, whose id is
+ * not in the recorded rows. So the calls either run inside their own test (`isInOwnTest`), or are rewritten to use the
+ * ids of whichever test is paused (`borrowedIds`).
  */
 export type Stubbing = Pick<HuntScenario, 'isInOwnTest' | 'borrowedIds'>
 
@@ -33,7 +34,10 @@ export type Stubbing = Pick<HuntScenario, 'isInOwnTest' | 'borrowedIds'>
 export interface Candidate {
   readonly example: Example
   readonly relation: Relation
-  /** For Python and Ruby, the keys of the calls at which the tests must be forked. Otherwise empty. */
+  /**
+   * The calls before which a Python or Ruby test must be forked to replay this pair, such as `test_pay#2`. Empty for
+   * Node.
+   */
   readonly images: readonly string[]
   /** The remaining points at which the tests can be paused to try these calls. Empty once their search has finished. */
   entries: readonly StopCondition[]
@@ -48,8 +52,8 @@ export interface Candidate {
   stubbing?: Stubbing
   seen?: Pick<Searched, 'statements' | 'met' | 'passesFirst' | 'hasNotes'>
   /**
-   * Set while the search has paused to let other routes run. The conflict named here stays open, so that the search is
-   * resumed later.
+   * Set if the search of these calls was suspended to give other routes a turn. This is the conflict that was being
+   * searched. It stays open, so that the search resumes later.
    */
   pausedFor?: Conflict | undefined
   readonly deeper: ConflictResult[]
@@ -59,14 +63,15 @@ export interface Candidate {
 const SERVED: StopCondition = { script: '', operations: [] }
 
 /**
- * A *near miss* is a pair of calls that accessed the same row, but did not send the conflicting statements. After this
- * many, the conflict is closed, because its two code paths probably cannot run on the same row.
+ * The search gives up on a conflict after this many *near misses*. In a near miss, both calls use the same row, but
+ * take code paths without the statements that may race. If that repeats, those statements probably never meet on one
+ * row.
  */
 const NEAR_MISSES = 2
 
 /**
- * Once this many of a route's candidates have failed even inside their own tests, the hunt stops restarting the tests
- * to pause them at that route's requests.
+ * The last resort for replaying a request is to restart the tests, and pause inside the test that sent it. Restarts are
+ * slow, so the hunt stops doing this for a route once it has failed this many times.
  */
 const OWN_TEST_FAILURES = 2
 
@@ -87,7 +92,7 @@ export class Agenda {
   readonly #candidates = new Map<Example, Candidate>()
   /** For each conflict whose interleaving has run, the pair of calls that ran it. Keyed by the conflict's id. */
   readonly #searchedBy = new Map<string, Candidate>()
-  /** Maps each candidate that has produced a finding to the conflicts that it belongs to. */
+  /** The pairs of calls that have exposed a race, each with the conflicts that it was chosen to test. */
   readonly #finders = new Map<Candidate, readonly Conflict[]>()
   readonly #ownTestFailures = new Map<string, number>()
   /**
@@ -114,8 +119,8 @@ export class Agenda {
   }
 
   /**
-   * Returns the conflict's candidates whose search has not ended. If the search of one candidate has paused for this
-   * conflict, returns only that candidate.
+   * Returns the pairs of calls that can still be tried for this conflict. If the search of one pair was suspended
+   * halfway, returns only that pair, so that it is finished first.
    */
   pendingOf(conflict: Conflict): Candidate[] {
     const all = this.candidatesOf(conflict)
@@ -161,7 +166,7 @@ export class Agenda {
       )
   }
 
-  /** Makes each candidate try pausing inside its own test first, before any other point in the test run. */
+  /** From now on, prefers to replay each call inside the test that sent it, where that test's mocks are active. */
   preferOwnTests(): void {
     const isLater = ({ occurrence }: StopCondition) => Number(occurrence === undefined)
     for (const candidate of this.#candidates.values())
@@ -169,8 +174,8 @@ export class Agenda {
   }
 
   /**
-   * Call this when some calls worked only with a test's stub. Missing stubs probably explain the earlier failures too,
-   * so this resets the failure counts, and from now on prefers to run each call inside its own test.
+   * Call this when a replay has shown that the tests stub the login. That probably explains why earlier replays failed,
+   * so their failures are forgotten. From now on, each call is preferably replayed inside the test that sent it.
    */
   noteStub(): void {
     if (this.#hasStubs) return
@@ -179,7 +184,7 @@ export class Agenda {
     for (const candidate of this.#candidates.values()) candidate.failures = 0
   }
 
-  /** Call this when a candidate has failed even in its own test. */
+  /** Call this when a request could not be replayed even inside the test that sent it. See `OWN_TEST_FAILURES`. */
   noteOwnTestFailure({ example: [{ name }] }: Candidate, result: ConflictResult): void {
     const count = (this.#ownTestFailures.get(name) ?? 0) + 1
     this.#ownTestFailures.set(name, count)
@@ -221,8 +226,8 @@ export class Agenda {
   }
 
   /**
-   * Returns the candidates to search with --schedules: all that worked in the first pass, plus one untried candidate
-   * for each pair of routes that those do not cover.
+   * Returns the pairs of calls to search with --schedules. These are all pairs that were replayed successfully. If two
+   * routes have no such pair, one of their untried pairs is added.
    */
   explorable(): Candidate[] {
     const all = [...this.#candidates.values()].filter(({ relation }) => relation !== 'crash')
@@ -278,8 +283,9 @@ export class Agenda {
   }
 
   /**
-   * For a possible lost update between two routes, returns a candidate in which the same write has already caused a
-   * lost update. If there is one, this conflict needs no search, because the same fix protects against every route.
+   * Looks for an earlier finding that makes this search unnecessary, and returns the calls that exposed it. Once a
+   * write is known to overwrite one route's changes, testing it against other routes adds nothing, because the fix is
+   * the same.
    */
   #overwriterOf({ isOverwrite, pair: [route], split }: Conflict): Candidate | undefined {
     if (!isOverwrite) return undefined
@@ -296,9 +302,9 @@ export class Agenda {
   }
 
   /**
-   * If the conflict is between two different requests of one route, returns the candidate in which such requests have
-   * already lost an update or exceeded a limit in the same table. This conflict needs no search then, because the
-   * report would merge its finding with the earlier one.
+   * Like `#overwriterOf`, but for two different requests to one route. If that route has already lost an update or
+   * exceeded a limit in this table, the report would merge any new finding with that one. Returns the calls that
+   * exposed the earlier race, so that this search can be skipped.
    */
   #earlierRaceOf(conflict: Conflict): Candidate | undefined {
     const isOfRoute = ({ relation, pair: [a, b] }: Conflict) =>
@@ -312,7 +318,10 @@ export class Agenda {
     )
   }
 
-  /** Returns the first candidate with a finding that matches `isFinding`, and a conflict that matches `isConflict`. */
+  /**
+   * Returns the first pair of calls that has exposed a race. The arguments filter by the race and by the tested
+   * conflict.
+   */
   #finderOf(
     isFinding: (finding: HuntFinding) => boolean,
     isConflict: (conflict: Conflict) => boolean,
@@ -326,8 +335,8 @@ export class Agenda {
   }
 
   /**
-   * Returns the candidates whose calls have worked and used the same row, even if they have not sent the statements of
-   * the conflict.
+   * Returns the pairs of calls that were fully searched and used the same row, whether or not they reached the
+   * statements that may race. See `NEAR_MISSES`.
    */
   #nearMissesOf(conflict: Conflict): Candidate[] {
     const hasMet = ({ seen }: Candidate) =>
@@ -349,10 +358,11 @@ function wasSearched(candidate: Candidate): boolean {
 function decides(candidate: Candidate, { relation, split }: Conflict): boolean {
   const { result, seen } = candidate
   if (!isFinished(candidate)) return result?.kind === 'doubtful'
-  // A remark means that a crash lost some writes, but no later request failed. Keep the check open in that case,
-  // because the requests that follow another candidate may reveal the damage.
+  // A crash check leaves a remark if writes were lost but no later request failed. That is inconclusive, because the
+  // later requests of another test may still reveal the damage.
   if (relation === 'crash') return result?.remarks === undefined
-  // If the request is rejected even when it runs first, the other call did not cause that, so this pair proves nothing.
+  // This pair was chosen because call A seemed to cause the rejection of call B. If B is rejected even when it runs
+  // first, that guess was wrong, and the pair proves nothing.
   if (relation === 'refusal') return seen?.passesFirst === true
   if (relation !== 'two calls' || split === undefined) return true
   const { first, next, rival } = split

@@ -26,8 +26,8 @@ type Progress =
     }
 
 /**
- * The result of a conflict. It can have findings even without a verdict, because each pair of calls is searched
- * separately.
+ * The result of searching a possible race. It can be unfinished and still have findings, because one pair of calls may
+ * have exposed a race while others are yet to be searched.
  */
 export type ConflictResult = Progress & {
   readonly findings: readonly HuntFinding[]

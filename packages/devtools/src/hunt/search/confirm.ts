@@ -64,15 +64,21 @@ export interface RunCounts {
 }
 
 /**
- * The fraction of the timeout that the deeper search leaves for trying fixes. It also caps the time for any one race.
+ * The fraction of the timeout that is reserved for trying fixes, and that the optional deeper search may not use. It is
+ * also the most that the fixes for a single race may take.
  */
 const REMEDY_SHARE = 0.2
 /**
- * Each part of the deeper search has a budget of runs: `share` of the number in the first pass, but at least `minRuns`.
- * `schedules` is the default maximum number of schedules for one pair of calls.
+ * Limits the deeper search, which follows once every conflict has been searched.
+ * - `share`: each of its three parts (see `Agenda.deeper`) may make this fraction of the runs of the first pass.
+ * - `minRuns`: each part may always make this many runs.
+ * - `schedules`: the default maximum number of interleavings for one pair of calls.
  */
 const DEEPER = { share: 0.1, minRuns: 20, schedules: 24 }
-/** For the `count` most harmful races, fixes are tried as soon as the race is found, for up to `seconds` each. */
+/**
+ * Fixes are normally tried last. For the `count` most harmful races, they are tried at once, for up to `seconds` per
+ * race, so that the report has them even if the hunt times out.
+ */
 const FIRST_REMEDIES = { count: 3, seconds: 20 }
 const START_MS = 60_000
 /**
@@ -103,11 +109,13 @@ interface Visit {
   /** False once the host has failed, or once no more than `reserveSeconds` of the timeout are left. */
   goesOn(reserveSeconds?: number): boolean
   /**
-   * The recorded call at which the tests are paused, if that is inside a test. Other calls can use that test's stubs.
+   * The request at which a test is paused, if a specific one was chosen. If that test stubs the logged-in user, calls
+   * from other tests can borrow that user. See `plan/borrowed-stub.ts`.
    */
   readonly lender: RecordedCall | undefined
   /**
-   * True if the last calls worked only after being adapted to the paused test's stub, so the next calls try that first.
+   * True if the paused test seems to stub the logged-in user, because the last calls worked with that test's ids in
+   * place of the recorded ones. The next calls then try that test's ids first.
    */
   needsStub: boolean
 }
@@ -134,8 +142,8 @@ export class Confirmation {
   readonly #overrun = new AbortController()
   #overrunTimer: NodeJS.Timeout | undefined
   /**
-   * The candidates that the deeper search has yet to explore with --schedules. Always empty without that option, and
-   * undefined until the deeper search begins.
+   * With --schedules, the pairs of calls that are still waiting for their extra interleavings. Without that option, the
+   * set is empty. Undefined until the deeper search begins.
    */
   #unexplored: Set<Candidate> | undefined
   /** When the application first became ready. The timeout is measured from here, so it includes any restarts. */
@@ -235,8 +243,8 @@ export class Confirmation {
       const needs = alike.map(({ images }) => images)
       return forkEntries(packImages(needs, calls))[entry.tests ? 0 : 1]
     }
-    // To reach a later test file, the command may have to run all earlier ones again. So if the requests come from
-    // several files, begin by pausing at the suite's first request, where most calls can be replayed too.
+    // Pausing in a later test file is slow, because all earlier files may have to run first. Most requests can be
+    // replayed from any file, so on the first start, pause at the suite's very first request.
     const isLate = calls.some(({ request, script }) => request !== undefined && script !== entry.script)
     const isRequest = entry.request !== undefined && entry.operations.length === 0
     return isFirst && isLate && isRequest ? { ...EARLIEST, ports: entry.ports } : entry
@@ -254,7 +262,10 @@ export class Confirmation {
       await this.#counted(host, 'remedies', () => this.#tryRemedies(host, entry, goesOn))
   }
 
-  /** Adds the runs that `work` makes to the count of `phase`, except for those that a nested `#counted` has added. */
+  /**
+   * Calls `work`, and adds its runs to the statistics of `phase`. If phases are nested, a run counts only for the inner
+   * one.
+   */
   async #counted(host: Host, phase: keyof RunCounts, work: () => Promise<void>): Promise<void> {
     const uncounted = () => host.runs - Object.values(this.runs).reduce((sum, count) => sum + count)
     const before = uncounted()
@@ -263,8 +274,8 @@ export class Confirmation {
   }
 
   /**
-   * Searches the open conflicts until none is left that this host can run, or until the application should be restarted
-   * to give another route its turn.
+   * Searches every open conflict that the running application can replay. Returns early if it is the turn of a route
+   * for which the tests must be restarted.
    */
   async #firstPass(visit: Visit): Promise<void> {
     const { entry, wanted, startSeconds } = visit
@@ -274,8 +285,8 @@ export class Confirmation {
       this.#agenda.pendingOf(conflict).some((one) => fitness.isLeft(one))
     for (let isFirst = true; visit.goesOn(); isFirst = false) {
       const open = this.#rounds.inSearchOrder(this.#agenda.open())
-      // Begin with the calls for which the application was started. Their search shows whether the paused test has a
-      // stub.
+      // Begin with the calls that this pause point was chosen for. Replaying them reveals whether the paused test stubs
+      // the logged-in user. If it does, all later calls need that user's id too (see `needsStub`).
       const [conflict, candidate] =
         (isFirst ? this.#nextAmong(open, (one) => one === wanted && fitness.accepts(one)) : undefined) ??
         this.#nextAmong(open, (one) => fitness.accepts(one)) ??
@@ -324,8 +335,8 @@ export class Confirmation {
       candidate.entries = isHopeless ? [] : rest
       candidate.failures += 1
       if (isOwn && entry.occurrence !== undefined) this.#agenda.noteOwnTestFailure(candidate, result)
-      // From now on, prefer pausing inside each call's own test. That works wherever pausing at the start of the file
-      // does, and the test's stubs are active too.
+      // The calls failed although their own test file was paused, so they may need a mock that only their test sets up.
+      // From now on, prefer to pause inside the test that sent each call. That also works for calls that need no mock.
       else if (isOwn) this.#agenda.preferOwnTests()
       // Keep the reason for the first failure, which is usually more informative than those of the fallbacks.
       if (isOwn) candidate.result ??= result
@@ -342,8 +353,8 @@ export class Confirmation {
   }
 
   /**
-   * Tries the calls in two ways: with their recorded ids, and with ids that fit the stub of the paused test. Stops at
-   * the first way that works.
+   * Replays the calls in up to two ways, until one works: with their recorded ids, or with the ids of the paused test.
+   * The latter is needed if that test stubs the login, because every request then runs as that test's user.
    */
   async #attemptEachWay(
     visit: Visit,
@@ -368,7 +379,8 @@ export class Confirmation {
       if (visit.needsStub) this.#agenda.noteStub()
       return attempt
     }
-    // If both ways fail, report the failure with the stub. Without the stub, a request is usually just unauthorized.
+    // If both ways fail, report the attempt with the paused test's ids. The other error usually just says
+    // "unauthorized".
     return failures.get(stubbed ?? (ways[0] as Stubbing)) as Attempt
   }
 
@@ -411,7 +423,7 @@ export class Confirmation {
     return { result, state: result.kind === 'unknown' ? 'failed' : 'ended' }
   }
 
-  /** Tries the remedies of this candidate's races, if they are among the most harmful so far. */
+  /** Tries fixes for the races that this pair of calls has exposed, if they are among the most harmful so far. */
   async #tryFirstRemedies(host: Host, candidate: Candidate): Promise<void> {
     for (const [id, finder] of this.#races.withoutRemedy(FIRST_REMEDIES.count)) {
       const seconds = Math.min(FIRST_REMEDIES.seconds, this.#secondsLeft() + GRACE_SECONDS)
@@ -421,9 +433,10 @@ export class Confirmation {
   }
 
   /**
-   * Searches one candidate.
-   * @param isOwn false if the host is paused in another test file, which may run another application. The first call
-   *   must then send its recorded statements, to prove that it runs the same code.
+   * Searches one pair of calls for races.
+   *
+   * @param isOwn false if the tests are paused in a different file than the calls came from. That file may test another
+   *   application, so the search then checks that the first call still sends its recorded SQL.
    */
   #search(
     host: Host,
@@ -502,8 +515,10 @@ export class Confirmation {
 }
 
 /**
- * Returns how to adapt the calls to the stubs of the test that is paused at the call `lender`, or undefined if that is
- * not possible.
+ * Decides how to adapt the calls in case the paused test stubs the logged-in user. Returns undefined if they cannot be
+ * adapted.
+ *
+ * @param lender the request at which the test is paused
  */
 function stubbingOf(
   { example: [call] }: Candidate,

@@ -21,7 +21,9 @@ export interface HalfDone {
   /** The kinds of write that were committed before the crash, such as `insert into account`. */
   readonly left: readonly string[]
   readonly missing: readonly string[]
-  /** The status of the retry. Undefined if the client had its response before the crash. */
+  /**
+   * The HTTP status of the client's retry. Undefined if the crash came after the response, so that there is no retry.
+   */
   readonly retry: number | undefined
   /** A later request that no longer works after the crash. Its `index` is its position among the scenario's actions. */
   readonly affected: Affected | undefined
@@ -57,7 +59,7 @@ export interface CrashCheckOptions {
    * slow.
    */
   readonly isThorough?: boolean
-  /** After this time, the check does not go on to another commit. Without this option, all commits are checked. */
+  /** A time budget. Once it is used up, the remaining commits are not checked. By default, there is no limit. */
   readonly sliceSeconds?: number
 }
 
@@ -72,8 +74,8 @@ const KEY_HEADER = /signature|hmac|idempotency/
  */
 const REQUEST_ID = /request-id/
 /**
- * One extra run advances every sequence by this much. It then generates different ids than the first run, which teaches
- * the comparison to ignore them like random values.
+ * To learn which values are generated ids, the request runs once more with every sequence advanced by this much. The
+ * ids then differ between the two runs, so later comparisons know to ignore them.
  */
 const SEQUENCE_SHIFT = 1_000n
 
@@ -106,8 +108,8 @@ export async function checkCrash(
   const once = effects.of(whole)
   const twice = effects.of(second.rows)
   /**
-   * Returns the changes that a complete request makes, but that are missing from `end`. After a retry, it is also fine
-   * if the request took effect twice or not at all, because an atomic request could have the same outcome.
+   * Returns the changes that a crash has lost: those that a complete request makes, but that `end` lacks. Returns none
+   * if a retried request took effect twice or not at all, because that can also happen to a fully atomic request.
    */
   const missingIn = (end: Change[], isRetried: boolean): Change[] =>
     isRetried && (end.length === 0 || (end.length === twice.length && minus(end, twice).length === 0))
@@ -127,8 +129,8 @@ export async function checkCrash(
     const missing = missingIn(end, retry !== undefined)
     if (missing.length === 0) continue
     leavesRowsOut = true
-    // Send the later requests only if the retry has repeated none of the request's writes. A retry that inserts another
-    // row would shift the generated ids, and break later requests for that reason alone.
+    // To look for damage, replay the requests that followed in the test. Skip that if the retry has made any of the
+    // request's writes. A second insert, for example, shifts the generated ids, which alone would break those requests.
     const isStuck = !minus(end, left).some((one) => once.some(({ kind }) => kind === one.kind))
     if (isStuck) control ??= await laterResults(actions, replayer, continued(whole))
     const affected =
@@ -160,7 +162,8 @@ function reachesLast(control: readonly string[] = []): boolean {
 }
 
 /**
- * Says why a crash can separate the writes, and finds the two writes to show.
+ * Explains why the request is not atomic, for example because it uses no transaction. Also returns two writes for the
+ * report: the last one before the crash, and the first one that was lost.
  * @param at the index of the last commit before the crash
  */
 function causeOf(

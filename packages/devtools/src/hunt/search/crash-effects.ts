@@ -1,8 +1,10 @@
 /**
- * Describes the *effect* of a request, its changes to the rows, in a form that can be compared between runs. Pure.
+ * Describes how a request has changed the rows (its *effect*), in a form that can be compared between runs. Pure.
  *
- * An effect omits times and the tables of login sessions. It also omits the deletion of a row that has not expired yet,
- * because such a row is probably a token that was used up. All random values and generated ids count as equal.
+ * The comparison ignores:
+ * - timestamps, and differences between random values or generated ids;
+ * - the tables of login sessions;
+ * - the deletion of a row with a future expiry time, which is probably a one-time token that was used up.
  */
 import { differenceOf, GENERATED } from '../../race/oracle/difference.ts'
 import { learnNoise } from '../../race/oracle/learn-noise.ts'
@@ -21,7 +23,10 @@ export interface Change {
 /** Matches dates, and numbers that may be seconds, milliseconds or microseconds since 1970. */
 const TIME = /\d{4}-\d\d-\d\d(?:[T ]\d\d:\d\d[\d:.]*(?:Z|[+-][\d:]+)?)?|\b(\d{10})(?:\d{3}){0,2}(?:\.\d+)?\b/g
 const YEAR_MS = 365 * 86_400_000
-/** The name of a marker column. It is added to a deleted row that holds a future time, so that `of` omits the row. */
+/**
+ * A deleted row with a future timestamp is probably a used one-time token. Such a row is marked with an extra column of
+ * this name, so that `Effects.of` ignores the deletion.
+ */
 const UNEXPIRED = ' unexpired'
 
 export class Effects {
@@ -84,12 +89,13 @@ export class Effects {
 }
 
 /**
- * Returns a function that replaces newly generated ids and tokens in a snapshot with their recorded values, and merges
- * the result into `recorded`. A replayed request generates new values, but the test's later requests still refer to the
- * recorded ones, and would otherwise fail.
+ * Returns a function that adapts a snapshot, so that the test's later requests can run on it. A replayed request
+ * generates new ids and tokens, but those requests still send the recorded ones. So the function puts the recorded
+ * values back, and merges the result into `recorded`.
  *
- * `before` holds the rows before the request, `whole` the rows after a complete replay, and `recorded` the rows after
- * the request in the recording.
+ * - `before`: the rows before the request.
+ * - `whole`: the rows after a replay without a crash.
+ * - `recorded`: the rows after the request in the recording.
  */
 export function asRecorded(
   { before, whole, recorded }: Record<'before' | 'whole' | 'recorded', DatabaseState>,

@@ -105,8 +105,8 @@ export async function repeatCrash(
 }
 
 /**
- * Checks again with only the requests that the finding needs. Returns undefined if the harm does not repeat,
- * and `inconclusive` if the check failed or did not even see the missing rows.
+ * Confirms a finding by repeating the crash check with fewer follow-up requests. Returns undefined if writes are lost
+ * again, but without the same damage. Returns `inconclusive` if the check failed, or if no writes were lost this time.
  */
 async function confirmed(
   scenario: CrashScenario,

@@ -24,7 +24,10 @@ export interface Commit {
 
 interface Write {
   readonly step: Step
-  /** How many commits the request had made when this write's transaction began. Undefined without a BEGIN. */
+  /**
+   * How many commits the request had made when this write's transaction began. This reveals whether another write was
+   * committed outside that transaction while it was open. Undefined if there was no BEGIN.
+   */
   readonly commitsBeforeBegin: number | undefined
 }
 

@@ -9,11 +9,14 @@ import { canRunAt } from '../plan/scenario.ts'
 import type { Candidate } from './agenda.ts'
 
 /**
- * A host stops trying calls once this many routes have failed on it in a row, provided that more routes have failed
- * than worked. Its paused test probably runs a different application, or has a stub that breaks the calls.
+ * If this many routes in a row cannot be replayed, the paused test probably runs a different application, or has a mock
+ * that breaks them. The search then stops trying calls there, unless at least half of the routes so far have worked.
  */
 const FAILED_ROUTES_MAX = 3
-/** Once a pair of calls has failed on this many hosts, it is retried only while its own test file is paused. */
+/**
+ * Calls are first tried wherever the tests happen to be paused. After this many failures, they are only tried while the
+ * test file that sent them is paused.
+ */
 const FAILED_HOSTS_MAX = 2
 
 /** Tracks which routes work on one host, so that no time is spent on calls that are likely to fail there. */
@@ -35,8 +38,9 @@ export class Fitness {
   }
 
   /**
-   * True if this host should try the candidate now. If the candidate is not worth trying, this host's pause point is
-   * also removed from its `entries`, so that the tests are not restarted just to pause at the same point again.
+   * True if this pair of calls should be tried on the running application. If the pair is likely to fail here, this
+   * also removes the current pause point from `candidate.entries`, so that the tests are not restarted to try it there
+   * later.
    */
   accepts(candidate: Candidate): boolean {
     if (!this.isLeft(candidate)) return false
@@ -85,8 +89,8 @@ export function canRun(candidate: Candidate, entry: StopCondition): boolean {
 }
 
 /**
- * True if an attempt with the tests paused at `entry` makes an attempt at `own` unnecessary. For Python and Ruby,
- * running all tests covers running a subset, but not the other way round.
+ * True if calls that were tried at the pause point `entry` need not be tried at `own`. Normally the two must be equal.
+ * For Python and Ruby, a run of the whole suite also makes a run of selected tests unnecessary.
  */
 function covers(entry: StopCondition, own: StopCondition): boolean {
   return entry.isForked && own.isForked

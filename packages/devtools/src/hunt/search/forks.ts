@@ -88,8 +88,8 @@ interface Image extends ImageStart {
 }
 
 /**
- * A fork is killed if no statement arrives for this long. That is just before the scheduler would report a stall, so
- * that the error can name the fork's problem.
+ * A forked test process is killed if it sends no SQL for this long. This is just under the scheduler's own timeout, so
+ * that the user gets a specific error instead of a generic one about a stall.
  */
 const SILENT_MS = STALL_MS - 1_000
 
@@ -286,7 +286,8 @@ export class ForkedTests {
       image.remarks = remarks
       return { response: { ...response, bytes: Buffer.from(response.body) } }
     }
-    // A request from another test has failed, but this image's own call may still work, so do not mark it as broken.
+    // The process was sending a request from another test. It may still be able to replay its own request, so do not
+    // mark it as broken.
     if (order.request !== undefined) throw new Error(`it ${outcome.problem} in another test`)
     const cause = outcome.needsThread ? '. Threads do not survive a fork: use --serve' : ''
     image.problem = `the call ${key} ${outcome.problem} in a fork of its test${cause}`
@@ -332,9 +333,10 @@ export class ForkedTests {
 }
 
 /**
- * Marks the sessions whose transaction belongs to the test: it was open before the call, and the call does not end it.
- * A fork starts outside such a transaction, as a request does in production. Also notes whether the call begins its
- * transactions itself. If it relies on its driver to do so, the proxy has to begin one for the fork.
+ * Records how a forked process must restore the transaction of each database session:
+ * - `isHeldByTest`: the call never commits or rolls back, so any open transaction belongs to the test. The fork starts
+ *   outside that transaction, as a request does in production.
+ * - `beginsItself`: the call begins its own transactions. If it leaves that to its driver, the proxy has to send BEGIN.
  */
 function markHeldSessions({ connections, statements, senders, sessions }: Image): void {
   for (const [at, { port, isAutocommit }] of connections.entries()) {
@@ -342,8 +344,8 @@ function markHeldSessions({ connections, statements, senders, sessions }: Image)
     const sent = statements.filter((_, step) => senders[step] === port)
     if (session === undefined) continue
     session.isHeldByTest = !sent.some((one) => hasKind(one, 'commit') || hasKind(one, 'rollback'))
-    // Inside a test's transaction, the application's BEGIN arrives as a savepoint. SQLAlchemy's savepoints are not
-    // treated as a BEGIN, because the application may have requested them explicitly.
+    // If the call starts with a savepoint, that normally stands for a BEGIN inside the test's transaction. SQLAlchemy
+    // is an exception, because its savepoint may be a nested transaction that the application has asked for.
     const { kind, savepoint = '' } = analyze(sent[0]?.text ?? '')[0] ?? {}
     session.beginsItself = isAutocommit || (kind === 'savepoint' && !savepoint.startsWith('sa_savepoint_'))
   }

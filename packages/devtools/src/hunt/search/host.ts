@@ -66,8 +66,9 @@ export interface Host {
   /** Tries possible fixes for a finding, until one removes the race. */
   remedy(search: RemedySearch): Promise<RemedyResult[]>
   /**
-   * True if the call behaved as recorded when its Python or Ruby test ran again. If its replay still fails, the cause
-   * is not a skipped test, so running the whole suite would not help.
+   * True if the call behaved as recorded when its Python or Ruby test ran again. The search first runs only selected
+   * tests, and this shows that the call does not depend on the skipped ones. Running the whole suite would not help
+   * then.
    */
   isAsRecorded(call: RecordedCall): boolean
   /** Runs actions serially, with the clock and login that worked for the last search, and returns what they did. */
@@ -86,7 +87,7 @@ interface HostOptions {
   readonly signal: AbortSignal
 }
 
-/** How long to wait for a search after its timeout, because a search always completes its serial runs. */
+/** How long a search may overrun its timeout. It needs some slack, because it always finishes its serial runs. */
 const OVERTIME_MS = 60_000
 const PAUSE_MS = 10_000
 const QUIET_MS = 30
@@ -381,8 +382,8 @@ class RunningCopy implements Server {
   }
 
   /**
-   * Returns the database to search. That is the recorded one if the application has connected to it again, and
-   * otherwise the one that it used last, because tests may choose a new database name in each run.
+   * Returns the database to search, normally the one from the recording. But tests may choose a new database name in
+   * each run, so the fallback is the database that the application used last.
    */
   async #findDatabase(owner: object | undefined): Promise<UsedDatabase> {
     const { recorded } = this.#options

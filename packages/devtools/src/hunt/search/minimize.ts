@@ -125,8 +125,10 @@ function headerRemovalsOf({ actions }: Scenario): Removal[] {
 }
 
 /**
- * Applies the removals. For an experiment, a removed table is emptied, because an omitted one would keep its rows in
- * the database. In the final scenario, it is omitted.
+ * Returns the scenario without the given parts.
+ *
+ * @param tables how to remove a table. Use `omit` for the race file, but `empty` for a trial run, because an omitted
+ *   table would keep whatever rows it has in the database.
  */
 function without<S extends Scenario>(scenario: S, removals: readonly Removal[], tables: 'empty' | 'omit'): S {
   const sent = JSON.stringify(scenario.actions.map(({ request, login }) => [request, login?.request]))
@@ -155,8 +157,8 @@ function stateWithout(
   const tables = Object.entries(state.tables).flatMap(([name, table]): [string, TableState][] => {
     if (isRemoved(name)) return mode === 'omit' ? [] : [[name, { ...table, rows: [] }]]
     const isHidden = table.columns.map((column) => isRemoved(name, column))
-    // The row number keeps hidden values unique. A value that a request sends is not hidden, because the race file has
-    // it in that request anyway.
+    // Replace each secret with `hidden-<row number>`, so that unique constraints still hold. Keep a value that a
+    // request sends, because the race file contains that request anyway.
     const rows = table.rows.map((row, number) =>
       row.map((value, at) => (isHidden[at] && value && !sent.includes(value) ? `hidden-${number}` : value)),
     )

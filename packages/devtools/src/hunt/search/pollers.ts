@@ -15,7 +15,10 @@ import type { Activity } from './activity.ts'
 export const POLLER_MS = 1_100
 /** How often a statement must arrive while no request is running, before it is attributed to a background poller. */
 const MIN_ARRIVALS = { usual: 2, ifRequestsSendIt: 5 }
-/** The pool is assumed to be exhausted if this many pollers are paused, and no statement arrives for this long. */
+/**
+ * Each paused poller holds a pooled connection. If `pausedPollers` of them are paused and no statement arrives for
+ * `silenceMs`, the request is probably waiting for a free connection.
+ */
 const EXHAUSTED_POOL = { pausedPollers: 3, silenceMs: 100 }
 const RESUME_INTERVAL_MS = 20
 

@@ -49,14 +49,15 @@ const SETTINGS = ['no cache', 'advancing clock', 'warm cache', 'new login', 'rec
 const FORK_SETTINGS = ['recorded clock', 'looping clock', 'warm cache'] as const
 export type Setting = (typeof SETTINGS | typeof FORK_SETTINGS)[number]
 /**
- * The period of `looping clock`. It is longer than a second, so that serial runs still show which values depend on the
- * time.
+ * How often the setting `looping clock` resets the time. This is over a second, so that timestamps in whole seconds
+ * still differ between runs. That is how the search recognizes them.
  */
 const LOOP_MS = 2_000
 /**
- * With `recorded clock`, a forked test's clock starts this long after the time at which the test was paused. The search
- * assumes that a very recent timestamp was written by the current run. Without the offset, it would wrongly assume that
- * for the test's own rows, but only in the first few runs. The offset also allows for rounding to seconds.
+ * With the setting `recorded clock`, a replay's clock starts this long after the moment at which its test was paused.
+ *
+ * The search assumes that a very recent timestamp was written by the current run. The offset makes the rows from the
+ * test's setup look old enough from the first run on, even if their timestamps are rounded to seconds.
  */
 const AFTER_IMAGE_MS = 1_600
 
@@ -65,7 +66,7 @@ export function settingsFor(
   { actions: [{ image }] }: HuntScenario | CrashScenario,
   last: Setting,
 ): Iterable<Setting> {
-  // Each fork starts from the memory of its test, with the same caches and login. So only the clock can matter.
+  // A forked test starts every replay with the same caches and login, so only the clock settings are worth trying.
   return image === undefined ? new Set([last, ...SETTINGS]) : FORK_SETTINGS
 }
 
@@ -96,8 +97,9 @@ export class Preparer {
   }
 
   /**
-   * If the scenario relies on a stub of the paused test, returns it with that test's request, rows or ids. Otherwise
-   * returns it unchanged.
+   * Adapts the scenario to the paused test, if it depends on one of that test's stubs, such as a fake login. The stub
+   * knows only the ids of the current test run, so those replace the recorded ones. Other scenarios are returned
+   * unchanged.
    */
   resolved<S extends HuntScenario | CrashScenario>(scenario: S): S {
     if (!usesStub(scenario)) return scenario
@@ -210,10 +212,11 @@ export class Preparer {
   }
 
   /**
-   * Chooses the process for action B. Normally that is the second application instance, so that an in-memory mutex
-   * cannot hide a race. But an operation or a test's stub is a closure over ids and secrets that differ between
-   * processes. If that makes B behave differently in the second instance, B runs in the same process as A, on its
-   * `guest` server.
+   * Chooses the process for action B. Normally A and B run in separate processes, so that an in-memory mutex cannot
+   * hide a race.
+   *
+   * But a stubbed login or a callback of `hunt.operation` may hold ids that are valid in only one process. In that
+   * case, B is tried in both. If it behaves differently, it runs in A's process, through the `guest` server.
    */
   async secondServer(scenario: HuntScenario): Promise<Server> {
     const [{ guest }, second] = this.#application.servers
@@ -247,8 +250,8 @@ export class Preparer {
   }
 
   /**
-   * For a call in a forked test, returns the rows before that call and before the test's next call. They come from the
-   * current test run, because the forked process refers to that run's ids instead of the recorded ones.
+   * Returns the rows before and after a call of a Python or Ruby test. They come from the current test run instead of
+   * the recording, because the forked test process holds the ids of the current run.
    */
   #forkedRows({ actions: [{ image }] }: HuntScenario | CrashScenario) {
     if (image === undefined) return undefined

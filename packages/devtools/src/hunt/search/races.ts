@@ -68,9 +68,8 @@ export class Races {
   }
 
   /**
-   * True if this race needs no confirmation, because its id is already known, or because the report would show a known
-   * race instead. The latter applies if the known race has the same code and kind of harm, but damages more of the same
-   * data.
+   * True if confirming this race would add nothing to the report. Either its id is already known, or a known race is a
+   * worse case of it: one with the same code and kind of harm, which damages more tables or columns.
    */
   isKnown(finding: RaceFinding, scenario: HuntScenario, calls: Calls): boolean {
     return identify([finding], originOf(scenario, calls, this.#project.root)).some(
@@ -104,8 +103,8 @@ export class Races {
   }
 
   /**
-   * Tries fixes for a race, at most once per hunt. They are skipped for good if the race was not reproduced on this
-   * host.
+   * Tries fixes for a race. Does nothing unless the race was reproduced on `host`, the running application. Either way,
+   * the race is marked as tried, so that the hunt does not return to it.
    */
   async tryRemedies(host: Host, id: string, seconds: number): Promise<void> {
     this.#untried.delete(id)
@@ -124,8 +123,8 @@ export class Races {
   }
 
   /**
-   * Returns the latest version of each finding, without duplicates, most harmful first. Findings in which only a
-   * response body differs are dropped, except that one is kept if there is nothing worse.
+   * Returns the latest version of each finding, without duplicates, most harmful first. A mere difference in a response
+   * body is the mildest kind. At most one of those is returned, and only if there is nothing worse.
    */
   latest(findings: readonly HuntFinding[]): HuntFinding[] {
     return [...new Set(findings.map(({ id }) => this.#first.get(id) as HuntFinding))]
@@ -159,9 +158,9 @@ export class Races {
       const isNew = !this.#first.has(id)
       if (!sightings.has(id)) sightings.set(id, { finding, calls, catalog })
       this.#gather(shown, finding)
-      // To decide whether this finding needs a race file, compare it only with findings in the same code. The report
-      // may currently group it under a worse finding in other code, but separates the two if a later search shows that
-      // other routes share that code. Each then needs its own file.
+      // Only the worst finding of a group gets a race file. Group by the racing code here, although the report may also
+      // group findings from different code. A later search can break up such a group, and each part then needs its own
+      // file.
       const ofSameCode = this.all.filter(({ cause }) => cause.code === shown.cause.code)
       if (isNew && this.#shownIds(ofSameCode).includes(id)) {
         const needed = await neededPartOf(verdict, finding, host)
@@ -191,7 +190,7 @@ export class Races {
     }
   }
 
-  /** Returns the id of the finding that each failing entry shows, in the order of the report. */
+  /** Returns the ids of the findings that the report shows as failures, in the report's order. */
   #shownIds(findings = this.all): string[] {
     return entriesOf(findings, this.#options.accepted)
       .filter(fails)
@@ -199,8 +198,8 @@ export class Races {
   }
 
   /**
-   * Stores a new finding, or adds its routes to the stored finding with the same id. Routes that merely share the
-   * racing code are added only to `cause.routes`, because the race was not reproduced in them.
+   * Stores a finding, or merges it into the stored one with the same id. `otherRoutes` collects the routes in which the
+   * race was reproduced. `cause.routes` also collects those that only run the same code.
    */
   #gather(shown: HuntFinding, finding: RaceFinding): void {
     const first = this.#first.get(shown.id) ?? shown

@@ -39,7 +39,10 @@ export function unknown(reason: string): Declined {
 interface Rehearsal {
   /** The serial orders AB and BA. The second is undefined if A and B are the same request. */
   readonly orders: readonly [PairRun, PairRun | undefined]
-  /** True if the second action was rejected in the recording, but succeeds when it runs before the first. */
+  /**
+   * True if action B was rejected in the recording, but succeeds when it runs before A. That shows that A caused the
+   * rejection, for example by booking the last seat.
+   */
   readonly passesFirst: boolean
   /**
    * A message for each expected write that did not happen or was not committed. Unless this list is empty, the search
@@ -103,8 +106,8 @@ export async function rehearse(
   const reversed = isSame && worksSecond ? undefined : await runOrder([1, 0])
   const other = worksSecond ? run : (reversed as PairRun)
   const deviation = deviationOf(second, other, 1)
-  // The second action is known to work with these rows, so incompatible test data (`apart`) cannot explain its failure.
-  // The cause must be state in the application's memory.
+  // Action B worked with these same rows in the recording. If it fails now, the test data is not to blame, and the
+  // cause must be state in the application's memory.
   if (deviation !== undefined && (isSame || contested[1] !== undefined)) return unknown(deviation)
   if (deviation !== undefined)
     return {

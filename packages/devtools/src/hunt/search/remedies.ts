@@ -59,8 +59,8 @@ export async function firstRemedy(
         guesses: splitsOn(scenario, race.state),
         onlyGuesses: schedules === undefined,
       },
-      // A fix is normally trusted only after as many schedules as it took to find the race. `run: 0` disables that
-      // minimum, because it is enough here to run every schedule with a single interruption, however few there are.
+      // A fix must normally survive as many interleavings as it took to find the race. Here it is enough to try each
+      // point at which one call can interrupt the other, even if those are fewer. `run: 0` turns that minimum off.
       { ...found, report: { ...found.report, finding: schedules ? finding : { ...finding, run: 0 } } },
       limits,
       (treated, options, trial) =>

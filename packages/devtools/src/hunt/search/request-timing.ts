@@ -27,7 +27,8 @@ export class RequestTiming {
   }
 
   /**
-   * Shares what two application instances learn about statements that follow a response, since both run the same code.
+   * Shares with `other` the knowledge of which requests send SQL after their response. Both application instances run
+   * the same code, so it only has to be learned once.
    */
   shareLateStatementsWith(other: RequestTiming): void {
     this.#sendsLateStatements = other.#sendsLateStatements
@@ -46,8 +47,8 @@ export class RequestTiming {
   }
 
   /**
-   * If no statement has followed the response, later runs need not wait for one. That holds only if `status` is the
-   * recorded one, because a rejected request may skip the work that a successful one does.
+   * Call this when a request has finished. If it sent no SQL after its response, later runs will not wait for any. A
+   * run with an unexpected `status` is ignored, because a rejected request may skip that late work.
    */
   end(action: Action, status: number): void {
     const kind = kindOf(action)

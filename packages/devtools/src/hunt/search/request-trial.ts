@@ -13,7 +13,7 @@ import type { Session } from '../proxy/session.ts'
 import type { WireStatement } from '../proxy/statements.ts'
 
 export class RequestTrial {
-  /** The session that has the transaction around the whole request, if the trial needs one. */
+  /** If the fix wraps the whole request in one transaction, this is the session that runs that transaction. */
   session: Session | undefined
   readonly #task: Task
   readonly #trial: InterceptedTrial | undefined
@@ -29,14 +29,17 @@ export class RequestTrial {
   }
 
   /**
-   * The statement that ends the wrapping transaction: ROLLBACK after an error that the fix would retry, otherwise
-   * COMMIT.
+   * The statement that ends the transaction around the whole request. This is COMMIT, unless the request got an error
+   * that the fix handles by retrying, such as a serialization failure.
    */
   get ending(): string {
     return hasSqlState(this.#task.databaseError, this.#trial?.againOn ?? []) ? 'rollback' : 'commit'
   }
 
-  /** Returns the transaction status that the application must see, if it differs from that of the server. */
+  /**
+   * Hides the transaction that a fix has wrapped around the request, by returning the status `I` (idle) while the
+   * application has no transaction of its own. Returns undefined if the server's status can be passed on.
+   */
   statusOf(session: Session): string | undefined {
     return session === this.session && !this.#isOpen ? 'I' : undefined
   }
@@ -83,9 +86,10 @@ export class RequestTrial {
 const outermost = new WeakMap<Session, string | undefined>()
 
 /**
- * Returns the SQL to send in place of `text`. A test that wraps itself in a transaction makes the application's
- * transactions run as savepoints. During a search, the test's transaction no longer exists. So the outermost savepoint
- * is turned back into BEGIN, and its end into COMMIT or ROLLBACK.
+ * Turns the outermost SAVEPOINT into BEGIN, and its end into COMMIT or ROLLBACK. Returns other SQL unchanged.
+ *
+ * If a test runs inside a transaction, the application uses savepoints for its own transactions. During a search, the
+ * test's transaction no longer exists, so the application needs real ones.
  */
 export function withoutTestSavepoint(session: Session, text: string): string {
   const [statement, other] = analyze(text)

@@ -29,20 +29,21 @@ const ROUND = { suspects: 1, first: 2, rest: 3, unlikely: 4 } as const
  */
 const SLICE_MIN_SECONDS = 5
 /**
- * A route with at most `conflicts` open conflicts is nearly finished. It may exceed its time budget, until it has used
- * the fraction `partOfLimit` of the hunt's timeout.
+ * Lets a route exceed its time budget if it is nearly finished. It must have at most `conflicts` conflicts left, and
+ * have used less than the fraction `partOfLimit` of the hunt's timeout.
  */
 const NEARLY_FINISHED = { conflicts: 3, partOfLimit: 1 / 20 }
 /** A route with more conflicts than this is probably slow to search, and so comes last in each round. */
 const MANY_CONFLICTS = 100
 /**
- * A route that writes after an unlocked read has priority for this many restarts of the tests. One is not enough,
- * because the first may only reveal that the route needs the stubs of its own test.
+ * A route that writes after an unlocked read is likely to race, so it gets priority for this many restarts of the
+ * tests. It may need two: one that pauses in its test file, and one that pauses inside its test, where the mocks are
+ * active.
  */
 const SUSPECT_STARTS = 2
 /**
- * After the same application instances have been in use for this fraction of the timeout, they are stopped if another
- * route needs a restart and has not had one yet.
+ * Some routes can only be searched after a restart of the tests. So that they do not starve, they can force their first
+ * restart once the application has been running for this fraction of the timeout.
  */
 const PATIENCE = 1 / 3
 
@@ -77,7 +78,7 @@ export class Rounds {
   readonly #limitSeconds: number
   readonly #shareSeconds: number
   readonly #accounts = new Map<string, Account>()
-  /** Maps each conflict of rounds 1 and 2 to its round. */
+  /** The conflicts that are searched ahead of the rest, each with its round (1 or 2, see the top of this file). */
   readonly #early = new Map<Conflict, number>()
   /** The conflicts for which at least one pair of calls has been searched. */
   readonly #searched = new Set<Conflict>()
@@ -125,10 +126,10 @@ export class Rounds {
   }
 
   /**
-   * True if the application should be restarted for another route, although the running instances could still search
-   * `next`. Returning to `next` may cost another restart, so the other route must be well behind.
+   * True if the search should postpone `next`, and restart the tests for another route. Coming back may cost a second
+   * restart. So the other route must have had less than half as much time, or have waited too long (see `PATIENCE`).
    *
-   * @param waiting the open conflicts that the running instances cannot search
+   * @param waiting the open conflicts that cannot be searched without a restart
    */
   shouldGiveWay(next: Conflict, waiting: readonly Conflict[], copies: RunningCopies): boolean {
     const { startSeconds, usedSeconds, secondsLeft } = copies
@@ -143,8 +144,8 @@ export class Rounds {
   }
 
   /**
-   * Returns how long a search of this conflict may run before it yields to other routes. This is at least the time that
-   * its route has used so far, so pauses become rarer.
+   * Returns how long a search of this conflict may run before other routes get a turn. The turn grows with the time
+   * that the route has already used, so that a slow route is not suspended over and over.
    */
   sliceSecondsOf(conflict: Conflict): number {
     const seconds = Math.max(SLICE_MIN_SECONDS, this.#shareSeconds, this.#chargedFor(conflict))
@@ -191,15 +192,15 @@ export class Rounds {
 
   #roundOf(conflict: Conflict): number {
     const isSearched = this.#searched.has(conflict)
-    // If a conflict with a 4xx response is still open after one search, the request was probably rejected in either
-    // order. A race is then unlikely, so move the conflict to the last round.
+    // A `refusal` tests whether a call that got a 4xx status can succeed in a race. If one search has not settled that,
+    // the call is probably rejected whatever the other call does. A race is then unlikely, so search it last.
     if (conflict.isUnlikely || (isSearched && conflict.relation === 'refusal')) return ROUND.unlikely
     return (isSearched ? undefined : this.#early.get(conflict)) ?? ROUND.rest
   }
 
   /**
-   * Returns 0 if the conflict's route is within its time budget, 1 if within twice that, 2 if within four times, and so
-   * on.
+   * Rates how far the conflict's route has exceeded its time budget. With a budget of 10 s, returns 0 below 10 s, 1
+   * below 20 s, 2 below 40 s, and so on.
    */
   #sharesUsed(conflict: Conflict, extraSeconds = 0): number {
     // A conflict in a middleware delays the verdict for all routes that use it, so it may use their combined time
@@ -224,16 +225,18 @@ export class Rounds {
 }
 
 /**
- * Returns the route whose time budget pays for a conflict. That is the route that got the 4xx status in a `refusal`,
- * and otherwise the route that is interrupted.
+ * Returns the route whose time budget pays for searching this conflict. That is normally the first route of the pair.
+ * If the calls were paired because the second got a 4xx status (a `refusal`), the second route pays.
  */
 function ownerOf({ relation, pair }: Conflict): string {
   return pair[relation === 'refusal' ? 1 : 0]
 }
 
 /**
- * Returns up to three conflicts in which the route most likely races: two of its calls exceed a limit, one request is
- * sent twice, or it overwrites the write of another route.
+ * Returns the route's most likely races, at most one of each kind:
+ * - Two of its calls together exceed a limit.
+ * - The same request is sent twice.
+ * - It overwrites a change by another route.
  */
 function suspectedAmong(conflicts: readonly Conflict[], route: string): Conflict[] {
   return [

@@ -62,9 +62,9 @@ export async function withRuns<T>(
       isFaulty: (deadlock ?? faultWithoutConcurrency(names, executed)) !== undefined,
     }
   }
-  // Returns an earlier run that the explorer can reuse. The explorer runs each serial order twice, and an earlier run
-  // can replace the second of these (`draw` 1). That is allowed only with `isSteady`, because detecting state that
-  // leaks between runs requires two consecutive runs.
+  // Returns the result of an earlier run, so that the search engine need not repeat it. The engine runs each serial
+  // order twice in a row, to detect state that leaks between runs. So the second run (`draw` 1) may be skipped only if
+  // such leaks are already ruled out (`isSteady`).
   const earlier = (unit: WorkUnit) =>
     unit.kind === 'guess' || (unit.kind === 'serial' && unit.draw === 1 && race.isSteady)
       ? latest.get(keyOf(unit))

@@ -27,13 +27,15 @@ import type { Search } from './search.ts'
 export type Schedule = readonly number[]
 
 export interface Screened {
-  /** The ids of the conflicts between the two calls. If the search paused early, omits those that it did not reach. */
+  /**
+   * The ids of the possible races between the two calls. If the search ran out of time, the untested ones are omitted.
+   */
   readonly conflicts: readonly string[]
-  /** False if the search has paused before the last split. */
+  /** False if the time ran out before all interleavings were tried. */
   readonly isComplete: boolean
   /** The schedules whose rows or statuses need a closer look. */
   readonly suspects: readonly Schedule[]
-  /** The schedules that differ from the serial orders only in the body of a response. */
+  /** The interleavings with correct rows and statuses, but with a response body that no serial run produces. */
   readonly notes: readonly Schedule[]
 }
 
@@ -44,7 +46,8 @@ type Task = 0 | 1
 /** Matches an id, a token or a hash, but not a number or a date. */
 const GENERATED = /^(?!\d{4}-\d\d-\d\d)(?![\d.-]+$)\S{12,}$/
 /**
- * The maximum number of schedules with two interruptions that are derived from one schedule with a single interruption.
+ * Interrupting a call can send it into a fallback or a retry, which is then interrupted too (see `doubleSplitsOf`).
+ * This limits the number of such extra runs for each original interruption.
  */
 const DOUBLE_SPLITS_MAX = 6
 
@@ -99,7 +102,10 @@ export async function screen(
   return { conflicts: [...conflicts], isComplete: points.length === 0, suspects, notes }
 }
 
-/** Returns the schedules of all splits, from the statements of the serial orders AB and BA. */
+/**
+ * Returns the schedules in which one call is interrupted once.
+ * @param orders the statements that the calls sent when A ran before B, and when B ran before A
+ */
 export function splitSchedulesOf(
   orders: readonly [Sent, Sent],
   tasks: readonly Task[],
@@ -157,7 +163,8 @@ function doubleSplitsOf(
 }
 
 /**
- * Returns a schedule in which the calls take turns, beginning with `task`. `turns` is the number of steps in each turn.
+ * Returns a schedule in which the calls take turns, beginning with `task`. For example, task 0 with the turns `[2]`
+ * gives `[0, 0, 1]`: A sends two statements, and then B runs.
  */
 function scheduleOf(task: Task, turns: readonly number[]): Schedule {
   return [...turns, 1].flatMap((length, turn) => Array.from({ length }, () => (task + turn) % 2))
@@ -172,8 +179,8 @@ function rivalOf(task: Task): Task {
 }
 
 /**
- * True if the runs differ only in times, and in freshly generated values.
- * @param known the text of the initial rows and the serial results. A value that occurs in it is not fresh.
+ * True if the two runs differ only in timestamps and in newly generated values, such as random ids.
+ * @param known the initial rows and the results of the serial runs, as text. A value that occurs there is not new.
  */
 function endsAlike(serial: Snapshot, split: Snapshot, known: string): boolean {
   if (!isDeepStrictEqual(serial.errors, split.errors)) return false
@@ -199,8 +206,8 @@ function withoutEqualTables(one: Snapshot, other: Snapshot): [Snapshot, Snapshot
   const theirs = grouped(other.rows, ({ t }) => t)
   const equal = [...ours].flatMap(([table, rows]) => {
     const text = JSON.stringify(rows)
-    // Keep a table that contains a generated id, even if it is equal in both runs. The comparison matches such ids
-    // between runs by all the rows in which they occur.
+    // Generated ids can differ between runs, so the comparison pairs them up by the rows that contain them. It needs
+    // all of those rows, so keep a table with such an id even if it is equal in both runs.
     return !isMarked(text) && text === JSON.stringify(theirs.get(table)) ? table : []
   })
   const rest = (run: Snapshot) => ({ ...run, rows: run.rows.filter(({ t }) => !equal.includes(t)) })

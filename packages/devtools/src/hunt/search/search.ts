@@ -11,8 +11,10 @@ export interface Search {
   readonly scenario: HuntScenario
   readonly options: RaceOptions
   /**
-   * How thoroughly to search. `splits` runs only the schedules with a single interruption. `bodies` also confirms those
-   * in which only a response body differs. `schedules` continues with other schedules, as many as `options` allows.
+   * How thoroughly to search:
+   * - `splits` runs only the interleavings in which one action is interrupted once.
+   * - `bodies` does the same, but also reports those in which only a response body is wrong.
+   * - `schedules` goes on to other interleavings, as many as `options` allows.
    */
   readonly depth: 'splits' | 'bodies' | 'schedules'
   /** Returns the id of the conflict that a split tests. `task` is the interrupted action: 0 for A, and 1 for B. */
@@ -23,11 +25,14 @@ export interface Search {
   readonly sliceSeconds?: number
   /** True if an earlier search has confirmed this finding. */
   isKnown?(finding: RaceFinding, calls: Calls): boolean
-  /** The first action must send these statements. This shows that the process runs the recorded code. */
+  /**
+   * The recorded SQL that the first action must send again. This guards against replaying it in a test file that runs a
+   * different application.
+   */
   readonly expected?: readonly string[] | undefined
   /**
-   * For each action, the tables in which it writes data that the other reads. The search passes only if the replay
-   * writes these tables too. The second action is omitted if it was recorded with different initial rows.
+   * The tables that each action must write when it is replayed, because the other action reads them. Without those
+   * writes, finding no race would prove nothing. The list for action B may be missing: see `contestedTables`.
    */
   readonly contested?: readonly (readonly string[])[]
 }

@@ -1,14 +1,13 @@
 /**
  * Searches a pair of recorded actions for races. Each action runs in its own copy of the application.
  *
- * A replayed request may be rejected because a token has expired, or may get a stale value from a cache. Two rejected
- * requests never race, so their search would pass without testing anything. Each search therefore starts with a
- * rehearsal: a serial run in which each action must behave as it did in the recording. If the rehearsal fails, the
- * searcher tries the next setting. See `preparer.ts`.
- *
- * A *setting* is a way to replay the actions, such as with a new login or another clock. After the rehearsal, the
- * searcher runs the *splits*: the schedules in which one action is interrupted once. The suspicious ones go as
- * *guesses* to the *explorer*, the search engine of `race`, which confirms a race.
+ * 1. The *rehearsal* runs the actions one after the other, and checks that they behave as recorded. Without it, an
+ *    expired token could get both requests rejected, and the search would pass without testing anything.
+ * 2. If the rehearsal fails, it is repeated with another *setting*, such as a new login or a shifted clock. See
+ *    `preparer.ts`.
+ * 3. The searcher runs the *splits*: the interleavings in which one action is interrupted once.
+ * 4. Splits with a suspicious outcome are called *guesses*. The search engine of `race` (the *explorer*) checks whether
+ *    they are real races.
  */
 
 import { errorText, isHoldfastError } from 'holdfast/internal'
@@ -54,8 +53,8 @@ export class Searcher {
   /** Caches the verdict for each action that fails even when it runs alone, so that it is not tried again. */
   readonly #failing = new Map<string, Declined>()
   /**
-   * The actions that sent the same number of statements in two consecutive runs, and so need no more checks for
-   * caching.
+   * The actions that are known not to be affected by a cache, because they sent equally many statements in two runs in
+   * a row. They are not checked again.
    */
   readonly #steady = new Set<string>()
   /**
@@ -101,8 +100,8 @@ export class Searcher {
       })
       if (blocked.size > 0) return blockedCall(blocked)
       if (verdict.kind === 'searched') this.#setting = setting
-      // Forget the fields that this failed attempt has marked as varying by chance. If a token has expired between two
-      // runs, every written field would seem to vary.
+      // An attempt learns to ignore fields that differ between identical runs. Undo that if the attempt has failed: a
+      // token that expired between two runs, for example, would make every written field look random.
       else this.#preparer.setUnstable(search.scenario, unstable)
       // After a 401, a new login or a different clock may help. That does not apply to a forked Python or Ruby test,
       // which already uses its test's clock and cannot log in again.
@@ -260,8 +259,8 @@ export class Searcher {
   }
 
   /**
-   * Has the search engine of `race` confirm or reject the suspicious schedules in `guesses`. If `search.depth` is
-   * `schedules`, the engine also tries other schedules.
+   * Passes the suspicious interleavings (`guesses`) to the search engine of `race`, which checks whether they are real
+   * races. If `search.depth` is `schedules`, the engine also tries other interleavings.
    */
   async #explore(
     { race, run, explore }: { race: PreparedRace; run: RunPair; explore: Explore },
@@ -299,13 +298,13 @@ export class Searcher {
           `If that is not a lock, they race: ${headline(finding, report.tasks)}`,
         remedy: 'run the tests with a cache server, and pass --allow HOST:PORT',
       }
-    // If no race was found, rehearse again. The search proves little if the actions have stopped working meanwhile, for
-    // example because a token has expired.
+    // If no race was found, check that the actions still work when run one after the other. If a token has expired
+    // during the search, for example, the result proves little.
     const afterwards = hasRace ? { untested: [] } : await rehearse(race, run, search, false)
     if ('reason' in afterwards) return unknown(`after the search, ${afterwards.reason}`)
     const untested = [...report.untested, ...afterwards.untested]
-    // The explorer lists the actions that fail in every serial order as `failing`. That list is dropped here, because
-    // `rehearse` has checked that any error responses match the recording.
+    // `race` treats an action that fails in every serial order as a broken test, and lists it in `failing`. Clear that
+    // list, because `rehearse` has already checked that the recording had the same errors.
     const ok = finding === undefined && untested.length === 0
     return {
       found,

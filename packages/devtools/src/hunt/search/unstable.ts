@@ -17,10 +17,10 @@ const SPAN_MS = 1_100
 export const RESPONSE = 'response'
 
 /**
- * Runs both serial orders many times, and returns the places whose values vary. Omits timestamps and values that never
- * repeat, because the search's usual comparison (`Noise`) already handles them.
- * @param hasOutside true if outside services are allowed. Numbers that never repeat are then returned too, because a
- *   stub of such a service may count its calls.
+ * Finds the fields that vary by chance, by running both serial orders many times. Omits timestamps and values that
+ * never repeat, such as UUIDs, because the usual comparison (`Noise`) already handles them.
+ * @param hasOutside true if calls to outside services are allowed. A fake service may return a counter, such as an
+ *   invoice number, so numbers that never repeat are then included.
  */
 export function unstablePlaces(race: Race, hasOutside: boolean): Promise<string[]> {
   return withRuns(race, async (run) => {

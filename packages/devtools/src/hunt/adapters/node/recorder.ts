@@ -90,9 +90,10 @@ export function startRecorder(adapter: Adapter): void {
 }
 
 /**
- * Returns a function that starts collecting call stacks for one call, and returns a callback that stops the collection.
- * Pass the call's status to that callback. After a route's first success, its later calls are not traced, because its
- * source lines are already known.
+ * Collects call stacks, so that the report can show which line sent each statement. This is slow, so a route is only
+ * traced until one of its calls succeeds.
+ *
+ * Use the returned function like this: `const stop = trace(route)` before a call, and `stop(status)` after it.
  */
 function tracer(isInCall: () => boolean): (name: string) => (status: number) => void {
   const known = new Set<string>()
@@ -112,7 +113,10 @@ function tracer(isInCall: () => boolean): (name: string) => (status: number) => 
   }
 }
 
-/** Copies the request without consuming it. Calls `report` twice: before and after the response is sent. */
+/**
+ * Records a request and its response, while leaving the body for the application to read. Calls `report` twice: before
+ * and after the response is sent.
+ */
 function observeArrival(
   { request, response }: Arrival,
   report: (ended: Ended, obstacle: string | undefined) => void,

@@ -56,8 +56,8 @@ export function awaitEntry(adapter: Adapter, entry: StopCondition): void {
   const failRequest = async (): Promise<void> => {
     const response = responses.getStore()
     if (response === undefined || response.writableEnded) return
-    // The error may come from work that the handler does not await, and the handler then still answers. So wait until
-    // the request has stopped sending SQL.
+    // The handler may still respond, if the error came from a promise that it does not await. So wait until the request
+    // has stopped sending SQL.
     await channel.call('silence').catch(() => {})
     if (response.writableEnded) return
     response.statusCode = 500
@@ -166,7 +166,10 @@ export function awaitEntry(adapter: Adapter, entry: StopCondition): void {
   acceptControls(adapter)
 }
 
-/** Lets a timer fire only in the phase in which it was set, and never in a paused process. */
+/**
+ * Patches the timers, so that a paused test neither continues nor times out. A timer does not fire if `phase` has
+ * changed since the timer was set, or if the phase is `paused`.
+ */
 function gateTimers(phase: () => string): void {
   const gate =
     (set = phase()) =>

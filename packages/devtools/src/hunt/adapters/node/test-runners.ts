@@ -38,7 +38,8 @@ export function adjustRunner(argv: string[], onlyFile: string | undefined): void
   const timeouts = (...names: string[]): string[] => names.map((name) => `--${name}=${TIMEOUT_MS}`)
   const append = (...added: string[]) =>
     argv.splice(argv.includes('--') ? argv.indexOf('--') : argv.length, 0, ...added)
-  // In a workspace, the command may also start the runner for packages without `onlyFile`. Those runs must not fail.
+  // In a monorepo, the command may start the runner once per package. Only one package contains `onlyFile`, so the
+  // other runs find no tests, and must not fail because of that.
   const passes = isMissing('passWithNoTests') ? ['--passWithNoTests=true'] : []
   if (runner === 'mocha' || runner === '_mocha') append(...timeouts('timeout'))
   if (runner === 'jest') {

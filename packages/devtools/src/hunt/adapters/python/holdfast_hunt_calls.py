@@ -474,7 +474,8 @@ def patch_ninja(clients):
         with ninja_call(self, request) as outcome:
             return noted(outcome, await original(self, *chosen(outcome, self, view, request, parameters)))
 
-    # These paths are relative to a router, so the server of --serve could not replay the requests.
+    # Do not record these requests with --serve. Their paths lack the router's prefix, so a real server could
+    # not replay them.
     if not IS_SERVED:
         wrap(clients.TestClient, "_call", respond)
         wrap(clients.TestAsyncClient, "_call", respond_async)
@@ -525,7 +526,8 @@ def patch_starlette(applications):
                 outcome.update(status=message["status"], headers=decoded(message.get("headers", [])))
                 outcome["route"] = route_of(scope["path"], scope.get("path_params", {}))
             outcome["body"] += message.get("body", b"")
-            # A fork does not send the response on, because the test client's thread does not exist there.
+            # Pass the response to the test client, except in a forked process that replays the request. The
+            # client's thread does not survive the fork.
             if "run" not in SETTINGS:
                 await send(message)
 

@@ -220,9 +220,8 @@ def watch_cache(class_name, *methods):
     """
 
     def claim(original, self, key, *args, **kwargs):
-        # Ignore the `add` that Django's `get_or_set` calls internally, which would be reported twice. Also
-        # ignore `get_or_set` with a callable default, which only fills the cache. With a plain value, it may
-        # be taking a lock.
+        # Django's `get_or_set(key, value)` may be taking a lock, so report it, but not the `add` that it
+        # calls internally. `get_or_set(key, function)` only fills the cache, so ignore it.
         is_nested = sys._getframe(2).f_code.co_name == "get_or_set"
         fills = any(callable(one) for one in (*args, *kwargs.values()))
         if not is_nested and not fills and ("run" in SETTINGS or SETTINGS["role"] == "copy"):

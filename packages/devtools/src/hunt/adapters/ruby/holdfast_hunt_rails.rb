@@ -75,7 +75,8 @@ module HoldfastHunt
       call(env['REQUEST_METHOD'], env['PATH_INFO'].to_s.dup.force_encoding('UTF-8').scrub, headers, env, &respond)
     end
 
-    # Surrounds a request or a job. The block returns a Rack response.
+    # Wraps a test's request or job, so that the hunt can record and replay it. The block returns a Rack
+    # response.
     def call(method, url, headers, env = {}, &respond)
       return yield if run || Thread.current[:holdfast_call]
       begin

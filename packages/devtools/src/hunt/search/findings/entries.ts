@@ -39,9 +39,11 @@ export function entriesOf(findings: readonly HuntFinding[], accepted: Accepted):
 }
 
 /**
- * Merges, for display, the failing entries that leave the same database error unhandled. The finding of the merged
- * entry lists the others in `alike`. Each keeps its id and its race file, so accepting them does not accept the same
- * fault in a route that is added later.
+ * Merges the report's failures that leave the same database error unhandled, such as a unique violation in five routes.
+ * The first finding then lists the others in `alike`.
+ *
+ * This only affects the display. Each finding keeps its own id and race file, so accepting these five does not hide the
+ * same fault in a sixth route.
  */
 export function withAlikeJoined(entries: readonly Entry[]): Entry[] {
   return entries.flatMap((entry) => {
@@ -86,8 +88,8 @@ function entryOf(same: readonly HuntFinding[], all: readonly HuntFinding[], acce
       Number(b.file !== undefined) - Number(a.file !== undefined),
   ) as [HuntFinding]
   const routes = new Set(same.flatMap(({ pair, otherRoutes }) => [...pair, ...otherRoutes]))
-  // If the shared code is an anonymous function, each route that reproduced the race has its own entry in the report.
-  // Do not list those routes here as well.
+  // Routes that share the racing code are normally listed under one entry. But an anonymous function has no name to
+  // group by, so each of its routes gets a separate entry. Avoid listing those routes twice.
   const shownElsewhere = all
     .filter((one) => !same.includes(one) && one.rank === worst.rank)
     .filter((one) => one.cause.targets.some((target) => worst.cause.targets.includes(target)))

@@ -70,8 +70,8 @@ export function identify(findings: readonly RaceFinding[], origin: Origin): Iden
     .map((one) => {
       const { finding, rank } = one
       const { label, code, route } = culpritOf(finding, origin)
-      // For a race between two different routes, the id includes only the affected tables. The overwritten column
-      // depends on which other route was chosen, so including it would make the id change whenever the tests do.
+      // If two different routes race, build the id from table names without columns. Which column is overwritten
+      // depends on the route that the hunt picked as the second one, and that choice can change with the tests.
       const wrong = wrongDataOf(finding, origin.calls[0]?.name === origin.calls[1]?.name)
       const cause = {
         code: digest(code),
@@ -88,8 +88,8 @@ export function identify(findings: readonly RaceFinding[], origin: Origin): Iden
         staleRead,
       }
     })
-  // Different schedules often show the same stale read with a milder effect, or with a part of the same effect. Such a
-  // finding is dropped in favor of the earlier, worse one.
+  // One stale read often causes several findings, in different interleavings. Drop a finding if another one for the
+  // same read is more harmful, or already includes its damage.
   const isCovered = (one: (typeof all)[number], at: number) =>
     all
       .slice(0, at)
@@ -159,9 +159,11 @@ function racingSteps({ steps, responsible }: RaceFinding): ReportedStep[] {
 }
 
 /**
- * Lists the data that ends up wrong, as input for the id: the wrong columns or, if there are none, the columns by which
- * the stale read filtered. If the racing write's own table has wrong rows, extra or missing rows in other tables (such
- * as an audit trail) are ignored, because they are side effects that vary from test to test.
+ * Lists the tables and columns that end up wrong, as input for the finding's id. If no column is wrong, as with a
+ * duplicate row, the columns in the WHERE clause of the stale read are listed instead.
+ *
+ * Side effects vary from test to test, and must not change the id. So if the racing write inserts an extra order, for
+ * example, an extra row in an audit table is ignored.
  */
 function wrongDataOf(finding: RaceFinding, namesColumns: boolean): string[] {
   const { difference, deadlock, anomaly } = finding
@@ -232,8 +234,9 @@ function onlyAddsOrRemoves(step: ReportedStep): boolean {
 }
 
 /**
- * Identifies the racing code by the functions on the write's call stack, up to the one that has also made the read. The
- * writing function alone would not do, because many callers share the `save` of a repository.
+ * Identifies the racing code by a chain of functions, from the one that writes up to the one that also made the read.
+ * For example, if `withdraw` calls `find` and then `save`, the chain is `save`, `withdraw`. `save` alone would be
+ * ambiguous, because unrelated code calls it too.
  */
 function culpritOf(
   finding: RaceFinding,
@@ -244,8 +247,8 @@ function culpritOf(
   const write = steps.at(-1)
   const isMutual = write === undefined || finding.deadlock !== undefined
   const route = isMutual ? sorted(names).join(' ') : (names['AB'.indexOf(write.task)] as string)
-  // Without call stacks, shared code shows only in the SQL. If many routes send all racing statements, assume a
-  // middleware, and name it by its write.
+  // If many routes send all of the racing statements, they probably come from a middleware. Without call stacks, its
+  // name is unknown, so label it by its write, such as `update session`.
   const { uses } = racingUsesOf(finding)
   const last = uses.at(-1)
   if (!isMutual && last !== undefined && uses.every(({ statement }) => shared.includes(statement)))
@@ -264,7 +267,7 @@ const READS_AND_WRITES = /or_?create/i
 
 function chainOf(read: ReportedStep, write: ReportedStep): Frame[] {
   const [before = [], after = []] = [read, write].map(({ stack }) => stack?.filter(({ isOwn }) => isOwn))
-  // Equal stacks mean that one call of the ORM has sent both statements, as Django's `set` does for a relation.
+  // If the read and the write have the same call stack, a single ORM call sent both, such as Django's `tags.set(…)`.
   const isOneCall = write.stack?.[0]?.isOwn === true && digest(before) === digest(after)
   const common = after.findIndex((frame, at) => {
     const lines = before.flatMap(({ file, name, line }) =>
@@ -276,7 +279,7 @@ function chainOf(read: ReportedStep, write: ReportedStep): Frame[] {
   return after.slice(0, common + 1)
 }
 
-/** Matches names that several functions of one file may share. */
+/** Matches generic names such as `handler` or `<lambda>`, which do not identify a function within its file. */
 const ANONYMOUS = /^(|handler?|resolve|execute|eval|fn)$|<(anonymous|lambda|module|main|top|class|computed)/
 const ADDS_MIDDLEWARE = /^[\w.]*\.(use|addHook)\(|createMiddleware/
 
@@ -286,7 +289,7 @@ const ADDS_MIDDLEWARE = /^[\w.]*\.(use|addHook)\(|createMiddleware/
  */
 function functionOf(frame: Frame, isHandler: boolean): string | undefined {
   const lines = enclosingLines(frame)
-  // The source maps of Jest give an anonymous function the name of the method that it is calling.
+  // Under Jest, an anonymous function that calls `user.save()` appears in the stack as `save`. Ignore such a name.
   const isMisnamed = isHandler && lines[0]?.includes(`.${frame.name}(`)
   if (!ANONYMOUS.test(frame.name ?? '') && !isMisnamed) return frame.name
   return lines.some((line) => ADDS_MIDDLEWARE.test(line)) ? 'middleware' : undefined

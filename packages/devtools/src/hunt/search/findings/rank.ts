@@ -75,16 +75,17 @@ function rankOf(finding: RaceFinding, calls: Calls): Rank {
     if (removalOf(finding, calls) !== undefined) return 'error beside a delete'
     return second === 'is rejected' ? 'passed limit' : 'wrong status'
   }
-  // The rows are wrong, and the second call would get a different response in a serial run. Treat that as an exceeded
-  // limit even without a 4xx status, because an HTML form reports an error by rendering again with status 200.
+  // Both calls succeeded. If they ran one after the other, the second would get a different response. Treat that
+  // response as a rejection even without a 4xx status, because an HTML form shows its errors with status 200.
   if (second !== undefined) return 'passed limit'
   if (anomaly === 'lost update' && hasWrongColumn(finding)) return 'lost update'
   return recordsHarmlessEdit(finding, calls) ? 'repeated record' : 'wrong rows'
 }
 
 /**
- * If both calls succeeded in the race, returns what happens to the second call when they run serially. Returns
- * undefined if a call failed in the race, or had the same result as when it runs second.
+ * For a race in which both calls succeeded, says what should have happened to the second one. For example, of two
+ * bookings of the last seat, the second `is rejected` when they run one after the other. Returns undefined if a call
+ * failed in the race, or if running second does not change its result.
  */
 export function secondCallOf(finding: RaceFinding): 'is rejected' | 'gets a different response' | undefined {
   if (missingSerialError(finding) !== undefined) return 'is rejected'
@@ -146,8 +147,8 @@ function withoutTimeDrift(finding: RaceFinding): RaceFinding {
     return columns.length === 0 ? [] : [{ ...change, columns }]
   })
   const [harm = 'body'] = changes.map(harmOf).sort(byHarm)
-  // Some harm is not visible in the changed values, such as a transaction that is left open. So keep the finding's
-  // original `harm`, unless ignoring the timestamps has made the difference less severe.
+  // `harm` is recomputed from the changed values alone, so it misses faults such as a transaction that is left open.
+  // Use it only if ignoring the timestamps has changed the severity.
   const isSame = harm === difference.harm
   return { ...finding, harm: isSame ? finding.harm : harm, difference: { ...difference, changes, harm } }
 }
@@ -157,7 +158,10 @@ function withoutTimeDrift(finding: RaceFinding): RaceFinding {
  * the name, because the SQL is the same as for redeeming a one-time code, which must succeed only once.
  */
 const REMOVAL = /^DELETE |(\b|_)(delete|destroy|(log|sign)[-_]?out|log[-_]?off)(\b|_)/i
-/** These words can also name a withdrawal or an approval, so they count as a removal only if a row is deleted. */
+/**
+ * Matches route names that may or may not mean a deletion: "remove" can withdraw money, and "sign off" can approve
+ * something. Such a route counts as a deletion only if it really deletes a row.
+ */
 const AMBIGUOUS = /(\b|_)(remove|sign[-_]?off|unsubscribe|unfollow)(\b|_)/i
 
 function isRemoval({ name }: Calls[number], steps: readonly ReportedStep[]): boolean {
@@ -230,7 +234,7 @@ export function removalOf(
   const isReplaced = accessesIn(theirs).some(
     ({ kind, table }) => kind === 'insert' && removed.some((one) => one.table === table),
   )
-  // Name the last table, because a call deletes the children of a row before the row itself.
+  // Report the table that was deleted from last. That is the main one, because child rows must be deleted first.
   const table = removed.at(-1)?.table
   return table === undefined || isReplaced ? undefined : { task, table }
 }

@@ -25,9 +25,9 @@ export function shownBody(request: HttpRequest | undefined): string {
  */
 function hiddenInJson(json: string): string {
   let shown = ''
-  /** Where the text that is still to be shown begins. */
+  /** The index of the first character of `json` that has been neither copied to `shown` nor hidden. */
   let from = 0
-  /** How many brackets of a secret value are open. Undefined outside such a value. */
+  /** The nesting depth inside a secret value, which may be an object or an array. Undefined outside such a value. */
   let depth: number | undefined
   for (const { 0: token, 1: text = '', 2: colon, index } of json.matchAll(JSON_TOKEN)) {
     const end = index + token.length

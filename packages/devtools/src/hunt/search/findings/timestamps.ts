@@ -7,9 +7,10 @@ const DRIFT_MS = 10_000
 const UNITS_MS: Readonly<Record<string, number>> = { s: 1_000, min: 60_000, h: 3_600_000, d: 86_400_000 }
 
 /**
- * True if two timestamps differ harmlessly: both are about the same time, or one is the present and the other earlier.
- * @param isBookkeeping true for a column such as `updated_at`, where NULL counts as an earlier time. In other columns,
- *   such as `deleted_at`, NULL is a state.
+ * True if two timestamps differ harmlessly. Either they are close together, or the later one is the current time, as
+ * when only one of two runs has refreshed the column.
+ * @param isBookkeeping true for a column such as `updated_at`, where NULL just counts as an old time. In a column such
+ *   as `deleted_at`, NULL has a meaning, so the difference matters.
  */
 export function isTimeDrift(is: unknown, instead: unknown, isBookkeeping: boolean): boolean {
   const [one, other] = [is, instead].map((value) =>

@@ -23,7 +23,8 @@ const HEADLINES: Partial<Record<Rank, string>> = {
 /** Returns a sentence that names the harm. Returns undefined if the report's line about the difference is enough. */
 export function headlineOf({ rank, finding }: Ranked): string | undefined {
   const { outcome, serial, harm, anomaly, deadlock } = finding
-  // For a deadlock, or an error that was thrown or is missing, the line about the difference already names the harm.
+  // Deadlocks and thrown errors need no headline, because the report's description of the difference already names
+  // them.
   const throws = [outcome, ...serial.map((one) => one.outcome)].some(({ errors }) => errors.some(Boolean))
   if (harm === 'body' || deadlock !== undefined || throws || serial.length === 0) return undefined
   if (rank in HEADLINES) return HEADLINES[rank]
@@ -58,8 +59,9 @@ export function remedyOf(
   const advice = finding.advice.flatMap((one): Advice | Advice[] => {
     if (one.remedy === 'row lock') return lockAdviceOf(finding, one, catalog)
     if (finding.anomaly !== 'lost update' || !one.isAlternative) return one
-    // The standard alternative to a lock is an UPDATE that computes its value in SQL. That does not help if both calls
-    // pass a check, or if one writes back the other route's columns. So these cases get other advice.
+    // The usual alternative to a lock is an atomic update such as `SET n = n + 1`. That does not stop two calls from
+    // passing the same check, or an ORM from writing back columns that it has not changed. Those cases get other
+    // advice.
     if (rank !== 'lost update')
       return { ...one, text: 'one UPDATE with the check in its WHERE, going on only if it has changed a row' }
     return isOfTwoRoutes
@@ -87,8 +89,8 @@ function lockAdviceOf({ steps, responsible }: RaceFinding, advice: Advice, catal
     (read) => staleReads.includes(read) || staleReads.some((one) => selectsByKeyOf(one, read, catalog)),
   )
   const lockable = protecting.findLast(({ step }) => whyNotLockable(step.text) === undefined)
-  // No specific read can be locked, so fall back to the generic advice. For a count, that advice is to lock the row
-  // that defines the limit.
+  // None of the relevant reads accepts FOR UPDATE, so fall back to the generic advice. For a `count(*)`, that advice is
+  // to lock the row that defines the limit, such as the event whose seats are counted.
   if (lockable === undefined) return (stale.counts ? found : protecting).length > 0 ? [advice] : []
   const text = rowLockText(
     protecting.filter(({ step }) => step === lockable.step),
