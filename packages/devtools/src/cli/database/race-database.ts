@@ -60,9 +60,11 @@ export async function prepareDatabase(
 }
 
 /**
- * Like `prepareDatabase`, but does not default to a temporary server, because the application may configure its
- * database outside the environment. Uses one only if --store asks for it, or if `wasTemporary` is set and no database
- * is configured.
+ * Like `prepareDatabase`, but does not default to a temporary server, because the application may name its database in
+ * a configuration file. The user can still ask for a temporary server with --store.
+ *
+ * @param wasTemporary true if the recording used a temporary server. One is then started unless a database is
+ *   configured.
  */
 export async function prepareHuntDatabase(
   invocation: Invocation,

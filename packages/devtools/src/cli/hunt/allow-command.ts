@@ -16,8 +16,8 @@ export function allowCommandOf(
 ): HuntReport['allowCommand'] {
   const { command, allow, earlierPorts } = project
   const newPorts = new NewLocalPorts(earlierPorts)
-  // A server that the tests start usually gets a new port in each run, so suggest `localhost` instead of its port. If
-  // `localhost` is already allowed, hunt saw no server listening on the blocked port, so suggest the port itself.
+  // A server that the tests start usually gets a new port in each run, so suggest `--allow localhost` instead of its
+  // port. But if the call was blocked despite `--allow localhost`, suggest the exact port.
   const allowValueOf = (target: string) =>
     !allow.includes(LOCALHOST) && newPorts.candidateOf(target) !== undefined ? LOCALHOST : target
   const blocked = results.flatMap((result) => (result.kind === 'unknown' && result.blocked) || [])
