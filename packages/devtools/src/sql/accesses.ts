@@ -12,7 +12,10 @@ export interface TableAccess extends Omit<Reference, 'keys' | 'assigned' | 'alia
   readonly assigned: ReadonlyMap<string, unknown>
   /** The column values that identify the rows, as in `id = 7`, normalized with `keyText`. */
   readonly keys: ReadonlyMap<string, string>
-  /** The execution order within one SQL string. Accesses that share a snapshot or are atomic have the same number. */
+  /**
+   * The position of this access in the execution of its SQL string. Accesses get the same number if they in effect
+   * happen at once, such as the reads of two joined tables.
+   */
   readonly order: number
   /** False if the table is reached through a view, a function or a trigger. */
   readonly isDirect: boolean
@@ -81,7 +84,8 @@ class Resolver {
       operand && ('literal' in operand ? operand.literal : values[operand.parameter - 1])
     const bound = keys.flatMap(([column, operand]) => {
       const text = keyText(sent(operand))
-      // Skip columns that the statement changes, because other statements may find the same row under its new value.
+      // A column that the statement changes does not identify the row. After `SET state = 'paid' WHERE state = 'open'`,
+      // another statement can find the same row with `state = 'paid'`.
       return text === undefined || reference.sets?.includes(column) ? [] : [[column, text] as const]
     })
     return {

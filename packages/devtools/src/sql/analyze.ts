@@ -37,7 +37,7 @@ export interface Statement {
   readonly savepoint: string | undefined
 }
 
-/** SQL with the commands that are sent in the same round trip. */
+/** An SQL string, plus any commands that are sent in the same round trip, such as BEGIN. */
 export interface SentSql {
   readonly text: string
   readonly with?: {
@@ -140,7 +140,7 @@ export interface SessionChange {
   readonly isReset: boolean
 }
 
-/** Returns the changes to settings, channels and temporary tables. Locks are not included. */
+/** Returns how the statement changes its session: settings, LISTEN channels and temporary tables, but not locks. */
 export function sessionChangesOf({ tree }: Statement, values: readonly unknown[]): SessionChange[] {
   const { VariableSetStmt: set, DiscardStmt: discard, ListenStmt: listen, UnlistenStmt: unlisten } = tree
   if (set?.kind === 'VAR_RESET_ALL' || discard?.target === 'DISCARD_ALL')

@@ -76,7 +76,8 @@ function classifyQuery({ text, references, functions }: Statement, relations: Re
 const traitsOf = cachedByText((text) => {
   const tree = analyze(text)[0]?.tree
   const locks = findNodes(tree, 'LockingClause')
-  // A cast such as `::regclass` reads the catalog, and NOWAIT turns another task's lock into an error.
+  // The table names do not show everything that a statement depends on. A cast such as `::regclass` reads the catalog,
+  // and NOWAIT fails if another transaction holds the lock.
   const readsCatalog = findNodes(tree, 'typeName').some(({ names }) => lastName(names).startsWith('reg'))
   return {
     locksRows: locks.length > 0,

@@ -55,7 +55,7 @@ interface Source {
   readonly isNullable: boolean
 }
 
-/** Lists the queries in a tree, inner ones first. The name of a common table expression is not a source. */
+/** Lists the queries in a parse tree, inner ones first. Their `sources` omit names that a WITH clause defines. */
 export function queriesIn(tree: unknown, outer: ReadonlySet<string> = new Set()): Query[] {
   const found: Query[] = []
   walk(tree, (type, node) => {
@@ -128,7 +128,8 @@ export function referencesOf(tree: SqlNode): Reference[] {
         columns: columnsOf(alias),
         sets: undefined,
         assigned: [],
-        // Without the catalog, we know the table of an unqualified column only if the query has a single table.
+        // In a join, the SQL does not show which table `id = 7` refers to. So use an unqualified column only if the
+        // query has a single table.
         keys: equalities.flatMap(([{ qualifier, name }, value]) =>
           (qualifier === undefined ? isAlone : qualifier === alias) ? [[name, value] as const] : [],
         ),
@@ -178,7 +179,8 @@ function writeOf(type: string, node: SqlNode): Partial<Reference> {
 function mergeOf(node: SqlNode): Partial<Reference> {
   const clauses = findNodes(node.mergeWhenClauses, 'MergeWhenClause')
   const has = (command: string): boolean => clauses.some(({ commandType }) => commandType === command)
-  // WHEN NOT MATCHED BY SOURCE changes the rows that do not meet the condition.
+  // WHEN NOT MATCHED BY SOURCE changes the rows that fail the ON condition, so that condition no longer limits the
+  // write.
   const rest = clauses.some(({ matchKind }) => matchKind === 'MERGE_WHEN_NOT_MATCHED_BY_SOURCE')
   const keys = rest ? { keys: [] } : {}
   if (has('CMD_INSERT'))

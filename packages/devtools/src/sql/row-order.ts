@@ -41,7 +41,7 @@ export function isUnordered(text: string, { views }: SqlCatalog): boolean {
  */
 export function aggregatedColumns(text: string, count: number): number[] {
   const targets: SqlNode[] = analyze(text)[0]?.tree.SelectStmt?.targetList ?? []
-  // A `*` expands to an unknown number of columns, so count from the side of the list that has no `*`.
+  // A `*` expands to an unknown number of columns. So in `SELECT *, array_agg(x)`, count the position from the end.
   const hasStar = (some: SqlNode[]): boolean => some.some((one) => columnOf(one.ResTarget.val)?.name === '*')
   return targets.flatMap((target, at) => {
     if (!isAggregated(target.ResTarget.val)) return []
