@@ -49,21 +49,23 @@ export function watch<Name extends string>(
   function sendAndFollow(given: unknown[]): unknown {
     const { lateUndo, onFailure } = gate
     if (lateUndo === undefined) return direct(...given)
-    const follow = (sent: unknown): void => {
-      // A handler would start a lazy promise.
-      if (onFailure && sent instanceof Promise && sent.constructor === Promise) sent.catch(onFailure)
-      // Unlike PostgreSQL, SQLite can still commit after a statement has failed.
-      if (dialect === 'postgres') lateUndo.follow(sent)
+    const rethrow = (error: unknown): never => {
+      onFailure?.(error)
+      throw error
     }
+    // Unlike PostgreSQL, SQLite can still commit after a statement has failed.
+    const follow = (sent: unknown) => dialect === 'postgres' && lateUndo.follow(sent)
     const callback = given.at(-1)
     if (typeof callback !== 'function') {
       try {
         const sent = direct(...given)
-        follow(sent)
-        return sent
+        // A handler would start a lazy promise. The caller gets the chained promise, because a stack trace ends
+        // at a promise with two handlers.
+        const reported = sent instanceof Promise && sent.constructor === Promise ? sent.catch(rethrow) : sent
+        follow(reported)
+        return reported
       } catch (error) {
-        onFailure?.(error) // on SQLite, older versions of Kysely throw synchronously
-        throw error
+        return rethrow(error) // on SQLite, older versions of Kysely throw synchronously
       }
     }
     const answered = deferred<void>()
@@ -72,6 +74,7 @@ export function watch<Name extends string>(
       else answered.resolve()
       callback(error, result)
     })
+    answered.promise.catch((error) => onFailure?.(error))
     follow(answered.promise)
     return sent
   }

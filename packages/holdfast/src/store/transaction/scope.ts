@@ -1,3 +1,4 @@
+import { appendCallers } from '../../core/diagnostics/users-frames.ts'
 import { HoldfastError } from '../../core/errors/errors.ts'
 import type { Statement, Statements } from '../engine/engine.ts'
 import { nameCall } from '../engine/name-call.ts'
@@ -93,6 +94,7 @@ export abstract class Scope implements TransactionBase {
       running = unwrap(call())
       if (throwsSynchronously && !(running instanceof Promise)) return finished(running)
     } catch (error) {
+      appendCallers(error)
       if (throwsSynchronously) throw error
       running = Promise.reject(error)
     }
