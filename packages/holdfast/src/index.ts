@@ -40,6 +40,7 @@ export type {
   ErrorRecord,
   Outcome,
   PayloadIssue,
+  UnansweredRequest,
 } from './core/errors/error-table.ts'
 export { HoldfastError, type HoldfastErrorOptions, isHoldfastError } from './core/errors/errors.ts'
 export type { RetryHints } from './core/errors/retry-hint.ts'
