@@ -321,7 +321,7 @@ describe('actions in the studio', () => {
     await button('Cancel all matching sagas').waitFor()
     expect(await button('Signal').count()).toBe(0)
     await findOrder(id)
-    await page.getByRole('heading', { name: 'The command of step "courier" is a dead letter' }).waitFor()
+    await page.getByRole('heading', { name: 'The command of step "deliver" is a dead letter' }).waitFor()
     await see('Blocked by a dead letter')
     expect(await button('Signal').count()).toBe(0)
     await follow('Show the dead letter')
