@@ -2,6 +2,7 @@
 
 import dataclasses
 import json
+import logging
 import sqlite3
 import sys
 from contextlib import nullcontext
@@ -9,6 +10,9 @@ from types import SimpleNamespace
 
 import holdfast_client
 from holdfast_client import UNAUTHENTICATED, HoldfastError, Service, StepCall, StepRefusedError
+
+# The contract sends hundreds of compensations before their steps, and each causes a warning.
+logging.getLogger("holdfast").setLevel(logging.ERROR)
 
 if sys.argv[1].startswith("postgres"):
     import psycopg2
