@@ -137,8 +137,10 @@ const pgBoss =
   (mode: 'notify' | 'ordered') =>
   async (url: string): Promise<System> => {
     const [notify, isOrdered] = [mode === 'notify', mode === 'ordered']
-    const pool = openPool(url, CONNECTIONS)
-    const boss = new PgBoss({ connectionString: url, max: isOrdered ? 20 : 4, useListenNotify: notify })
+    // pg-boss has its own pool here, which counts towards its connections. Ordered handlers write through it.
+    const ownConnections = isOrdered ? 16 : 4
+    const pool = openPool(url, CONNECTIONS - ownConnections)
+    const boss = new PgBoss({ connectionString: url, max: ownConnections, useListenNotify: notify })
     boss.on('error', () => {})
     await boss.start()
     const queue = { notify, ...(isOrdered && { policy: 'key_strict_fifo' as const }) }
