@@ -9,10 +9,8 @@ import { tempFolder } from '#support/files'
 import { freshPool } from '#support/postgres'
 import { readBlocks } from './blocks.ts'
 
-function moduleOf(page: string): string {
-  const blocks = readBlocks(readFileSync(join(root, page), 'utf8'))
-  return blocks.find(({ info }) => info === 'ts')?.text ?? ''
-}
+const blocks = readBlocks(readFileSync(join(root, 'site/home.md'), 'utf8'))
+const MODULE = blocks.find(({ info }) => info === 'ts')?.text ?? ''
 
 const MAIN = `import { events, hf, placeOrder } from './shop.mts'
 await hf.migrate()
@@ -26,7 +24,7 @@ it('saves one order and sends one event for three equal requests', async () => {
   await database.pool.query('create table orders (id text)')
   using folder = tempFolder('orm-module')
   linkPackages(folder.path, 'drizzle-orm', 'pg', 'zod', 'tsx')
-  writeFileSync(folder.file('shop.mts'), moduleOf('site/home.md'))
+  writeFileSync(folder.file('shop.mts'), MODULE)
   writeFileSync(folder.file('main.mts'), MAIN)
   const { stdout } = await promisify(execFile)(process.execPath, ['--import', 'tsx', 'main.mts'], {
     cwd: folder.path,
