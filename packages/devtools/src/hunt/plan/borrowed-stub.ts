@@ -58,8 +58,9 @@ export function withBorrowedIds<S extends HuntScenario | CrashScenario>(scenario
 }
 
 /**
- * Returns one primary key that the call used in each table, and the position of its row. These keys will be replaced
- * wherever they occur. A short key such as `1` is therefore skipped, because it could also be a quantity.
+ * For each table, returns one primary key that the call used, and the position of that row in the table. Every
+ * occurrence of such a key will be replaced with the paused test's key at that position. A short key such as `1` is
+ * therefore skipped, because it could also be a quantity.
  */
 function firstKeysOf(call: RecordedCall): BorrowedId[] {
   const { state, statements } = call

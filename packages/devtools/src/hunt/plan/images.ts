@@ -27,8 +27,9 @@ export function imageAfter(key: string): string {
  * Returns the keys of the images (paused test processes) that a scenario needs, one per action of a Python or Ruby
  * test.
  *
- * If `after` is set, the scenario also needs the rows after its first action. Rows are only saved when an image is
- * created, so the next call gets an image too: `test_pay#3` provides the rows after `test_pay#2`.
+ * If `after` is set, the scenario also needs the state of the database after its first action. That state is only saved
+ * when an image is created, which happens just before a call. So the test's next call gets an image too: the state
+ * before its third call is the state after its second.
  */
 export function imagesOf({
   actions,
@@ -42,8 +43,8 @@ export function imagesOf({
 }
 
 /**
- * Returns two ways to run the tests, which create the same images. The first runs only the tests that contain these
- * calls. The second is a fallback that runs all tests, because a test may depend on earlier ones.
+ * Returns two ways to create the given images (paused test processes). The first runs only the tests that the images
+ * belong to. The second is a fallback that runs all tests, because a test may depend on earlier ones.
  *
  * @param operations the keys of the images, such as `test_pay#2`. `StopCondition` stores them in its `operations`
  *   field.

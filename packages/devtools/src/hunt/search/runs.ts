@@ -62,9 +62,9 @@ export async function withRuns<T>(
       isFaulty: (deadlock ?? faultWithoutConcurrency(names, executed)) !== undefined,
     }
   }
-  // Returns the result of an earlier run, so that the search engine need not repeat it. The engine runs each serial
-  // order twice in a row, to detect state that leaks between runs. So the second run (`draw` 1) may be skipped only if
-  // such leaks are already ruled out (`isSteady`).
+  // Returns the result of an earlier run, if the explorer can reuse it instead of running the schedule again. The
+  // explorer runs each serial order twice in a row (`draw` counts from 0), to detect state that leaks between runs. Its
+  // second run can therefore only reuse a result if such leaks are already ruled out (`isSteady`).
   const earlier = (unit: WorkUnit) =>
     unit.kind === 'guess' || (unit.kind === 'serial' && unit.draw === 1 && race.isSteady)
       ? latest.get(keyOf(unit))

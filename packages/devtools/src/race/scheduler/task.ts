@@ -168,8 +168,9 @@ export class Task {
   /** The task's first unhandled rejection or uncaught exception. In production it would crash the process. */
   escaped: { readonly error: unknown } | undefined
   /**
-   * The last refusal by the database, such as a unique violation. It is set even if the task caught the
-   * error. A later successful write clears it.
+   * The last error with which the database has rejected a valid statement, such as a unique violation or a
+   * serialization failure (see `isDatabaseRefusal`). It is set even if the task caught the error. A later
+   * successful write clears it.
    */
   refusal: unknown
   /** Like `refusal`, but for any error of the database, including a deadlock. */

@@ -64,7 +64,7 @@ elif os.environ["FRAMEWORK"] == "ninja":
 
         return router
 
-    # Each action has its own router, and the paths within them are equal.
+    # Each action has its own router, and both routers use the same path.
     routers = {action: router_of(action) for action in ("ping", "rename")}
 
     def post(path, json, headers):
