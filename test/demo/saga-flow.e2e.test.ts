@@ -39,7 +39,7 @@ it('completes or compensates every order while processes are killed and paused',
 
 it('accepts a stale update from a paused process if the epoch check is disabled', async () => {
   const { code, runs } = await demo('--orders 60 --without epoch')
-  expect(code).toBe(1)
+  expect(code, JSON.stringify(runs[0])).toBe(1)
   const stale = runs[0]?.findings.filter(({ text }) => /but the tracking page shows "received"$/.test(text))
   expect(stale?.length, JSON.stringify(runs[0])).toBeGreaterThan(0)
 })
