@@ -13,13 +13,14 @@ export interface TcpProxyOptions {
    * - Return `cut` to drop the chunk and reset both sockets.
    * - Return `cut-after` to forward the chunk, then close the receiver's socket and reset the sender's.
    * - Return `silence` to drop the chunk and all later data of this connection. Both sockets stay open.
+   * - Return a promise to hold the chunk, and the data behind it, until the promise resolves.
    * - Return undefined to forward the chunk normally.
    */
   readonly onChunk?: (
     chunk: Buffer,
     direction: Direction,
     connection: number,
-  ) => 'cut' | 'cut-after' | 'silence' | undefined
+  ) => 'cut' | 'cut-after' | 'silence' | Promise<void> | undefined
 }
 
 /** A TCP proxy that simulates network faults. */
@@ -79,6 +80,7 @@ export async function tcpProxy({ target, port = 0, onChunk }: TcpProxyOptions): 
         if (verdict === 'cut') return reset()
         isSilent = verdict === 'silence'
         if (isSilent) return
+        if (verdict instanceof Promise) queue = queue.then(() => verdict)
         enqueue(() => {
           if (to.destroyed || dropped.has(direction)) return
           if (verdict !== 'cut-after') return void to.write(chunk)

@@ -120,6 +120,7 @@ export interface SagaDefinition<Tx, Input, Output, Signals extends SignalSchemas
    *
    * @throws PAYLOAD_INVALID or CONFIG_INVALID before anything is written
    * @throws WORK_ID_TAKEN if a saga with this id has another definition or input
+   * @throws STORE_UNAVAILABLE or COMMIT_UNKNOWN if you pass `hf`, and the connection breaks
    * @example
    * ```ts
    * await hf.transaction((tx) => checkout.start(tx, order, { id: `checkout-${order.id}` }))

@@ -149,13 +149,13 @@ export function createDefinition<Tx, Output, Signals extends SignalSchemas = Sig
   const definition: ResolvedDefinition = { ...given, isLimited: isLimited(options) }
   const { store } = owner
   const subject = `start of ${kind} "${name}"`
-  const handleOf = (id: string, isStarted: boolean) =>
-    workHandle(store, id, { name, type: kind, isStarted, signals: options.signals }) as SagaHandle<
+  const handleOf = (id: string, started?: Started) =>
+    workHandle(store, id, { name, type: kind, started, signals: options.signals }) as SagaHandle<
       Output,
       Tx,
       Signals
     >
-  const startedHandle = ({ id, isNew }: Started) => ({ ...handleOf(id, true), isNew })
+  const startedHandle = (started: Started) => ({ ...handleOf(started.id, started), isNew: started.isNew })
   async function startOn(hf: HasStore, input: unknown, start: unknown, call = subject) {
     checkAlone(call, store, hf)
     return startedHandle(await startAlone(store, definition, input, resolveStart(call, start)))
@@ -219,7 +219,7 @@ export function createDefinition<Tx, Output, Signals extends SignalSchemas = Sig
     },
     get(id) {
       checkArguments(`${kind}.get`, isName('id', id, 500))
-      return handleOf(id, false)
+      return handleOf(id)
     },
   }
 }

@@ -17,6 +17,7 @@ import { cancelIfPossible, insertIfReceivable, isItem } from '../rows/signals.ts
 import type { WorkState } from '../rows/states.ts'
 import { encodeWorkValue } from '../rows/value.ts'
 import { checkSignal } from './declared-signals.ts'
+import type { Started } from './insert-starts.ts'
 import { awaitResult } from './results.ts'
 
 const ResultOptions = v.object({ signal: v.optional(abortSignal) })
@@ -24,7 +25,7 @@ const SignalOptions = v.object({ id: v.optional(storedName(400)) })
 
 /**
  * Returns the handle of the item `id`. With `of`, the handle reaches the item only if it belongs to that
- * definition. `of.isStarted` means that the handle comes from a start, which has already checked that.
+ * definition. `of.started` is set if the handle comes from a start, which has already checked that.
  */
 export function workHandle<Output>(
   store: Store,
@@ -32,12 +33,13 @@ export function workHandle<Output>(
   of?: {
     readonly name: string
     readonly type: ResolvedDefinition['kind']
-    readonly isStarted: boolean
+    readonly started: Started | undefined
     readonly signals?: SignalSchemas | undefined
   },
 ): SagaHandle<Output> {
   const kind = of?.type ?? 'saga'
   const missing = { id, type: of?.type }
+  const expected = of?.started ? { incarnation: of.started.incarnation } : { expectedName: of?.name }
 
   /**
    * Runs a change in the `given` transaction, or in a new one if that is `hf`. Wakes local runners after the
@@ -77,7 +79,7 @@ export function workHandle<Output>(
       throwIfAborted(signal)
       return outputOrThrow<Output>(
         id,
-        await awaitResult(store, id, signal, of?.isStarted ? undefined : of?.name).catch((error: unknown) => {
+        await awaitResult(store, id, signal, expected).catch((error: unknown) => {
           throw isHoldfastError(error, 'WORK_NOT_FOUND')
             ? new HoldfastError('WORK_NOT_FOUND', missing)
             : error

@@ -28,6 +28,8 @@ export interface Started {
   /** The id of the new item, or of the existing item if the start was deduplicated. */
   readonly id: string
   readonly isNew: boolean
+  /** Tells the item apart from earlier ones with the same id. Omitted for debounced items, whose ids are random. */
+  readonly incarnation?: number
   /** Set if this start has inserted the row. */
   readonly startedAtMs?: number
 }
@@ -58,7 +60,7 @@ export function* insertStarts(tx: Transaction, items: readonly NewItem[]): Steps
   // A start is tried again if the conflicting item was deleted, has ended or was replaced meanwhile.
   for (let open = items; open.length > 0; open = open.filter((item) => !outcomes.has(item))) {
     for (const [item, startedAtMs] of yield* insertUnlessTaken(tx, open))
-      outcomes.set(item, { id: item.id, isNew: true, startedAtMs })
+      outcomes.set(item, { id: item.id, isNew: true, incarnation: item.incarnation, startedAtMs })
     const blocked = open.filter((item) => !outcomes.has(item))
     if (blocked.length === 0) break
     const existing = yield* readExisting(tx, blocked)
@@ -71,7 +73,8 @@ export function* insertStarts(tx: Transaction, items: readonly NewItem[]): Steps
       if (found === undefined) continue
       const difference = differenceOf(item, found)
       if (Number(found.is_free) === 1) free.push(found)
-      else if (difference === undefined) outcomes.set(item, { id: found.id, isNew: false })
+      else if (difference === undefined)
+        outcomes.set(item, { id: found.id, isNew: false, incarnation: Number(found.incarnation) })
       else yield* refuse(tx, items, outcomes, item, difference, found.id === item.id)
     }
     yield* remove(tx, free, IS_FREE)
