@@ -178,13 +178,13 @@ export async function eraseWork(tx: Transaction, items: readonly Item[]): Promis
   const seen = new Map(items.map(([id, incarnation]) => [id.slice(ITEM_PREFIX.length), incarnation]))
   const withAncestors = (ids: readonly string[]): Sql => sql`id in (
     with recursive above as (
-      select id, parent_id
+      select id, parent_id, parent_incarnation
       from ${table('work')}
       where ${among(tx, 'id', ids)}
       union
-      select p.id, p.parent_id
+      select p.id, p.parent_id, p.parent_incarnation
       from above
-      join ${table('work')} as p on p.id = above.parent_id
+      join ${table('work')} as p on p.id = above.parent_id and p.incarnation = above.parent_incarnation
     )
     select id
     from above
@@ -266,10 +266,12 @@ export async function eraseWork(tx: Transaction, items: readonly Item[]): Promis
   return ids.map((id) => ITEM_PREFIX + id)
 }
 
+/** `parent_id` is null if the parent has been deleted, even if a later saga has its id. */
 function readWork(tx: Transaction, where: Sql): Promise<Found[]> {
   return tx.query<Found>(sql`
     select
-      id, incarnation, parent_id, parent_incarnation,
+      id, incarnation, parent_incarnation,
+      case when ${hasAncestor(tx.store, sql`s`, sql`1 = 1`)} then parent_id end as parent_id,
       case
         when ended_at_ms is null then 'is ' || ${currentState(tx.store)}
         when ${hasAncestor(tx.store, sql`s`, sql`ended_at_ms is null`)} then 'belongs to an unfinished saga'
