@@ -1,4 +1,5 @@
 /** Produces the situation behind each entry of docs/how-to/troubleshooting.md. */
+import { randomUUID } from 'node:crypto'
 import { cpSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
@@ -92,6 +93,19 @@ export const SITUATIONS: Readonly<Record<string, Situation>> = {
     })
     await hf.worker([order], WORKER).start()
     await reaches(await order.start(hf, { customer: 'ada' }, { id: 'order-17' }), 'stuck')
+  },
+
+  async 'A saga waits for matching code'(hf) {
+    const checkout = hf.saga('checkout', async (s) => {
+      await s.step('charge', { paymentId: randomUUID() }, () => {})
+      await s.sleep('pack', 1_000)
+    })
+    await checkout.start(hf, undefined, { id: 'order-18' })
+    const worker = hf.worker([checkout], WORKER)
+    await until(async () => {
+      await worker.drain()
+      return (await createAdmin(hf).workItem('order-18'))?.waitsFor === 'code'
+    })
   },
 
   async 'The database keeps growing'(hf) {

@@ -163,6 +163,10 @@ const WAIT_PHRASES: Readonly<Record<WorkWait, (name: string) => string>> = {
   timer: (step) => `sleep "${step}"`,
 }
 
+/** The other cause of a mismatch between the code and the journal, besides a deploy. */
+export const NOT_DETERMINISTIC =
+  'the code is not deterministic, for example because it calls randomUUID() or Date.now() instead of s.id() or s.now()'
+
 /** Returns the words that follow "waits for". */
 export function describeWaits(stored: string | null): string {
   return waitsOf(stored)
@@ -236,7 +240,12 @@ function explain(row: SummaryRow, dueAtMs: number | null, nowMs: number): string
       return recorded
   }
   if (Number(row.is_paused) === 1) return `an operator has paused the ${NOUNS[type]}s named "${name}"`
-  if (row.waits_for === 'code') return `it is waiting for ${describeWaits(row.waits)}`
+  if (row.waits_for === 'code') {
+    const causes = waitsOf(row.waits)[0]?.isInputRefused
+      ? ''
+      : `; either a deploy has changed the code, or ${NOT_DETERMINISTIC}`
+    return `it is waiting for ${describeWaits(row.waits)}${causes}`
+  }
   const absent = `it is waiting for a worker or a drain that includes the ${type} "${name}"`
   if (failure !== null) return `${failure}; ${runner === null ? absent : 'it is being retried'}`
   return runner === null ? absent : explainWait(row, NOUNS[type], dueAtMs, nowMs)

@@ -146,7 +146,7 @@ describe.each(stores)('operating sagas on $name', ({ name, open }) => {
     })
     for (const [code, text] of [
       [renamed, '- journal: step "one"\n+ code:    step "uno"'],
-      [otherInput, 'with input hash'],
+      [otherInput, '- journal: step "one"\n+ code:    step "one" with a different input'],
       [shorter, '- journal: step "one"\n+ code:    no such call'],
     ] as const) {
       expect((await checkUpgrade(store, [code])).problems).toEqual([
