@@ -163,4 +163,13 @@ describe.each(inThisRun(stores))('pitfalls on $name', ({ open }) => {
     expect(await fine.run(store, undefined)).toEqual([4, 3])
     await expect(wild.run(store, undefined)).rejects.toThrow('+ code:    step "step 2"')
   })
+
+  it("alwaysReplay checks the input of a saga's last call too", async () => {
+    await using opened = await open()
+    const { store } = opened
+    let runs = 0
+    const wild = saga('wild', (s) => s.step('charge', { paymentId: ++runs }, () => 1))
+    await using _runner = await startRunner(store, [wild], { alwaysReplay: true })
+    await expect(wild.run(store, undefined)).rejects.toThrow('step "charge" with a different input')
+  })
 })
