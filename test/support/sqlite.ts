@@ -1,6 +1,8 @@
 import { createRequire } from 'node:module'
 import { resolve } from 'node:path'
 import LibSql from 'libsql'
+import { warnOfSeveralLibraries } from '../../packages/holdfast/src/api/drivers/sqlite-library.ts'
+import { silentLog } from '../../packages/holdfast/src/core/diagnostics/log.ts'
 import type { SqliteDatabaseLike } from '../../packages/holdfast/src/store/sqlite/sqlite-client.ts'
 
 export type SqliteDriver = 'libsql' | 'better-sqlite3' | 'node:sqlite'
@@ -22,11 +24,14 @@ if (drivers) {
   openers.set('better-sqlite3', (path) => new Better(path) as SqliteDatabaseLike)
 }
 
+// These libraries are loaded on purpose. Holdfast's single warning would otherwise reach the log of a random test.
+warnOfSeveralLibraries(silentLog)
+
 /** The drivers that this Node can load: `describe.each(sqliteDrivers)('%s', (driver) => …)`. */
 export const sqliteDrivers: readonly SqliteDriver[] = [...openers.keys()]
 
 /**
- * The default is the driver that the CLI uses. Some tests run the CLI inside the test process, and two SQLite
+ * The default is the driver that `sqlite:FILE` and the CLI choose once all of these are loaded, because two SQLite
  * libraries in one process must not open the same file.
  */
 const defaultDriver: SqliteDriver = builtin === undefined ? 'libsql' : 'node:sqlite'

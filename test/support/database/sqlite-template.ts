@@ -1,8 +1,8 @@
 /** Copying a migrated SQLite file is much faster than migrating one, so each process migrates only once. */
 import { readFileSync, writeFileSync } from 'node:fs'
 import { holdfast } from 'holdfast'
-import LibSql from 'libsql'
 import { tempFolder } from '../files.ts'
+import { openSqlite } from '../sqlite.ts'
 
 let template: Promise<Buffer> | undefined
 
@@ -24,7 +24,7 @@ async function createTemplate(): Promise<Buffer> {
 }
 
 function execute(file: string, statement: string): void {
-  const database = new LibSql(file)
+  const database = openSqlite(file)
   database.exec(statement)
   database.close()
 }

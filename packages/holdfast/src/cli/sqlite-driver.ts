@@ -1,3 +1,5 @@
+import { sqliteDriver, warnOfSeveralLibraries } from '../api/drivers/sqlite-library.ts'
+import { consoleLog } from '../core/diagnostics/log.ts'
 import type { SqliteDatabaseLike } from '../store/sqlite/sqlite-client.ts'
 import { CliError } from './cli-error.ts'
 import { EXIT } from './command.ts'
@@ -5,20 +7,13 @@ import { EXIT } from './command.ts'
 type Open = (path: string) => SqliteDatabaseLike
 
 /**
- * Loads `node:sqlite` (Node 22.13 and later), or else `libsql`. A process must use only one SQLite library.
- * POSIX file locks belong to the process, so closing the file in one library would release the other's locks.
+ * Loads the same SQLite library as `holdfast('sqlite:FILE')`.
  * @throws CliError with the name of the package to install
  */
-export async function loadSqlite(): Promise<Open> {
-  const builtin = quietly(() => process.getBuiltinModule?.('node:sqlite' as never)) as
-    | { readonly DatabaseSync: new (path: string) => SqliteDatabaseLike }
-    | undefined
-  if (builtin !== undefined) return (path) => new builtin.DatabaseSync(path)
+export function loadSqlite(): Open {
   try {
-    const name = 'libsql'
-    const { default: Database } = (await import(name)) as {
-      default: new (path: string) => SqliteDatabaseLike
-    }
+    const Database = quietly(sqliteDriver)
+    warnOfSeveralLibraries(consoleLog)
     return (path) => new Database(path)
   } catch (cause) {
     throw new CliError(

@@ -26,7 +26,7 @@ describe.each(inThisRun(storeKinds))('dead letters on %s', (kind) => {
       const path = folder.file('shop.db')
       url = `sqlite:${path}`
       // Use the same SQLite library as the command line, which runs in this process.
-      const open = await loadSqlite()
+      const open = loadSqlite()
       store = sqlite({ open: () => open(path) })
       close = async () => {
         await store.close()

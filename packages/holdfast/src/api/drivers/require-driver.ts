@@ -1,0 +1,32 @@
+import { createRequire } from 'node:module'
+import { join } from 'node:path'
+import { HoldfastError } from '../../core/errors/errors.ts'
+
+/** Drivers are next to Holdfast, or in the application's folder if Holdfast is bundled. */
+const origins = (): string[] => [import.meta.url, join(process.cwd(), 'package.json')]
+
+/** @throws UNSUPPORTED with the install line */
+export function requireDriver<Driver>(name: string, need: string): Driver {
+  let cause: unknown
+  for (const from of origins()) {
+    try {
+      return createRequire(from)(name)
+    } catch (error) {
+      cause = error
+    }
+  }
+  const entry = name === 'pg' ? 'holdfast/pg' : 'holdfast/sqlite'
+  const reason = `${need}: run "npm install ${name}". In a bundle, import the driver yourself and use ${entry}`
+  throw new HoldfastError('UNSUPPORTED', { reason }, { cause })
+}
+
+/** Returns whether `requireDriver` would find the driver, without loading it. */
+export function isInstalled(name: string): boolean {
+  return origins().some((from) => {
+    try {
+      return Boolean(createRequire(from).resolve(name))
+    } catch {
+      return false
+    }
+  })
+}

@@ -1,0 +1,90 @@
+/**
+ * Chooses the library with which `sqlite:FILE` and the command line open their files.
+ *
+ * POSIX file locks belong to the process, so two SQLite libraries in one process cannot see each other's locks. If both
+ * open the same file, they overwrite each other's commits. Holdfast therefore uses the library that the
+ * application has loaded. What is merely installed says nothing, because the application may use `node:sqlite` anyway.
+ * Several libraries only cause a warning, because they may well open different files.
+ */
+import { createRequire } from 'node:module'
+import { join } from 'node:path'
+import { types } from 'node:util'
+import type { Log } from '../../core/diagnostics/log.ts'
+import { sharedByCopies } from '../../store/engine/shared-by-copies.ts'
+import type { SqliteDatabaseLike } from '../../store/sqlite/sqlite-client.ts'
+import { isInstalled, requireDriver } from './require-driver.ts'
+
+type SqliteDriver = new (path: string) => SqliteDatabaseLike
+
+const BUILTIN = 'node:sqlite'
+/** Matches the folder of a library, in the path of one of its code files. */
+const LIBRARY_FOLDER = /^.*[\\/]node_modules[\\/](?:libsql|better-sqlite3|sqlite3)(?=[\\/].*(?<!\.json)$)/
+const CHOICE = 'holdfast.sqliteLibrary'
+
+/**
+ * Returns the driver of this process. The first call chooses it.
+ * @throws UNSUPPORTED with the install line if there is none
+ */
+export function sqliteDriver(): SqliteDriver {
+  // Other copies of Holdfast see this value too, and so do the threads that start later.
+  const threads = process.getBuiltinModule('node:worker_threads')
+  const library = (threads.getEnvironmentData(CHOICE) as string | undefined) ?? chooseLibrary()
+  const driver = loadLibrary(library)
+  threads.setEnvironmentData(CHOICE, library)
+  return driver
+}
+
+/**
+ * Reports a missing driver early. If Holdfast has a default, this loads nothing, because the application may still load its own.
+ * @throws UNSUPPORTED with the install line
+ */
+export function requireSqliteDriver(): void {
+  if (!isInstalled(BUILTIN) && !isInstalled('libsql')) sqliteDriver()
+}
+
+/** Warns at most once per process. */
+export function warnOfSeveralLibraries(log: Log): void {
+  const warning = sharedByCopies('sqlite.warning', () => ({ isLogged: false }))
+  const libraries = warning.isLogged ? [] : loadedLibraries()
+  if (libraries.length < 2) return
+  warning.isLogged = true
+  log.warn(
+    'this process has loaded several SQLite libraries, which lose commits if they open the same file; ' +
+      'to share a file with Holdfast, pass your own connection to holdfast/sqlite',
+    { libraries },
+  )
+}
+
+function chooseLibrary(): string {
+  const [only, ...others] = loadedLibraries()
+  if (only !== undefined && others.length === 0 && isUsable(only)) return only
+  return process.getBuiltinModule(BUILTIN) === undefined ? 'libsql' : BUILTIN
+}
+
+/** The interface of `sqlite3` does not fit, and better-sqlite3 only loads its binary for the first connection. */
+function isUsable(library: string): boolean {
+  try {
+    ;new (loadLibrary(library))(':memory:').close()
+    return true
+  } catch {
+    return false
+  }
+}
+
+function loadLibrary(library: string): SqliteDriver {
+  if (library === BUILTIN)
+    return (process.getBuiltinModule(BUILTIN) as { DatabaseSync: SqliteDriver }).DatabaseSync
+  return requireDriver(library, `SQLite on Node ${process.versions.node} needs the package libsql`)
+}
+
+/** Returns `node:sqlite` and the folders of the others. Each copy of a package is a library of its own. */
+function loadedLibraries(): string[] {
+  // Only this undocumented list shows whether `node:sqlite` is loaded. Bun and Deno leave it empty, and Jest,
+  // whose cache is a proxy, provides an outdated copy.
+  const { moduleLoadList } = process as { moduleLoadList?: readonly string[] }
+  if (!moduleLoadList?.length) return []
+  const { cache = {} } = createRequire(join(process.cwd(), 'package.json'))
+  if (types.isProxy(cache)) return []
+  const folders = new Set(Object.keys(cache).flatMap((file) => LIBRARY_FOLDER.exec(file) ?? []))
+  return moduleLoadList.includes('NativeModule sqlite') ? [...folders, BUILTIN] : [...folders]
+}

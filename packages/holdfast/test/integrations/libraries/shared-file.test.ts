@@ -1,0 +1,177 @@
+/**
+ * An application opens the file of `sqlite:FILE` with its own driver. If Holdfast used another SQLite library,
+ * commits would be lost. Only the project `libraries` runs this file, on a Node that has `node:sqlite`.
+ */
+import { spawnSync } from 'node:child_process'
+import { cpSync, mkdirSync, symlinkSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { expect, it } from 'vitest'
+import { root } from '#support/checkout'
+import { tempFolder } from '#support/files'
+import { openSqlite } from '#support/sqlite'
+import { installPackages } from './install.ts'
+
+const PRELUDE = `
+  import { holdfast, silentLog } from 'holdfast'
+
+  const warn = (text, { libraries }) =>
+    text.includes('holdfast/sqlite') && console.log('warns of', ...libraries.map((path) => path.split(/[\\\\/]/).at(-1)).sort())
+  const connect = (url = 'sqlite:shop.db') => holdfast(url, { log: { ...silentLog, warn } })
+  const load = (name) => import(name).then((module) => module.DatabaseSync ?? module.default)
+
+  async function order(hf) {
+    await hf.transaction((tx) => tx.execute('create table if not exists orders (dish text)'))
+    for (let n = 0; n < 10; n++) await hf.transaction((tx) => tx.execute("insert into orders values ('soup')"))
+  }
+
+  /** A library that believes itself alone deletes the write-ahead log when it closes the file. */
+  function report(Database) {
+    const db = new Database('shop.db')
+    db.exec('select count(*) from orders')
+    db.close()
+  }`
+
+/** Runs a program that has every library installed, and kills it. Returns its output and the stored orders. */
+function run(program: string, files: Record<string, string> = {}) {
+  using folder = tempFolder('shared-file')
+  const modules = folder.file('node_modules')
+  mkdirSync(join(modules, 'sqlite3'), { recursive: true })
+  writeFileSync(join(modules, 'sqlite3/index.js'), '') // only its name matters
+  for (const name of ['holdfast', 'libsql'])
+    symlinkSync(join(root, 'node_modules', name), join(modules, name))
+  const newest = join(installPackages('newest').cwd, 'node_modules')
+  cpSync(join(newest, 'better-sqlite3'), join(modules, 'better-sqlite3'), { recursive: true })
+  const all = { ...files, 'shop.mjs': `${program}\nprocess.kill(process.pid, 'SIGKILL')` }
+  for (const [name, text] of Object.entries(all))
+    writeFileSync(folder.file(name), name.endsWith('.mjs') ? `${PRELUDE}\n${text}` : text)
+
+  const options = { cwd: folder.path, encoding: 'utf8' } as const
+  const { stdout, stderr, signal } = spawnSync(process.execPath, ['shop.mjs'], options)
+  expect(signal, stderr).toBe('SIGKILL')
+  const file = openSqlite(folder.file('shop.db'))
+  file.exec('create table if not exists orders (dish text)')
+  const stored = file.prepare('select dish from orders').all().length
+  file.close()
+  return { output: stdout.split('\n').filter(Boolean), stored }
+}
+
+it.each(['libsql', 'better-sqlite3', 'node:sqlite'])(
+  'loses no commit if the application loads %s before the first connection',
+  (library) => {
+    const result = run(`
+      const hf = connect()
+      const Database = await load('${library}')
+      await order(hf)
+      report(Database)
+      await order(hf)`)
+    expect(result).toEqual({ output: [], stored: 20 })
+  },
+)
+
+it('uses node:sqlite if the application has only read the version of another library', () => {
+  const result = run(`
+    process.getBuiltinModule('node:module').createRequire(import.meta.url)('better-sqlite3/package.json')
+    const hf = connect()
+    await order(hf)
+    report(await load('node:sqlite'))
+    await order(hf)`)
+  expect(result).toEqual({ output: [], stored: 20 })
+})
+
+it('uses node:sqlite if the loaded library cannot open a database', () => {
+  const broken = "module.exports = function () { throw new Error('compiled for another Node') }"
+  const result = run("await load('better-sqlite3'); await order(connect())", {
+    'node_modules/better-sqlite3/lib/index.js': broken,
+  })
+  expect(result.stored).toBe(10)
+})
+
+it.each([
+  ['Bun and Deno', '[]', 'Module._cache'],
+  ['Jest', '[...process.moduleLoadList]', 'new Proxy(Module._cache, {})'],
+])('uses node:sqlite if the runtime hides that it is loaded, as in %s', (_, list, cache) => {
+  const result = run(`
+    const { Module } = await import('node:module')
+    Object.defineProperty(process, 'moduleLoadList', { value: ${list} })
+    Module._cache = ${cache}
+    const [Database] = [await load('node:sqlite'), await load('libsql')]
+    const hf = connect()
+    await order(hf)
+    report(Database)
+    await order(hf)`)
+  expect(result).toEqual({ output: [], stored: 20 })
+})
+
+it('keeps its choice for later connections, and in a thread that starts later', () => {
+  const thread = 'const hf = connect(); await order(hf); await hf.close()'
+  const result = run(
+    `await load('libsql')
+    const hf = connect()
+    await order(hf)
+    const { Worker } = await import('node:worker_threads')
+    await new Promise((resolve) => new Worker('./thread.mjs').on('exit', resolve))
+    await load('node:sqlite')
+    const second = connect()
+    await order(second)
+    await second.close()
+    await order(hf)`,
+    { 'thread.mjs': thread },
+  )
+  expect(result).toEqual({ output: ['warns of libsql node:sqlite'], stored: 40 })
+})
+
+it('uses the same library in the command line, which can load the code of the application', () => {
+  const { stored } = run(`
+    const db = new (await load('libsql'))('shop.db')
+    const orderDirectly = () => db.exec("insert into orders values ('soup')")
+    db.exec('pragma journal_mode = wal; create table orders (dish text)')
+    orderDirectly()
+    process.argv.push('migrate', '--store', 'sqlite:shop.db')
+    process.exit = () => {}
+    await import('./node_modules/holdfast/dist/cli/main.js')
+    orderDirectly()`)
+  expect(stored).toBe(2)
+})
+
+it.each([
+  [['libsql', 'node:sqlite'], 'libsql node:sqlite'],
+  [['libsql', 'better-sqlite3'], 'better-sqlite3 libsql node:sqlite'],
+  [['sqlite3'], 'node:sqlite sqlite3'],
+])('uses node:sqlite and warns once if the application has loaded %j', (loaded, names) => {
+  const result = run(`
+    await Promise.all(${JSON.stringify(loaded)}.map(load))
+    const [hf, second] = [connect(), connect()]
+    await hf.migrate()
+    console.log('connected')
+    await order(second)
+    report(await load('node:sqlite'))
+    await order(hf)
+    await hf.worker([]).start()
+    await second.close()`)
+  expect(result).toEqual({ output: [`warns of ${names}`, 'connected'], stored: 20 })
+})
+
+it.each(['hf.worker([]).start()', 'hf.close()'])('reports a library that is loaded late in %s', (call) => {
+  const { output } = run(`
+    await load('libsql') // for another file
+    const hf = connect()
+    await hf.migrate()
+    await load('node:sqlite')
+    await order(hf)
+    console.log('ordered')
+    await ${call}`)
+  expect(output).toEqual(['ordered', 'warns of libsql node:sqlite'])
+})
+
+it('does not warn unless Holdfast has opened a file itself', () => {
+  const { output } = run(`
+    const [Database] = [await load('libsql'), await load('node:sqlite')]
+    const shared = (await import('holdfast/sqlite')).holdfast(new Database('shop.db'), { log: { ...silentLog, warn } })
+    for (const hf of [shared, connect('sqlite::memory:')]) {
+      await hf.migrate()
+      await hf.worker([]).start()
+      await hf.close()
+    }
+    await connect().close()`)
+  expect(output).toEqual([])
+})
