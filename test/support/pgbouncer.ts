@@ -1,3 +1,4 @@
+import { randomUUID } from 'node:crypto'
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { inject } from 'vitest'
@@ -5,15 +6,19 @@ import { freePorts, isListening } from './ports.ts'
 import { findBinary, launch, type Server, shared } from './servers.ts'
 
 /**
- * Starts PgBouncer in front of the PostgreSQL test server. In transaction mode, each transaction may run on a
+ * Starts PgBouncer in front of `server`, by default the PostgreSQL test server. In transaction mode, each transaction may run on a
  * different connection, so clients cannot rely on session locks, settings or prepared statements.
  */
-export async function pgbouncerServer(mode: 'transaction' | 'session' = 'transaction'): Promise<Server> {
+export async function pgbouncerServer(
+  mode: 'transaction' | 'session' = 'transaction',
+  server?: string,
+  ownSettings: Readonly<Record<string, string | number>> = {},
+): Promise<Server> {
   const binary = findBinary('pgbouncer', ['/usr/sbin'])
   if (binary === undefined) return { missing: 'pgbouncer is not installed' }
-  return shared(`pgbouncer-${mode}`, async (folder) => {
+  return shared(`pgbouncer-${server === undefined ? mode : randomUUID()}`, async (folder) => {
     const [port = 0] = await freePorts(1)
-    const { hostname, port: serverPort, username, password } = new URL(inject('postgresUrl'))
+    const { hostname, port: serverPort, username, password } = new URL(server ?? inject('postgresUrl'))
     const settings = {
       listen_addr: '127.0.0.1',
       listen_port: port,
@@ -25,6 +30,7 @@ export async function pgbouncerServer(mode: 'transaction' | 'session' = 'transac
       max_client_conn: 1_000,
       ignore_startup_parameters: 'extra_float_digits',
       server_idle_timeout: 5,
+      ...ownSettings,
     }
     const lines = Object.entries(settings).map(([name, value]) => `${name} = ${value}`)
     writeFileSync(

@@ -10,11 +10,10 @@ import { describe, expect, it } from 'vitest'
 import { freshDatabase } from '#support/postgres'
 import { until } from '#support/wait'
 import { holdfast as command } from '../../cli/run.ts'
-import { ordersOf, type Shop, startShop, WAITING, write } from './server.ts'
+import { BLOCKED, lockOutbox, ordersOf, type Shop, startShop, WAITING, write } from './server.ts'
 
 const UNCONFIRMED = { code: 'COMMIT_UNKNOWN', message: expect.stringContaining('synchronous standby') }
 const STANDBY = 'synchronous_standby_names'
-const BLOCKED = 'select from pg_locks where not granted'
 
 /** Publishes an event, and aborts once `condition` has a row. `beforeConnect` delays each later connection. */
 async function publishAndAbort(
@@ -44,13 +43,6 @@ async function publishAndAbort(
   await shop.waitFor(condition)
   aborter.abort('aborted')
   return outcome.finally(() => hf.close().then(() => pool.end()))
-}
-
-async function lockOutbox({ server }: Shop) {
-  const client = new pg.Client(server.url).on('error', () => {})
-  await client.connect()
-  await client.query('begin; lock holdfast.holdfast_outbox')
-  return client
 }
 
 describe('while the synchronous standby is absent', () => {

@@ -2,26 +2,15 @@
  * A primary loses its synchronous standby, which is then promoted.
  * @module-tag slow
  */
-import { execFileSync } from 'node:child_process'
-import { appendFileSync, rmSync } from 'node:fs'
 import { silentLog } from 'holdfast'
 import { createTwoPhase } from 'holdfast/two-phase'
 import { expect, it } from 'vitest'
 import { freshHoldfast } from '#support/fresh-holdfast'
-import { ordersOf, startShop, write } from './server.ts'
+import { makeStandby, ordersOf, startShop, write } from './server.ts'
 
 it('confirms nothing that the promoted standby lacks', async (test) => {
   const [primary, standby] = [await startShop(test), await startShop(test)]
-  const [[from], [to]] = await Promise.all([
-    primary.operator('show data_directory'),
-    standby.operator('show data_directory'),
-  ])
-  for (const { server } of [primary, standby]) await server.shutDown()
-  rmSync(to.data_directory, { recursive: true })
-  execFileSync('cp', ['-a', from.data_directory, to.data_directory])
-  execFileSync('cp', ['-a', 'PG_VERSION', 'standby.signal'], { cwd: to.data_directory }) // keeps the owner
-  appendFileSync(`${to.data_directory}/postgresql.conf`, `primary_conninfo = '${primary.server.url}'\n`)
-  for (const { server } of [primary, standby]) await server.start()
+  await makeStandby(standby, primary)
   await primary.set('synchronous_standby_names', '*')
   await primary.waitFor("select from pg_stat_replication where sync_state = 'sync'")
 

@@ -1,3 +1,5 @@
+import { execFileSync } from 'node:child_process'
+import { appendFileSync, rmSync } from 'node:fs'
 import { inspect } from 'node:util'
 import { type Holdfast, holdfast, type OwnTransaction, silentLog } from 'holdfast'
 import pg from 'pg'
@@ -6,9 +8,9 @@ import type { TestContext } from 'vitest'
 import { startPostgres } from '#support/postgres-server'
 import { until } from '#support/wait'
 
-/** Runs SQL on a new connection, whose own commits never wait for a standby. */
-async function rowsOf(url: string, text: string) {
-  const client = new pg.Client({ connectionString: url, options: '-c synchronous_commit=local' })
+/** Runs SQL on a new connection, whose own commits by default never wait for a standby. */
+export async function rowsOf(url: string, text: string, options = '-c synchronous_commit=local') {
+  const client = new pg.Client({ connectionString: url, options })
   await client.on('error', () => {}).connect()
   return (await client.query(text).finally(() => client.end())).rows
 }
@@ -44,7 +46,29 @@ export async function startShop({ onTestFinished }: TestContext) {
   return { server, url, hf, log, warnings, operator, waitFor, set, effects }
 }
 
+/** Replaces the data of `standby` with a copy that follows `primary`. Restarts both. */
+export async function makeStandby(standby: Shop, primary: Shop): Promise<void> {
+  const [[from], [to]] = await Promise.all([
+    primary.operator('show data_directory'),
+    standby.operator('show data_directory'),
+  ])
+  for (const { server } of [primary, standby]) await server.shutDown()
+  rmSync(to.data_directory, { recursive: true })
+  execFileSync('cp', ['-a', from.data_directory, to.data_directory])
+  execFileSync('cp', ['-a', 'PG_VERSION', 'standby.signal'], { cwd: to.data_directory }) // keeps the owner
+  appendFileSync(`${to.data_directory}/postgresql.conf`, `primary_conninfo = '${primary.server.url}'\n`)
+  for (const { server } of [primary, standby]) await server.start()
+}
+
+export async function lockOutbox({ server }: Shop) {
+  const client = new pg.Client(server.url).on('error', () => {})
+  await client.connect()
+  await client.query('begin; lock holdfast.holdfast_outbox')
+  return client
+}
+
 export const write = (name: string) => async (tx: OwnTransaction) =>
   void (await tx.execute(`insert into effect values ('${name}')`))
 
+export const BLOCKED = 'select from pg_locks where not granted'
 export const WAITING = "select pid from pg_stat_activity where wait_event = 'SyncRep'"
