@@ -1,7 +1,9 @@
 """A `Service` whose database responds, but is full or read-only."""
 
 import asyncio
+import json
 from contextlib import nullcontext, suppress
+from pathlib import Path
 
 import asyncpg
 import psycopg
@@ -13,6 +15,7 @@ from support import on, raises
 
 from holdfast_client import UNAUTHENTICATED, Service, StepCall, StepRefusedError, aio
 from holdfast_client import django as holdfast_django
+from holdfast_client._driver_errors import code_of, is_read_only, refusal_in
 from holdfast_client._wire import IDL
 from holdfast_client.thrift import extend
 
@@ -84,6 +87,22 @@ def test_other_refusals_are_failures_of_the_handler(stack, mistake):
 
     with pytest.raises(IDL.Failed):
         call(stack.service(do=work))
+
+
+def meaning_of(error):
+    if refusal_in(error) is not None:
+        return "read-only" if is_read_only(error) else "full"
+    return "outage" if code_of(error) == "STORE_UNAVAILABLE" else "failure"
+
+
+@on("psycopg")
+def test_agrees_with_typescript_on_which_errors_mean_an_outage(stack):
+    errors = json.loads((Path(__file__).parents[3] / "test/contracts/outage-errors.json").read_text())
+    for one in errors:
+        text = "do $$ begin raise '{message}' using errcode = '{sqlstate}'; end $$".format(**one)
+        with pytest.raises(Exception, match=one["message"]) as raised, stack.transaction() as db:
+            stack.execute(db, text)
+        assert {**one, "means": meaning_of(raised.value)} == one
 
 
 READ_ONLY = "set default_transaction_read_only = on"
