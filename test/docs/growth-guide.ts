@@ -6,9 +6,8 @@ import { promisify } from 'node:util'
 import { root } from '#support/checkout'
 import { readBlocks } from './blocks.ts'
 
-export const GUIDE_BLOCKS = readBlocks(
-  readFileSync(join(root, 'docs/how-to/scaling/grow-your-system.md'), 'utf8'),
-)
+export const GUIDE = readFileSync(join(root, 'docs/how-to/scaling/grow-your-system.md'), 'utf8')
+export const GUIDE_BLOCKS = readBlocks(GUIDE)
 
 export function scriptWith(words: string): string {
   const block = GUIDE_BLOCKS.find(({ text }) => text.includes(words))

@@ -7,13 +7,16 @@ import { root } from '#support/checkout'
 import { tempFolder } from '#support/files'
 import { freshPool } from '#support/postgres'
 import { openSqlite } from '#support/sqlite'
-import { runScript, SEQUENCES_SQL, scriptWith } from '../../../../../test/docs/growth-guide.ts'
+import { GUIDE, runScript, SEQUENCES_SQL, scriptWith } from '../../../../../test/docs/growth-guide.ts'
 import { holdfast as cli } from '../../cli/run.ts'
 import { ENV, installPackages } from './install.ts'
 
 /** More than two pages. Each order has three tags, so that a page of the join table ends within an order. */
 const ORDERS = 1_100
 const LARGE = 2n ** 62n
+const DEFERRED = 'deferrable initially deferred'
+/** The index of the order whose details are a JSON null. */
+const JSON_NULL = 1
 const SECONDS = 1_790_000_000
 const ROWS = `const tags = [{ id: 'gift' }, { id: 'Hot' }, { id: 'vegan' }]
   const orders = Array.from({ length: ${ORDERS} }, (_, i) => ({
@@ -22,8 +25,9 @@ const ROWS = `const tags = [{ id: 'gift' }, { id: 'Hot' }, { id: 'vegan' }]
   }))`
 
 interface Application {
-  /** Words that identify its script in the guide. */
   readonly script: string
+  /** True if the script loses JSON nulls, and the column `legacy`, which the ORM does not read. */
+  readonly isLossy?: boolean
   /** The tables of the customers, orders and tags, and then the join table and its two columns. */
   readonly names: readonly string[]
   /** The types of an id, a boolean, a timestamp, JSON and a 64-bit integer. */
@@ -36,10 +40,11 @@ function tablesOf({ names, types }: Application, database: 'sqlite' | 'postgres'
   const [customers, orders, tags, links, orderId, tagId] = names.map((name) => `"${name}"`)
   const [id, boolean, timestamp, json, bigint] = types[database]
   return `
-    create table ${customers} (id ${id});
+    create table ${customers} (id ${id}, "lastOrderId" integer);
     create table ${orders} (
       id ${id}, "customerId" integer not null references ${customers} (id), "isPaid" ${boolean} not null,
-      "createdAt" ${timestamp} not null, details ${json}, number ${bigint} not null
+      "createdAt" ${timestamp} not null, details ${json}, number ${bigint} not null,
+      "replacedById" integer constraint replaced_by references ${orders} (id), legacy text
     );
     create table ${tags} (id text primary key);
     create table ${links} (
@@ -52,21 +57,22 @@ const IDENTITY = 'integer primary key generated always as identity'
 const NAMES = ['customers', 'orders', 'tags', 'orderTags', 'orderId', 'tagId']
 
 const drizzleTables = (table: string, id: string, columns: string) => `
-  export const customers = ${table}('customers', { id: ${id} })
-  export const orders = ${table}('orders', { id: ${id}, customerId: c.integer(), ${columns} })
+  export const customers = ${table}('customers', { id: ${id}, lastOrderId: c.integer() })
+  export const orders = ${table}('orders', { id: ${id}, customerId: c.integer(), replacedById: c.integer(), ${columns} })
   export const tags = ${table}('tags', { id: c.text().primaryKey() })
   export const orderTags = ${table}('orderTags', { orderId: c.integer(), tagId: c.text() })`
 
-const prismaSchema = (provider: string) => `
+const PRISMA_SCHEMA = `
   generator client {
     provider = "prisma-client"
-    output = "./generated/${provider}"
+    output = "./generated"
   }
   datasource db {
-    provider = "${provider}"
+    provider = "sqlite"
   }
   model Customer {
     id Int @id @default(autoincrement())
+    lastOrderId Int?
     orders Order[]
   }
   model Order {
@@ -77,6 +83,8 @@ const prismaSchema = (provider: string) => `
     createdAt DateTime @default(now())
     details Json?
     number BigInt
+    replacedById Int?
+    legacy String? @ignore
     tags Tag[]
   }
   model Tag {
@@ -86,7 +94,8 @@ const prismaSchema = (provider: string) => `
 
 const APPLICATIONS: Record<string, Application> = {
   Drizzle: {
-    script: 'overridingSystemValue',
+    script: scriptWith('overridingSystemValue'),
+    isLossy: true,
     names: NAMES,
     types: {
       sqlite: [AUTOINCREMENT, 'integer', 'integer', 'text', 'blob'],
@@ -115,34 +124,34 @@ const APPLICATIONS: Record<string, Application> = {
       await shop.db.insert(shop.customers).values({ id: 1 })
       await shop.db.insert(shop.orders).values(orders)
       await shop.db.insert(shop.tags).values(tags)
+      shop.db.run("update orders set details = 'null' where id = ${JSON_NULL + 1}")
       shop.db.run('insert into orderTags select orders.id, tags.id from orders, tags')`,
   },
   Prisma: {
-    script: 'createMany',
+    script: scriptWith('conversions').replace(/const primaryKeys = .*\n.*/, scriptWith('_OrderToTag')),
     names: ['Customer', 'Order', 'Tag', '_OrderToTag', 'A', 'B'],
     types: {
       sqlite: [AUTOINCREMENT, 'BOOLEAN', 'DATETIME', 'JSONB', 'BIGINT'],
       postgres: ['serial primary key', 'boolean', 'timestamp(3)', 'jsonb', 'bigint'],
     },
     files: {
-      'sqlite.prisma': prismaSchema('sqlite'),
-      'postgres.prisma': prismaSchema('postgresql'),
-      'sqlite.ts': `import { PrismaBetterSqlite3 } from '@prisma/adapter-better-sqlite3'
-        import { PrismaClient } from './generated/sqlite/client.ts'
-        export const prisma = new PrismaClient({ adapter: new PrismaBetterSqlite3({ url: 'file:shop.db' }) })`,
-      'postgres.ts': `import { PrismaPg } from '@prisma/adapter-pg'
-        import { PrismaClient } from './generated/postgresql/client.ts'
-        export { Prisma } from './generated/postgresql/client.ts'
-        export const prisma = new PrismaClient({ adapter: new PrismaPg({ connectionString: process.env.SHOP }) })`,
+      'schema.prisma': PRISMA_SCHEMA,
     },
-    seed: `import { prisma } from './sqlite.ts'
+    // After an upgrade of Prisma, a column can have both formats of a DateTime.
+    seed: `import { PrismaBetterSqlite3 } from '@prisma/adapter-better-sqlite3'
+      import { Prisma, PrismaClient } from './generated/client.ts'
+      const [former, prisma] = ['unixepoch-ms', 'iso8601'].map(
+        (timestampFormat) => new PrismaClient({ adapter: new PrismaBetterSqlite3({ url: 'file:shop.db' }, { timestampFormat }) }),
+      )
+      orders[${JSON_NULL}].details = Prisma.JsonNull
       await prisma.customer.create({ data: {} })
-      await prisma.order.createMany({ data: orders })
+      await former.order.createMany({ data: orders.slice(0, 700) })
+      await prisma.order.createMany({ data: orders.slice(700) })
       await prisma.tag.createMany({ data: tags })
       await prisma.$executeRawUnsafe('insert into _OrderToTag select o.id, t.id from "Order" as o, Tag as t')`,
   },
   'no ORM': {
-    script: 'conversions',
+    script: scriptWith('conversions'),
     names: NAMES,
     types: {
       sqlite: [AUTOINCREMENT, 'integer', 'integer', 'text', 'integer'],
@@ -151,9 +160,10 @@ const APPLICATIONS: Record<string, Application> = {
     files: {},
     seed: `import Database from 'better-sqlite3'
       const db = new Database('shop.db')
-      db.exec('begin; insert into customers values (1)')
+      db.exec('begin; insert into customers (id) values (1)')
+      orders[${JSON_NULL}].details = null
       for (const { isPaid, createdAt, details, number } of orders)
-        db.prepare('insert into orders values (null, 1, ?, ?, ?, ?)').run(+isPaid, createdAt / 1000, JSON.stringify(details) ?? null, number)
+        db.prepare('insert into orders values (null, 1, ?, ?, ?, ?, null, null)').run(+isPaid, createdAt / 1000, JSON.stringify(details) ?? null, number)
       for (const { id } of tags) db.prepare('insert into tags values (?)').run(id)
       db.exec('insert into orderTags select orders.id, tags.id from orders, tags; commit')`,
   },
@@ -191,24 +201,46 @@ it.each(Object.entries(APPLICATIONS))(
     file.exec(tablesOf(application, 'sqlite'))
     file.close()
     await run(`${ROWS}\n${application.seed}`)
+    const seeded = openSqlite(join(cwd, 'shop.db'))
+    seeded.exec(`
+      update "${orders}" set "replacedById" = ${ORDERS}, legacy = 'kept';
+      update "${customers}" set "lastOrderId" = ${ORDERS}`)
+    seeded.close()
     await cli(['migrate', '--store', `sqlite:${cwd}/shop.db`])
     await pool.query(tablesOf(application, 'postgres'))
+    await pool.query(
+      `alter table "${customers}" add constraint last_order foreign key ("lastOrderId") references "${orders}"`,
+    )
     const imported = await cli(['store', 'import', `sqlite:${cwd}/shop.db`, '--store', url])
     expect(imported.out).toContain(`  ${links}\n`)
 
+    // The orders refer to a later page of their own table, and they and the customers refer to each other.
+    async function alterKeys(mode: string): Promise<void> {
+      const [statement = ''] = /(?<=`)alter table [^`]+/.exec(GUIDE) ?? []
+      for (const [table, key] of Object.entries({
+        [`${orders}`]: 'replaced_by',
+        [`${customers}`]: 'last_order',
+      }))
+        await pool.query(statement.replace('TABLE', table).replace('KEY', key).replace(DEFERRED, mode))
+    }
+    await expect(run(application.script)).rejects.toThrow('last_order')
+    await alterKeys(DEFERRED)
+
     // A copy that fails in its last table leaves nothing behind, and the comparison says so.
     await pool.query(`alter table "${links}" add constraint closed check (false)`)
-    await expect(run(scriptWith(application.script))).rejects.toThrow('"closed"')
+    await expect(run(application.script)).rejects.toThrow('"closed"')
     await expect(run(scriptWith('// compare.ts'))).rejects.toMatchObject({
       stdout: expect.stringContaining(`DIFFERS ${orders}: 0 of ${ORDERS} rows`),
     })
     await pool.query(`alter table "${links}" drop constraint closed`)
 
-    await run(scriptWith(application.script))
+    await run(application.script)
+    await alterKeys('not deferrable')
     await pool.query(SEQUENCES_SQL)
     expect(await run(scriptWith('// compare.ts'))).toContain(`${links}: ${3 * ORDERS} of ${3 * ORDERS} rows`)
     const { rows } = await pool.query(`
-    select id, "isPaid", extract(epoch from "createdAt")::float8 as seconds, details, details is null as "isNull", number
+    select id, "isPaid", extract(epoch from "createdAt")::float8 as seconds, details, details is null as "isNull", number,
+      "replacedById", legacy
     from "${orders}"
     order by id`)
     expect(rows).toEqual(
@@ -216,8 +248,10 @@ it.each(Object.entries(APPLICATIONS))(
         id: i + 1,
         isPaid: i % 2 === 0,
         seconds: SECONDS + i,
-        details: i % 3 === 0 ? null : [{ dish: 'crème "brûlée"', i }],
-        isNull: i % 3 === 0,
+        details: i % 3 === 0 || i === JSON_NULL ? null : [{ dish: 'crème "brûlée"', i }],
+        isNull: i % 3 === 0 || (i === JSON_NULL && application.isLossy === true),
+        replacedById: ORDERS,
+        legacy: application.isLossy ? null : 'kept',
         number: String(LARGE + BigInt(i)),
       })),
     )
@@ -225,6 +259,7 @@ it.each(Object.entries(APPLICATIONS))(
       `insert into "${orders}" values (default, 1, true, now(), null, 1) returning id`,
     )
     expect(next.rows).toEqual([{ id: ORDERS + 1 }])
+    expect((await pool.query('select from pg_constraint where condeferrable')).rows).toEqual([])
     await expect(pool.query(`delete from "${customers}"`)).rejects.toThrow('foreign key')
   },
 )
