@@ -51,7 +51,7 @@ def on_sqlalchemy():
     import sqlalchemy.orm
 
     address = sqlalchemy.make_url(url).set(drivername="postgresql+psycopg2")
-    engine = sqlalchemy.create_engine(address, isolation_level="SERIALIZABLE")
+    engine = sqlalchemy.create_engine(address).execution_options(isolation_level="SERIALIZABLE")
     run(Service("bank", sqlalchemy.orm.sessionmaker(engine), token=UNAUTHENTICATED))
 
 
@@ -86,7 +86,7 @@ async def on_async_sqlalchemy():
     from sqlalchemy.ext.asyncio import async_sessionmaker, create_async_engine
 
     address = sqlalchemy.make_url(url).set(drivername="postgresql+asyncpg")
-    engine = create_async_engine(address, isolation_level="SERIALIZABLE")
+    engine = create_async_engine(address).execution_options(isolation_level="SERIALIZABLE")
     await run_async(async_sessionmaker(engine))
     await engine.dispose()
 

@@ -108,7 +108,7 @@ describeWith(await pgbouncerServer(), 'behind PgBouncer', () => {
       if (/^(pg|drizzle.*) on pg$/.test(name)) await expectRecovery(name, send)
       else {
         await strandPooler()
-        await reconnect() // the guide's remedy for the libraries that end their transactions themselves
+        await reconnect() // the guide's remedy for every library
         expect.soft(await countFailures(send), name).toBe(0)
       }
     }
