@@ -9,7 +9,7 @@ import { expect, it } from 'vitest'
 import { root } from '#support/checkout'
 import { tempFolder } from '#support/files'
 import { openSqlite } from '#support/sqlite'
-import { installPackages } from './install.ts'
+import { installPackages } from '../../integrations/libraries/install.ts'
 
 const PRELUDE = `
   import { holdfast, silentLog } from 'holdfast'
