@@ -1,6 +1,6 @@
 /**
  * Applies a concurrency limit and a timeout to one process's calls to one service. Steps and events share the
- * limit, and wait for their turn in the order of their arrival. Events get at most half of the limit, because
+ * limit, and wait for their turn in a `PrioritySemaphore`. Events get at most half of the limit, because
  * a customer may be waiting for a step.
  *
  * If a service receives more calls than it can process at once, it queues the rest. A call must not time out

@@ -1,0 +1,168 @@
+/** Calls arrive faster than the pool can serve them, and do not wait for each other, like the requests of a rush. */
+import { setTimeout as sleep } from 'node:timers/promises'
+import { type Holdfast, holdfast, type OwnTransaction, silentLog } from 'holdfast'
+import { sagaStep } from 'holdfast/http'
+import { holdfast as holdfastOnKnex } from 'holdfast/knex'
+import { createTwoPhase } from 'holdfast/two-phase'
+import knex from 'knex'
+import pg from 'pg'
+import { describe, expect, it, onTestFinished } from 'vitest'
+import { freshHoldfast } from '#support/fresh-holdfast'
+import { until } from '#support/wait'
+
+const WORK_MS = 100
+const TIMEOUT_MS = 600
+/** Holdfast reserves one of these connections. */
+const POOL_SIZE = 4
+
+interface Shop {
+  readonly hf: Holdfast<unknown>
+  /** How many transactions can be open at once. */
+  readonly capacity: number
+  execute(tx: unknown, statement: string): PromiseLike<unknown>
+  orders(): Promise<number[]>
+}
+
+async function openShop(driver: 'pg' | 'Knex' | 'SQLite'): Promise<Shop> {
+  const db = await freshHoldfast(driver === 'SQLite' ? 'sqlite' : 'postgres')
+  onTestFinished(async () => db[Symbol.asyncDispose]())
+  await db.query('create table orders (id integer)')
+  const orders = async () => (await db.query('select id from orders')).map(({ id }) => Number(id))
+  const capacity = driver === 'SQLite' ? 1 : POOL_SIZE - 1
+  if (driver !== 'Knex') {
+    const hf = holdfast(db.url, { log: silentLog, ...(driver === 'pg' && { maxConnections: POOL_SIZE }) })
+    onTestFinished(() => hf.close())
+    return { hf, capacity, orders, execute: (tx, statement) => (tx as OwnTransaction).execute(statement) }
+  }
+  const library = knex({ client: 'pg', connection: db.url, pool: { min: 0, max: POOL_SIZE } })
+  const pool = new pg.Pool({ connectionString: db.url })
+  const hf = holdfastOnKnex(library, { pool, log: silentLog })
+  onTestFinished(async () => {
+    await hf.close()
+    await Promise.all([library.destroy(), pool.end()])
+  })
+  return { hf, capacity, orders, execute: (tx, statement) => (tx as typeof library).raw(statement) }
+}
+
+type Work = (tx: unknown, id: number) => Promise<void>
+type Call = (id: number) => Promise<unknown>
+const limits = { timeoutMs: TIMEOUT_MS }
+
+const CALLS = {
+  transaction: (hf, work) => (id) => hf.transaction((tx) => work(tx, id), limits),
+  once: (hf, work) => (id) => hf.once({ idempotencyKey: `order-${id}` }, (tx) => work(tx, id), limits),
+  // Steps have a queue of their own, but then wait for a connection together with other transactions.
+  'sagaStep among transactions': (hf, work) => {
+    const route = sagaStep(hf, { do: (tx, id) => work(tx, id as number), ...limits })
+    return async (id) => {
+      if (id % 10 !== 0) return hf.transaction((tx) => work(tx, id), limits)
+      const headers = {
+        'content-type': 'application/json',
+        'holdfast-saga': `order-${id}`,
+        'holdfast-step': 'place',
+        'holdfast-phase': 'do',
+        'holdfast-epoch': '1',
+      }
+      const response = await route(new Request('http://shop/', { method: 'POST', headers, body: `${id}` }))
+      if (!response.ok) throw Object.assign(new Error(await response.text()), { outcome: 'unknown' })
+    }
+  },
+  'two-phase commit': async (hf, work) => {
+    const payments = await openShop('pg')
+    const twoPhase = createTwoPhase(hf, { orders: hf, payments: payments.hf })
+    return (id) =>
+      twoPhase.transaction(async (tx) => {
+        await payments.execute(tx.payments, `insert into orders values (${id})`)
+        await work(tx.orders, id)
+      }, limits)
+  },
+  'clients that hang up': (hf, work) => (id) =>
+    hf.transaction((tx) => work(tx, id), { signal: AbortSignal.timeout(id % 4 === 1 ? 1 : TIMEOUT_MS) }),
+  'mixed timeouts': (hf, work) => (id) =>
+    hf.transaction((tx) => work(tx, id), { timeoutMs: id % 4 === 1 ? 0.6 * TIMEOUT_MS : TIMEOUT_MS }),
+} satisfies Record<string, (hf: Holdfast<unknown>, work: Work) => Call | Promise<Call>>
+
+/** Sends three times as many calls as the shop can serve, until `stop` is called. */
+async function startRush(shop: Shop, kind: keyof typeof CALLS) {
+  const begun: number[] = []
+  const outcomes = new Map<number, string>()
+  const call = await CALLS[kind](shop.hf, async (tx, id) => {
+    // On SQLite, a transaction waits for its turn at its first statement.
+    await shop.execute(tx, `insert into orders values (${id})`)
+    begun.push(id)
+    await sleep(WORK_MS)
+  })
+  const calls: Promise<unknown>[] = []
+  const send = (): void => {
+    const id = calls.length
+    const outcome = call(id).then(
+      () => 'committed',
+      (error: { outcome?: string }) => error.outcome ?? 'not-applied',
+    )
+    calls.push(outcome.then((ended) => outcomes.set(id, ended)))
+  }
+  const timer = setInterval(send, WORK_MS / shop.capacity / 3)
+  const stop = () => {
+    clearInterval(timer)
+    return Promise.all(calls)
+  }
+  onTestFinished(async () => void (await stop()))
+  const failures = () => [...outcomes.values()].filter((outcome) => outcome !== 'committed').length
+  await until(() => failures() >= 10 * shop.capacity, { what: 'the overload' })
+  begun.length = 0
+  return { begun, outcomes, stop }
+}
+
+describe.each(['pg', 'Knex', 'SQLite'] as const)('an overloaded pool of %s', (driver) => {
+  const kinds: (keyof typeof CALLS)[] = [
+    'transaction',
+    'once',
+    'sagaStep among transactions',
+    'two-phase commit',
+  ]
+  if (driver === 'pg') kinds.push('clients that hang up', 'mixed timeouts')
+
+  it.each(kinds)('keeps committing: %s', async (kind) => {
+    const shop = await openShop(driver)
+    const { begun, outcomes, stop } = await startRush(shop, kind)
+    // A stall of the machine makes transactions time out, so wait for a series that has had none.
+    const length = 8 * shop.capacity
+    await until(
+      () => {
+        const series = begun.filter((id) => outcomes.has(id)).slice(-length)
+        const committed = series.filter((id) => outcomes.get(id) === 'committed')
+        const hasStep = !kind.startsWith('sagaStep') || committed.some((id) => id % 10 === 0)
+        return committed.length >= 0.85 * length && hasStep
+      },
+      { what: 'most transactions that begin to commit' },
+    )
+    await stop()
+    const stored = await shop.orders()
+    const committed = [...outcomes.keys()].filter((id) => outcomes.get(id) === 'committed')
+    expect(stored.filter((id) => outcomes.get(id) !== 'unknown').sort()).toEqual(committed.sort())
+  })
+})
+
+it('completes jobs with default retries after a rush has used up some of their attempts', async () => {
+  const shop = await openShop('pg')
+  let failures = 0
+  const bill = shop.hf.job('bill', async (id: number, { transaction }) => {
+    const work = async (tx: unknown) => {
+      await shop.execute(tx, `insert into orders values (${id})`)
+      await sleep(WORK_MS)
+    }
+    // This timeout is enough for the work, but not for the queue of the rush.
+    await transaction('bill', work, { timeoutMs: 0.75 * TIMEOUT_MS }).catch((error: unknown) => {
+      failures += 1
+      throw error
+    })
+  })
+  await shop.hf.worker([bill]).start()
+  const rush = await startRush(shop, 'transaction')
+  const ids = [-1, -2, -3]
+  const jobs = await Promise.all(ids.map((id) => bill.start(shop.hf, id)))
+  await until(() => failures > 0)
+  await rush.stop()
+  await Promise.all(jobs.map((job) => job.result()))
+  expect((await shop.orders()).filter((id) => id < 0).sort()).toEqual(ids)
+})
