@@ -14,6 +14,7 @@ const BENCHES: Readonly<Record<string, () => Promise<{ bench: Bench }>>> = {
   jobs: () => import('./jobs/bench.ts'),
   distance: () => import('./distance/bench.ts'),
   'two-phase': () => import('./two-phase/bench.ts'),
+  overload: () => import('./overload/bench.ts'),
   shards: () => import('./shards/bench.ts'),
   replicas: () => import('./replicas/bench.ts'),
   thrift: () => import('./thrift/bench.ts'),
@@ -34,6 +35,7 @@ const PUBLISHED = [
   'locks',
   'two-phase',
   'replicas',
+  'overload',
 ]
 
 const USAGE = `Usage: npm run bench [-- NAME] [--json] [--save] [--rounds N] [--scale X] [--only METRIC]

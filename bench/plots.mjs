@@ -91,30 +91,76 @@ for (const [file, [bench, metric, title, better]] of Object.entries(PLOTS)) {
   writeFileSync(path, draw(title, bars, better))
 }
 
+const timeline = rows.filter(({ bench, metric }) => bench === 'overload' && metric.startsWith('second '))
+if (timeline.length === 0) console.error('overload.svg is not drawn; run "npm run bench -- overload --save"')
+else writeFileSync(new URL('../docs/images/bench/overload.svg', import.meta.url), drawRush(timeline))
+
+/** Draws a line for each system through its median of each second, and shades the rush. */
+function drawRush(points) {
+  const [left, right, bottom] = [40, WIDTH - MARGIN, TOP + 130]
+  const lineOf = (name) => points.filter(({ system }) => system === name)
+  const seconds = lineOf('pg').length
+  const most = 50 * Math.ceil(Math.max(...points.map(({ median }) => median), 1) / 50)
+  const xOf = (second) => Math.round(left + (second / seconds) * (right - left))
+  const yOf = (rate) => Math.round(bottom - (rate / most) * (bottom - TOP))
+  const inRush = lineOf('pg').map(({ metric }) => metric.endsWith('rush'))
+  const [from, to] = [inRush.indexOf(true), inRush.lastIndexOf(true) + 1]
+  const label = (x, y, anchor, text) =>
+    `<text x="${x}" y="${y}" text-anchor="${anchor}" font-size="12" fill="#59636e">${text}</text>`
+  const shapes = [
+    `<rect x="${xOf(from)}" y="${TOP}" width="${xOf(to) - xOf(from)}" height="${bottom - TOP}" fill="#f0f2f5"/>`,
+    label(xOf((from + to) / 2), bottom - 8, 'middle', 'rush'),
+    ...[0, most / 2, most].flatMap((rate) => [
+      `<path d="M${left} ${yOf(rate)}H${right}" stroke="#d1d9e0"/>`,
+      label(left - 6, yOf(rate) + 4, 'end', rate),
+    ]),
+    ...[0, from, to].map((second) => label(xOf(second), bottom + 16, 'middle', `${second} s`)),
+    label(right, bottom + 16, 'end', `${seconds} s`),
+    ...['pg', 'holdfast'].flatMap((system, index) => {
+      const style = `fill="none" stroke="${colorOf(system)}" stroke-width="2"`
+      const line = lineOf(system).map(({ median }, second) => `${xOf(second + 0.5)},${yOf(median)}`)
+      const y = bottom - 16 - 18 * index
+      return [
+        `<polyline points="${line.join(' ')}" ${style}/>`,
+        `<path d="M${right - 76} ${y}h16" ${style}/>`,
+        `<text x="${right - 54}" y="${y + 4}">${LABELS[system] ?? system}</text>`,
+      ]
+    }),
+  ]
+  return frame('Before, during and after a rush', 'commits per second', bottom + 28, shapes)
+}
+
+function colorOf(system) {
+  return /^holdfast/i.test(system) ? '#4f56d3' : '#afb8c1'
+}
+
 function draw(title, bars, better = bars[0].unit in COSTS ? 'lower' : 'higher') {
   const most = Math.max(...bars.flatMap(({ runs }) => runs))
   const xOf = (value) => Math.round(BAR_LEFT + (value / most) * BAR_WIDTH)
   const sorted = bars.toSorted((a, b) => (better === 'higher' ? b.median - a.median : a.median - b.median))
   const shapes = sorted.flatMap(({ system, median, runs }, index) => {
     const y = TOP + index * ROW
-    const color = /^holdfast/i.test(system) ? '#4f56d3' : '#afb8c1'
     const shown = median >= 10 ? Math.round(median).toLocaleString('en') : median.toFixed(1)
     const end = xOf(Math.max(...runs))
     return [
       `<text x="${MARGIN}" y="${y + 12}">${LABELS[system] ?? system}</text>`,
-      `<rect x="${BAR_LEFT}" y="${y}" width="${Math.max(1, xOf(median) - BAR_LEFT)}" height="16" rx="2" fill="${color}"/>`,
+      `<rect x="${BAR_LEFT}" y="${y}" width="${Math.max(1, xOf(median) - BAR_LEFT)}" height="16" rx="2" fill="${colorOf(system)}"/>`,
       `<path d="M${xOf(Math.min(...runs))} ${y + 8}H${end}" stroke="#1f2328"/>`,
       `<text x="${end + 6}" y="${y + 12}">${shown}</text>`,
     ]
   })
   const height = TOP + bars.length * ROW + 6
   const unit = COSTS[bars[0].unit] ?? 'per second'
+  return frame(title, `${unit} on ${setup.cores} cores, ${better} is better`, height, shapes)
+}
+
+function frame(title, subtitle, height, shapes) {
   return `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 ${WIDTH} ${height}" width="${WIDTH}" height="${height}"
   font-family="Helvetica, Arial, sans-serif" font-size="13" fill="#1f2328">
 <title>${title}</title>
 <rect x=".5" y=".5" width="${WIDTH - 1}" height="${height - 1}" rx="8" fill="#fff" stroke="#d1d9e0"/>
 <text x="${MARGIN}" y="25" font-size="14" font-weight="bold">${title}</text>
-<text x="${MARGIN}" y="43" font-size="12" fill="#59636e">${unit} on ${setup.cores} cores, ${better} is better</text>
+<text x="${MARGIN}" y="43" font-size="12" fill="#59636e">${subtitle}</text>
 ${shapes.join('\n')}
 </svg>
 `
