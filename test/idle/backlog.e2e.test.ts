@@ -91,3 +91,24 @@ it('finds the jobs of other keys without reading the backlog of the only key tha
   const looked = "select sum(idx_tup_read) from pg_stat_user_indexes where relname = 'holdfast_work'"
   expect(await process.statistic(looked)).toBeLessThan((HOT * OTHERS) / 4)
 })
+
+it('touches no more pages per job of three busy keys if their backlog is ten times as long', async () => {
+  const JOBS = 150
+  async function pagesPerJob(backlog: number): Promise<number> {
+    await using process = new Process(await openDatabase())
+    const hf = process.open()
+    let done = 0
+    const job = hf.job('sync', (_n: number) => void done++, { key: (n) => `k${n % 3}`, concurrencyPerKey: 1 })
+    await job.startMany(hf, itemsOf(backlog))
+    await process.pool.query('vacuum analyze holdfast.holdfast_work')
+    const pages = await process.pagesOf(1, async () => {
+      const worker = hf.worker([job])
+      await worker.start()
+      await until(() => done >= JOBS)
+      await worker.stop()
+    })
+    return pages / done
+  }
+  // The indexes of the longer backlog can have one more level.
+  expect(await pagesPerJob(10_000)).toBeLessThan(1.5 * (await pagesPerJob(1_000)))
+})
