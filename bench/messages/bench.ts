@@ -31,6 +31,8 @@ export const bench: Bench = {
     const phases = (['live', 'drain'] as const).filter(wants)
     if (phases.length > 0)
       await measureCost(options, ['holdfast', 'holdfast (batches)', ...PEERS, 'bare SQL'], phases, samples)
+    for (const keys of [10, 1_000])
+      if (wants(`drain of ${keys} keys`)) await measureKeys(options, keys, samples)
     if (options.only === 'baseline') {
       if (!process.env.HOLDFAST_BENCH_BASELINE)
         throw new Error('set HOLDFAST_BENCH_BASELINE to the absolute path of a built checkout')
@@ -90,6 +92,27 @@ async function measureCost(
               duplicated,
             })
         }
+  })
+}
+
+/** Compares the systems that keep the order of a key and commit each message separately, on a backlog. */
+async function measureKeys(
+  { serverUrl, rounds, scale, progress }: BenchOptions,
+  keys: number,
+  samples: Sample[],
+) {
+  const [metric, count] = [`drain of ${keys} keys`, Math.ceil(2_000 * scale)]
+  await withContenders(serverUrl, ['holdfast', 'graphile-worker (ordered)'], async (contenders) => {
+    for (const { ask } of contenders) {
+      await ask('keys', keys)
+      await ask('drain', count) // warms up
+    }
+    for (let round = 0; round < rounds; round++)
+      for (const { system, ask } of round % 2 === 0 ? contenders : contenders.toReversed()) {
+        progress(`round ${round + 1}: ${metric}, ${system}`)
+        const { perSecond, lost = 0, duplicated = 0 } = await ask('drain', count)
+        samples.push({ system, metric, unit: '1/s', value: Number(perSecond), lost, duplicated })
+      }
   })
 }
 

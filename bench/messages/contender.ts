@@ -37,6 +37,7 @@ for (const { prototype } of new Set(copies.map(({ Client }) => Client))) {
 }
 
 const system = await SYSTEMS[name](url)
+let keys = 1_000
 let published = 0
 let started = 0
 let latencies: number[] = []
@@ -91,7 +92,7 @@ async function measure(count: number, work: () => Promise<unknown>): Promise<Rec
   }
 }
 
-const newOrder = (id: number): Order => ({ id, key: `k${id % 1_000}`, atMs: nowMs(), note: 'x'.repeat(60) })
+const newOrder = (id: number): Order => ({ id, key: `k${id % keys}`, atMs: nowMs(), note: 'x'.repeat(60) })
 
 async function produce(count: number): Promise<void> {
   const from = published
@@ -119,6 +120,11 @@ async function finish(): Promise<void> {
 }
 
 const phases = {
+  /** Sets the number of keys among which the later messages are spread. */
+  async keys(count: number) {
+    keys = count
+    return {}
+  },
   async live(count: number) {
     await consume()
     await sleep(100)

@@ -24,8 +24,11 @@ export interface System {
   consume(onStart: (order: Order) => void, topics: readonly string[]): Promise<() => Promise<unknown>>
 }
 
-export const TABLES =
-  'create table orders (id int primary key); create table invoices (order_id int); create index on invoices (order_id)'
+export const TABLES = `
+  create table orders (id int primary key);
+  create table invoices (order_id int);
+  create index on invoices (order_id);
+  create table markers (order_id int primary key)`
 export const TOPIC = 't0'
 const CONNECTIONS = 26
 const HANDLERS = 16
@@ -126,6 +129,38 @@ async function graphile(url: string): Promise<System> {
         completeJobBatchDelay: 0,
         failJobBatchDelay: 0,
       }
+      const runner = await run({ pgPool: pool, logger, noHandleSignals: true, taskList, preset: { worker } })
+      return () => runner.stop()
+    },
+  }
+}
+
+/**
+ * Gives the guarantees of Holdfast's default consumer. A named queue for each key runs its jobs one at a time, and
+ * each job commits its invoice together with a marker row that detects a repeat.
+ */
+async function orderedGraphile(url: string): Promise<System> {
+  const pool = openPool(url, CONNECTIONS)
+  const logger = new Logger(() => () => {})
+  await (await makeWorkerUtils({ pgPool: pool, logger })).migrate()
+  const text = `select 1 from graphile_worker.add_job('${TOPIC}', $1::json, queue_name => $2)`
+  const mark = { name: 'mark', text: 'insert into markers values ($1) on conflict do nothing' }
+  return {
+    publish: (order) =>
+      inTransaction(pool, async (client) => {
+        await client.query(insertOrder(order))
+        await client.query({ name: 'add', text, values: [JSON.stringify(order), order.key] })
+      }),
+    async consume(onStart) {
+      const handle = (order: Order) =>
+        inTransaction(pool, async (client) => {
+          onStart(order)
+          const { rowCount } = await client.query({ ...mark, values: [order.id] })
+          if (rowCount === 1) await client.query(insertInvoice(order))
+        })
+      const taskList = { [TOPIC]: (order: unknown) => handle(order as Order) }
+      // With few keys, some slots find no job, and by default then rest for two seconds.
+      const worker = { concurrentJobs: HANDLERS, pollInterval: 100 }
       const runner = await run({ pgPool: pool, logger, noHandleSignals: true, taskList, preset: { worker } })
       return () => runner.stop()
     },
@@ -233,6 +268,7 @@ export const SYSTEMS = {
   'holdfast (Drizzle)': through('drizzle'),
   'holdfast (Prisma)': through('prisma'),
   'graphile-worker': graphile,
+  'graphile-worker (ordered)': orderedGraphile,
   'pg-boss (notify)': pgBoss('notify'),
   'pg-boss (ordered)': pgBoss('ordered'),
   'bare SQL': bareSql,
