@@ -71,8 +71,8 @@ it('lets a slow job delay the next claim by 25 ms, and the claims after that not
 })
 
 it('does not wait for a running job if there is no backlog', async () => {
-  // A kind with a limit is always claimed, even if this process starts the job.
-  const { hf, job, seen } = await startWorker(1, { concurrency: 10 })
+  // With a limit per key, each job needs a quota claim, even if this process starts it.
+  const { hf, job, seen } = await startWorker(1, { key: String, concurrencyPerKey: 1 })
   await job.start(hf, 1)
   await until(() => seen.begun === 2)
 })
