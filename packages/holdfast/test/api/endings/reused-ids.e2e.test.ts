@@ -1,5 +1,12 @@
 /** Once a job or a saga has been deleted, its id is free, whatever the first run has left behind. */
-import { defineSagaReplies, type OwnTransaction, replyToSaga, type SagaContext, sagaHandler } from 'holdfast'
+import {
+  defineSagaReplies,
+  type OwnTransaction,
+  replyToSaga,
+  type SagaContext,
+  type SagaHandle,
+  sagaHandler,
+} from 'holdfast'
 import { checkUpgrade, createAdmin } from 'holdfast/admin'
 import { sagaStep } from 'holdfast/http'
 import { advance } from 'holdfast/testing'
@@ -125,7 +132,7 @@ describe.each(storeKinds)('an id that is used again on %s', (kind) => {
         const expected = [...deduplicated]
         for (const day of ['Monday', 'Tuesday']) {
           const handle = await sync.start(hf, day, ID)
-          if ('signal' in handle) for (const id of signals) await handle.signal(hf, 'day', day, { id })
+          for (const id of signals) await (handle as unknown as SagaHandle).signal(hf, 'day', day, { id })
           await worker.drain()
           expect(await handle.result()).toBe(day)
           expected.push(...effects.map((effect) => `${effect} ${day}`))
