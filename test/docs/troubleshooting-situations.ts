@@ -106,6 +106,10 @@ export const SITUATIONS: Readonly<Record<string, Situation>> = {
       await worker.drain()
       return (await createAdmin(hf).workItem('order-18'))?.waitsFor === 'code'
     })
+    // The next replay is due in five seconds. No worker is running, so the saga would then be shown as `queued`.
+    await hf.transaction((tx) =>
+      tx.execute(`update holdfast.holdfast_work set due_at_ms = due_at_ms + ${HOUR_MS}`),
+    )
   },
 
   async 'The database keeps growing'(hf) {
