@@ -151,7 +151,7 @@ it('completes jobs with default retries after a rush has used up some of their a
       await shop.execute(tx, `insert into orders values (${id})`)
       await sleep(WORK_MS)
     }
-    // This timeout is enough for the work, but not for the queue of the rush.
+    // This timeout is enough for the work, but rarely for the queue of the rush.
     await transaction('bill', work, { timeoutMs: 0.75 * TIMEOUT_MS }).catch((error: unknown) => {
       failures += 1
       throw error
@@ -159,10 +159,17 @@ it('completes jobs with default retries after a rush has used up some of their a
   })
   await shop.hf.worker([bill]).start()
   const rush = await startRush(shop, 'transaction')
-  const ids = [-1, -2, -3]
-  const jobs = await Promise.all(ids.map((id) => bill.start(shop.hf, id)))
-  await until(() => failures > 0)
+  const jobs: Awaited<ReturnType<typeof bill.start>>[] = []
+  // A job can be lucky and get its connection in time, so keep starting jobs until an attempt has failed.
+  await until(
+    async () => {
+      jobs.push(await bill.start(shop.hf, -1 - jobs.length))
+      return jobs.length >= 3 && failures > 0
+    },
+    { intervalMs: WORK_MS, what: 'an attempt to fail' },
+  )
   await rush.stop()
   await Promise.all(jobs.map((job) => job.result()))
-  expect((await shop.orders()).filter((id) => id < 0).sort()).toEqual(ids)
+  const billed = (await shop.orders()).filter((id) => id < 0)
+  expect(billed.sort((a, b) => b - a)).toEqual(jobs.map((_, n) => -1 - n))
 })
