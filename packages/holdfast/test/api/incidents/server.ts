@@ -1,10 +1,9 @@
-import { execFileSync } from 'node:child_process'
-import { appendFileSync, rmSync } from 'node:fs'
 import { inspect } from 'node:util'
 import { type Holdfast, holdfast, type OwnTransaction, silentLog } from 'holdfast'
 import pg from 'pg'
 import * as v from 'valibot'
 import type { TestContext } from 'vitest'
+import { follow } from '#support/pgpool'
 import { startPostgres } from '#support/postgres-server'
 import { until } from '#support/wait'
 
@@ -47,18 +46,7 @@ export async function startShop({ onTestFinished }: TestContext) {
 }
 
 /** Replaces the data of `standby` with a copy that follows `primary`. Restarts both. */
-export async function makeStandby(standby: Shop, primary: Shop): Promise<void> {
-  const [[from], [to]] = await Promise.all([
-    primary.operator('show data_directory'),
-    standby.operator('show data_directory'),
-  ])
-  for (const { server } of [primary, standby]) await server.shutDown()
-  rmSync(to.data_directory, { recursive: true })
-  execFileSync('cp', ['-a', from.data_directory, to.data_directory])
-  execFileSync('cp', ['-a', 'PG_VERSION', 'standby.signal'], { cwd: to.data_directory }) // keeps the owner
-  appendFileSync(`${to.data_directory}/postgresql.conf`, `primary_conninfo = '${primary.server.url}'\n`)
-  for (const { server } of [primary, standby]) await server.start()
-}
+export const makeStandby = (standby: Shop, primary: Shop) => follow(standby.server, primary.server)
 
 export async function lockOutbox({ server }: Shop) {
   const client = new pg.Client(server.url).on('error', () => {})
