@@ -24,7 +24,7 @@ export interface Pgpool extends AsyncDisposable {
  * Starts a primary, a streaming standby, and a Pgpool-II in front of them. The caller must stop them.
  *
  * Pgpool-II sends the standby every read that it considers safe there, so that no test depends on chance.
- * `settings` are added to pgpool.conf. With `backend_weight0: 1`, the primary gets half of those reads.
+ * `settings` are added to pgpool.conf. With `backend_weight0: 1`, half of the connections read from the primary.
  */
 export async function startPgpool(settings: Readonly<Record<string, string | number>> = {}): Promise<Pgpool> {
   const binary = findBinary('pgpool')
@@ -37,7 +37,6 @@ export async function startPgpool(settings: Readonly<Record<string, string | num
   const lines = Object.entries({
     backend_clustering_mode: 'streaming_replication',
     load_balance_mode: 'on',
-    statement_level_load_balance: 'on',
     backend_hostname0: '127.0.0.1',
     backend_port0: new URL(primary.url).port,
     backend_weight0: 0,

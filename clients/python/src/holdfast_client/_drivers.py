@@ -134,7 +134,7 @@ class Asyncpg(Database):
         return id(self.given.get_settings()), self.given.get_server_pid()
 
     async def _execute(self, text: str, values: Sequence[object]) -> Rows:
-        if values or text.startswith(("select", "delete")):
+        if values or text.startswith(("select", "delete", "/*")):
             return [tuple(row) for row in await self.given.fetch(text, *values)]
         await self.given.execute(text)  # keeps the unique names of savepoints out of the statement cache
         return []

@@ -171,5 +171,6 @@ it('sends the claim statement that the design note shows', async () => {
       .replace(/--.*/g, '')
       .match(/\w+|\S/g)
       ?.join(' ')
-  expect(wordsOf(sent.find(({ text }) => /^\s*with\s+usage/.test(text))?.text)).toBe(wordsOf(printed))
+  const claim = sent.find(({ text }) => /\bwith\s+usage/.test(text))?.text
+  expect(wordsOf(claim?.replace('/*NO LOAD BALANCE*/', ''))).toBe(wordsOf(printed))
 })
