@@ -30,8 +30,9 @@ import { deferred } from '../../core/time/deferred.ts'
 import { type Alarm, after } from '../../core/time/timer.ts'
 import type { LeaseEpoch } from '../../primitives/idempotency/record.ts'
 import { hasOldSnapshot } from '../../primitives/worker/due-floor.ts'
+import { primaryReader, type Reader } from '../../store/on-primary.ts'
 import type { PrioritySemaphore } from '../../store/priority-semaphore.ts'
-import type { Store, Transaction } from '../../store/store.ts'
+import type { Store } from '../../store/store.ts'
 import type { Message } from '../broker/broker.ts'
 import { claim } from '../queue/claim.ts'
 import { holdLease } from './hold-lease.ts'
@@ -291,8 +292,11 @@ export class Parking {
       )
   }
 
-  #read<T>(read: (tx: Transaction) => Promise<T>): Promise<T> {
-    return this.#options.store.transaction(read, { readOnly: true, signal: this.#closed.signal })
+  /** A stale page would let later messages overtake the missing ones. The guard against that is a write. */
+  #read<T>(read: (tx: Reader) => Promise<T>): Promise<T> {
+    const { store } = this.#options
+    const options = { readOnly: !store.dialect.writableCte, signal: this.#closed.signal }
+    return store.transaction((tx) => read(primaryReader(tx)), options)
   }
 
   /**

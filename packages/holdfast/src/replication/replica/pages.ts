@@ -4,6 +4,7 @@
  */
 
 import { isHoldfastError } from '../../core/errors/errors.ts'
+import { readOnPrimary } from '../../store/on-primary.ts'
 import { replanned } from '../../store/sql/planner.ts'
 import { type Sql, sql } from '../../store/sql/sql.ts'
 import type { Store } from '../../store/store.ts'
@@ -141,7 +142,8 @@ async function readStates(store: Store, peer: ReplicaId, keyHashes: readonly num
     where replica = ${peer}
       and has_ours_at_ms <= ${dialect.nowMs}
   )`
-  const rows = await store.read<KeyedRow & { was_pulled: unknown }>(
+  const rows = await readOnPrimary<KeyedRow & { was_pulled: unknown }>(
+    store,
     replanned(sql`
       select
         collection, record_key, vector, siblings,

@@ -8,6 +8,7 @@
  */
 import { isHoldfastError } from '../../core/errors/errors.ts'
 import { parseJsonOr } from '../../core/validation/json.ts'
+import { readOnPrimary } from '../../store/on-primary.ts'
 import { sql } from '../../store/sql/sql.ts'
 import type { Store } from '../../store/store.ts'
 import type { Guard } from '../journal/journal-statements.ts'
@@ -75,12 +76,13 @@ function readInTransit(store: Store, { topic, group }: ReplyRoute, key: string) 
     where group_id = (select id from ${groupRow})`
   // The queries of this union read the outbox, the messages that are pending for the group, and all retained
   // messages if the group does not exist yet.
-  return store.read<{
+  return readOnPrimary<{
     message_id: string
     headers: string | null
     payload: string
     published_at_ms: unknown
   }>(
+    store,
     sql`
       ${select('outbox')}
       union all

@@ -4,6 +4,7 @@
  * buckets are computed from one index.
  */
 
+import { readOnPrimary } from '../../../store/on-primary.ts'
 import { replanned } from '../../../store/sql/planner.ts'
 import { type Sql, sql } from '../../../store/sql/sql.ts'
 import type { Store } from '../../../store/store.ts'
@@ -78,7 +79,8 @@ export async function listByBucket(
   ] as const
   const bounds = buckets.map(boundsOf).map(([low, high], place) => [place, Math.max(low, after + 1), high])
   const records = sql`${store.table('replica_record')} where key_hash between bucket.low and bucket.high`
-  const rows = await store.read<{ list: string | null }>(
+  const rows = await readOnPrimary<{ list: string | null }>(
+    store,
     replanned(sql`
       select (${select(records)}) as list
       from ${store.dialect.rowsAs('bucket', columns, bounds)}

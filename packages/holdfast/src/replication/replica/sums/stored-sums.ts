@@ -10,6 +10,7 @@
  * invariant does not apply, and the next reader computes all sums from the records.
  */
 import type { Sweep } from '../../../primitives/worker/expiry.ts'
+import { readOnPrimary } from '../../../store/on-primary.ts'
 import { replanned } from '../../../store/sql/planner.ts'
 import { type Sql, sql } from '../../../store/sql/sql.ts'
 import type { Store, Transaction } from '../../../store/store.ts'
@@ -38,10 +39,11 @@ export async function readStoredSums(
     select ${commaList(store, sql`bucket || ',' || records || ',' || digests`)} as list
     from ${store.table('replica_sum')}
     where ${store.dialect.isOneOf(sql`bucket`, 'bigint', [TOTAL, ...numbers])}`
-  let mustFold = (await store.read(sql`select 1 from ${store.table('replica_change')} limit 1`)).length > 0
+  let mustFold =
+    (await readOnPrimary(store, sql`select 1 from ${store.table('replica_change')} limit 1`)).length > 0
   for (;;) {
     while (mustFold) mustFold = await fold(store)
-    const [row] = await store.read<{ list: string | null }>(select)
+    const [row] = await readOnPrimary<{ list: string | null }>(store, select)
     const values: number[] = JSON.parse(`[${row?.list ?? ''}]`)
     const found = new Map<number, { records: number; sum: number }>()
     for (let at = 0; at < values.length; at += 3)
