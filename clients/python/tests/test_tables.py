@@ -165,3 +165,14 @@ def test_django_applies_the_printed_sql_twice(driver, places, tmp_path):
             command = [sys.executable, "-m", "django", "migrate", "shop", target, "--settings", "own"]
             subprocess.run(command, cwd=tmp_path, check=True)
         assert describe(driver, place) == describe(driver, places[driver])
+
+
+def test_names_row_level_security_that_hides_the_schema_version(tmp_path):
+    role = f"t_{uuid.uuid4().hex}"
+    with empty("psycopg", tmp_path) as (place, _), connect("psycopg", place) as db:
+        migrate(db)
+        db.execute(f"create role {role}; grant usage on schema holdfast to {role}")
+        db.execute(f"grant select on holdfast.holdfast_schema to {role}")
+        db.execute(f"alter table holdfast.holdfast_schema enable row level security; set local role {role}")
+        with raises("SCHEMA_VERSION_MISMATCH", "row-level security"):
+            publish(db, "orders", "placed", 1, key="o-1")

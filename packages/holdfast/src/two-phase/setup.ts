@@ -1,6 +1,6 @@
 import { HoldfastError, isHoldfastError } from '../core/errors/errors.ts'
 import type { PreparedTransactions, Store } from '../store/store.ts'
-import { requireSchema } from '../store/transaction/schema-check.ts'
+import { lacksTables, requireSchema } from '../store/transaction/schema-check.ts'
 import { ensureLogId } from './decision-log.ts'
 
 /** The timeout for checking one participant's configuration. */
@@ -36,11 +36,14 @@ export async function openLog(store: Store, name: string): Promise<LogIdentity> 
 export async function checkCanPrepare(name: string, store: Store): Promise<boolean> {
   if (store.prepared === undefined) return true
   let obstacles: string[]
+  let cause: unknown
   try {
     const limits = { timeoutMs: CHECK_TIMEOUT_MS }
     obstacles = [...(await sharedObstacles(store.prepared))]
     await requireSchema(store, limits).catch((error: unknown) => {
-      if (!isHoldfastError(error, 'SCHEMA_VERSION_MISMATCH') || error.details.found !== 0) throw error
+      if (!lacksTables(error)) throw error
+      // A step waits for a migration, unless that would not be enough.
+      if (obstacles.length === 0) cause = error
       obstacles.push(
         'its database lacks the tables of Holdfast: call migrate() or run "holdfast migrate" on it',
       )
@@ -51,7 +54,7 @@ export async function checkCanPrepare(name: string, store: Store): Promise<boole
     throw error
   }
   const problems = obstacles.map((obstacle) => `participant "${name}": ${obstacle}`)
-  if (problems.length > 0) throw new HoldfastError('TWO_PHASE_SETUP', { problems })
+  if (problems.length > 0) throw new HoldfastError('TWO_PHASE_SETUP', { problems }, { cause })
   return true
 }
 
