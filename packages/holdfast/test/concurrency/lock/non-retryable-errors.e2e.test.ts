@@ -2,6 +2,7 @@ import { randomUUID } from 'node:crypto'
 import { promisify } from 'node:util'
 import { Etcd3 } from 'etcd3'
 import { etcdLocks } from 'holdfast/etcd'
+import { createLocks } from 'holdfast/lock'
 import { redisLocks } from 'holdfast/redis'
 import { zookeeperLocks } from 'holdfast/zookeeper'
 import { Cluster, Redis, type RedisOptions } from 'ioredis'
@@ -179,6 +180,22 @@ describeWith(await zookeeperServer(), 'acquire on ZooKeeper', (url) => {
     onTestFinished(() => admin.close())
     await promisify((done: (error: unknown) => void) => admin.create(root, setting as never, done))()
     await expectNoRetry(zookeeperLocks(open, { root }), message)
+  })
+
+  it('needs no permission above the root, and creates a root that is missing', async () => {
+    const [admin, top] = [open(), `/${randomUUID()}`]
+    admin.connect()
+    onTestFinished(() => admin.close())
+    const call = (method: 'create' | 'setACL', ...given: unknown[]) =>
+      promisify(admin[method].bind(admin) as (...all: unknown[]) => void)(...given)
+    for (const path of [top, `${top}/team`, `${top}/team/locks`]) await call('create', path)
+    for (const path of [top, `${top}/team`]) await call('setACL', path, ACL.READ_ACL_UNSAFE, -1)
+    for (const root of [`${top}/team/locks`, `${top}/team/locks/new/deep`]) {
+      await using locks = createLocks({ engine: zookeeperLocks(open, { root }) })
+      expect(await Promise.all(['a', 'a', 'b'].map((name) => locks.withLock(name, () => name)))).toHaveLength(
+        3,
+      )
+    }
   })
 
   it('fails without a retry if the chroot does not exist', () =>
