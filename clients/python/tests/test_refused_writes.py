@@ -15,7 +15,7 @@ from support import on, raises
 
 from holdfast_client import UNAUTHENTICATED, Service, StepCall, StepRefusedError, aio
 from holdfast_client import django as holdfast_django
-from holdfast_client._driver_errors import code_of, is_read_only, refusal_in
+from holdfast_client._driver_errors import code_of, is_read_only, is_retriable, refusal_in
 from holdfast_client._wire import IDL
 from holdfast_client.thrift import extend
 
@@ -92,6 +92,8 @@ def test_other_refusals_are_failures_of_the_handler(stack, mistake):
 def meaning_of(error):
     if refusal_in(error) is not None:
         return "read-only" if is_read_only(error) else "full"
+    if is_retriable(error):
+        return "conflict"
     return "outage" if code_of(error) == "STORE_UNAVAILABLE" else "failure"
 
 
@@ -105,6 +107,29 @@ def test_agrees_with_typescript_on_which_errors_mean_an_outage(stack):
         assert {**one, "means": meaning_of(raised.value)} == one
 
 
+@on("plain-psycopg2")
+@pytest.mark.parametrize("kind", ["psycopg", "sqlalchemy"])
+def test_reruns_a_step_whose_prepared_statement_a_migration_has_outdated(stack, kind):
+    url = sqlalchemy.make_url(stack.place).set(drivername="postgresql+psycopg")
+    engine = sqlalchemy.create_engine(url, pool_size=1)
+    with psycopg_pool.ConnectionPool(stack.place, min_size=1, open=True) as pool:
+        with pool.connection() as owner:
+            owner.execute(f"create table account_{kind} (id integer)")
+        select = f"select * from account_{kind}"
+        if kind == "psycopg":
+            service = Service("test", pool.connection, token=UNAUTHENTICATED)
+            service.step("a")(lambda db, *_: len(db.execute(select).fetchall()))
+        else:
+            service = Service("test", sqlalchemy.orm.sessionmaker(engine), token=UNAUTHENTICATED)
+            service.step("a")(lambda db, *_: len(db.execute(sqlalchemy.text(select)).fetchall()))
+        for n in range(8):  # psycopg prepares a statement after five uses
+            call(service, f"before {n}")
+        with psycopg.connect(stack.place) as owner:
+            owner.execute(f"alter table account_{kind} add column note text")
+        call(service, "after")
+    engine.dispose()
+
+
 READ_ONLY = "set default_transaction_read_only = on"
 
 
@@ -112,6 +137,9 @@ READ_ONLY = "set default_transaction_read_only = on"
 @pytest.mark.parametrize("kind", ["psycopg", "sqlalchemy", "django", "pooled django"])
 def test_replaces_a_connection_to_a_read_only_server(stack, kind, monkeypatch):
     monkeypatch.setitem(connections["psycopg"].settings_dict, "CONN_MAX_AGE", None)
+    # With a second connection in Django's pool, the call could get that one instead of the read-only one.
+    connections["pooled"].close_pool()
+    monkeypatch.setitem(connections["pooled"].settings_dict["OPTIONS"]["pool"], "max_size", 1)
     url = sqlalchemy.make_url(stack.place).set(drivername="postgresql+psycopg")
     engine = sqlalchemy.create_engine(url, pool_size=1)
     alias = "psycopg" if kind == "django" else "pooled"
@@ -134,6 +162,7 @@ def test_replaces_a_connection_to_a_read_only_server(stack, kind, monkeypatch):
             call(service, f"s{n}")
     engine.dispose()
     connections.close_all()
+    connections["pooled"].close_pool()
 
 
 @on("plain-psycopg2")

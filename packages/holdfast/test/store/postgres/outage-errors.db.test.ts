@@ -4,6 +4,7 @@ import { join } from 'node:path'
 import { expect, it } from 'vitest'
 import { root } from '#support/checkout'
 import { freshHoldfast } from '#support/fresh-holdfast'
+import { isRetriable } from '../../../src/core/errors/errors.ts'
 import { isReadOnly, refusesWrites } from '../../../src/store/engine/server-refusal.ts'
 
 const ERRORS: { sqlstate: string; message: string; means: string }[] = JSON.parse(
@@ -12,6 +13,7 @@ const ERRORS: { sqlstate: string; message: string; means: string }[] = JSON.pars
 
 function meaningOf(error: Error & { code?: string }): string {
   if (refusesWrites(error)) return isReadOnly(error.cause) ? 'read-only' : 'full'
+  if (isRetriable(error)) return 'conflict'
   return error.code === 'STORE_UNAVAILABLE' ? 'outage' : 'failure'
 }
 
