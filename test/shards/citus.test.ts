@@ -15,18 +15,8 @@ import { expect, it, onTestFinished } from 'vitest'
 import { until } from '#support/wait'
 import { holdfast as command } from '../../packages/holdfast/test/cli/run.ts'
 import { runPython } from '../python/python.ts'
-import {
-  COLUMNS,
-  CUSTOMERS,
-  expectOnce,
-  type Library,
-  open,
-  placeOrders,
-  query,
-  range,
-  type Shop,
-  shopIn,
-} from './shop.ts'
+import { expectOnce, open, placeOrders, query, range } from './client.ts'
+import { COLUMNS, CUSTOMERS, type Library, type Shop, shopIn } from './shop.ts'
 import { crash, testShop } from './suite.ts'
 
 const url = process.env.HOLDFAST_TEST_CITUS_URL as string

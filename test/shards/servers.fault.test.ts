@@ -5,7 +5,8 @@ import { createShards } from 'holdfast/shards'
 import { expect, it, onTestFinished } from 'vitest'
 import { debianPostgres, startPostgres } from '#support/postgres-server'
 import { holdfast as command } from '../../packages/holdfast/test/cli/run.ts'
-import { COLUMNS, expectOnce, type Library, open, placeOrders, query, range, shopIn } from './shop.ts'
+import { expectOnce, open, placeOrders, query, range } from './client.ts'
+import { COLUMNS, type Library, shopIn } from './shop.ts'
 import { testShop } from './suite.ts'
 
 /** Debian's server has the same version as its pg_dump. */

@@ -1,7 +1,8 @@
 /** The tests that plain servers and Citus must both pass. */
 import { expect, it } from 'vitest'
 import { until } from '#support/wait'
-import { CUSTOMERS, expectOnce, type Library, placeOrders, query, range, type Shop } from './shop.ts'
+import { expectOnce, placeOrders, query, range } from './client.ts'
+import { CUSTOMERS, type Library, type Shop } from './shop.ts'
 
 export interface Cluster {
   /** Returns the shop, as a new process would open it. */
