@@ -5,7 +5,7 @@ import { once } from 'node:events'
 import { mkdirSync, rmSync, writeFileSync } from 'node:fs'
 import { silentLog } from 'holdfast'
 import { createAdmin, migrationSql } from 'holdfast/admin'
-import { createLocks } from 'holdfast/lock'
+import { createLocks, lockRows, mergeVersioned, readVersioned, updateVersioned } from 'holdfast/lock'
 import { createMetrics } from 'holdfast/prometheus'
 import { citusStores, createShards } from 'holdfast/shards'
 import { memoryBroker } from 'holdfast/testing'
@@ -16,7 +16,7 @@ import { until } from '#support/wait'
 import { holdfast as command } from '../../packages/holdfast/test/cli/run.ts'
 import { runPython } from '../python/python.ts'
 import { expectOnce, open, placeOrders, query, range } from './client.ts'
-import { COLUMNS, CUSTOMERS, type Library, type Shop, shopIn } from './shop.ts'
+import { COLUMNS, CUSTOMERS, type Library, run, type Shop, shopIn } from './shop.ts'
 import { crash, testShop } from './suite.ts'
 
 const url = process.env.HOLDFAST_TEST_CITUS_URL as string
@@ -232,6 +232,109 @@ it.each([
   await placing
   await until(() => found.length > 0)
   expect(found).toEqual([1])
+})
+
+/** Runs `work`. The worker commits it, and loses the session before it answers, as in a crash. */
+async function withLostAnswer<T>(worker: typeof first, work: () => Promise<T>): Promise<T> {
+  async function waitForStandby(name: string): Promise<void> {
+    await query(worker.url, `alter system set synchronous_standby_names = '${name}'`)
+    await query(worker.url, 'select pg_reload_conf()')
+  }
+  const endWaiting = async (text: string) => {
+    const waiting = `pg_stat_activity where wait_event = 'SyncRep' and query ~* '${text}'`
+    return (await query(worker.url, `select pg_terminate_backend(pid) from ${waiting}`)).length > 0
+  }
+  await waitForStandby('nobody')
+  try {
+    // The setting takes effect some time after the reload. Then a commit waits until its session is ended.
+    const write = "select pg_logical_emit_message(true, 'probe', '')"
+    const probing = until(() =>
+      query(worker.url, write).then(
+        () => false,
+        () => true,
+      ),
+    )
+    await Promise.all([probing, until(() => endWaiting('^select pg_logical'))])
+    return (await Promise.all([work(), until(() => endWaiting('^commit'))]))[0]
+  } finally {
+    await waitForStandby('')
+  }
+}
+
+it.each(['pg', 'kysely'] as const)(
+  'reports an unknown outcome if the only node that was written does not confirm its commit, on %s',
+  async (library) => {
+    const { table, schema } = await startCluster()
+    const hf = open(library, url, { schema })
+    await hf.migrate()
+    const customer = await customerOn(table, first)
+    const credit = () => hf.transaction((tx) => run(tx, `insert into ${table} values ($1, 1)`, [customer]))
+    const error = await withLostAnswer(first, () => credit().catch((error: unknown) => error))
+    expect(await query(url, `select from ${table}`)).toHaveLength(1)
+    expect(error).toMatchObject({ code: 'COMMIT_UNKNOWN', outcome: 'unknown' })
+  },
+)
+
+// Citus reports this in the same words as a lost answer. It must not look like an outage, which work waits out.
+it('fails a job after its attempts if a node rejects its commit every time', async () => {
+  const { table, schema } = await startCluster()
+  const hf = open('pg', url, { schema })
+  await hf.migrate()
+  await whenCommitting(table, "raise 'a deferred constraint is violated'")
+  const write = () => hf.transaction((tx) => run(tx, `insert into ${table} values (1, 1)`, []))
+  const job = hf.job('write', write, { retry: { maxAttempts: 2, initialDelayMs: 1 } })
+  await hf.worker([job]).start()
+  await expect(job.run()).rejects.toMatchObject({ code: 'WORK_FAILED' })
+  expect(await query(url, `select from ${table}`)).toEqual([])
+})
+
+// test/topologies has the ordinary cases.
+it.each([
+  [
+    'a distributed table, by a key without its distribution column',
+    "create_distributed_table('TABLE', 'customer')",
+  ],
+  ['a reference table', "create_reference_table('TABLE')"],
+  ['a local table', "'TABLE'"],
+])('updates each kind of version in %s, without a migration', async (_, distribute) => {
+  const table = `t${randomBytes(4).toString('hex')}`
+  await query(
+    url,
+    `create table ${table} (customer integer, id integer, tags text[], extra jsonb, version bigint default 1,
+      zoned timestamptz(3) default now(), local timestamp(0) default now());
+    select ${distribute.replace('TABLE', table)};
+    insert into ${table} values (1, 1)`,
+  )
+  onTestFinished(async () => void (await query(url, `drop table ${table}`)))
+  const hf = open('pg', url, { schema: table })
+  const key = { id: 1 }
+  for (const options of [
+    {},
+    { column: 'zoned', kind: 'timestamp' },
+    { column: 'local', kind: 'timestamp' },
+    { column: 'local', kind: 'timestamp', timeZone: 'utc' },
+  ] as const) {
+    const { version = '' } = (await readVersioned(hf, table, key, options)) ?? {}
+    const changes = { tags: [version], extra: [version] }
+    const next = await updateVersioned(hf, table, key, version, changes, options)
+    await expect(updateVersioned(hf, table, key, version, { tags: [] }, options)).rejects.toMatchObject({
+      code: 'VERSION_CONFLICT',
+      details: { actual: next },
+    })
+    expect(await mergeVersioned(hf, table, key, () => ({}), options)).toMatchObject({
+      version: next,
+      row: changes,
+    })
+  }
+})
+
+it('names the remedy if a row lock spans several shards', async () => {
+  const { table, schema } = await startCluster()
+  const hf = open('pg', url, { schema })
+  await hf.migrate()
+  await expect(hf.transaction((tx) => lockRows(hf, tx, table, { id: 1 }))).rejects.toThrow(
+    'one value of the distribution column',
+  )
 })
 
 it("keeps serving the other stores if one store's node has left the cluster", async () => {
