@@ -1,5 +1,6 @@
 /** The main rules of `createShards`. tenants.e2e.test.ts has the others. */
 import { holdfast, silentLog } from 'holdfast'
+import { createIdGenerator, feistel } from 'holdfast/id'
 import { createShards } from 'holdfast/shards'
 import { expect, it, onTestFinished } from 'vitest'
 import { freshHoldfast } from '#support/fresh-holdfast'
@@ -34,4 +35,37 @@ it('runs the work of one store although the other has failed', async () => {
   await shards.worker().start()
   await expect(open(a, recreated, 'b').of('other key')).rejects.toMatchObject({ code: 'SHARD_MISMATCH' })
   expect(await (await shards.of('key')).job.run(undefined)).toBe('a')
+})
+
+it.each([0, { leased: {} }])('never issues an id in two stores, with the instance %j', async (instance) => {
+  await using eu = await freshHoldfast('sqlite')
+  await using us = await freshHoldfast('sqlite')
+  const shards = createShards(
+    { stores: { eu: eu.hf, us: us.hf }, home: 'eu', storeOf: (key) => key },
+    (hf) => ({
+      ids: createIdGenerator(hf, { instance, permutation: feistel({ key: 7n }) }),
+      work: [],
+    }),
+  )
+  const issued = new Set<bigint>()
+  for (const { ids } of await shards.all()) {
+    for (let i = 0; i < 50; i++) issued.add(await ids.next())
+    await ids.close()
+  }
+  expect(issued.size).toBe(100)
+})
+
+it('logs no warning after a store was closed in which a saga has run a step, as after a move', async () => {
+  const warnings: string[] = []
+  const warn = (text: string) => void warnings.push(text)
+  await using here = await freshHoldfast('sqlite', { log: { ...silentLog, warn, error: warn } })
+  await using there = await freshHoldfast('sqlite')
+  const transfer = here.hf.saga('transfer', (s) => s.transaction('credit', () => 'done', { on: there.hf }))
+  const started = await transfer.start(here.hf)
+  await here.hf.worker([transfer]).drain()
+  expect(await started.result()).toBe('done')
+
+  await there.hf.close()
+  await here.hf.worker([transfer]).drain()
+  expect(warnings).toEqual([])
 })
