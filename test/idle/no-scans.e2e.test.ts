@@ -10,7 +10,6 @@ import { holdfast } from 'holdfast/pg'
 import { createReplica, defineCollection } from 'holdfast/replica'
 import { memoryBroker } from 'holdfast/testing'
 import { createTwoPhase } from 'holdfast/two-phase'
-import pg from 'pg'
 import * as v from 'valibot'
 import { expect, it, onTestFinished, vi } from 'vitest'
 import { freshHoldfast } from '#support/fresh-holdfast'
@@ -19,34 +18,12 @@ import { until } from '#support/wait'
 import { aborted } from '../../packages/holdfast/src/core/time/abort.ts'
 import { systemClock } from '../../packages/holdfast/src/core/time/clock.ts'
 import { createMetrics } from '../../packages/holdfast/src/integrations/prometheus/index.ts'
+import { explainedPool } from './explained-pool.ts'
 import { fillAllTables, ROWS, turnOver } from './fill.ts'
 
 /** A gauge counts up to 10,000 rows. */
 const READ_MAX = ROWS / 5
 const DEFINITIONS = { queue_topic: 'topic', queue_group: 'topic', consumer: 'topic', work_schedule: 'name' }
-const EXPLAIN = [
-  'session_preload_libraries=auto_explain',
-  ...[
-    'min_duration=0',
-    'analyze=on',
-    'timing=off',
-    'format=json',
-    'level=notice',
-    'nested_statements=on',
-  ].map((setting) => `auto_explain.log_${setting}`),
-]
-
-interface Plan extends Record<string, unknown> {
-  readonly Plans?: readonly Plan[]
-}
-
-function rowsRead(plan: Plan): number {
-  const counts = ['Actual Rows', 'Rows Removed by Filter', 'Rows Removed by Index Recheck']
-  const perLoop = counts.reduce((sum, name) => sum + Number(plan[name] ?? 0), 0)
-  // A lookup that finds nothing is work too.
-  const own = 'Relation Name' in plan ? Math.max(1, perLoop) * Number(plan['Actual Loops']) : 0
-  return Math.max(own, ...(plan.Plans ?? []).map(rowsRead))
-}
 
 it.each(['with', 'without'])(
   'no periodic statement reads rows in proportion to its table, %s statistics',
@@ -62,20 +39,7 @@ it.each(['with', 'without'])(
         await db.query(`alter table holdfast.${name} set (autovacuum_enabled = off)`)
     await using bank = await freshHoldfast('sqlite')
     await using payments = await freshHoldfast('postgres')
-    const pool = new pg.Pool({
-      connectionString: db.url,
-      options: EXPLAIN.map((setting) => `-c ${setting}`).join(' '),
-    })
-    pool.on('error', () => {})
-    const statements = new Map<string, { runs: number; rows: number }>()
-    pool.on('connect', (client) =>
-      client.on('notice', ({ message = '' }) => {
-        if (!message.includes('"Query Text"')) return
-        const { 'Query Text': text, Plan } = JSON.parse(message.slice(message.indexOf('{')))
-        const { runs = 0, rows = 0 } = statements.get(text) ?? {}
-        statements.set(text, { runs: runs + 1, rows: Math.max(rows, rowsRead(Plan)) })
-      }),
-    )
+    const { pool, statements } = explainedPool(db.url)
     const warnings: unknown[] = []
     const warn = (...line: unknown[]) => void warnings.push(line)
     const hf = holdfast(pool, { log: { ...silentLog, warn, error: warn } })

@@ -1,5 +1,6 @@
 import { writeIdempotencyRecord } from '../../primitives/idempotency/record.ts'
 import type { LeaseRef } from '../../primitives/lease/lease.ts'
+import { byIndex } from '../../store/sql/planner.ts'
 import { sql } from '../../store/sql/sql.ts'
 import type { BegunTransaction, Store, Transaction } from '../../store/store.ts'
 import type { Message } from '../broker/broker.ts'
@@ -105,7 +106,8 @@ export async function hasRequests(store: Store, group: string, maxAgeMs: number)
   if (last === undefined || atMs - last.atMs > maxAgeMs) {
     last = {
       atMs,
-      rows: store.read(sql`
+      rows: store.read(
+        byIndex(sql`
         select source
         from ${store.table('dead_letter')}
         where retry_requested = 1
@@ -113,6 +115,7 @@ export async function hasRequests(store: Store, group: string, maxAgeMs: number)
         select scope
         from ${store.table('inbox_parked')}
         where request is not null`),
+      ),
     }
     requests.set(store, last)
   }

@@ -84,8 +84,11 @@ export async function assertPending(tx: Transaction, row: PendingRow, lease: Lea
 
 function matches({ store }: Transaction, rows: readonly PendingRow[]): Sql {
   const { groupId, partition } = rows[0] as PendingRow
+  // Without statistics, PostgreSQL before version 17 may search a list by reading the whole partition.
   const isAmong = (column: Sql, values: string[]) =>
-    store.dialect.isOneOf(column, 'bigint', values.map(BigInt))
+    values.length === 1
+      ? sql`${column} = ${BigInt(values[0] as string)}`
+      : store.dialect.isOneOf(column, 'bigint', values.map(BigInt))
   return sql`group_id = ${groupId} and partition_no = ${partition}
     and ${isAmong(
       sql`log_offset`,

@@ -188,12 +188,15 @@ async function findIdempotencyRecords(
 ): Promise<{ id: string; stored: StoredIdempotencyRecord }[]> {
   const { store } = tx
   const leaseEpoch = lease ? currentEpoch(store, lease) : sql`null`
+  // Without statistics, PostgreSQL before version 17 may search a list by reading the whole scope.
+  const isWanted =
+    ids.length === 1 ? sql`id = ${ids[0]}` : store.dialect.isOneOf(sql.ident('id'), 'text', ids)
   const rows = await tx.query<IdempotencyRecordRow>(sql`
     select id, epoch, result, (${leaseEpoch}) as lease_epoch
     from ${store.table('idempotency_record')}
     where scope = ${scope}
       and phase = ${phase}
-      and ${store.dialect.isOneOf(sql.ident('id'), 'text', ids)}`)
+      and ${isWanted}`)
   return rows.map((row) => {
     if (lease !== undefined) refuseStale(lease, row.lease_epoch)
     return { id: row.id, stored: { result: row.result, epoch: BigInt(row.epoch) } }
