@@ -50,7 +50,7 @@ jobs:
           node-version: 24
       # This starts the three nodes, waits until they answer, and joins them.
       - run: docker compose --profile citus run --rm citus-setup
-      - run: .ci/run citus
+      - run: .ci/run citus topologies
         env:
           HOLDFAST_TEST_CITUS_URL: postgres://postgres@127.0.0.1:9700/postgres
       - if: failure()
