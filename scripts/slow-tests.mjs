@@ -17,7 +17,7 @@ const RELATED_TESTS = [
   [/^packages\/holdfast\/src\/(store|api\/adapter)\//, `${DEVTOOLS}/race`],
   [/^packages\/holdfast\/src\/migrations\//, `${HOLDFAST}/store`],
   [/^packages\/holdfast\/src\/admin\//, `${HOLDFAST}/studio`, 'test/docs/troubleshooting'],
-  [/^packages\/holdfast\/src\/shards\//, 'test/shards'],
+  [/^packages\/holdfast\/src\/shards\//, 'test/shards', 'test/docs/across-shards'],
   [/^packages\/holdfast\/src\/(participant|cli\/serve|integrations\/thrift-server)\//, 'test/python'],
   [/^packages\/devtools\/(src|example)\//, `${DEVTOOLS}/cli`, 'test/python/hunt'],
   [/^packages\/devtools\/src\/(sql|postgres)\//, DEVTOOLS],

@@ -11,7 +11,7 @@ import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect } from 'vitest'
 import { linkPackages, root } from '#support/checkout'
-import { tempFolder } from '#support/files'
+import { type TempFolder, tempFolder } from '#support/files'
 import { freshDatabase } from '#support/postgres'
 import { readBlocks } from './blocks.ts'
 
@@ -24,6 +24,8 @@ export interface Guide {
   readonly packages: readonly string[]
   /** The variables that the page reads, such as the address of a broker. */
   readonly env?: Readonly<Record<string, string>>
+  /** Runs at the end, with the folder in which the page's files are saved. */
+  afterwards?(folder: TempFolder): Promise<void>
 }
 
 /** Replaces npx, which takes longer to start than most of the programs take to run. */
@@ -37,7 +39,13 @@ export const NPX = `npx() {
   esac
 }`
 
-export async function followGuide({ page, section = 'how-to', packages, env }: Guide): Promise<void> {
+export async function followGuide({
+  page,
+  section = 'how-to',
+  packages,
+  env,
+  afterwards,
+}: Guide): Promise<void> {
   using folder = tempFolder('guide')
   await using database = packages.includes('pg') ? await freshDatabase() : undefined
   linkPackages(folder.path, 'tsx', ...packages)
@@ -66,6 +74,7 @@ export async function followGuide({ page, section = 'how-to', packages, env }: G
     expect(run.status, `${command}\n${run.stdout}${run.stderr}`).toBe(info === 'sh fails' ? 1 : 0)
     expect(run.stdout.trimEnd().split('\n'), command).toEqual(output.text.split('\n').map(expectedLine))
   }
+  await afterwards?.(folder)
 }
 
 export function expectedLine(line: string): unknown {

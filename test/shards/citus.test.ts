@@ -2,7 +2,7 @@
 import { spawn } from 'node:child_process'
 import { randomBytes } from 'node:crypto'
 import { once } from 'node:events'
-import { mkdirSync, rmSync, writeFileSync } from 'node:fs'
+import { mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { silentLog } from 'holdfast'
 import { createAdmin, migrationSql } from 'holdfast/admin'
 import { createLocks, lockRows, mergeVersioned, readVersioned, updateVersioned } from 'holdfast/lock'
@@ -14,6 +14,8 @@ import * as v from 'valibot'
 import { expect, it, onTestFinished } from 'vitest'
 import { until } from '#support/wait'
 import { holdfast as command } from '../../packages/holdfast/test/cli/run.ts'
+import { readBlocks } from '../docs/blocks.ts'
+import { followGuide } from '../docs/follow-guide.ts'
 import { runPython } from '../python/python.ts'
 import { expectOnce, open, placeOrders, query, range } from './client.ts'
 import { COLUMNS, CUSTOMERS, type Library, run, type Shop, shopIn } from './shop.ts'
@@ -335,6 +337,39 @@ it('names the remedy if a row lock spans several shards', async () => {
   await expect(hf.transaction((tx) => lockRows(hf, tx, table, { id: 1 }))).rejects.toThrow(
     'one value of the distribution column',
   )
+})
+
+it.each([
+  ['the coordinator', url],
+  ['a worker', first.url],
+])('runs the transfer of the guide in a store on %s', async (_, at) => {
+  const blocks = readBlocks(readFileSync('docs/how-to/scaling/citus.md', 'utf8'))
+  await query(url, blocks.find(({ text }) => text.startsWith('create table account'))?.text ?? '')
+  onTestFinished(async () => {
+    await query(url, 'drop table account')
+    await query(at, 'set citus.enable_ddl_propagation = off; drop schema if exists holdfast cascade')
+  })
+  await followGuide({ page: 'scaling/citus', packages: ['pg', 'zod'], env: { DATABASE_URL: at } })
+})
+
+it('retries a transaction that deadlocks across nodes', async () => {
+  const { table, schema } = await startCluster()
+  const hf = open('pg', url, { schema })
+  await hf.migrate()
+  const customers = [await customerOn(table, first), await customerOn(table, second)]
+  await query(url, `insert into ${table} values (${customers[0]}), (${customers[1]})`)
+  let locked = 0
+  const update = (order: typeof customers) =>
+    hf.once({ idempotencyKey: order.join() }, async (tx) => {
+      for (const customer of order) {
+        await run(tx, `update ${table} set updates = updates + 1 where customer = $1`, [customer])
+        locked += 1
+        await until(() => locked >= 2)
+      }
+    })
+  await Promise.all([update(customers), update(customers.toReversed())])
+  expect(locked).toBeGreaterThan(4)
+  expect(await query(url, `select updates from ${table}`)).toEqual([{ updates: 2 }, { updates: 2 }])
 })
 
 it("keeps serving the other stores if one store's node has left the cluster", async () => {
