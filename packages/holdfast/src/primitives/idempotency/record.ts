@@ -190,7 +190,7 @@ async function findIdempotencyRecords(
   const leaseEpoch = lease ? currentEpoch(store, lease) : sql`null`
   // Without statistics, PostgreSQL before version 17 may search a list by reading the whole scope.
   const isWanted =
-    ids.length === 1 ? sql`id = ${ids[0]}` : store.dialect.isOneOf(sql.ident('id'), 'text', ids)
+    ids.length === 1 ? sql`id = ${ids[0] as string}` : store.dialect.isOneOf(sql.ident('id'), 'text', ids)
   const rows = await tx.query<IdempotencyRecordRow>(sql`
     select id, epoch, result, (${leaseEpoch}) as lease_epoch
     from ${store.table('idempotency_record')}
