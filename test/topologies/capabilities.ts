@@ -19,13 +19,13 @@ export interface Scene {
   readonly stores: Application['stores']
   /** The name of the capability's table. */
   readonly table: string
-  /** Reads that table on every server, with plain SQL. */
-  rows(): Promise<Row[]>
+  /** Reads a capability's table on every server, with plain SQL. */
+  rowsOf(own: Table): Promise<Row[]>
   /** Kills a worker process. */
   kill(pid: number): Promise<void>
 }
 
-export interface Capability {
+interface Capability {
   /** Its row in the table of the scaling page. */
   readonly title: string
   /** Throws a HoldfastError if the topology refuses the capability. */
@@ -187,7 +187,7 @@ export const CAPABILITIES: Readonly<Record<Table, Capability>> = {
         hf.transaction((tx) => delivery.start(tx, item, { id: `delivery ${item.id}` })),
       )
       // A saga that is waiting has left the worker's memory, so its next run depends on the stored journal.
-      await until(async () => (await scene.rows()).length >= 2 * MANY.length, { intervalMs: 200 })
+      await until(async () => (await scene.rowsOf('sagas')).length >= 2 * MANY.length, { intervalMs: 200 })
       await forEach(scene, MANY, async ({ delivery }, item) => {
         const saga = delivery.get(`delivery ${item.id}`)
         await until(async () => (await saga.state()) === 'waiting', { intervalMs: 200 })
@@ -248,8 +248,9 @@ export const CAPABILITIES: Readonly<Record<Table, Capability>> = {
   election: {
     title: 'leader elections',
     /** The leader's process also runs the work of the other capabilities, which must therefore survive this. */
-    async use({ rows, kill }) {
-      const leader = await until(async () => (await rows())[0], { intervalMs: 100 })
+    async use({ rowsOf, kill }) {
+      const leader = await until(async () => (await rowsOf('election'))[0], { intervalMs: 100 })
+      await until(async () => (await rowsOf('sagas')).length > 0, { what: 'work in progress' })
       await kill(leader.id)
     },
     check(rows) {

@@ -24,7 +24,7 @@ import {
   TABLES,
   type Table,
 } from './application.ts'
-import { CAPABILITIES, type Capability, type Row, type Scene } from './capabilities.ts'
+import { CAPABILITIES, type Row, type Scene } from './capabilities.ts'
 import { CITUS_URL, plainDatabase, TOPOLOGIES } from './topologies.ts'
 
 const COMMANDS = '`status` and `doctor`'
@@ -48,31 +48,19 @@ it.for(runs)(
     if (topology.needsCitus) await web.stores.migrate()
     const workers = await Promise.all([startWorker(deployment), startWorker(deployment)])
 
-    function sceneOf(own: Table): Scene {
-      const table = prefix + own
-      const read = (url: string) => query<Row>(url, `select id, what, updates from ${table}`)
-      return {
-        stores: web.stores,
-        table,
-        rows: async () => (await Promise.all([...readFrom, bankUrl].map(read))).flat(),
-        kill: async (pid) => void (await workers.find((worker) => worker.pid === pid)?.kill()),
-      }
+    async function rowsOf(own: Table): Promise<Row[]> {
+      const read = (url: string) => query<Row>(url, `select id, what, updates from ${prefix}${own}`)
+      return (await Promise.all([...readFrom, bankUrl].map(read))).flat()
     }
+    const kill = async (pid: number) => void (await workers.find((worker) => worker.pid === pid)?.kill())
     const outcomes = new Map<Table, string>()
     async function useAll(): Promise<void> {
-      await Promise.all(
-        TABLES.map(async (own) => outcomes.set(own, await outcomeOf(CAPABILITIES[own], sceneOf(own)))),
-      )
+      const sceneOf = (own: Table): Scene => ({ stores: web.stores, table: prefix + own, rowsOf, kill })
+      await Promise.all(TABLES.map(async (own) => outcomes.set(own, await outcomeOf(own, sceneOf(own)))))
     }
     await (during ?? ((requests) => requests()))(useAll)
-    const results = TABLES.map((own) => [CAPABILITIES[own].title, outcomes.get(own)])
-    const column = documentedTable()[0]?.indexOf(title) ?? -1
-    const documented = documentedTable()
-      .slice(1)
-      .map((cells) => [cells[0], cells[column]])
-    expect(Object.fromEntries([...results, [COMMANDS, await outcomeOfCommands(deployment)]])).toEqual(
-      Object.fromEntries(documented),
-    )
+    const results = Object.fromEntries(TABLES.map((own) => [CAPABILITIES[own].title, outcomes.get(own)]))
+    expect({ ...results, [COMMANDS]: await outcomeOfCommands(deployment) }).toEqual(documentedFor(title))
 
     // A duplicate could arrive after the effects were counted, so count again when no work is left.
     await Promise.all(workers.map((worker) => worker.kill('SIGTERM')))
@@ -80,7 +68,7 @@ it.for(runs)(
     await until(() => last.drain(), { what: 'all work to finish' })
     await web.close()
     for (const own of TABLES) {
-      const rows = await sceneOf(own).rows()
+      const rows = await rowsOf(own)
       if (outcomes.get(own) === 'yes') CAPABILITIES[own].check(rows)
       else expect(rows, `the rows of the refused capability ${own}`).toEqual([])
     }
@@ -88,14 +76,14 @@ it.for(runs)(
 )
 
 /** Returns the capability's cell in the table: `yes`, or the code of the refusal. Any other text is a failure. */
-async function outcomeOf({ use, check }: Capability, scene: Scene): Promise<string> {
+async function outcomeOf(own: Table, scene: Scene): Promise<string> {
+  const { use, check } = CAPABILITIES[own]
+  async function isComplete(): Promise<true> {
+    check(await scene.rowsOf(own))
+    return true
+  }
   try {
     await use(scene)
-    const isComplete = () =>
-      scene
-        .rows()
-        .then(check)
-        .then(() => true)
     await until(isComplete, { intervalMs: 500, what: 'the right effects' })
     return 'yes'
   } catch (error) {
@@ -120,7 +108,6 @@ async function outcomeOfCommands(deployment: Deployment): Promise<string> {
     const { code, out, err } = await command([...args, '--config', config])
     await (await import(`${process.cwd()}/${config}`)).application.close()
     rmSync(config)
-    console.log(out, err)
     if (code !== 0) return out + err
   }
   return 'yes'
@@ -155,6 +142,12 @@ async function startWorker(deployment: Deployment) {
   onTestFailed(() => console.error(`the log of worker ${worker.pid}:\n${worker.stderr()}`))
   await worker.line(({ isStarted }) => isStarted === true)
   return worker
+}
+
+/** Returns the column of a topology, by the titles of its rows. */
+function documentedFor(title: string): Record<string, string> {
+  const [header = [], ...rows] = documentedTable()
+  return Object.fromEntries(rows.map((cells) => [cells[0], cells[header.indexOf(title)]]))
 }
 
 /** Returns the cells of the page's table, row by row, beginning with its header. */

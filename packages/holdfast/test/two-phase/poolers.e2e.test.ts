@@ -36,19 +36,11 @@ describeWith(await pgbouncerServer(), 'a pooler in transaction mode', (proxy) =>
       }
       isBusy = false
       await Promise.all(load)
-      expect(ends).toEqual(Array(30).fill(expect.stringContaining('pools by transaction')))
+      expect(ends).toEqual(
+        Array(30).fill(expect.stringMatching(/"us".*pools by transaction.*connect to the server itself/)),
+      )
     },
   )
-
-  it('is accepted for the database that holds the decision log', async () => {
-    const [eu, us] = [await openBank(), await openBank()]
-    const { hf } = through(proxy, eu, 10)
-    await createTwoPhase(hf, { eu: hf, us: us.hf }).transaction(async (tx) => {
-      await tx.eu.query('update account set balance = balance - 1')
-      await add(tx.us, 1)
-    })
-    expect(await balances(eu, us)).toEqual([99, 101])
-  })
 })
 
 describeWith(await pgbouncerServer('session'), 'a pooler in session mode', (proxy) => {

@@ -13,6 +13,7 @@ import { configFile, openStoreAt, storeAddress, withApplicationAddress } from '.
 import { Progress } from '../progress.ts'
 import { type MoveRequest, StoreMove, TRANSFER_MODES } from './move-store.ts'
 
+/** @experimental Its options and output may change in any release. */
 export const moveCommand: Command = {
   name: 'store move',
   summary: 'move a store and its shards to another Citus worker',
