@@ -12,7 +12,7 @@ import type { Store, Transaction } from './store.ts'
 
 export type Reader = Pick<Transaction, 'store' | 'query'>
 
-/** Like `store.read`. `select` must not have a WITH clause of its own. */
+/** Like `store.read`. `select` must not begin with WITH. */
 export function readOnPrimary<R extends object>(store: Store, select: Sql): Promise<R[]> {
   return store.read<R>(onPrimary(store, select))
 }

@@ -1,5 +1,5 @@
 import { randomUUID } from 'node:crypto'
-import type { Pgpool } from '#support/pgpool'
+import type { Pgpool } from '#support/database/pgpool'
 import { rowsOf } from './server.ts'
 
 /** Creates an empty database that the standby has too. `url` leads through Pgpool-II, and `direct` to the primary. */

@@ -1,8 +1,11 @@
-/** The part of the libraries' contract that covers a database that is full or read-only. */
+/** The part of the libraries' contract that covers a database that is full or read-only, or has a standby. */
 import * as v from 'valibot'
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest'
 import type { Foreign } from '#support/foreign'
 import { freshPool } from '#support/postgres'
+import { internalsOf } from '../../../src/api/internals.ts'
+import { readOnPrimary } from '../../../src/store/on-primary.ts'
+import { sql } from '../../../src/store/sql/sql.ts'
 import { libraries, loader } from '../../integrations/libraries/libraries.ts'
 import {
   type Connected,
@@ -142,3 +145,15 @@ describe.each(setups)('$name on $driver ($version)', (setup) => {
       expect(await app.marks(call)).toEqual([call])
     })
 })
+
+// Without the `pool` option, the library itself runs this read, which contains a DELETE. Replicas need no pool.
+it.for(setups)(
+  'returns the rows of a read on the primary with $name on $driver ($version)',
+  async (setup) => {
+    await using place = await freshPlace(setup)
+    await using app = await connect(setup, place.at, undefined, { pool: undefined })
+    await app.hf.migrate()
+    const { store } = internalsOf('test', app.hf)
+    expect(await readOnPrimary(store, sql`select store_id from ${store.table('schema')}`)).toHaveLength(1)
+  },
+)

@@ -3,7 +3,7 @@ import { type Holdfast, holdfast, type OwnTransaction, silentLog } from 'holdfas
 import pg from 'pg'
 import * as v from 'valibot'
 import type { TestContext } from 'vitest'
-import { follow } from '#support/pgpool'
+import { follow } from '#support/database/pgpool'
 import { startPostgres } from '#support/postgres-server'
 import { until } from '#support/wait'
 

@@ -4,8 +4,8 @@ import { createReplica, handlePeerRequest, httpPeer } from 'holdfast/replica'
 import { memoryBroker } from 'holdfast/testing'
 import * as v from 'valibot'
 import { afterAll, expect, it, type TestContext } from 'vitest'
+import { startPgpool } from '#support/database/pgpool'
 import { freshHoldfast } from '#support/fresh-holdfast'
-import { startPgpool } from '#support/pgpool'
 import { tcpProxy } from '#support/tcp-proxy'
 import { until } from '#support/wait'
 import { databaseBehind } from './behind-pgpool.ts'
@@ -169,7 +169,7 @@ it('finishes the queued events that the standby lacks before it switches to a br
   await expect.poll(effects).toEqual(['queued'])
 })
 
-it('gives a peer the records that the standby lacks', async (test) => {
+it('sends a peer the records that the standby lacks', async (test) => {
   const { hf } = await laggingShop(test)
   await using other = await freshHoldfast('postgres')
   const set = { members: ['office', 'north'], collections: { price: { merge: 'last-writer-wins' } } } as const

@@ -187,7 +187,7 @@ describeWith(await zookeeperServer(), 'acquire on ZooKeeper', (url) => {
     admin.connect()
     onTestFinished(() => admin.close())
     const call = (method: 'create' | 'setACL', ...given: unknown[]) =>
-      promisify(admin[method].bind(admin) as (...all: unknown[]) => void)(...given)
+      promisify((done: unknown) => Reflect.apply(admin[method], admin, [...given, done]))()
     for (const path of [top, `${top}/team`, `${top}/team/locks`]) await call('create', path)
     for (const path of [top, `${top}/team`]) await call('setACL', path, ACL.READ_ACL_UNSAFE, -1)
     for (const root of [`${top}/team/locks`, `${top}/team/locks/new/deep`]) {

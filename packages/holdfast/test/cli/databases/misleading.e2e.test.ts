@@ -6,8 +6,8 @@ import { createTwoPhase } from 'holdfast/two-phase'
 import { expect, inject, it, onTestFinished } from 'vitest'
 import { freshHoldfast } from '#support/fresh-holdfast'
 import { freshDatabase } from '#support/postgres'
-import { rowsOf } from '../api/incidents/server.ts'
-import { holdfast as command } from './run.ts'
+import { rowsOf } from '../../api/incidents/server.ts'
+import { holdfast as command } from '../run.ts'
 
 const uniqueName = () => `t_${randomUUID().replaceAll('-', '')}`
 

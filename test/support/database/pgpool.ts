@@ -2,10 +2,10 @@ import { execFileSync } from 'node:child_process'
 import { appendFileSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import pg from 'pg'
-import { freePorts } from './ports.ts'
-import { type PostgresServer, startPostgres } from './postgres-server.ts'
-import { findBinary, hasEnded, launch, runFolder } from './servers.ts'
-import { until } from './wait.ts'
+import { freePorts } from '../ports.ts'
+import { type PostgresServer, startPostgres } from '../postgres-server.ts'
+import { findBinary, hasEnded, launch, runFolder } from '../servers.ts'
+import { until } from '../wait.ts'
 
 /** Each connection string is the superuser's, for the database `postgres`. */
 export interface Pgpool extends AsyncDisposable {

@@ -7,8 +7,8 @@ import { freshHoldfast } from '#support/fresh-holdfast'
 import { freshDatabase } from '#support/postgres'
 import { tcpProxy } from '#support/tcp-proxy'
 import { until } from '#support/wait'
-import { listen } from '../participant/listen.ts'
-import { serve } from './serving.ts'
+import { listen } from '../../participant/listen.ts'
+import { serve } from '../serving.ts'
 
 async function publish(url: string, name: string): Promise<void> {
   const hf = holdfast(url, { log: silentLog })
