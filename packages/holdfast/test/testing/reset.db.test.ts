@@ -111,6 +111,19 @@ describe.each(storeKinds)('reset on %s', (kind) => {
     await reset(shop.hf, shop.name)
   })
 
+  it('works after an earlier run has advanced the clock', async () => {
+    await using shop = await openShop(kind)
+    const earlier: Holdfast<OwnTransaction> = holdfast(shop.url, { log: silentLog })
+    const topic = earlier.topic('other', { events: { n: z.number() }, key: String })
+    const worker = earlier.worker([earlier.job('other', () => {}), topic.consumer('other', { n() {} })])
+    await worker.start()
+    await advance(worker, 86_400_000)
+    await expect(reset(shop.hf, shop.name)).rejects.toThrow('is running on this database')
+    await earlier.close()
+    await reset(shop.hf, shop.name)
+    await shop.runTest(1)
+  })
+
   it('restores a working store after the application has emptied every table itself', async () => {
     await using shop = await openShop(kind)
     await shop.runTest(1)
