@@ -2,7 +2,7 @@ import { HoldfastError } from '../core/errors/errors.ts'
 import { encodeJson } from '../core/validation/json.ts'
 import { checkSchema, type StandardSchemaV1 } from '../core/validation/standard-schema.ts'
 import { type Steps, wait } from '../store/transaction/steps.ts'
-import { withExponents } from './exact-json.ts'
+import { withExponents } from './bigint-json.ts'
 import { stripFields } from './strip-fields.ts'
 
 /**

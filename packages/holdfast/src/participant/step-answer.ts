@@ -2,8 +2,8 @@ import { errorText } from '../core/errors/error-text.ts'
 import { HoldfastError } from '../core/errors/errors.ts'
 import { isName } from '../core/validation/arguments.ts'
 import { reviveResult } from '../core/validation/codec.ts'
+import { parseForeignJson } from '../core/validation/foreign-json.ts'
 import { checkSchema, type StandardSchemaV1 } from '../core/validation/standard-schema.ts'
-import { parseExactJson } from '../primitives/thrift/exact-json.ts'
 import { asAnswer, type RefusalDetails } from './errors.ts'
 import type { StepOutcome } from './participant.ts'
 import { describeStepCall, isForward, type StepCall } from './step.ts'
@@ -44,7 +44,7 @@ export async function decodeAnswer<Result>(
   // The saga ignores the result of a compensation or confirmation, so do not validate that result.
   const isUsed = isForward(call.phase)
   try {
-    const json: unknown = isUsed ? parseExactJson('result', resultJson) : JSON.parse(resultJson)
+    const json: unknown = isUsed ? parseForeignJson('result', resultJson) : JSON.parse(resultJson)
     const result = isTagged ? reviveResult(json) : json
     if (schema === undefined || !isUsed) return { kind, result: (result ?? undefined) as Result }
     return { kind, result: await checkSchema('result', schema, result) }

@@ -74,6 +74,33 @@ it.for([
   expect([response.status, await response.text()]).toEqual([400, expect.stringContaining(problem)])
 })
 
+const LONG_ID = '4611686018427387905'
+
+it.for(['node:http', 'express.json()'])('never runs a step with a rounded integer on %s', async (server) => {
+  await using opened = await freshHoldfast('sqlite')
+  const inputs: unknown[] = []
+  const record = (_: unknown, input: unknown) => void inputs.push(input)
+  const step = toNodeHandler(sagaStep(opened.hf, { do: record, compensate: record }))
+  const app = express().use(express.json()).post('/', step)
+  await using service = await listen(createServer(server === 'node:http' ? step : app))
+  async function call(saga: string, phase: string, id: string | number) {
+    const headers = { ...headersOf(saga), 'holdfast-phase': phase }
+    const response = await fetch(service.url, { method: 'POST', headers, body: `[${id}]` })
+    return [response.status, await response.text()]
+  }
+  const rejected = [400, expect.stringContaining('send it as a string')]
+  const accepted = [200, expect.any(String)]
+
+  for (const id of [LONG_ID, `-${LONG_ID}`]) expect(await call('a', 'do', id)).toEqual(rejected)
+  // If the caller did not get that response, it compensates the step, which must not leave its saga stuck.
+  expect(await call('a', 'compensate', LONG_ID)).toEqual(accepted)
+  expect(await call('b', 'do', `"${LONG_ID}", ${Number.MAX_SAFE_INTEGER}, ${0.1 + 0.2}`)).toEqual(accepted)
+  expect(await call('b', 'compensate', LONG_ID)).toEqual(rejected)
+  expect(inputs).toEqual([[LONG_ID, Number.MAX_SAFE_INTEGER, 0.1 + 0.2]])
+  // JavaScript has written this number itself. After a body parser, it looks exactly like a rounded one.
+  expect(await call('c', 'do', 2 ** 62)).toEqual(server === 'node:http' ? accepted : rejected)
+})
+
 it('logs which call has failed', async () => {
   const lines: unknown[] = []
   await using opened = await freshHoldfast('sqlite', {

@@ -58,6 +58,27 @@ it.each([{}, { message: { toString: 1 } }, { details: [1] }])(
   },
 )
 
+it("keeps the digits of a large integer in a refusal's details, over HTTP and Thrift", async () => {
+  const detailsJson = `{"id":4611686018427387905,"limit":${2 ** 62}}`
+  const body = `{"error":{"code":"STEP_REFUSED","reason":"taken","details":${detailsJson}}}`
+  const server = createServer((socket) =>
+    socket.once('data', (request) => {
+      const header = { ...decodeThriftMessage(request), kind: KIND.reply }
+      const refused = { reason: 'taken', detailsJson }
+      socket.end(inTransport(encodeThriftMessage(header, holdfastStep.reply, { refused }), 'buffered'))
+    }),
+  ).listen(0, '127.0.0.1')
+  await once(server, 'listening')
+  onTestFinished(() => void server.close())
+  const call = { saga: 's', step: 's', phase: 'do', epoch: 1n } as const
+  const outcomes = await Promise.allSettled([
+    callStep('http://a', { ...call, fetch: async () => new Response(body, { status: 409 }) }),
+    callThriftStep(`thrift://127.0.0.1:${(server.address() as AddressInfo).port}/a`, call),
+  ])
+  const reason = { details: { details: { id: '4611686018427387905', limit: 2 ** 62 } } }
+  expect(outcomes).toMatchObject([{ reason }, { reason }])
+})
+
 it('does not fail a call because the Thrift server has closed a pooled connection', async () => {
   const server = createServer((socket) =>
     socket.once('data', (request) => {

@@ -11,7 +11,7 @@ import { encodeForeign } from '../../core/validation/codec.ts'
 import { parseJsonOr } from '../../core/validation/json.ts'
 import { storedName } from '../../core/validation/option-schemas.ts'
 import { type RetryOptions, retryOption } from '../../core/validation/retry-option.ts'
-import { parseExactJson } from '../../messaging/exact-json.ts'
+import { parseJsonWithBigints } from '../../messaging/bigint-json.ts'
 import { sendHttpStep } from '../../participant/http/call-step.ts'
 import { describeStepCall, type StepCall } from '../../participant/step.ts'
 import { decodeAnswer } from '../../participant/step-answer.ts'
@@ -116,7 +116,10 @@ export function defineDeclaredTransaction<Tx>(
     // Compare a normalized form, because a repeated start may have its keys in another order.
     comparable: (declared: Declared) => ({
       ...declared,
-      steps: declared.steps.map(({ inputJson, ...step }) => ({ ...step, input: parseExactJson(inputJson) })),
+      steps: declared.steps.map(({ inputJson, ...step }) => ({
+        ...step,
+        input: parseJsonWithBigints(inputJson),
+      })),
     }),
     atEnd(row, end) {
       const event = endEventOf(row, end)

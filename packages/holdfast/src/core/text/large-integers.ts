@@ -12,3 +12,14 @@ export function quoteUnsafeIntegers(json: string): string {
 export function hasUnsafeInteger(json: string): boolean {
   return quoteUnsafeIntegers(json) !== json
 }
+
+/**
+ * Like `quoteUnsafeIntegers`, but keeps an integer that JavaScript would write with the same digits again, so that its
+ * own large numbers stay numbers. `json` must be valid.
+ */
+export function quoteRoundedIntegers(json: string): string {
+  if (!/\d{16}/.test(json)) return json
+  return json.replace(TOKEN, (token) =>
+    /^-?\d{16,}$/.test(token) && String(Number(token)) !== token ? `"${token}"` : token,
+  )
+}

@@ -26,3 +26,6 @@ export function isUnread(request: Request): true | string {
  * `express.json()` sets the body to `{}`.
  */
 export const sentEmpty = new WeakSet<Request>()
+
+/** The requests whose JSON was written again from the result of a body parser, which may have rounded its numbers. */
+export const wasParsed = new WeakSet<Request>()

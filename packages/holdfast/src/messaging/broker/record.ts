@@ -7,7 +7,7 @@
 import { isUtf8 } from 'node:buffer'
 import { HoldfastError } from '../../core/errors/errors.ts'
 import { parseJsonOr } from '../../core/validation/json.ts'
-import { parseExactJson } from '../exact-json.ts'
+import { parseJsonWithBigints } from '../bigint-json.ts'
 import type { Message } from './broker.ts'
 
 /** A record as the broker stores it. */
@@ -126,7 +126,7 @@ export function brokerRecordOf(message: MessageContent): BrokerRecord {
     rawHeaders: headers.map(([name, bytes]) => [name, toBuffer(bytes)]),
     routingKey,
     json() {
-      const parsed = typeof value === 'string' ? parseExactJson(value) : undefined
+      const parsed = typeof value === 'string' ? parseJsonWithBigints(value) : undefined
       if (parsed !== undefined) return parsed
       throw new HoldfastError('MESSAGE_INVALID', { reason: 'the value of the record is not valid JSON' })
     },

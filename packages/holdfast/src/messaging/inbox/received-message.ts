@@ -1,9 +1,9 @@
 import { createHash, randomUUID } from 'node:crypto'
 import { HoldfastError } from '../../core/errors/errors.ts'
 import { isName } from '../../core/validation/arguments.ts'
+import { parseJsonWithBigints } from '../bigint-json.ts'
 import type { Message } from '../broker/broker.ts'
 import { contentOf, PRODUCER_ID_HEADER, rawRecordOf, toBytes } from '../broker/record.ts'
-import { parseExactJson } from '../exact-json.ts'
 
 /** A message as handlers receive it. The payload is parsed from JSON, unless the consumer has `isRaw`. */
 export interface ReceivedMessage<Payload = unknown> extends Omit<Message, 'payload'> {
@@ -23,7 +23,7 @@ export function receive(message: Message, { maxPayloadBytes, isRaw }: ReceiveOpt
   const bytes = Buffer.byteLength(message.payload)
   if (bytes > maxPayloadBytes) throw invalid(`has ${bytes} bytes, but the limit is ${maxPayloadBytes}`)
   if (isRaw) return message
-  const payload = parseExactJson(message.payload)
+  const payload = parseJsonWithBigints(message.payload)
   if (payload === undefined) throw invalid('is not valid JSON')
   return { ...message, payload }
 }

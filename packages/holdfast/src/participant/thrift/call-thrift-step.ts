@@ -1,6 +1,7 @@
 import * as v from 'valibot'
 import { encodeTrace } from '../../core/context/trace.ts'
 import { HoldfastError } from '../../core/errors/errors.ts'
+import { parseKeepingDigits } from '../../core/validation/foreign-json.ts'
 import { encodeJson, parseJsonOr } from '../../core/validation/json.ts'
 import { type EntriesOf, resolveOptions, storedName } from '../../core/validation/option-schemas.ts'
 import { type Credentials, credentialsOption, resolveCredentials } from '../../primitives/http/credentials.ts'
@@ -107,7 +108,7 @@ export async function sendThriftStep(
 
 function errorOf(subject: string, { label }: ParsedThriftTarget, epoch: bigint, reply: Exceptions): Error {
   const { refused, stale, conflict, invalid } = reply
-  if (refused) return refusalFrom({ ...refused, details: parseJsonOr(refused.detailsJson ?? '', null) })
+  if (refused) return refusalFrom({ ...refused, details: parseKeepingDigits(refused.detailsJson ?? '') })
   if (stale)
     return new HoldfastError('STALE_EPOCH', {
       subject: label,

@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest'
 import { fc } from '#support/random/fast-check'
+import { parseJsonWithBigints, withExponents } from '../../../src/messaging/bigint-json.ts'
 import { brokerRecordOf, contentOf } from '../../../src/messaging/broker/record.ts'
-import { parseExactJson, withExponents } from '../../../src/messaging/exact-json.ts'
 import { toStorableMessage } from '../../../src/messaging/inbox/received-message.ts'
 
 // fast-check's own unit 'binary' has the same characters, but needs seconds to build its table.
@@ -36,18 +36,18 @@ it('stores any record as text, and restores its exact bytes', () => {
 
 it('parses large integers exactly, and everything else as JSON.parse does', () => {
   expect(
-    parseExactJson(
+    parseJsonWithBigints(
       '{"a\\"":[-9007199254740993,9007199254740991,"12345678901234567890",0.12345678901234567890]}',
     ),
   ).toEqual({
     'a"': [-9007199254740993n, 9007199254740991, '12345678901234567890', Number('0.12345678901234567890')],
   })
-  expect(parseExactJson('{12345678901234567890:1}')).toBeUndefined()
+  expect(parseJsonWithBigints('{12345678901234567890:1}')).toBeUndefined()
   const large = fc.oneof(fc.jsonValue(), fc.double({ min: 2 ** 52, max: 1e22, noNaN: true }))
   fc.assert(
     fc.property(fc.array(large), (value) => {
       const json = JSON.stringify(value)
-      expect(parseExactJson(withExponents(json))).toEqual(JSON.parse(json))
+      expect(parseJsonWithBigints(withExponents(json))).toEqual(JSON.parse(json))
     }),
   )
 })

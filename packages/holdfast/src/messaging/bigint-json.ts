@@ -3,7 +3,7 @@ import { randomUUID } from 'node:crypto'
 import { parseJsonOr } from '../core/validation/json.ts'
 
 /** Parses JSON, and returns an integer above 2^53 as a bigint. Returns undefined if the text is not JSON. */
-export function parseExactJson(text: string): unknown {
+export function parseJsonWithBigints(text: string): unknown {
   const value = parseJsonOr(text, undefined)
   if (value === undefined || !LONG.test(text)) return value
   const mark = randomUUID()
@@ -18,7 +18,7 @@ export function parseExactJson(text: string): unknown {
   }
 }
 
-/** Writes numbers above 2^53 with an exponent, so that `parseExactJson` returns them as numbers again. */
+/** Writes numbers above 2^53 with an exponent, so that `parseJsonWithBigints` returns them as numbers again. */
 export function withExponents(json: string): string {
   return LONG.test(json) ? replaceUnsafeIntegers(json, (digits) => Number(digits).toExponential()) : json
 }
