@@ -7,12 +7,12 @@ import { AsyncVariable } from '../../core/diagnostics/async-variable.ts'
 import { textOf } from '../../store/engine/driver-statement.ts'
 import { sharedByCopies } from '../../store/engine/shared-by-copies.ts'
 import { originalOf } from '../../store/orm/members.ts'
-import { isPgPool } from './drivers.ts'
+import { isPgPool, type PgPool } from './drivers.ts'
 
 type TransactionCallback<Tx> = (tx: Tx) => Promise<void>
 
 const found = sharedByCopies('hiddenClients.found', () => new WeakMap<object, unknown>())
-const begun = sharedByCopies('hiddenClients.begun', () => new AsyncVariable<object[]>())
+const begun = sharedByCopies('hiddenClients.begun', () => new AsyncVariable<Set<object>>())
 const watched = sharedByCopies('hiddenClients.watched', () => new WeakSet<object>())
 
 /** Calls `open`, which opens a transaction of the library, and notes its client for `hiddenClient`. */
@@ -22,18 +22,22 @@ export function withHiddenClient<Tx, T>(
   open: (work: TransactionCallback<Tx>) => T,
 ): T {
   if (!isPgPool(pool)) return open(work)
-  if (!watched.has(pool)) pool.on('acquire', noteBegins)
-  watched.add(pool)
-  const clients: object[] = []
+  watchBegins(pool)
+  const clients = new Set<object>()
   return begun.run(clients, open, (tx: Tx) => {
-    if (clients.length === 1) found.set(tx as object, clients[0])
+    if (clients.size === 1) found.set(tx as object, [...clients][0])
     return work(tx)
   })
 }
 
+export function watchBegins(pool: PgPool): void {
+  if (!watched.has(pool)) pool.on('acquire', noteBegins)
+  watched.add(pool)
+}
+
 /**
  * Returns the `pg` client of `tx`. Returns undefined if the library uses a different pool than Holdfast, or
- * if the client is ambiguous because a hook opened a second transaction.
+ * if the client is ambiguous because a hook has left a second transaction open.
  */
 export function hiddenClient(tx: unknown): unknown {
   return found.get(tx as object)
@@ -44,10 +48,10 @@ function noteBegins(client: { query: unknown }): void {
   watched.add(client)
   const original = originalOf(client, 'query')
   client.query = (...given: unknown[]) => {
+    const text = String(textOf(given[0]))
     // The statement that sets the idle timeout may already be appended to BEGIN.
-    const isBegin = /^(?:begin|start transaction[\w ]*)(?:$|; set local )/i.test(String(textOf(given[0])))
-    const clients = isBegin ? begun.get() : undefined
-    if (clients !== undefined && clients.length < 2) clients.push(client)
+    if (/^(?:begin|start transaction)[\w ]*(?:$|; set local )/i.test(text)) begun.get()?.add(client)
+    else if (/^(?:commit|rollback)$/i.test(text)) begun.get()?.delete(client)
     return original(client, given)
   }
 }

@@ -1,9 +1,10 @@
+import { isFromServer } from '../engine/server-refusal.ts'
+
 /** The members in which libraries keep the error of their driver, or parts of it. */
 interface Wrapped {
   readonly name?: string
   readonly message?: string
   readonly code?: string
-  readonly severity?: string
   readonly syscall?: string
   readonly outcome?: string
   readonly cause?: Wrapped
@@ -22,7 +23,7 @@ const MAX_DEPTH = 6
 
 /** The codes and names with which postgres.js, Prisma and Sequelize report a lost connection. */
 const LOST =
-  /^(?:CONNECTION_(?:CLOSED|ENDED|DESTROYED)|CANCEL_UNANSWERED|P10(?:01|17)|ConnectionClosed|DatabaseNotReachable|SequelizeConnection\w*Error)$/
+  /^(?:CONNECTION_(?:CLOSED|ENDED|DESTROYED)|CANCEL_UNANSWERED|P10(?:01|17)|ConnectionClosed|DatabaseNotReachable|sql_connection|DRIVER\.NOT_CONNECTED|SequelizeConnection\w*Error)$/
 /**
  * TypeORM has no error code for a lost connection, so match its message. The error's name is unreliable,
  * because bundlers rename classes.
@@ -38,7 +39,7 @@ export function driverErrorOf(error: unknown): unknown {
   let isLost = false
   for (let depth = 0; inner !== undefined && Object(inner) === inner && depth < MAX_DEPTH; depth++) {
     if (inner.outcome !== undefined) return error
-    if ((inner.severity || /^SQLITE_/.test(String(inner.code))) && (inner as unknown) instanceof Error)
+    if ((isFromServer(inner) || /^SQLITE_/.test(String(inner.code))) && (inner as unknown) instanceof Error)
       return inner
     // Prisma keeps only the code and the message. P2034 is its code for a conflict.
     const code = inner.originalCode ?? inner.meta?.code ?? (inner.code === 'P2034' ? '40001' : undefined)

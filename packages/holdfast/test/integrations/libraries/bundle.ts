@@ -57,9 +57,10 @@ const DRIZZLE = [
   '/pglite',
   '/better-sqlite3',
 ]
+const PRISMA_8 = ['/runtime', '/contract-builder']
 /** Prisma's generated client is minified already, and PGlite and better-sqlite3 load binary files. */
 const BUNDLED =
-  /^(drizzle-orm|kysely|knex|typeorm|sequelize|pg$|postgres|@prisma\/adapter-pg|@mikro-orm\/(?!core))/
+  /^(drizzle-orm|kysely|knex|typeorm|sequelize|pg$|postgres|@prisma\/(?:adapter-pg|orm-postgres)|@mikro-orm\/(?!core))/
 const BINARY = ['better-sqlite3', '@electric-sql/pglite']
 
 /**
@@ -82,6 +83,7 @@ export async function bundleLibraries(version: string): Promise<void> {
   const names = Object.keys(dependencies)
     .filter((name) => BUNDLED.test(name))
     .flatMap((name) => (name.startsWith('drizzle') ? DRIZZLE.map((path) => name + path) : name))
+    .flatMap((name) => (name === '@prisma/orm-postgres' ? PRISMA_8.map((path) => name + path) : name))
   const contents = `module.exports = { ${names.map((name) => `'${name}': () => require('${name}')`)} }`
   await build({
     ...MINIFIED,

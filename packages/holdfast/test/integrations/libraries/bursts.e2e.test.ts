@@ -9,7 +9,7 @@ import type { Foreign } from '#support/foreign'
 import { until } from '#support/wait'
 import { stepHeaders } from '../../../src/participant/http/wire.ts'
 import { loader, poolOf } from './libraries.ts'
-import { connect, createTables, freshPlace, hasServer, setups } from './setups.ts'
+import { connect, createTables, freshPlace, hasServer, mustSharePool, setups } from './setups.ts'
 
 const KEYS = Array.from({ length: 14 }, (_, n) => `k${n}`)
 const SIZES = [5, 'default']
@@ -20,7 +20,8 @@ describe.each(setups.filter(hasServer))('$version $name on $driver', (setup) => 
     const larger = poolOf({ load: loader(setup.version), at: place.at, max: undefined })
     onTestFinished(() => larger.end())
     // Kysely hides its pool, so the guide requires passing that same pool to Holdfast. pg has no second pool.
-    const options = setup.name === 'kysely' || setup.name === 'pg' ? {} : { pool: larger }
+    const options =
+      setup.name === 'kysely' || setup.name === 'pg' || mustSharePool(setup) ? {} : { pool: larger }
     await using on = await connect(setup, place.at, typeof size === 'number' ? size : undefined, options)
     await createTables(on)
     const { hf, db } = on

@@ -6,7 +6,16 @@ import { z } from 'zod'
 import type { Foreign } from '#support/foreign'
 import { deferred } from '../../../src/core/time/deferred.ts'
 import type { Library } from './libraries.ts'
-import { type Connected, connect, createTables, freshPlace, hasServer, needsPool, setups } from './setups.ts'
+import {
+  type Connected,
+  connect,
+  createTables,
+  freshPlace,
+  hasServer,
+  mustSharePool,
+  needsPool,
+  setups,
+} from './setups.ts'
 
 type Undo = (db: Library, tx: Foreign, wait: () => Promise<void>) => PromiseLike<unknown>
 
@@ -26,7 +35,7 @@ const variants = covered.flatMap((setup) => {
   if (hasServer(setup)) options.push('the option transaction')
   // Also test Kysely and Prisma on a different pool than Holdfast's, where it cannot observe their
   // connections.
-  if (hasServer(setup) && /^(kysely|prisma)/.test(setup.name)) options.push('a separate pool')
+  if (hasServer(setup) && /^(kysely|prisma)$/.test(setup.name)) options.push('a separate pool')
   return options.map((option) => ({ ...setup, option }))
 })
 
@@ -86,7 +95,10 @@ describe.each(variants)('$version $name on $driver with $option', (setup) => {
 
   it('does not report success if a statement fails while COMMIT is in flight', async () => {
     // Without the `pool` option, Holdfast does not see the reply to COMMIT.
-    const bare = needsPool(setup) ? on.db.connect({ ...on.options, pool: undefined }) : undefined
+    const bare =
+      needsPool(setup) && !mustSharePool(setup)
+        ? on.db.connect({ ...on.options, pool: undefined })
+        : undefined
     onTestFinished(() => bare?.close())
     for (const [i, hf] of [on.hf, ...(bare ? [bare] : [])].entries()) {
       for (const statementsBefore of [0, 1, 2, 3, 4]) {

@@ -36,7 +36,7 @@ export interface Place {
   readonly driver: Driver
   readonly at: string
   readonly max: number | undefined
-  /** More options for a library that has its own pool. */
+  /** More options for Prisma 8, or for a library that has its own pool. */
   readonly settings?: object | undefined
   /** The schema of `item`. An ORM gets it as its own setting, and a driver as its search path. */
   readonly schema?: string | undefined
@@ -375,6 +375,46 @@ export const libraries = {
       lazyInsert: (tx, id) => tx.item.create({ data: { id } }),
       setDate: (tx, column, date) => tx.$executeRawUnsafe(`update booking set ${column} = $1`, date),
       close: () => root.$disconnect().then(() => pool?.end()),
+    }
+  },
+
+  async 'prisma 8'(place) {
+    const { load, schema = 'public', settings } = place
+    const { defineContract, postgres15, postgresDriver } = load('@prisma/orm-postgres/contract-builder')
+    const contract = defineContract(
+      { requiredCapabilities: [...postgres15, ...postgresDriver], namespaces: ['acme'] },
+      ({ field, model, type }: Foreign) => {
+        const id = field.column(type.Int()).id()
+        const dates = {
+          day: field.column(type.Date()),
+          starts: field.column(type.DateTime({ storage: 'timestamp' })),
+          paid: field.column(type.DateTime()),
+        }
+        return {
+          models: {
+            item: model('item', { fields: { id }, ...(place.schema && { namespace: schema }) }),
+            booking: model('booking', { fields: { id, ...dates } }),
+          },
+        }
+      },
+    )
+    const pool = poolOf(place)
+    const root = load('@prisma/orm-postgres/runtime').default({ contract, pg: pool, ...settings })
+    const template = (text: string) => Object.assign([text], { raw: [text] })
+    return {
+      root,
+      pool,
+      connect: (options, copy = adapters) => copy.onPrisma(root, options),
+      transaction: (work) => root.transaction(work),
+      nested: (tx, work) => tx.transaction(work),
+      insert: (tx, id) => tx.orm[schema].item.create({ id }),
+      lazyInsert: (tx, id) => tx.sql[schema].item.insert([{ id }]).build(),
+      setDate: (tx, column, date) =>
+        tx.orm.public.booking
+          .where({ id: 1 })
+          .updateAndCount({ [column]: column === 'day' ? date.toISOString().slice(0, 10) : date }),
+      raw: (tx, text) => tx.execute(tx.raw.sql(template(text)).affectedCount().build()),
+      close: () => root.close().then(() => pool.end()),
     }
   },
 

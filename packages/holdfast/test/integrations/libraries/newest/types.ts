@@ -1,5 +1,7 @@
 /** versions.test.ts compiles this file. Each `tx` must have the library's type, which must not be `any`. */
 import type { MikroORM } from '@mikro-orm/postgresql'
+import { defineContract, postgres15, postgresDriver } from '@prisma/orm-postgres/contract-builder'
+import postgres from '@prisma/orm-postgres/runtime'
 import type Database from 'better-sqlite3'
 import { drizzle as sqliteDrizzle } from 'drizzle-orm/better-sqlite3'
 import { sqliteTable, text as sqliteText } from 'drizzle-orm/sqlite-core'
@@ -11,6 +13,7 @@ import { holdfast as onMikroOrm } from 'holdfast/mikro-orm'
 import { holdfast as onPrisma } from 'holdfast/prisma'
 import { holdfast as onSequelize } from 'holdfast/sequelize'
 import { holdfast as onSqlite } from 'holdfast/sqlite'
+import type { Pool } from 'pg'
 import type { Sequelize } from 'sequelize'
 
 export function use(
@@ -18,6 +21,7 @@ export function use(
   orm: MikroORM,
   sequelize: Sequelize,
   file: Database.Database,
+  pool: Pool,
 ): void {
   onDrizzle(drizzle('')).transaction((tx) => {
     const item = pgTable('item', { id: integer() })
@@ -42,6 +46,20 @@ export function use(
     // @ts-expect-error
     tx.missing()
   })
+  const contract = defineContract(
+    { requiredCapabilities: [...postgres15, ...postgresDriver] },
+    ({ field, model, type }) => ({
+      models: { item: model('item', { fields: { id: field.column(type.Int()).id() } }) },
+    }),
+  )
+  const db = postgres({ contract, pg: pool })
+  const hf = onPrisma(db, { pool })
+  hf.transaction((tx) => {
+    tx.orm.public.item.create({ id: 1 })
+    // @ts-expect-error
+    tx.orm.public.item.create({ id: 'one' })
+  })
+  db.transaction((tx) => hf.job('mail', () => {}).start(tx, undefined))
   onMikroOrm(orm).transaction((em) => {
     em.execute('select 1')
     // @ts-expect-error

@@ -200,7 +200,9 @@ describe.each(onPostgres)('$version $name on $driver with dates', (setup) => {
   const DATE = new Date('2026-01-15T02:00:00Z')
   const COLUMNS = ['day', 'starts', 'paid']
   const disagrees =
-    setup.name === 'mikro-orm' || (setup.name.startsWith('drizzle') && setup.driver !== 'postgres.js')
+    setup.name === 'mikro-orm' ||
+    setup.name === 'prisma 8' ||
+    (setup.name.startsWith('drizzle') && setup.driver !== 'postgres.js')
   const save = async (tx: Foreign, changes: Changes) => updateVersioned(hf, tx, 'booking', KEY, 1, changes)
 
   /** Returns the stored dates, or `rejected`. */
