@@ -101,6 +101,14 @@ it('contains the build, the license and the README, but no sources or tests', ()
   expect(shipped).not.toEqual(expect.arrayContaining(['test']))
 })
 
+it('contains every page that the skill for coding assistants names', () => {
+  const shipped = (path: string) => application.file(`node_modules/holdfast/${path}`)
+  const skill = readFileSync(shipped('skills/holdfast/SKILL.md'), 'utf8')
+  const paths = skill.match(/[\w/-]+\.md/g) ?? []
+  expect(paths).toContain('clients/python/README.md')
+  expect(paths.filter((path) => !existsSync(shipped(path)))).toEqual([])
+})
+
 it('installs no driver, no tool and no server', () => {
   expect(installedPackages).toEqual([
     'ansi-regex',
