@@ -150,6 +150,7 @@ describe.each(['hf', 'db'] as const)('in %s.transaction', (opener) => {
   // With cursors, Prisma checks the signature in a transaction of its own, just before the first one begins.
   it('finds the right connection if Prisma reads through cursors', async () => {
     const shop = await openShop({ cursor: {}, verifyContractSignature: 'onFirstUse' })
+    shop.pool.options.maxUses = 1 // so that the two transactions use different connections
     await shop[opener].transaction(async (tx: Foreign) => {
       await tx.orm.public.cart.create({ id: 1 })
       await shop.publish(tx)
