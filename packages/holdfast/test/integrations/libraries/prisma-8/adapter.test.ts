@@ -174,6 +174,23 @@ it.each([false, true])(
   },
 )
 
+it("keeps a job's transaction alive while a slow nested transaction is open", async () => {
+  const { hf, valuesOf } = await openShop()
+  const pinged = `
+    select 1 from pg_stat_activity
+    where datname = current_database() and state = 'idle in transaction' and query like '%current_setting%'`
+  const waitForPing = () => until(async () => (await valuesOf(pinged)).length > 0)
+  const job = hf.job(
+    'slow',
+    (_: undefined, { transaction }: Foreign) =>
+      transaction('wait', (tx: Foreign) => tx.transaction(waitForPing)),
+    { retry: { maxAttempts: 1 } },
+  )
+  const handle = await job.start(hf, undefined)
+  await hf.worker([job]).drain()
+  expect(await handle.result()).toBe(true)
+})
+
 it("rejects a call after Prisma's timeout has ended the application's transaction", async () => {
   const shop = await openShop()
   const opened = deferred<unknown>()
