@@ -1,4 +1,4 @@
-/** What the contract of the adapters does not cover for Prisma 8. Only the project `libraries` runs this file. */
+/** Tests of the adapter for Prisma 8 alone. Only the project `libraries` runs this file. */
 import { fileURLToPath } from 'node:url'
 import { silentLog } from 'holdfast'
 import type { AdapterOptions } from 'holdfast/adapter'
@@ -147,7 +147,7 @@ describe.each(['hf', 'db'] as const)('in %s.transaction', (opener) => {
     expect(tenants).toEqual(ids.map((id) => (id % 3 > 0 ? String(id) : '')))
   })
 
-  // With cursors, Prisma checks the signature in a transaction of its own, just before the first one begins.
+  // With cursors, Prisma checks the signature in a separate transaction, just before the first one begins.
   it('finds the right connection if Prisma reads through cursors', async () => {
     const shop = await openShop({ cursor: {}, verifyContractSignature: 'onFirstUse' })
     shop.pool.options.maxUses = 1 // so that the two transactions use different connections
