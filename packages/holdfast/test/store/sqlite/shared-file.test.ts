@@ -9,6 +9,7 @@ import { expect, it } from 'vitest'
 import { root } from '#support/checkout'
 import { tempFolder } from '#support/files'
 import { openSqlite } from '#support/sqlite'
+import { LONG_WAIT_MS } from '#support/time/limits'
 import { installPackages } from '../../integrations/libraries/install.ts'
 
 const PRELUDE = `
@@ -32,7 +33,7 @@ const PRELUDE = `
   }`
 
 /** Runs a program that has every library installed, and kills it. Returns its output and the stored orders. */
-function run(program: string, files: Record<string, string> = {}) {
+function run(program: string, files: Record<string, string> = {}, { isKilled = true } = {}) {
   using folder = tempFolder('shared-file')
   const modules = folder.file('node_modules')
   mkdirSync(join(modules, 'sqlite3'), { recursive: true })
@@ -41,13 +42,16 @@ function run(program: string, files: Record<string, string> = {}) {
     symlinkSync(join(root, 'node_modules', name), join(modules, name))
   const newest = join(installPackages('newest').cwd, 'node_modules')
   cpSync(join(newest, 'better-sqlite3'), join(modules, 'better-sqlite3'), { recursive: true })
-  const all = { ...files, 'shop.mjs': `${program}\nprocess.kill(process.pid, 'SIGKILL')` }
+  const all = {
+    ...files,
+    'shop.mjs': isKilled ? `${program}\nprocess.kill(process.pid, 'SIGKILL')` : program,
+  }
   for (const [name, text] of Object.entries(all))
     writeFileSync(folder.file(name), name.endsWith('.mjs') ? `${PRELUDE}\n${text}` : text)
 
-  const options = { cwd: folder.path, encoding: 'utf8' } as const
-  const { stdout, stderr, signal } = spawnSync(process.execPath, ['shop.mjs'], options)
-  expect(signal, stderr).toBe('SIGKILL')
+  const options = { cwd: folder.path, encoding: 'utf8', timeout: LONG_WAIT_MS } as const
+  const { stdout, stderr, signal, status } = spawnSync(process.execPath, ['shop.mjs'], options)
+  expect(signal ?? status, stderr).toBe(isKilled ? 'SIGKILL' : 0)
   const file = openSqlite(folder.file('shop.db'))
   file.exec('create table if not exists orders (dish text)')
   const stored = file.prepare('select dish from orders').all().length
@@ -174,4 +178,100 @@ it('does not warn unless Holdfast has opened a file itself', () => {
     }
     await connect().close()`)
   expect(output).toEqual([])
+})
+
+const ORDER_AGAIN = 'await order(hf).catch((error) => console.log(error.code, error.outcome))'
+
+it('confirms no commit after a library that was loaded late has deleted the log', () => {
+  const result = run(`
+    const hf = connect()
+    await order(hf)
+    report(await load('libsql'))
+    ${ORDER_AGAIN}
+    ${ORDER_AGAIN}`)
+  expect(result).toEqual({ output: Array(2).fill('STORE_UNAVAILABLE not-applied'), stored: 10 })
+})
+
+const RUN_OTHER = "(await import('node:child_process')).execFileSync(process.execPath, ['other.mjs'])"
+const COPY_FILE = "(await import('node:fs')).copyFileSync('shop.db', 'copy.db')"
+
+it.each([
+  ['keeps committing if another process closes the file', '', { output: [], stored: 20 }],
+  [
+    'confirms no commit if another process closes the file after this one has copied it with fs',
+    COPY_FILE,
+    { output: ['STORE_UNAVAILABLE not-applied'], stored: 10 },
+  ],
+])('%s', (_, copy, expected) => {
+  const program = `
+    await load('libsql')
+    const hf = connect()
+    await order(hf)
+    ;${copy}
+    ;${RUN_OTHER}
+    ${ORDER_AGAIN}`
+  expect(run(program, { 'other.mjs': "report(await load('libsql'))" })).toEqual(expected)
+})
+
+it.each(['libsql', 'better-sqlite3', 'node:sqlite'])(
+  'keeps the new log of another process when it shuts down after a deletion, with %s',
+  (library) => {
+    const program = `
+      await load('${library}')
+      const hf = connect()
+      await order(hf)
+      report(await load('${library === 'libsql' ? 'node:sqlite' : 'libsql'}'))
+      ;${RUN_OTHER}
+      await hf.close()`
+    const other = 'await order(connect()); process.exit()'
+    expect(run(program, { 'other.mjs': other }, { isKilled: false }).stored).toBe(20)
+  },
+)
+
+it('reports a deleted log in its health, and leaves its jobs, sagas and events to another process', () => {
+  const shop = `
+    const hf = connect()
+    const retry = { maxAttempts: 1 }
+    const write = async (tx) => void (await tx.execute("insert into orders values ('soup')"))
+    const job = hf.job('bill', (_, { transaction }) => pause().then(() => transaction('bill', write)), {
+      retry: { maxAttempts: 2 }, // the takeover counts as a crash
+    })
+    const saga = hf.saga('checkout', async (s) => {
+      await s.step('pack', pause)
+      await s.transaction('ship', write, { retry })
+    })
+    const anything = { '~standard': { version: 1, vendor: 'shop', validate: (value) => ({ value }) } }
+    const topic = hf.topic('orders', { events: { paid: anything }, key: String })
+    const consumer = topic.consumer('kitchen', { paid: (tx) => pause().then(() => write(tx)) }, { retry })
+    const worker = hf.worker([job, saga, consumer])
+    const until = async (isTrue) => {
+      while (!(await isTrue())) await new Promise((resolve) => setTimeout(resolve, 10))
+    }`
+  const other = `
+    const pause = async () => {}
+    ${shop}
+    await worker.start()
+    await until(() => hf.transaction(async (tx) => (await tx.query('select 1 from orders')).length >= 3))
+    await worker.drain()
+    process.exit()`
+  const result = run(
+    `let [paused, isDeleted] = [0, false]
+    const pause = () => (paused++, until(() => isDeleted))
+    ${shop}
+    await hf.migrate()
+    await hf.transaction((tx) => tx.execute('create table orders (dish text)'))
+    await worker.start()
+    await job.start(hf, 1)
+    await saga.start(hf, 1)
+    await hf.transaction((tx) => topic.publish(tx, 'paid', 1))
+    await until(() => paused === 3)
+    report(await load('libsql'))
+    isDeleted = true
+    await until(() => worker.health().state !== 'working')
+    console.log(worker.health().state, JSON.stringify(worker.health()).includes('log was deleted'))
+    ;${RUN_OTHER}
+    await hf.close()`,
+    { 'other.mjs': other },
+  )
+  expect(result).toEqual({ output: ['waiting true', 'warns of libsql node:sqlite'], stored: 3 })
 })
