@@ -6,8 +6,9 @@ import { holdfast as holdfastOnKnex } from 'holdfast/knex'
 import { createTwoPhase } from 'holdfast/two-phase'
 import knex from 'knex'
 import pg from 'pg'
-import { describe, expect, it, onTestFinished } from 'vitest'
+import { describe, expect, it, onTestFinished, vi } from 'vitest'
 import { freshHoldfast } from '#support/fresh-holdfast'
+import { LONG_WAIT_MS } from '#support/time/limits'
 import { until } from '#support/wait'
 
 const WORK_MS = 100
@@ -113,6 +114,24 @@ async function startRush(shop: Shop, kind: keyof typeof CALLS) {
   return { begun, outcomes, stop }
 }
 
+/** Keeps as many transactions open as the shop allows, until the result is disposed. */
+async function occupyPool({ hf, capacity, execute }: Shop) {
+  const releases: (() => void)[] = []
+  const hold = async (tx: unknown) => {
+    await execute(tx, 'select 1')
+    await new Promise<void>((resolve) => releases.push(resolve))
+  }
+  const open = Array.from({ length: capacity }, () => hf.transaction(hold, { timeoutMs: LONG_WAIT_MS }))
+  await until(() => releases.length === capacity)
+  return {
+    releaseOne: () => releases[0]?.(),
+    async [Symbol.asyncDispose]() {
+      for (const release of releases) release()
+      await Promise.all(open)
+    },
+  }
+}
+
 describe.each(['pg', 'Knex', 'SQLite'] as const)('an overloaded pool of %s', (driver) => {
   const kinds: (keyof typeof CALLS)[] = [
     'transaction',
@@ -140,6 +159,47 @@ describe.each(['pg', 'Knex', 'SQLite'] as const)('an overloaded pool of %s', (dr
     const stored = await shop.orders()
     const committed = [...outcomes.keys()].filter((id) => outcomes.get(id) === 'committed')
     expect(stored.filter((id) => outcomes.get(id) !== 'unknown').sort()).toEqual(committed.sort())
+  })
+
+  // Formatting a stack trace costs more than a transaction, so a flood of timeouts would starve the commits.
+  it.each(['transaction', 'once', 'two-phase commit'] as const)(
+    'formats no stack trace for a timeout in the queue, but still names its caller: %s',
+    async (kind) => {
+      const shop = await openShop(driver)
+      const call = await CALLS[kind](shop.hf, async (tx) => void (await shop.execute(tx, 'select 1')))
+      await until(() => call(0).then(() => true), { what: 'the first use' })
+      await using _ = await occupyPool(shop)
+      async function placeOrder(id: number): Promise<void> {
+        await call(id)
+      }
+      using format = vi.spyOn(Error, 'prepareStackTrace')
+      const ended = await Promise.allSettled([1, 2, 3].map(placeOrder))
+      // In a two-phase commit, the timeout leaves a branch first, so its caller has to be appended.
+      if (kind !== 'two-phase commit') expect(format).toHaveBeenCalledTimes(0)
+      const timeout = { code: 'TRANSACTION_TIMEOUT', stack: expect.stringContaining('placeOrder') }
+      for (const one of ended) expect(one).toMatchObject({ reason: timeout })
+    },
+  )
+
+  it('keeps the order of arrival after a single abort', async () => {
+    const shop = await openShop(driver)
+    const begun: number[] = []
+    const order = (id: number, signal?: AbortSignal) =>
+      shop.hf.transaction(
+        async (tx) => {
+          await shop.execute(tx, 'select 1')
+          begun.push(id)
+        },
+        { signal, timeoutMs: LONG_WAIT_MS },
+      )
+    await using occupied = await occupyPool(shop)
+    const aborted = order(-1, AbortSignal.timeout(TIMEOUT_MS)).catch(() => {})
+    const older = [order(0), order(1)]
+    await aborted
+    const newer = [order(2), order(3)]
+    occupied.releaseOne()
+    await Promise.all([...older, ...newer])
+    expect(begun).toEqual([0, 1, 2, 3])
   })
 })
 
