@@ -11,7 +11,7 @@ import { HOUR, loggedShop } from '../endings/shop.ts'
 import { openShop, record } from '../messages/shop.ts'
 
 /** The stock service is down until the saga has been replayed. */
-async function strandChargedOrder(kind: StoreKind) {
+async function strandChargedOrder(kind: StoreKind, { hasVoucher = false } = {}) {
   const shop = await loggedShop(kind)
   const { hf, url } = shop
   const charge = sagaStep(hf, { do: (tx) => record(tx, 'charge'), compensate: (tx) => record(tx, 'refund') })
@@ -23,6 +23,10 @@ async function strandChargedOrder(kind: StoreKind) {
   }
   const deploy = (on: typeof hf, newId: (s: Pick<SagaContext<unknown>, 'id'>) => string) =>
     on.saga('checkout', async (s) => {
+      if (hasVoucher)
+        await s.transaction('voucher', (tx) => record(tx, 'redeem'), {
+          compensate: (tx) => record(tx, 'restore'),
+        })
       const input = { paymentId: newId(s) }
       await s.http('charge', { url: 'http://127.0.0.1/charge', fetch, input, compensate: true })
       await s.http('reserve', { url: 'http://127.0.0.1/reserve', fetch, input: {}, compensate: true })
@@ -71,6 +75,50 @@ describe.each(storeKinds)('a saga that is not deterministic on %s', (kind) => {
     expect([await order.state(), await effects()]).toEqual([
       'completed',
       ['charge', 'refund', 'charge', 'reserve'],
+    ])
+  })
+
+  it('warns that a cancellation compensates nothing yet, unlike for a healthy saga', async () => {
+    const { hf, cli } = await strandChargedOrder(kind)
+    await hf.saga('delivery', (s) => s.receive('delivered')).start(hf, undefined, { id: 'order-18' })
+    const warning = 'order-17: waits for matching code, so nothing is compensated'
+    expect(await cli('sagas', 'cancel', 'order-17', '--dry-run')).toContain(warning)
+    expect(await cli('sagas', 'cancel', 'order-18')).not.toContain('matching code')
+    expect(await cli('sagas', 'cancel', 'order-17')).toContain(warning)
+  })
+
+  it('warns that a cancellation compensates nothing yet if a child waits for matching code', async () => {
+    const { hf, cli } = await strandChargedOrder(kind)
+    const undone: string[] = []
+    const payment = hf.saga('payment', async (s) => {
+      await s.step('charge', randomUUID(), () => {}, { compensate: () => void undone.push('charge') })
+      await s.sleep('settle', HOUR / 2)
+    })
+    const trip = hf.saga('trip', async (s) => {
+      await s.step('book', () => {}, { compensate: () => void undone.push('book') })
+      await s.child('pay', payment, undefined)
+    })
+    await trip.start(hf, undefined, { id: 'trip-1' })
+    const worker = hf.worker([trip, payment])
+    await advance(worker, HOUR)
+    expect(await cli('sagas', 'cancel', 'trip-1')).toMatch(/trip-1: its child \S+ waits for matching code/)
+    await advance(worker, HOUR)
+    expect(undone).toEqual([])
+  })
+
+  it('compensates the earlier steps, and repeats none, if it is given up as Troubleshooting says', async () => {
+    const { cli, order, fixedWorker, refundByHand, effects } = await strandChargedOrder(kind, {
+      hasVoucher: true,
+    })
+    const retry = ['sagas', 'retry', 'order-17', '--from', 'charge']
+    await refundByHand()
+    await cli('sagas', 'cancel', 'order-17')
+    await advance(fixedWorker, HOUR)
+    await cli(...retry, '--accept-repeat', 'charge', '--accept-repeat', 'reserve')
+    await advance(fixedWorker, HOUR)
+    expect([await order.state(), await effects()]).toEqual([
+      'cancelled',
+      ['redeem', 'charge', 'refund', 'restore'],
     ])
   })
 
