@@ -6,6 +6,7 @@ import {
   idleLeaders,
   idleStores,
   idleWrites,
+  jobsUnderSnapshot,
   type Pass,
   Process,
   pagesBesideIdle,
@@ -92,6 +93,11 @@ export const bench: Bench = {
             new URL('results.json', import.meta.url),
             `${JSON.stringify(toRows(samples), null, 2)}\n`,
           )
+      },
+      async backup() {
+        const { first, last } = await on((url) => jobsUnderSnapshot(url, Math.ceil(100_000 * scale)))
+        note('backup, first jobs', 'pages', first)
+        note('backup, last jobs', 'pages', last, 400)
       },
       async consumers() {
         const alone = await on((url) => pagesBesideIdle(url, 0))

@@ -99,6 +99,54 @@ export async function openSnapshot(url: string): Promise<AsyncDisposable> {
   return { [Symbol.asyncDispose]: () => client.end() }
 }
 
+/** Opens a snapshot, and lets as many transactions pass as it takes for Holdfast to call it old. */
+export async function openOldSnapshot(url: string): Promise<AsyncDisposable> {
+  const snapshot = await openSnapshot(url)
+  await using other = new Process(url, 1)
+  await other.pool.query(
+    'do $$ begin for i in 1..10001 loop perform txid_current(); rollback; end loop; end $$',
+  )
+  return snapshot
+}
+
+/** Runs a worker in one process. The other starts the jobs, so the worker has to poll for them. */
+export async function startJobs(
+  worker: Process,
+  web: Process,
+  options: { key?: (n: number) => string; concurrencyPerKey?: number } = {},
+): Promise<Pass> {
+  let left = 0
+  const define = (hf: Hf) => hf.job('mail', (_: number) => void left--, options)
+  const [own, other] = [worker.open(), web.open()]
+  await own.migrate()
+  await own.worker([define(own)]).start()
+  const mail = define(other)
+  return async (count) => {
+    left += count
+    await mail.startMany(
+      other,
+      times(count, (input) => ({ input })),
+    )
+    await waitFor(() => left <= 0)
+  }
+}
+
+/** The pages of a job when 40 arrive per second: at first, and after `jobs` have run under an open snapshot. */
+export async function jobsUnderSnapshot(url: string, jobs: number) {
+  await using worker = new Process(url)
+  await using web = new Process(url)
+  const pass = await startJobs(worker, web)
+  // This takes over five seconds, so it includes the poll without a floor.
+  const pagesPerJob = () => worker.pagesOf(300, () => Promise.all([pass(1), sleep(25)]))
+  await using _snapshot = await openOldSnapshot(url)
+  await pass(100)
+  const first = await pagesPerJob()
+  for (let left = jobs; left > 0; left -= 10_000) await pass(Math.min(left, 10_000))
+  await sleep(2_000) // until the floor has passed the last of them
+  await pass(1)
+  return { first, last: await pagesPerJob() }
+}
+
 /** The pages of a single event: at first, and after `events` have passed under an open snapshot. */
 export async function underSnapshot(url: string, events: number, process: Process, pass: Pass) {
   await pass(100)
