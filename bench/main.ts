@@ -6,6 +6,7 @@ import { startServer } from './lib/server.ts'
 
 const BENCHES: Readonly<Record<string, () => Promise<{ bench: Bench }>>> = {
   application: () => import('./application/bench.ts'),
+  requests: () => import('./requests/bench.ts'),
   messages: () => import('./messages/bench.ts'),
   relay: () => import('./relay/bench.ts'),
   growth: () => import('./growth/bench.ts'),
@@ -27,6 +28,7 @@ const BENCHES: Readonly<Record<string, () => Promise<{ bench: Bench }>>> = {
 /** The benchmarks of the performance page. */
 const PUBLISHED = [
   'application',
+  'requests',
   'distance',
   'messages',
   'relay',

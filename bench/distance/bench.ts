@@ -3,12 +3,11 @@ import { once } from 'node:events'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { install } from '../../packages/holdfast/test/integrations/libraries/install.ts'
 import type { Bench, BenchOptions } from '../lib/bench.ts'
-import { startProxy } from '../lib/proxy.ts'
+import { ADDED_MS, startProxy } from '../lib/proxy.ts'
 import { type Sample, toRows } from '../lib/report.ts'
 import { openPool, withDatabase } from '../lib/server.ts'
 import { CASES, TABLES } from './cases.ts'
 
-const ADDED_MS = 5
 const WARM_UP_MS = 1_500
 const WINDOW_MS = 3_000
 const DEADLINE_MS = 120_000

@@ -1,6 +1,9 @@
 import { once } from 'node:events'
 import { type AddressInfo, connect, createServer } from 'node:net'
 
+/** The distance of a database in the benchmarks `distance` and `requests`. */
+export const ADDED_MS = 5
+
 /** Delays everything that a client sends, and counts its requests. Each request begins a round trip. */
 export async function startProxy(url: string, addedMs: number) {
   const address = new URL(url)
