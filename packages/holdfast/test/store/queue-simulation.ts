@@ -17,6 +17,8 @@ export interface Scenario {
   readonly permits: number
   /** The average duration of a transaction. Each one differs from it by up to a quarter. */
   readonly workMs: number
+  /** How long it takes to cancel and roll back a transaction that has expired. Default a tenth of `workMs`. */
+  readonly rollbackMs?: number
   readonly durationMs: number
   /** No transaction finishes before this time, as if a table were locked. */
   readonly stallMs?: number
@@ -30,7 +32,7 @@ export interface Counts {
 
 /** Returns the outcomes for each group of callers. */
 export async function simulate(scenario: Scenario, order: 'adaptive' | 'arrival'): Promise<Counts[]> {
-  const { permits, workMs, durationMs, stallMs = 0 } = scenario
+  const { permits, workMs, rollbackMs = workMs / 10, durationMs, stallMs = 0 } = scenario
   using time = new Timeline()
   const semaphore = new PrioritySemaphore(permits)
   // Urgent waiters are always served in the order of their arrival.
@@ -44,7 +46,7 @@ export async function simulate(scenario: Scenario, order: 'adaptive' | 'arrival'
     time.at(time.nowMs + timeoutMs, () => {
       if (hasEnded) return
       expiry.fire()
-      if (leave !== undefined) time.at(time.nowMs + workMs / 10, leave) // the rollback
+      if (leave !== undefined) time.at(time.nowMs + rollbackMs, leave)
       onEnd('failed')
     })
     function work(given: () => void): void {
