@@ -70,7 +70,8 @@ const RULES = [
   {
     pattern: /\bprocess\s*\.\s*(?:env|exit|argv)\b/g,
     reason: 'only cli may use process.env, process.exit and process.argv',
-    isExempt: () => false,
+    // It keeps the drivers from closing a connection in a process that is already exiting.
+    isExempt: (path) => path === `${PRODUCTION}store/sqlite/sqlite-wal.ts`,
   },
   {
     pattern: /\b(?:setTimeout|setInterval|backoffMs)\b|\bnode:timers\b/g,
