@@ -146,8 +146,10 @@ describe.each(setups)('$name on $driver ($version)', (setup) => {
     })
 })
 
+const mayLackPool = setups.filter(({ name }) => name !== 'prisma 8')
+
 // Without the `pool` option, the library itself runs this read, which contains a DELETE. Replicas need no pool.
-it.for(setups)(
+it.for(mayLackPool)(
   'returns the rows of a read on the primary with $name on $driver ($version)',
   async (setup) => {
     await using place = await freshPlace(setup)
