@@ -2,6 +2,7 @@ import { migrations } from '../migrations/index.ts'
 import { buildDdl, namesOf } from '../store/migrations/ddl.ts'
 import { compileSql, sql } from '../store/sql/sql.ts'
 import type { Store } from '../store/store.ts'
+import { tablesOf } from '../store/transaction/citus-placement.ts'
 import { findSchemaVersion } from '../store/transaction/schema-check.ts'
 
 /** Describes the tables that were installed but no longer exist, for example after an incomplete restore. */
@@ -17,6 +18,18 @@ export async function findDroppedTables(store: Store): Promise<string[]> {
   return (await missingTables(store, [...names])).map(
     (name) => `${name} is missing, although the database was migrated`,
   )
+}
+
+/** Reports tables that look empty to this role, because they have row-level security but no policy. */
+export async function findHiddenTables(store: Store): Promise<string[]> {
+  if (store.dialect.name !== 'postgres') return []
+  const hidden = await store.read(sql`
+    select 1 as found
+    from ${sql.raw(tablesOf(store))}
+      and row_security_active(c.oid)
+      and not exists (select from pg_policy where polrelid = c.oid)`)
+  if (hidden.length === 0) return []
+  return [`row-level security hides all rows of ${hidden.length} of Holdfast's tables; run "holdfast doctor"`]
 }
 
 /** Checks which of the tables do not exist, and returns their names with the prefix. */

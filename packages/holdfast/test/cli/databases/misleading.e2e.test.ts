@@ -68,6 +68,15 @@ it.each(['status', 'doctor', 'migrate'])('fails %s if row-level security hides t
   expect(out + err).not.toMatch(/\bdrop\b|tables are missing/)
 })
 
+it('fails status if only some tables are hidden, unless they have a policy', async () => {
+  const { url, asOwner, forEachTable } = await hardened()
+  await asOwner('alter table holdfast.holdfast_schema disable row level security')
+  const { code, out } = await command(['status', '--store', url])
+  expect([code, out]).toEqual([1, expect.stringContaining('row-level security')])
+  await forEachTable((name) => `create policy everything on ${name} using (true)`)
+  expect((await command(['status', '--store', url])).code).toBe(0)
+})
+
 it("keeps a worker waiting until an operator has followed doctor's advice", async () => {
   const { hf, url, asOwner } = await hardened()
   const invoice = hf.job('invoice', () => 'sent')
