@@ -1,4 +1,4 @@
-/** What the web process does with each capability, and which rows that must leave. */
+/** The requests of the web process for each capability, and the rows that they must leave. */
 import { fence, lockRows, mergeVersioned, readVersioned, updateVersioned } from 'holdfast/lock'
 import { pnCounter } from 'holdfast/replica'
 import * as v from 'valibot'
