@@ -37,7 +37,8 @@ write('tables.json', tables)
 
 /** Python translates only the errors of Holdfast's statements, so a missing table is one of Holdfast's. */
 function codeOf(state) {
-  const error = Object.assign(new Error('relation "holdfast_schema"'), { code: state, severity: 'ERROR' })
+  const code = state.padEnd(5, '0') // a class has only two characters, and the server always sends five
+  const error = Object.assign(new Error('relation "holdfast_schema"'), { code, severity: 'ERROR' })
   return translatePostgresError(error, 'statement').code
 }
 write('errors.json', {
