@@ -1,12 +1,13 @@
 /** While a backup keeps an old snapshot open, the poll for jobs and sagas starts at a floor. */
 import { once } from 'node:events'
-import { createAdmin } from 'holdfast/admin'
 import { describe, expect, it, onTestFinished } from 'vitest'
-import { LONG_TTL_MS } from '#support/leases'
+import { endLeases, LONG_TTL_MS } from '#support/leases'
 import { freshDatabase } from '#support/postgres'
+import { startFixture } from '#support/process'
 import { LONG_WAIT_MS } from '#support/time/limits'
 import { until } from '#support/wait'
 import { openOldSnapshot, Process, startJobs } from './growth.ts'
+import { expectBeginsInTime, openShop, type Shop } from './shop-under-snapshot.ts'
 
 const ADA = { actor: 'ada' }
 const HOUR_MS = 3_600_000
@@ -60,71 +61,6 @@ it('slows down jobs with a limit per key only until the snapshot ends', async ()
 })
 
 describe.concurrent('an item that becomes due under an old snapshot', () => {
-  type Shop = Awaited<ReturnType<typeof openShop>>
-
-  /** The worker has its own pool, so it only learns of the web process's changes from the store. */
-  async function openShop(pollIntervalMs?: number) {
-    const { url, drop } = await freshDatabase('migrated')
-    const [worker, web] = [new Process(url, 4), new Process(url, 4)]
-    const snapshot = await openOldSnapshot(url)
-    const begun: string[] = []
-    const broken = new Set<string>()
-    function define(hf: ReturnType<Process['open']>) {
-      const begin = (name: string) => {
-        if (broken.has(name)) throw Object.assign(new Error('no such address'), { final: true })
-        begun.push(name)
-      }
-      const mail = hf.job('mail', begin)
-      const sync = hf.job('sync', begin, { key: () => 'acme', concurrencyPerKey: 1 })
-      const ping = hf.job('ping', () => {})
-      const parcel = hf.job('parcel', () => {})
-      const order = hf.saga('order', async (s, waitsFor: 'signal' | 'child') => {
-        if (waitsFor === 'signal') await s.receive('paid')
-        else await s.child('pack', parcel, undefined)
-        await s.step('ship', () => begin('item'))
-      })
-      return { hf, mail, sync, ping, parcel, order }
-    }
-    const own = define(worker.open())
-    await own.hf
-      .worker([own.mail, own.sync, own.ping, own.order], {
-        parkDelayMs: 0,
-        ttlMs: LONG_TTL_MS,
-        pollIntervalMs,
-      })
-      .start()
-
-    const polls = () => worker.sent.filter((text) => text.includes('with fleet'))
-    const hasFloor = (poll = '') => poll.includes('poll_at_ms = 0')
-    const storeMs = () => web.number('extract(epoch from clock_timestamp()) * 1000')
-    const shop = define(web.open())
-    return {
-      ...shop,
-      admin: createAdmin(shop.hf),
-      web,
-      begun,
-      broken,
-      pollsWithoutFloor: () => polls().filter((poll) => !hasFloor(poll)).length,
-      /** Waits until the worker polls with a floor that has passed the present time. */
-      async raiseFloor() {
-        const passedMs = (await storeMs()) + 2_000
-        await until(
-          async () => {
-            const hasPassed = (await storeMs()) > passedMs
-            await shop.ping.run(undefined) // makes the worker poll
-            return hasPassed && hasFloor(polls().at(-1))
-          },
-          { intervalMs: 250 },
-        )
-        expect(begun).toEqual([])
-      },
-      async [Symbol.asyncDispose]() {
-        for (const opened of [worker, web, snapshot]) await opened[Symbol.asyncDispose]()
-        await drop()
-      },
-    }
-  }
-
   async function inSlowTransaction({ web }: Shop, start: (tx: never) => Promise<unknown>) {
     const late = await web.pool.connect()
     await late.query('begin')
@@ -138,7 +74,6 @@ describe.concurrent('an item that becomes due under an old snapshot', () => {
   /** Each case prepares an item, and returns the function that makes it due. */
   const CASES: Record<string, (shop: Shop) => Promise<() => Promise<unknown>>> = {
     'a slow commit': (shop) => inSlowTransaction(shop, (tx) => shop.mail.start(tx, 'item')),
-    // Python inserts the same kind of start request.
     'a slow commit of holdfast_start': (shop) =>
       inSlowTransaction(shop, (tx: Shop['web']['pool']) =>
         tx.query(`select holdfast.holdfast_start('mail', '"item"')`),
@@ -190,12 +125,23 @@ describe.concurrent('an item that becomes due under an old snapshot', () => {
 
   it.each(Object.entries(CASES))('begins by the next poll without a floor after %s', async (_, prepare) => {
     await using shop = await openShop()
-    const makeDue = await prepare(shop)
-    await shop.raiseFloor()
-    await makeDue()
-    const before = shop.pollsWithoutFloor()
-    await until(() => shop.begun.includes('item'))
-    expect(shop.pollsWithoutFloor() - before).toBeLessThanOrEqual(1)
+    await expectBeginsInTime(shop, await prepare(shop))
+  })
+
+  it('begins by the next poll without a floor after the release of a crashed worker', async (test) => {
+    await using shop = await openShop()
+    const other = startFixture(new URL('holding-worker.ts', import.meta.url), {
+      args: [shop.url],
+      isKilledByCaller: true,
+    })
+    test.onTestFinished(async () => void (await other.kill()))
+    await other.line(({ event }) => event === 'running')
+    await expectBeginsInTime(shop, async () => {
+      await other.kill()
+      await endLeases(shop.hf, { owner: 'crashing' })
+      const isHeld = "select count(held_epoch) from holdfast.holdfast_work where holder like 'crashing%'"
+      await until(async () => (await shop.web.number(isHeld)) === 0)
+    })
   })
 
   it('does not wait for a long poll interval after a slow commit', async () => {

@@ -25,6 +25,7 @@ import { migrate } from '../../packages/holdfast/src/store/migrations/migration-
 import type { Store, Transaction } from '../../packages/holdfast/src/store/store.ts'
 import { holdfast as command } from '../../packages/holdfast/test/cli/run.ts'
 import { describeOnceContract, type OnceCaller, onceIn } from '../contracts/once.ts'
+import { expectBeginsInTime, openShop } from '../idle/shop-under-snapshot.ts'
 import { python } from './python.ts'
 import { freshStoreForPython } from './store.ts'
 
@@ -298,6 +299,13 @@ it('finds the tables in another schema', async () => {
   }
   expect(await createOutbox(store).stats()).toMatchObject({ backlog: 1, later: 1 })
   await store.close()
+})
+
+it('starts a job that a worker finds in time under an old snapshot, even after a slow commit', async () => {
+  await using shop = await openShop()
+  await using peer = startPeer(shop.url)
+  await peer.run('start_work(db, "mail", "item")')
+  await expectBeginsInTime(shop, () => peer.run('db.commit()'))
 })
 
 function comparable(error: Record<string, unknown>) {
