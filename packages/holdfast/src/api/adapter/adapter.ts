@@ -84,6 +84,8 @@ export interface Ends {
   callback(): boolean
   /** True once the library is about to send COMMIT or ROLLBACK. */
   transaction(): boolean
+  /** Resolves when the transaction may end, and rejects if a running callback asks. See refuse-ends.ts. */
+  admit(): Promise<unknown>
 }
 
 /**

@@ -76,3 +76,42 @@ it.each(setups)(
     expect(skipped).toHaveLength(hidden ? 2 : 0)
   },
 )
+
+// Kysely has had controlled transactions since 0.28. MikroORM 7 is built on them.
+const controlled = setups.filter(({ name, version }) => name === 'kysely' && version !== 'oldest')
+
+it.each(controlled)(
+  'a callback cannot roll back a controlled transaction or its savepoint, with $version $name on $driver',
+  async (setup) => {
+    await using place = await freshPlace(setup)
+    await using on = await connect(setup, place.at, 4, ({ root }) => ({
+      async transaction(work) {
+        const trx = await root.startTransaction().execute()
+        try {
+          await work(trx)
+          await trx.commit().execute()
+        } catch (error) {
+          await trx.rollback().execute()
+          throw error
+        }
+      },
+    }))
+    await createTables(on)
+
+    for (const handleOf of [(tx: Foreign) => tx, (tx: Foreign) => tx.savepoint('inner').execute()]) {
+      const ended = on.hf.transaction(async (tx) => {
+        await on.mark(tx, 'refused')
+        const handle = await handleOf(tx)
+        await expect(handle.rollback().execute()).rejects.toThrow('cannot commit or roll back')
+      })
+      await expect(ended).rejects.toMatchObject({ outcome: 'not-applied', cause: { code: 'UNSUPPORTED' } })
+    }
+    // A late rollback of a finished transaction must not fail the next transaction on the same connection.
+    const { finished } = await on.hf.transaction((tx) => ({ finished: tx }))
+    await on.hf.transaction(async (tx) => {
+      await on.mark(tx, 'next')
+      await expect(finished.rollback().execute()).rejects.toThrow('already committed')
+    })
+    expect(await on.marks()).toEqual(['next'])
+  },
+)
