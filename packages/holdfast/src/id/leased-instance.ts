@@ -62,7 +62,8 @@ async function findFree(
   store: Store,
   { scope, owner, count, ttlMs }: { scope: string; owner: string; count: number; ttlMs: number },
 ): Promise<number> {
-  const taken = new Set((await listLeases(store, { scope })).filter((l) => l.running).map((l) => l.name))
+  const leases = await listLeases(store, { scope, urgent: true })
+  const taken = new Set(leases.filter((l) => l.running).map((l) => l.name))
   const start = Math.floor(store.clock.random() * count)
   for (let i = 0; i < count; i++) {
     const instance = (start + i) % count

@@ -1,7 +1,11 @@
 import type { Log } from '../core/diagnostics/log.ts'
 import { HoldfastError } from '../core/errors/errors.ts'
 import { checkArguments, isCount } from '../core/validation/arguments.ts'
-import { isBlockedByCaller, unlessBlockedByCaller } from '../store/orm/blocked-by-caller.ts'
+import {
+  isBlockedByCaller,
+  unlessBlockedByCaller,
+  unlessPoolerIsFull,
+} from '../store/orm/blocked-by-caller.ts'
 import type { Store } from '../store/store.ts'
 import { composeRaw, type IdParts, splitRaw } from './layout.ts'
 import type { HeldInstance, InstanceSource } from './leased-instance.ts'
@@ -213,7 +217,7 @@ export class PermutedIds implements IdGenerator {
     const reserved = this.#reserve(atLeast)
     if (store === undefined) return reserved
     const remedy = 'get the ids before the transaction, with ids.next() or ids.fill(), and pass them in'
-    return unlessBlockedByCaller({ subject, store, remedy }, reserved)
+    return unlessBlockedByCaller({ subject, store, remedy }, unlessPoolerIsFull(subject, reserved))
   }
 
   /** Reserves the next block of numbers. Concurrent callers wait for the same reservation. */

@@ -22,6 +22,8 @@ import type { Store } from '../store/store.ts'
 
 /** A store that takes longer than this is skipped until it responds again. */
 const PATIENCE_MS = 2_000
+/** The callers of `shards.of` may be in transactions that fill the pool. */
+const LIMITS = { urgent: true } as const
 
 export class Directory {
   readonly #stores: () => readonly Store[]
@@ -81,8 +83,9 @@ export class Directory {
 }
 
 export async function readFact(store: Store, subject: string): Promise<string | undefined> {
-  const [row] = await store.read<{ value: string }>(
+  const [row] = await store.autocommit<{ value: string }>(
     sql`select value from ${store.table('placement')} where subject = ${subject}`,
+    { ...LIMITS, readOnly: true },
   )
   return row?.value
 }
@@ -92,12 +95,13 @@ export async function readFact(store: Store, subject: string): Promise<string | 
  * returns the existing row, even if it was inserted concurrently.
  */
 async function recordFact(store: Store, subject: string, value: string): Promise<string> {
-  const [row] = await store.autocommit<{ value: string }>(sql`
+  const upsert = sql`
     insert into ${store.table('placement')} as fact (subject, value)
     values (${subject}, ${value})
     on conflict (subject) do update
     set value = fact.value
-    returning value`)
+    returning value`
+  const [row] = await store.autocommit<{ value: string }>(upsert, LIMITS)
   return row?.value as string
 }
 

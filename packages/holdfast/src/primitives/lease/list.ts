@@ -17,11 +17,11 @@ export interface LeaseInfo {
 /** Returns up to 1,000 leases, sorted by scope and name. Omit `scope` for all scopes. */
 export async function listLeases(
   store: Store,
-  { scope }: { readonly scope?: string } = {},
+  { scope, urgent }: { readonly scope?: string; readonly urgent?: boolean } = {},
 ): Promise<LeaseInfo[]> {
   const rows = await store.transaction(
     (tx) => readLeases(tx, scope === undefined ? sql`1 = 1` : sql`scope = ${scope}`, 1_000),
-    { readOnly: true, isolation: 'read-committed' },
+    { readOnly: true, isolation: 'read-committed', urgent },
   )
   return rows.map(({ scope, name, owner, epoch, left_ms }) => {
     const leftMs = Math.max(0, Number(left_ms))
