@@ -89,7 +89,11 @@ export const PATHS = {
       JSON.stringify({ store, ttlMs, listen: ANY_PORT, services: { shop: { url, topics: [TOPIC] } } }),
     )
     const { deliver } = eventsOf(await open(store))
-    const { server, workers } = await startServing(readServeConfig(file, {}), { migrate: false }, [])
+    const { server, workers } = await startServing(
+      readServeConfig(file, {}),
+      { migrate: false },
+      { closers: [], stores: [] },
+    )
     assert(server)
     for (const worker of workers) await worker.start()
     return async (n) => {

@@ -1,5 +1,7 @@
 import type { ContextCarrier } from '../core/context/carrier.ts'
+import { HoldfastError } from '../core/errors/errors.ts'
 import { type Clock, systemClock } from '../core/time/clock.ts'
+import type { Deadline } from './engine/deadline.ts'
 import type { Engine } from './engine/engine.ts'
 import { ENGINE } from './orm/engine-of.ts'
 import { type Sql, sql } from './sql/sql.ts'
@@ -22,8 +24,10 @@ export interface StoreOptions {
 /** Creates a store from an adapter's engine. The store adds the behavior that all databases share. */
 export function createStore(engine: Engine, options: StoreOptions = {}): Store {
   const { schema, clock = systemClock } = options
+  const deadlines = new Set<Deadline>()
   const context: StoreContext = {
     engine,
+    deadlines,
     get store() {
       return store
     },
@@ -59,6 +63,12 @@ export function createStore(engine: Engine, options: StoreOptions = {}): Store {
 
     prepared: engine.prepared && preparedTransactions(context, engine.prepared),
     close,
+    async abandon() {
+      await close()
+      const reason = 'the database did not reply while the store was closing'
+      for (const deadline of deadlines)
+        deadline.fire(new HoldfastError('STORE_UNAVAILABLE', { reason }, { outcome: 'not-applied' }))
+    },
     [Symbol.asyncDispose]: close,
   }
   return store

@@ -1,6 +1,7 @@
 import { existsSync } from 'node:fs'
 import { deferred } from '../../core/time/deferred.ts'
 import { type Command, EXIT, hasFlag } from '../command.ts'
+import type { Opened } from '../serve/start-serving.ts'
 import { terminalText } from '../terminal-text.ts'
 
 const SIGNALS = ['SIGINT', 'SIGTERM'] as const
@@ -25,20 +26,20 @@ export const serveCommand: Command = {
   async run(invocation) {
     const { io, positionals } = invocation
     // Import these lazily, because other commands do not need the broker adapters.
-    const [{ readServeConfig }, { startServing }] = await Promise.all([
+    const [{ readServeConfig }, { startServing, stopServing }] = await Promise.all([
       import('../serve/config.ts'),
       import('../serve/start-serving.ts'),
     ])
     if (existsSync('.env')) process.loadEnvFile()
     const config = readServeConfig(positionals[0] ?? 'holdfast.json', io.env)
-    const closers: (() => unknown)[] = []
+    const opened: Opened = { closers: [], stores: [] }
     const ended = deferred<string | undefined>()
     const onSignal = (): void => ended.resolve(undefined)
     try {
       const { server, monitor, workers } = await startServing(
         config,
         { migrate: hasFlag(invocation, 'migrate') },
-        closers,
+        opened,
       )
       const { host, port } = server ?? {}
       for (const name of SIGNALS) process.on(name, onSignal)
@@ -49,7 +50,7 @@ export const serveCommand: Command = {
           .find(({ state }) => state === 'failed')
         if (failed !== undefined) ended.resolve(`failed: ${failed.lastError}`)
       }, HEALTH_POLL_MS)
-      closers.push(() => clearInterval(watch))
+      opened.closers.push(() => clearInterval(watch))
       for (const worker of workers) worker.start().catch(ended.reject)
       if (monitor !== undefined)
         io.err(terminalText([`serving /health and /metrics on ${monitor.host}:${monitor.port}`], io))
@@ -61,7 +62,7 @@ export const serveCommand: Command = {
     } finally {
       // A second signal ends the process immediately.
       for (const name of SIGNALS) process.off(name, onSignal)
-      for (const close of closers.reverse()) await close()
+      await stopServing(opened)
     }
   },
 }

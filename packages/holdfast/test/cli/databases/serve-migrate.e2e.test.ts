@@ -3,9 +3,9 @@ import { json } from 'node:stream/consumers'
 import { holdfast, silentLog } from 'holdfast'
 import * as v from 'valibot'
 import { expect, it, onTestFinished } from 'vitest'
+import { freezingProxy } from '#support/database/freezing-proxy'
 import { freshHoldfast } from '#support/fresh-holdfast'
 import { freshDatabase } from '#support/postgres'
-import { tcpProxy } from '#support/tcp-proxy'
 import { until } from '#support/wait'
 import { listen } from '../../participant/listen.ts'
 import { serve } from '../serving.ts'
@@ -17,15 +17,19 @@ async function publish(url: string, name: string): Promise<void> {
   await until(() => orders.publish(hf, 'placed', name).then(() => true)) // fails until the tables exist
 }
 
-it.each(['a service', 'the store'])(
-  'serve --migrate serves the others while the database of %s is down, and migrates it later',
-  async (owner) => {
+const OUTAGES = ['a service', 'the store'].flatMap((owner) =>
+  ['down', 'silent'].map((state) => [owner, state]),
+)
+
+it.each(OUTAGES)(
+  'serve --migrate serves the others while the database of %s is %s, and migrates it later',
+  async (owner, state) => {
     await using north = await freshDatabase()
     await using south = await freshDatabase()
-    const { hostname: host, port } = new URL(north.url)
-    await using door = await tcpProxy({ target: { host, port: Number(port) } })
-    door.refuse()
-    const down = Object.assign(new URL(north.url), { port: String(door.port) }).href
+    await using door = await freezingProxy(north.url)
+    if (state === 'down') door.refuse()
+    else door.freeze()
+    const down = door.url
     const received: string[] = []
     await using kitchen = await listen(
       createServer(async (request, response) => {
