@@ -22,15 +22,20 @@ const EFFECTS = ['order', 'invoice', 'reservation', 'shipment']
 /** Outlasts the crash of a server. */
 const PATIENT = { retry: { maxAttempts: 1_000, maxDelayMs: 500 } }
 
-export function connect(library: Library, url: string, given?: HoldfastOptions) {
-  const pool = new pg.Pool({ connectionString: url, max: 6 })
+/** `close` leaves a `shared` pool open. */
+export function connect(library: Library, url: string, given?: HoldfastOptions, shared?: pg.Pool) {
+  const pool = shared ?? new pg.Pool({ connectionString: url, max: 6 })
   pool.on('error', () => {}).on('connect', (client) => client.on('error', () => {})) // servers crash
   const options = { log: silentLog, ...given }
   const hf =
     library === 'pg'
       ? onPg(pool, options)
       : onKysely(new Kysely({ dialect: new PostgresDialect({ pool }) }), { ...options, pool })
-  return { hf: hf as unknown as Holdfast<Tx>, close: () => hf.close().then(() => pool.end()) }
+  return {
+    hf: hf as unknown as Holdfast<Tx>,
+    pool,
+    close: () => hf.close().then(() => (shared ? undefined : pool.end())),
+  }
 }
 
 export async function run(tx: Tx, text: string, values: unknown[]): Promise<void> {

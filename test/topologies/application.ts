@@ -4,6 +4,7 @@
  * writes to its own table, which has no unique key and so accepts every duplicate.
  */
 import { once } from 'node:events'
+import { setTimeout } from 'node:timers/promises'
 import { type Holdfast, silentLog } from 'holdfast'
 import { sagaStep } from 'holdfast/http'
 import { createIdGenerator, feistel } from 'holdfast/id'
@@ -11,6 +12,7 @@ import { createLocks, defineLeader, fence } from 'holdfast/lock'
 import { createReplica, httpPeer, pnCounter } from 'holdfast/replica'
 import { citusStores, createShards, type Shards } from 'holdfast/shards'
 import { createTwoPhase } from 'holdfast/two-phase'
+import type pg from 'pg'
 import * as v from 'valibot'
 import { connect, type Library, run, shopIn, type Tx } from '../shards/shop.ts'
 
@@ -41,6 +43,7 @@ export const COLUMNS = `(
 export type Layout =
   | { readonly kind: 'one store'; readonly url: string; readonly schema?: string }
   | { readonly kind: 'two servers'; readonly even: string; readonly odd: string }
+  | { readonly kind: 'one pool'; readonly url: string }
   | { readonly kind: 'Citus workers'; readonly url: string; readonly schema: string }
 
 /** Everything that a process needs in order to open the application. It is passed as JSON. */
@@ -51,8 +54,9 @@ export interface Deployment {
   readonly stores: readonly string[]
   /** The start of each table's name. */
   readonly prefix: string
-  /** A plain database, which takes part in two-phase commits and has the replica `bank`. */
+  /** The store that takes part in two-phase commits, and has the replica `bank`. */
   readonly bankUrl: string
+  readonly bankSchema: string
   /** The HTTP server of the web process, which has the participant and the bank's replica. */
   readonly webUrl: string
 }
@@ -60,22 +64,26 @@ export interface Deployment {
 const log = { ...silentLog, warn: console.error, error: console.error }
 
 const Item = v.object({ customer: v.number(), id: v.number() })
+const Reminder = v.object({ ...Item.entries, dueAtMs: v.number() })
 export type Item = v.InferOutput<typeof Item>
 export type Application = ReturnType<typeof openApplication>
 type Defined = ReturnType<typeof define>
 
 export function openApplication(deployment: Deployment) {
   const closers: (() => Promise<void>)[] = []
+  const pools = new Map<string, pg.Pool>()
   function open(url: string, options?: { readonly schema: string }): Holdfast<Tx> {
-    const { hf, close } = connect(deployment.library, url, { log, ...options })
+    const shared = deployment.layout.kind === 'one pool' ? pools.get(url) : undefined
+    const { hf, pool, close } = connect(deployment.library, url, { log, ...options }, shared)
+    pools.set(url, pool)
     closers.push(close)
     return hf
   }
-  const bank = open(deployment.bankUrl)
+  const bank = open(deployment.bankUrl, { schema: deployment.bankSchema })
   const stores = openStores(deployment, open, (hf, name) => define(deployment, bank, hf, name))
   async function close(): Promise<void> {
     await stores.close()
-    for (const one of closers.splice(0)) await one()
+    for (const one of closers.splice(0).reverse()) await one()
   }
   return { bank, stores, close }
 }
@@ -87,8 +95,10 @@ function openStores(
 ): Pick<Shards<Tx, Defined>, 'of' | 'all' | 'migrate' | 'close'> & {
   worker(): { start(): Promise<void>; drain(): Promise<boolean> }
 } {
-  if (layout.kind === 'two servers') {
-    const stores = { even: open(layout.even), odd: open(layout.odd) }
+  if (layout.kind === 'two servers' || layout.kind === 'one pool') {
+    const openShard = (name: 'even' | 'odd') =>
+      layout.kind === 'one pool' ? open(layout.url, { schema: name }) : open(layout[name])
+    const stores = { even: openShard('even'), odd: openShard('odd') }
     return createShards(
       { stores, storeOf: (customer) => (Number(customer) % 2 ? 'odd' : 'even'), home: 'even' },
       defineIn,
@@ -130,15 +140,20 @@ function define(deployment: Deployment, bank: Holdfast<Tx>, hf: Holdfast<Tx>, st
 
   const shop = shopIn(`${prefix}orders`, {})(hf)
 
-  const events = hf.topic('events', { events: { changed: Item, reminded: Item }, key: keyOf })
+  const events = hf.topic('events', { events: { changed: Item, reminded: Reminder }, key: keyOf })
   const history = events.consumer('history', {
     changed: (tx, item) => append(tx, 'events', item, 'changed'),
-    reminded: (tx, item) => note(tx, 'events', item, 'reminded'),
+    reminded: (tx, item) =>
+      note(tx, 'events', item, Date.now() >= item.dueAtMs ? 'reminded' : 'reminded early'),
   })
 
   const sync = hf.job(
     'sync',
-    (item: Item, job) => job.transaction('append', (tx) => append(tx, 'jobs', item, 'synced')),
+    (item: Item, job) =>
+      job.transaction('append', async (tx) => {
+        await append(tx, 'jobs', item, 'synced')
+        await setTimeout(100) // another job of this customer that ran now would not count this row
+      }),
     { key: keyOf, concurrencyPerKey: 1 },
   )
 

@@ -35,6 +35,8 @@ interface Capability {
 }
 
 const CUSTOMERS = 8
+/** Longer than an event without a delay usually waits here, and shorter than the other capabilities take. */
+const REMINDER_MS = 5_000
 /** Item `id` belongs to the customer `id % CUSTOMERS`. */
 const itemsUpTo = (count: number): Item[] => range(0, count).map((id) => ({ id, customer: id % CUSTOMERS }))
 const [FEW, MANY] = [itemsUpTo(CUSTOMERS), itemsUpTo(3 * CUSTOMERS)]
@@ -149,12 +151,14 @@ export const CAPABILITIES: Readonly<Record<Table, Capability>> = {
   events: {
     title: 'ordered and delayed events',
     use: (scene) =>
-      inOrder(scene, MANY, ({ hf, events }, item) =>
-        hf.transaction(async (tx) => {
-          await events.publish(tx, 'reminded', item, { delayMs: 1_000 })
+      inOrder(scene, MANY, ({ hf, events }, item) => {
+        // The delay may count from BEGIN, so read the clock before that.
+        const dueAtMs = Date.now() + REMINDER_MS
+        return hf.transaction(async (tx) => {
+          await events.publish(tx, 'reminded', { ...item, dueAtMs }, { delayMs: REMINDER_MS })
           await events.publish(tx, 'changed', item)
-        }),
-      ),
+        })
+      }),
     check: exactly(
       MANY.flatMap((item) => [`${item.id} changed ${positionOf(item)}`, `${item.id} reminded 0`]),
     ),
@@ -162,8 +166,13 @@ export const CAPABILITIES: Readonly<Record<Table, Capability>> = {
 
   jobs: {
     title: 'jobs with a limit per key',
+    /** The jobs of a customer commit together, so only the limit keeps them from running together. */
     use: (scene) =>
-      inOrder(scene, MANY, ({ hf, sync }, item) => hf.transaction((tx) => sync.start(tx, item))),
+      forEach(scene, FEW, ({ hf, sync }, { customer }) =>
+        hf.transaction(async (tx) => {
+          for (const item of MANY) if (item.customer === customer) await sync.start(tx, item)
+        }),
+      ),
     check(rows) {
       expect(idsOf(rows)).toEqual(idsOf(MANY))
       // Two jobs of a customer that overlapped would have counted the same number of earlier rows.

@@ -41,16 +41,19 @@ it.for(runs)(
   '%s with %s does what the scaling page says',
   { timeout: 4 * LONG_WAIT_MS },
   async ([title, library, topology]) => {
-    const { layout, stores = ['shop'], prefix = '', readFrom, during } = await topology.start()
-    const bankUrl = await plainDatabase(prefix)
-    const { deployment, web } = await startWeb({ library, layout, stores, prefix, bankUrl })
+    const { layout, stores = ['shop'], prefix = '', readFrom, bank, during } = await topology.start()
+    const { url: bankUrl, schema: bankSchema } = bank ?? {
+      url: await plainDatabase(prefix),
+      schema: 'holdfast',
+    }
+    const { deployment, web } = await startWeb({ library, layout, stores, prefix, bankUrl, bankSchema })
     // Citus has no tables yet. The other topologies were migrated by their owner.
     if (topology.needsCitus) await web.stores.migrate()
     const workers = await Promise.all([startWorker(deployment), startWorker(deployment)])
 
     async function rowsOf(own: Table): Promise<Row[]> {
       const read = (url: string) => query<Row>(url, `select id, what, updates from ${prefix}${own}`)
-      return (await Promise.all([...readFrom, bankUrl].map(read))).flat()
+      return (await Promise.all([...new Set([...readFrom, bankUrl])].map(read))).flat()
     }
     const kill = async (pid: number) => void (await workers.find((worker) => worker.pid === pid)?.kill())
     const outcomes = new Map<Table, string>()

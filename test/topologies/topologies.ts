@@ -3,6 +3,7 @@ import { execFileSync } from 'node:child_process'
 import { randomBytes } from 'node:crypto'
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
+import { createIdGenerator, feistel } from 'holdfast/id'
 import { expect, onTestFinished } from 'vitest'
 import { startPgpool } from '#support/database/pgpool'
 import { pgbouncerServer } from '#support/pgbouncer'
@@ -10,7 +11,7 @@ import { freshDatabase } from '#support/postgres'
 import { debianPostgres, startPostgres } from '#support/postgres-server'
 import { holdfast as command } from '../../packages/holdfast/test/cli/run.ts'
 import { open, query, range } from '../shards/client.ts'
-import type { Library } from '../shards/shop.ts'
+import { connect, type Library, run } from '../shards/shop.ts'
 import { COLUMNS, type Layout, TABLES } from './application.ts'
 
 export interface Running {
@@ -21,6 +22,8 @@ export interface Running {
   readonly prefix?: string
   /** Direct connection strings that together show all rows of the application's tables. */
   readonly readFrom: readonly string[]
+  /** The bank's store. Default: a database of its own. */
+  readonly bank?: { readonly url: string; readonly schema: string }
   /** Runs the application's requests under a fault, or checks their cost. Default: it only runs them. */
   during?(requests: () => Promise<void>): Promise<void>
 }
@@ -41,6 +44,7 @@ export const TOPOLOGIES: readonly Topology[] = [
   { title: 'Pgpool-II', libraries: ['pg', 'kysely'], start: behindPgpool },
   { title: 'restored store', libraries: ['pg'], start: restoredStore },
   { title: 'shards', libraries: ['pg', 'kysely'], start: twoServers },
+  { title: 'shards on one pool', libraries: ['pg'], start: onePool },
   { title: 'Citus coordinator', libraries: ['pg'], needsCitus: true, start: onCoordinator },
   { title: 'Citus workers', libraries: ['pg'], needsCitus: true, start: onWorkers },
 ]
@@ -88,7 +92,28 @@ async function behindPgbouncer(): Promise<Running> {
   const direct = await plainDatabase()
   const proxy = await pgbouncerServer('transaction')
   if ('missing' in proxy) throw new Error(proxy.missing)
-  return { layout: { kind: 'one store', url: proxy.url + new URL(direct).pathname }, readFrom: [direct] }
+  const url = proxy.url + new URL(direct).pathname
+  await coldBurst(url)
+  return { layout: { kind: 'one store', url }, readFrom: [direct] }
+}
+
+/** Starts twice as many instances as the pooler has server connections, and sends each one's first transaction. */
+async function coldBurst(url: string): Promise<void> {
+  const instances = range(0, 12).map(() => connect('kysely', url))
+  onTestFinished(async () => void (await Promise.all(instances.map(({ close }) => close()))))
+  await query(url, 'create table burst (id text)')
+  // Logging in takes long enough to spread the instances out.
+  await Promise.all(instances.map(({ pool }) => pool.query('select')))
+  await Promise.all(
+    instances.map(({ hf }) => {
+      const ids = createIdGenerator(hf, { permutation: feistel({ key: 7n }), counter: { name: 'burst' } })
+      return hf.transaction(async (tx) =>
+        run(tx, 'insert into burst values ($1)', [String(await ids.next())]),
+      )
+    }),
+  )
+  const [saved] = await query(url, 'select count(*)::int as rows, count(distinct id)::int as ids from burst')
+  expect(saved).toEqual({ rows: instances.length, ids: instances.length })
 }
 
 /** The standby replays nothing until all effects are there, so every read that reaches it is stale. */
@@ -164,6 +189,14 @@ async function twoServers(): Promise<Running> {
   const [even, odd] = await Promise.all([ownServer(), ownServer()])
   for (const url of [even, odd]) await createTables(url).then(() => migrate(url))
   return { layout: { kind: 'two servers', even, odd }, stores: ['even', 'odd'], readFrom: [even, odd] }
+}
+
+/** Both shards and the bank are schemas of one database, so each two-phase commit needs two connections of one pool. */
+async function onePool(): Promise<Running> {
+  const url = await plainDatabase()
+  for (const schema of ['even', 'odd']) await open('pg', url, { schema }).migrate()
+  const bank = { url, schema: 'holdfast' }
+  return { layout: { kind: 'one pool', url }, stores: ['even', 'odd'], readFrom: [url], bank }
 }
 
 /** The cluster has only one database, so each run has its own schemas and table names. */
