@@ -43,11 +43,22 @@ const patient = { maxAttempts: 1_000, initialDelayMs: 200, maxDelayMs: 1_500 }
 export const STEP_RETENTION_MS = 1_500 * DAY_MS
 const kept = { retentionMs: STEP_RETENTION_MS }
 
-type Tx = pg.PoolClient | Kysely<unknown>
+export type Tx = pg.PoolClient | Kysely<unknown>
 type Context = SagaContext<Tx>
 
-export function query(tx: Tx, text: string, values: unknown[] = []): Promise<unknown> {
+export function query(tx: Tx, text: string, values: unknown[] = []): Promise<{ rows: unknown[] }> {
   return 'executeQuery' in tx ? tx.executeQuery(CompiledQuery.raw(text, values)) : tx.query(text, values)
+}
+
+/** Opens Holdfast on a pool whose sessions may be ended at any time. */
+export function connect(databaseUrl: string, library: Application['library'], options: HoldfastOptions) {
+  const pool = new pg.Pool({ connectionString: databaseUrl, max: POOL_SIZE })
+  pool.on('error', () => {}).on('connect', (client) => client.on('error', () => {}))
+  const hf =
+    library === 'pg'
+      ? onPg(pool, options)
+      : onKysely(new Kysely({ dialect: new PostgresDialect({ pool }) }), { ...options, pool })
+  return { pool, hf: hf as unknown as Holdfast<Tx> }
 }
 
 export async function note(tx: Tx, subject: string, step: string, phase = 'do'): Promise<void> {
@@ -60,15 +71,7 @@ export function openService(deployment: Deployment, log: HoldfastOptions['log'])
   const { application, service, databaseUrl, otherServicesUrl } = deployment
   const version = application.versions[deployment.version] as Version
   const retentionMs = application.retentionMs[service]
-  const pool = new pg.Pool({ connectionString: databaseUrl, max: POOL_SIZE })
-  pool.on('error', () => {}).on('connect', (client) => client.on('error', () => {})) // operators end sessions
-  const options = { log, once: { retentionMs } }
-  const hf = (application.library === 'pg'
-    ? onPg(pool, options)
-    : onKysely(new Kysely({ dialect: new PostgresDialect({ pool }) }), {
-        ...options,
-        pool,
-      })) as unknown as Holdfast<Tx>
+  const { pool, hf } = connect(databaseUrl, application.library, { log, once: { retentionMs } })
 
   async function call(body: Call, signal?: AbortSignal): Promise<void> {
     const response = await fetch(`${otherServicesUrl}/call`, {

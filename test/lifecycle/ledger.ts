@@ -47,6 +47,7 @@ export type Invariant =
   | 'cost stays flat'
   | 'status tells the truth'
   | 'calls and processes do not fail'
+  | 'nothing acts on a lost commit'
 
 /** What must have happened, so that the invariants were put to the test. The fixed seeds cover all of it. */
 export const SITUATIONS = [

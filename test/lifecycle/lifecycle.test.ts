@@ -1,5 +1,4 @@
 /** Lives through generated years in production. See "The lifecycle test" in docs/contributing/testing.md. */
-import { randomInt } from 'node:crypto'
 import { holdfast } from 'holdfast'
 import { createAdmin } from 'holdfast/admin'
 import { expect, it } from 'vitest'
@@ -9,17 +8,12 @@ import { live } from './live.ts'
 import { ACTIONS } from './operator.ts'
 import { makePlan, type Plan } from './plan.ts'
 import { OPERATOR } from './production.ts'
+import { numbersIn, seedsOfRun } from './seeds.ts'
 
-const numbers = (name: string) =>
-  process.env[`HOLDFAST_LIFECYCLE_${name}`]?.split(',').filter(Boolean).map(Number)
-const [newSeeds = 0] = numbers('NEW_SEEDS') ?? []
-const [shrinkMinutes = 10] = numbers('SHRINK_MINUTES') ?? []
+const [shrinkMinutes = 10] = numbersIn('SHRINK_MINUTES') ?? []
 const FIXED_SEEDS = [4, 17]
-const seeds = [
-  ...(numbers('SEEDS') ?? FIXED_SEEDS),
-  ...Array.from({ length: newSeeds }, () => randomInt(1e9)),
-]
-const events = numbers('EVENTS')
+const seeds = seedsOfRun(FIXED_SEEDS)
+const events = numbersIn('EVENTS')
 
 it('knows every action of createAdmin', async () => {
   const hf = holdfast('postgres://localhost/unused')
@@ -59,7 +53,7 @@ it.concurrent.for(seeds)(
   },
 )
 
-if (numbers('SEEDS') === undefined && events === undefined)
+if (numbersIn('SEEDS') === undefined && events === undefined)
   it('has met each situation that an invariant needs, in the fixed seeds', () => {
     expect(SITUATIONS.filter((situation) => !occurred.has(situation))).toEqual([])
   })

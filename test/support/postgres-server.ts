@@ -20,18 +20,20 @@ const SETTINGS = {
 
 /**
  * Starts a server with an empty data folder. The caller must stop it. To use another PostgreSQL installation,
- * pass the folder of its binaries as `bin`. `env` adds to the server's environment.
+ * pass the folder of its binaries as `bin`. `env` adds to the server's environment. The default `port` is a free one.
  */
 export async function startPostgres(
   settings: Readonly<Record<string, string>> = {},
   bin?: string,
   env: Readonly<Record<string, string>> = {},
+  port?: number,
 ): Promise<PostgresServer> {
   const server = await TemporaryPostgres.start({
     settings: { ...SETTINGS, ...settings },
     binaries: bin ?? chosenRelease(),
     parentFolder: tempRoot(),
     env: { ...process.env, ...env },
+    ...(port !== undefined && { port }),
   })
   return Object.assign(server, { [Symbol.asyncDispose]: server.stop })
 }

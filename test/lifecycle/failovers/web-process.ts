@@ -1,0 +1,125 @@
+/** The web process of the failover test. It places, approves and cancels orders until it receives a line of input. */
+import { once } from 'node:events'
+import { createServer } from 'node:http'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { isHoldfastError } from 'holdfast'
+import { toNodeHandler } from 'holdfast/http'
+import { query, type Tx } from '../application.ts'
+import { type Deployment, noteOutside, type Order, openShop, write } from './application.ts'
+
+const ORDERS_PER_SECOND = 8
+
+const deployment: Deployment = JSON.parse(process.argv[2] as string)
+const { hf, ids, dice, pause, events, index, bill, keyed, checkout, participant } = openShop(deployment)
+const kinds = { bill, keyed, checkout }
+type Kind = keyof typeof kinds
+
+/** Repeats a request until it succeeds, as a client does while the database is down. */
+async function patiently<T>(request: () => Promise<T>): Promise<T | undefined> {
+  for (;;) {
+    try {
+      return await request()
+    } catch (error) {
+      if (isHoldfastError(error, 'WORK_NOT_FOUND')) return undefined
+      await sleep(200)
+    }
+  }
+}
+
+const request = (scope: string, id: string, work: (tx: Tx) => Promise<unknown>) =>
+  patiently(() => hf.once({ scope, idempotencyKey: id }, async (tx) => void (await work(tx))))
+
+const approve = (id: string) =>
+  request('approve', id, async (tx) =>
+    checkout.get(id).signal(tx, 'approved', await write(tx, id, 'approval')),
+  )
+
+async function cancel(id: string, kind: Kind): Promise<void> {
+  await pause()
+  await request('cancel', id, async (tx) => {
+    await write(tx, id, 'cancel')
+    await kinds[kind].get(id).cancel(tx)
+  })
+}
+
+async function save(tx: Tx, { id, key, fails }: Omit<Order, 'placed'>, kind: Kind, isFromSql: boolean) {
+  const order = { id, key, fails, placed: await write(tx, id, 'placed') }
+  await write(tx, id, 'order', kind)
+  if (isFromSql)
+    await query(tx, 'select holdfast.holdfast_start($1, $2::jsonb, id => $3)', [
+      kind,
+      JSON.stringify(order),
+      id,
+    ])
+  else await kinds[kind].start(tx, order, { id, delayMs: dice.pick([0, 0, dice.below(1_000)]) })
+  const { rows } = await query(
+    tx,
+    'insert into counter as c values ($1, 1) on conflict (key) do update set count = c.count + 1 returning count',
+    [key],
+  )
+  const event = { id, key, count: (rows[0] as { count: number }).count }
+  await write(tx, id, 'published', String(event.count))
+  await events.publish(tx, 'placed', event)
+  await index.start(tx, event)
+}
+
+async function place(id: string): Promise<void> {
+  const kind = dice.pick(['bill', 'bill', 'checkout', 'checkout', 'checkout', 'keyed'])
+  const order = { id, key: `key-${dice.below(6)}`, fails: dice.chance(0.4) }
+  const isFromSql = dice.chance(0.25)
+  const number = String(await patiently(() => ids.next()))
+  await request('order', id, (tx) => write(tx, id, 'id', number).then(() => save(tx, order, kind, isFromSql)))
+  if (kind === 'keyed') return
+  if (kind === 'checkout') void sleep(dice.pick([0, dice.below(3_000)])).then(() => approve(id))
+  if (dice.chance(0.2)) void cancel(id, kind)
+  if (isFromSql) return
+  noteOutside(id, 'waits')
+  const result = (kinds[kind].get(id).result() as Promise<string>).catch((error) => error.code)
+  noteOutside(id, 'result', await result)
+}
+
+/** Sends the approvals again that a failover has lost, as the reference advises. Python's orders get theirs here too. */
+async function approveMissing(): Promise<void> {
+  const missing = `
+    select subject from effect where step = 'order' and value = 'checkout'
+    except select subject from effect where step = 'approval'`
+  const found = await patiently(() => hf.transaction(async (tx) => (await query(tx, missing)).rows))
+  for (const { subject } of found as { subject: string }[]) await approve(subject)
+}
+
+/**
+ * Locks the rows of completed children for a while, as an open transaction can. This delays their parents' requests
+ * to compensate, so that a standby often has everything but that request.
+ */
+async function lockChildren(): Promise<void> {
+  await hf.transaction(async (tx) => {
+    await query(
+      tx,
+      "select from holdfast.holdfast_work where name = 'pack' and state = 'completed' for share",
+    )
+    await sleep(dice.below(1_000))
+  })
+}
+
+async function repeat(work: () => Promise<void>, intervalMs: number): Promise<never> {
+  for (;;) await sleep(intervalMs).then(() => patiently(work))
+}
+
+if (deployment.participantPort !== undefined) {
+  // Some responses are slow, so that a failover can come between a step's commit and its response.
+  const serve = (received: Request) => participant(received).finally(pause)
+  await once(createServer(toNodeHandler(serve)).listen(deployment.participantPort, '127.0.0.1'), 'listening')
+}
+await ids.next() // a failover that loses a counter's very first reservation repeats ids
+noteOutside('', 'ready')
+void repeat(approveMissing, 4_000)
+void repeat(lockChildren, 100)
+
+let isOpen = true
+process.stdin.once('data', () => {
+  isOpen = false
+})
+for (let number = 0; isOpen; number++) {
+  void place(`order-${number}`)
+  await sleep(dice.below(2_000 / ORDERS_PER_SECOND))
+}
